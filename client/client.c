@@ -364,7 +364,8 @@ void client_on_capacity(struct client *client, void *context)
 {
     struct call *call = &client->capacity_call;
     call->done = (struct client_done){.verb = CLIENT_CAPACITY, .context = context, .last = true};
-    /* This also replaces a notification that is waiting to be delivered. */
+    /* If a notification is already queued for delivery, it now carries the new context, and no
+     * second one is requested. */
     client->capacity_wanted = client->borrowed == call || queue_empty(&call->link);
 }
 

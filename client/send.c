@@ -1,8 +1,8 @@
 /* send.c: fills send buffers (send_buffer.h) with frames at the end of a step.
  *
- * A buffer of 256 KiB takes, in this order: a DATA frame of the large value being streamed,
- * whole-frame requests, and then key ops, many per frame and grouped by kind. At most two sends per
- * session are in flight. Work that accumulates meanwhile goes out in larger frames, which gives
+ * A buffer of 256 KiB is filled in this order: a DATA frame of the large value being streamed,
+ * whole-frame requests, and then replica ops, many per frame and grouped by kind. At most two sends
+ * per session are in flight. Work that accumulates meanwhile goes out in larger frames, which gives
  * batching without a timer. The frames in flight are limited in number and in bytes, and the rest
  * waits. After one compression batch (write_block.h), the session sends nothing more in this step.
  *
@@ -19,8 +19,8 @@
 
 /* The bytes of a buffer that a large value may use while other frames are waiting. */
 #define SEND_STREAM_BYTES (64u << 10)
-/* A large value counts for at most this many bytes in flight, so that small requests can
- * proceed. */
+/* A large value counts as at most this many bytes towards SESSION_BYTES_MAX, so that it does not
+ * block small requests. */
 #define SEND_LARGE_BYTES (SESSION_BYTES_MAX / 4)
 #define SEND_READS_MAX   1024u /* per frame; responses are larger than requests */
 
@@ -177,8 +177,9 @@ static const uint8_t send_types[REPLICA_OP_KINDS] = {
     [REPLICA_OP_READ] = WIRE_READ,
 };
 
-/* Encodes waiting replica ops into a frame, and returns the bytes written. `tried` is the result of
- * write_block_make(). One attempt per frame is enough, because it walks the whole queue. */
+/* Encodes up to `max` waiting replica ops into the `capacity` bytes at `to`, and returns the bytes
+ * written. `tried` is true if write_block_make() has already walked the queue for this frame. It is
+ * not called again then, because one walk covers the whole queue. */
 static uint32_t send_entries(struct client *client, struct session *session,
                              struct request_frame *frame, bool tried, uint32_t max, uint8_t *to,
                              uint32_t capacity)

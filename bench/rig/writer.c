@@ -11,7 +11,7 @@
 #include "bench/util/clock.h"
 #include "bench/util/interrupt.h"
 
-enum { GROUP = STORE_GROUP, GROUP_BYTES = 16 << 10, STEP_BYTES = 256 << 10 };
+enum { GROUP = STORE_LOOKUP_BATCH, GROUP_BYTES = 16 << 10, STEP_BYTES = 256 << 10 };
 
 struct flight {
     uint64_t sequence, began_ns;

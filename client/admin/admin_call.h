@@ -44,8 +44,9 @@ void admin_call_retry(struct client *client, struct admin_call *admin, uint64_t 
 /* Ends the call. It must not have ended before. */
 void admin_call_end(struct client *client, struct admin_call *admin, int status,
                     struct kho_now now);
-/* Prepares an idle map update so that it can be started. The call becomes its owner, and the call's
- * timer drives it. The update must live as long as the call. */
+/* Attaches an idle map update to the call, so that map_update_start() can start it. `edit` computes
+ * the new map, and `end` receives the result (map_update.h). The call becomes the update's owner,
+ * and the call's timer drives it. The update must live as long as the call. */
 void admin_call_prepare_change(struct admin_call *admin, struct map_update *change,
                                map_update_edit_fn edit, map_update_end_fn end);
 /* Sets the timer to the deadline, or to the wake-up time of the map update if that is earlier. Does

@@ -165,7 +165,8 @@ static int init_encode(struct client *client, struct cluster_init *init, const u
         .since = since,
     };
     init->map_len = map_size(&parts);
-    /* The header stays zero, which means that the node is expected to have no map. */
+    /* The header stays zero. It then says that the map is to be stored only by a node that has
+     * none. */
     init->body = client_allocate_zeroed(client, WIRE_MAP_PUSH_HEADER + init->map_len);
     if (init->body == NULL)
         return -ENOMEM;
@@ -206,8 +207,8 @@ static void init_push(struct client *client, struct cluster_init *init, uint32_t
     struct init_node *node = &init->nodes[index];
     KHO_ASSERT(node->state == INIT_IDENTIFIED && (index == 0) == (init->stored == 0));
     node->state = INIT_PUSHING;
-    /* The requests can share one body, because the first node responds before any other request is
-     * sent. */
+    /* All requests share one body, although only the first node gets the commit flag. That is safe,
+     * because the first node responds before any other request is sent. */
     init->body[INIT_COMMIT_FLAG] = index == 0;
     node->push = (struct request){.type = WIRE_MAP_PUSH,
                                   .count = 1,
@@ -297,7 +298,8 @@ static int init_check_node(struct cluster_init *init, uint32_t index)
     if (node->state != INIT_CONNECTING ||
         (session->state != SESSION_HELLO && session->state != SESSION_UP))
         return 0;
-    /* Only now is it known whether a host name stands for a loopback address. */
+    /* A host name has been resolved by now. If it is not a loopback address, no other node may have
+     * one. */
     if (address_scope(node->adhoc->address) == ADDRESS_NAME && !session->connect_op.loopback &&
         bootstrap_spec_check_loopback(&init->plan, index, init->message, sizeof init->message) != 0)
         return KHO_EADDRESS;

@@ -187,8 +187,8 @@ static int plan_numbers(const struct kho_cluster_plan *from, struct plan *plan, 
     unsigned nodes = plan->node_count;
     unsigned r = from->replicas != 0 ? from->replicas : (nodes < 3 ? nodes : 3);
     unsigned w = from->write_quorum != 0 ? from->write_quorum : r / 2 + 1;
-    /* A write quorum above the replica count is reported below. Until then, the read quorum only
-     * must not underflow. */
+    /* If w exceeds r, r - w + 1 could underflow, so 1 is used as a placeholder. The invalid write
+     * quorum is reported below. */
     unsigned q = from->read_quorum != 0 ? from->read_quorum : (w <= r ? r - w + 1 : 1);
     if (partitions > KHO_PARTITIONS_MAX || (partitions & (partitions - 1)) != 0) {
         snprintf(message, size, "invalid partition count %u: use a power of two up to %u",

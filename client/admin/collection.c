@@ -49,8 +49,10 @@ static int collection_edit_create(struct client *client, struct map_update *chan
     int index = map_collection_by_name(&client->map, wanted->name);
     if (index >= 0) {
         const struct map_collection *there = &parts->collections[index];
-        /* The collection may come from our own proposal, followed by a later map. If the proposal
-         * were the current map, this function would not have been called again. */
+        /* If the outcome of our earlier proposal is in doubt, that proposal may have created the
+         * collection. Only a map newer than the proposal needs this check: if the proposal itself
+         * were the current map, the update would have succeeded without calling this function
+         * again. */
         bool ours = change->in_doubt && client->map.epoch > change->proposed_epoch &&
                     there->since == change->proposed_epoch && there->separator == wanted->separator;
         return ours ? -EALREADY : KHO_ECOLLECTIONEXISTS;
@@ -98,8 +100,8 @@ static int collection_edit_rename(struct client *client, struct map_update *chan
     if (other == index)
         return -EALREADY;
     if (other >= 0) {
-        /* To free the name, its current holder is renamed to NAME.ID. Ids are unique, so two
-         * takeovers never produce the same name. */
+        /* With `take_over`, the collection that has the wanted name is renamed to NAME.ID, where ID
+         * is its id. Ids are unique, so two takeovers never produce the same name. */
         struct map_collection *holder = &parts->collections[other];
         char name[KHO_NAME_MAX + 16];
         int len = snprintf(name, sizeof name, "%s.%u", holder->name, holder->id);

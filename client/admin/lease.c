@@ -84,8 +84,8 @@ static void lease_frame(struct client *client, struct request *request,
     if (lease->phase != LEASE_REQUEST || header->count != 1 || len != WIRE_LEASE_RESPONSE)
         return;
     wire_lease_response_decode(body, &lease->response);
-    /* Only a node of an earlier release grants a longer lease. In that case the next node is
-     * tried. */
+    /* If another client holds the lease for longer than the maximum, which only a node of an
+     * earlier release grants, the response is ignored and the next node is tried. */
     lease->heard = lease->response.held || lease->response.left_ms <= WIRE_LEASE_MS_MAX;
 }
 

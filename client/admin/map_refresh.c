@@ -4,7 +4,8 @@
  * Every node gets an empty PROBE, and etcd is read if it is the authority. A node with a newer map
  * refuses the PROBE and sends that map. The call then starts again, because the newer map may name
  * another authority. It ends as soon as the authority shows that it has nothing newer. The other
- * nodes matter if the authority does not respond: it may have left the cluster long ago.
+ * nodes are probed because the authority in the client's map may have left the cluster long ago.
+ * Only they can then supply a newer map.
  *
  * If the authority does not respond, the call ends with that error once all nodes have responded or
  * failed. */
@@ -45,7 +46,8 @@ static void refresh_restart(struct client *client, struct refresh *refresh, uint
     admin_call_retry(client, &refresh->base, at_ns);
 }
 
-/* Handles the response of a node or of etcd. */
+/* Handles the response of a node or of etcd. `confirmed` means that it comes from the map
+ * authority, which has no newer map. */
 static void refresh_heard(struct client *client, struct refresh *refresh, bool confirmed,
                           int status, struct kho_now now)
 {
@@ -62,8 +64,9 @@ static void refresh_probed(struct client *client, struct request *request, int s
 {
     struct refresh *refresh = request->owner;
     bool is_authority = !map_in_etcd(&client->map) && request->user_data == client->map.authority;
-    /* An authority node cannot commit a successor of the client's map if it is behind, has lost its
-     * data, or holds a conflicting map. */
+    /* An authority node cannot have committed a successor of the client's map if it is behind, has
+     * lost its data, or holds a conflicting map. The call then succeeds, unless another node sends
+     * a newer map. */
     if (is_authority && (status == KHO_EBEHIND || status == KHO_ENOMAP ||
                          status == KHO_EINCARNATION || status == KHO_EMAP))
         refresh->authority = 0;

@@ -1,14 +1,15 @@
 /* set_authority.c: implements the call that transfers the map authority between a node and etcd.
  *
  * A transfer to etcd has four steps:
- *   STAGE   Read etcd's cluster id, and store a value under the key (etcd_cas.h).
- *   COMMIT  The current authority commits the map that names etcd as its successor.
+ *   STAGE   Read etcd's cluster id, and store a value under the map's key (etcd_cas.h).
+ *   COMMIT  The current authority commits a map that names etcd as the authority.
  *   SETTLE  Store that map in etcd.
  *   PUSH    Push it to the nodes, unless a majority is known to have it.
  *
  * If etcd is already the authority, the call runs only SETTLE and PUSH, to complete an interrupted
- * transfer. With `force`, the caller states that etcd's data is permanently lost or that this is
- * another etcd. The call then runs STAGE and COMMIT, and the given etcd commits the map.
+ * transfer. With `force`, the caller states that the data of that etcd is permanently lost, or that
+ * the client is configured for a different etcd. The call then runs STAGE and COMMIT, and the
+ * configured etcd commits the map itself.
  *
  * A transfer to a node has only the COMMIT step: etcd commits the map that names the node.
  *
@@ -123,10 +124,11 @@ static void handover_changed(struct client *client, struct map_update *change, i
                              struct kho_now now)
 {
     struct handover *handover = change->owner;
-    /* If the map was committed but did not reach a majority of the nodes, it is still stored in
-     * etcd. */
+    /* KHO_EUNAVAILABLE can mean that the map was committed but did not reach a majority of the
+     * nodes. The SETTLE step must then run too. */
     bool committed = status == 0 || (status == KHO_EUNAVAILABLE && map_in_etcd(&client->map));
-    /* Another admin has reversed the transfer since. */
+    /* If the update succeeded but the current map does not name etcd, another admin has already
+     * reversed the transfer. */
     bool back = status == 0 && !map_in_etcd(&client->map);
     handover->pushed = status == 0;
     if (!committed || handover->pushing || handover->authority[0] != '\0' || handover->forced ||
@@ -136,7 +138,8 @@ static void handover_changed(struct client *client, struct map_update *change, i
         handover_settle(client, handover, now);
 }
 
-/* Runs COMMIT, or PUSH if `pushing` is set. In PUSH the edit finds nothing left to change. */
+/* Runs COMMIT, or PUSH if `pushing` is set. Both are map updates. In PUSH the edit returns
+ * -EALREADY, so the update only pushes the current map. */
 static void handover_change(struct client *client, struct handover *handover, bool pushing,
                             struct kho_now now)
 {

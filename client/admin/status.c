@@ -68,9 +68,10 @@ static void status_free_result(struct client *client, struct admin_call *base)
     status->node_count = 0;
 }
 
-/* A node knows the cluster's time and epoch only from the reports of clients. This call has just
- * compared all nodes, so it replaces those statistics, and sends the correct values to the affected
- * nodes. */
+/* Updates the statistics on clock skew and epoch lag. Nodes never talk to each other, so a node
+ * knows these only from earlier reports of clients. This call has just compared all nodes, so it
+ * replaces the values with its own. It also reports them to each node that is out of step, or that
+ * believed it was. */
 static void status_compare(struct client *client, struct status *status, struct kho_now now)
 {
     struct skew_reference reference = skew_reference(client, now);
@@ -265,7 +266,8 @@ static void status_start(struct client *client, struct admin_call *base, struct 
         admin_call_end(client, base, rc, now);
 }
 
-/* If the requests have been sent, the responses so far are the result. */
+/* Returns the status at the deadline. If the requests have been sent, the call succeeds with the
+ * responses so far. */
 static int status_timeout_status(struct admin_call *base, int code)
 {
     return base->waiting ? code : 0;

@@ -44,11 +44,12 @@ struct kho {
 /* A call that is being submitted to the core. */
 struct submission {
     int error;
-    struct callback *callback; /* the core's context for the call */
+    struct callback *callback; /* passed to the core as the call's `context` */
     kho_call_id call;
 };
 
-/* Creates a client that has no core yet. Returns 0, or an error after which nothing is left. */
+/* Creates a client that has no core yet. Returns 0, or an error, in which case nothing stays
+ * allocated. */
 int async_create(struct uv_loop_s *loop, const struct kho_options *options,
                  struct kho **ret_client);
 
@@ -58,11 +59,14 @@ void async_destroy(struct kho *client);
 /* Returns true if this process opened the client and its core still exists. */
 bool async_usable(const struct kho *client);
 
-/* Checks the client and stores the callback. `valid` says whether the arguments are valid. If the
- * result has no error, the caller passes the call to the core. submission_end() follows always. */
+/* Checks that the client is usable, and stores a copy of `cb`. If `valid` is false, the caller has
+ * found an invalid argument, and the result's error is -EINVAL. If the result has no error, the
+ * caller submits the call to the core. In either case, the caller must then call
+ * submission_end(). */
 struct submission submission_begin(struct kho *client, bool valid, struct callback cb);
 
-/* Returns the result of the public function. Frees the callback if the core did not take it. */
+/* Returns the value that the public function must return: 0 or s->error. On success, stores the
+ * call's id in `ret_call` unless that is NULL. On failure, frees the stored callback. */
 int submission_end(struct kho *client, const struct submission *s, kho_call_id *ret_call);
 
 #endif

@@ -44,10 +44,11 @@ struct job {
     records_call call;
     const char *collection;
     const struct kho_item *items;
-    size_t count;          /* items, the limit of a page, or the memory limit of a scan */
+    size_t count;          /* number of items, page size of a listing, or memory limit of a scan */
     struct kho_scan *scan; /* NULL until the scan is opened */
     const struct kho_cursor *from;
-    struct kho_peer_error *errors; /* `count` is their capacity, then their number */
+    /* `count` is the array's capacity on input, and the number of errors on output. */
+    struct kho_peer_error *errors;
     unsigned flags;
     int separator;
     unsigned replicas;
@@ -381,8 +382,8 @@ static int job_run_for_results(struct job *job, uint32_t deadline_ms,
     return error;
 }
 
-/* Starts the loop's thread with all signals blocked except those of its own faults, so that the
- * program's handlers run in the program's threads. */
+/* Starts the loop's thread with all signals blocked, so that the program's signal handlers run in
+ * the program's own threads. The signals that a crash of this thread raises stay unblocked. */
 static int blocking_thread(struct kho_blocking *b)
 {
     sigset_t all, before;
@@ -592,7 +593,8 @@ int kho_blocking_scan(struct kho_blocking *client, const char *collection, size_
             status = each(page->records, page->count, arg);
         os_release(&client->heap, job.results);
     }
-    (void)job_run(&closing, KHO_DEADLINE_MAX_MS); /* if this fails, closing the client frees it */
+    /* If this fails, the scan is freed when the client closes. */
+    (void)job_run(&closing, KHO_DEADLINE_MAX_MS);
     return status;
 }
 

@@ -1,4 +1,5 @@
-/* options.h: copies the structs that callers pass in, which may be shorter than ours. */
+/* options.h: copies the structs that callers pass in. A caller that was compiled against an older
+ * header passes a shorter struct. */
 #ifndef KHO_CLIENT_API_OPTIONS_H
 #define KHO_CLIENT_API_OPTIONS_H
 
@@ -7,8 +8,8 @@
 #include <kho/kho.h>
 
 /* Copies the caller's options, and replaces members that are zero or missing with their defaults.
- * Strings remain borrowed. Returns 0, or -EINVAL if the seeds are missing or only one of the two
- * heap functions is set. */
+ * Strings remain borrowed. Returns 0, or -EINVAL if `cluster` (the seed addresses) is missing or
+ * only one of the two heap functions is set. */
 int options_copy(const struct kho_options *options, struct kho_options *ret_options);
 
 /* Copies a caller's struct, whose first member is its struct_size, into `size` bytes at `ret`.

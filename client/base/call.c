@@ -119,8 +119,8 @@ void call_end(struct client *client, struct call *call, int status)
     KHO_ASSERT(!call->ended);
     KHO_ASSERT(call->kind != NULL);
     call->ended = true;
-    /* To the caller, KHO_EBUSY means that the client's own buffer is full. Here it came from a
-     * node. */
+    /* To the application, KHO_EBUSY means that the client's own buffer is full. A KHO_EBUSY at this
+     * point came from a node, so it is reported as KHO_ENODEBUSY. */
     call->done.status = status == KHO_EBUSY ? KHO_ENODEBUSY : status;
     call->done.last = true;
     call_timer_set(client, call, CLIENT_NEVER);

@@ -17,7 +17,8 @@ struct call_kind {
     /* Runs when a newer map has become current. Requests in flight have already ended with
      * KHO_EEPOCHOLD. */
     void (*map_changed)(struct client *client, struct call *call, struct kho_now now);
-    /* The call can use the current map while most nodes still serve it (epoch.h). */
+    /* If set, the client need not adopt a newer map for this call. It may keep the current map
+     * while most nodes still serve it (rpc/epoch.h). */
     bool accepts_older_map;
     /* Frees the call after its result was delivered, or when the client is destroyed. It must drop
      * the call's requests that are still in flight with request_drop(). */
@@ -33,7 +34,8 @@ static inline bool call_wants_newest(const struct call_kind *kind)
 /* The common part of every call. Each kind embeds it as the first member of its own struct, which
  * it allocates and fills in before call_begin(). */
 struct call {
-    /* In client->calls, then client->ended, then client->deliverable, then in no list. */
+    /* Links the call into client->calls while it runs, then into client->ended and
+     * client->deliverable. After delivery, the call is in no list. */
     struct queue link;
     const struct call_kind *kind;
     uint32_t slot;           /* index in client->table */
@@ -42,9 +44,10 @@ struct call {
     uint64_t timer_ns;       /* CLIENT_NEVER if no timer is set */
     uint64_t deadline_ns;    /* CLIENT_NEVER if there is no deadline, as in a repair */
     bool ended;
-    /* The call stays allocated after `release`, and calls call_forget() itself when it is freed. */
+    /* If set, the call stays allocated after `release` has run, and its kind must call
+     * call_forget() before it frees the call. */
     bool outlives_result;
-    struct client_done done; /* the result, which the kind fills in before call_end() */
+    struct client_done done; /* the result; the kind's code fills it in before call_end() */
 };
 
 /* Starts a call. Assigns its id (done.call), verb, context and deadline, and sets its timer to the

@@ -33,7 +33,7 @@ struct pooled_block call_pool_take(struct client *client, size_t bytes)
         for (unsigned i = call_pool->count; i-- > 0;)
             if (call_pool->kept[i].bytes >= bytes && call_pool->kept[i].bytes / 2 <= bytes)
                 return call_pool_remove(call_pool, i);
-        /* The next call may be slightly larger. */
+        /* Round the size up, so that a slightly larger call can reuse the block. */
         bytes = kho_round_up(bytes, CALL_POOL_BYTES_MIN / 2);
     }
     void *block = client_allocate(client, bytes);

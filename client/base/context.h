@@ -26,9 +26,9 @@
 
 #define CLIENT_NEVER UINT64_MAX
 
-/* A value of at least this many bytes is compressed on its own. Smaller values fit into a block in
- * twos or more, and compress better together (write_block.h): by a quarter at 2 KiB, and by a
- * twentieth at this size. */
+/* By default, a value of at least this many bytes is compressed on its own. Two or more smaller
+ * values fit into one write block (kv/write_block.h), and compress better together. The gain is 25
+ * % for values of 2 KiB, and 5 % for values of this size. */
 #define CLIENT_COMPRESS_MIN 8000u
 
 /* The request that a key op makes to one replica (kv/types.h). */
@@ -96,18 +96,20 @@ struct client {
     struct kho_heap heap;
     const struct rpc_hooks *hooks; /* how client/rpc calls the directories above it */
     struct kho_random random;
-    struct kho_id cluster; /* the expected cluster; zero accepts the first that responds */
-    /* Writer id in our versions; replaced after a write ends in doubt. */
+    struct kho_id cluster; /* the expected cluster id; if zero, the first map received sets it */
+    /* The writer id in the versions that this client chooses. It is replaced after a write ends in
+     * doubt. */
     uint32_t writer;
     uint64_t version_serial;    /* supplies the low bits of our version counters */
-    bool has_written;           /* some write has reached its write phase */
+    bool has_written;           /* some write has begun to send its record */
     uint32_t update_serial;     /* numbers the maps that this client proposes */
     struct kho_id lease_holder; /* our identity as a lease holder; zero until first needed */
     uint32_t default_deadline_ms;
     uint64_t unavailable_after_ns;
     uint64_t hedge_ns; /* the longest delay before a hedge; CLIENT_NEVER disables hedging */
-    /* `hedge_after_ns` is the median, over the sessions, of the 99th percentile latency of READ and
-     * of PROBE; 0 means unknown. `hedge_budget` limits the number of hedges (hedge.c). */
+    /* Both members belong to kv/hedge.c. `hedge_after_ns` is the latency above which a READ or a
+     * PROBE counts as late, or 0 if it is not known yet. It is the median of the sessions' 99th
+     * percentiles. `hedge_budget` limits the number of hedges. */
     uint64_t hedge_after_ns[REPLICA_OP_KINDS];
     uint64_t hedge_budget;
     uint64_t inflight_bytes_max;
@@ -137,14 +139,14 @@ struct client {
     uint32_t seed_count;
     struct endpoint *adhocs;
     struct relocation *relocations; /* nodes that were found at other addresses (relocation.h) */
-    struct queue sessions;          /* of struct session, all, in the order they were made */
+    struct queue sessions;          /* all sessions, in order of creation */
     struct session **conns;         /* by connection handle */
     uint32_t conn_capacity;
     uint32_t read_rotation;       /* selects the replica that reads go to first */
     uint32_t rotation_reads_left; /* reads until `read_rotation` advances */
     int map_error;                /* the latest reason why there is no map yet */
-    /* Equals the current epoch if this client still has to distribute the current map to the nodes
-     * (etcd_watch.c). */
+    /* The epoch of a committed map that this client must still push to a majority of the nodes
+     * (map/etcd_watch.c). It has no effect unless it equals the current epoch. */
     uint64_t undistributed_epoch;
     struct relay *relay; /* NULL until a node is found to be behind */
     bool relays;         /* the client has made a call that enables relaying (relay.h) */
@@ -159,7 +161,7 @@ struct client {
     struct queue calls;       /* in flight, in order of submission */
     struct queue ended;       /* ended in this step; moved to `deliverable` when the step ends */
     struct queue deliverable; /* waiting for client_next_done() */
-    struct call *borrowed;    /* the call that client_next_done() returned last */
+    struct call *borrowed;    /* the call whose result client_next_done() returned last */
     struct call_timers timers;
     struct call_table table;
     uint32_t call_serial;
@@ -171,12 +173,13 @@ struct client {
     struct block_pool blocks;
     struct call_pool call_pool;
     uint64_t inflight_bytes;
-    uint64_t retained_bytes;    /* bytes of ended calls that are retained for lagging replicas */
-    struct queue retained;      /* the retained calls, oldest first */
-    uint64_t given_up;          /* writes that never reached all R replicas */
+    uint64_t retained_bytes; /* bytes of ended calls that are retained for lagging replicas */
+    struct queue retained;   /* the retained calls, oldest first */
+    /* Writes that the client abandoned before all R replicas had them. */
+    uint64_t given_up;
     uint64_t given_up_reported; /* how many of those a flush has reported */
     uint64_t write_serial;      /* serial number of the latest writing call */
-    uint64_t unsettled;         /* writing calls that have not settled (flush.c) */
+    uint64_t unsettled;         /* write calls that have not settled, as kv/flush.c defines it */
     struct queue flushes;       /* of struct flush, in order of submission */
     bool flush_due; /* some flush has nothing left to wait for, and ends with this step */
 

@@ -26,13 +26,13 @@ enum etcd_op_kind { ETCD_OP_GET = 1, ETCD_OP_SWAP, ETCD_OP_WATCH };
 /* A result or an event from etcd. `value` is valid only during the report. */
 struct etcd_op_report {
     /* 0, KHO_EETCDUNREACHABLE (no response), KHO_EDENIED (wrong user, password or permission),
-     * KHO_EMALFORMED or -ENOMEM. A WATCH also gets KHO_ESTALE if etcd has compacted its first
-     * revision. */
+     * KHO_EETCDTLS, KHO_EMALFORMED or -ENOMEM. A WATCH gets KHO_ESTALE if etcd has already
+     * compacted the revision at which the watch was to start. */
     int status;
     bool last;               /* the op has ended */
     bool swapped;            /* SWAP: the value was replaced */
     uint64_t etcd_id;        /* id of the etcd cluster that responded */
-    uint64_t revision;       /* GET, WATCH: when the value was written; 0 if there is no value */
+    uint64_t revision;       /* GET, WATCH: the value's mod_revision; 0 if there is no value */
     uint64_t store_revision; /* etcd's latest revision when it responded */
     const uint8_t *value;
     size_t len;

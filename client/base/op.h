@@ -24,8 +24,9 @@ struct client_op {
     int32_t result;
     const char *host; /* borrowed until the op has ended */
     uint16_t port;
-    /* CONNECT: when the attempt at the latest address began (monotonic), or UINT64_MAX while the
-     * name is being resolved. The core sets it first, and the driver updates it. */
+    /* CONNECT: the monotonic time at which the driver began to try the host's latest address, or
+     * UINT64_MAX while the name is being resolved. The core sets the initial value, and the driver
+     * updates it. */
     uint64_t attempt_ns;
     const uint8_t *data;
     uint32_t len;

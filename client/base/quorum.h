@@ -31,8 +31,8 @@ static inline uint32_t replica_mask_count(replica_mask_t mask)
 {
     return (uint32_t)__builtin_popcount(mask);
 }
-/* Returns true if the mask has at least `need` replicas. `need` is small, and a population count
- * would be a function call on targets without that instruction. */
+/* Returns true if the mask has at least `need` replicas. It uses a loop because `need` is small,
+ * and because popcount is a function call on CPUs without that instruction. */
 static inline bool replica_mask_has(replica_mask_t mask, uint32_t need)
 {
     for (; need > 0 && mask != 0; need--)
@@ -59,8 +59,9 @@ static inline bool placements_have(struct placements placements, replica_mask_t 
     return replica_mask_has(mask & placements.current, need) &&
            (!placements_joint(placements) || replica_mask_has(mask & placements.previous, need));
 }
-/* Returns true if `votes` has a quorum of the placement, or if all of its replicas have responded.
- * `votes` holds the replicas that responded and are not suspect (R3). */
+/* Returns true if enough replicas of `placement` have responded for a read or a version query. That
+ * requires `quorum` replicas in `votes`, or all replicas in `responded` (R3). `responded` has every
+ * replica that responded, and `votes` has those among them that are not suspect. */
 static inline bool placement_voted(replica_mask_t placement, replica_mask_t votes,
                                    replica_mask_t responded, uint32_t quorum)
 {
@@ -74,9 +75,10 @@ static inline bool placements_voted(struct placements placements, replica_mask_t
             placement_voted(placements.previous, votes, responded, quorum));
 }
 
-/* Lists the map indexes of the nodes that hold the first `replicas` replicas of a partition in
- * either placement. The current placement comes first, in table order, followed by the nodes that
- * are only in the previous one. Returns the number of nodes. */
+/* Fills `ret_nodes` with the map indexes of the nodes that hold a partition, for a collection with
+ * `replicas` replicas. The nodes of the current placement come first, in table order, followed by
+ * those that are only in the previous placement. A node's position in `ret_nodes` is its replica
+ * index. Returns the number of nodes. */
 static inline uint32_t placements_nodes(const struct map *map, uint32_t partition,
                                         uint32_t replicas, uint16_t ret_nodes[REPLICA_INDEXES_MAX],
                                         struct placements *ret_placements)

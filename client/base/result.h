@@ -17,7 +17,7 @@ enum client_verb {
     CLIENT_DEL,
     CLIENT_APPEND,
     CLIENT_GET,
-    CLIENT_STAT, /* the last of the calls on a batch of records */
+    CLIENT_STAT, /* CLIENT_PUT to CLIENT_STAT are the calls on a batch of records */
     CLIENT_LIST,
     CLIENT_SCAN,
     CLIENT_FLUSH,

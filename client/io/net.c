@@ -29,14 +29,17 @@
 
 enum {
     RECEIVE_BYTES = 256 << 10,
-    RECEIVES_PER_EVENT = 4, /* lets other sockets run; the poll is level-triggered */
+    /* Limits recv calls so that other sockets get a turn; the poll is level-triggered. */
+    RECEIVES_PER_EVENT = 4,
     SEND_VECTORS = 64,
     ADDRESSES_MAX = 8,
     CONNS_MAX = 1 << 20,
     ATTEMPT_DELAY_NS = 250000000, /* the Connection Attempt Delay of RFC 8305 */
     SLOW_POLL_NS = 50000000,
     TICKS_DEFERRED_MAX = 3,
-    ROUNDS_PER_STEP = 8 /* further work waits for the next step, after a non-blocking poll */
+    /* A step repeats its work (net_round()) at most this often. Further work waits for the next
+     * step, after a non-blocking poll. */
+    ROUNDS_PER_STEP = 8
 };
 
 /* How long the result of a lookup is cached. This exceeds the core's delay between two retries. */
@@ -77,7 +80,7 @@ struct conn {
     struct sockaddr_storage addresses[ADDRESSES_MAX];
     struct sock *attempts[ADDRESSES_MAX]; /* pending attempts, indexed like `addresses` */
     unsigned address_count, address_next;
-    unsigned rotation;   /* the index of addresses[0] in the lookup */
+    unsigned rotation;   /* `addresses` is the lookup's list, rotated to start at this index */
     struct queue racing; /* in net->racing while untried addresses remain */
     int error;           /* the most informative error of the failed attempts */
     bool received_data;  /* the peer has sent something */
@@ -218,8 +221,8 @@ out_free:
     return error;
 }
 
-/* Records why an attempt failed. An error that only means that this machine lacks an IP version is
- * the least informative, so it never replaces another. */
+/* Records why an attempt failed. Some errors only mean that this machine has no IPv4 or no IPv6.
+ * They are the least informative, so they never replace an earlier error. */
 static void conn_note(struct conn *conn, int error)
 {
     bool unusable = error == -ENETUNREACH || error == -EADDRNOTAVAIL || error == -EAFNOSUPPORT;
@@ -494,7 +497,8 @@ static void on_lookup(uv_getaddrinfo_t *request, int status, struct addrinfo *in
     int error = lookup_error(status);
     lookup->net->live--;
     lookup->ended_ns = os_now().mono_ns;
-    /* The previous addresses stay valid unless the resolver gave a definite result. */
+    /* Replace the cached addresses only if the resolver returned new ones, or said that the name
+     * has none. After a temporary failure, the previous addresses stay in use. */
     if (status == 0 || error == KHO_ERESOLVE)
         lookup_keep(lookup, status == 0 ? info : NULL);
     uv_freeaddrinfo(info);
@@ -519,7 +523,8 @@ static struct lookup *lookup_get(struct net *net, const char *host)
     memcpy(lookup->host, host, len);
     lookup->request.data = lookup;
     lookup->net = net;
-    lookup->ended_ns = 1; /* It is not running, and it has no addresses. */
+    /* A nonzero value means that the lookup is not running. It has no addresses yet. */
+    lookup->ended_ns = 1;
     queue_init(&lookup->waiting);
     queue_push(&net->lookups, &lookup->link);
     return lookup;

@@ -50,9 +50,9 @@ struct net {
     uv_check_t check;
     uv_idle_t idle; /* active while work remains, so that the poll does not block */
     uint64_t timer_ms;
-    uint64_t polled_ns; /* when the last prepare or check hook finished */
-    unsigned ticks_deferred;
-    unsigned hooks;
+    uint64_t polled_ns;      /* when the prepare or check hook last finished */
+    unsigned ticks_deferred; /* consecutive ticks postponed after a slow poll (net_may_tick()) */
+    unsigned hooks; /* how many of `timer`, `prepare`, `check` and `idle` are not closed yet */
     bool due, in_step, closing;
 };
 
@@ -62,7 +62,7 @@ int net_init(struct net *net, uv_loop_t *loop, const struct kho_heap *heap,
              const struct net_core *core, void *owner);
 void net_fini(struct net *net);
 void net_start(struct net *net);
-/* Requests a step in this iteration of the loop. */
+/* Requests a step in the current iteration of the loop. */
 static inline void net_touch(struct net *net)
 {
     net->due = true;

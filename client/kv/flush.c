@@ -15,7 +15,7 @@ struct flush {
     struct queue link;
     uint64_t serial;    /* serial number of the last writing call before the flush */
     uint64_t remaining; /* earlier writing calls that have not settled */
-    uint64_t reported;  /* abandoned writes that earlier flushes had reported */
+    uint64_t reported;  /* client->given_up_reported when the flush was submitted */
 };
 
 static void flush_end(struct client *client, struct flush *flush, int status)
@@ -61,8 +61,9 @@ void flush_settled(struct client *client, uint64_t serial)
     }
 }
 
-/* Flushes end only at the end of a step. Code that iterates over the calls may end writes, and the
- * next call in the list must not disappear when it does. */
+/* Flushes end here, at the end of a step, and not in flush_settled(). That function may run during
+ * an iteration over client->calls. Ending a flush there could remove the iteration's next element
+ * from the list. */
 void flushes_end(struct client *client)
 {
     if (!client->flush_due)

@@ -4,13 +4,16 @@
  * statistics (latency.h). Normally a frame is packed, sent and answered in time, and its latency
  * goes into the histogram.
  *
- * A request is late if it takes longer than the 99th percentile at the median replica. That
- * threshold is at least HEDGE_AFTER_MIN and at most the option hedge_ms, which also applies until
- * latencies are known. The reads of a late frame are sent to other replicas. Each hedge costs
- * HEDGE_PRICE, and each new read earns 1. Hedges are therefore at most 5 % of the reads, and an
- * overload that makes every read late does not double the load. A node that is completely silent
- * for hedge_ms has probably failed, so its reads are hedged regardless of the budget. A node that
- * is much slower than the others is chosen last for a while.
+ * Each session tracks its 99th percentile latency. A request is late if it takes longer than the
+ * median of those percentiles. That threshold is at least HEDGE_AFTER_MIN and at most the option
+ * hedge_ms. Until latencies are known, it is hedge_ms. The reads of a late frame are sent to other
+ * replicas.
+ *
+ * Hedges are paid from a budget: each new read adds 1, and each hedge costs HEDGE_PRICE. Hedges are
+ * therefore at most 5 % of the reads, and an overload that makes every read late does not double
+ * the load. A node that is completely silent for hedge_ms has probably failed, so its reads are
+ * hedged regardless of the budget. A node that is much slower than the others is chosen last for a
+ * while.
  *
  * Nothing here can fail. If no other replica is reachable, a hedge sends nothing. */
 #include "client/kv/hedge.h"
@@ -55,8 +58,8 @@ void hedge_frame_packed(struct session *session, struct request_frame *frame, st
         queue_push(&session->unhedged[frame->kind], &frame->unhedged);
 }
 
-/* The step that packed the frame may have been long, and that time must not count against the
- * node. */
+/* Restarts the clock of the frames in this send. The step that packed them may have been long, and
+ * that time must not count against the node. */
 void hedge_sent(struct session *session, uint64_t send_serial, struct kho_now now)
 {
     for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {
@@ -70,8 +73,9 @@ void hedge_sent(struct session *session, uint64_t send_serial, struct kho_now no
     }
 }
 
-/* Updates the running estimate of the median over all sessions. Each sample moves the estimate
- * towards itself by at most an eighth, so a minority of slow nodes cannot move it far. */
+/* Updates the running estimate of the median over all sessions. `high` is one session's 99th
+ * percentile. The estimate moves towards it by at most an eighth, so a minority of slow nodes
+ * cannot move the estimate far. */
 static void hedge_median_move(struct client *client, enum replica_op_kind kind, uint64_t high)
 {
     uint64_t *median = &client->hedge_after_ns[kind];
@@ -98,7 +102,8 @@ void hedge_frame_ended(struct client *client, struct request_frame *frame, bool 
     hedge_median_move(client, kind, high);
     if (high <= HEDGE_SLOW_TIMES * kho_max(client->hedge_after_ns[kind], HEDGE_AFTER_MIN))
         return;
-    /* Clear the history, so that the node's next trial is judged on its own. */
+    /* Avoid this slow node for a while. Clear its histograms, so that it is judged only by new
+     * samples when it is used again. */
     session->slow_until_ns = now.mono_ns + HEDGE_SLOW_NS;
     memset(session->latency, 0, sizeof session->latency);
 }
@@ -114,8 +119,8 @@ static uint64_t hedge_after(const struct client *client, enum replica_op_kind ki
 
 /* --- Reads that wait to be sent --------------------------------------------------------------- */
 
-/* Moves the session's waiting reads to other replicas. For a waiting probe, all replicas are
- * probed. */
+/* Moves the READs that are queued on the session to other replicas. A queued PROBE stays on the
+ * session, and its key op probes all other replicas too. */
 static void hedge_move_waiting(struct client *client, struct session *session, struct kho_now now)
 {
     struct queue moved, *link;
@@ -142,8 +147,9 @@ void hedge_session_broke(struct client *client, struct session *session, struct 
     hedge_move_waiting(client, session, now);
 }
 
-/* Returns true if reads are waiting on the session and have not been moved during the current
- * silence. Reads that come back after a move had no other replica to go to. */
+/* Returns true if reads are queued on the session and have not been moved since the node fell
+ * silent. They are moved only once per silence, because a read that is queued here again had no
+ * other replica to go to. */
 static bool hedge_waiting_stuck(const struct session *session)
 {
     return session->waiting_count[REPLICA_OP_READ] + session->waiting_count[REPLICA_OP_PROBE] > 0 &&
@@ -158,7 +164,8 @@ static bool hedge_helps(const struct replica_op *replica_op)
            (replica_op->kind == REPLICA_OP_READ || !replica_op->key_op->queried_all);
 }
 
-/* Hedges the entries of a frame. Returns false if the budget ran out before the last one. */
+/* Hedges the entries of a frame. If `silent` is set, the node has been silent for hedge_ms, and the
+ * budget is no limit. Returns false if the budget ran out before the last entry. */
 static bool hedge_frame(struct client *client, struct request_frame *frame, bool silent,
                         struct kho_now now)
 {

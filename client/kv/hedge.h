@@ -8,7 +8,8 @@
 void hedge_init(struct client *client);
 /* Adds a fraction of one hedge to the budget. Each read calls it once. */
 void hedge_earn(struct client *client);
-/* Notes that a frame was packed at `now`, into the send numbered session->send_serial + 1. */
+/* Notes that a frame was packed at `now` into the session's next send buffer, which will get the
+ * serial number session->send_serial + 1. */
 void hedge_frame_packed(struct session *session, struct request_frame *frame, struct kho_now now);
 /* Notes that a send has completed. The node's response time counts only from now. */
 void hedge_sent(struct session *session, uint64_t send_serial, struct kho_now now);

@@ -7,20 +7,20 @@
  *
  * A write ends as not applied only if no replica can have the version: it was never sent, or every
  * send was definitely refused. Otherwise it ends in doubt, with a token. The client then takes a
- * new writer id. A later put to the key might not see the write in doubt, and must never choose the
- * same version for another value (R6).
+ * new writer id. The reason is that the version query of a later put to the key might miss the
+ * write in doubt, and that put must never choose the same version for another value (R6).
  *
  * While the partition is being rebalanced, both phases need their quorum in each of the two
  * placements (R5, quorum.h).
  *
- * A replica refuses an original write whose version is far ahead of its clock, unless it has the
- * preceding version. If the write merely follows such a version on another replica, it is sent
- * again as a write-back (R6). Otherwise one such version on one replica would make the key
- * unwritable.
+ * A replica refuses a new version that is far ahead of its clock, unless it holds the preceding
+ * version. If only another replica holds that preceding version, the client sends the write again
+ * as a write-back, which is exempt from this check (R6). Otherwise a single far-future version on
+ * one replica would make the key unwritable.
  *
  * The response of a suspect replica raises the highest version but is not a vote. Responses from
- * all R replicas also count as a quorum (R3). A replica that answers unknown counts for neither
- * (R2). */
+ * all R replicas count as a quorum even if some are suspect (R3). A replica that answers unknown
+ * has neither voted nor responded (R2). */
 #include "client/kv/key_op.h"
 
 #include "client/kv/key_queue.h"
@@ -219,8 +219,9 @@ static void key_op_end_write(struct client *client, struct key_op *key_op, int s
 {
     struct kho_result *result = &key_op->call->results[key_op->index];
     bool doubt = key_op_may_be_stored(key_op) && !KHO_MUTATION(in_doubt_as_not_applied);
-    /* A token at or below the purge watermark gets KHO_ESTALE. No replica accepts the write any
-     * more, although one may have accepted it earlier. */
+    /* A write in doubt normally reports KHO_EINDOUBT, but two errors are passed on. One is a
+     * conflict. The other is KHO_ESTALE for a retry whose token is at or below the purge watermark:
+     * no replica accepts that write any more, although one may have accepted it earlier. */
     bool reportable = status == KHO_ECONFLICT || (status == KHO_ESTALE && key_op->token);
     result->status = doubt && !reportable ? KHO_EINDOUBT : status;
     result->outcome = doubt ? KHO_IN_DOUBT : KHO_NOT_APPLIED;
@@ -306,8 +307,9 @@ static void key_op_query_done(struct client *client, struct key_op *key_op, stru
     key_op_write_begin(client, key_op, now);
 }
 
-/* Returns false if no correct node can have sent these numbers: no write could follow the version,
- * or the node claims to have purged tombstones of the future. Other replicas then have to vote. */
+/* Returns false if no correct node can have sent this response. Either its version is so high that
+ * no write could follow it, or its purge watermark lies in the future. Such a response is not a
+ * vote, so other replicas have to make up the quorum. */
 static bool key_op_query_plausible(const struct client *client,
                                    const struct wire_probe_response *response, uint64_t wall_ms)
 {
@@ -401,8 +403,8 @@ static bool key_op_refusal_is_certain(int status)
     }
 }
 
-/* Returns true if the node refused the write only for now, or because of the epoch, so that it is
- * to be sent again. */
+/* Returns true if the refusal is temporary or is caused by a difference in epochs. The write is
+ * then sent again. */
 static bool key_op_refusal_is_transient(int status)
 {
     return status == KHO_EEPOCHOLD || status == KHO_EBEHIND || status == KHO_EBUSY ||
@@ -422,10 +424,10 @@ static void key_op_refused(struct client *client, struct replica_op *replica_op,
         key_op->refusal = status;
 }
 
-/* Returns true if a replica that refused the write as too far ahead should get it as a write-back.
- * That is the case if the version did not come from a clock, but follows an existing one or came
- * with a token. The refusal shows that the version is above the purge watermark, so the write-back
- * evades no check of R7. */
+/* Returns true if a replica that refused the write with KHO_ETOOFAR should get it again as a
+ * write-back. That is the case if the version did not come from a clock: it directly follows an
+ * existing version, or it came with a token. Sending a write-back does not bypass R7's check for
+ * stale writes, because KHO_ETOOFAR shows that the version is above the purge watermark. */
 static bool key_op_resend_as_write_back(const struct replica_op *replica_op)
 {
     const struct key_op *key_op = replica_op->key_op;
@@ -469,7 +471,8 @@ static void key_op_write_failed(struct client *client, struct key_op *key_op, st
         bool sent = r->stage == REPLICA_OP_SENT;
         if (r->stage == REPLICA_OP_WAITING)
             replica_op_detach(client, r);
-        /* A write that was sent twice stays in doubt, whatever the response is. */
+        /* Do not wait for the response to a write that was sent twice. Even a refusal leaves it in
+         * doubt, because the first send may have been stored. */
         open |= sent && !r->sent_twice && !r->session->given_up;
         stale |= r->stale;
     }

@@ -4,8 +4,8 @@
 
 #include "client/kv/types.h"
 
-/* Notes that a session has become unavailable, and ends the key ops that can no longer reach a
- * quorum. */
+/* Notes that a session has become unavailable ("given up", see session.h), and ends the key ops
+ * that can no longer reach a quorum. */
 void key_ops_session_given_up(struct client *client, struct session *session, struct kho_now now);
 /* Starts a key op that is at the front of its key queue, or restarts it under a new map. */
 void key_op_start(struct client *client, struct key_op *key_op, struct kho_now now);
@@ -17,7 +17,9 @@ void key_op_end_read(struct client *client, struct key_op *key_op, int status);
 void key_op_give_up(struct client *client, struct key_op *key_op, int status, struct kho_now now);
 /* Stops sending an applied write to its lagging replicas. */
 void key_op_background_end(struct client *client, struct key_op *key_op);
-/* Sends a retained write to all of its replicas under a new map, including those that have it. */
+/* Sends a retained write again after the map has changed. A retained write is applied, but some
+ * replicas have not acknowledged it. It goes to all replicas, including those that already have
+ * it. */
 void key_op_background_restart(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Returns true if some replica may have stored the write. */
 bool key_op_may_be_stored(const struct key_op *key_op);

@@ -26,7 +26,7 @@
 
 #define KV_CALL_COUNT_MAX 65536u
 #define KV_CALL_KEY_NEW   16u                 /* length of a key that append generates */
-#define KV_CALL_POLL_NS   (50 * CLIENT_MS_NS) /* how often a call checks while it waits for a map */
+#define KV_CALL_POLL_NS   (50 * CLIENT_MS_NS) /* polling interval of a call that waits for a map */
 #define KV_CALL_CHUNK_MIN (4u << 10)
 #define KV_CALL_CHUNK_MAX (256u << 10)
 
@@ -172,8 +172,8 @@ static int kv_call_copy(struct client *client, struct kv_call *call, uint32_t in
     return token_check(from->token, key_op);
 }
 
-/* Returns how many replica ops a key op may need under the current map, or the largest number of
- * replicas if there is no map yet. */
+/* Returns the most replica ops that a key op may need under the current map. If there is no map
+ * yet, it returns KHO_MAP_REPLICAS_MAX. */
 static uint32_t kv_call_width(const struct client *client)
 {
     if (!client_has_map(client))
@@ -399,18 +399,20 @@ void kv_calls_detach_all(struct client *client)
     }
 }
 
-/* Returns true if an unfinished key op may restart in the collection that now has the name. A read
- * always may. A write may if the client has never sent one: no replica can have it, and the name
- * may have been looked up in the outdated map of a seed. A retry with a token may have been
- * applied. */
+/* The call's collection name now refers to another collection. Returns true if this unfinished key
+ * op may restart in that collection.
+ *
+ * A read always may. A write may only if this client has never sent a write. No replica can have it
+ * then, and the name may merely have been looked up in a seed's outdated map. A retry with a token
+ * never may, because its first attempt may have been applied. */
 static bool kv_call_may_follow_name(const struct client *client, const struct key_op *key_op)
 {
     return !kv_call_is_write(key_op->call) || (!client->has_written && !key_op->token);
 }
 
-/* Handles a call whose collection name is missing from the current map, or now has another id. A
- * write in flight was meant for the old collection, so it ends. A read restarts in the collection
- * that now has the name. */
+/* Handles a call whose collection name is missing from the current map (`found` is false), or now
+ * has another id. A write in flight was meant for the old collection, so it ends. A read restarts
+ * in the collection that now has the name. kv_call_may_follow_name() has the exact rule. */
 static void kv_call_lost_collection(struct client *client, struct kv_call *call, bool found,
                                     struct kho_now now)
 {
@@ -426,7 +428,7 @@ static void kv_call_lost_collection(struct client *client, struct kv_call *call,
             key_op_background_end(client, key_op);
         } else if (again && key_op->phase < KEY_OP_ENDED &&
                    kv_call_may_follow_name(client, key_op)) {
-            /* A write waits in a queue that belongs to its key in the old collection. */
+            /* Key queues are per collection, so a write must leave its queue in the old one. */
             if (key_op->phase == KEY_OP_QUEUED)
                 queue_remove(&key_op->link);
             key_queue_leave(client, key_op);
@@ -447,8 +449,9 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
         return;
     }
     bool wide = kv_call_widen(client, call);
-    /* If the call was delivered, settling its last retained key op frees it, so the loop must stop
-     * there. A call that has not ended may end during the loop. */
+    /* If the call's result was already delivered, the call is freed when its last retained key op
+     * ends. For an ended call, the loop therefore counts the retained key ops and stops after the
+     * last one. `ended` is read first, because the call may end during the loop. */
     bool ended = call->all_ended;
     uint32_t left = ended ? call->retained : call->count;
     for (uint32_t i = 0; left > 0; i++) {
@@ -547,8 +550,8 @@ static void kv_call_drop_retained(struct client *client, struct kv_call *call)
     }
 }
 
-/* The newest call is retained whatever its size, just as one call of any size is always
- * admitted. */
+/* The newest call stays retained even if it alone exceeds the limit. Likewise, client_records()
+ * admits a call of any size if nothing else is in flight. */
 void kv_calls_limit_retained(struct client *client)
 {
     while (client->retained_bytes > client->holdback_bytes_max &&
@@ -557,8 +560,9 @@ void kv_calls_limit_retained(struct client *client)
             client, KHO_CONTAINER_OF(client->retained.next, struct kv_call, retained_link));
 }
 
-/* Returns why the key op missed its deadline: the error of a replica that admitted no connection,
- * or KHO_EDEADLINE. */
+/* Returns the status for a key op that missed its deadline. If it was waiting for a node that
+ * refused the connection because of overload, that is the node's error. Otherwise it is
+ * KHO_EDEADLINE. */
 static int kv_call_late_cause(const struct key_op *key_op)
 {
     if (key_op->replica_ops == NULL || key_op->phase < KEY_OP_QUERY ||
@@ -574,7 +578,9 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
 {
     struct kv_call *call = KHO_CONTAINER_OF(base, struct kv_call, call);
     if (!call->resolved && now.mono_ns < base->deadline_ns) {
-        /* Keep waiting for slow nodes, except for the last outstanding node of a map refresh. */
+        /* The call waits for a map that has its collection. Without any map, it waits while some
+         * seed is usable. During a map refresh, it waits for slow nodes unless only one response is
+         * outstanding. */
         bool has_map = client_has_map(client);
         if (has_map ? client->refreshing > 1 : !routing_seeds_unusable(client))
             call_timer_set(client, base, kho_min(base->deadline_ns, now.mono_ns + KV_CALL_POLL_NS));

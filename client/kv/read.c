@@ -9,11 +9,14 @@
  *
  * If the replicas disagree, the highest version is written back (read repair) before it is
  * returned. R - Q + 1 replicas must have it, so that every later quorum includes one of them.
- * Otherwise reads would not be monotonic. A write-back carries the purge generation that its target
- * reported before the source was read (R7). If the first requests were all sent together, the
- * source is probed once more to establish that order. A version names one value (R6), so confirming
- * the version is as good as reading the record again. A source that is read later was queried after
- * the others had responded, so a key that is constantly overwritten takes no longer to read.
+ * Otherwise reads would not be monotonic.
+ *
+ * A write-back must carry a purge generation that its target reported before the source was read
+ * (R7). The first requests are sent together, so their responses do not establish that order. The
+ * client therefore probes the source again after the target has responded, to confirm the version.
+ * A version names one value (R6), so that is as good as reading the record again. A READ that is
+ * sent after the targets have responded needs no confirmation. A key that is constantly overwritten
+ * therefore takes no longer to read.
  *
  * If a replica cannot supply the value (it is corrupt, truncated or of another key), another source
  * is tried. If none is left, the read ends with KHO_EDAMAGED. A slow source is hedged (hedge.c). If
@@ -27,7 +30,7 @@
 
 struct reader_view {
     struct version highest;
-    /* Replicas that responded and are not suspect; all that responded. */
+    /* `responded` has the replicas that responded, and `votes` has those that are not suspect. */
     replica_mask_t votes, responded;
     replica_mask_t open; /* replicas that may still respond */
     /* Replicas that reported the highest version or acknowledged its write-back. */
@@ -98,8 +101,9 @@ static void reader_note_purge_generation(struct replica_op *replica_op, uint64_t
     }
 }
 
-/* Returns the replicas to which `version` may be written back: those that reported their purge
- * generation before a request was sent that found this version. */
+/* Returns the replicas to which `version` may be written back. A replica qualifies if it had
+ * already reported its purge generation when the client sent some request whose response showed
+ * `version`. */
 static replica_mask_t reader_write_back_targets(const struct key_op *key_op, struct version version)
 {
     replica_mask_t before = 0;
@@ -123,10 +127,10 @@ static bool reader_session_healthy(const struct client *client, const struct ses
             now.mono_ns - session->waiting_since_ns < client->hedge_ns);
 }
 
-/* Returns the replica's position in the order of preference. Replicas in the client's zone come
- * first, and the first choice rotates among equals. The reads of one step, and neighbouring keys of
- * one call, have the same first choice if they have the same replicas. This needs few frames, and
- * only one node decompresses each block. */
+/* Returns the replica's rank as a source; the lowest is preferred. Replicas in the client's zone
+ * come first, and client->read_rotation breaks ties. Up to READER_RUN consecutive reads of one step
+ * have the same first choice if they have the same replicas. They then share frames, and only one
+ * node has to decompress a block that holds neighbouring keys. */
 static uint32_t reader_rank(const struct client *client, const struct replica_op *replica_op)
 {
     const struct key_op *key_op = replica_op->key_op;
@@ -162,7 +166,8 @@ static bool reader_unqueried(const struct replica_op *replica_op)
 
 /* Chooses a replica to READ from, or returns NULL. The replica must not have a READ outstanding,
  * and must have version `highest` unless that is NULL. If `healthy` is set, its session must be
- * healthy. It is preferably not slow, and not yet queried, so that its response adds a vote. */
+ * healthy. Replicas that are not slow are preferred. So are replicas that have not been queried
+ * yet, because their response adds a vote. */
 static struct replica_op *reader_source(const struct client *client, const struct key_op *key_op,
                                         const struct version *highest, bool healthy,
                                         struct kho_now now)
@@ -239,8 +244,9 @@ static bool reader_next(const struct client *client, const struct key_op *key_op
     return true;
 }
 
-/* Probes as many replicas as must agree, in order of preference. It probes all of them if hedging
- * is disabled, or if some replica is not healthy, so that its recovery is noticed. */
+/* Probes replicas in order of preference, until enough votes are expected (reader_enough()). It
+ * probes all replicas if hedging is disabled. It also does so if some replica is not healthy, so
+ * that the client notices when that replica recovers. */
 static void reader_probe_quorum(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     uint32_t enough = reader_enough(key_op->call);
@@ -494,8 +500,9 @@ void reader_advance(struct client *client, struct key_op *key_op, struct kho_now
         key_op_end_read(client, key_op, KHO_ENOTFOUND);
         return;
     }
-    /* The replica that supplied the record has since been found damaged, so its version has no
-     * vote. */
+    /* The record that the read holds can be newer than every reported version. This happens if the
+     * replica that supplied it has since been found damaged. No vote supports that record, so
+     * discard it. */
     if (key_op->have_record && version_compare(key_op->version, view.highest) > 0)
         key_op->have_record = false;
     bool have = key_op->have_record && (version_compare(key_op->version, view.highest) == 0 ||
@@ -507,7 +514,8 @@ void reader_advance(struct client *client, struct key_op *key_op, struct kho_now
     }
     bool agreed = placements_have(key_op->placements, view.have, need);
     if (!agreed && !key_op->want_value && !view.tombstone) {
-        /* A stat that must write back needs the value after all. */
+        /* A stat requests only the header. It must now write the record back, so it needs the value
+         * too. */
         key_op->want_value = true;
         key_op->have_record = false;
         have = false;

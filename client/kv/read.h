@@ -10,9 +10,10 @@ void reader_advance(struct client *client, struct key_op *key_op, struct kho_now
 void reader_probe_response(struct client *client, struct replica_op *replica_op,
                            const struct wire_probe_response *response, bool suspect,
                            struct kho_now now);
-/* Handles the response to a READ. `record` is NULL if the response has none. A nonzero `status`
- * means that the replica cannot supply it. If the value is needed, it is in the call's memory and
- * its content hash has been checked. For a get, `raw` is the uncompressed value. */
+/* Handles the response to a READ. A nonzero `status` means that the replica cannot supply the
+ * record. `record` is NULL if the response has none. If the read needs the value, the caller has
+ * copied it into the call's memory and checked its content hash. For a get, `raw` is the
+ * uncompressed value. */
 void reader_read_response(struct client *client, struct replica_op *replica_op, int status,
                           bool suspect, const struct wire_read_response *response,
                           const struct record *record, const uint8_t *raw, struct kho_now now);
@@ -21,7 +22,7 @@ void reader_write_back_response(struct client *client, struct replica_op *replic
 /* Notes that the replica chosen to supply the record cannot do so now, for example because its
  * connection broke. */
 void reader_source_lost(struct client *client, struct replica_op *replica_op, struct kho_now now);
-/* Returns true if the value of this version is worth keeping. */
+/* Returns true if the read has no record yet, or only one that is older than `version`. */
 bool reader_wants(const struct key_op *key_op, struct version version);
 /* Probes every replica that has not been queried yet. */
 void reader_probe_all(struct client *client, struct key_op *key_op, struct kho_now now);

@@ -41,8 +41,9 @@ static bool replica_op_writes(const struct replica_op *replica_op)
     return replica_op->kind == REPLICA_OP_WRITE || replica_op->kind == REPLICA_OP_WRITE_BACK;
 }
 
-/* Passes on the response to a write. A write-back is either a read repair or a write that was sent
- * again. */
+/* Passes the response to a WRITE or a write-back to its key op. The call's verb selects the
+ * handler, because a write-back is either a read repair or a write that was resent after
+ * KHO_ETOOFAR. */
 static void replica_op_write_response(struct client *client, struct replica_op *replica_op,
                                       int status, struct kho_now now)
 {
@@ -194,8 +195,9 @@ static void replica_op_failed(struct client *client, struct replica_op *replica_
 {
     static const struct wire_probe_response no_vote = {.state = WIRE_UNKNOWN};
     if (replica_op_status_is_transient(status)) {
-        /* A frame that is refused as a whole was not executed. A broken connection leaves that
-         * uncertain, and so does a map that became current after the node accepted the write
+        /* If the node refused the whole frame, it did not execute the write. That is not certain if
+         * the connection broke or the response ended early (status 0). Nor is it certain after
+         * KHO_EEPOCHOLD, because the node may have accepted the write before its epoch changed
          * (R5). */
         bool refused = status != KHO_EUNAVAILABLE && status != KHO_EEPOCHOLD && status != 0;
         if (replica_op_writes(replica_op) && refused && !replica_op->sent_twice)
@@ -310,9 +312,9 @@ static bool request_frame_record_fits(const struct key_op *key_op, const struct 
            memcmp(record->key, key_op->key, key_op->key_len) == 0;
 }
 
-/* Checks a record's value against its content hash, and decompresses it if a get needs it. *ret_raw
- * then points into the call's memory, or to the record's own bytes. Returns 0, KHO_ECHECKSUM or
- * -ENOMEM. */
+/* Checks a record's value against its content hash. If the value is compressed, `wanted` is set and
+ * the call is a get, it decompresses the value into the call's memory and points *ret_raw there.
+ * Otherwise *ret_raw points to the record's own bytes. Returns 0, KHO_ECHECKSUM or -ENOMEM. */
 static int request_frame_value(struct client *client, const struct key_op *key_op,
                                const struct record *record, bool wanted, const uint8_t **ret_raw)
 {
@@ -419,7 +421,7 @@ static bool request_frame_large_begin(struct client *client, struct request_fram
     if (!request_frame_record_fits(replica_op->key_op, record))
         frame->large_status = KHO_ECOLLISION;
     else if (!replica_op->key_op->want_value)
-        return false; /* only the header was requested */
+        return false; /* a protocol error, because only the header was requested */
     else
         frame->large_bytes =
             kv_call_allocate_value(client, replica_op->key_op->call, record->stored_len);

@@ -50,9 +50,10 @@ struct replica_op {
     bool stale : 1;        /* refused as KHO_ESTALE */
     bool maybe_stored : 1; /* the write was sent and not definitely refused */
     bool sent_twice : 1;   /* an earlier send of the write may have been stored */
-    /* For reads: the replicas whose purge generation was known when the latest request was sent,
-     * and when the request behind the latest response was sent. The latter may get a write-back of
-     * the version in that response (R7). */
+    /* For reads (R7). `known_at_request` has the replicas whose purge generation was known when the
+     * latest request to this replica was sent. When the response arrives, it is copied to
+     * `known_for_response`. Only those replicas may get a write-back of the version in that
+     * response. */
     replica_mask_t known_at_request, known_for_response;
     struct version version;
     uint64_t purge_generation;
@@ -75,7 +76,7 @@ struct key_op {
     uint32_t index;
     uint32_t partition;
     struct replica_op *replica_ops;
-    /* The block in which the record is compressed with its current version, or NULL. */
+    /* The write block that holds this record with its current version, or NULL. */
     struct write_block *write_block;
     const uint8_t *key;
     /* The value to write, or the value that was read, in the encoding given by `codec`. */
@@ -88,7 +89,8 @@ struct key_op {
     uint8_t phase;
     uint8_t replica_count; /* replicas of either placement */
     struct placements placements;
-    /* Version query: replicas that responded and are not suspect; all that responded. */
+    /* Version query: `responded` has the replicas that responded, and `votes` has those that are
+     * not suspect. */
     replica_mask_t votes, responded;
     replica_mask_t acks;
     bool queue_head : 1; /* at the front of its key queue */
@@ -104,12 +106,12 @@ struct key_op {
     bool retained : 1;    /* ended, but some replica ops are still outstanding */
     bool standalone : 1;  /* write: the record is not sent in a write block */
     uint8_t source;       /* read: index of the replica that is probed to confirm */
-    int refusal;          /* the latest refusal, except that KHO_ECONFLICT stays */
+    int refusal;          /* the latest refusal, but KHO_ECONFLICT is never overwritten */
     struct key_hash hash;
     struct kho_id content;
     struct version version;
-    /* The highest version that the query found, starting from that of the previous write in the key
-     * queue. */
+    /* The highest version that the version query has found. Its initial value is the version of the
+     * previous write in the key queue. */
     struct version highest;
     uint64_t watermark;
     uint64_t lowest_wall_ms;
@@ -130,7 +132,7 @@ struct kv_call {
     uint32_t count;
     uint32_t ended;
     uint32_t retained; /* key ops that continue in the background */
-    uint32_t width;    /* most replica ops per key op */
+    uint32_t width;    /* replica ops allocated per key op */
     bool delivered;
     bool all_ended;
     bool resolved;  /* the collection was found and the keys are hashed */
@@ -170,7 +172,7 @@ struct request_frame {
     int large_status; /* 0, or why the value is unusable */
     struct replica_op *large_replica_op;
     struct wire_read_response large_response;
-    struct record large;  /* its key is NULL, having been compared already */
+    struct record large;  /* its key pointer is NULL, because the key was checked on arrival */
     uint8_t *large_bytes; /* in the call's memory */
     uint32_t large_got;
     struct replica_op *replica_ops[]; /* an entry is NULL once it is detached */

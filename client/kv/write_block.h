@@ -13,14 +13,16 @@
 
 #include "client/kv/types.h"
 
-/* Limits of a compression batch: the bytes of records compressed at a time, which takes 150 to 300
- * µs. Each batch is sent before the next is compressed, so that the client, the nodes and the disks
- * work in parallel. Otherwise calls that ended together would stay together, and each of the three
- * would wait for the other two. If records for several replica sets are interleaved, one batch may
- * be started for each set. */
+/* A compression batch is the records that the client compresses at one time, which takes 150 to 300
+ * µs. These are the limits of its size in bytes.
+ *
+ * Each batch is sent before the next is compressed, so that the client, the nodes and the disks
+ * work as a pipeline. Without batches, calls that end together would be resubmitted and sent
+ * together, and each of the three stages would wait for the other two. If records for several
+ * replica sets are interleaved, one batch may be started for each set. */
 enum { COMPRESSION_BATCH_MIN = 96 << 10, COMPRESSION_BATCH_MAX = 192 << 10 };
 /* Returns the size of a compression batch. Larger batches cost the nodes fewer steps and commits,
- * but three must be in flight for the work to overlap. */
+ * but three batches must be in flight to keep the three stages of the pipeline busy. */
 static inline uint32_t write_block_batch_bytes(const struct client *client)
 {
     uint64_t third = client->inflight_bytes / 3;
@@ -36,10 +38,11 @@ struct write_block {
     uint8_t *stored;
 };
 
-/* Compresses up to one compression batch of the writes that wait on the session into write blocks,
- * starting at the first write. It makes no block of records that are too few, already in a block,
- * or compress too little. Returns false, without examining the queue, if the first write cannot
- * join a new block. */
+/* Builds write blocks from the writes that wait on the session, starting at the first and using at
+ * most one compression batch. It skips records that are already in a block. It builds no block if
+ * the records are too few or compress too little. Returns false, without examining the rest of the
+ * queue, if the first write cannot join a new block. Otherwise returns true, even if no block was
+ * built. */
 bool write_block_make(struct client *client, struct session *session);
 /* Returns true if the first waiting write belongs to a write block that can be sent whole. */
 bool write_block_waits(const struct session *session);

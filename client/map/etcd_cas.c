@@ -22,13 +22,14 @@ enum etcd_cas_verdict etcd_cas_evaluate(enum etcd_cas_goal goal, bool seize,
             return !in_etcd || seize ? ETCD_CAS_SWAP_CURRENT : ETCD_CAS_REFUSE;
         return goal == ETCD_CAS_COMMIT && seize ? ETCD_CAS_SWAP_NEXT : ETCD_CAS_REFUSE;
     }
-    /* A node is the authority. etcd holds a placeholder, or the result of a handover that this
-     * client has not seen. */
+    /* Our map names a node as the authority. etcd then holds either a placeholder, or a map from
+     * after a handover that this client has not seen. */
     if (!in_etcd) {
         if (goal != ETCD_CAS_STAGE)
             return ETCD_CAS_REFUSE;
-        /* If etcd is the authority in an older stored map, a node handed over to etcd and was then
-         * lost, together with every node that knew. */
+        /* The stored map may name etcd as the authority without being newer than ours. In that case
+         * a node handed over to etcd and was later lost, together with every node that knew of the
+         * handover. Only `seize` overwrites such a map. */
         return !map_in_etcd(stored)             ? ETCD_CAS_DONE
                : stored->epoch > current->epoch ? ETCD_CAS_INSTALL
                : seize                          ? ETCD_CAS_SWAP_CURRENT
@@ -100,8 +101,8 @@ static void etcd_cas_install(struct client *client, struct etcd_cas *cas,
     int rc = adopt ? routing_map_adopt(client, report->value, report->len, now)
                    : routing_map_install(client, report->value, report->len, now);
     if (rc > 0)
-        client->undistributed_epoch = client->map.epoch; /* only etcd may have this map */
-    if (cas->running) /* installing the map may have stopped the owner */
+        client->undistributed_epoch = client->map.epoch; /* the nodes may not have this map yet */
+    if (cas->running) /* while the map was installed, the owner may have stopped the exchange */
         etcd_cas_end(client, cas, rc < 0 ? rc : KHO_EEPOCHOLD, now);
 }
 

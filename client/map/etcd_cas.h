@@ -1,24 +1,25 @@
 /* etcd_cas.h: commits a map in etcd with GET and SWAP, and has the rules for evaluating the map
- * that etcd holds.
+ * that etcd holds. One such sequence of GETs and SWAPs is called an exchange.
  *
- * The current map names the map authority (map.h). These rules ensure that there are never two
- * authorities:
+ * The current map names the map authority (map.h). A handover moves the authority from a node to
+ * etcd, or back. These rules ensure that there are never two authorities:
  *
- * - An authority node commits the map that hands over to etcd, whose epoch is `etcd_since`. That
- *   map forbids the node to commit a later one. Every client that has it as its current map knows
- *   it completely.
- * - Before the handover, a placeholder is stored under the key (ETCD_CAS_STAGE). It is a map in
- *   which etcd is not the authority. If the key is missing later, etcd has therefore lost data.
- * - The first client to arrive replaces the placeholder with the handover map, even if the admin
- *   who made it has died. Nothing is committed in etcd before that.
- * - From then on, a map is committed when it has been swapped for the map from which it was made.
+ * - The authority node commits the handover map, which names etcd as the authority and has the
+ *   epoch `etcd_since`. That map forbids the node to commit a later one. Every client whose current
+ *   map is the handover map has all of its bytes, and so can store it in etcd.
+ * - Before the handover, a placeholder is stored under the etcd key (ETCD_CAS_STAGE). It is a map
+ *   in which etcd is not the authority. If the key is missing later, etcd has therefore lost data.
+ * - The first client that finds the placeholder replaces it with the handover map, even if the
+ *   admin who made that map has died. Nothing is committed in etcd before that.
+ * - From then on, a map is committed when a SWAP has stored it in place of the map from which it
+ *   was derived.
  * - The map that hands authority back to a node is committed in the same way. It stays under the
  *   key as the placeholder for the next handover.
  *
- * If etcd holds a newer map, the client installs it. If etcd holds an older map than the nodes, it
- * was restored from a backup. If the map names another etcd id, the client is using the wrong etcd.
- * Both cases fail with KHO_EETCDMAP, unless an admin declares etcd's contents permanently lost
- * (`seize`). */
+ * If etcd holds a newer map, the client installs it. If etcd holds an older map than the nodes,
+ * etcd was restored from a backup. If the current map names another etcd id, the client is using
+ * the wrong etcd. These last two cases fail with KHO_EETCDMAP, unless `seize` is set, by which an
+ * admin declares etcd's contents permanently lost. */
 #ifndef KHO_CLIENT_MAP_ETCD_CAS_H
 #define KHO_CLIENT_MAP_ETCD_CAS_H
 
@@ -54,7 +55,7 @@ struct etcd_cas {
 
     /* Private to etcd_cas.c. */
     struct etcd_op *op;
-    uint64_t epoch, hash; /* of the map that was current at the start */
+    uint64_t epoch, hash; /* identify the map that was current when the exchange started */
     bool running;
     bool final_swap; /* the swap in flight completes the exchange */
 };
@@ -70,7 +71,8 @@ enum etcd_cas_verdict {
     ETCD_CAS_SWAP_NEXT = 1, /* store `next` in etcd */
     ETCD_CAS_SWAP_CURRENT,  /* store the current map in etcd */
     ETCD_CAS_INSTALL,       /* etcd's map is newer, so install it */
-    ETCD_CAS_ADOPT,         /* etcd has another map of our epoch, and that is the committed one */
+    /* etcd's map has our epoch but differs; it is the committed one, so adopt it. */
+    ETCD_CAS_ADOPT,
     ETCD_CAS_DONE,
     ETCD_CAS_REFUSE
 };

@@ -65,8 +65,9 @@ void etcd_watch_destroy(struct client *client)
     client_release(client, watch);
 }
 
-/* Returns true if this client still has to distribute the current map. That includes a map that
- * returns authority to a node: etcd committed it, and that node may not have it. */
+/* Returns true if this client still has to distribute the current map. That is also possible if the
+ * map names a node as the authority: etcd committed the handover to that node, which may not have
+ * the map yet. */
 static bool etcd_watch_must_distribute(const struct client *client)
 {
     return client_has_map(client) && client->undistributed_epoch == client->map.epoch;
@@ -195,7 +196,8 @@ void etcd_watch_tick(struct client *client, struct kho_now now)
     if (watch->bytes == NULL && etcd_watch_must_distribute(client)) {
         etcd_watch_keep(client, watch, client->map.bytes, client->map.length, now);
         if (watch->bytes == NULL)
-            client->undistributed_epoch = 0; /* left to the next repair or map update */
+            /* Out of memory; the next repair or map update distributes it. */
+            client->undistributed_epoch = 0;
     }
     if (now.mono_ns >= watch->push_ns)
         etcd_watch_push(client, watch, now);

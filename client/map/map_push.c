@@ -21,9 +21,10 @@ void map_push_stop(struct client *client, struct map_push *push)
 static int map_push_send(struct client *client, struct map_push *push, uint32_t index, bool probe,
                          struct kho_now now);
 
-/* Sends a forced map to its authority once that node completes a majority. Nodes whose data
- * directory was reinitialised have no vote. If there is no majority in the end, an empty PROBE
- * checks whether the authority already holds the map. */
+/* Sends a forced map to the authority from which it was withheld, once the holders and that node
+ * together are a majority. Nodes whose data directory was reinitialised are not counted. If all
+ * other requests have ended without such a majority, it sends an empty PROBE instead, to check
+ * whether the authority already holds the map. */
 static void map_push_send_withheld(struct client *client, struct map_push *push, struct kho_now now)
 {
     uint32_t authority = (uint32_t)push->withheld, voters = push->target_count;
@@ -44,8 +45,9 @@ static void map_push_send_withheld(struct client *client, struct map_push *push,
         push->error = rc;
 }
 
-/* A node that lags by very many epochs accepts only a relayed map. Returns true if the map is
- * marked as committed and has been sent to the node again as a relayed map. */
+/* A node that lags by very many epochs refuses an ordinary push with KHO_EMAPLIMIT, and accepts
+ * only a relayed map. If the map is marked as committed, this sends it again with KHO_PUSH_RELAY.
+ * Returns true if it did. */
 static bool map_push_resend_relayed(struct client *client, struct map_push_node *node,
                                     struct kho_now now)
 {
@@ -135,7 +137,8 @@ int map_push_start(struct client *client, struct map_push *push, const struct ma
     memcpy(push->body + WIRE_MAP_PUSH_HEADER, map->bytes, map->length);
     push->body[16] = push->relay_to != NULL ? KHO_PUSH_RELAY : 0;
     push->node_count = current->node_count;
-    /* A relay and a forced update in progress apply this rule themselves. */
+    /* Withhold a forced map from its authority (map_push.h). A relay, and a forced update that
+     * passes `later`, apply that rule themselves. */
     bool withhold = map_is_forced(map) && map->epoch == current->epoch && current->node_count > 1 &&
                     !push->committed && push->relay_to == NULL && later < 0;
     push->withheld = withhold ? current->authority : -1;

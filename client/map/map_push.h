@@ -11,7 +11,7 @@ struct map_push_node {
     struct map_push *push;
     struct request request;
     bool sent, ended;
-    bool resent; /* the map was sent a second time, as a relayed map */
+    bool resent; /* the map was sent again with KHO_PUSH_RELAY, after KHO_EMAPLIMIT */
     int status;  /* valid once `ended` is set */
 };
 
@@ -25,7 +25,7 @@ struct map_push {
      * returns true. */
     bool (*relay_to)(struct client *client, const struct map *map, uint32_t node,
                      struct kho_now now);
-    bool committed; /* the owner knows that the map is committed, even if it is forced */
+    bool committed; /* the owner knows that the map is committed, so it is withheld from no node */
 
     struct map_push_node *nodes; /* indexed like the nodes of the current map */
     uint32_t node_count;
@@ -34,19 +34,31 @@ struct map_push {
     uint32_t holders;      /* how many of those have stored the map durably */
     uint64_t epoch;        /* epoch of the pushed map */
     int error;             /* the first failure */
-    /* Index of a forced map's authority while that node must not get the map, or -1. */
+    /* The index of the authority while a forced map is withheld from it (map_push_start()), or
+     * -1. */
     int withheld;
 
     uint8_t *body; /* the MAP_PUSH body: a header, then the map */
     uint32_t body_len;
 };
 
-/* Sends a copy of `map` to every node of the current map that is not out, except the nodes `except`
- * and `later` (-1 for none). A node that already has the map responds at once. The shard that
- * receives a map passes it to the other shards of its node.
+/* Sends a copy of `map` to every node of the current map whose state is not MAP_NODE_OUT. A node
+ * that already has the map responds at once. The shard that receives a map passes it to the other
+ * shards of its node. Returns 0, or -ENOMEM if nothing was started.
  *
- * The authority of a forced map gets it only when that completes a majority, because that node
- * commits further changes from then on (R5). Returns 0, or -ENOMEM if nothing was started. */
+ * `except` and `later` are each a node index or -1. This push skips both nodes, and counts neither
+ * in `target_count`:
+ *
+ * - `except` is a node that is not to get the map at all: the old authority, which has lost its
+ *   map.
+ * - `later` is the new authority, to which the caller itself sends the map afterwards. Setting it
+ *   turns off the rule below.
+ *
+ * A forced map is one that is distributed before it is committed, because no authority was left to
+ * commit it (map_update.c). The authority that it names starts to commit further changes as soon as
+ * it has the map (R5). If the current map is forced, the push therefore withholds it from that node
+ * until the holders and that node together are a majority. This does not apply if `committed` or
+ * `relay_to` is set. */
 int map_push_start(struct client *client, struct map_push *push, const struct map *map, int except,
                    int later, struct kho_now now);
 /* Drops the requests in flight and frees the push's memory. A zeroed struct is allowed. */

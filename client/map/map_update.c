@@ -1,44 +1,48 @@
 /* map_update.c: owns one update of the cluster map, from the edit to its distribution.
  *
  * The edit derives the next map, with the next epoch, from the current one. In the COMMIT phase,
- * that proposal goes to the map authority, which accepts it only in exchange for the map from which
- * it was derived. If two admins race, the loser receives the winner's map with KHO_EEPOCHOLD and
- * edits again. In the DISTRIBUTE phase, the map is current in this client and is pushed to all
- * nodes. The update is complete when a majority has this map or a successor of it, and the other
- * nodes have had a grace period. If etcd is the authority (map.h), COMMIT is an exchange with etcd
- * (etcd_cas.h), and the rest of this comment does not apply.
+ * that proposal goes to the map authority, which accepts it only if it still holds the map from
+ * which the proposal was derived (compare-and-swap). If two admins race, the loser receives the
+ * winner's map with KHO_EEPOCHOLD and edits again. In the DISTRIBUTE phase, the map is current in
+ * this client and is pushed to all nodes. The update is complete when a majority has this map or a
+ * successor of it, and the other nodes have had a grace period. If etcd is the authority (map.h),
+ * COMMIT is an exchange with etcd (etcd_cas.h), and the rest of this comment does not apply.
  *
  * If the authority is unreachable or its response is lost, the same proposal is sent again after a
  * pause, at most until the deadline. An authority that has already accepted it confirms that, or
  * responds with a newer map. An authority with an older map than ours is sent our map first.
  *
  * If the authority has lost its map because its data directory was reinitialised, no
- * compare-and-swap is possible. `lost_authority` then names that node, the edit chooses a new
- * authority, and the map is forced (map.h):
+ * compare-and-swap is possible. `lost_authority` then names that node, and the edit chooses a new
+ * authority. The map is then forced: it is sent to the nodes before it is committed, and becomes
+ * committed by reaching a majority of them. The phases are:
  *
  * - GATHER requests the maps of all other nodes.
- * - SPREAD pushes the proposal to all nodes except the new authority. It succeeds if the holders
- *   and the new authority together are a majority.
+ * - SPREAD pushes the proposal to all nodes except the new authority. It succeeds if the nodes that
+ *   stored it (the holders) and the new authority together are a majority.
  * - HAND_OVER gives the map to the new authority, which can commit further maps only from then on.
- * - The new authority commits one more epoch, which seals the forced map. That map is marked as
- *   committed. It also replaces any other map with the forced map's epoch that the old authority or
- *   another admin left behind.
+ * - The new authority commits one more epoch, which is called sealing the forced map. Unlike the
+ *   forced map, this next map is marked as committed (map.h). It also replaces any other map with
+ *   the forced map's epoch that the old authority or another admin left behind.
  *
  * Two admins who force a map at the same time may each reach some nodes, and a node refuses a
  * second map of the same epoch. At most one of the maps reaches a majority, so at most one is
  * committed, and possibly neither. Reinitialised nodes are not counted, because they hold no map.
  * Nor are nodes that an admin declares lost (`lost`).
  *
- * The update also goes to GATHER if the authority holds another map of our epoch (KHO_EMAP). A map
- * may be committed if its holders and the silent nodes together are a majority. If that is true
- * only of the other map, the client adopts it. If it is true of neither, or only of ours, a map
- * with a higher epoch is spread. If it is true of both, the update waits for the silent nodes. */
+ * The update also goes to GATHER if the authority holds a different map with our epoch (KHO_EMAP).
+ * Either map may already be committed if its holders and the nodes that did not respond together
+ * are a majority. The next action depends on which maps meet that condition:
+ *
+ * - Only the other map: the client adopts it.
+ * - Only ours, or neither: the client spreads a map with a higher epoch.
+ * - Both: the update waits for the nodes that did not respond. */
 #include "client/map/map_update.h"
 
 #include "client/map/relay.h"
 
 #define MAP_UPDATE_TRIES 16u
-/* Attempts while the authority has an unexpected incarnation. */
+/* The most attempts if the node at the authority's address has an unexpected incarnation. */
 #define MAP_UPDATE_INCARNATION_TRIES 5u
 #define MAP_UPDATE_PAUSE_NS          (200 * CLIENT_MS_NS)
 #define MAP_UPDATE_REQUEST_NS        (3000 * CLIENT_MS_NS)
@@ -330,12 +334,15 @@ static bool map_update_node_lost(struct client *client, const struct map_update 
     return (int)index == update->lost_authority || names_have(update->lost, node.name);
 }
 
-/* Returns true if the current map is a successor of the pushed map, and so contains the change.
- * Each map replaces the one it was derived from as long as one authority commits them (R5). That is
- * not certain if the authority has changed, because a regular handover looks the same as a forced
- * one. Nor is it certain if nodes hold two maps of one epoch. A change that the edit found already
- * made is older, and may have been undone. */
-static bool map_update_followed(const struct client *client, const struct map_update *update)
+/* Returns true if the current map is certainly a successor of the pushed map, and so contains the
+ * change. While one authority commits all maps, each is derived from the one before (R5). It
+ * returns false in these uncertain cases:
+ *
+ * - The authority has changed. A regular handover cannot be told from a forced one.
+ * - Nodes hold two different maps of one epoch.
+ * - The edit returned -EALREADY. The change was then made by an earlier update, and a newer map may
+ *   have undone it. */
+static bool map_update_has_successor(const struct client *client, const struct map_update *update)
 {
     const struct map_push *push = &update->push;
     const struct map *next = &client->map;
@@ -365,7 +372,7 @@ static void map_update_distribute_responded(struct client *client, struct map_pu
                                             struct kho_now now)
 {
     struct map_update *update = push->owner;
-    bool followed = map_update_followed(client, update);
+    bool followed = map_update_has_successor(client, update);
     bool newer = client->map.epoch > push->epoch || map_push_has_status(push, KHO_EEPOCHOLD);
     uint32_t has = push->holders;
     for (uint32_t i = 0; followed && i < push->node_count; i++)
@@ -398,7 +405,9 @@ static void map_update_distribute(struct client *client, struct map_update *upda
     client->undistributed_epoch = client->map.epoch;
     update->push.deadline_ns = update->deadline_ns;
     update->push.callback = map_update_distribute_responded;
-    /* Nodes that the admin declares lost do not count towards the majority. */
+    /* With `committed`, the push does not withhold a forced map from its authority. That is also
+     * needed if the admin has declared nodes lost, because the push would count those nodes when it
+     * looks for a majority. */
     update->push.committed = map_update_is_current(client, update) || update->lost != NULL;
     update->push.owner = update;
     map_update_wake_at(client, update, update->deadline_ns);
@@ -474,7 +483,8 @@ static void map_update_handed_over(struct client *client, struct request *reques
     update->in_flight = false;
     if (status != 0)
         map_update_retry(client, update, status, now);
-    else if (update->map_conflict) /* the map is already newer than both conflicting maps */
+    /* No seal is needed: the map is newer than both conflicting maps. */
+    else if (update->map_conflict)
         map_update_committed(client, update, now);
     else
         map_update_seal(client, update, now);
@@ -700,8 +710,8 @@ static void map_update_catch_up_responded(struct client *client, struct map_push
                                           struct kho_now now)
 {
     struct map_update *update = push->owner;
-    /* Only the authority's result matters. Another node that fails may be the very subject of the
-     * update. */
+    /* Only the authority's result matters. Another node may well fail, for example if it is the
+     * node that the update removes. */
     if (push->waiting == 0)
         map_update_retry(client, update,
                          client->map.authority < push->node_count
@@ -796,8 +806,9 @@ static void map_update_retry(struct client *client, struct map_update *update, i
     case KHO_ENOTAUTHORITY:
         if (cause == KHO_ENOMAP && update->phase == MAP_UPDATE_COMMIT &&
             !relay_may_be_first(client, &client->map, now)) {
-            /* The authority has lost its files, and our map may not be the last one that it
-             * committed. */
+            /* The authority has no map, so it has lost its files. Our map may not be the last one
+             * that it committed, so do not push it yet. Connect to all nodes to learn their
+             * epochs. */
             for (uint32_t i = 0; i < client->endpoint_count; i++)
                 (void)routing_session(client, i, 0, now);
             update->authority_unreachable = true;
@@ -842,7 +853,8 @@ static void map_update_retry(struct client *client, struct map_update *update, i
         return;
     }
     if (++update->tries > MAP_UPDATE_TRIES) {
-        /* An update that only loses races continues until the deadline. */
+        /* An update that only loses races against other admins is exempt from MAP_UPDATE_TRIES, and
+         * continues until the deadline. */
         if (cause != 0 && cause != KHO_EEPOCHOLD) {
             map_update_end(client, update,
                            update->authority_unreachable ? KHO_EAUTHORITYUNREACHABLE : cause, now);
@@ -868,14 +880,17 @@ static int map_update_try(struct client *client, struct map_update *update, stru
         map_update_distribute(client, update, now);
         return 0;
     }
-    /* One node has the proposal, which does not prove that it is committed. */
+    /* The forced proposal is current because some node has it. That does not prove that it is
+     * committed, so count its holders again. */
     if (map_update_is_current(client, update))
         return map_update_gather(client, update, now);
     /* If the proposal was derived from the map that is still current, the same bytes are sent
      * again, so that an authority that has already accepted them recognises them. */
     bool same = update->body != NULL && kho_load64(update->body) == client->map.epoch &&
                 kho_load64(update->body + 8) == client->map.hash;
-    if (same) { /* a map that is marked as committed must never be spread before it is committed */
+    /* Rebuild the proposal if the update has changed between regular and forced. A regular proposal
+     * is marked as committed, so it must never be spread before it is committed. */
+    if (same) {
         struct map proposal = map_update_proposal(update);
         same = map_is_forced(&proposal) == map_update_needs_force(client, update);
     }
@@ -927,7 +942,7 @@ void map_update_tick(struct client *client, struct map_update *update, struct kh
                                                        : KHO_EDEADLINE,
                        now);
     } else if (update->phase == MAP_UPDATE_DISTRIBUTE && update->busy) {
-        if (client->map.epoch > update->push.epoch && !map_update_followed(client, update))
+        if (client->map.epoch > update->push.epoch && !map_update_has_successor(client, update))
             map_update_recheck(client, update, now);
         else
             map_update_distribute(client, update, now);

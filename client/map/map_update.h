@@ -60,15 +60,16 @@ struct map_update {
     void *owner;
     uint64_t deadline_ns;
     int lost_authority; /* index of the authority if it has lost its map, or -1 (map_update.c) */
-    const char *lost;   /* further permanently lost nodes, as names like "b,d", or NULL */
-    /* Commit in the configured etcd, even if the current map names another or etcd has lost data
-     * (etcd_cas.h). */
+    const char *lost;   /* names of other permanently lost nodes, such as "b,d", or NULL */
+    /* Commit in the configured etcd, even if the current map names another etcd cluster, or etcd
+     * has lost data (etcd_cas.h). */
     bool seize;
     /* An ad hoc connection (routing.h) to the authority if its address in the map is outdated, or
      * NULL. */
     struct endpoint *adhoc;
-    /* The update makes nodes discard records, so no node may see it before it is committed. If no
-     * authority can commit it, it ends with KHO_EMAP. */
+    /* The new map makes nodes discard records, so no node may see it before it is committed. The
+     * update is therefore not forced if it meets conflicting maps, and ends with KHO_EMAP
+     * instead. */
     bool discards;
 
     /* When the owner must call map_update_tick(), or CLIENT_NEVER. */
@@ -91,8 +92,9 @@ struct map_update {
     struct map_push push;
     bool majority; /* a majority has the map; the other nodes get a grace period */
     bool busy;     /* nodes were storing another client's push, so ours is repeated */
-    bool sealing;  /* the proposal only raises the epoch above a forced map */
-    /* The authority holds another map of our epoch, so the update must be forced. */
+    bool sealing;  /* the proposal only adds one epoch after a forced map, to seal it */
+    /* The authority holds a different map with our epoch, so it cannot commit the update. The
+     * update must be forced (map_update.c). */
     bool map_conflict;
     /* In the GATHER phase: one entry per node of the current map. */
     struct map_update_node *nodes;

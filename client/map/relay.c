@@ -4,9 +4,10 @@
  * the client knows and that may be relayed, and pushes it to the nodes that have recently reported
  * an older epoch. Nodes that have not reported recently are probed for their epoch instead.
  *
- * A map without evidence of commitment is left alone while every partition has a quorum without the
- * nodes that hold it. Otherwise the client finishes the interrupted forced update by the rule that
- * its admin had to follow: the new authority gets the map only when it completes a majority.
+ * A forced update (map_update.c) that was interrupted leaves a map on some nodes with no evidence
+ * that it is committed. That map is not relayed as long as the nodes on the older map form a quorum
+ * for every partition. Otherwise the client finishes the update by the rule that its admin had to
+ * follow: the new authority gets the map only when it and the holders together are a majority.
  *
  * A node may be busy, or unable to store the map. The pause after a push therefore doubles up to
  * RELAY_PAUSE_MAX_NS, and starts from the minimum when another map or node needs the relay. */
@@ -20,7 +21,7 @@
 #define RELAY_ROUND_NS     (200 * CLIENT_MS_NS)
 #define RELAY_PAUSE_MAX_NS (5000 * CLIENT_MS_NS)
 #define RELAY_RECENT_NS    (500 * CLIENT_MS_NS)  /* how long a reported epoch counts as recent */
-#define RELAY_SILENT_NS    (1200 * CLIENT_MS_NS) /* a busy node sends a heartbeat within this time */
+#define RELAY_SILENT_NS    (1200 * CLIENT_MS_NS) /* a busy node sends heartbeats more often */
 #define RELAY_PUSH_NS      (3000 * CLIENT_MS_NS)
 #define RELAY_DRAIN_NS     (200 * CLIENT_MS_NS) /* how long a closing client waits for responses */
 
@@ -69,7 +70,8 @@ uint64_t relay_deadline(const struct client *client)
 
 /* --- Evidence --------------------------------------------------------------------------------- */
 
-/* Returns the index in `map` of a node of the client's map, or -1 if `map` does not use it. */
+/* Translates `node`, an index in the client's current map, to that node's index in `map`. Returns
+ * -1 if `map` lacks the node or lists it as out. */
 static int relay_member(const struct client *client, const struct map *map, uint32_t node)
 {
     struct map_node member;
@@ -226,7 +228,9 @@ static enum relay_outcome relay_map(struct client *client, const struct map *map
         /* The decision needs the epochs of all nodes, so they get a few rounds to connect. */
         for (uint32_t i = 0; i < client->endpoint_count && !relay->draining; i++)
             (void)routing_session(client, i, 0, now);
-        /* If half of the nodes hold the map, the client has adopted it and will not go back. */
+        /* The client has adopted this map because at least half of the nodes hold it, and not
+         * because an admin call needed it. It will not return to the older map, so it relays this
+         * one even if no quorum is blocked. */
         bool adopted = map == &client->map && client->newest_wanted == 0;
         if (relay->rounds < 2 || KHO_MUTATION(forced_map_abandoned) ||
             (!adopted && !relay_quorum_is_blocked(client, map->epoch, now)))

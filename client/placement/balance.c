@@ -10,8 +10,8 @@ static bool lacks(const struct placement *p, uint32_t node)
     return p->load[node] < p->target[node];
 }
 
-/* Returns the node that should take cell `k` of this row from its overloaded holder, or
- * NO_INDEX. */
+/* Returns a node below its target that can receive cell `k` of the row `cells`, or NO_INDEX. The
+ * cell leaves its zone only if that zone is above its target. */
 static uint32_t taker_of(const struct placement *p, const uint16_t *cells, uint32_t k)
 {
     uint32_t zone = p->targets.zone[cells[k]];
@@ -61,8 +61,9 @@ static void cells_list(const struct placement *p, uint32_t *first, uint32_t *lis
     first[0] = 0;
 }
 
-/* Moves the node's excess cells to other nodes, and returns true if any moved. If `again` is set,
- * it considers only cells that have already moved. */
+/* Moves the node's excess cells to other nodes, and returns true if any moved. `list` has the
+ * indexes of the node's `count` cells. If `again` is set, it considers only cells that have already
+ * moved. */
 static bool give(struct placement *p, uint32_t node, const uint32_t *list, uint32_t count,
                  bool again)
 {
@@ -127,8 +128,10 @@ static int equalise_directly(struct placement *p)
 
 #define DETOUR_STEPS (UINT64_C(1) << 26) /* limit on the cells examined in total */
 
-/* Moves one cell from `from` to a third node, which gives a cell in another row to `to`. At least
- * `moved` of the two cells must have moved already. Returns false if there is no such pair. */
+/* Moves one cell from `from` to a third node, which gives a cell in another row to `to`. `moved` is
+ * 0, 1 or 2: at least that many of the two cells must have moved already, because moving those
+ * again is free. *steps is the remaining search budget. Returns false if it finds no such pair of
+ * cells. */
 static bool detour(struct placement *p, uint32_t from, uint32_t to, uint32_t moved, uint64_t *steps)
 {
     for (uint32_t i = 0; i < p->partitions; i++) {
@@ -145,7 +148,7 @@ static bool detour(struct placement *p, uint32_t from, uint32_t to, uint32_t mov
                 uint32_t third = get[c];
                 (*steps)--;
                 if (third == from || get == give || first + cell_moved(p, &get[c]) < moved ||
-                    !row_takes(p, get, c, to) || !row_takes(p, give, k, third))
+                    !row_allows(p, get, c, to) || !row_allows(p, give, k, third))
                     continue;
                 cell_set(p, &give[k], third);
                 cell_set(p, &get[c], to);
@@ -181,7 +184,7 @@ static bool chain_find(const struct placement *p, struct chain *chain, uint32_t 
                 continue;
             for (uint32_t n = 0; n<count && * steps> 0; n++) {
                 (*steps)--;
-                if (chain->from[n] != NO_INDEX || !row_takes(p, cells, k, n))
+                if (chain->from[n] != NO_INDEX || !row_allows(p, cells, k, n))
                     continue;
                 chain->from[n] = at;
                 chain->cell[n] = chain->list[i];
@@ -199,7 +202,7 @@ static bool chain_move(struct placement *p, const struct chain *chain, uint32_t 
     while (to != from) {
         uint32_t k = chain->cell[to] % p->width;
         uint16_t *cells = p->table + (chain->cell[to] - k);
-        if (cells[k] != chain->from[to] || !row_takes(p, cells, k, to))
+        if (cells[k] != chain->from[to] || !row_allows(p, cells, k, to))
             return false;
         cell_set(p, &cells[k], to);
         to = chain->from[to];

@@ -8,12 +8,13 @@
  * minimum-cost flows, M. Klein, 1967). Cycles are found with the Bellman-Ford algorithm in a graph
  * of the nodes. An edge stands for the cheapest cell that one node could give to another.
  *
- * A cycle may pass through `slack_node`, which is not a real node. A target of 100.4 cells allows
- * 100 or 101, so one node may lose a cell if another may gain one.
+ * A target of 100.4 cells allows a load of 100 or 101, so one node may lose a cell if another may
+ * gain one. A cycle expresses that by passing through `slack_node`, an extra vertex that is not a
+ * real node.
  *
  * A table larger than a map can hold is left unchanged. The search stops after WORK_MAX steps,
- * which take about a second. That happens only with so many nodes that the moves are already almost
- * exactly those that the targets require. */
+ * which take about a second. Only very large clusters reach that limit, and their number of moves
+ * is already almost minimal. */
 #include "client/placement/min_moves.h"
 
 #include <errno.h>
@@ -46,7 +47,7 @@ static void offer(const struct placement *p, struct cycles *r, uint32_t cell, ui
 {
     uint32_t k = cell % p->width;
     size_t edge = (size_t)p->table[cell] * r->size + to;
-    if (cost < r->cost[edge] && row_takes(p, p->table + (cell - k), k, to)) {
+    if (cost < r->cost[edge] && row_allows(p, p->table + (cell - k), k, to)) {
         r->cost[edge] = (int8_t)cost;
         r->cell[edge] = cell;
     }
@@ -63,7 +64,7 @@ static void add_cell_edges(const struct placement *p, struct cycles *r, uint32_t
     for (uint32_t k = 0; row_moved && k < p->width; k++)
         if (previous[k] < r->slack_node)
             offer(p, r, cell, previous[k], leaves - 1);
-    if (leaves) /* a cost of 1 only improves on a missing edge */
+    if (leaves) /* such a move costs 1, so it can only fill in a missing edge */
         for (const int8_t *to = best; (to = memchr(to, NO_EDGE, (size_t)(end - to))) != NULL; to++)
             offer(p, r, cell, (uint32_t)(to - best), 1);
     else
@@ -149,16 +150,19 @@ static bool step_take(struct placement *p, const struct step *s)
 {
     uint16_t *cell = p->table + s->cell;
     uint32_t k = s->cell % p->width;
-    if (*cell != s->from || !row_takes(p, cell - k, k, s->to))
+    if (*cell != s->from || !row_allows(p, cell - k, k, s->to))
         return false;
     cell_set(p, cell, s->to);
     return true;
 }
 
-/* Applies the cycle. If a row has changed since the graph was built, or two steps conflict in one
- * row, it undoes the cycle, removes the failed edge and returns false. That cannot happen right
- * after build_graph(): the node that gives one cell of such a row could give the other as well, so
- * the cheaper of the two givers is on both edges. */
+/* Applies the cycle. A step fails if its row has changed since the graph was built, or if it
+ * conflicts with another step in the same row. The function then undoes the cycle, removes the
+ * failed edge and returns false.
+ *
+ * No step fails right after build_graph(). If two steps conflicted in one row, each of the two
+ * giving nodes could give its cell to either receiver. The search would then have chosen the
+ * cheaper giver for both receivers, but a cycle leaves each node only once. */
 static bool cycle_apply(struct placement *p, struct cycles *r)
 {
     uint32_t taken = 0;

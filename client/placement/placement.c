@@ -45,7 +45,7 @@ static void keep(struct placement *p, const uint16_t *current)
             if (best == p->width)
                 break;
             taken |= 1u << best;
-            if (!row_takes(p, to, best, from[best]))
+            if (!row_allows(p, to, best, from[best]))
                 continue;
             to[best] = from[best];
             p->load[from[best]]++;
@@ -55,7 +55,7 @@ static void keep(struct placement *p, const uint16_t *current)
 }
 
 /* Orders the cells of a new row, so that each node appears in the first columns in proportion to
- * its target. For each k, `front` counts how often each node is in columns 0 to k. */
+ * its target. front[k * node_count + n] counts how often node n appears in columns 0 to k. */
 static void arrange(const struct placement *p, uint32_t row, uint32_t *front)
 {
     uint16_t *cells = row_of(p, row);

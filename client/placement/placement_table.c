@@ -96,7 +96,7 @@ static bool row_takes_zone(const struct placement *p, const uint16_t *cells, uin
     return count < kho_min(p->targets.per_row, p->targets.members[zone]);
 }
 
-bool row_takes(const struct placement *p, const uint16_t *cells, uint32_t except, uint32_t node)
+bool row_allows(const struct placement *p, const uint16_t *cells, uint32_t except, uint32_t node)
 {
     return p->targets.zone[node] != NO_INDEX && !row_has(p, cells, node) &&
            row_takes_zone(p, cells, except, p->targets.zone[node]);

@@ -40,8 +40,10 @@ static inline uint16_t *row_of(const struct placement *p, uint32_t row)
 {
     return p->table + (size_t)row * p->width;
 }
-/* Returns true if the node is allowed in the row `cells` in place of cell `except`. */
-bool row_takes(const struct placement *p, const uint16_t *cells, uint32_t except, uint32_t node);
+/* Returns true if `node` may replace the holder of cell number `except` in the row `cells`. The
+ * node must be eligible, must not be in the row yet, and must not exceed the row's limit for its
+ * zone. */
+bool row_allows(const struct placement *p, const uint16_t *cells, uint32_t except, uint32_t node);
 /* Assigns the cell to the node, and updates the loads and the heaps. */
 void cell_set(struct placement *p, uint16_t *cell, uint32_t node);
 /* Builds the heaps. `items` must have space for targets.eligible + targets.node_count entries. */

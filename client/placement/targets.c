@@ -17,7 +17,7 @@ static bool target_eligible(const struct map_node *node)
     return node->weight > 0 && (node->state == MAP_NODE_UP || node->state == MAP_NODE_JOINING);
 }
 
-/* A zone or a node that takes part in a division. */
+/* A zone or a node that receives a share in target_divide(). */
 struct taker {
     uint64_t weight;
     uint64_t bound; /* the most parts that it can take */

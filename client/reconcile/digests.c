@@ -169,7 +169,7 @@ int digest_set_start(struct client *client, struct digest_set *digest_set, struc
     if (digest_set->nodes == NULL || digest_set->parts == NULL)
         goto fail;
     digest_set->node_count = map->node_count;
-    digest_set->part_count = parts; /* the parts of skipped nodes stay zeroed */
+    digest_set->part_count = parts; /* the elements for shards of skipped nodes stay zeroed */
     digest_set->partitions = map->partitions;
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct digest_set_node *node = &digest_set->nodes[i];

@@ -29,8 +29,8 @@ struct digest_set_node {
     uint8_t *open; /* bitmap of the partitions that have a damage marker */
 };
 
-/* Called once when the collection ends, unless it was stopped. `status` is 0 (each node then has
- * its own status), KHO_EEPOCHOLD or -ENOMEM. */
+/* Called once when all requests have ended, unless the digest set was stopped. `status` is 0 (each
+ * node then has its own status), KHO_EEPOCHOLD or -ENOMEM. */
 typedef void (*digest_set_end_fn)(struct client *client, struct digest_set *digest_set, int status,
                                   struct kho_now now);
 

@@ -41,7 +41,7 @@ struct fetch {
 
     /* Private state. */
     bool active;
-    uint32_t serial; /* incremented by every start */
+    uint32_t serial; /* incremented by every fetch_start() */
     struct request request;
     uint8_t *body;
     struct fetch_key keys[FETCH_MAX];

@@ -5,11 +5,12 @@
  * beyond it a missing entry does not prove that the replica lacks the key. Up to that position, the
  * responses are merged like sorted files.
  *
- * A listing uses votes. It queries only as many replicas as needed, reachable ones first. It
- * queries one more whenever a replica fails, has a suspect tail (R3), or has a damage marker in the
- * range (R2). A suspect or damaged replica does not vote, but its entries are merged, because they
- * can only raise a version. Responses from all R replicas count as a majority even if some are
- * suspect. A repair uses no votes: it queries all replicas, and learns which of them responded.
+ * A listing needs a read quorum of votes. It queries only as many replicas as needed, reachable
+ * ones first. It queries one more whenever a replica fails, has a suspect tail (R3), or has a
+ * damage marker in the range (R2). A suspect or damaged replica does not vote, but its entries are
+ * merged, because they can only raise a version. Responses from all R replicas count as a quorum
+ * even if some are suspect. A repair needs no votes: it queries all replicas, and learns which of
+ * them responded.
  *
  * If a response is out of order or makes no progress, that replica fails with KHO_EMALFORMED. */
 #include "client/reconcile/list_merge.h"
@@ -262,9 +263,9 @@ static void merge_check(struct client *client, struct merge *merge, struct kho_n
     int rc;
     if (merge->votes > 0 && !merge_enough(merge, false)) {
         uint32_t waiting = merge_requested(merge, true);
-        /* If the requests in flight can supply enough votes, no further replica is queried. It
-         * would respond before the replica that is reading records, and the page would then have no
-         * records. */
+        /* If the requests in flight can supply enough votes, no further replica is queried. An
+         * extra replica sends only index entries, so it would respond before the one that is
+         * reading records. It would complete the quorum, and the page would have no records. */
         if (merge_enough(merge, true) || merge_send_next(client, merge, now) || waiting > 0)
             return;
         merge_end(client, merge, merge_cause(merge), now);
@@ -426,8 +427,8 @@ static void merge_ended(struct client *client, struct request *request, int stat
         status = KHO_EMALFORMED;
     replica->ended = true;
     replica->status = status;
-    /* Votes from two epochs do not form a majority (R5), and the replica indices refer to the older
-     * map. */
+    /* A newer map ends a listing's merge at once. Votes from two epochs do not form a quorum (R5),
+     * and the replica indices refer to the older map. */
     if (status == KHO_EEPOCHOLD && replica->merge->votes > 0)
         merge_end(client, replica->merge, status, now);
     else

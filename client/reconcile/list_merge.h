@@ -76,12 +76,15 @@ struct merge {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     replica_mask_t skip; /* replicas that are not queried */
-    /* The number of votes (R3) needed in each placement. The merge first queries this many
-     * replicas, or all of them during a rebalance, and queries another when one fails. If it is 0,
-     * the merge queries all replicas, waits for all, and fails only if memory runs out. */
+    /* The number of votes (R3) needed in each placement: Q for a listing, and 0 for a repair. The
+     * merge first queries this many replicas, or all of them during a rebalance, and queries
+     * another when one fails. If it is 0, the merge queries all replicas, waits for all, and fails
+     * only if memory runs out. */
     uint8_t votes;
-    bool records;   /* one replica includes records; with votes, it is the first one queried */
-    uint8_t source; /* without votes, the index of the replica that includes records */
+    /* If set, one replica sends its records along with its index entries. That is the first replica
+     * queried, or replica `source` if `votes` is 0. */
+    bool records;
+    uint8_t source; /* the replica index for `records`; used only if `votes` is 0 */
     uint64_t deadline_ns;
     uint64_t stall_ns; /* see struct request; if not 0, the owner enforces its own deadline */
     merge_end_fn end;

@@ -1,8 +1,9 @@
 /* reconcile.c: determines the newest version of each key, and which replicas need it.
  *
- * The entries are processed in windows. Each window goes through these phases:
+ * The entries are processed in windows of up to FETCH_MAX keys. A key is settled once it has its
+ * final result. Each window goes through these phases:
  *   PROBE  Every replica reports the version, purge watermark and purge generation of each key.
- *          The purge generation must be known before the source is read (R7), so this phase
+ *          The purge generation must be known before the record is read (R7), so this phase
  *          comes first even if a listing has supplied the versions.
  *   READ   The newest records are read by fingerprint, up to the memory limit. If a replica
  *          cannot supply the value, the next one is tried.
@@ -13,11 +14,13 @@
  * PROBE and READ are skipped. Tombstones are still probed, because the watermarks decide whether
  * they are copied.
  *
- * In a listing, which uses votes, a key is settled when Q replicas that are not suspect, or all
- * replicas, have reported its version (R3), and W replicas durably have the highest. A get follows
- * the same rule, so reads stay monotonic. In a repair, every responding replica gets the newest
- * version. A tombstone is not copied to a replica that lacks the key and whose watermark is at or
- * above the tombstone (R7), because the absence means the same.
+ * For a listing (`votes` is not 0), a key is settled when two conditions hold. Q replicas that are
+ * not suspect, or else all replicas, have reported its version (R3). And W replicas durably have
+ * the highest version. A get follows the same rule, so reads stay monotonic.
+ *
+ * For a repair, every responding replica gets the newest version. A tombstone is not copied to a
+ * replica that lacks the key and whose watermark is at or above the tombstone (R7). On such a
+ * replica, the absence of the key already means that it is deleted.
  *
  * A replica whose request fails is excluded from then on (`gone`). A newer map ends the
  * reconciliation with KHO_EEPOCHOLD, because responses from an older epoch do not count (R5). */
@@ -110,7 +113,8 @@ void reconcile_settle(struct client *client, struct reconcile *reconcile,
 }
 
 /* Returns the status of a key whose value no responding replica can supply. The value counts as
- * lost only if no other replica could have it. */
+ * lost (KHO_EDAMAGED) only if all replicas have responded. Otherwise a missing one may still have
+ * it. */
 static int reconcile_without_source(const struct reconcile *reconcile,
                                     const struct reconcile_slot *slot)
 {
@@ -156,7 +160,8 @@ static void reconcile_classify(const struct reconcile *reconcile, struct reconci
             entry->have |= replica_bit(k);
             slot->sources |= replica_bit(k);
         } else if (same && reconcile->votes > 0) {
-            /* Its version counts as a vote; a repair restores its value. */
+            /* The replica has the version but has lost the value. That is enough for a listing's
+             * quorum, and a later repair restores the value. */
             entry->have |= replica_bit(k);
         } else {
             slot->targets |= replica_bit(k);
@@ -398,8 +403,9 @@ static int reconcile_probe(struct client *client, struct reconcile *reconcile, s
 
 /* --- Windows ---------------------------------------------------------------------------------- */
 
-/* Handles a key whose sources have all failed. A listing may not have waited for every replica, so
- * it first probes all of them. */
+/* Handles a key whose value no source could supply. A listing may not have waited for every
+ * replica's probe, and another replica may have the value. In that case the key is probed again, on
+ * all replicas. Otherwise it fails. */
 static void reconcile_exhausted(struct client *client, struct reconcile *reconcile,
                                 struct reconcile_slot *slot)
 {
@@ -524,7 +530,8 @@ int reconcile_start(struct client *client, struct reconcile *reconcile, struct k
     reconcile->gone = 0;
     reconcile->copied = reconcile->copied_bytes = 0;
     reconcile->first = reconcile->window = 0;
-    /* Otherwise keep the value that the last run derived from the record sizes. */
+    /* The first run starts with 16 keys per read. Later runs keep the number that the previous run
+     * derived from the record sizes. */
     if (reconcile->reach == 0)
         reconcile->reach = 16;
     reconcile->held_bytes = 0;

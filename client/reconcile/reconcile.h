@@ -14,8 +14,8 @@
 
 /* Limit on buffered record bytes; the last record may exceed it. */
 #define RECONCILE_BYTES_MAX (1u << 20)
-/* The buffer limit and approximate frame size when throttled. They are small, so that other
- * requests are not delayed for long. */
+/* If the copying is throttled, these are the limit on buffered record bytes and the approximate
+ * frame size. They are small, so that other requests are not delayed for long. */
 #define RECONCILE_THROTTLED_BYTES (256u << 10)
 #define RECONCILE_THROTTLED_FRAME (32u << 10)
 /* Maximum attempts for a key whose purge generation or version keeps changing. */
@@ -25,8 +25,8 @@ struct reconcile;
 struct reconcile_slot;
 
 /* One key. The owner sets `position`, and the other fields receive the result. If the owner
- * supplies `watermarks`, it also presets what it has listed: `version`, `state`, `have`, and the
- * record if the listing included it. */
+ * supplies reconcile.watermarks, it also presets the result of its own listing: `version`, `state`,
+ * `have`, and the record if the listing included it. */
 struct reconcile_entry {
     struct position position;
     /* 0, the error of a refused write, KHO_EDAMAGED if no replica has the newest value,
@@ -65,7 +65,7 @@ struct reconcile_replica {
     uint32_t first, count;
     uint32_t next; /* the slot at which the next write begins */
     bool suspect;
-    int status;  /* why the replica failed, if it is in `gone` */
+    int status;  /* why the replica failed, if its bit is set in reconcile.gone */
     int refusal; /* the first error with which the replica refused a copy */
     struct fetch fetch;
 };
@@ -77,12 +77,15 @@ struct reconcile {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     replica_mask_t skip; /* replicas that are not contacted */
-    /* Q and W per placement; 0 in a repair, which updates all responding replicas. */
+    /* For a listing, `votes` is the read quorum Q and `acks` the write quorum W, in each placement.
+     * Both are 0 for a repair, which updates all responding replicas. */
     uint8_t votes, acks;
-    bool headers_only; /* the owner does not need the values; used only with votes */
-    /* NULL, or watermarks that were queried before the entries were listed. */
+    bool headers_only; /* the owner does not need the values; only for a listing */
+    /* NULL, or the replicas' purge watermarks and purge generations, which the owner queried before
+     * it listed the entries. They allow the PROBE phase to be skipped. */
     const struct watermarks *watermarks;
-    /* All on one shard of each node; borrowed until the reconciliation ends. */
+    /* The keys to reconcile. On each node, they must all belong to one shard. The array is borrowed
+     * until the reconciliation ends. */
     struct reconcile_entry *entries;
     uint32_t count;
     uint64_t deadline_ns;

@@ -1,9 +1,10 @@
 /* reconcile_copy.c: implements the READ and WRITE phases of a reconciliation.
  *
- * READ requests each key from its first untried source. The number of keys per request adapts to
- * the sizes of earlier records. If a source cannot supply a record, the next source is tried later.
- * A record that only a listing needs is delivered and settled at once. A record that some replica
- * lacks is buffered until it has been copied.
+ * A source of a key is a replica that has its newest version and value. READ requests each key from
+ * its first untried source. The number of keys per request adapts to the sizes of earlier records.
+ * If a source cannot supply a record, the next source is tried later. A record that needs no copy
+ * is delivered to the owner and settled at once. A record that some replica lacks is buffered until
+ * it has been copied.
  *
  * When the buffered records exceed their limit, reading stops and WRITE begins. Each replica gets
  * its records in order, one frame at a time, and a large value gets its own request. reconcile.c
@@ -169,7 +170,8 @@ void reconcile_read(struct client *client, struct reconcile *reconcile, struct k
             return;
         }
     }
-    /* No read was needed if the listing included all records. */
+    /* If no read was started, because the listing included all records, this begins WRITE at
+     * once. */
     reconcile_read_check(client, reconcile, now);
 }
 

@@ -53,8 +53,8 @@ void reconcile_release_record(struct client *client, struct reconcile *reconcile
                               struct reconcile_slot *slot);
 void reconcile_settle(struct client *client, struct reconcile *reconcile,
                       struct reconcile_slot *slot, int status);
-/* Removes from the targets of a tombstone those replicas that have already purged it or a later one
- * (R7). */
+/* For a key whose newest version is a tombstone, removes from `targets` each replica that lacks the
+ * key and whose purge watermark is at or above the tombstone. Such a replica needs no copy (R7). */
 void reconcile_skip_purged(const struct reconcile *reconcile, struct reconcile_slot *slot);
 /* Sets the deadline for a new round of requests, if each request has its own timeout. */
 void reconcile_renew_deadline(struct reconcile *reconcile, struct kho_now now);

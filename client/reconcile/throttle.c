@@ -1,9 +1,9 @@
 /* throttle.c: maintains the balance and the rate of a throttle (throttle.h). */
 #include "client/reconcile/throttle.h"
 
-/* A response is late if it takes longer than this multiple of the best latency plus this margin.
- * That is about the 99th percentile without a repair. A higher threshold would double the latency
- * of applications. */
+/* A response is late if it takes longer than THROTTLE_LATE_TIMES times the node's best latency,
+ * plus THROTTLE_LATE_NS. That is about the 99th percentile without a repair. A higher threshold
+ * would double the latency of applications. */
 #define THROTTLE_LATE_TIMES 2
 #define THROTTLE_LATE_NS    1000000ull
 /* The rate is reduced at most once per this interval, because a response may reflect traffic sent
@@ -11,11 +11,12 @@
 #define THROTTLE_FALL_NS       50000000ull
 #define THROTTLE_MIN_DIVISOR   64.0 /* the minimum rate is the limit divided by this */
 #define THROTTLE_START_DIVISOR 16.0 /* the initial rate is the limit divided by this */
-/* A timely response adds the limit divided by this. */
+/* Each probe response that is not late raises the rate by the limit divided by this. */
 #define THROTTLE_STEP_DIVISOR 1024.0
-/* The same, while there is no application traffic. */
+/* Replaces THROTTLE_STEP_DIVISOR while there is no application traffic. */
 #define THROTTLE_IDLE_STEP_DIVISOR 128.0
-#define THROTTLE_KNEE_DIVISOR      16.0 /* near the knee, a step is this many times smaller */
+/* Near the rate that last caused overload (`knee`), a step is this many times smaller. */
+#define THROTTLE_KNEE_DIVISOR 16.0
 /* Absolute minimum in bytes per second, unless the limit is lower. */
 #define THROTTLE_RATE_MIN 1048576.0
 #define THROTTLE_BURST_NS 20000000ull /* the balance accumulates for at most this long */

@@ -41,9 +41,9 @@ void throttle_charge(struct throttle *throttle, uint64_t bytes);
 void throttle_note_work(struct throttle *throttle, struct kho_now now);
 /* Records that the probed node is serving applications. Call it before throttle_note_latency(). */
 void throttle_note_traffic(struct throttle *throttle, struct kho_now now);
-/* Adjusts the rate after a probe that took `took_ns`. *best_ns is the node's latency without load.
- * The caller keeps it per node, initially 0, because some nodes are much farther away than
- * others. */
+/* Adjusts the rate after a probe that took `took_ns`. *best_ns is the probed node's latency without
+ * load, which this function updates. The caller keeps one such value per node, initially 0, because
+ * some nodes are much farther away than others. */
 void throttle_note_latency(struct throttle *throttle, uint64_t *best_ns, uint64_t took_ns,
                            struct kho_now now);
 /* Returns the time at which a negative balance will be positive again. */

@@ -3,18 +3,19 @@
  * The purge is the last part of a repair. It runs only if the replicas are equal, no damage marker
  * is set, and no rebalance is in progress. For the candidate partitions (purge_find.c), it has
  * three phases:
- *   NOTE       Record which tombstones the replicas have, up to the highest counter for which all
- *              report that the tombstones are old enough and shadow no older version
- *              (purge_check.h on the node).
- *   WATERMARK  Commit a map whose purge watermark is the highest of these counters. No node can
- *              then mistake a delayed write at or below it for a new one. A copy that was read
- *              earlier cannot be written afterwards, because it belongs to an older epoch.
+ *   NOTE       Each replica reports the version counter up to which its tombstones are old
+ *              enough and shadow no older version (purge_check.h on the node). Record the
+ *              lowest of these counters, and a summary of the tombstones up to it.
+ *   WATERMARK  Commit a map whose purge watermark is the highest counter of all partitions. No
+ *              node can then mistake a delayed write at or below it for a new one. A copy that
+ *              was read earlier cannot be written afterwards, because its epoch is older.
  *   PURGE      If the replicas still have the same tombstones, tell each one to purge them.
  *
  * tests/model/watermarks.c shows that deleted records reappear if any of this is omitted.
  *
  * The purge may be interrupted at any point. Once one replica has purged a tombstone, the others
- * may do so at any time. A later repair finds them by their lower watermarks (unit_settle).
+ * may do so at any time. A later repair recognises those others by their lower watermarks, and
+ * tells them to catch up (unit_settle()).
  *
  * If the replicas of a partition do not respond, or differ because of writes in flight, the
  * partition is left for a later repair. That is not an error. */
@@ -152,8 +153,8 @@ static void unit_send_purge(struct client *client, struct purge_unit *unit, uint
 
 /* --- One partition ---------------------------------------------------------------------------- */
 
-/* Requests the tombstone counts of the next batch of collections. The NOTE phase skips tables that
- * are empty on all replicas, but the PURGE phase checks them too. */
+/* Requests the tombstone counts of the next batch of collections. The NOTE phase skips collections
+ * whose digests show no records in this partition, but the PURGE phase checks them too. */
 static void unit_count(struct client *client, struct purge_unit *unit, struct kho_now now)
 {
     const struct repair *repair = unit->repair;
@@ -180,8 +181,9 @@ static void unit_count(struct client *client, struct purge_unit *unit, struct kh
     }
 }
 
-/* Runs when all replicas have reported their watermark and how far they could purge. A replica
- * whose watermark is below another's is told to purge up to that watermark now. */
+/* Runs when all replicas have reported their purge watermark and the counter up to which they could
+ * purge. Chooses the lowest such counter for this purge, if it is above all watermarks. A replica
+ * whose watermark is below another's is told to purge up to the highest watermark now. */
 static void unit_settle(struct client *client, struct purge_unit *unit, struct kho_now now)
 {
     uint64_t watermark = 0, clean = UINT64_MAX;

@@ -10,7 +10,9 @@
 
 #include "client/repair/purge.h"
 
-/* The combined responses of the replicas of one partition. */
+/* The combined responses of the replicas of one partition: their lowest and highest purge
+ * watermark, the version counter up to which all of them could purge (`clean`), and how many have
+ * responded. */
 struct find_report {
     uint64_t watermark_low, watermark_high;
     uint64_t clean;

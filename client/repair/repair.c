@@ -1,7 +1,8 @@
 /* repair.c: implements CLIENT_REPAIR, which makes replicas equal and clears damage markers (R2,
  * R5).
  *
- * A repair runs in passes, each with these phases:
+ * A replica is "proved complete" in a partition once the repair has shown that it has every
+ * acknowledged record there (repair_partition.c). A repair runs in passes, each with these phases:
  *   PUSH      Push the current map to all nodes, including those with an older map or none.
  *   MARKERS   Query every reachable shard for its damage markers (repair_diff.c).
  *   DIGESTS   Query the same shards for their digests, and compare them.
@@ -15,15 +16,15 @@
  *             placement (R5).
  *
  * Each pass starts with a new comparison. The repair ends if that finds nothing to do, if the
- * previous pass changed nothing, or after three passes without a backfill. The limit is needed
- * because writes in flight always cause some differences. If all replicas are equal, old tombstones
- * are purged at the end (purge.c).
+ * previous pass changed nothing, or after three passes, not counting those with a backfill. The
+ * limit is needed because writes in flight always cause some differences. If all replicas are
+ * equal, old tombstones are purged at the end (purge.c).
  *
  * Unreachable nodes are skipped and counted. A newer map from another admin restarts the pass,
  * because listings from an older epoch prove nothing. The call has no deadline, except that the
  * client's default deadline limits the wait for the first map. Cancelling it keeps the progress
- * made, and every single copy is safe (R6). admin.h lists the results. If several errors apply,
- * remaining damage is reported first, then a refused request, then unreachable nodes. */
+ * made, and every single copy is safe (R6). kho/admin.h lists the results. If several errors apply,
+ * lost records are reported first, then a refused request, then unreachable nodes. */
 #include "client/repair/repair.h"
 
 #include "client/repair/purge.h"
@@ -38,7 +39,8 @@
 
 #define REPAIR_PASSES       3u
 #define REPAIR_RATE_DEFAULT (64ull << 20)
-/* Restarts allowed for nodes that are busy storing a map; after that they are skipped. */
+/* How often the pass is restarted because a node is busy storing a map. After that, busy nodes are
+ * skipped. */
 #define REPAIR_BUSY        8
 #define REPAIR_RESTARTS    64u
 #define REPAIR_PROGRESS_NS (500 * CLIENT_MS_NS)
@@ -211,7 +213,8 @@ void repair_exclude_node(struct repair *repair, uint32_t node, int status)
         repair->unreached[node] = status;
     if (repair->phase == REPAIR_WORK)
         repair->left_out = status;
-    /* The node is about to receive the map, so another pass may succeed. */
+    /* A node with an outdated map is about to receive the current one, so another pass may reach
+     * it. */
     repair->interrupted |= status == KHO_EBEHIND;
 }
 
@@ -278,7 +281,8 @@ static void repair_report_progress(struct client *client, struct repair *repair,
     repair->progress_ns = now.mono_ns + REPAIR_PROGRESS_NS;
 }
 
-/* Returns the number of discarded versions, whether or not they may have been acknowledged. */
+/* Returns the number of discarded versions: those that were never acknowledged, plus those whose
+ * loss an admin accepted. */
 static uint64_t repair_discarded(const struct repair *repair)
 {
     return repair->result.records_discarded + repair->result.records_accepted;

@@ -5,29 +5,31 @@
  * log in disk order and still compressed, and the client forwards the blocks to the target shard
  * (WRITE_BLOCKS). A stream connects one source shard to one target shard, and a source serves one
  * stream at a time. Each partition has one source: the complete replica that can supply the most
- * partitions. This is efficient because a source always reads its whole log, and can send a block
- * unchanged if all its records are wanted.
+ * partitions. Few sources are better than many, because each source reads its whole log in any
+ * case, and can send a block unchanged only if the target needs all its records.
  *
  * A backfill may miss large records, records that compaction moves meanwhile, and records that a
- * node refuses. The next pass finds these differences and copies them normally. No proof depends on
- * the backfill, so a failure only costs time. The target does not store a record again if it has
- * received it in the meantime.
+ * node refuses. The next pass finds these differences and copies them normally. Clearing a damage
+ * marker or finishing a rebalance never relies on the backfill, so a failure only costs time. The
+ * target does not store a record again if it has received it in the meantime.
  *
- * A backfill is worthwhile only if the target wants enough of what the source reads
- * (BACKFILL_WANTED_DIVISOR). The partitions with the fewest copies have priority, and are
- * backfilled on their own if that is worthwhile. Partitions with small differences are repaired
- * before the backfill if they have as many copies or fewer, and otherwise after it
- * (repair_next). */
+ * A backfill is worthwhile only if the target needs enough of what the source reads
+ * (BACKFILL_WANTED_DIVISOR). The partitions with the fewest complete copies have priority, and get
+ * a backfill of their own if that is worthwhile. A partition that needs only a normal repair is
+ * repaired before the backfill if it has no more copies than the backfill's partitions, and
+ * otherwise after it (repair_next()). */
 #include "client/repair/repair_backfill.h"
 
 #include "client/repair/repair_clear.h"
 
 #define BACKFILL_STREAMS        128u /* maximum number of streams */
 #define BACKFILL_ACTIVE         16u  /* maximum number of streams that run at once */
-#define BACKFILL_WANTED_DIVISOR 8u   /* at least 1/N of the source's bytes must be wanted */
-/* In larger clusters, no node holds enough of what another lacks. */
+#define BACKFILL_WANTED_DIVISOR 8u   /* the target must need at least 1/N of the source's bytes */
+/* A cluster with more nodes gets no backfill, because no node there holds enough of what another
+ * lacks. */
 #define BACKFILL_NODES 64u
-/* A target has at most 1/N of the records; those are sent needlessly. */
+/* A replica is backfilled only if it has at most 1/N of the records. The backfill sends it those
+ * records again. */
 #define BACKFILL_LACKS 16u
 /* Limit on the average record size; larger records are copied as fast one by one. */
 #define BACKFILL_RECORD_MAX 4096u
@@ -37,7 +39,7 @@
 /* Reading pauses while more bytes than this are in flight to the target. */
 #define BACKFILL_AHEAD (2u << 20)
 /* When throttled, pages and frames are smaller, so that other requests are not delayed for long.
- * The throttle is charged a quarter of the bytes that the source scans. */
+ * The throttle is charged the bytes that the source scans, divided by BACKFILL_LOOKED. */
 #define BACKFILL_THROTTLED_PAGE  (64u << 10)
 #define BACKFILL_THROTTLED_FRAME (32u << 10)
 #define BACKFILL_LOOKED          4u
@@ -55,7 +57,8 @@ struct backfill_stream {
     uint32_t source, source_shard;
     uint32_t target, target_shard;
     uint64_t bytes; /* bytes that the target needs from this source */
-    /* Body of the stream request: the fixed part, then one byte per partition. */
+    /* Body of the STREAM request: the fixed part, then one byte per partition. The byte is the
+     * target's replica index, or KHO_STREAM_NOTHING if the partition is not wanted. */
     uint8_t *query;
     struct wire_stream_header at; /* where the last page ended */
     struct request read;
@@ -197,17 +200,17 @@ static struct backfill_stream *stream_for(struct client *client, struct repair *
     return stream;
 }
 
-/* Returns true if replica `k` needs a backfill. The replicas of the new placement have the lowest
- * indices. */
+/* Returns true if replica `k` needs a backfill. Callers check only the replicas of the new
+ * placement, which have the lowest indices. */
 static bool view_lacks(const struct repair *repair, const struct backfill_view *view, uint32_t k)
 {
     return repair_has_digests(repair, view->nodes[k]) &&
            view->counts[k] <= view->most / BACKFILL_LACKS;
 }
 
-/* Returns the number of copies of a partition that needs a backfill, and counts it for each
- * possible source. Returns BACKFILL_NONE if no replica needs one, if there is no source, or if the
- * records are large. */
+/* Returns the number of nearly complete copies of a partition that needs a backfill. It also
+ * increments `gives` for each node that could be its source. Returns BACKFILL_NONE if no replica
+ * needs a backfill, if there is no source, or if the records are large. */
 static uint8_t partition_copies(const struct client *client, struct repair *repair,
                                 uint32_t partition)
 {
@@ -255,8 +258,9 @@ static uint32_t stream_target_count(const struct repair_backfill *backfill,
     return targets;
 }
 
-/* Returns true if both nodes support streaming, and the target wants enough to justify reading the
- * source's whole log. A source with several `targets` reads its log once for each. */
+/* Returns true if both nodes support streaming, and the target needs enough bytes to justify
+ * reading the source's whole log. `targets` is the number of streams from this source shard. The
+ * shard reads its log once for each of them. */
 static bool stream_pays(struct client *client, const struct backfill_stream *stream,
                         uint32_t targets, struct kho_now now)
 {

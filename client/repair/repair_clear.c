@@ -1,9 +1,10 @@
 /* repair_clear.c: clears damage markers at the end of a pass. The requests carry the epoch of the
  * pass, go to all nodes in parallel, and cover up to 1,024 partitions each.
  *
- * Each marker is cleared in all proved partitions of its shard, because a digest names only one of
- * the markers in a partition. If the marker is not set there, the node returns -ENOENT, which is
- * not a failure. KHO_EDAMAGEMARKER means that the marker was set in the current epoch and cannot be
+ * The repair does not know exactly which partitions a marker covers, because a digest names only
+ * one of a partition's markers. Each marker is therefore cleared in all partitions of its shard
+ * that are proved complete. If the marker is not set there, the node returns -ENOENT, which is not
+ * a failure. KHO_EDAMAGEMARKER means that the marker was set in the current epoch and cannot be
  * cleared yet. The next pass raises the epoch and tries again. */
 #include "client/repair/repair_clear.h"
 

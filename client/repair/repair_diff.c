@@ -186,7 +186,8 @@ static void repair_open(const struct client *client, struct repair *repair, uint
         /* A marker may have been set after the node listed its markers. */
         if (digest_set_damaged(&repair->digest_set, index, p))
             repair_bit_set(node->open, p);
-        if (repair_bit(node->open, p) && !map_is_listed(&client->map, p, client->map.width, index))
+        if (repair_bit(node->open, p) &&
+            !map_is_replica_in_any_placement(&client->map, p, client->map.width, index))
             repair_bit_set(node->proved, p);
     }
 }

@@ -11,10 +11,11 @@ void repair_diff_stop(struct client *client, struct repair *repair);
 /* Collects and compares the digests again, if a repeated comparison is due. */
 void repair_diff_again(struct client *client, struct repair *repair, struct kho_now now);
 /* Returns true if the digests are from the current epoch, and show that no reachable replica has
- * records in the table. */
+ * records of the collection in the partition. `collection` is an index in the map. */
 bool repair_empty(const struct client *client, const struct repair *repair, uint32_t collection,
                   uint32_t partition);
-/* Returns true if the reachable replicas reported different digests for the table. */
+/* Returns true if the reachable replicas reported different digests for the collection in the
+ * partition. `collection` is an index in the map. */
 bool repair_differs(const struct client *client, const struct repair *repair, uint32_t collection,
                     uint32_t partition);
 

@@ -144,9 +144,9 @@ static int discard_send(struct client *client, struct repair_unit *unit, uint32_
 bool repair_discard(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
     KHO_ASSERT(unit->discards_waiting == 0);
-    /* A replica that keeps a version without its value is incomplete. If that version is lower than
-     * the discarded one, it may now be the newest. The next pass handles it, and needs the damage
-     * marker to remain set. */
+    /* A replica that still has a version without its value after the discards is marked as
+     * incomplete (`lack`). That version may be lower than the discarded one, and may now become the
+     * newest. The next pass handles it, and needs the damage marker to remain set. */
     for (uint32_t i = 0; i < unit->merge.count; i++) {
         const struct merge_entry *entry = &unit->merge.entries[i];
         replica_mask_t discards = discard_allowed(unit, entry) ? entry->have : 0;

@@ -9,11 +9,12 @@
 #include "client/reconcile/reconcile.h"
 
 #define REPAIR_UNITS 64u /* maximum number of partitions repaired at once */
-/* The maximum while records may be large, because each is buffered in full. */
+/* Replaces REPAIR_UNITS while records may be large, because each record is buffered in full. */
 #define REPAIR_UNITS_LARGE     16u
-#define REPAIR_UNITS_THROTTLED 4u /* the maximum when throttled */
+#define REPAIR_UNITS_THROTTLED 4u /* replaces REPAIR_UNITS when throttled */
 #define REPAIR_TIMEOUT_NS      (30000 * CLIENT_MS_NS)
-/* Comparisons after which a difference is not attributed to writes in flight. */
+/* With settle_ms, the digests are compared up to this many times. A difference that remains is not
+ * attributed to writes in flight. */
 #define REPAIR_DIFFS_MAX 4u
 
 enum repair_phase {
@@ -152,7 +153,8 @@ struct repair {
     uint8_t *work;      /* bitmap of the partitions that need work */
     uint64_t settle_ns; /* pause between comparisons; 0 means a single comparison */
     uint64_t diff_ns;   /* when the next comparison is due, or CLIENT_NEVER */
-    /* Comparisons in this pass; `work` keeps only the differences seen in all of them. */
+    /* The number of comparisons so far in this pass. `work` keeps only the differences seen in all
+     * of them. */
     uint32_t diff_count;
     uint8_t *moved; /* bitmap of the partitions whose new placement has all records (R5) */
     uint32_t *lost; /* per partition, the number of lost records */
@@ -162,7 +164,9 @@ struct repair {
     uint8_t *backfilling; /* bitmap of the partitions that the planned backfill covers */
     uint8_t *backfilled;  /* bitmap of the partitions that have had a backfill */
     uint32_t backfill_count;
-    /* Copy count of the partitions in the backfill; the maximum replica count means any. */
+    /* The number of complete copies that the partitions in the backfill have, or
+     * REPLICA_INDEXES_MAX if the backfill is not limited to one such number. Partitions with more
+     * copies are repaired after the backfill. */
     uint32_t backfill_copies;
     uint64_t digest_epoch; /* the epoch in which the digests were collected */
     struct map_push push;
@@ -175,9 +179,9 @@ struct repair {
     struct request probe; /* the latency probe for the throttle */
     bool worked;          /* work was in flight at the last check */
     uint64_t probe_ns;
-    uint32_t busy;       /* how often a node was busy storing another map */
-    uint32_t probe_part; /* the last probed shard, as an index over all reachable shards */
-    uint32_t probe_node; /* the node of that shard */
+    uint32_t busy;        /* how often a node was busy storing another map */
+    uint32_t probe_shard; /* the last probed shard, as an index over all reachable shards */
+    uint32_t probe_node;  /* the node of that shard */
     bool probing;
     struct repair_unit *units;
     uint32_t next_partition;

@@ -1,33 +1,38 @@
 /* repair_partition.c: makes the replicas of a partition equal, and proves that a damaged replica is
  * complete again.
  *
- * A unit repairs one partition, one collection at a time. If the partition has a damage marker, it
- * processes every collection with records. Otherwise it processes those whose digests differ. It
- * lists the reachable replicas page by page (list_merge.c), and copies every missing record or
- * value (reconcile.c).
+ * A work unit (struct repair_unit) repairs one partition, one collection at a time. If the
+ * partition has a damage marker, it processes every collection with records. Otherwise it processes
+ * those whose digests differ. It lists the reachable replicas page by page (list_merge.c), and
+ * copies every missing record or value (reconcile.c).
  *
- * The proof (R2): after the copying, a damaged replica must have everything that the other listed
- * replicas had. Its marker may be cleared if R - W + 1 of those others reported no marker in the
- * partition with their listing. Suspect replicas (R3) count only if all R replicas were listed, and
- * damaged ones never count (tests/model/damage.c). All listings come from the epoch of this pass,
- * because a node responds in no other epoch, and a new epoch restarts the pass. An acknowledged
- * write is on W replicas, and therefore on at least one of any R - W + 1. A write that is
- * acknowledged later is acknowledged in this epoch.
+ * The proof (R2): an acknowledged write is on W replicas, so any R - W + 1 replicas include one
+ * that has it. A damaged replica is thus complete, and its marker may be cleared, if two conditions
+ * hold:
+ * - After the copying, it has everything that the other listed replicas had.
+ * - R - W + 1 of those others reported no marker in the partition with their listing. Suspect
+ *   replicas (R3) count only if all R replicas were listed, and damaged ones never count
+ *   (tests/model/damage.c).
+ *
+ * All listings come from the epoch of this pass, because a node responds in no other epoch, and a
+ * new epoch restarts the pass. A write that is acknowledged after the listings is acknowledged in
+ * this epoch, which began after the damage.
  *
  * During a rebalance, the R - W + 1 replicas must belong to the old placement. Earlier writes have
  * their majority only there, and writes during the rebalance have one there too. The proof requires
- * nothing of the new placement, or else a joining replica, which has no vote yet, and a damaged one
- * would wait for each other (tests/model/mapchange.c).
+ * nothing of the new placement. If it did, a joining replica, which has no vote yet, and a damaged
+ * one would wait for each other (tests/model/mapchange.c).
  *
- * The unit also proves, for every collection, that the new placement can serve alone. It uses
- * either the listing (unit_prove_moved) or the digests (unit_alike). Digests are sufficient if all
- * reachable replicas reported the same ones in the current epoch, and either none has a marker or
- * none has records.
+ * During a rebalance, the unit also proves, for every collection, that the new placement can serve
+ * alone. It uses either the listing (unit_prove_moved()) or the digests
+ * (unit_digests_prove_moved()). Digests are sufficient if all reachable replicas reported the same
+ * ones in the current epoch, and either none has a marker or none has records.
  *
- * If an admin accepts data loss, that decision replaces the R - W + 1 undamaged replicas
+ * If an admin accepts data loss, the proof does not need the R - W + 1 undamaged replicas
  * (repair_loss.c). Once all replicas have been listed, a replica counts as complete if it has
- * everything that any of them had. A collection with a single replica always needs this decision.
- * No other replica can show what was lost, even if the replica is only suspect or is empty.
+ * everything that any of them had. A collection with a single replica always needs the admin's
+ * decision, even if that replica is only suspect or is empty, because no other replica can show
+ * what was lost.
  *
  * If no reachable replica has the newest value of a record, the version is discarded if it was
  * never acknowledged (repair_discard.c). Otherwise it counts as lost, or waits for the unreachable
@@ -78,8 +83,10 @@ void repair_work_stop(struct client *client, struct repair *repair)
 
 /* --- The proof -------------------------------------------------------------------------------- */
 
-/* Returns true if `needed` undamaged replicas of the placement, other than those in `but`, were
- * listed. Suspect replicas count only if all those replicas were listed and are undamaged. */
+/* Returns true if at least `needed` undamaged replicas of `placement` were listed completely. `but`
+ * is a mask of replicas to leave out: the damaged replica whose proof is being checked, which
+ * cannot vouch for itself, or 0. A suspect replica counts only if every replica of `placement`
+ * outside `but` was listed and is undamaged. */
 static bool unit_listed(const struct repair_unit *unit, replica_mask_t placement,
                         replica_mask_t but, uint32_t needed)
 {
@@ -118,10 +125,11 @@ static bool unit_prove(struct client *client, struct repair_unit *unit)
     return repair_note_loss(client, unit, overlap);
 }
 
-/* Clears unit->moved unless the collection has been moved completely (R5). Q old replicas must have
- * been listed, and a majority of the new ones must have their records. So must every reachable new
- * replica, because the old ones are released afterwards. So must every joining replica, or else
- * finishing the rebalance would lose one copy. */
+/* Clears unit->moved unless the listing proves that the collection has been moved completely (R5).
+ * Q old replicas must have been listed, and these new replicas must have all their records:
+ * - a majority of the new placement;
+ * - every reachable new replica, because the old ones are released afterwards;
+ * - every joining replica, because finishing the rebalance would otherwise lose one copy. */
 static void unit_prove_moved(struct repair_unit *unit)
 {
     struct placements placements = unit->merge.placements;
@@ -270,8 +278,8 @@ static void unit_watermarks_ready(struct client *client, struct watermarks *wate
         unit_list(client, unit, now);
 }
 
-/* Queries the purge generations. They must be known before the source is read (R7), and a bulk
- * listing reads the records. */
+/* Queries the purge generations before a bulk listing. Such a listing includes the records, and the
+ * generations must be known before the records are read (R7). */
 static void unit_query_watermarks(struct client *client, struct repair_unit *unit,
                                   struct kho_now now)
 {
@@ -290,10 +298,10 @@ static void unit_query_watermarks(struct client *client, struct repair_unit *uni
 }
 
 /* Returns true if a listing would be useless: no reachable replica has records of the collection,
- * and too few are reachable for a proof. A proof needs R - W + 1 replicas, plus the damaged replica
- * itself unless the partition is being rebalanced. Markers are ignored here, because only the
- * responses show which ones count. If all replicas are reachable, the listing is still needed to
- * report a loss. */
+ * and too few are reachable for a proof. `here` is the mask of reachable replicas. A proof needs R
+ * - W + 1 replicas, plus the damaged replica itself unless the partition is being rebalanced.
+ * Damage markers are ignored here, because only the responses to a listing show which replicas are
+ * damaged. If all replicas are reachable, the listing is still needed to report a loss. */
 static bool unit_futile(const struct client *client, const struct repair_unit *unit,
                         replica_mask_t here)
 {
@@ -317,8 +325,8 @@ static bool unit_page_request(struct client *client, struct repair_unit *unit, s
             merge->skip |= replica_bit(k);
     unit->listed &= (replica_mask_t)~merge->skip;
     replica_mask_t here = all & (replica_mask_t)~merge->skip;
-    /* Listing one of several replicas proves nothing. If the collection has only one replica, the
-     * listing shows what remains. */
+    /* If only one of several replicas is reachable, listing it proves nothing. A collection that
+     * has only one replica is still listed, to show which records remain. */
     bool alone = replica_mask_count(here) < 2 && here != all;
     bool nothing = alone || unit_futile(client, unit, here);
     if (nothing)
@@ -432,9 +440,9 @@ static void unit_done(struct client *client, struct repair_unit *unit)
     unit_stop(client, unit);
 }
 
-/* Returns true if no reachable replica has records of the collection, and enough undamaged replicas
- * confirm this (see unit_listed). The damaged replicas then lack nothing. Equal digests that are
- * not empty would not prove this, because a digest also counts versions whose value is lost. */
+/* Returns true if no reachable replica has records of the collection in this partition, and at
+ * least R - W + 1 of them are undamaged. The damaged replicas then lack nothing. Equal digests that
+ * are not empty would not prove this, because a digest also counts versions whose value is lost. */
 static bool unit_empty(const struct client *client, const struct repair_unit *unit,
                        uint32_t collection)
 {
@@ -458,8 +466,8 @@ static bool unit_empty(const struct client *client, const struct repair_unit *un
 
 /* Returns true if the digests prove that the partition's new placement has all records of the
  * collection. */
-static bool unit_alike(const struct client *client, const struct repair_unit *unit,
-                       uint32_t collection)
+static bool unit_digests_prove_moved(const struct client *client, const struct repair_unit *unit,
+                                     uint32_t collection)
 {
     const struct repair *repair = unit->repair;
     if (repair->digest_epoch != client->map.epoch)
@@ -489,7 +497,7 @@ static bool unit_needs(const struct client *client, const struct repair_unit *un
     if (unit->candidates != 0 && !unit_empty(client, unit, unit->collection))
         return true;
     if (unit->rebalancing)
-        return !unit_alike(client, unit, unit->collection);
+        return !unit_digests_prove_moved(client, unit, unit->collection);
     bool wanted =
         repair->all || (int)unit->collection == map_collection_by_name(&client->map, repair->name);
     return wanted && repair_differs(client, repair, unit->collection, unit->partition);

@@ -15,7 +15,8 @@ void repair_throttle_stop(struct client *client, struct repair *repair)
     repair->probing = false;
 }
 
-/* Reports to the throttle if the repair is listing or copying, or was at the last check. */
+/* Tells the throttle that the repair is working, if it is listing or copying now or was at the last
+ * check. */
 static void report_work(struct repair *repair, struct kho_now now)
 {
     bool works = repair_backfill_works(repair);
@@ -50,7 +51,8 @@ static void probe_ended(struct client *client, struct request *request, int stat
                               now.mono_ns - repair->probe_ns, now);
 }
 
-/* Selects the next shard to probe. Returns false if no node is reachable. */
+/* Selects the next shard to probe, round-robin. `parts` counts the shards of all reachable nodes,
+ * and repair->probe_shard is an index among them. Returns false if no node is reachable. */
 static bool probe_next(const struct client *client, struct repair *repair, uint32_t *ret_node,
                        uint32_t *ret_shard)
 {
@@ -62,13 +64,13 @@ static bool probe_next(const struct client *client, struct repair *repair, uint3
     }
     if (parts == 0)
         return false;
-    repair->probe_part = (repair->probe_part + 1) % parts;
+    repair->probe_shard = (repair->probe_shard + 1) % parts;
     for (uint32_t i = 0; i < repair->node_count; i++) {
         map_node(&client->map, i, &node);
         uint32_t shards = repair->unreached[i] == 0 ? node.shards : 0;
-        if (repair->probe_part < at + shards) {
+        if (repair->probe_shard < at + shards) {
             *ret_node = i;
-            *ret_shard = repair->probe_part - at;
+            *ret_shard = repair->probe_shard - at;
             return true;
         }
         at += shards;

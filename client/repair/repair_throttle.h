@@ -4,8 +4,8 @@
 
 #include "client/repair/repair_internal.h"
 
-/* Probes the latency of a node, and resumes paused work as far as the throttle allows. Returns the
- * time of the next call, or CLIENT_NEVER if no throttled work is in progress. */
+/* Probes the latency of a node, and resumes paused work as far as the throttle allows. Returns when
+ * it should be called next, or CLIENT_NEVER if no throttled work is in progress. */
 uint64_t repair_throttle(struct client *client, struct repair *repair, struct kho_now now);
 void repair_throttle_stop(struct client *client, struct repair *repair);
 

@@ -1,4 +1,5 @@
-/* clock_skew.h: compares the nodes' clocks, and reports to a node what it cannot observe by itself.
+/* clock_skew.h: compares the nodes' clocks, and tells a node if its clock is wrong. A node cannot
+ * detect that by itself, because nodes never talk to each other.
  *
  * Every HELLO and every response carries the node's wall time. The cluster's time is the clock of
  * the node with which the most clocks agree, to within KHO_CLOCK_SKEW_MAX_MS. The client's own
@@ -10,9 +11,10 @@
 #include "client/rpc/session.h"
 
 struct skew_reference {
-    uint32_t nodes;     /* nodes whose clocks were compared */
-    uint32_t agreeing;  /* of those, how many agree with the cluster's time */
-    bool known;         /* false if there is only one node, and the client disagrees with it */
+    uint32_t nodes;    /* nodes whose clocks were compared */
+    uint32_t agreeing; /* of those, how many agree with the cluster's time */
+    /* False if there is no node, or only one and the client disagrees with it. */
+    bool known;
     uint64_t offset_ms; /* the cluster's time minus the client's, modulo 2^64 */
 };
 
@@ -22,12 +24,13 @@ struct skew_reference skew_reference(const struct client *client, struct kho_now
  * KHO_CLOCK_SKEW_UNKNOWN. `session` may be NULL. */
 int64_t skew_of(const struct session *session, const struct skew_reference *reference,
                 struct kho_now now);
-/* Sends a report to one shard without waiting for the response. It does nothing if the session is
- * NULL or not up, if the node is too old for reports, or if a report is already in flight. */
+/* Sends a health report to one shard without waiting for the response. It does nothing if the
+ * session is NULL or not up, if the node lacks KHO_FEATURE_HEALTH, or if a report is already in
+ * flight. */
 void skew_report(struct client *client, struct session *session,
                  const struct wire_health_report *report, struct kho_now now);
-/* Runs when a session comes up. If most nodes agree on the time, it reports the skew to each of the
- * others. */
+/* Runs when a session comes up. If most nodes agree on the time, it tells each node that disagrees
+ * how far off its clock is. */
 void skew_session_up(struct client *client, struct session *session, struct kho_now now);
 
 #endif

@@ -31,7 +31,7 @@ struct epoch_view epoch_view(const struct client *client, uint32_t node, struct 
         else
             view.open |= !session->parked && !session_unavailable(client, session, now);
         view.behind |= session->state == SESSION_UP &&
-                       (session->behind_since_ns != 0 || session->hello_behind);
+                       (session->epoch_refused_since_ns != 0 || session->hello_behind);
         if (session->epoch > view.epoch) {
             view.epoch = session->epoch;
             view.hash = session->map_hash;
@@ -166,17 +166,20 @@ int epoch_ahead_heard(struct client *client, struct session *session, struct kho
         session_fetch_map(client, session, now);
         return 0;
     }
-    if (session->behind_since_ns == 0) /* the node has only just moved ahead */
+    if (session->epoch_refused_since_ns == 0) /* the node has only just moved ahead */
         epoch_probe_soon(client, now);
     return epoch_follow(client, now);
 }
 
 /* --- Returning to an older map ---------------------------------------------------------------- */
 
-/* Returns the highest epoch below ours if the nodes that are behind may be the majority, and 0
- * otherwise. *ret_from is a session that reported that epoch. A disconnected node that had reached
- * our epoch still counts, because epochs never decrease. *ret_sure is true if the result holds
- * whatever the silent nodes report. */
+/* Checks whether the client should return to an older map. If the nodes that are behind may
+ * outnumber the others, it returns the highest epoch among them, and *ret_from is a session that
+ * reported that epoch. Otherwise, or if a call needs the newest map, it returns 0.
+ *
+ * *ret_sure is true if they outnumber the others whatever the nodes that have not responded will
+ * report. A disconnected node that had reached our epoch counts among the others, because a node's
+ * epoch never decreases. */
 static uint64_t epoch_older(const struct client *client, struct session **ret_from, bool *ret_sure,
                             struct kho_now now)
 {
@@ -243,11 +246,12 @@ int epoch_map_heard(struct client *client, struct session *session, const uint8_
     int status = epoch_keep(client, &map, now);
     if (status < 0)
         return status;
-    /* The current map rejects a node with another incarnation, so calls would fail while the client
-     * waits for more holders. It adopts the newer map instead, unless it has already left it. */
+    /* The sender has another incarnation than our map lists, so our map does not let us use it.
+     * Calls would fail while the client waits for more nodes to get the newer map. Adopt that map
+     * at once, unless the client has already adopted it and gone back. */
     if (session->foreign && !client->newer.reverted)
         return epoch_adopt_kept(client, now);
-    if (session->behind_since_ns == 0)
+    if (session->epoch_refused_since_ns == 0)
         epoch_probe_soon(client, now);
     return epoch_follow(client, now);
 }

@@ -2,10 +2,10 @@
  *
  * A committed map reaches the nodes one after the other. If its admin dies, some nodes lack it
  * until a client relays it (relay.h). If a client adopted a new map as soon as one node had it, the
- * other nodes would reject its requests. Services therefore use the epoch that most reachable nodes
- * serve. A client saves a newer map until more nodes have it, and returns to the older map if it
- * has adopted one too early. Nodes of another epoch count as unreachable meanwhile. Admin calls
- * always use the newest map.
+ * other nodes would reject its requests. Reads and writes therefore use the epoch that most
+ * reachable nodes serve. A client saves a newer map without using it until enough nodes have it,
+ * and returns to the older map if it has adopted one too early. Nodes of another epoch count as
+ * unreachable meanwhile. Admin calls always use the newest map.
  *
  * Returning to the older map is safe, because the client is then like any client that has not seen
  * the change. Each response counts only in its own epoch, and no partition has a quorum in both
@@ -18,9 +18,10 @@
 /* What the client knows about one node's epoch. */
 struct epoch_view {
     struct session *session; /* a session that is up, or NULL */
-    uint64_t epoch, hash;    /* the highest reported, even if now disconnected; 0 if none */
-    bool open;               /* a connection attempt is pending */
-    bool behind;             /* the node serves an older epoch than the client's current one */
+    /* The newest map that the node has reported, even if it is now disconnected; 0 if none. */
+    uint64_t epoch, hash;
+    bool open;   /* a connection attempt is pending */
+    bool behind; /* the node serves an older epoch than the client's current one */
 };
 
 /* Combines what all sessions to a node of the current map have received. */

@@ -8,8 +8,9 @@
 
 /* A timer that is handled this much too late shows that the process was paused. */
 #define REACHABILITY_PAUSE_NS (250 * CLIENT_MS_NS)
-/* A node that has been down for this long counts as failing. That happens before any verdict, so
- * that the seeds can supply a newer map in time for the calls that wait. */
+/* A node that has been down for this long counts as failing. If most nodes are failing, routing.c
+ * queries the seeds. That happens before the nodes are declared unreachable, so that a newer map
+ * can arrive in time for the calls that wait. */
 #define REACHABILITY_FAILING_NS (500 * CLIENT_MS_NS)
 
 /* --- Verdicts --------------------------------------------------------------------------------- */
@@ -29,12 +30,13 @@ uint64_t session_out_since(const struct session *session)
     if (!serving(session))
         return session->down_since_ns;
     uint64_t since = session->inflight_count > 0 ? session->waiting_since_ns : CLIENT_NEVER;
-    return session->behind_since_ns != 0 ? kho_min(since, session->behind_since_ns) : since;
+    return session->epoch_refused_since_ns != 0 ? kho_min(since, session->epoch_refused_since_ns)
+                                                : since;
 }
 
 /* Returns true if the peer is not the node that the map names. Only an operator can fix that. It
- * returns false while another incarnation is sending its newer map, because that map may name
- * it. */
+ * returns false while the client is fetching a newer map from a peer with another incarnation
+ * (session->foreign), because that map may list the new incarnation. */
 static bool wrong_node(const struct session *session)
 {
     int error = session->state == SESSION_UP ? 0 : session->error;
@@ -56,8 +58,8 @@ bool session_unavailable(const struct client *client, const struct session *sess
                          struct kho_now now)
 {
     return session_unusable(session) ||
-           (session->behind_since_ns != 0 &&
-            now.mono_ns >= session->behind_since_ns + client->unavailable_after_ns);
+           (session->epoch_refused_since_ns != 0 &&
+            now.mono_ns >= session->epoch_refused_since_ns + client->unavailable_after_ns);
 }
 
 bool session_overloaded(const struct session *session)
@@ -135,7 +137,9 @@ void reachability_discount(const struct client *client, struct session *session,
         skip(session, attempt_ns - session->since_ns, now);
         session->since_ns = attempt_ns;
     }
-    /* Each wait is extended only once, or a loop that is always late would never time out. */
+    /* A timer that is handled far too late means that this process was paused, so restart the wait.
+     * Each wait is restarted only once. Otherwise a session on an event loop that is always late
+     * would never time out. */
     uint64_t due = kho_min(timeout_at(client, session), verdict_at(client, session));
     if (session->extended || due == CLIENT_NEVER || now.mono_ns < due + REACHABILITY_PAUSE_NS)
         return;

@@ -4,9 +4,12 @@
  * attempt has then failed: it was refused, or got no response for REACHABILITY_ATTEMPT_NS. The node
  * stays unreachable until it responds to a HELLO. Calls that need it fail at once in the meantime.
  *
- * A heartbeat is a response, and so is a HELLO that is refused because the node is overloaded. Time
- * does not count if it was spent resolving a name, waiting for an address before the last one, or
- * while this process was paused. */
+ * A heartbeat counts as a response, and so does a HELLO that is refused because the node is
+ * overloaded. These periods do not count as time without a response:
+ *
+ * - resolving the host name;
+ * - trying the host's earlier addresses, if it has several;
+ * - a pause of this process. */
 #ifndef KHO_CLIENT_RPC_REACHABILITY_H
 #define KHO_CLIENT_RPC_REACHABILITY_H
 
@@ -14,9 +17,10 @@
 
 #define REACHABILITY_ATTEMPT_NS (1000 * CLIENT_MS_NS)
 
-/* Returns since when the node has not served our requests: it is not connected, has not responded
- * to a request, or is behind our map. Returns CLIENT_NEVER if it serves them. A busy node is
- * included, so the result is only useful for choosing among replicas. */
+/* Returns the time since which the node has not served our requests, because it is not connected,
+ * has not responded to a request, or refuses our epoch. Returns CLIENT_NEVER if it serves them. A
+ * node that is merely busy with a request also gets a time, so use the result only to choose among
+ * replicas. */
 uint64_t session_out_since(const struct session *session);
 /* Returns true if the node is unreachable, or if it is not the node that the map names. */
 bool session_unusable(const struct session *session);
@@ -33,14 +37,16 @@ bool session_overloaded(const struct session *session);
 
 /* --- For session.c ---------------------------------------------------------------------------- */
 
-/* Resets the verdict because the node has responded, or the session starts afresh. */
+/* Marks the node as reachable again, because it has responded or the session starts afresh. */
 void reachability_reset(struct session *session, struct kho_now now);
 /* Notes that the connection or the attempt is about to be closed because of `session->error`. */
 void reachability_broke(const struct client *client, struct session *session, struct kho_now now);
-/* Moves the session's clocks past the time that does not count. */
+/* Moves the session's timestamps forward by the periods that do not count (see the top of this
+ * file). */
 void reachability_discount(const struct client *client, struct session *session,
                            struct kho_now now);
-/* Updates the verdict. Returns true if the connection or the attempt has timed out. */
+/* Updates session->failing and session->unreachable. Returns true if the session's current state
+ * has timed out: the connection, the connection attempt or the backoff. */
 bool reachability_tick(const struct client *client, struct session *session, struct kho_now now);
 /* Returns when reachability_tick() or the next connection attempt is due, or CLIENT_NEVER. */
 uint64_t reachability_deadline(const struct client *client, const struct session *session);

@@ -14,7 +14,8 @@ struct relocation {
     int cause; /* why the node was missing at `listed` */
 };
 
-/* Returns the latest relocation that applies to a node as a map lists it, or NULL. */
+/* Returns the latest relocation that matches the incarnation and the address of `node`, an entry of
+ * a map. Returns NULL if there is none. */
 const struct relocation *relocation_of(const struct client *client, const struct map_node *node);
 /* Removes the relocation of the node with this incarnation, if there is one. */
 void relocation_forget(struct client *client, const struct kho_id *incarnation);

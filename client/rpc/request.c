@@ -28,8 +28,8 @@ void request_send_on(struct client *client, struct request *request, struct sess
     KHO_ASSERT(request->body_len <= KHO_FRAME_MAX - KHO_FRAME_HEADER);
     request->session = session;
     request->sent = false;
-    /* These requests report on a node, and must not mistake a stale connection for a node that is
-     * down. */
+    /* These requests report on a node. If an old connection turns out to be broken, they are sent
+     * once more on a new one, so that a healthy node is not reported as down. */
     request->may_resend = request->type == WIRE_STATUS || request->type == WIRE_DIGEST ||
                           request->type == WIRE_DAMAGE_MARKERS ||
                           (request->type == WIRE_MAP && !session->endpoint->seed);
@@ -120,10 +120,10 @@ void request_end_sent(struct client *client, struct session *session, int status
         request_inflight_free(session, &session->inflights[i]);
         if (request == NULL)
             continue;
-        /* A node that evicts a connection has not executed any request to which it has not
-         * responded. */
+        /* A node that closes a connection because of its connection limit (an eviction) has
+         * executed none of the unanswered requests, so they can be sent again. */
         bool evicted = session->error == KHO_ECONNLIMIT && !key_ops;
-        /* The error is an errno value. */
+        /* An error without a kho name is an errno value, so the connection itself failed. */
         bool stale = request->may_resend && kho_error_name(session->error) == NULL;
         if (session->endpoint != NULL && (evicted || stale)) {
             request->sent = request->may_resend = false;
@@ -193,7 +193,7 @@ void session_epoch_changed(struct client *client, struct session *session, struc
         request->sent = false;
     }
     session->hello_behind = false;
-    session->behind_since_ns = 0;
+    session->epoch_refused_since_ns = 0;
     session->hold_until_ns = 0;
     session->given_up = session->given_up && session_unavailable(client, session, now);
     while ((link = queue_pop(&old)) != NULL)
@@ -260,7 +260,7 @@ static int request_refused(struct client *client, struct session *session,
 {
     switch (header->status) {
     case KHO_EEPOCHOLD: {
-        /* A node that has much to send omits the map. */
+        /* A node that has a backlog of data to send omits the map from its refusal. */
         size_t len = header->length - KHO_FRAME_HEADER;
         int status = len > 0 ? epoch_map_heard(client, session, body, len, now)
                              : epoch_ahead_heard(client, session, now);
@@ -269,8 +269,8 @@ static int request_refused(struct client *client, struct session *session,
         if (status < 0)
             session->error = status;
         bool ahead = epoch_ahead(client, session);
-        if (ahead && session->behind_since_ns == 0)
-            session->behind_since_ns = now.mono_ns;
+        if (ahead && session->epoch_refused_since_ns == 0)
+            session->epoch_refused_since_ns = now.mono_ns;
         if (ahead && client->newer.bytes != NULL)
             session->hold_until_ns = now.mono_ns + SESSION_AHEAD_NS;
         else if (ahead || status < 0 || len == 0)
@@ -279,8 +279,8 @@ static int request_refused(struct client *client, struct session *session,
     }
     case KHO_EBEHIND:
     case KHO_ENOMAP:
-        if (session->behind_since_ns == 0)
-            session->behind_since_ns = now.mono_ns;
+        if (session->epoch_refused_since_ns == 0)
+            session->epoch_refused_since_ns = now.mono_ns;
         session_hold(session, now);
         epoch_behind_heard(client, now);
         return 0;
@@ -304,8 +304,8 @@ static void request_response_refusal(struct client *client, struct session *sess
                                      const uint8_t *body, struct kho_now now)
 {
     uint64_t id = inflight->id;
-    /* If an earlier response changed our epoch and ended this request, the refusal has no new
-     * information. */
+    /* Ignore an outdated refusal: the client has changed its epoch since it sent the request, which
+     * has already ended, and the node's epoch is no longer a reason to refuse. */
     bool older = header->status == KHO_EEPOCHOLD && header->length == KHO_FRAME_HEADER &&
                  header->epoch <= client->map.epoch;
     bool newer = header->status == KHO_EBEHIND && header->epoch >= client->map.epoch;
@@ -314,8 +314,9 @@ static void request_response_refusal(struct client *client, struct session *sess
         return;
     }
     int broken = request_refused(client, session, header, body, now);
-    /* A new map ends stale requests, which leaves their entries without an owner. It may also have
-     * retired this session, and then the entries are already free. */
+    /* request_refused() may have installed a new map. That ends the requests of the old epoch, so
+     * inflight->request may now be NULL. It may also have retired this session, and then the entry
+     * is already free. */
     if (!inflight->used || inflight->id != id)
         return;
     struct request *request = inflight->request;
@@ -358,7 +359,7 @@ static void request_note_response(struct session *session, const struct wire_hea
      * least as new as ours. */
     if (header->status == 0 && inflight->type != WIRE_MAP && inflight->type != WIRE_STATUS) {
         session->hello_behind = false;
-        session->behind_since_ns = 0;
+        session->epoch_refused_since_ns = 0;
     }
     if (header->status == 0 && inflight->type == WIRE_MAP_PUSH)
         session->hold_until_ns = 0;
@@ -414,8 +415,8 @@ void request_on_response(struct client *client, struct session *session, const u
         if (request != NULL)
             request_finish(client, request, 0, now);
     }
-    /* Not after a MAP response: a map that could not be installed must not be requested again at
-     * once. */
+    /* A response with a higher epoch makes the client fetch the node's map. Skip that after a MAP
+     * response, or a map that could not be installed would be requested again at once. */
     if (type != WIRE_MAP && session->state == SESSION_UP && session->endpoint != NULL &&
         client_has_map(client) && header.epoch > client->map.epoch)
         (void)epoch_ahead_heard(client, session, now);

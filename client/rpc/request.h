@@ -34,7 +34,7 @@ typedef void (*request_end_fn)(struct client *client, struct request *request, i
  * the bytes that it points to must stay valid until the request ends or is dropped. */
 struct request {
     uint8_t type;   /* enum wire_type, except WIRE_DATA */
-    uint8_t flags;  /* the write-back flag or 0; the session adds KHO_FRAME_MORE if data follows */
+    uint8_t flags;  /* KHO_FRAME_COPY or 0; the session adds KHO_FRAME_MORE if data follows */
     uint16_t count; /* number of entries */
     /* The request carries key ops, and is the first member of a block from client_allocate().
      * session_destroy() frees that block. If the node is unreachable, such a request keeps waiting.
@@ -58,7 +58,8 @@ struct request {
     struct session *session; /* NULL unless the request is queued or in flight */
     uint32_t inflight_index; /* index in session->inflights once sent */
     bool sent;
-    bool may_resend; /* read-only, with no partial response, and not yet resent */
+    /* May be sent again if the connection breaks: read-only, unanswered, not yet resent. */
+    bool may_resend;
 };
 
 /* Queues a request for a shard of a node of the current map. Requests wait until the session is up,

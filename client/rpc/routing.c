@@ -155,8 +155,8 @@ void routing_tick(struct client *client, struct kho_now now)
     bool lost = routing_lost(client);
     if (lost == (client->seeds != NULL))
         return;
-    /* If memory is short, a later tick tries again. Failing sessions ensure that there will be
-     * one. */
+    /* If memory runs out, a later tick tries again. There will be one, because the failing sessions
+     * have reconnection timers. */
     if (!lost || routing_seeds_open(client, now) != 0)
         routing_seeds_close(client, now);
 }

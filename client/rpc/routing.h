@@ -30,9 +30,9 @@ struct endpoint {
  * -ENOMEM, and those of map_decode(). */
 int routing_map_install(struct client *client, const uint8_t *bytes, size_t len,
                         struct kho_now now);
-/* Like routing_map_install(), but for a map that is not newer than ours. It is either an older map
- * that most nodes still serve (epoch.c), or another map of our epoch that the caller has shown to
- * take precedence (map_update.c, etcd_cas.c). */
+/* Like routing_map_install(), but for a map that is not newer than ours. That is either an older
+ * map that most nodes still serve (epoch.c), or a different map with our epoch that the caller has
+ * found to take precedence (map_update.c, etcd_cas.c). */
 int routing_map_adopt(struct client *client, const uint8_t *bytes, size_t len, struct kho_now now);
 /* Returns the session to a shard of a node of the current map. If there is none, it creates one,
  * which then connects. Returns NULL if memory runs out. `node` and `shard` must be in range. */
@@ -46,9 +46,9 @@ bool routing_seeds_unusable(const struct client *client);
 /* Queries the seeds again while most nodes of the map are failing, and stops when the nodes
  * respond. */
 void routing_tick(struct client *client, struct kho_now now);
-/* routing_refresh() requests a newer map from the authority, and from two other nodes in case it is
- * unreachable. It starts at most one refresh per ROUTING_REFRESH_NS, and returns true if one is in
- * progress. */
+/* routing_refresh() requests a newer map from the authority, and from two other nodes in case the
+ * authority is unreachable. It starts at most one refresh per ROUTING_REFRESH_NS, and returns true
+ * if one is in progress. */
 #define ROUTING_REFRESH_NS    (1000 * CLIENT_MS_NS)
 #define ROUTING_REFRESH_NODES 3u
 bool routing_refresh(struct client *client, struct kho_now now);

@@ -145,8 +145,8 @@ void session_sweep(struct client *client)
 
 static void session_backoff(struct client *client, struct session *session, struct kho_now now)
 {
-    /* Retry often at first, so that a node that has only restarted is found before it is given
-     * up. */
+    /* Retry often at first, so that the client reconnects to a node that has merely restarted
+     * before it declares that node unreachable. */
     uint64_t often = kho_max(client->unavailable_after_ns / SESSION_TRIES, SESSION_BACKOFF_MIN);
     bool early = session->tries < 2 * SESSION_TRIES;
     session->tries += early;
@@ -154,7 +154,8 @@ static void session_backoff(struct client *client, struct session *session, stru
      * once. */
     uint64_t half = (early ? kho_min(session->backoff_ns, often) : session->backoff_ns) / 2;
     session->retry_ns = now.mono_ns + half + kho_random_below(&client->random, half + 1);
-    /* The attempt that determines whether the node is unreachable is not delayed. */
+    /* The first attempt after `unavailable_after` decides whether the node is unreachable, so the
+     * backoff must not delay it. */
     uint64_t decisive_ns =
         kho_max(session->down_since_ns + client->unavailable_after_ns, now.mono_ns + CLIENT_MS_NS);
     if (!session->unreachable && !session_overloaded(session))
@@ -215,8 +216,8 @@ static void session_connect(struct client *client, struct session *session, stru
     session_op(client, session, &session->connect_op, CLIENT_OP_CONNECT);
 }
 
-/* Shortens the backoff of all other sessions after a working one is lost. They now matter more, and
- * their nodes may have recovered. */
+/* Shortens the backoff of all other sessions after a working session has broken. Quorums now depend
+ * more on their nodes, which may have recovered in the meantime. */
 static void session_hurry_others(struct client *client, struct kho_now now)
 {
     QUEUE_FOREACH (link, &client->sessions) {
@@ -243,7 +244,7 @@ void session_break(struct client *client, struct session *session, int error, st
         client->map_error = error;
     session->foreign = false;
     session->hello_behind = false;
-    session->behind_since_ns = 0;
+    session->epoch_refused_since_ns = 0;
     session->hold_until_ns = 0;
     if (session->partial != NULL)
         send_buffer_give(client, session->partial);
@@ -267,8 +268,8 @@ static void session_hello_send(struct client *client, struct session *session, s
 {
     struct wire_hello_client hello = {
         .protocol_min = KHO_PROTOCOL, .protocol_max = KHO_PROTOCOL, .shard = session->shard};
-    /* A connection to a seed counts as an admin's: it is brief, and an admin needs one before it
-     * can make any call. */
+    /* A connection to a seed is flagged as an admin connection. It is brief, and an admin tool
+     * needs one to get the map before it can make any call. */
     bool admin = session->endpoint->seed || session_serves_admin(client);
     hello.flags = KHO_CLIENT_NOTICES | (admin ? KHO_CLIENT_ADMIN : 0);
     if (!session->endpoint->adhoc)
@@ -291,9 +292,10 @@ static void session_sent(struct client *client, struct session *session, struct 
     for (uint32_t i = 0; i < SESSION_SENDS_MAX; i++)
         if (session->send_buffers[i] == block)
             session->send_buffers[i] = NULL;
-    /* The wait for a response starts when the send completes, because the step that queued it may
-     * have been long. Later sends do not restart it, except those of a large value. The node
-     * responds only to the complete value, and completed sends show that it is alive. */
+    /* The wait for a response starts when the first send completes, because the step that queued it
+     * may have been long. Later sends do not restart the wait, unless they carry part of a large
+     * value. The node responds only to the complete value, and until then each completed send shows
+     * that it is alive. */
     if (block->serial == session->first_send_serial || (block->streams && result >= 0))
         session->waiting_since_ns = kho_max(session->waiting_since_ns, now.mono_ns);
     client->hooks->session_sent(session, block->serial, now);
@@ -335,7 +337,7 @@ static int session_hello_check(const struct client *client, const struct session
                                const struct wire_hello_node *hello)
 {
     const struct endpoint *endpoint = session->endpoint;
-    /* The codes that older nodes use. */
+    /* Older node versions report overload with these two codes. */
     if (hello->status == KHO_EBUSY || hello->status == KHO_EFULL)
         return hello->status == KHO_EBUSY ? KHO_ECONNLIMIT : KHO_ENODEBUSY;
     if (hello->status != 0)
@@ -406,8 +408,8 @@ static void session_hello_received(struct client *client, struct session *sessio
     session->hello = hello;
     session->hello_known = true;
     status = session_hello_check(client, session, &hello);
-    /* Another incarnation with a higher epoch may have been readmitted, which its map would
-     * show. */
+    /* A peer with another incarnation and a higher epoch may have been readmitted. Keep the
+     * connection to fetch its map, which would show that. */
     session->foreign = status == KHO_EINCARNATION && hello.epoch > client->map.epoch &&
                        kho_id_equal(&hello.cluster, &client->map.cluster);
     if (status != 0)
@@ -469,7 +471,7 @@ static void session_behind_end(struct client *client, struct request *request, i
 
 void session_query_epoch(struct client *client, struct session *session, struct kho_now now)
 {
-    struct request *request = &session->behind_request;
+    struct request *request = &session->epoch_probe;
     if (request->session != NULL)
         return;
     memset(request, 0, sizeof *request);
@@ -479,12 +481,12 @@ void session_query_epoch(struct client *client, struct session *session, struct 
     request_send_on(client, request, session, now);
 }
 
-/* Once a node of another epoch is given up, it gets no requests for records. An empty PROBE detects
- * when it serves our epoch. */
+/* A node that is unavailable because it serves another epoch gets no requests for records. An empty
+ * PROBE detects when it serves our epoch. */
 static void session_probe_other_epoch(struct client *client, struct session *session,
                                       struct kho_now now)
 {
-    if (session->state == SESSION_UP && !session->foreign && session->behind_since_ns != 0 &&
+    if (session->state == SESSION_UP && !session->foreign && session->epoch_refused_since_ns != 0 &&
         now.mono_ns >= session->hold_until_ns)
         session_query_epoch(client, session, now);
 }
@@ -492,9 +494,10 @@ static void session_probe_other_epoch(struct client *client, struct session *ses
 void session_hold(struct session *session, struct kho_now now)
 {
     uint64_t wait = SESSION_BEHIND_NS;
-    if (session->behind_since_ns != 0)
-        wait = kho_max(SESSION_BEHIND_MIN,
-                       kho_min(SESSION_BEHIND_NS, (now.mono_ns - session->behind_since_ns) / 2));
+    if (session->epoch_refused_since_ns != 0)
+        wait = kho_max(
+            SESSION_BEHIND_MIN,
+            kho_min(SESSION_BEHIND_NS, (now.mono_ns - session->epoch_refused_since_ns) / 2));
     session->hold_until_ns = now.mono_ns + wait;
 }
 
@@ -623,7 +626,7 @@ uint64_t session_deadline(const struct client *client, const struct session *ses
         at = kho_min(at, session->hold_until_ns);
     if (!session->given_up && session->unreachable)
         at = kho_min(at, session->since_ns);
-    if (!session->given_up && session->behind_since_ns != 0)
-        at = kho_min(at, session->behind_since_ns + client->unavailable_after_ns);
+    if (!session->given_up && session->epoch_refused_since_ns != 0)
+        at = kho_min(at, session->epoch_refused_since_ns + client->unavailable_after_ns);
     return kho_min(at, client->hooks->session_deadline(client, session));
 }

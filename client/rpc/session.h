@@ -7,10 +7,14 @@
  * unavailable_after (clamped to between 2 s and 5 s) while a request is in flight. A busy node
  * sends heartbeats, so it is never silent. The owners of the requests in flight are notified, and
  * the session reconnects after a backoff of 50 ms to 2 s, with jitter. reachability.h defines when
- * a node counts as unreachable. A session that the node evicts is parked: it reconnects only when
- * it has something to send.
+ * a node counts as unreachable.
+ *
+ * An overloaded node may close (evict) or refuse a connection. The session is then parked: it
+ * reconnects only when it has something to send. A session is retired, and closes permanently, when
+ * its endpoint is removed (routing.h).
  *
  * Two kinds of traffic share a session, and are packed into sends at the end of a step:
+ *
  * - Requests, which are whole frames. Listing, verification, repair, admin calls and large writes
  *   use them.
  * - Replica ops (kv/types.h), which wait in one queue per kind and are packed many to a frame. */
@@ -28,7 +32,8 @@ enum session_state {
     SESSION_CONNECTING,
     SESSION_HELLO, /* connected, and waiting for the node's HELLO */
     SESSION_UP,
-    /* The handle is being closed; next is BACKOFF, where a retired session is freed. */
+    /* The connection is being closed. BACKOFF follows, and a retired session is freed in that
+     * state. */
     SESSION_CLOSING
 };
 
@@ -38,17 +43,19 @@ enum session_state {
 #define SESSION_SENDS_MAX         2u
 #define SESSION_SILENCE_MIN       (2000 * CLIENT_MS_NS)
 #define SESSION_SILENCE_MAX       (5000 * CLIENT_MS_NS)
-#define SESSION_HELLO_NS          (3000 * CLIENT_MS_NS) /* timeout to connect, and again for HELLO */
+#define SESSION_HELLO_NS          (3000 * CLIENT_MS_NS) /* timeout to connect, then for HELLO */
 #define SESSION_BACKOFF_MIN       (50 * CLIENT_MS_NS)
 #define SESSION_BACKOFF_MAX       (2000 * CLIENT_MS_NS)
-/* Connection attempts within unavailable_after, if each fails at once. */
+/* The backoff is capped at first so that this many connection attempts fit into unavailable_after,
+ * if each fails at once. */
 #define SESSION_TRIES 8u
-/* A node of another epoch is retried after half of the time for which it has differed, within these
- * limits. Usually a new map is about to reach all nodes. */
+/* After a node refuses our epoch, key ops pause before they try it again. The pause is half of the
+ * time since its first refusal, within these limits. It starts short, because usually a new map is
+ * about to reach all nodes. */
 #define SESSION_BEHIND_MIN (2 * CLIENT_MS_NS)
 #define SESSION_BEHIND_NS  (200 * CLIENT_MS_NS)
-/* The pause for a node that is ahead. It will never serve our epoch again, and each refusal carries
- * its whole map. */
+/* The pause before key ops retry a node that is ahead of our epoch. It is long because the node
+ * will never serve our epoch again, and each refusal carries its whole map. */
 #define SESSION_AHEAD_NS (10000 * CLIENT_MS_NS)
 
 /* One request in flight. If `used` is set and `request` is NULL, the owner has dropped the request,
@@ -68,7 +75,9 @@ struct session {
     struct endpoint *endpoint; /* NULL once retired */
     uint32_t shard;
     uint8_t state;
-    bool foreign;  /* up, but the peer is not the map's node; only its newer map is requested */
+    /* The session is up, but the peer has another incarnation than our map lists, and a newer
+     * epoch. The client only requests its map. */
+    bool foreign;
     bool given_up; /* session_unavailable() was true at the last check, and key ops were notified */
     bool parked;   /* evicted or refused while it had no work, so it does not connect */
     int32_t conn;  /* connection handle, or -1 */
@@ -87,18 +96,19 @@ struct session {
     uint64_t wall_heard_ns;
 
     /* Reachability. `down_since_ns` is when the node stopped responding, and is kept until the next
-     * accepted HELLO. `behind_since_ns` is when the node began to refuse our epoch, because it is
-     * behind or ahead (epoch.h), or 0. */
+     * accepted HELLO. `epoch_refused_since_ns` is when the node began to refuse our epoch, because
+     * it is behind or ahead (epoch.h), or 0. */
     uint64_t down_since_ns;
     bool failing;      /* down for long enough to query the seeds (reachability.h) */
-    bool unreachable;  /* a fresh connection attempt has failed (reachability.h) */
+    bool unreachable;  /* the node is unreachable, as reachability.h defines it */
     bool extended;     /* the current wait was restarted because this process had been paused */
     uint64_t heard_ns; /* when the last byte arrived, including heartbeats */
     /* Since when requests have been in flight without a byte of a response. */
     uint64_t waiting_since_ns;
-    /* `waiting_since_ns` of the silence in which waiting reads were last moved. */
+    /* The value of `waiting_since_ns` when hedge.c last moved the queued reads to other replicas.
+     * It ensures that they are moved only once per silence. */
     uint64_t moved_ns;
-    uint64_t behind_since_ns;
+    uint64_t epoch_refused_since_ns;
     uint64_t hold_until_ns; /* key ops are not sent before this time; 0 if they need not wait */
     uint64_t retry_ns;
     uint64_t backoff_ns;
@@ -115,14 +125,15 @@ struct session {
     uint32_t key_op_frame_count;
     uint32_t inflight_bytes;
     uint64_t request_serial;
-    /* For hedge.c: the READ and PROBE frames that have not been hedged, in order of sending; their
-     * latencies; and when to check again after the hedge budget ran out. */
+    /* For hedge.c. `unhedged` has the READ and PROBE frames that have not been hedged, in order of
+     * sending. `latency` has the response times of each kind. `hedge_wait_ns` is when to try again
+     * after the hedge budget ran out. */
     struct queue unhedged[REPLICA_OP_KINDS];
     struct latency latency[REPLICA_OP_KINDS];
     uint64_t hedge_wait_ns;
     /* Until then, reads prefer other replicas because this one is slow. */
     uint64_t slow_until_ns;
-    /* No later than the earliest deadline of its queued and sent requests. */
+    /* A lower bound on the deadlines of the queued and sent requests. */
     uint64_t pending_deadline_ns;
     bool streaming; /* DATA frames of inflights[stream_inflight] are being sent */
     uint32_t stream_inflight;
@@ -130,13 +141,14 @@ struct session {
     uint32_t stream_sent;
     uint32_t stream_len;
     uint32_t sends;
-    uint64_t send_serial;       /* serial number of the latest send */
-    uint64_t first_send_serial; /* the send that carried a request when none was in flight */
+    uint64_t send_serial; /* serial number of the latest send */
+    /* Serial of the send that started the current wait for a response. */
+    uint64_t first_send_serial;
     struct send_buffer *send_buffers[SESSION_SENDS_MAX]; /* the buffers of the sends in flight */
     struct send_buffer *partial;                         /* a partly received frame or HELLO */
     struct request map_request;
     bool refresh; /* `map_request` is counted in client->refreshing */
-    struct request behind_request;
+    struct request epoch_probe;
     struct request report_request; /* a health report (clock_skew.h) */
     uint8_t report_body[WIRE_HEALTH_REPORT];
     bool skew_reported; /* a report was sent on this connection */

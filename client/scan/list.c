@@ -36,7 +36,8 @@
 #define LIST_PAGE_BYTES  (4u << 20)  /* a page ends after the record that reaches this size */
 #define LIST_ROUND_BYTES (1u << 20)  /* approximate record bytes requested per range */
 #define LIST_CHUNK       (64u << 10) /* allocation unit for the keys and values of results */
-/* Above this page size, entries are reconciled one at a time. */
+/* If the page's results have reached this many bytes during a batch, the range is retried with one
+ * entry per batch. */
 #define LIST_HELD_BYTES  (8u << 20)
 #define LIST_SKIPPED_MAX 65536u /* a page ends after this many entries have been skipped */
 #define LIST_PART_LIMIT  4096u
@@ -69,7 +70,7 @@ struct list {
     uint32_t limit;
     /* Number of ranges that timed out; each doubles the timeout, to allow for slow nodes. */
     uint32_t late;
-    struct list_part *part; /* the part that a scan lists, or NULL for the whole collection */
+    struct list_part *part; /* the partitions that a scan wants, or NULL for the whole collection */
 
     struct position from; /* where the page began */
     /* All entries before this position are complete. */
@@ -86,7 +87,8 @@ struct list {
     uint32_t collection;
     uint16_t mark; /* list_mark() of the collection; 0 until a range has been listed */
     uint8_t replicas, write_quorum, read_quorum;
-    /* Maximum partitions in the next range; set to 1 after damage, and then doubled. */
+    /* `width` is the maximum number of partitions in the next range. It is set to 1 after damage,
+     * and then doubled. `reach` is the number of entries to request per replica. */
     uint32_t width;
     uint32_t reach;
     /* When to query the other replicas even if the queried ones are responding. */
@@ -276,8 +278,8 @@ static void list_give_up(struct client *client, struct list *list, int status)
     list_end(client, list, list->complete > 0 || went_on ? 0 : status);
 }
 
-/* Returns true unless it is known that fewer than Q replicas of the current partition are
- * reachable. */
+/* Returns true if Q replicas of the current partition are reachable, or are not yet known to be
+ * unreachable. */
 static bool list_in_reach(struct client *client, const struct list *list, struct kho_now now)
 {
     replica_mask_t reachable = 0;
@@ -294,8 +296,8 @@ static bool list_in_reach(struct client *client, const struct list *list, struct
     return placements_have(placements, reachable, list->read_quorum);
 }
 
-/* Returns true if a replica of the current partition has only recently been disconnected or had an
- * outdated map. It may be able to vote soon. */
+/* Returns true if a replica of the current partition is disconnected or has an outdated map, but
+ * not yet for long enough to count as unavailable. It may be able to vote soon. */
 static bool list_awaits(struct client *client, const struct list *list, struct kho_now now)
 {
     uint16_t nodes[REPLICA_INDEXES_MAX];
@@ -305,8 +307,8 @@ static bool list_awaits(struct client *client, const struct list *list, struct k
     for (uint32_t k = 0; k < count; k++) {
         uint32_t shard = routing_shard(client, nodes[k], list->at.partition);
         struct session *session = routing_session(client, nodes[k], shard, now);
-        bool away =
-            session != NULL && (session->state != SESSION_UP || session->behind_since_ns != 0);
+        bool away = session != NULL &&
+                    (session->state != SESSION_UP || session->epoch_refused_since_ns != 0);
         if (away && !session_unavailable(client, session, now))
             return true;
     }
@@ -359,8 +361,9 @@ static void list_reconciled_record(struct client *client, struct reconcile *reco
     }
 }
 
-/* Retries the range, reconciling one entry at a time. This is needed if the listing included no
- * records, because only a read then shows which values are large. */
+/* Retries the range, reconciling one entry at a time, after the values of a batch were too large to
+ * buffer together. That can happen if the listing included no records, because only a read then
+ * shows which values are large. */
 static void list_one_by_one(struct client *client, struct list *list, struct kho_now now)
 {
     list_stop(client, list);
@@ -515,8 +518,8 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
         list_retry(client, list, status, now);
         return;
     }
-    /* Only a quorum's response ties the listing to this collection. Until then, the name may have
-     * been looked up in an outdated map. */
+    /* The listing is bound to this collection only now that a quorum has responded. Until then, the
+     * name may have been looked up in an outdated map, in which it meant another collection. */
     list->mark = list_mark(list->collection);
     if (list->part != NULL) {
         list->part->collection = list->collection;
@@ -571,7 +574,8 @@ static void list_range(struct list *list, const struct map *map)
     for (uint32_t k = 0; k < merge->replicas; k++) {
         struct map_node node;
         map_node(map, merge->nodes[k], &node);
-        /* With several shards, adjacent partitions are on different ones. */
+        /* On a node with several shards, adjacent partitions belong to different shards, so one
+         * request cannot list them together. */
         wide &= node.shards == 1;
     }
     merge->partition_to = list->at.partition + 1;
@@ -632,8 +636,9 @@ static void list_round(struct client *client, struct list *list, struct kho_now 
     call_timer_set(client, &list->call, kho_min(now.mono_ns + silence_ns, list->hedge_ns));
 }
 
-/* Hedges a slow range. A silent replica gets the same delay as in a get. A replica that is already
- * sending records gets longer. */
+/* Queries the remaining replicas if a range is slow. If a queried replica has sent nothing, this
+ * happens after the same delay as in a get. If all are already sending entries, it happens at
+ * `hedge_ns`, which is later. */
 static void list_hedge(struct client *client, struct list *list, struct kho_now now)
 {
     bool late = now.mono_ns >= list->hedge_ns;

@@ -17,7 +17,7 @@ enum list_mode {
 struct list_part {
     char name[KHO_NAME_MAX + 1];
     uint32_t collection; /* id of the collection that `name` must refer to */
-    bool bound;          /* a range has been listed, so `collection` no longer follows the name */
+    bool bound;          /* a range has been listed, so `collection` is fixed from now on */
     struct position at;  /* where the next page begins; it advances when a page succeeds */
     /* An enum list_mode per partition; INDEX changes to RECORDS if the values turn out to be
      * large. */
@@ -32,8 +32,8 @@ struct list_part {
 };
 
 /* Starts a CLIENT_SCAN call that lists the next page with its values. The result never sets `done`.
- * Instead, the part is finished when `at` is past the last partition. Returns 0, or an error as
- * call_begin() does. */
+ * Instead, the listing is finished when part->at is past the last partition. Returns 0, or an error
+ * as call_begin() does. */
 int list_part_page(struct client *client, struct list_part *part, uint32_t deadline_ms,
                    void *context, struct kho_now now, struct call **ret_call);
 

@@ -1,11 +1,12 @@
 /* scan.c: implements CLIENT_SCAN, which returns all records of a collection in disk order.
  *
  * A listing is ordered by key hash, so the node reads and decompresses one block per record. A scan
- * lists only the indexes, and takes the records from one sequential read of a log. It runs in
+ * lists only the indexes, and gets the records from one sequential read of a log. It runs in
  * passes. Each pass covers partitions of one shard, called the source, and has four phases:
  *   PLAN    Choose the source, and as many partitions as the memory for pending sets allows.
- *   INDEX   List their indexes from a majority. A version that W replicas have is added to a
- *           pending set. Any other entry is settled and returned at once, as in a listing.
+ *   INDEX   List their indexes from a majority. A version that W replicas have is added to the
+ *           partition's pending set. Any other entry is reconciled and returned at once, as in
+ *           a listing.
  *   STREAM  Read the source's log. A record is returned if exactly that version is pending.
  *   REST    List again the partitions that have pending records, and return only those records.
  *           They were overwritten in the meantime, are large, or did not arrive.
@@ -56,7 +57,8 @@ static bool scan_skips(struct client *client, struct list_part *part,
     if (scan->phase == SCAN_REST)
         return !pending_set_contains(pending_set, entry->position.fingerprint);
     if (!settled)
-        /* An earlier attempt may have added it. */
+        /* The listing returns such an entry itself, unless an earlier attempt has made the key
+         * pending. */
         return pending_set_contains(pending_set, entry->position.fingerprint);
     /* Each set is allocated on first use, because allocating all at once would stall the caller's
      * event loop. */
@@ -122,8 +124,9 @@ static int scan_find(struct client *client, struct kho_scan *scan)
     return 0;
 }
 
-/* Copies the collection's settings from the current map. The scan follows the name to another
- * collection only until its first range has been listed. */
+/* Looks up the collection's name in the current map, and copies its id and settings. If the name
+ * now belongs to another collection, the scan switches to that one only if it has not listed any
+ * range yet. */
 static void scan_follow_name(const struct client *client, struct kho_scan *scan)
 {
     struct map_collection collection;

@@ -27,7 +27,7 @@ struct scan_source {
 
 struct scan_stream {
     struct wire_stream_position at; /* where the next page of the log begins */
-    uint64_t budget;                /* remaining log bytes that are worth scanning */
+    uint64_t budget;                /* log bytes still worth scanning; the stream ends at 0 */
     uint32_t trouble;    /* failure score since the last complete page (STREAM_TROUBLE_MAX) */
     struct queue frames; /* received frames, still compressed */
     size_t frame_bytes;
@@ -46,7 +46,8 @@ struct kho_scan {
     struct scan_partition *partitions;
     /* Per node: it failed as a source, and is not chosen again for now. */
     bool excluded[KHO_MAP_NODES_MAX];
-    /* An empty source has been excluded; this happens only once, because all may be empty. */
+    /* A source that reported no records has been excluded. This is done only once per scan, because
+     * the collection may really be empty. */
     bool met_empty;
 
     /* The current pass. */

@@ -1,8 +1,8 @@
 /* scan_plan.c: chooses the source and the partitions of a scan's next pass.
  *
- * A replica of the first remaining partition reports how much of the collection it holds (DIGEST).
- * The pass takes the remaining partitions of that shard, as long as their pending sets fit in the
- * scan's memory limit.
+ * A shard that holds the first remaining partition is chosen as the source, and reports how much of
+ * the collection it holds (DIGEST). The pass covers the remaining partitions of that shard, as long
+ * as their pending sets fit in the scan's memory limit.
  *
  * The pass falls back to a plain listing without pending sets in three cases: reading the log is
  * not worthwhile (the records are large, or are a small part of the shard), the node is too old to
@@ -11,7 +11,7 @@
 
 /* Limit on the average record size; larger records are read as fast one by one. */
 #define SCAN_RECORD_MAX     4096u
-#define SCAN_WANTED_DIVISOR 32u /* a pass must want at least 1/N of the shard's records */
+#define SCAN_WANTED_DIVISOR 32u /* a pass must cover at least 1/N of the shard's records */
 
 /* Returns the first partition that no pass has covered, or the partition count if there is none. */
 static uint32_t plan_first(const struct kho_scan *scan)
@@ -103,7 +103,8 @@ static void plan_responded(struct client *client, struct request *request, int s
     if (client->map.epoch != scan->source.epoch)
         return;
     if (status != 0 || (scan->source.records == 0 && !scan->met_empty)) {
-        scan->met_empty |= status == 0; /* an empty source may have a new disk */
+        /* A source without records may have a new disk, so another one is tried. */
+        scan->met_empty |= status == 0;
         scan->excluded[node] = true;
         return;
     }

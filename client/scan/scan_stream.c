@@ -19,7 +19,8 @@ enum {
     STREAM_FRAMES_MAX = 16 << 20, /* limit on buffered bytes; larger than any valid page */
     /* Scanning this many log bytes costs as much as reading one record. */
     STREAM_RECORD_WORTH = 8 << 10,
-    /* The source is abandoned after this many temporary refusals, or after two other failures. */
+    /* The source is abandoned when its failure score reaches this. A temporary refusal adds 1, and
+     * any other failure adds half of this limit. */
     STREAM_TROUBLE_MAX = 64,
     STREAM_GROUP = 32 /* number of records whose lookups are prefetched together */
 };
@@ -39,9 +40,9 @@ void scan_stream_begin(struct kho_scan *scan)
         scan->pending += scan->partitions[p].pending_set.pending;
         wanted[p] = scan->partitions[p].pending_set.pending > 0 ? 0 : KHO_STREAM_NOTHING;
     }
-    /* Request all partitions if at least half of the records are wanted. To omit records, the
-     * source must recompress the others, which costs twice as much per record as receiving an
-     * unwanted one. */
+    /* If at least half of the source's records are pending, request all partitions. To omit records
+     * from a block, the source must recompress the others, which costs twice as much per record as
+     * receiving an unwanted one. */
     if (scan->pending >= scan->source.records / 2)
         memset(wanted, 0, scan->partition_count);
     kho_store32(wanted + scan->partition_count, scan->part.collection);
@@ -202,11 +203,15 @@ static void streamed_take(struct kho_scan *scan, const struct streamed *streamed
     memcpy(result->hash, r->hash.bytes, sizeof result->hash);
 }
 
-/* Takes the pending records of one block. It decodes at most as many as the header declares, and
- * stops before a group that contains a malformed record. */
-static void block_take(const struct client *client, struct kho_scan *scan,
-                       const struct wire_block_header *header, const uint8_t *raw,
-                       struct scan_records *records)
+/* Appends to `records` those records of one decompressed block (`raw`) that are pending, and marks
+ * them as returned. It decodes at most as many records as the header declares.
+ *
+ * The records are processed in batches of STREAM_GROUP, so that their lookups in the pending sets
+ * can be prefetched together. A malformed record ends the block, and its whole batch is dropped.
+ * The dropped records stay pending, and the REST phase returns them. */
+static void block_collect_pending(const struct client *client, struct kho_scan *scan,
+                                  const struct wire_block_header *header, const uint8_t *raw,
+                                  struct scan_records *records)
 {
     struct streamed group[STREAM_GROUP];
     uint32_t at = 0;
@@ -242,7 +247,7 @@ static int frame_take(struct client *client, struct kho_scan *scan,
         KHO_ASSERT(used > 0);
         if (LZ4_decompress_safe((const char *)frame->blocks + at + WIRE_BLOCK_HEADER, (char *)raw,
                                 (int)header.stored_len, (int)header.raw_len) == (int)header.raw_len)
-            block_take(client, scan, &header, raw, ret_records);
+            block_collect_pending(client, scan, &header, raw, ret_records);
         raw += header.raw_len;
         at += (uint32_t)used;
     }

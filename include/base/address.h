@@ -26,7 +26,7 @@ struct address_text {
 
 /* Which machines can connect to a host, judging by its spelling alone. */
 enum address_scope {
-    ADDRESS_NAME, /* a DNS name: that depends on what it resolves to */
+    ADDRESS_NAME, /* a DNS name, whose scope depends on what it resolves to */
     ADDRESS_ROUTABLE,
     ADDRESS_LOOPBACK,
     ADDRESS_WILDCARD,
@@ -98,7 +98,7 @@ static inline enum address_scope address_scope(const char *host)
     if (inet_pton(AF_INET6, host, &ip) == 1)
         return address_scope_ipv6(&ip);
     if (strchr(host, '%') != NULL)
-        return ADDRESS_LINK_LOCAL; /* It names an interface of one machine. */
+        return ADDRESS_LINK_LOCAL; /* An IPv6 %INTERFACE suffix is valid on only one machine. */
     size_t len = strlen(host);
     len -= len > 0 && host[len - 1] == '.';
     for (size_t i = 0; i < KHO_COUNT_OF(loopback); i++) {

@@ -38,8 +38,9 @@ static inline bool units_read_digits(const char **at, uint64_t *ret_number)
     return true;
 }
 
-/* Reads a number, an optional space and one of `units`, and advances *at past them. The result is
- * rounded to the smallest unit, which itself takes no fraction. `compare` matches unit names. */
+/* Reads a number, an optional space and one of `units`, and advances *at past them. The number may
+ * have a fraction unless the unit's factor is 1. The result is the number times the factor, rounded
+ * to an integer. `compare` matches unit names. */
 static inline bool units_read_term(const char **at, const struct unit *units,
                                    int (*compare)(const char *, const char *, size_t),
                                    uint64_t *ret_value)

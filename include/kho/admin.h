@@ -65,7 +65,7 @@ struct kho_map_collection {
     char name[65];
     uint32_t id;
     unsigned replicas;
-    int separator;  /* the byte that ends the placement key, or -1 for none */
+    int separator;  /* Keys that are equal up to this byte share a partition; -1 for none. */
     uint64_t since; /* the epoch in which the collection was created */
 };
 
@@ -247,14 +247,14 @@ struct kho_repair_options {
      * rate or to 1 MiB per second. KHO_RATE_UNLIMITED turns all throttling off. */
     uint64_t bytes_per_second;
     /* For continuous repair under load. A write that is still in flight to its last replica causes
-     * a brief difference that needs no repair. If this is set, a partition is repaired only if it
-     * differs in four comparisons that are settle_ms apart. If it is 0, one comparison is
+     * a brief difference that needs no repair. If settle_ms is not 0, a partition is repaired only
+     * if it differs in four comparisons that are settle_ms apart. If it is 0, one comparison is
      * enough. */
     uint32_t settle_ms;
-    /* If set, the repair continues even if so many replicas are damaged that acknowledged records
-     * may be lost. Otherwise it ends with KHO_EOVERLAP or KHO_EDAMAGED. The data that remains on
-     * the replicas becomes authoritative, so an older value may replace a lost one. This applies
-     * only to partitions whose replicas all respond.
+    /* If so many replicas are damaged that acknowledged records may be lost, a repair normally ends
+     * with KHO_EOVERLAP or KHO_EDAMAGED. If accept_loss is set, it continues instead. The data that
+     * remains on the replicas becomes authoritative, so an older value may replace a lost one. This
+     * applies only to partitions whose replicas all respond.
      *
      * Accepting a loss cannot be undone. First run a repair without this option, show its `losses`
      * to an operator, and get confirmation. The nodes log the decision. The repair ends with
@@ -345,18 +345,20 @@ KHO_API int kho_node_readmit(struct kho *client, const char *name, uint32_t dead
  * begins the next round, until none remains. Each step may be interrupted at any point, and any
  * client may repeat it.
  *
- * KHO_NODE_UNDRAIN of a node that is handing over partitions, and KHO_NODE_REMOVE of a node that is
- * receiving some, cancel the whole current round and do not begin another. `partitions_left` then
- * reports what the weights and zones still require of KHO_NODE_REBALANCE. */
+ * Two changes cancel the whole current round and do not begin another: KHO_NODE_UNDRAIN of a node
+ * that is handing over partitions, and KHO_NODE_REMOVE of a node that is receiving some. The
+ * result's `partitions_left` then counts the partitions that must still move to match the weights
+ * and zones. KHO_NODE_REBALANCE starts moving them. */
 enum kho_node_verb {
     KHO_NODE_ADD = 1, /* add the running node at `address`, which is in no cluster, as `name` */
     KHO_NODE_DRAIN,   /* move all partitions off `name`, which keeps serving meanwhile */
     KHO_NODE_UNDRAIN, /* assign partitions to `name` again */
-    KHO_NODE_REPLACE, /* replace `name`, which may be permanently lost, with `by` at `address` */
-    KHO_NODE_REMOVE,  /* remove `name`, which holds no partitions, from the map */
-    KHO_NODE_SET,     /* set the `weight` and `zone` of `name` */
+    /* Replace `name`, which may be permanently lost, with a new node named `by` at `address`. */
+    KHO_NODE_REPLACE,
+    KHO_NODE_REMOVE,        /* remove `name`, which holds no partitions, from the map */
+    KHO_NODE_SET,           /* set the `weight` and `zone` of `name` */
     KHO_NODE_SET_AUTHORITY, /* make `name` the map authority */
-    KHO_NODE_REBALANCE,     /* only begin the next round */
+    KHO_NODE_REBALANCE,     /* change no node; only begin the next round */
     /* Set the `address` of `name`, and readmit it if its data directory is new. */
     KHO_NODE_SET_ADDRESS
 };
@@ -373,8 +375,9 @@ struct kho_node_change {
      * to the other nodes without its consent. If the old authority is in fact still running, the
      * two may commit conflicting maps. */
     int force;
-    int plan;                /* if set, only report what the change would do */
-    uint32_t partitions_max; /* the limit per round; 0 selects as many as fit in a map */
+    int plan; /* if set, only report what the change would do */
+    /* The most partitions to move in one round; 0 selects as many as fit in a map. */
+    uint32_t partitions_max;
     /* For SET_AUTHORITY with force: the names of all permanently lost nodes, including the old
      * authority, as "a,b". The listed nodes do not count towards the majority that must accept the
      * map. NULL means that only the authority is lost. */
@@ -386,9 +389,10 @@ struct kho_node_change_result {
     uint32_t partitions_left; /* partitions whose replica sets change in later rounds */
     uint64_t replicas;        /* new replicas to populate, over all rounds */
     /* With `plan`: partitions with a current replica that is unreachable. */
-    uint64_t replicas_at_risk;
+    uint64_t partitions_at_risk;
     uint64_t records, bytes; /* with `plan`: the uncompressed data that the new replicas need */
-    /* The load of the fullest node relative to its target, in thousandths, before and after. */
+    /* The highest load of any node, before and after the change. The load is the number of replicas
+     * that a node holds, in thousandths of the number that it should hold given its weight. */
     uint32_t fullest, fullest_after;
     int unchanged; /* 1: the map already contained the result, so no new map was committed */
 };
@@ -422,10 +426,13 @@ struct kho_set_authority {
     /* The name of the node that takes over from etcd, or NULL to make etcd (options.etcd) the
      * authority. */
     const char *node;
-    /* If etcd is the authority, this declares that its data is permanently lost or abandoned, and
-     * the authority named here replaces it. If a node is the authority, this overwrites a map that
-     * etcd holds from an earlier time. If the old authority is in fact still in use, the two may
-     * commit conflicting maps. */
+    /* The meaning depends on the current authority:
+     *
+     * - If it is etcd, `force` declares that etcd's data is permanently lost or abandoned. The
+     *   authority that `node` selects then replaces it.
+     * - If it is a node, `force` overwrites a map that etcd still holds from an earlier time.
+     *
+     * If the old authority is in fact still in use, the two may commit conflicting maps. */
     int force;
     int reserved; /* must be 0 */
 };

@@ -263,10 +263,12 @@ KHO_API uint64_t kho_inflight_bytes(const struct kho *client);
  * The client keeps one such callback, so a later call replaces an earlier one. */
 KHO_API void kho_on_capacity(struct kho *client, kho_done_cb cb, void *arg);
 
-/* Waits until all writes submitted earlier are on all R replicas. The callback then receives 0. It
- * receives KHO_EUNAVAILABLE if the client abandoned a write to some replica, because the replica
- * was unreachable for too long or options.holdback_bytes_max was reached. That covers the time
- * since the last flush that ended before this one began. kho_repair copies such writes. */
+/* Waits until all writes submitted earlier are on all R replicas. The callback then receives 0.
+ *
+ * It receives KHO_EUNAVAILABLE if the client gave up sending a write to some replica, because the
+ * replica was unreachable for too long or options.holdback_bytes_max was reached. kho_repair copies
+ * such writes. A flush does not report a write again if another flush reported it before this one
+ * began. */
 KHO_API int kho_flush(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
 /* --- Listing ---------------------------------------------------------------------------------- */
@@ -312,8 +314,8 @@ KHO_API int kho_list(struct kho *client, const char *collection, const struct kh
  *
  * The scan needs 30 bytes for each record and tombstone of the shard that it is reading. It uses at
  * most `memory_max` bytes for this (0 selects 512 MiB), in addition to the pages in flight. If a
- * shard needs more, the scan reads it in several passes. If it needs more than 32 times as much,
- * the scan lists it instead.
+ * shard needs more, the scan reads it in several passes. If a shard needs more than 32 times
+ * `memory_max`, the scan reads it with a listing instead, which is slower.
  *
  * Returns 0, KHO_ECOLLECTIONNAME, KHO_ECLOSED, -ENOMEM or -EINVAL. */
 KHO_API int kho_scan_open(struct kho *client, const char *collection, size_t memory_max,
@@ -339,7 +341,7 @@ struct kho_collection_info {
     const char *name;
     uint32_t id;
     unsigned replicas;
-    int separator; /* the byte that ends the placement key, or -1 for none */
+    int separator; /* Keys that are equal up to this byte share a partition; -1 for none. */
 };
 
 struct kho_cluster_info {

@@ -184,14 +184,16 @@ static inline bool map_in_etcd(const struct map *m)
 {
     return m->etcd_since > 0;
 }
-/* Returns true if the map is forced. A node that holds such a map is no evidence that the map is
- * committed. */
+/* Returns true if this is a forced map: one with which an admin replaced a lost map authority. No
+ * authority was left to commit it, so it is sent to the nodes before it is committed. Finding it on
+ * a node is therefore no evidence that it is committed. */
 static inline bool map_is_forced(const struct map *m)
 {
     return m->term == m->epoch;
 }
-/* Returns true if the map is marked as committed: no node gets it before its authority has
- * committed it, so every copy of it is evidence of that. */
+/* Returns true if the map's own fields prove that it is committed. That holds if its term is known
+ * and it is not a forced map, because a node gets such a map only after the authority has committed
+ * it. */
 static inline bool map_is_marked_committed(const struct map *m)
 {
     return m->term != 0 && m->term < m->epoch;
@@ -248,7 +250,8 @@ static inline void map_text(char *to, const uint8_t *from, size_t len)
     memcpy(to, from, len);
     to[len] = '\0';
 }
-/* Returns the total length of the host name tails of the first `count` nodes. */
+/* Returns the total length of the host name tails of the first `count` nodes. A tail is the part of
+ * a host name that does not fit in the node's entry. */
 static inline size_t map_host_tails_size(const struct map *m, uint32_t count)
 {
     size_t size = 0;
@@ -343,9 +346,10 @@ static inline bool map_is_replica(const struct map *m, uint32_t partition, uint3
         found |= map_replica(m, partition, k) == node;
     return found;
 }
-/* Like map_is_replica(), but for either placement. A node serves and keeps these partitions. */
-static inline bool map_is_listed(const struct map *m, uint32_t partition, uint32_t replicas,
-                                 uint32_t node)
+/* Like map_is_replica(), but also true for a replica in the previous placement of a rebalancing
+ * partition. A node serves and keeps all partitions for which this is true. */
+static inline bool map_is_replica_in_any_placement(const struct map *m, uint32_t partition,
+                                                   uint32_t replicas, uint32_t node)
 {
     if (map_is_replica(m, partition, replicas, node))
         return true;

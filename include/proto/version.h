@@ -12,12 +12,13 @@
 
 #define KHO_COUNTER_MAX       ((uint64_t)INT64_MAX)
 #define KHO_COUNTER_TIME_BITS 20
-/* R6: a node rejects a new write, as opposed to a copy, whose counter is more than this above its
- * time, its index and its watermark. */
+/* R6: a node rejects a new write if its counter is more than this far ahead of all of these: the
+ * node's clock, the key's counter in the index, and the purge watermark. */
 #define KHO_COUNTER_AHEAD_MS (UINT64_C(24) * 60 * 60 * 1000)
 #define KHO_YEAR_MS          (KHO_COUNTER_AHEAD_MS * 1461 / 4)
-/* R6: a node rejects even a copy whose counter is more than this above its time, unless the counter
- * is at most KHO_COUNTER_STEP above the one that the node has for the key. */
+/* R6: the looser limit for a copy, which is an existing version sent by a write-back or repair. A
+ * node rejects even a copy whose counter is more than this far ahead of its clock, unless the
+ * counter is at most KHO_COUNTER_STEP above the one that the node has for the key. */
 #define KHO_COUNTER_COPY_AHEAD_MS (100 * KHO_YEAR_MS)
 #define KHO_COUNTER_STEP          256u
 /* No write has a higher counter. It corresponds to 1 January 2200. */
@@ -53,9 +54,12 @@ static inline uint64_t version_counter_at(uint64_t wall_ms)
 }
 
 /* Returns the highest counter that a node accepts for a key (R6). `known` is the counter that the
- * node has for the key, or 0. The step keeps a key at the limit writable. The clock gains 2^20
- * counters per millisecond, which is faster than steps can follow, so the other replicas soon
- * accept such a version, too. See client/doc/protocol-limits.md. */
+ * node has for the key, or 0.
+ *
+ * If `known` is already at the limit that the clock sets, the key must stay writable, so a counter
+ * up to KHO_COUNTER_STEP above `known` is accepted too. A replica that lacks `known` refuses such a
+ * version only briefly: its limit rises by 2^20 per millisecond, which is faster than writes can
+ * raise the counter. See client/doc/protocol-limits.md. */
 static inline uint64_t version_counter_limit(uint64_t wall_ms, uint64_t known)
 {
     uint64_t by_clock = version_counter_at(wall_ms) + version_counter_at(KHO_COUNTER_COPY_AHEAD_MS);
@@ -63,9 +67,10 @@ static inline uint64_t version_counter_limit(uint64_t wall_ms, uint64_t known)
     return kho_min(kho_max(by_clock, by_key), KHO_COUNTER_CEILING);
 }
 
-/* Returns the counter that a node uses for one that it reads from its disk. Earlier releases stored
- * counters up to KHO_COUNTER_MAX, which no write could follow. Every replica reads those above the
- * ceiling as 140 years earlier: that keeps their order, and puts them below the limit above. */
+/* Converts a counter that was read from disk to the counter that the node uses. Earlier releases
+ * stored counters up to KHO_COUNTER_MAX, and no later write could exceed such a counter. Every
+ * replica therefore subtracts 140 years from a counter above KHO_COUNTER_CEILING. That keeps the
+ * order of those counters, and puts them below version_counter_limit(). */
 static inline uint64_t version_counter_stored(uint64_t counter)
 {
     return counter > KHO_COUNTER_CEILING ? counter - version_counter_at(140 * KHO_YEAR_MS)

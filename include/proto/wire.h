@@ -244,7 +244,7 @@
 #define KHO_FRAME_HEADER           64u
 #define KHO_FRAME_MAX              (256u << 10)
 #define KHO_FRAME_ENTRIES_MAX      4096u
-#define KHO_FRAME_RAW_MAX          KHO_FRAME_MAX /* limit on the uncompressed size of a WRITE_BLOCKS */
+#define KHO_FRAME_RAW_MAX          KHO_FRAME_MAX /* limit on a decompressed WRITE_BLOCKS */
 #define KHO_FRAME_VALUES_MAX       KHO_VALUE_MAX /* limit on the uncompressed values of a WRITE */
 #define KHO_TOMBSTONES_ENTRIES_MAX 16u
 #define KHO_LIST_RECORD_MAX        (64u << 10)
@@ -260,8 +260,8 @@
 /* HELLO flags of a node. */
 #define KHO_HELLO_SUSPECT  1u /* a damage marker covers the whole shard (R3) */
 #define KHO_HELLO_READONLY 2u /* a disk write failed (R4) */
-#define KHO_HELLO_DAMAGED                                                                          \
-    4u /* A damage marker is set. This explains a durable sequence that has decreased. */
+/* A damage marker is set, so the client tolerates a durable sequence that has decreased (R2). */
+#define KHO_HELLO_DAMAGED 4u
 
 /* Features that older nodes lack. A client uses only those that the node announces. */
 #define KHO_FEATURE_LEASE      1u   /* the LEASE request */
@@ -282,8 +282,10 @@
 #define KHO_FRAME_LARGE     8u  /* READ response: the value follows in DATA frames */
 #define KHO_FRAME_LAST_DATA 16u /* DATA: the value ends with this frame */
 #define KHO_FRAME_DAMAGED   32u /* LIST response: the range has a damage marker */
-#define KHO_FRAME_QUIET     64u /* response: no put or get by key within the last KHO_QUIET_NS */
-#define KHO_QUIET_NS        1000000000ull
+/* Response: the shard has served no put or get by key within the last KHO_QUIET_NS, so a repair
+ * need not slow down. */
+#define KHO_FRAME_QUIET 64u
+#define KHO_QUIET_NS    1000000000ull
 
 #define KHO_READ_RECORD  0u
 #define KHO_READ_HEADER  1u
@@ -329,7 +331,11 @@ enum wire_marker_kind {
     WIRE_MARKER_WIPED = 3       /* the data directory was reinitialised and readmitted */
 };
 
-/* The thresholds of the health statistics; see node/doc/health.md. */
+/* The thresholds of the health statistics; see node/doc/health.md.
+ *
+ * "The cluster's time" is the clock of the node with which the most other clocks agree. Clients
+ * find it by comparing the `wall_ms` that the nodes send, and report a node's skew to it in a
+ * STATUS request (client/rpc/clock_skew.h). */
 #define KHO_STALL_MS           10000u
 #define KHO_CLOCK_SKEW_MAX_MS  60000u
 #define KHO_MAP_LAG_MS         2000u
@@ -571,8 +577,9 @@ struct wire_stream_request {
     struct wire_stream_position from;
     uint32_t limit;
     uint32_t frame;
-    /* These are derived from the bytes after the first WIRE_STREAM_REQUEST. */
-    bool all_partitions; /* `wanted` is 0 for every partition */
+    /* The next two fields are derived from the rest of the request: the `wanted` array and the
+     * optional collection. */
+    bool all_partitions; /* `wanted` is 0 for every partition, so it excludes nothing */
     uint32_t collection; /* 0 for all collections */
 };
 struct wire_stream_header {

@@ -9,8 +9,9 @@
 #include <base/hash.h>
 #include <proto/wire.h>
 
-/* Returns false if no node can have this epoch or this durable sequence. A client keeps the highest
- * of each, and would otherwise refuse the node's correct responses afterwards. */
+/* Returns false if a node reports an epoch or a durable sequence that is impossibly high. A client
+ * remembers the highest value of each, so after one such response it would reject all of the node's
+ * correct responses. */
 static inline bool wire_node_numbers_valid(uint64_t epoch, uint64_t durable)
 {
     return epoch <= UINT32_MAX && durable <= WIRE_DURABLE_MAX;
@@ -415,7 +416,8 @@ static inline void wire_health_report_decode(const uint8_t *from, struct wire_he
     ret->epoch = kho_load64(from + 8);
 }
 
-/* Sets the two clock statistics of a clock that is `skew_ms` ahead (negative: behind). */
+/* Sets clock_ahead_ms and clock_behind_ms in `stats`, for a clock that is `skew_ms` ahead of the
+ * cluster's time (wire.h), or behind it if `skew_ms` is negative. */
 static inline void wire_clock_stats(int64_t skew_ms, uint64_t *stats)
 {
     const int64_t limit = KHO_CLOCK_SKEW_MAX_MS;

@@ -34,8 +34,8 @@ struct shard_options {
     uint64_t reserve_bytes;
     /* Segment bytes that compaction reads per second; 0 disables compaction. */
     uint64_t compact_rate;
-    /* Bytes per second that are sorted by partition while the shard is idle (compaction.h); 0
-     * leaves records in the order in which they were written. */
+    /* Bytes of records per second that compaction sorts by partition while the shard is idle
+     * (compaction.h); 0 leaves records in the order in which they were written. */
     uint64_t recluster_rate;
     /* The duration of one scrub pass over all sealed segments; 0 disables the scrub. */
     uint64_t scrub_ms;

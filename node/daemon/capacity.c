@@ -20,7 +20,8 @@ enum { SEGMENTS_PER_SHARD = 3 };
 
 /* --- Memory ----------------------------------------------------------------------------------- */
 
-/* Lowers the limit to the number that follows `key` at the start of a line. "max" is no limit. */
+/* Reads the file `name` in `directory`, and lowers *limit to the number that follows `key` at the
+ * start of a line. The text "max" means that there is no limit. */
 static void limit_read(const char *directory, const char *name, const char *key,
                        struct capacity_limit *limit)
 {
@@ -51,7 +52,8 @@ static bool lists_memory(char *list)
     return false;
 }
 
-/* Reads the limits from `cgroup` up to the mount point. The mount shows the subtree at `root`. */
+/* Lowers *limit to the memory limits of `cgroup` and of its ancestors up to the mount point.
+ * `mount` is the path of the mount point, and `root` is the cgroup that is mounted there. */
 static void hierarchy_read(const char *mount, const char *root, const char *cgroup,
                            struct capacity_limit *limit)
 {

@@ -27,7 +27,8 @@ enum { EXIT_DONE = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_NO_URING = 3 };
 
 enum {
     ADMIN_CONNECTIONS = 64, /* per shard, in addition to --connections */
-    OTHER_FILES = 4096      /* descriptors for segments and for sockets before their HELLO */
+    /* File descriptors for segments, and for sockets that have not sent their HELLO yet. */
+    OTHER_FILES = 4096
 };
 
 static const char help_text[] =
@@ -139,8 +140,9 @@ static uint64_t clients_wanted(const struct options *options, uint32_t shards)
     return kho_min(kho_max(extra / (8u << 10), 256), 4096);
 }
 
-/* Raises the limit of open files to the hard limit, and returns how many clients fit into it. Each
- * client needs one socket per shard, and sockets must not use up the descriptors of the log. */
+/* Raises the limit of open files to the hard limit, and returns how many of the `wanted` clients
+ * fit into it. Each client needs one socket per shard, and sockets must leave enough descriptors
+ * for the segment files. */
 static uint32_t clients_fit(uint64_t wanted, uint32_t shards)
 {
     struct rlimit limit;

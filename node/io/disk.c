@@ -24,8 +24,9 @@ struct job {
     struct op *op;
     struct queue link; /* in disk->waiting or disk->pool */
     uint64_t retry_ns; /* the time of the next attempt, while waiting */
-    uint32_t base;     /* READ, WRITE: the offset within the op of the request in flight */
-    uint32_t reached;  /* READ, WRITE: the bytes transferred so far */
+    /* READ, WRITE: where the ring request in flight starts, relative to op->data. */
+    uint32_t base;
+    uint32_t reached; /* READ, WRITE: the bytes transferred so far */
     uint32_t tries;
     bool unlinked; /* OPEN: an old file of the same name has been removed */
     char name[DATADIR_NAME_MAX];

@@ -7,9 +7,9 @@
 #include "node/io/uring.h"
 
 /* The maximum number of completed reads that a shard receives per step. The core decompresses each
- * block at once, but its next reads are submitted only at the end of the step, so a long step would
- * leave the disk idle. Completions of commits and of connection ops are never delayed by this
- * limit. */
+ * block as soon as it receives it, but its next reads are submitted only at the end of the step.
+ * Decompressing many blocks in one step would therefore leave the disk idle. Completions of commits
+ * and of connection ops are never delayed by this limit. */
 enum { DISK_READS_PER_STEP = 8 };
 
 struct disk;

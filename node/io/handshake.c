@@ -199,7 +199,7 @@ static void hello_finish(struct handshake *handshake)
         sockets_refuse(acceptor->sockets, fd, code);
     } else if (hello.shard == acceptor->shard ||
                hello.shard >= mailbox_shards(acceptor->mailboxes)) {
-        /* This shard refuses a shard index that is out of range. */
+        /* An index that is out of range also goes to this shard, whose core then refuses it. */
         sockets_adopt(acceptor->sockets, fd, &hello);
     } else if (!mailbox_hand_over(acceptor->mailboxes, hello.shard, fd, &hello)) {
         sockets_refuse(acceptor->sockets, fd, KHO_ESTOPPING);

@@ -11,9 +11,11 @@ struct loop_options {
     const struct shard_dir *dir; /* already open; borrowed */
     struct mailboxes *mailboxes; /* borrowed */
     uint64_t busy_poll_ns;       /* see uring_set_busy_poll() */
-    int listen_fd;               /* bound; it listens before the accept command arrives */
-    /* The loop stores the time at which its current step began or its next one is due (UINT64_MAX
-     * if none is), so that another thread can detect a stall. */
+    /* The bound socket; the main thread calls listen() before it sends the accept command. */
+    int listen_fd;
+    /* A watchdog for stalls, which the main thread reads (threads.c). During a step, the loop
+     * stores the time at which the step began. While it sleeps, it stores the time at which the
+     * next step is due, or UINT64_MAX if none is. */
     _Atomic uint64_t *due_ns;
 };
 

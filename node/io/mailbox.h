@@ -63,8 +63,8 @@ uint8_t *mailbox_map_copy(struct mailboxes *mailboxes, size_t *ret_length);
 /* Returns an eventfd that is readable after a shard has reported a state; an 8-byte read resets
  * it. */
 int mailbox_state_eventfd(const struct mailboxes *mailboxes);
-/* Reports a shard's new state. `records` is the number of recovered records for MAILBOX_SERVING.
- * `result` is the thread's result for MAILBOX_ENDED. */
+/* Reports a shard's new state. With MAILBOX_SERVING, `records` is the number of recovered records.
+ * With MAILBOX_ENDED, `result` is the thread's enum loop_exit. */
 void mailbox_report_state(struct mailboxes *mailboxes, uint32_t shard, enum mailbox_state state,
                           uint64_t records, int result);
 struct mailbox_summary {

@@ -148,8 +148,9 @@ static void listen_begin(struct node *node, const struct mailbox_summary *count)
     logger_notify("READY=1\nSTATUS=serving");
 }
 
-/* A shard whose thread is blocked in a system call cannot log that itself (health.h). It must be
- * late at two checks in a row, because all threads are late after the process was paused. */
+/* Logs shards whose threads are blocked in a system call, which they cannot log themselves
+ * (health.h). A thread counts as blocked only if it is late at two checks in a row. One check is
+ * not enough, because all threads are briefly late after the whole process was paused. */
 static void workers_check(struct node *node, uint32_t started)
 {
     uint64_t now_ns = mono_ns();

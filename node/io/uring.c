@@ -27,7 +27,9 @@ struct uring {
     struct io_area areas[IO_AREAS_MAX]; /* the registered buffers, sorted by address */
     uint32_t area_count;
     uint64_t busy_poll_ns; /* how long uring_wait() polls before it sleeps; 0 disables polling */
-    uint32_t poll_score;   /* 0 to POLL_SCORE_MAX; polling is used from POLL_SCORE_MIN upward */
+    /* Rises with each short wait and falls with each long one, within 0 to POLL_SCORE_MAX.
+     * uring_wait() polls only if it is at least POLL_SCORE_MIN. */
+    uint32_t poll_score;
 };
 
 enum { SUBMISSIONS = 1024, COMPLETIONS_MAX = 65536, POLL_SCORE_MAX = 8, POLL_SCORE_MIN = 4 };
@@ -92,7 +94,7 @@ static int ring_enable(struct io_uring *ring)
         IORING_OP_FALLOCATE,  IORING_OP_READ,     IORING_OP_WRITE,    IORING_OP_ACCEPT,
         IORING_OP_RECV,       IORING_OP_SEND,     IORING_OP_POLL_ADD, IORING_OP_READ_FIXED,
         IORING_OP_WRITE_FIXED};
-    /* io_uring_queue_exit() needs the second one. */
+    /* io_uring_queue_exit() needs IORING_UNREGISTER_RING_FDS. */
     static const uint8_t registrations[] = {IORING_REGISTER_BUFFERS, IORING_UNREGISTER_RING_FDS};
     struct io_uring_restriction list[KHO_COUNT_OF(operations) + KHO_COUNT_OF(registrations)];
     memset(list, 0, sizeof list);
@@ -237,8 +239,8 @@ static void busy_poll_record(struct uring *uring, bool soon)
 }
 
 /* Submits, then polls for a completion without sleeping, because waking a sleeping CPU takes longer
- * than many operations do. It yields the CPU between checks. Returns false if nothing completed or
- * polling was skipped. */
+ * than many I/O operations do. It yields the CPU between checks. Returns false if nothing completed
+ * or polling was skipped. */
 static bool busy_poll(struct uring *uring, uint64_t timeout_ns, int *ret_code)
 {
     if (uring->busy_poll_ns == 0 || uring->poll_score < POLL_SCORE_MIN)

@@ -36,7 +36,7 @@ bool access_is_replica(const struct server *server, uint32_t partition, uint32_t
      * absent. */
     return self >= 0 && partition < map->partitions &&
            (partition % options->shard_count == options->shard || KHO_MUTATION(wrong_shard)) &&
-           map_is_listed(map, partition, replicas, (uint32_t)self);
+           map_is_replica_in_any_placement(map, partition, replicas, (uint32_t)self);
 }
 
 uint32_t access_locate(const struct server *server, const struct access_policy *policy,

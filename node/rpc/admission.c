@@ -2,9 +2,9 @@
  *
  * A shard serves up to `clients_max` connections. The rest of its table is a reserve for admins. At
  * the limit, a new client replaces the least recently used connection that has nothing in flight. A
- * connection cannot be evicted for a minimum time, so if more clients are active than the limit
- * allows, they are served in rotation. An admin is admitted at once, and later sweeps evict other
- * connections until the reserve is free again.
+ * new connection is safe from eviction for ADMIT_TENURE_NS, so if more clients are active than the
+ * limit allows, they are served in rotation. An admin is admitted at once, and server_tick() later
+ * evicts other connections until the reserve is free again.
  *
  * If no connection can be evicted, the new client is refused with KHO_ECONNLIMIT and retries until
  * its deadline. */
@@ -12,7 +12,7 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 
-/* The age at which a client may be evicted. */
+/* How long a connection that is not an admin's must have been open before it may be evicted. */
 static const uint64_t ADMIT_TENURE_NS = SECOND_NS;
 /* The idle time after which an admin may be evicted. */
 static const uint64_t ADMIT_ADMIN_IDLE_NS = 5 * SECOND_NS;

@@ -7,8 +7,8 @@
 /* Decides whether a new connection is served, and evicts another one if necessary. Returns 0,
  * KHO_ECONNLIMIT, or KHO_ENODEBUSY if the buffer budget is exhausted. */
 int admission_check(struct server *server, bool admin);
-/* Evicts idle connections while some of the admins' reserve is in use. Returns true if it still is.
- */
+/* Evicts idle connections while more than `clients_max` are admitted, so that the connections
+ * reserved for admins become free again. Returns true if there are still too many. */
 bool admission_restore_reserve(struct server *server);
 
 #endif

@@ -4,7 +4,7 @@
  * socket, and checks in each step whether the connection may resume. */
 #include "node/rpc/backpressure.h"
 
-/* The store capacity that user writes must leave free for repairs, write-backs and deletes. */
+/* The store capacity that user writes must leave free for repairs and write-backs. */
 enum { STORE_CAPACITY_RESERVE_BYTES = 256 << 10, STORE_CAPACITY_RESERVE_RECORDS = 256 };
 
 enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why)
@@ -82,8 +82,9 @@ bool backpressure_may_resume(struct server *server, const struct conn *conn, boo
     return may;
 }
 
-/* Write-backs, repairs and the request types after WIRE_READ may use the budget's reserve. The
- * check includes the memory for the response. */
+/* Write-backs, repairs and the request types after WIRE_READ (listings, streams and admin requests)
+ * may use the reserved eighth of the buffer budget. The check includes the memory for the
+ * response. */
 bool backpressure_check(struct server *server, struct conn *conn, const struct wire_header *header)
 {
     if (conn_over_limit(conn, 1)) {

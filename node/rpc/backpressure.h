@@ -14,15 +14,16 @@ enum frame_result {
 /* Records why the connection waits, and returns FRAME_WAIT. */
 enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why);
 /* Returns true if the store can accept `records` records of `bytes` in total now. Otherwise the
- * connection waits. `copy` is set for write-backs and repairs, which may use the store's
- * reserve. */
+ * connection waits. `copy` is set for write-backs and repairs, which may use the store capacity
+ * that user writes must leave free. */
 bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t records, bool copy);
 /* Returns true if the connection is within its limits and the buffer budget has memory for the
  * response. Otherwise the connection waits. */
 bool backpressure_check(struct server *server, struct conn *conn, const struct wire_header *header);
-/* Returns true if the resource that the connection waits for may be available. `*store_full` is set
- * once a connection finds no capacity in the store, so that later user writes do not overtake
- * it. */
+/* Returns true if the resource that the connection waits for may be available. The caller passes
+ * the same `store_full` flag for all paused connections, in order of arrival. The flag is set once
+ * a connection finds no capacity in the store, so that later user writes do not overtake that
+ * connection. */
 bool backpressure_may_resume(struct server *server, const struct conn *conn, bool *store_full);
 
 #endif

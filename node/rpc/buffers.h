@@ -24,7 +24,8 @@ struct response_buffer {
     uint32_t size;
     uint32_t len;
     /* If `rest` is not NULL, it is the body of the last frame, which is sent after `data` without
-     * copying. `kept` pins that memory (store_read_keep()). */
+     * copying. That body is in the store's memory, and `kept` is the handle that pins it
+     * (store_read_keep()). */
     const uint8_t *rest;
     uint32_t rest_len;
     void *kept;
@@ -49,12 +50,14 @@ void buffers_fini(struct buffer_budget *budget);
 bool buffers_available(const struct buffer_budget *budget, uint64_t bytes, bool reserved);
 /* Returns NULL if the budget would be exceeded or the heap is exhausted. */
 void *buffers_allocate(struct buffer_budget *budget, size_t size);
-/* Allocates even beyond the budget. Returns NULL if the heap is exhausted. */
+/* Allocates memory for work that has already been admitted, even if that exceeds the budget.
+ * Returns NULL if the heap is exhausted. */
 void *buffers_allocate_admitted(struct buffer_budget *budget, size_t size);
 void buffers_release(struct buffer_budget *budget, void *memory, size_t size);
 
 /* Returns a buffer for at least `bytes` (at most RESPONSE_BUFFER_LARGE), or NULL if the heap is
- * exhausted. Set `stream` if more responses will follow. */
+ * exhausted. Set `stream` if more responses will follow; the buffer then has at least
+ * RESPONSE_BUFFER_MIDDLE bytes. */
 struct response_buffer *buffers_get(struct buffer_budget *budget, uint32_t bytes, bool stream);
 void buffers_put(struct buffer_budget *budget, struct response_buffer *buffer);
 

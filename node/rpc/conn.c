@@ -172,8 +172,9 @@ void conn_abort(struct conn *conn)
     conn_mark_dirty(conn);
 }
 
-/* OP_CLOSE also ends the ops in flight, so this waits only for requests. Their responses could
- * otherwise reach the next client that uses this slot. */
+/* A closing connection waits for its requests to end, because their responses could otherwise reach
+ * the next client that uses this slot. It need not wait for its ops in flight, because OP_CLOSE
+ * ends them. */
 void conn_close_if_done(struct conn *conn)
 {
     if (conn->phase == CONN_DRAINING && conn->frames == 0 && conn->unsent == 0 && !conn->send_busy)
@@ -293,8 +294,9 @@ void conn_fini(struct conn *conn)
 
 /* --- Buffered input --------------------------------------------------------------------------- */
 
-/* Returns the size for the input buffer. The frame's header gives the size needed, but a client
- * gets at most twice what it has actually sent. The buffer holds more than one frame only while
+/* Returns the size that the input buffer needs in order to append `len` bytes. The frame's header
+ * gives the size of the whole frame, but the buffer is at most twice as large as what has arrived,
+ * so that a header alone cannot claim much memory. The buffer holds more than one frame only while
  * reading is paused. */
 static uint32_t conn_input_wanted(const struct conn *conn, const uint8_t *bytes, size_t len)
 {
@@ -530,15 +532,15 @@ static bool conn_sends_too_slowly(struct conn *conn, bool large_wanted)
 {
     uint64_t now_ns = conn->host->now.mono_ns;
     if (!large_wanted || queue_empty(&conn->assemblies) || conn->waiting != CONN_WAIT_NOTHING) {
-        conn->slow_ns = 0;
+        conn->rate_start_ns = 0;
         return false;
     }
     uint64_t least = conn->value_bytes / CONN_MIN_PROGRESS_DIVISOR;
-    if (conn->slow_ns == 0 || conn->received - conn->slow_from >= least) {
-        conn->slow_ns = now_ns;
-        conn->slow_from = conn->received;
+    if (conn->rate_start_ns == 0 || conn->received - conn->rate_start_bytes >= least) {
+        conn->rate_start_ns = now_ns;
+        conn->rate_start_bytes = conn->received;
     }
-    return now_ns - conn->slow_ns > CONN_STALL_LOW_MEMORY_NS;
+    return now_ns - conn->rate_start_ns > CONN_STALL_LOW_MEMORY_NS;
 }
 
 /* Returns a text for the log that says why the connection may be stalled, or NULL if the client is
@@ -550,7 +552,8 @@ static const char *conn_stall_reason(const struct conn *conn)
         return "it had unread responses";
     if (conn->waiting == CONN_WAIT_NOTHING && partial)
         return "its frame or value was incomplete";
-    /* The connection's own incomplete value may be what exhausts the budget. */
+    /* Waiting for the budget counts as a stall too, because the connection's own incomplete value
+     * may be what exhausts the budget. */
     if (conn->waiting == CONN_WAIT_BUDGET)
         return "there was no memory for its next frame";
     return NULL;
@@ -559,9 +562,10 @@ static const char *conn_stall_reason(const struct conn *conn)
 /* Closes the connection if its client has stalled. */
 static void conn_close_stalled(struct conn *conn, bool large_wanted)
 {
-    /* If a user's next frame would not fit, stalled connections are blocking the others. */
+    /* Memory is low if the budget cannot hold one more user frame of the largest size. Stalled
+     * connections then block the others. */
     bool low_memory = !buffers_available(&conn->host->budget, RESPONSE_BUFFER_LARGE, false);
-    /* The same holds if a large value does not fit although no other large value is using
+    /* Memory is also low if a large value must wait although no other large value is using
      * memory. */
     low_memory = low_memory || (large_wanted && conn->host->budget.large_used == 0);
     const char *reason = conn_stall_reason(conn);

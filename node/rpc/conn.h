@@ -69,16 +69,17 @@ struct conn {
     bool close_pushed;
     bool admitted; /* counted in host->admitted */
     bool notices;  /* the client accepts NOTICE frames */
-    bool admin;    /* it connected as an admin and has not put or got records since */
+    bool admin;    /* it connected as an admin, and has sent no user put or get since */
     /* Its jobs wait for a read slot or for memory; `work` is in server->starved. */
     bool starved;
-    /* The waiting frame may use the reserve (repair, write-back or admin). */
+    /* The waiting frame is a repair, write-back or admin request, so it may use the capacity that
+     * user requests must leave free. */
     bool wait_reserved;
     struct queue use;    /* in host->in_use */
     struct queue dirty;  /* in host->dirty */
-    struct queue closed; /* in host->gone */
-    struct queue paused; /* in serve->paused */
-    struct queue work;   /* in serve->work or serve->starved */
+    struct queue closed; /* in host->closed */
+    struct queue paused; /* in server->paused */
+    struct queue work;   /* in server->work or server->starved */
     uint64_t wait_bytes; /* the capacity that the waiting frame needs */
     uint32_t wait_records;
     uint64_t opened_ns;
@@ -86,16 +87,17 @@ struct conn {
     uint64_t progress_ns;
     uint64_t received;    /* the total bytes received */
     uint64_t value_bytes; /* the total size of the incoming large values */
-    /* The time and the value of `received` at the start of the current progress measurement, while
-     * other connections wait for large-value memory. */
-    uint64_t slow_ns, slow_from;
+    /* The start of the current measurement of how fast the client sends its large values: the time,
+     * and the value of `received` at that time. rate_start_ns is 0 unless other connections wait
+     * for large-value memory. */
+    uint64_t rate_start_ns, rate_start_bytes;
 
     /* Bytes that were received but not consumed: a partial frame, or whole frames while reading is
      * paused. */
     uint8_t *input;
     uint32_t input_from, input_len, input_size;
 
-    /* Requests in flight. */
+    /* The number of requests in flight, and their total size. */
     uint32_t frames;
     uint64_t frame_bytes;
 
@@ -124,7 +126,8 @@ struct conn {
     uint64_t expected; /* the response bytes that the reads in flight will produce */
 
     struct op send_op, receive_op, close_op;
-    uint8_t notice[KHO_FRAME_HEADER]; /* being sent if `send_busy` is set and `sending` is NULL */
+    /* A NOTICE frame. It is being sent if `send_busy` is set and `sending` is NULL. */
+    uint8_t notice[KHO_FRAME_HEADER];
 };
 
 void conn_host_init(struct conn_host *host, struct shard_env *env, struct store *store);
@@ -159,9 +162,13 @@ static inline const uint8_t *conn_input(const struct conn *conn)
 }
 void conn_input_consume(struct conn *conn, size_t len);
 
-/* Reserves `bytes` for one entry in the response of `owner`, and returns where to write it. If
- * `owner` is NULL, the entry gets its own frame. The body of a new frame starts with `header_bytes`
- * zeros. Returns NULL if the connection is closing. */
+/* Reserves `bytes` for one entry of a response, and returns where to write it, or NULL if the
+ * connection is closing. `type` and `request` (the request's id) go into the frame header.
+ *
+ * `owner` identifies the response, and is normally its struct request. Consecutive entries with the
+ * same owner share a frame. If `owner` is NULL, the entry gets its own frame. The body of a new
+ * frame starts with `header_bytes` zeros, which the caller can fill in later through
+ * conn_frame_body(). */
 uint8_t *conn_frame(struct conn *conn, const void *owner, uint8_t type, uint64_t request,
                     uint32_t header_bytes, uint32_t bytes);
 void conn_frame_added(struct conn *conn, uint32_t bytes, uint32_t entries);
@@ -185,11 +192,13 @@ void conn_received(struct conn *conn, size_t len);
  * connections wait for memory. */
 static const uint64_t CONN_STALL_NS = 60ull * 1000 * 1000 * 1000;
 static const uint64_t CONN_STALL_LOW_MEMORY_NS = 4ull * 1000 * 1000 * 1000;
-/* While other connections wait for large-value memory, a client must send 1/16 of its values per
- * CONN_STALL_LOW_MEMORY_NS. A value may therefore take about a minute. */
+/* While other connections wait for large-value memory, a client must send 1/16 of the total size of
+ * its incomplete large values per CONN_STALL_LOW_MEMORY_NS. A value may therefore take about a
+ * minute. */
 enum { CONN_MIN_PROGRESS_DIVISOR = 16 };
-/* The interval between sweeps, and so between heartbeats. A client waits at least four times as
- * long before it treats a silent connection as failed. */
+/* The interval between sweeps. A sweep calls conn_sweep() for every connection, so this is also the
+ * interval between heartbeats. A client waits at least four times as long before it treats a silent
+ * connection as failed. */
 static const uint64_t CONN_SWEEP_NS = 500ull * 1000 * 1000;
 /* Schedules a sweep, unless one is scheduled. Call it when the node or the client starts to wait
  * for the other. */

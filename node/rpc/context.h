@@ -12,7 +12,9 @@ enum {
     SERVER_REQUESTS_MAX = 16384,     /* requests in flight per shard */
     /* Stream requests per shard: one runs, and the others wait. */
     SERVER_STREAMS_MAX = 8,
-    SERVER_WORK_UNITS = 4096,   /* entries that jobs may process per step */
+    /* Work units per step, which limit how long jobs can delay other requests. Processing one entry
+     * costs about one unit. */
+    SERVER_WORK_UNITS = 4096,
     SERVER_MALFORMED_EVENTS = 4 /* log lines about malformed frames per second */
 };
 
@@ -38,20 +40,24 @@ struct health {
     uint64_t check_ns; /* when the next periodic check is due; 0 before the first one */
     uint32_t active;   /* one bit per condition whose start was logged */
 
-    struct queue disk_ops;       /* disk ops in flight, oldest first; linked by op.in_flight */
-    uint64_t disk_checked_op_ns; /* start time of the oldest one at the previous check */
+    struct queue disk_ops; /* disk ops in flight, oldest first; linked by op.in_flight */
+    /* The start time of the oldest of those ops at the previous check. */
+    uint64_t disk_checked_op_ns;
 
     uint64_t writes_since_ns; /* since when writes have waited without progress; 0: none wait */
     uint64_t writes_durable;  /* the durable sequence at that time */
 
-    uint64_t refusing_since_ns; /* the first of the latest series of refused clients */
-    uint64_t refused_ns;        /* the last of that series; 0: no client was ever refused */
+    /* The first refusal in the latest series of refused clients (REFUSAL_GAP_NS in health.c). */
+    uint64_t refusing_since_ns;
+    uint64_t refused_ns; /* the last refusal; 0 if no client was ever refused */
 
-    uint64_t cluster_boot_ms; /* the cluster's wall time minus the monotonic time, modulo 2^64 */
+    /* The cluster's time (wire.h) minus this node's monotonic time, in ms and modulo 2^64. Adding
+     * the monotonic time gives the cluster's current time. */
+    uint64_t cluster_clock_offset_ms;
 
-    uint64_t cluster_epoch;   /* the epoch that clients use, if it is above this shard's; else 0 */
-    uint64_t behind_since_ns; /* when the shard first saw an epoch above `behind_epoch` */
-    uint64_t behind_epoch;    /* this shard's epoch at that time */
+    uint64_t cluster_epoch; /* the epoch that clients use, if it is above this shard's; else 0 */
+    uint64_t epoch_refused_since_ns; /* when the shard first saw an epoch above `behind_epoch` */
+    uint64_t behind_epoch;           /* this shard's epoch at that time */
 };
 
 struct server {

@@ -130,8 +130,8 @@ void slot_end(struct read_slot *slot)
 void job_schedule(struct conn *conn)
 {
     bool work = !queue_empty(&conn->jobs) || conn->large != NULL;
-    /* A starved connection runs again too: it may hold slots, and may need only its own reads or
-     * sends to complete. */
+    /* A starved connection (JOB_STARVED) is scheduled too. It may already hold slots, so the
+     * completion of its own reads or sends may be all that it needs to continue. */
     if (work && conn->starved)
         queue_remove(&conn->work);
     conn->starved = false;

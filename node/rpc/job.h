@@ -15,9 +15,10 @@ struct read_slot {
     uint32_t mode;
     uint32_t pinned;   /* the store memory that the read may pin, in bytes */
     uint32_t expected; /* the expected size of its response */
-    /* `expected` rounded up to buffers; reserved in the budget until the response is written. */
+    /* `expected`, rounded up to the size of a response buffer if it is large. This much of the
+     * buffer budget stays reserved until the response is written. */
     uint32_t charged;
-    bool reading; /* store_read_end() must be called */
+    bool reading; /* `read` was passed to the store, so store_read_end() must be called */
     bool arrived;
 };
 
@@ -25,7 +26,7 @@ enum job_result {
     JOB_DONE,    /* the job has left the connection's list of jobs */
     JOB_BLOCKED, /* it waits for this connection's reads or sends */
     JOB_STARVED, /* it waits for a read slot or for the buffer budget */
-    JOB_UNITS    /* this step's work units are used up */
+    JOB_YIELD    /* this step's work units are used up */
 };
 
 int job_slots_init(struct server *server);
@@ -39,13 +40,15 @@ void job_begin(struct request *request);
 void job_stop(struct request *request, int32_t status);
 /* Ends the job if it was stopped and has nothing in flight. Returns true if it ended. */
 bool job_finish_if_stopped(struct request *request);
-/* Takes a slot to read a record of `record_bytes`, of which `expected` bytes will be written to the
- * response at once. If the job must wait, it returns NULL and sets *ret_why. */
+/* Takes a slot for reading one record. `record_bytes` is the record's size, which the read pins in
+ * the store's memory. `expected` is how much of it will be written to the response when the read
+ * completes; that is less for a header-only read or a large value. If the job must wait, it returns
+ * NULL and sets *ret_why. */
 struct read_slot *slot_begin(struct request *request, uint32_t record_bytes, uint32_t expected,
                              enum job_result *ret_why);
-/* Returns true if the budget has `bytes` free beyond what the slots have reserved. Each connection
- * limits its own unsent bytes, but only this check limits the total of many clients that do not
- * read their responses. */
+/* Returns true if the buffer budget has `bytes` free beyond what the slots have reserved.
+ * CONN_UNSENT_MAX limits the unsent bytes of one connection. Only this check limits their sum if
+ * many clients do not read their responses. */
 static inline bool job_may_write(const struct server *server, uint32_t bytes)
 {
     return buffers_available(&server->host.budget, server->charged + bytes, false);

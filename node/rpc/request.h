@@ -47,10 +47,11 @@ struct request {
 struct request *request_begin(struct conn *conn, const struct wire_header *header);
 /* Releases the request's memory and its charge, and returns it to the pool. */
 void request_end(struct request *request);
-/* Allocates the request's body. Returns false if there is no memory now. */
+/* Allocates the request's body from the buffer budget. `large` is set for a WRITE_LARGE value,
+ * which also counts in budget.large_used. Returns false if there is no memory now. */
 bool request_body(struct request *request, uint32_t size, bool large);
-/* Allocates the body even beyond the budget, for a frame whose admission included that size.
- * Returns false if the heap is exhausted. */
+/* Allocates the body even if that exceeds the budget. Use it only if backpressure_check() has
+ * already allowed for this memory. Returns false if the heap is exhausted. */
 bool request_body_admitted(struct request *request, uint32_t size);
 void request_body_release(struct request *request);
 

@@ -298,11 +298,11 @@ static enum job_result conn_work(struct conn *conn)
     enum job_result result = handle_read_send_large(conn) ? JOB_DONE : JOB_STARVED;
     queue_init(&round);
     queue_append_all(&round, &conn->jobs);
-    while (result != JOB_UNITS && (link = queue_pop(&round)) != NULL) {
+    while (result != JOB_YIELD && (link = queue_pop(&round)) != NULL) {
         struct request *request = KHO_CONTAINER_OF(link, struct request, link);
         queue_push(&conn->jobs, link);
         enum job_result one = job_run(request);
-        if (one == JOB_STARVED || one == JOB_UNITS)
+        if (one == JOB_STARVED || one == JOB_YIELD)
             result = one;
     }
     /* The jobs that did not run come first next time. */
@@ -333,7 +333,7 @@ void dispatch_jobs(struct server *server)
             queue_remove(&conn->work);
             queue_push(&server->starved, &conn->work);
             conn->starved = true;
-        } else if (result == JOB_UNITS) {
+        } else if (result == JOB_YIELD) {
             job_schedule(conn);
         }
     }

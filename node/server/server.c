@@ -149,8 +149,9 @@ size_t server_receive_max(struct server *server, int32_t handle)
     const struct buffer_budget *budget = &server->host.budget;
     if (budget->large_used + KHO_VALUE_MAX + KHO_FRAME_MAX <= budget->large_max)
         return KHO_FRAME_MAX;
-    /* The next large value may have to wait. Its data must then stay in the socket, or the waiting
-     * connections would exhaust the budget that they wait for. */
+    /* Memory for large values is short, so this connection may have to wait at its next large
+     * value. The value's data must then stay in the socket. If it were read and buffered, the
+     * waiting connections would exhaust the very budget that they wait for. */
     const struct conn *conn = server_conn(server, handle);
     int frame = conn->input_len > 0 ? wire_frame_length(conn_input(conn), conn->input_len) : 0;
     size_t rest = frame > (int)conn->input_len ? (size_t)frame - conn->input_len : 0;
@@ -248,10 +249,10 @@ void server_flush(struct server *server)
     end_closed_requests(server);
 }
 
-/* Reverses the order in which connections wait for the memory of a large value. Senders often stall
- * together, for example behind a failed switch, and the node notices a stall only after it has
- * given the sender the memory. After one stall, the newest sender is the most likely to be alive.
- */
+/* Reverses the order in which connections wait for the memory of a large value. It is called after
+ * one sender has stalled. Senders often stall together, for example behind a failed switch, and the
+ * node notices a stall only after it has given the sender the memory. In the old order, each dead
+ * sender would cost another timeout. The newest sender is the most likely to be alive. */
 static void server_reverse_large_waiters(struct server *server)
 {
     struct queue reversed;

@@ -133,11 +133,11 @@ void store_progress(const struct store *store, uint64_t *ret_done, uint64_t *ret
 /* --- The end of recovery ---------------------------------------------------------------------- */
 
 /* Seals the segments that the log cannot use, and returns the slot of the segment in which it
- * continues, or LOG_NO_SEGMENT. Only the last used segment can continue, because sequences must
- * increase from one segment to the next. Earlier segments are sealed, and so are those with a
- * different alignment. The log holds only a current and a next segment, so if more than two remain,
- * the oldest are sealed too. A third remains if writes failed while the log was switching
- * segments. */
+ * continues, or LOG_NO_SEGMENT. The log can continue only in the last segment that was written to,
+ * because sequences must increase from one segment to the next. Earlier segments are sealed, and so
+ * are those with a different alignment. The log holds only a current and a next segment, so if more
+ * than two usable ones remain, the oldest are sealed too. There can be three if writes failed while
+ * the log was switching segments. */
 static uint32_t segments_seal_unusable(struct store *store)
 {
     struct manifest *manifest = &store->shared.manifest;
@@ -177,8 +177,8 @@ static void log_resume(struct store *store)
     log->sequence = KHO_MUTATION(sequence_reused) ? replay->expected - 1 : replay->highest;
     log->durable = log->sequence;
     log->predecessor = replay->predecessor;
-    /* An empty commit at the end, or a sealed segment in the manifest, already proves that
-     * everything is durable. */
+    /* No empty commit is needed if the log already ends with one, or with a sealed segment. Either
+     * proves that all commits are durable. */
     log->empty_sequence = tail == LOG_NO_SEGMENT || replay->last_empty ? log->durable : UINT64_MAX;
     log->idle_since_ns = replay->now.mono_ns;
     if (tail == LOG_NO_SEGMENT || tail != replay->tail)
@@ -240,9 +240,9 @@ static bool manifest_prepared(struct store *store)
 }
 
 /* Returns the memory that the store needs to keep working when the index is nearly full: for the
- * next segment, compaction, the manifest, and a new map with its file. It is at most half of what
- * new keys leave free (store_write.c), so that a shard that was full before a restart can start
- * again. */
+ * next segment, compaction, the manifest, and a new map with its file. New keys are refused when a
+ * sixteenth of the memory is left (store_write.c). The result is capped at half of that, so that a
+ * shard that was full before a restart can start again. */
 static uint64_t memory_to_work(const struct store *store)
 {
     const struct store_state *shared = &store->shared;
@@ -308,7 +308,8 @@ static void recovered(struct store *store, int state, struct kho_now now)
         manifest_write(store, now);
         return;
     }
-    /* After a crash, the checkpoint is behind the log, or was read from the page cache. */
+    /* After a crash, write the checkpoint again before serving. It may be behind the log, or it may
+     * have been read from the page cache and not be durable. */
     if (shared->manifest.durable < store->log.durable) {
         store->checkpoint_due_ns = now.mono_ns;
         checkpoint_write(store, now);
@@ -335,7 +336,8 @@ static struct checkpoint checkpoint_of_log(const struct store *store)
 {
     const struct log *log = &store->log;
     uint64_t footers = log->footer.in_flight ? log->footer.last : log->durable;
-    if (store->shared.read_only) /* the write that failed may have been a footer's */
+    /* Keep the old value, because the write that failed may have been that of a footer. */
+    if (store->shared.read_only)
         footers = store->shared.manifest.checkpoint.footers;
     return (struct checkpoint){.durable = log->durable, .footers = kho_min(footers, log->durable)};
 }
@@ -364,7 +366,8 @@ static void checkpoint_write(struct store *store, struct kho_now now)
     if (now.mono_ns < store->checkpoint_due_ns || atomic_file_busy(&store->manifest_file) ||
         shared->metadata_failed)
         return;
-    store->checkpoint_due_ns = now.mono_ns + CHECKPOINT_DELAY_NS; /* if it cannot start now */
+    /* The retry time, if the write cannot start now. */
+    store->checkpoint_due_ns = now.mono_ns + CHECKPOINT_DELAY_NS;
     if (shared->manifest.checkpoint_offset == 0) {
         shared->manifest_dirty = true;
         return;
@@ -402,8 +405,9 @@ static void checkpoint_written(struct store *store, int status, struct kho_now n
         ready(store, now);
 }
 
-/* Called when the log of a stopping shard is complete. The whole manifest is replaced, so that its
- * header holds the final sequence too. If that fails, the checkpoint is updated in place. */
+/* Schedules the last checkpoint, once a stopping shard has finished all writes to its log. The
+ * whole manifest is replaced, so that its header holds the final sequence too. If that fails, the
+ * checkpoint is updated in place. */
 static void checkpoint_finish(struct store *store)
 {
     if (store->checkpoint_final || KHO_MUTATION(stop_without_checkpoint))
@@ -589,7 +593,8 @@ static void space_checked(struct store *store, const struct op *op, struct kho_n
         return;
     shared->disk_free = op->offset;
     store_memory_check(store, now);
-    /* Also retry after a failed allocation, because space may have been freed since. */
+    /* Allow another attempt to create a segment, even after ENOSPC, because space may have been
+     * freed since. */
     if (shared->no_space && segment_affordable(store))
         shared->no_space = false;
 }

@@ -61,16 +61,21 @@ bool store_has_capacity(const struct store *store, uint64_t bytes, uint32_t reco
 void store_capacity_awaited(struct store *store, struct kho_now now);
 
 /* Writes a record. The caller has checked its encoding, hash, partition and access rights. The
- * bytes are copied during the call. `copy` is true for a write-back or repair, and false for an
- * original write. For a copy, `purge_generation` is the value that this node reported before the
- * source was read.
+ * bytes are copied during the call. `hash` is the hash of the key.
  *
- * Returns 0 and sets *ret_sequence. If an equal or higher version is already durable, that sequence
- * is durable too. The errors are:
+ * `copy` is true for a write-back or repair, and false for an original write. `purge_generation`
+ * matters only for a copy. It is the partition's purge generation as this node reported it to the
+ * client before the client read the record from another replica. If it has changed since, this node
+ * may have purged a tombstone of the key in between (R7).
+ *
+ * Returns 0 and sets *ret_sequence, the sequence that must be durable before the write is
+ * acknowledged. If an equal or higher version is already durable, that sequence is durable too. The
+ * errors are:
  * - KHO_ECONFLICT: the same version exists with another content hash (R6). Hashes are compared only
  *   if the record is in flight or cached.
  * - KHO_ETOOFAR: the version counter is too far in the future (R6).
- * - KHO_ESTALE, KHO_EPURGED: the write could undo a purged delete (R7).
+ * - KHO_ESTALE (for an original write), KHO_EPURGED (for a copy): the write could undo a purged
+ *   delete (R7).
  * - KHO_EBUSY: there is no memory until the large values in flight have been read or written.
  * - KHO_EFULL, KHO_ENOSPACE, KHO_EREADONLY: no memory, no disk space, or a failed disk. */
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
@@ -79,17 +84,18 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
 /* Prefetches the partition's replica set in the map, and the header of its index table. */
 void store_prefetch_partition(const struct store *store, uint32_t collection, uint32_t partition);
 /* Prefetches what store_write() will touch for the entries with status 0. `count` is at most
- * STORE_GROUP. */
+ * STORE_LOOKUP_BATCH. */
 void store_prefetch_writes(const struct store *store, const struct store_entry *entries,
                            uint32_t count);
 enum { STORE_BLOCK_RECORDS = KHO_BLOCK_RAW_MAX / (KHO_RECORD_HEADER + 1) };
-/* Writes records that arrived compressed together, and stores the block unchanged. `stored` is
- * `stored_len` bytes of LZ4 data that unpack to the concatenated records of `entries`, `raw_len`
- * bytes in total. Call store_has_capacity() first, as for store_write().
+/* Writes `count` records that arrived compressed together, and stores the block unchanged. `stored`
+ * is `stored_len` bytes of LZ4 data that unpack to the concatenated records of `entries`, `raw_len`
+ * bytes in total. `copies` is store_write()'s `copy`, for all records. Call store_has_capacity()
+ * first, as for store_write().
  *
  * The write is all or nothing. Returns true and sets *ret_sequence on success. Returns false if any
- * record is refused, already exists, or repeats a key; the caller must then write the records one
- * by one. */
+ * record is refused, is not newer than its key's existing version, or repeats a key of the block;
+ * the caller must then write the records one by one. */
 bool store_write_block(struct store *store, struct store_entry *entries, uint32_t count,
                        const uint8_t *stored, uint32_t stored_len, uint32_t raw_len, bool copies,
                        struct kho_now now, uint64_t *ret_sequence);
@@ -105,8 +111,8 @@ int store_failed(const struct store *store);
  * exist. */
 void store_watermark(const struct store *store, uint32_t partition, uint64_t *ret_watermark,
                      uint64_t *ret_purge_generation);
-/* Returns the durable state and version of 1 to STORE_GROUP keys, with the purge watermark and
- * purge generation of their partitions. */
+/* Returns the durable state and version of 1 to STORE_LOOKUP_BATCH keys, with the purge watermark
+ * and purge generation of their partitions. */
 void store_probe(const struct store *store, const struct wire_probe_request *requests,
                  uint32_t count, struct wire_probe_response *ret_responses);
 
@@ -115,17 +121,19 @@ void store_probe(const struct store *store, const struct wire_probe_request *req
  * are no longer needed. A read never fails for lack of memory; it waits for a buffer. The reads of
  * a step are submitted at its end, sorted by location, and adjacent ones are merged. */
 bool store_read(struct store *store, struct store_read *read, struct kho_now now);
-/* Looks up at most STORE_GROUP reads in the index, without starting them. Each struct may then be
- * copied. It must be discarded or passed to store_read() before the next write, completion or
- * purge. */
+/* Looks up at most STORE_LOOKUP_BATCH reads in the index and sets their `record_len`, without
+ * starting them. The structs may then still be copied. Each must be discarded or passed to
+ * store_read() before the next write, op completion or purge, because those can change the index.
+ */
 void store_lookup(struct store *store, struct store_read *reads, uint32_t count);
 /* Completes those reads that need no disk access, overlapping their lookups. Bit i of the result is
  * set if reads[i] is done and needs store_read_end(). The other reads have not started. `count` is
- * at most STORE_GROUP. */
+ * at most STORE_LOOKUP_BATCH. */
 uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32_t count);
 void store_read_end(struct store *store, struct store_read *read);
-/* Keeps the bytes of a large record (one with its own block) valid after store_read_end(), until
- * store_kept_end(). Returns NULL if other reads will soon need the memory. */
+/* Keeps the bytes of a large record (one with its own block) valid after store_read_end(). Returns
+ * a handle to pass to store_kept_end() when they are no longer needed. Returns NULL if the bytes
+ * cannot be kept, because they are in the reserved buffer that other reads depend on. */
 void *store_read_keep(struct store *store, const struct store_read *read);
 void store_kept_end(struct store *store, void *kept);
 /* Returns the number of reads that wait for a buffer or the disk. Used by tests. */
@@ -156,7 +164,7 @@ int store_stream_begin(struct store *store, void *owner, const struct wire_strea
  * step. */
 enum store_stream_result store_stream_next(struct store *store, uint32_t *units,
                                            struct store_stream_block *ret_block);
-/* Returns the position that the current page has reached. */
+/* Returns the position that the current page (one response of the stream) has reached. */
 void store_stream_position(const struct store *store, struct wire_stream_header *ret_header);
 /* Ends the stream of this owner, if there is one. */
 void store_stream_end(struct store *store, const void *owner, struct kho_now now);
@@ -164,15 +172,16 @@ void store_stream_end(struct store *store, const void *owner, struct kho_now now
 /* --- Damage markers (R2, R3) ------------------------------------------------------------------ */
 
 /* Returns the id of a damage marker that makes the partition respond "unknown", or 0. Reads and
- * version queries in such a partition do not count as votes. A suspect tail (R3) is reported by
- * store_suspect() instead, because such a shard does respond, with a flag. */
+ * version queries in such a partition do not count as votes. The marker of a suspect shard (R3) is
+ * not returned, because that shard still responds from its index and only flags its responses.
+ * store_suspect() reports it. */
 uint64_t store_unknown_marker(const struct store *store, uint32_t partition);
 bool store_suspect(const struct store *store);
 /* Lists the open markers of all kinds. Writes at most `max`, and returns the total number. */
 uint32_t store_markers(const struct store *store, struct wire_marker *ret, uint32_t max);
 /* Clears a marker in one partition. Returns 0 if persisting has begun; store_next_done() then
- * reports the result. Returns KHO_EDAMAGEMARKER if the marker was opened in the current epoch or
- * later, or -ENOENT if the partition has no such marker. */
+ * reports the result, with `owner` and `context` unchanged. Returns KHO_EDAMAGEMARKER if the marker
+ * was opened in the current epoch or later, or -ENOENT if the partition has no such marker. */
 int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, void *owner,
                        uint64_t context);
 
@@ -200,9 +209,11 @@ void store_tombstones(const struct store *store, uint32_t collection, uint32_t p
                       struct wire_tombstones_response *ret_response);
 /* Purges the partition's tombstones at or below `counter`, in all collections. The client has
  * verified that all replicas have them and no older versions, or that one replica has already
- * purged them. Returns 0, even if none were left; KHO_EMALFORMED if `counter` is above the map's
- * purge watermark; KHO_ENOTPURGEABLE if it is too recent or a tombstone may shadow an older version
- * in this log; KHO_ENOMAP; or KHO_ESTOPPING. */
+ * purged them. Returns 0, even if none were left, or one of:
+ * - KHO_EMALFORMED: `counter` is above the map's purge watermark.
+ * - KHO_ENOTPURGEABLE: `counter` is too recent, or a tombstone may shadow an older version in this
+ *   log.
+ * - KHO_ENOMAP or KHO_ESTOPPING. */
 int store_purge(struct store *store, uint32_t partition, uint64_t counter, struct kho_now now);
 
 /* --- The map (R5) ----------------------------------------------------------------------------- */

@@ -1,16 +1,19 @@
 /* store_discard.c: discards a version whose value is lost on all replicas (store.h).
  *
- * The client has listed all replicas in the current epoch. R - W + 1 of them know all their
- * versions and lack this one, so the version was never acknowledged. It also cannot be acknowledged
- * in the future: a newer epoch restarts every write, and this replica does not acknowledge the
- * version without storing its value. The store therefore requires that no write of the key is in
- * flight, and that no damage marker is from the current epoch.
+ * The client has listed all replicas in the current epoch. R - W + 1 of them have lost no versions
+ * and lack this one. Fewer than W replicas can therefore have stored it, so it was never
+ * acknowledged. It also cannot be acknowledged in the future: a newer epoch restarts every write,
+ * and this replica does not acknowledge the version without storing its value. For that argument to
+ * hold, the store requires that no write of the key is in flight, and that no damage marker is from
+ * the current epoch.
  *
- * The discarded version had replaced the key's older version, so this replica can no longer vote on
- * the key. The partition responds "unknown" under a marker with the same epoch as the newest open
- * one, until repair has copied the other replicas' data and cleared it. The version stays in the
- * log until its segment is compacted. A restart before that finds it again and opens a new marker
- * (damage_ensure_markers()). */
+ * The discarded version had replaced the key's older version in the index, so this replica can no
+ * longer vote on the key. The partition therefore responds "unknown" until repair has copied the
+ * other replicas' data and cleared its markers. If that needs a new marker, it gets the epoch of
+ * the newest open one, so that the same repair can clear it.
+ *
+ * The version stays in the log until its segment is compacted. A restart before that finds it again
+ * and opens a new marker (damage_ensure_markers()). */
 #include "node/store/log/log_inflight.h"
 #include "node/store/store_internal.h"
 
@@ -46,7 +49,8 @@ static int partition_mark_unknown(struct store_state *shared, uint32_t partition
     return 0;
 }
 
-/* Flags all damaged segments for compaction, because the version is in one of them. */
+/* Flags all damaged segments for compaction. The discarded version is in one of them, but the index
+ * no longer knows which. */
 static void damaged_rewrite(struct manifest *manifest)
 {
     struct segment *s;

@@ -57,14 +57,14 @@ static inline void store_finish(struct store *store, struct waiter *waiter, int 
     waiter->done.status = status;
     queue_push(&store->ended, &waiter->link);
 }
-/* Returns the error with which a copy of a new key would be refused now, or 0. */
+/* Returns the error with which a repair or write-back of a new key would be refused now, or 0. */
 int store_copies_refused(const struct store *store);
-/* Clears the memory_full statistic a minute after the last refusal, if new keys fit again. */
+/* Clears the memory_full statistic if new keys fit again and none has been refused for a minute. */
 void store_memory_check(struct store *store, struct kho_now now);
 /* Passes the index to the log and the reader, once it exists. */
 void store_index_ready(struct store *store);
-/* Purges again the purged tombstones that recovery has loaded from the log. The index must be
- * complete. */
+/* Recovery loads tombstones from the log even if they were purged before the restart. This function
+ * removes them from the index again. The index must be complete. */
 void store_purge_after_recovery(struct store *store);
 /* Ends a map installation. If `status` is 0, the new map becomes current. */
 void store_map_ended(struct store *store, int status);

@@ -1,14 +1,16 @@
 /* store_purge.c: purges tombstones (store.h, R7).
  *
  * The client has verified that all replicas have the same tombstones up to a counter, and no older
- * versions of their keys, both before and after it raised the map's purge watermark to that
- * counter. The tombstones therefore shadow nothing, and the watermark rejects late writes, so they
- * are removed from the index. In the log they become dead records. The next start loads them and
- * purges them again, using the partition's own watermark. If the power fails before that watermark
- * is durable, they return until the next purge.
+ * versions of their keys. It has done so both before and after it raised the map's purge watermark
+ * to that counter. The tombstones therefore shadow nothing, and the watermark rejects late writes,
+ * so they are removed from the index.
  *
- * The shard checks for itself what it can know: that the tombstones are old enough, and that they
- * shadow nothing in its own log. */
+ * In the log they remain as dead records. The next start loads them and purges them again, up to
+ * the partition's own watermark in the manifest. If the power fails before that watermark is
+ * durable, they stay in the index until the next purge.
+ *
+ * The shard does not rely on the client for what it can check itself: that the tombstones are old
+ * enough, and that they shadow nothing in its own log. */
 #include "node/store/log/log_inflight.h"
 #include "node/store/maintenance/purge_check.h"
 #include "node/store/state/usage.h"
@@ -93,8 +95,8 @@ void store_tombstones(const struct store *store, uint32_t collection, uint32_t p
 
 /* --- Purging ---------------------------------------------------------------------------------- */
 
-/* Purges one table. `counted` is false during startup, before the live records of the segments are
- * counted (usage.h). */
+/* Purges the tombstones at or below `counter` in one table. `counted` is true if the segments'
+ * counts of live records (usage.h) exist and must be updated. It is false during startup. */
 static void table_purge(struct store *store, uint32_t collection, uint32_t partition,
                         uint64_t counter, bool counted)
 {

@@ -1,8 +1,8 @@
-/* store_query.c: the queries of the store: probes, reads, listings, digests, streams, damage
- * markers and statistics (store.h).
+/* store_query.c: the queries of the store: version queries (probes), reads, listings, digests,
+ * streams, damage markers and statistics (store.h).
  *
  * A partition that may have lost versions has a damage marker and responds "unknown" (R2). If only
- * values were lost, or the shard has a suspect tail, it responds from the index. */
+ * values were lost, or the shard is only suspect (R3), it responds from the index. */
 #include "node/store/read/block_fetch.h"
 #include "node/store/store_internal.h"
 
@@ -33,7 +33,7 @@ static void watermark_prefetch(const struct store *store, uint32_t partition)
         kho_prefetch(&store->shared.manifest.watermarks[partition]);
 }
 
-static_assert((int)STORE_GROUP == (int)INDEX_GROUP, "a store group is one index group");
+static_assert((int)STORE_LOOKUP_BATCH == (int)INDEX_GROUP, "a store group is one index group");
 
 /* `entry` is the key's index entry, or NULL. */
 static void probe_respond(const struct store_state *shared, uint32_t partition,
@@ -59,10 +59,10 @@ void store_probe(const struct store *store, const struct wire_probe_request *req
                  uint32_t count, struct wire_probe_response *ret_responses)
 {
     const struct store_state *shared = &store->shared;
-    struct index_key keys[STORE_GROUP];
-    struct index_entry entries[STORE_GROUP];
+    struct index_key keys[STORE_LOOKUP_BATCH];
+    struct index_entry entries[STORE_LOOKUP_BATCH];
     uint32_t found = 0;
-    KHO_ASSERT(count >= 1 && count <= STORE_GROUP);
+    KHO_ASSERT(count >= 1 && count <= STORE_LOOKUP_BATCH);
     for (uint32_t i = 0; i < count; i++) {
         keys[i] = (struct index_key){requests[i].collection, requests[i].partition,
                                      key_fingerprint(requests[i].hash)};

@@ -61,9 +61,10 @@ static int same_check(struct store *store, struct key_fingerprint fingerprint,
     return 0;
 }
 
-/* R6: returns true if the counter is above the limit for all writes, or if the counter of an
- * original write (not a copy) is more than a day above the clock, the key's counter and the purge
- * watermark. */
+/* Returns true if a version counter is too far in the future (R6). `known` is the key's highest
+ * counter on this replica, or 0. No write may exceed version_counter_limit(). An original write
+ * (not a copy) also must not be more than a day above the highest of the clock, `known` and the
+ * purge `watermark`. */
 static bool too_far(uint64_t counter, bool copy, uint64_t known, uint64_t watermark,
                     struct kho_now now)
 {
@@ -77,15 +78,16 @@ static bool too_far(uint64_t counter, bool copy, uint64_t known, uint64_t waterm
            counter > version_counter_limit(now.wall_ms, known);
 }
 
-/* Rejects writes that could undo a purged delete (R7).
+/* Rejects writes that could undo a purged delete (R7). `absent` means that the key is neither in
+ * the index nor in flight.
  *
  * An original write at or below the map's watermark is stale if its key is absent, because it may
- * predate a purged tombstone. A tombstone at or below the watermark is stale too, because the next
- * start would purge it here while other replicas keep it.
+ * be older than a tombstone that was purged. A new tombstone at or below the watermark is stale
+ * too, because the next start would purge it here while other replicas keep it.
  *
- * A copy may have been read from its source before the tombstone was purged here. The epoch check
- * already rejects such a copy; the purge generation is a second guard
- * (tests/model/watermarks.c). */
+ * A client may have read a copy from another replica before the key was deleted and its tombstone
+ * purged here. Raising the watermark changes the epoch, so the epoch check already rejects such a
+ * copy. Comparing the purge generation is a second guard (tests/model/watermarks.c). */
 static int watermark_check(const struct store_state *shared, uint32_t partition,
                            const struct record *record, bool absent, bool copy,
                            uint64_t purge_generation)
@@ -159,8 +161,9 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     int order = exists ? version_compare(record->version, durable->version) : 1;
     if (order == 0 && same_check(store, fingerprint, record, durable) != 0)
         return KHO_ECONFLICT;
-    /* If the durable value is damaged, even an older version is stored, because the damaged value
-     * may exist nowhere else (R2). */
+    /* A version that is not newer than the durable one is normally not stored. If the durable value
+     * is damaged, it is stored anyway, even if it is older. The damaged value may exist on no other
+     * replica, and then cannot stand in for this write (R2). */
     if (order <= 0 && durable->location != LOCATION_UNKNOWN && !KHO_MUTATION(lower_replaces)) {
         *ret_sequence = store->log.durable;
         return VERDICT_COVERED;
@@ -229,8 +232,8 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     int error = closed(store);
     if (error != 0)
         return error;
-    /* Record the damage found in this step first, so that a damaged value does not cover the
-     * write. */
+    /* Record the damage found in this step first. Otherwise the write could be acknowledged without
+     * being stored, because of an existing version whose value is in fact damaged. */
     damage_record_list(shared, &store->reader.damaged);
     bool taken = above_table(store, partition, record) &&
                  check_write(store, partition, fingerprint, NULL, record, copy, purge_generation,
@@ -266,7 +269,7 @@ static uint32_t keys_to_look_up(const struct store *store, const struct store_en
                                 uint32_t count, bool all, struct index_key *ret_keys)
 {
     uint32_t which = 0, wanted = 0;
-    KHO_ASSERT(count <= STORE_GROUP);
+    KHO_ASSERT(count <= STORE_LOOKUP_BATCH);
     for (uint32_t i = 0; i < count; i++) {
         const struct store_entry *e = &entries[i];
         if (e->status != 0)
@@ -285,7 +288,7 @@ static uint32_t keys_to_look_up(const struct store *store, const struct store_en
 void store_prefetch_writes(const struct store *store, const struct store_entry *entries,
                            uint32_t count)
 {
-    struct index_key keys[STORE_GROUP];
+    struct index_key keys[STORE_LOOKUP_BATCH];
     if (store->shared.index == NULL)
         return;
     uint32_t which = keys_to_look_up(store, entries, count, false, keys);
@@ -305,8 +308,9 @@ int store_copies_refused(const struct store *store)
     return error;
 }
 
-/* A few keys fit whenever a client disconnects or a compaction ends. The statistic stays set for a
- * while, so that an admin who checks at such a moment still sees the problem. */
+/* The statistic stays set for MEMORY_FULL_NS, because a full shard briefly has room for a few keys
+ * whenever a client disconnects or a compaction ends. An admin who checks at such a moment should
+ * still see the problem. */
 void store_memory_check(struct store *store, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
@@ -338,12 +342,14 @@ static bool key_twice(const struct store_entry *entries, uint32_t count)
     return false;
 }
 
-/* Returns true if all records of a group should be appended. */
+/* Checks a batch of at most STORE_LOOKUP_BATCH records, and returns true if all should be appended.
+ * If `look_up_all` is false, a record with a counter above all others in its table is checked as if
+ * its key were absent (see the top of this file). */
 static bool check_group(struct store *store, struct store_entry *entries, uint32_t count,
                         bool copies, bool look_up_all, struct kho_now now)
 {
-    struct index_key keys[STORE_GROUP];
-    struct index_entry durable[STORE_GROUP];
+    struct index_key keys[STORE_LOOKUP_BATCH];
+    struct index_entry durable[STORE_LOOKUP_BATCH];
     uint64_t sequence;
     uint32_t which = keys_to_look_up(store, entries, count, look_up_all, keys);
     uint32_t found =
@@ -363,15 +369,15 @@ static bool check_group(struct store *store, struct store_entry *entries, uint32
     return true;
 }
 
-/* Returns true if all records should be appended. Index memory is then reserved for *ret_new_keys
- * keys. */
+/* Checks all records of a block with check_group(), and returns true if all should be appended.
+ * Index memory is then reserved for *ret_new_keys keys. */
 static bool block_admit(struct store *store, struct store_entry *entries, uint32_t count,
                         bool copies, bool look_up_all, struct kho_now now, uint32_t *ret_new_keys)
 {
     uint32_t new_keys = 0;
-    for (uint32_t i = 0; i < count; i += STORE_GROUP)
-        if (!check_group(store, entries + i, (uint32_t)kho_min(STORE_GROUP, count - i), copies,
-                         look_up_all, now))
+    for (uint32_t i = 0; i < count; i += STORE_LOOKUP_BATCH)
+        if (!check_group(store, entries + i, (uint32_t)kho_min(STORE_LOOKUP_BATCH, count - i),
+                         copies, look_up_all, now))
             return false;
     for (uint32_t i = 0; i < count; i++)
         new_keys += entries[i].new_key;

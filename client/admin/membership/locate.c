@@ -136,13 +136,14 @@ static bool locate_complete(const struct client *client, const struct locate *lo
     return all_ended || all_present;
 }
 
-/* Records where the node was found. Returns 0 or -ENOMEM. */
+/* Updates the client's list of relocated nodes for this node. It gets an entry if it responded at
+ * another address and not at the one in the map. Returns 0 or -ENOMEM. */
 static int locate_record(struct client *client, const struct locate *locate,
                          const struct map_node *node)
 {
     const struct endpoint *listed = locate_endpoint_at(locate, node->address, node->port);
     if (listed == NULL)
-        return 0; /* The address comes from a map that arrived during the call. */
+        return 0; /* The address was not tried: it is from a map that arrived later. */
     int cause = attempt_result(client, listed, node);
     relocation_forget(client, &node->incarnation);
     for (size_t i = 0; cause != 0 && i < locate->count; i++) {

@@ -11,7 +11,7 @@ int client_locate(struct client *client, const char *addresses, uint32_t deadlin
 /* Implements kho_peer_errors for nodes and seeds. */
 size_t client_peer_errors(const struct client *client, struct kho_peer_error *ret_errors,
                           size_t capacity, struct kho_now now);
-/* Returns why a session that is not up has not connected. It never returns 0. */
+/* Returns the error that explains why the session is not up. The result is never 0. */
 int locate_cause(const struct session *session);
 
 #endif

@@ -88,8 +88,8 @@ static void member_change(struct client *client, struct member *member, struct k
     member->change.lost = member->lost[0] != '\0' ? member->lost : NULL;
     int rc = member->plan ? map_update_preview(client, &member->change, now)
                           : map_update_start(client, &member->change, now);
-    /* KHO_EUNAVAILABLE may be temporary. For example, the map authority is leaving, and no possible
-     * successor has connected yet. */
+    /* KHO_EUNAVAILABLE may be temporary, so the call retries. For example, the map authority is
+     * being drained, and no node that could succeed it has connected yet. */
     member->base.cause = rc == KHO_EUNAVAILABLE ? rc : 0;
     if (rc == KHO_EUNAVAILABLE)
         member_retry(client, member, now);

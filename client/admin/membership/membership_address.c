@@ -16,8 +16,8 @@
 
 #include "client/rpc/relocation.h"
 
-/* Sets *ret_session to the session of a node once its first connection attempt has ended. Returns
- * 0, -ENOMEM, or KHO_EUNAVAILABLE until then. */
+/* Gets the session to the node at `index`. Returns 0 if its first connection attempt has succeeded
+ * or failed, KHO_EUNAVAILABLE if that attempt is still pending, or -ENOMEM. */
 static int settled_session(struct client *client, uint32_t index, struct kho_now now,
                            const struct session **ret_session)
 {
@@ -28,7 +28,8 @@ static int settled_session(struct client *client, uint32_t index, struct kho_now
     return session->hello_known || session->error != 0 ? 0 : KHO_EUNAVAILABLE;
 }
 
-/* Checks the new address against the node at `index` in the current map. */
+/* Checks that the new address and the address of the node at `index` do not mix loopback with other
+ * addresses. Returns 0, KHO_EADDRESS, or an error of settled_session(). */
 static int check_loopback(struct client *client, const struct member *member, uint32_t index,
                           struct kho_now now)
 {

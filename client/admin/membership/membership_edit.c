@@ -84,8 +84,9 @@ static int member_add(const struct member *member, struct map_update_parts *part
     return 0;
 }
 
-/* Records the new address of the node at `index`. The node there must have either the same data
- * directory or a reinitialised one. */
+/* Records the new address of the node at `index`. The node that responded at that address must have
+ * the data directory that the map names, or a reinitialised one. In the second case it is also
+ * readmitted. */
 static int member_set_address(const struct member *member, struct map_update_parts *parts,
                               uint32_t index)
 {
@@ -129,7 +130,7 @@ static int member_new_authority(struct client *client, const struct map_update_p
                                 struct kho_now now)
 {
     for (uint32_t i = 0; i < parts->parts.node_count; i++) {
-        /* Indices differ if a node was removed. */
+        /* The node's index in the current map differs from `i` if the edit has removed a node. */
         int index = map_node_by_name(&client->map, parts->nodes[i].name);
         struct session *session =
             index >= 0 ? routing_session(client, (uint32_t)index, 0, now) : NULL;
@@ -185,7 +186,8 @@ static int member_edit_nodes(struct member *member, struct map_update_parts *par
 /* --- The actual assignment: the table --------------------------------------------------------- */
 
 /* Returns true if the change starts to replace a node that was already drained, fully or in part.
- * The new node then joins like any other, because the old one has too little to hand over. */
+ * The old node then has too few partitions to hand over, so the new one gets its share as if it
+ * were added. */
 static bool member_replaces_drained(const struct map *map, const struct member *member)
 {
     struct map_node old, by = {.state = MAP_NODE_DRAINING};
@@ -199,8 +201,8 @@ static bool member_replaces_drained(const struct map *map, const struct member *
            by.state == MAP_NODE_DRAINING;
 }
 
-/* Computes the target table for the edited nodes. A replacement changes only the entries of the
- * replaced node. */
+/* Computes the table that the edited list of nodes should have once all rounds are done. For a
+ * replacement, the new node gets exactly the entries of the old one. */
 static int member_target(const struct client *client, const struct member *member,
                          const struct map_update_parts *parts, uint16_t *ret_table)
 {
@@ -224,8 +226,9 @@ static uint32_t holder(const struct map *map, uint32_t partition, uint32_t k)
     return previous != NULL ? map_row_replica(previous, k) : map_replica(map, partition, k);
 }
 
-/* Adds to the result the records and bytes that the partition's new replicas must receive,
- * according to the digests. */
+/* Adds to the result the records and bytes that must be copied to the partition's new replicas, of
+ * which there are `replicas_new`. The amounts come from the digests. The partition also counts as
+ * at risk if one of its present replicas did not respond. */
 static void member_count_transfer(const struct client *client, struct member *member,
                                   uint32_t partition, uint32_t replicas_new)
 {
@@ -246,7 +249,7 @@ static void member_count_transfer(const struct client *client, struct member *me
     bool risk = false;
     for (uint32_t k = 0; member->has_digests && k < map->width; k++)
         risk |= member->digest_set.nodes[holder(map, partition, k)].status != 0;
-    member->result.replicas_at_risk += risk;
+    member->result.partitions_at_risk += risk;
 }
 
 /* Returns how many nodes of `row` are not in `other`. */
@@ -262,9 +265,10 @@ static uint32_t row_new(const uint16_t *row, const uint16_t *other, uint32_t wid
     return count;
 }
 
-/* Sets the partition's row to `row`, and appends the old row to the previous placement. If the
- * partition is already being rebalanced, `kept` is its existing previous row, which is appended
- * instead. Otherwise `kept` is NULL. A node that was already a replica keeps its `since` epoch. */
+/* Sets the partition's replicas to `row`, and appends a row for the partition to the previous
+ * placement. Normally `kept` is NULL, and the appended row is the one that `row` replaces. If the
+ * partition is already being rebalanced, `kept` is its row in the existing previous placement, and
+ * is appended unchanged. A node that was already a replica keeps its `since` epoch. */
 static void parts_row(struct map_update_parts *parts, uint32_t partition, const uint16_t *row,
                       const uint8_t *kept)
 {
@@ -378,7 +382,7 @@ static bool row_names(const uint16_t *row, uint32_t width, int index)
 
 /* Returns true if the operation rolls back the current rebalance. That is so if it undrains a node
  * that is giving up partitions, or removes a joining node that is receiving some. */
-static bool member_is_moved(const struct member *member, const struct map_update_parts *parts)
+static bool member_rolls_back(const struct member *member, const struct map_update_parts *parts)
 {
     const struct map_parts *p = &parts->parts;
     int index = member->name[0] != '\0' ? parts_node(parts, member->name) : -1;
@@ -413,9 +417,10 @@ static void parts_roll_back(struct map_update_parts *parts)
     p->previous_count = 0;
 }
 
-/* Reports the work that remains after a rollback. The restored rows may also have served an earlier
- * change that was waiting for the same node, so the table can still differ from its target. No new
- * round starts, because the purpose of a rollback is to let the old replicas serve alone. */
+/* Adds to the result the work that remains after a rollback. The cancelled round may also have
+ * carried out an earlier change, which was waiting for the same node. The restored table can
+ * therefore still differ from its target. No new round starts, because the purpose of a rollback is
+ * to let the old replicas serve alone. */
 static int member_count_left(struct client *client, struct member *member,
                              const struct map_update_parts *parts)
 {
@@ -438,8 +443,9 @@ static int member_count_left(struct client *client, struct member *member,
     return rc == -EINVAL ? 0 : rc; /* -EINVAL: there are too few nodes for any other table */
 }
 
-/* Checks whether a node of the current map is unreachable. Returns 0 if it is, `alive` if it is
- * connected, KHO_EUNAVAILABLE if that is not known yet, or -ENOMEM. */
+/* Checks whether a node of the current map is unreachable. Returns 0 if it is, and the error code
+ * that the caller passes in `alive` if it is connected. Returns KHO_EUNAVAILABLE if that is not
+ * known yet, or -ENOMEM. */
 static int member_dead(struct client *client, uint32_t index, int alive, struct kho_now now)
 {
     const struct session *session = routing_session(client, index, 0, now);
@@ -464,9 +470,11 @@ static int member_replaces_dead(struct client *client, const struct member *memb
     return member_dead(client, (uint32_t)index, KHO_EREBALANCING, now);
 }
 
-/* An empty data directory may take the name of a node only if that node is unreachable. Returns
- * -EBUSY if the original still responds. */
-static int member_moves_dead(struct client *client, const struct member *member, struct kho_now now)
+/* Checks a set-address whose new address has an empty data directory. That directory may replace
+ * the node's data only if the node is unreachable at its old address. Returns 0, -EBUSY if the node
+ * still responds there, or another error of member_dead(). */
+static int member_check_old_address(struct client *client, const struct member *member,
+                                    struct kho_now now)
 {
     struct map_node node;
     int index = map_node_by_name(&client->map, member->name);
@@ -488,8 +496,9 @@ static int member_edit_authority(struct client *client, struct member *member,
     if (goes && map_update_check_authority(client, parts->parts.authority, now) != 0)
         return KHO_EUNAVAILABLE;
     if (goes && member->force) {
-        /* The force option applies to the authority that the admin saw. Another node, which is
-         * alive, may have become the authority since then. */
+        /* With `force`, the admin declares lost the authority that this call saw first (`passed`).
+         * If another node has become the authority since then, it counts as lost only if it is
+         * unreachable. */
         struct map_node authority;
         const struct session *session = routing_session(client, client->map.authority, 0, now);
         map_node(&client->map, client->map.authority, &authority);
@@ -536,7 +545,8 @@ static bool member_same(const struct client *client, const struct map_update_par
     return true;
 }
 
-/* Returns true if our own update has removed the node, but its response was lost. */
+/* Returns true if the node to remove is gone after an attempt whose outcome is in doubt. That
+ * attempt is then assumed to have removed it. */
 static bool member_removed(const struct member *member, const struct map_update_parts *parts)
 {
     return member->verb == KHO_NODE_REMOVE && member->change.in_doubt &&
@@ -551,7 +561,7 @@ int member_edit(struct client *client, struct map_update *change, struct map_upd
     /* Clear the result of an attempt on an earlier map. */
     member->result = (struct kho_node_change_result){0};
     bool rebalancing = client->map.previous_count > 0;
-    bool back = rebalancing && member_is_moved(member, parts);
+    bool back = rebalancing && member_rolls_back(member, parts);
     bool no_data_moves =
         member->verb == KHO_NODE_SET_AUTHORITY || member->verb == KHO_NODE_SET_ADDRESS;
     int dead = rebalancing && !back && !no_data_moves
@@ -564,7 +574,7 @@ int member_edit(struct client *client, struct map_update *change, struct map_upd
     bool last = member->verb == KHO_NODE_REMOVE && parts->parts.node_count == 1;
     int rc = last ? -EINVAL : member_edit_nodes(member, parts);
     if (rc == 0 && member->verb == KHO_NODE_SET_ADDRESS)
-        rc = member_moves_dead(client, member, member->change.now);
+        rc = member_check_old_address(client, member, member->change.now);
     if (rc == 0 && member->met)
         rc = member_address_check(client, member, member->change.now);
     if (rc == 0 && !back && !no_data_moves && member->verb != KHO_NODE_REMOVE)

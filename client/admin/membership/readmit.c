@@ -71,7 +71,8 @@ static void admin_pushed(struct client *client, struct map_push *push, struct kh
     KHO_ASSERT(!readmit || admin->node < push->node_count);
     int status = readmit ? push->nodes[admin->node].status : push->error;
     if (readmit && status == KHO_EEPOCHOLD) {
-        /* The node has a newer map, which also names it. */
+        /* The readmitted node already has a map that is newer than ours, so the readmit has reached
+         * it. */
         admin_call_end(client, &admin->base, 0, now);
         return;
     }
@@ -221,7 +222,8 @@ static void readmit_check_hello(struct client *client, struct admin *admin, stru
     const struct wire_hello_node *hello = &session->hello;
     if (kho_id_equal(&hello->incarnation, named)) {
         bool newest = admin_is_newest(client, admin, now);
-        /* If the map names the node but has not reached it, an earlier readmit was interrupted. */
+        /* If the map names this incarnation but the node has no map, an earlier readmit was
+         * interrupted after its commit. Only the push remains. */
         admin->committed = newest && status == 0 && session->epoch == 0;
         if (newest && !admin->committed)
             admin_call_end(client, &admin->base,

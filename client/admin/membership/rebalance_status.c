@@ -57,7 +57,8 @@ static bool node_responded(const struct digest_set *digest_set, uint32_t node)
     return digest_set->nodes[node].requested && digest_set->nodes[node].status == 0;
 }
 
-/* Records the first new replica that is incomplete, as a starting point for diagnosis. */
+/* Records the partition and node of a new replica that lacks records, unless a node is recorded
+ * already. The admin can start a diagnosis there. */
 static void note_incomplete(const struct client *client, struct rebalance *rebalance,
                             uint32_t partition, uint32_t node)
 {
@@ -129,8 +130,8 @@ static void note_blocked(const struct client *client, struct rebalance *rebalanc
     result->node = rebalance->name;
 }
 
-/* Checks the partition for collections with this replica count. If it is blocked, records the cause
- * and returns true. */
+/* Checks whether the partition's rebalance is blocked for collections that have `replicas`
+ * replicas. If so, records the cause and returns true. */
 static bool replicas_judge(const struct client *client, struct rebalance *rebalance,
                            uint32_t partition, uint32_t replicas)
 {
@@ -333,14 +334,16 @@ static void rebalance_start(struct client *client, struct admin_call *base, stru
         rebalance_digests_ready(client, &rebalance->digest_set, 0, now);
 }
 
-/* The counts are a valid result even if the listing has not finished. */
+/* Once the records have been counted, a timeout is not an error. Only the search for lost values is
+ * then unfinished. */
 static int rebalance_timeout_status(struct admin_call *base, int status)
 {
     struct rebalance *rebalance = rebalance_of(base);
     return rebalance->result.partitions > 0 ? 0 : status;
 }
 
-/* The replicas may have changed, so the call reports what it has counted. */
+/* A new map may have other replicas, so the search for lost values cannot continue. If the records
+ * have been counted, the call ends with those counts. */
 static void rebalance_map_changed(struct client *client, struct admin_call *base,
                                   struct kho_now now)
 {

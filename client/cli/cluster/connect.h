@@ -47,15 +47,16 @@ struct connection *connection_open_at(const struct args *args, const char *addre
  * may hold an outdated map, so this also fetches the committed one from the map authority. If that
  * fails, the command continues with the newest map of the nodes, and `unconfirmed` says why. */
 struct connection *connection_open_admin(const struct args *args, int *ret_exit);
-/* Returns the status to report for `status`. If the map is unconfirmed, a refusal that rests on its
- * content may be wrong, so the reason why it is unconfirmed is returned instead. */
+/* Returns the status to report in place of `status`. Errors such as "no such node" depend on the
+ * content of the map, and may be wrong if the map authority has not confirmed that map. In that
+ * case it returns `unconfirmed`, and otherwise `status`. */
 int connection_final_status(const struct connection *connection, int status);
 /* Tells the admin that the result of the command is already in the committed map. */
 void say_unchanged(void);
 /* Returns true if the client's map has a collection of that name. */
 bool connection_has_collection(const struct connection *connection, const char *collection);
-/* Fetches the committed map if the client's map has no such collection. Calls for single records
- * look for a newer map by themselves. */
+/* Fetches the committed map if the client's map lacks the collection, which may be newer than that
+ * map. Calls such as get and put do not need this, because they look for a newer map themselves. */
 void connection_find_collection(struct connection *connection, const char *collection);
 /* Returns the id of a collection, or 0 if the cluster has no collection of that name. */
 uint32_t connection_collection_id(struct connection *connection, const char *name);
@@ -63,7 +64,8 @@ uint32_t connection_collection_id(struct connection *connection, const char *nam
 int connection_create(struct connection *connection, const char *collection);
 /* Runs the event loop until *done is true. */
 void connection_wait(struct connection *connection, const bool *done);
-/* Makes the first Ctrl-C call `cb` instead of ending the process. The second one ends it. */
+/* Makes the first Ctrl-C call `cb` instead of ending the process. A second Ctrl-C ends the
+ * process. */
 void connection_on_interrupt(struct connection *connection, void (*cb)(void *arg), void *arg);
 /* Makes Ctrl-C end the process again. */
 void connection_off_interrupt(struct connection *connection);

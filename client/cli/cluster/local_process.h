@@ -6,9 +6,9 @@
 
 #include "client/cli/cluster/local_dir.h"
 
-/* Returns the process id of a node, or 0 if it is not running. If `ret_fd` is not NULL, it receives
- * a pidfd, which the caller closes. A signal sent through it reaches the process that was checked,
- * even if the id is reused. */
+/* Returns the process id of a node, or 0 if it is not running. If the node is running and `ret_fd`
+ * is not NULL, *ret_fd receives a pidfd, which the caller closes. A signal sent through the pidfd
+ * never reaches another process that has reused the id. */
 pid_t local_pid(const struct local *local, const struct local_node *node, int *ret_fd);
 
 /* Starts those of the `count` nodes in `which` that are not running, and waits until each one

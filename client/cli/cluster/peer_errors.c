@@ -89,8 +89,9 @@ static void saved_clear(void)
     saved_may_have_moved = false;
 }
 
-/* Returns true if a node has failed, and either a seed is not in the map or another node responded.
- */
+/* Returns true if a search for moved nodes is worthwhile. That is so if a node has failed, no
+ * search has run, and there is a sign of a move: a seed address is not in the map, or a different
+ * node responded at a node's address. */
 static bool may_have_moved(const struct connection *connection, const struct peers *failed)
 {
     if (failed->count == 0 || failed->errors[0].kind != KHO_PEER_NODE || connection->located)
@@ -114,8 +115,8 @@ void peers_save(const struct connection *connection)
     saved_may_have_moved = may_have_moved(connection, &saved);
 }
 
-/* Prints the saved errors. For a node that `located` has found, it prints the new address
- * instead. */
+/* Prints the saved errors. `located` is the result of a search for moved nodes. For a node that the
+ * search has found, the new address is printed instead of the error. */
 static void say_errors(const struct peers *located)
 {
     size_t lines = 0;

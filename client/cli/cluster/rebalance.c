@@ -1,5 +1,7 @@
-/* rebalance.c: see rebalance.h. A change is committed together with its first round. Repairs and
- * further rounds then alternate until nothing is left to move (see kho/admin.h). */
+/* rebalance.c: see rebalance.h. Partitions move in rounds. A round is a map that gives some
+ * partitions new replicas, followed by a repair that copies their records. The map of the change
+ * itself starts the first round. Further rounds follow until nothing is left to move (see
+ * kho/admin.h). */
 #include "client/cli/cluster/rebalance.h"
 
 static void changed_cb(struct kho *client, int status, const struct kho_node_change_result *result,

@@ -27,8 +27,8 @@ struct rebalance {
 /* Commits the change without copying any data. Returns the status of kho_node_change(). */
 int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *wanted);
 /* Finishes any rebalancing in progress, commits the change and copies the data. After an
- * interruption, the same call resumes. Returns 0, or an error of kho_node_change() or
- * kho_repair(). */
+ * interruption, calling it again with the same change resumes the work. Returns 0, or an error of
+ * kho_node_change() or kho_repair(). */
 int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wanted);
 
 #endif

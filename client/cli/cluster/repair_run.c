@@ -47,7 +47,7 @@ void repair_run_fini(struct repair_run *run)
 
 const char *repair_run_describe(int status)
 {
-    if (status == KHO_EUNAVAILABLE) /* Here it means one replica, not a majority. */
+    if (status == KHO_EUNAVAILABLE) /* A repair returns this if even one replica is missing. */
         return "a replica was unreachable, but the rest was repaired";
     return status == 0 ? "ok" : kho_strerror(status);
 }

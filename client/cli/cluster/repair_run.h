@@ -22,7 +22,8 @@ void repair_run_fini(struct repair_run *run);
 
 /* Returns a short description of a repair's status. */
 const char *repair_run_describe(int status);
-/* Return the repair's counters as a JSON object, or print them as a table. */
+/* repair_run_json() returns the repair's counters as a JSON object. repair_run_print() prints them
+ * as a table. */
 json_t *repair_run_json(const struct repair_run *run);
 void repair_run_print(const struct repair_run *run);
 /* Prints the repair's warnings and error on stderr. */

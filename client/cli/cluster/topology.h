@@ -14,13 +14,15 @@ bool topology_has_node(struct kho *client, const char *name);
 bool topology_find(struct kho *client, const char *name, struct kho_map_node *ret_node);
 /* Returns the number of nodes in the map. */
 unsigned topology_count(struct kho *client);
-/* Returns true if an address in `wanted` is in `before` but not in `after`. All three are address
- * lists. */
+/* Returns true if a map change has removed one of the addresses in `wanted`. `before` and `after`
+ * are the addresses of all nodes before and after the change. All three are lists
+ * "HOST:PORT,...". */
 bool topology_lost_address(const char *wanted, const char *before, const char *after);
 /* Prints a warning for each address in the map that cannot work from other machines. */
 void topology_warn_addresses(struct kho *client);
-/* Prints a warning for each host name in the list `entered` that resolves only to loopback, unless
- * the whole list `all` is on loopback. It blocks while it resolves names. */
+/* Prints a warning for each host name in `entered`, the addresses that the user gave, that resolves
+ * only to loopback. It prints nothing if `all`, the addresses of all nodes, are on loopback too. It
+ * blocks while it resolves names. */
 void topology_warn_loopback_names(const char *entered, const char *all);
 /* Returns the number of zones that have a node which is up or joining. */
 unsigned topology_zones(struct kho *client);

@@ -14,8 +14,9 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/util/print.h"
 
-/* Returns true if a majority of the nodes responded to the refresh of the map. One of them holds
- * every change that was completed, so the client's map has it too. */
+/* Returns true if a majority of the nodes responded when the map was refreshed. Every completed map
+ * change is on a majority, so at least one of those nodes had it, and the client's map now has it
+ * too. */
 static bool majority_responded(struct kho *client)
 {
     struct peers peers = peers_get(client);

@@ -200,7 +200,8 @@ static int run_pages(struct exporting *ex, struct connection *connection)
     return exit_worse(ex->exit, exit_of(ex->status));
 }
 
-/* Sets *ret_kept if the records are in a file. */
+/* Exports all pages to `file`, and returns an exit code. Sets *ret_kept to true if the output was
+ * kept: as `file`, or as FILE.part if the export is incomplete. */
 static int export_to_file(struct exporting *ex, struct connection *connection, const char *file,
                           bool *ret_kept)
 {
@@ -286,8 +287,10 @@ static bool parse_header(struct csv_layout *layout, const char *key_field)
     return rc == 0;
 }
 
-/* Combines the CSV layout that an import has stored with the options, and sets up the validator's
- * options for it. Returns 0, or an exit code after printing an error. */
+/* Determines the CSV layout (delimiter, header and key column) to export. It starts from the layout
+ * that an import has stored for the collection, and applies the command's options. It also fills in
+ * `validator`, the options of the parser that checks each exported row. Returns 0, or an exit code
+ * after printing an error. */
 static int prepare_csv(struct exporting *ex, struct connection *connection,
                        struct splitter_options *validator)
 {

@@ -173,15 +173,16 @@ static void print_plan(const struct args *args, const struct rebalance *rebalanc
     struct table table;
     struct small_text text;
     if (args_flag(args, "json")) {
-        print_json_result(
-            json_pack(
-                "{s:I, s:I, s:I, s:I, s:o, s:I, s:f, s:f, s:I}", "partitions",
-                (json_int_t)r->partitions + r->partitions_left, "replicas", (json_int_t)r->replicas,
-                "records", (json_int_t)r->records, "bytes", (json_int_t)r->bytes, "seconds",
-                seconds < 0 ? json_null() : json_real(seconds), "at_risk",
-                (json_int_t)r->replicas_at_risk, "max_fill", r->fullest / 1000.0, "max_fill_after",
-                r->fullest_after / 1000.0, "first_round", (json_int_t)r->partitions),
-            true);
+        print_json_result(json_pack("{s:I, s:I, s:I, s:I, s:o, s:I, s:f, s:f, s:I}", "partitions",
+                                    (json_int_t)r->partitions + r->partitions_left, "replicas",
+                                    (json_int_t)r->replicas, "records", (json_int_t)r->records,
+                                    "bytes", (json_int_t)r->bytes, "seconds",
+                                    seconds < 0 ? json_null() : json_real(seconds), "at_risk",
+                                    (json_int_t)r->partitions_at_risk, "max_fill",
+                                    r->fullest / 1000.0, "max_fill_after",
+                                    r->fullest_after / 1000.0, "first_round",
+                                    (json_int_t)r->partitions),
+                          true);
         return;
     }
     if (r->partitions + (uint64_t)r->partitions_left == 0) {
@@ -194,18 +195,18 @@ static void print_plan(const struct args *args, const struct rebalance *rebalanc
     table_add(&table, human_count(r->records, &text));
     table_add(&table, human_bytes(r->bytes, &text));
     table_add(&table, seconds < 0 ? "-" : human_seconds(seconds, &text));
-    table_add_marked(&table, human_count(r->replicas_at_risk, &text),
-                     r->replicas_at_risk > 0 ? MARK_BAD : MARK_NONE);
+    table_add_marked(&table, human_count(r->partitions_at_risk, &text),
+                     r->partitions_at_risk > 0 ? MARK_BAD : MARK_NONE);
     table_addf(&table, "%.3f", r->fullest / 1000.0);
     table_addf(&table, "%.3f", r->fullest_after / 1000.0);
     table_add(&table, human_count(r->partitions, &text));
     table_print(&table);
     table_fini(&table);
-    if (r->replicas_at_risk > 0)
+    if (r->partitions_at_risk > 0)
         print_wrapped(stdout, 0, 2,
                       "at risk: %s of these partitions already have an unreachable replica; 'kho "
                       "status' shows the node",
-                      human_count(r->replicas_at_risk, &text));
+                      human_count(r->partitions_at_risk, &text));
 }
 
 static void print_done(const struct args *args, const struct rebalance *rebalance,
@@ -360,7 +361,8 @@ static bool authority_is_healthy(struct connection *connection)
     return waited.status == 0;
 }
 
-/* Turns a forced handover into an ordinary one if that can work, and says which it will be. */
+/* Decides whether --force is needed, and tells the admin. It is dropped if the map authority is
+ * healthy and --lost is not given, because an ordinary handover then works. */
 static void review_force(struct connection *connection, struct kho_node_change *wanted)
 {
     wanted->force = wanted->lost != NULL || !authority_is_healthy(connection);
@@ -372,9 +374,10 @@ static void review_force(struct connection *connection, struct kho_node_change *
         say("--force is ignored because the map authority responds; this is an ordinary handover");
 }
 
-/* An add or replace whose new node is in the map already counts as a repetition, which leaves the
- * node's entry as it is. Returns an exit code, after naming the differences, if that entry is not
- * the one that the command asks for. Otherwise it returns EXIT_OK. */
+/* If the new node of an add or replace is already in the map, the library treats the command as a
+ * repetition and leaves the node's entry unchanged. This function checks that the entry matches the
+ * command. Returns EXIT_OK if it does, or if the command is no repetition. Otherwise it prints the
+ * differences and returns an exit code. */
 static int check_repetition(const struct connection *connection,
                             const struct kho_node_change *wanted)
 {
@@ -450,7 +453,8 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
         connection_on_interrupt(rebalance.connection, interrupted_cb, &interrupted);
     int rc = rebalance_run(&rebalance, wanted);
     connection_off_interrupt(rebalance.connection);
-    /* With --force the admin has declared the authority lost, so the nodes' map is all there is. */
+    /* With --force the admin has declared the authority lost, so nobody can confirm the map, and
+     * errors that depend on the map are reported as they are. */
     if (!wanted->force)
         rc = connection_final_status(rebalance.connection, rc);
     if (rc == -ENOENT && (wanted->verb == KHO_NODE_REMOVE || had)) {

@@ -1,4 +1,5 @@
-/* node.h: the part of `kho cluster set-authority` that is a change of the nodes. */
+/* node.h: the part of `kho cluster set-authority` that moves the map authority from one node to
+ * another, without etcd. */
 #ifndef KHO_CLIENT_CLI_COMMANDS_NODE_H
 #define KHO_CLIENT_CLI_COMMANDS_NODE_H
 

@@ -1,7 +1,7 @@
 /* record.c: the commands `put`, `get`, `stat`, `del` and `append`.
  *
- * Each command makes one call and prints the results in its callback, because they are borrowed.
- * For a write in doubt it prints the token and the command that retries the write. */
+ * Each command makes one call and prints the results in its callback, because they are valid only
+ * there. For a write in doubt it prints the token and the command that retries the write. */
 #include <string.h>
 
 #include <stdlib.h>
@@ -56,7 +56,8 @@ static void report_doubt(struct request *request, const struct kho_result *resul
         escaped ? " --escaped" : "", token);
 }
 
-/* Returns a hint if a missing key has the form of a UUID, because the user may have meant text. */
+/* Returns a hint if a key that was not found has the form of a UUID, and otherwise "". Such an
+ * argument is read as 16 bytes, but the user may have meant the text. */
 static const char *literal_hint(const struct kho_result *result, const char *printed)
 {
     uint8_t bytes[UUID_SIZE];

@@ -1,6 +1,8 @@
 /* status.c: `kho status` shows the cluster map, the state of each node and the progress of
  * rebalancing. An unreachable node is shown with the cause, and the exit code is then
- * EXIT_UNAVAILABLE. */
+ * EXIT_UNAVAILABLE.
+ *
+ * The two tables of nodes and the list of health conditions are in cluster/node_table.h. */
 #include <stdlib.h>
 #include <string.h>
 
@@ -12,8 +14,9 @@
 
 enum { SAMPLE_INTERVAL_MS = 1000 };
 
-/* A node whose map is behind may be in the middle of a map change, so it is queried again. The wait
- * is a little longer than the one after which the node logs the condition. */
+/* A node whose map is behind may be in the middle of a map change. It is therefore queried again
+ * every MAP_RETRY_MS, for up to MAP_WAIT_MS. That is a little longer than the node itself waits
+ * before it logs that its map is outdated. */
 enum { MAP_RETRY_MS = 250, MAP_WAIT_MS = 2500 };
 
 struct status_query {
@@ -29,7 +32,7 @@ struct status_query {
     char node[33], collection[65]; /* copies of the borrowed strings in the rebalance status */
     char why[256];
     const char *refusal; /* why the node that lacks records rejects writes, or NULL */
-    double left_s;       /* estimated from two samples; negative if nothing was copied */
+    double left_s;       /* seconds left, from two samples; negative if nothing was copied */
     uint64_t rate;       /* bytes per second copied between the samples */
     char authority[33];  /* the map authority's name if it is unreachable, else empty */
     bool in_etcd;        /* etcd is the map authority */

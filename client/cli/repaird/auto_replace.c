@@ -27,8 +27,8 @@ static void successor(const char *name, char ret_name[NAME_MAX_LEN + 1])
     snprintf(ret_name, NAME_MAX_LEN + 1, "%.*s%s", (int)len, name, tail);
 }
 
-/* Returns true if the standby was unusable and the map is unchanged, so that the next standby can
- * be tried. */
+/* Returns true if the attempt failed with `rc` before it changed the map, so that the next standby
+ * can be tried. */
 static bool may_try_next(const struct rebalance *rebalance, int rc)
 {
     return rebalance->rounds == 0 && rc != 0 && rc != KHO_ECANCELED && rc != KHO_EREBALANCING;

@@ -43,7 +43,7 @@ enum {
     DEFAULT_INTERVAL_MS = 5000,
     SETTLE_MS = 100,
     REPLACE_RETRY_MS = 60000,
-    REPLACE_MIN_INTERVALS = 6, /* a node that merely hangs recovers within fewer intervals */
+    REPLACE_MIN_INTERVALS = 6, /* minimum --auto-replace delay, in multiples of --interval */
     REPLACE_MIN_MS = 6000,
     OPEN_AGAIN_S = 2,
     STANDBY_TIMEOUT_MS = 1500

@@ -85,8 +85,8 @@ bool health_update(struct health *health, const struct kho_node_status *nodes, s
 }
 
 /* Returns true if the node's zone has other nodes and none of them responds. Nodes whose
- * replacement has already failed are ignored, because they were lost independently. The second lost
- * node may even be the standby that was replacing the first. */
+ * replacement has already failed are ignored, because they were lost independently of this node.
+ * For example, this node may be the standby that was replacing one of them. */
 static bool zone_is_gone(const struct health *health, const struct health_node *node)
 {
     size_t others = 0;

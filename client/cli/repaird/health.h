@@ -14,13 +14,15 @@ struct health_node {
     uint8_t incarnation[16];
     int status;        /* 0, or the error of the status request */
     uint64_t since_ms; /* when the node entered this status */
-    /* For an unreachable node: since when this daemon has continuously seen it so while reaching a
-     * majority of the nodes. */
+    /* For an unreachable node: the start of its outage timer. The timer restarts whenever this
+     * daemon cannot reach a majority of the nodes, and after a gap between checks
+     * (HEALTH_GAP_MS). */
     uint64_t lost_ms;
     char zone[33];
     uint64_t markers;
-    /* One bit per entry of node_conditions. A condition starts when two checks in a row find it, so
-     * that a normal map change is not reported. It stays while the node is unreachable. */
+    /* The next four masks have one bit per entry of node_conditions (cluster/node_table.h). A
+     * condition starts when two checks in a row find it, so that a normal map change is not
+     * reported. While the node is unreachable, its conditions stay as they were. */
     uint32_t seen;           /* conditions found at the last check */
     uint32_t conditions;     /* conditions that have started and not ended */
     uint32_t started, ended; /* changes at the last check */
@@ -52,12 +54,12 @@ bool health_is_unreachable(int status);
 bool health_update(struct health *health, const struct kho_node_status *nodes, size_t count,
                    uint64_t now_ms);
 /* Returns a node that has been unreachable for at least `after_ms` and should be replaced, or NULL.
- * Among several, it picks the one whose last attempt is oldest, and then the one that was lost
- * first.
+ * Among several, it picks the one whose last replacement attempt is oldest, and then the one that
+ * was lost first.
  *
  * It returns NULL unless a majority of the nodes respond, because the daemon itself may be cut off.
- * It also skips a zone of several nodes that is entirely unreachable. That suggests a power or
- * network failure, and would be too much data to move. */
+ * It also skips a zone of several nodes that is entirely unreachable. Such an outage suggests a
+ * power or network failure, and the zone holds too much data to move. */
 const struct health_node *health_lost(const struct health *health, uint64_t after_ms);
 /* Records an attempt to replace a node, so that other lost nodes are tried before it is retried.
  * After a success, all nodes can be tried again immediately. */

@@ -46,7 +46,8 @@ bool schedule_repair_ended(struct schedule *schedule, const struct kho_repair_re
     schedule->stuck = !progressed && (is_failure(status) || waits);
     if (schedule->stuck)
         schedule->pause_ms = clamp_pause(schedule, 2 * (uint64_t)schedule->pause_ms);
-    /* The duration does not indicate load then. */
+    /* If the repair did work or waited for a node, its duration says nothing about the nodes'
+     * load. */
     else if (progressed || result->nodes_unreached > 0)
         schedule->pause_ms = schedule->interval_ms;
     else

@@ -24,11 +24,11 @@ struct schedule {
     struct kho_repair_result last;
 };
 
-/* Takes a progress report of the current repair. Returns true if its start should be logged, which
- * happens at most once per repair. */
+/* Processes a progress report of the current repair. Returns true if the repair's start should be
+ * logged now, which happens at most once per repair. */
 bool schedule_repair_begins(struct schedule *schedule, const struct kho_repair_result *result);
-/* Takes the final result of a repair and sets `pause_ms`. Returns true if the end should be logged,
- * which is always the case if the start was logged. */
+/* Processes the final result of a repair, which lasted `took_ms`, and sets `pause_ms`. Returns true
+ * if the end should be logged, which is always the case if the start was logged. */
 bool schedule_repair_ended(struct schedule *schedule, const struct kho_repair_result *result,
                            int status, uint64_t took_ms);
 

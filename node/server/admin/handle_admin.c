@@ -82,12 +82,15 @@ enum frame_result handle_map(struct conn *conn, const struct wire_header *header
     return FRAME_DONE;
 }
 
-/* Returns 0 if this node may commit `next` in place of its current map, else the error.
+/* Returns 0 if this node may commit `next` in place of its current map, else the error. The request
+ * is a compare-and-swap: the current map must have `expected_epoch` and `expected_hash`.
  *
- * A map equal to the current one is a retry after a lost response, and succeeds. If the current map
- * names etcd as the authority, no node commits. A former authority that learned this late has an
- * older map than etcd, and refuses because of that. A node that has become the authority without
- * knowing it reports that it is behind or has no map, and the client then sends it the map. */
+ * - If `next` equals the current map, the request is a retry after a lost response, and succeeds.
+ * - If the current map names etcd as the authority, no node commits.
+ * - If this node has handed the authority to etcd and its map is outdated, the request expects a
+ *   later epoch, and is refused for that reason.
+ * - If this node has become the authority but lacks the map that says so, it reports that it is
+ *   behind or has no map. The client then sends it that map. */
 static int map_check_commit(const struct server *server, uint64_t expected_epoch,
                             uint64_t expected_hash, const struct map *next)
 {
@@ -113,8 +116,9 @@ static int map_check_commit(const struct server *server, uint64_t expected_epoch
     return map != NULL && map_in_etcd(map) ? KHO_EETCD : 0;
 }
 
-/* Returns KHO_ENOTAUTHORITY if a relayed map comes from an authority that was replaced by force
- * before this node's map was made, else 0. Such a map would reinstate that authority (R5). */
+/* Returns KHO_ENOTAUTHORITY if a relayed map has a higher epoch but a lower term (map.h) than this
+ * node's map, else 0. Such a map comes from an authority that an admin has since replaced by force,
+ * and accepting it would reinstate that authority (R5). */
 static int map_check_relayed(const struct server *server, const struct map *next)
 {
     const struct map *map = store_map(server->store);

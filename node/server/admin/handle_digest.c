@@ -92,7 +92,7 @@ enum job_result handle_digest_run(struct request *request)
         if (!job_may_write(server, RESPONSE_BUFFER_MIDDLE))
             return JOB_STARVED;
         if (server->units == 0)
-            return JOB_UNITS;
+            return JOB_YIELD;
         uint32_t cost = skip_cost + digest_partition(request, request->query.partition_from++);
         server->units -= (uint32_t)kho_min(cost, server->units);
     }

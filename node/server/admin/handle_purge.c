@@ -1,5 +1,5 @@
-/* handle_purge.c: the requests with which a repair finds and purges tombstones on all replicas
- * (store_purge.c).
+/* handle_purge.c: TOMBSTONES and PURGE, with which a repair finds and purges tombstones on all
+ * replicas (store_purge.c).
  *
  * Both are served immediately from the index. The response to a purge does not wait for a durable
  * manifest, because a crash can only bring back a tombstone, which is harmless. */

@@ -62,7 +62,7 @@ static uint64_t boot_ms(struct kho_now now)
 
 void health_start(struct health *health, struct kho_now now)
 {
-    health->cluster_boot_ms = boot_ms(now);
+    health->cluster_clock_offset_ms = boot_ms(now);
 }
 
 static bool refusing_clients(const struct health *health, struct kho_now now)
@@ -77,7 +77,8 @@ void health_client_refused(struct health *health, struct kho_now now)
     health->refused_ns = now.mono_ns;
 }
 
-/* A shard that has stored a new map is making progress, so its grace period starts again. */
+/* Returns true if clients use a higher epoch, and the shard has stored no new map since it noticed
+ * that. Storing a map is progress, so the grace period (KHO_MAP_LAG_MS) then starts again. */
 static bool map_lagging(const struct server *server)
 {
     const struct health *health = &server->health;
@@ -93,7 +94,7 @@ void health_epoch_seen(struct server *server, uint64_t epoch)
     if (!map_lagging(server)) {
         health->cluster_epoch = 0;
         health->behind_epoch = own;
-        health->behind_since_ns = server->host.now.mono_ns;
+        health->epoch_refused_since_ns = server->host.now.mono_ns;
     }
     health->cluster_epoch = kho_max(health->cluster_epoch, epoch);
 }
@@ -102,7 +103,8 @@ void health_reported(struct server *server, const struct wire_health_report *rep
 {
     struct health *health = &server->health;
     if (report->clock_skew_ms != KHO_CLOCK_SKEW_UNKNOWN)
-        health->cluster_boot_ms = boot_ms(server->host.now) - (uint64_t)report->clock_skew_ms;
+        health->cluster_clock_offset_ms =
+            boot_ms(server->host.now) - (uint64_t)report->clock_skew_ms;
     if (report->epoch == 0)
         return;
     health_epoch_seen(server, report->epoch);
@@ -139,7 +141,8 @@ void health_stats(const struct server *server, uint64_t *stats)
      * before it submitted the operation, the disk is not to blame for the delay. */
     if (oldest_op_ns(health) == health->disk_checked_op_ns)
         stats[STAT_disk_stalled_ms] = stalled_ms(health->disk_checked_op_ns, now);
-    /* A write that waits for the disk is reported as a stalled disk, or is about to be. */
+    /* While the disk is slow, waiting writes are not reported as stalled writes. They are reported
+     * as a stalled disk, now or once KHO_STALL_MS has passed. */
     bool disk_slow = oldest_op_ns(health) < now.mono_ns - kho_min(CHECK_INTERVAL_NS, now.mono_ns);
     if (!disk_slow && health->writes_since_ns != 0 && writes_waiting(server) &&
         health->writes_durable == store_durable(server->store))
@@ -147,8 +150,9 @@ void health_stats(const struct server *server, uint64_t *stats)
     if (refusing_clients(health, now))
         stats[STAT_clients_refused_ms] =
             stalled_ms(health->refusing_since_ns, (struct kho_now){.mono_ns = health->refused_ns});
-    wire_clock_stats((int64_t)(boot_ms(now) - health->cluster_boot_ms), stats);
-    if (map_lagging(server) && now.mono_ns - health->behind_since_ns >= KHO_MAP_LAG_MS * NS_PER_MS)
+    wire_clock_stats((int64_t)(boot_ms(now) - health->cluster_clock_offset_ms), stats);
+    if (map_lagging(server) &&
+        now.mono_ns - health->epoch_refused_since_ns >= KHO_MAP_LAG_MS * NS_PER_MS)
         stats[STAT_epochs_behind] = health->cluster_epoch - health->behind_epoch;
 }
 
@@ -179,7 +183,7 @@ void health_check(struct server *server)
     for (uint32_t i = 0; i < KHO_COUNT_OF(conditions); i++) {
         const struct condition *condition = &conditions[i];
         bool active = stats[condition->stat] != 0;
-        /* During recovery and shutdown, only a stalled disk can hold the shard up. */
+        /* During recovery and shutdown, a stalled disk is the only condition that matters. */
         if (active == ((health->active >> i & 1) != 0) ||
             (!ready && condition->stat != STAT_disk_stalled_ms))
             continue;

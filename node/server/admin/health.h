@@ -15,7 +15,8 @@
 
 #include "node/rpc/context.h"
 
-/* The shard trusts its own clock until that clock jumps or a client reports otherwise. */
+/* Takes the shard's own clock as the cluster's time (wire.h). Skew is reported only if that clock
+ * later jumps, or if a client reports it. */
 void health_start(struct health *health, struct kho_now now);
 
 /* Times a disk operation from when the driver takes it until it completes. */
@@ -33,7 +34,8 @@ static inline void health_op_completed(struct op *op)
 void health_client_refused(struct health *health, struct kho_now now);
 /* Records that a client of this cluster uses the map of `epoch`. */
 void health_epoch_seen(struct server *server, uint64_t epoch);
-/* Records what a client found when it compared the nodes. It replaces what the shard believed. */
+/* Records the clock skew and the epoch that a client found by comparing the nodes. They replace the
+ * shard's own estimates. */
 void health_reported(struct server *server, const struct wire_health_report *report);
 
 /* Sets the statistics that this module measures; `stats` has STAT_COUNT entries. */

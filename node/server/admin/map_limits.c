@@ -1,13 +1,15 @@
 /* map_limits.c: checks the numbers of a pushed map (map_limits.h).
  *
- * Each check returns the reason for a refusal, or NULL. What the current map already has is never a
- * reason, so a cluster can still change a map that an earlier release accepted. */
+ * Each check returns the reason for a refusal, or NULL. A value that the current map already
+ * contains is never refused. A cluster can therefore still change a map that breaks a limit because
+ * an earlier release accepted it. */
 #include "node/server/admin/map_limits.h"
 
 enum {
     /* The sender may retry if the limit will be high enough within this time. */
     EPOCH_WAIT_S = 10,
-    /* The skip allowed on a node whose epoch is already far above the limit. */
+    /* How far one map may raise the epoch if the node's current epoch is already far above the
+     * limit. */
     EPOCH_SKIP_BEYOND = 16
 };
 
@@ -35,11 +37,13 @@ static const char *watermark_refusal(uint64_t current, uint64_t next, enum map_t
     uint64_t limit = version_counter_at(wall_ms) + version_counter_at(ahead_ms);
     if (next > current && next > limit && !KHO_MUTATION(watermark_unbounded))
         return "its purge watermark is too far ahead of this node's clock";
-    /* A map that a majority committed may replace one with a higher watermark that it never saw. */
+    /* Only a proposed map must not lower the watermark. A map that the other nodes committed may be
+     * lower, if they never saw this node's map. */
     return next < current && trust == MAP_PROPOSED ? "it lowers the purge watermark" : NULL;
 }
 
-/* The id of a new collection is the epoch of its map, or one more than the highest id. */
+/* Checks the collections of `next`. A client gives a new collection the epoch of its map as its id,
+ * or one more than the highest id, so a valid id is never far above the epoch. */
 static const char *collections_refusal(const struct map *current, const struct map *next)
 {
     for (uint32_t i = 0; i < next->collection_count; i++) {
@@ -54,7 +58,8 @@ static const char *collections_refusal(const struct map *current, const struct m
             continue;
         }
         map_collection(current, (uint32_t)at, &before);
-        /* After a map conflict, two different collections may have had the same id. */
+        /* If `next` skips epochs, it may descend from a map that conflicts with `current`. The same
+         * id may then belong to another collection, so the names are compared too. */
         bool same = next->epoch == current->epoch + 1 || strcmp(collection.name, before.name) == 0;
         if (same && collection.separator != before.separator)
             return "it changes the separator of a collection";
@@ -62,8 +67,10 @@ static const char *collections_refusal(const struct map *current, const struct m
     return NULL;
 }
 
-/* A node discards a partition's records if its `since` rises. That is correct only if the node has
- * stopped being a replica in between, which takes more than one map. */
+/* Refuses a map that gives an existing replica a new `since`, the epoch in which it became a
+ * replica of a partition. A node discards the partition's records if `since` rises. That is correct
+ * only if the node stopped being a replica in between, which cannot happen between two consecutive
+ * maps. */
 static const char *since_refusal(const struct map *current, const struct map *next)
 {
     if (next->epoch != current->epoch + 1 || current->previous_count > 0 ||

@@ -1,15 +1,15 @@
 /* map_limits.h: the limits on a map that a client pushes, beyond those of its format (map.h).
  *
- * A node keeps a map permanently, and every later map builds on it. A number at the end of its
- * range would therefore prevent all further changes to the cluster. The limits depend on what the
- * sender claims about the map, because a lagging node must be able to accept what the others have
- * accepted. client/doc/protocol-limits.md lists the limits with their reasons. */
+ * A node keeps a map permanently, and every later map builds on it. If a map set the epoch or the
+ * purge watermark to its maximum, the cluster could never change again. The limits are looser for a
+ * map that the sender claims is committed, because a lagging node must be able to accept what the
+ * others have accepted. client/doc/protocol-limits.md lists the limits with their reasons. */
 #ifndef KHO_NODE_SERVER_ADMIN_MAP_LIMITS_H
 #define KHO_NODE_SERVER_ADMIN_MAP_LIMITS_H
 
 #include <proto/map.h>
 
-/* What the sender claims about a map: the byte at offset 16 of MAP_PUSH (wire.h). */
+/* What the sender claims about a map: the `commit` field of MAP_PUSH (wire.h). */
 enum map_trust {
     MAP_UNCONFIRMED = 0, /* an admin distributes the map, which may not be committed yet */
     MAP_PROPOSED = 1,    /* an admin requests that this node commit it */
@@ -24,9 +24,12 @@ static inline uint64_t map_epoch_limit(uint64_t wall_ms)
 }
 
 /* Checks `next` against the clock and against `current`, which is NULL if the node has no map.
- * Returns 0; KHO_EBUSY if the epoch will be within its limit in a few seconds; or KHO_EMAPLIMIT,
- * and then *ret_reason is a static text that names the field. A map of another cluster, or one that
- * is not newer, passes: store_map_set() refuses it with its own error. */
+ * Returns one of:
+ *
+ * - 0: the map is within the limits. A map of another cluster, or one that is not newer, also
+ *   passes, because store_map_set() refuses it with its own error.
+ * - KHO_EBUSY: the epoch is too high now, but will be within its limit in a few seconds.
+ * - KHO_EMAPLIMIT: the map breaks a limit. *ret_reason is a static text that names the field. */
 int map_limits_check(const struct map *current, const struct map *next, enum map_trust trust,
                      uint64_t wall_ms, const char **ret_reason);
 

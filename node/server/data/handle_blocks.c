@@ -6,9 +6,15 @@
  * one is refused or already present, or if the block is too small or too poorly compressed. The
  * errors are those of WRITE.
  *
- * Backfilled records carry no purge generation, so 0 is used. If this replica has never purged a
- * tombstone, 0 was also correct when the source was read. Otherwise the rule for an outdated
- * generation applies, and may refuse the record (R7). */
+ * A backfill sends copies of existing records (KHO_FRAME_COPY). A copy normally carries the
+ * partition's purge generation, which is the number of purges that this replica had made before the
+ * source was read. That lets the store detect a purge in between, after which the copy could undo a
+ * delete (R7). Blocks have no such field, so this handler passes 0:
+ *
+ * - If the replica has never purged the partition, its generation is still 0. No purge can have
+ *   happened in between, and the copy is safe.
+ * - Otherwise 0 counts as outdated. The store then refuses the record with KHO_EPURGED if its key
+ *   is absent and its counter is at or below the purge watermark. */
 #include "node/server/data/handle_blocks.h"
 
 #include "node/rpc/access.h"

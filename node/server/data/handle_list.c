@@ -1,11 +1,11 @@
 /* handle_list.c: LIST, which returns the entries of a range of partitions in order, optionally with
  * their records.
  *
- * A job iterates over the index from the cursor. Cached records are written in groups, so that
- * their memory lookups overlap. Other records are read ahead within a window, and the store sorts
- * those reads by disk location. Entries are always written in the order of (partition,
- * fingerprint). A page ends at its limit of entries or bytes, or at the end of the range. Its last
- * frame has the next cursor.
+ * A job iterates over the index from the cursor. Cached records are looked up in groups of up to
+ * STORE_LOOKUP_BATCH, so that their CPU cache misses overlap. Other records are read ahead, up to
+ * SERVER_LIST_WINDOW at a time, and the store sorts those reads by disk location. Entries are
+ * always written in the order of (partition, fingerprint). A page ends at its limit of entries or
+ * bytes, or at the end of the range. Its last frame has the next cursor.
  *
  * Partitions of which this node is not a replica are skipped. An unreadable record is listed with
  * its version and WIRE_VALUE_UNKNOWN, so that the client reads it from another replica. */
@@ -101,7 +101,8 @@ static bool list_read(const struct store_read *read, struct wire_list_entry *ent
     } else if (read->state == WIRE_ABSENT) {
         return false;
     } else {
-        /* The record may be newer than the index entry was, which is equally valid. */
+        /* The key may have been overwritten since its index entry was listed. Returning the newer
+         * version is equally valid. */
         const struct record *record = &read->record;
         entry->version = record->version;
         entry->state = read->state;
@@ -213,8 +214,8 @@ static bool list_page_full(const struct request *request)
            request->page_bytes >= SERVER_LIST_BYTES_MAX;
 }
 
-/* Writes one entry of a group. Returns false if the page or the connection has no capacity for
- * it. */
+/* Writes one entry whose record was found in the cache. Returns false if the page or the connection
+ * has no capacity for it. */
 static bool list_group_write(struct request *request, const struct store_read *read,
                              const struct wire_list_entry *listed)
 {
@@ -223,8 +224,9 @@ static bool list_group_write(struct request *request, const struct store_read *r
     const struct record *record;
     bool there = list_read(read, &entry, &record);
     uint32_t bytes = WIRE_LIST_ENTRY + entry.record_len;
-    /* This must not be stricter than slot_begin(), or each entry that only a slot can write would
-     * waste a whole group of lookups. */
+    /* This check must not be stricter than the one in slot_begin(). Otherwise an entry could fail
+     * here but succeed through a slot, and a whole group would be looked up in vain for each such
+     * entry. */
     uint64_t coming = conn->unsent;
     if (list_page_full(request) || !job_may_write(server_of(conn), bytes) ||
         (coming > 0 && coming + bytes > CONN_UNSENT_MAX))
@@ -236,16 +238,17 @@ static bool list_group_write(struct request *request, const struct store_read *r
     return true;
 }
 
-/* Writes up to one group of entries at the cursor whose records are cached. Returns false if the
- * first one is not cached or does not fit. */
+/* Looks up the next STORE_LOOKUP_BATCH entries at the cursor, and writes them until one is not
+ * cached or does not fit. The cursor is left at that entry. Returns false if it was the first one.
+ */
 static bool list_write_cached(struct request *request)
 {
     struct server *server = server_of(request->conn);
     struct wire_list_request cursor = request->query;
-    struct wire_list_entry entries[STORE_GROUP];
-    struct store_read reads[STORE_GROUP] = {{0}};
+    struct wire_list_entry entries[STORE_LOOKUP_BATCH];
+    struct store_read reads[STORE_LOOKUP_BATCH] = {{0}};
     uint32_t count = 0, written = 0;
-    while (count < STORE_GROUP && cursor.partition_from < cursor.partition_to &&
+    while (count < STORE_LOOKUP_BATCH && cursor.partition_from < cursor.partition_to &&
            server->units > 0) {
         server->units--;
         if (!list_next(request, &cursor, &entries[count]))
@@ -281,12 +284,13 @@ enum job_result handle_list_run(struct request *request)
         if (!job_may_write(server, RESPONSE_BUFFER_MIDDLE))
             return JOB_STARVED;
         if (server->units == 0)
-            return JOB_UNITS;
+            return JOB_YIELD;
         if (request->query.mode == KHO_LIST_RECORDS && queue_empty(&request->window) &&
             list_write_cached(request))
             continue;
-        /* The search for a group may have used up the units and moved the cursor back. One entry is
-         * handled anyway, or every step would repeat that search. */
+        /* list_write_cached() may have used up the work units without advancing the cursor. One
+         * entry is handled anyway, or every step would repeat the same lookups and make no
+         * progress. */
         server->units -= server->units > 0;
         if (!list_next(request, &request->query, &entry))
             continue;

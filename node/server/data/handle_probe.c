@@ -1,14 +1,15 @@
 /* handle_probe.c: PROBE, which returns the state, version and purge watermark of keys from the
  * index alone.
  *
- * The entries are looked up in groups. A key of an unknown collection is absent. If the partition
- * does not exist or this node is not its replica, the state is unknown, because "absent" would
- * count as a vote (R2). */
+ * The entries are looked up in groups of up to STORE_LOOKUP_BATCH, so that their CPU cache misses
+ * overlap. A key of an unknown collection is absent. If the partition does not exist or this node
+ * is not its replica, the state is unknown, because "absent" would count as a vote (R2). */
 #include "node/server/data/handle_probe.h"
 
 #include "node/rpc/access.h"
 
-/* Overrides the store's result if this node may not respond for the key. */
+/* Overrides the store's result if the collection is unknown, access is denied, or this node is not
+ * a replica of the partition. */
 static void probe_check(struct conn *conn, struct access_policy *policy,
                         const struct wire_probe_request *query,
                         struct wire_probe_response *response)
@@ -23,8 +24,8 @@ static void probe_check(struct conn *conn, struct access_policy *policy,
 static void probe_group(struct conn *conn, struct access_policy *policy, const uint8_t *body,
                         uint32_t count, uint8_t *to)
 {
-    struct wire_probe_request queries[STORE_GROUP];
-    struct wire_probe_response responses[STORE_GROUP];
+    struct wire_probe_request queries[STORE_LOOKUP_BATCH];
+    struct wire_probe_response responses[STORE_LOOKUP_BATCH];
     const struct store *store = server_of(conn)->store;
     KHO_ASSERT(count > 0);
     for (uint32_t i = 0; i < count; i++) {
@@ -48,8 +49,8 @@ enum frame_result handle_probe(struct conn *conn, const struct wire_header *head
     uint8_t *to = conn_frame(conn, NULL, WIRE_PROBE, header->request, 0, bytes);
     if (to == NULL)
         return FRAME_DONE;
-    for (uint32_t i = 0; i < header->count; i += STORE_GROUP) {
-        uint32_t group = (uint32_t)kho_min(STORE_GROUP, header->count - i);
+    for (uint32_t i = 0; i < header->count; i += STORE_LOOKUP_BATCH) {
+        uint32_t group = (uint32_t)kho_min(STORE_LOOKUP_BATCH, header->count - i);
         probe_group(conn, &policy, body + (size_t)i * WIRE_PROBE_REQUEST, group,
                     to + (size_t)i * WIRE_PROBE_RESPONSE);
     }

@@ -1,10 +1,10 @@
 /* handle_read.c: READ, which returns records by key or by fingerprint, in order of completion.
  *
- * Cached and absent records are served immediately, in groups so that their memory lookups overlap.
- * Each record is copied once, from its block into the open frame. The other entries are deferred:
- * they are copied out of the borrowed frame, and a job issues their reads in order, several at a
- * time. Each result is written when its read completes. The last one seals the frame without
- * KHO_FRAME_MORE.
+ * Cached and absent records are served immediately. They are looked up in groups of up to
+ * STORE_LOOKUP_BATCH, so that their CPU cache misses overlap. Each record is copied once, from its
+ * block into the open frame. The other entries are deferred: they are copied out of the borrowed
+ * frame, and a job issues their reads in order, several at a time. Each result is written when its
+ * read completes. The last one seals the frame without KHO_FRAME_MORE.
  *
  * A record that does not fit into a frame is announced with KHO_FRAME_LARGE. Its value follows in
  * DATA frames, without copying, as fast as the client reads them. A connection sends one such value
@@ -299,18 +299,19 @@ enum { READ_INDEX_BYTES = 4 };
 
 /* Consecutive entries of a frame, and their reads. */
 struct read_group {
-    struct wire_read_request queries[STORE_GROUP];
-    struct store_read reads[STORE_GROUP];
-    uint32_t index[STORE_GROUP];
+    struct wire_read_request queries[STORE_LOOKUP_BATCH];
+    struct store_read reads[STORE_LOOKUP_BATCH];
+    uint32_t index[STORE_LOOKUP_BATCH];
     uint32_t count;
 };
 
-/* Looks up the next deferred entries, but no more than can be read now. */
+/* Looks up the next deferred entries in the index: as many as can get a read slot now, but at least
+ * one. */
 static void read_lookup_deferred(const struct request *request, struct read_group *ret_group)
 {
     struct server *server = server_of(request->conn);
     uint64_t capacity = kho_min(SERVER_READS_PER_REQUEST - request->reads, server->slots_free);
-    uint64_t most = kho_max(kho_min(capacity, STORE_GROUP), 1);
+    uint64_t most = kho_max(kho_min(capacity, STORE_LOOKUP_BATCH), 1);
     uint32_t count = 0;
     for (uint32_t at = request->offset; count < most && at < request->body_len; count++) {
         ret_group->index[count] = kho_load32(request->body + at);
@@ -336,7 +337,7 @@ enum job_result handle_read_run(struct request *request)
         if (request->large != NULL || (request->reading_large && request->reads > 0))
             return JOB_BLOCKED;
         if (server->units == 0)
-            return JOB_UNITS;
+            return JOB_YIELD;
         if (i == group.count) {
             read_lookup_deferred(request, &group);
             i = 0;
@@ -392,7 +393,8 @@ static uint32_t read_group_respond(struct request *request, struct read_group *g
     return left;
 }
 
-/* Copies the entries in the mask `left` into the request's body. Returns false if the heap is
+/* Defers the group's entries whose bits are set in `left`, by copying them into the request's body.
+ * The body is allocated with `capacity` bytes on first use. Returns false if the heap is
  * exhausted. */
 static bool read_defer(struct request *request, const struct read_group *group, uint32_t left,
                        uint32_t capacity)
@@ -424,7 +426,7 @@ static bool read_serve_cached(struct request *request, const uint8_t *body, uint
     bool cold = false;
     while (at < len) {
         group.count = 0;
-        for (; at < len && group.count < STORE_GROUP; index++) {
+        for (; at < len && group.count < STORE_LOOKUP_BATCH; index++) {
             struct wire_read_request *query = &group.queries[group.count];
             int used = wire_read_request_decode(body + at, len - at, query);
             KHO_ASSERT(used > 0);

@@ -19,9 +19,12 @@ enum { STREAM_FRAME_BLOCKS = 64 };
  * requests wait. */
 enum { STREAM_UNITS = 1024 };
 
-/* Removes from `wanted` the partitions of which this node is not a replica, because it may still
- * have old data for them. The previous placement is traversed in parallel with the current one;
- * searching it for each partition would cost a millisecond per page. */
+/* Restricts `wanted` (see STREAM in wire.h) to the data of which this node is a replica, because
+ * the node may still have old data of other partitions. `rank` is the node's index among a
+ * partition's replicas, so the node holds only the collections with more than `rank` replicas.
+ *
+ * The previous placement is traversed in parallel with the current one; searching it for each
+ * partition would cost a millisecond per page. */
 static void stream_restrict(const struct server *server, uint8_t *wanted)
 {
     const struct map *map = store_map(server->store);
@@ -68,7 +71,8 @@ static void stream_release(struct request *request)
     if (kept == 0)
         return;
     job_schedule(queue->pages[0].request->conn);
-    server->more_work = true; /* a connection may close after this step's jobs have run */
+    /* This may run after the step's jobs, when a connection closes, so request another step. */
+    server->more_work = true;
 }
 
 enum frame_result handle_stream(struct conn *conn, const struct wire_header *header,
@@ -168,7 +172,7 @@ static enum job_result stream_continue(struct request *request, uint32_t *units)
         case STORE_STREAM_WAIT:
             return JOB_BLOCKED;
         case STORE_STREAM_YIELD:
-            return JOB_UNITS;
+            return JOB_YIELD;
         case STORE_STREAM_END:
             return stream_finish(request, 0);
         case STORE_STREAM_FAILED:

@@ -104,9 +104,9 @@ uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, u
     }
     for (uint32_t i = 0; i < count; i++) {
         int status = entries[i].status;
-        if (i % STORE_GROUP == 0)
+        if (i % STORE_LOOKUP_BATCH == 0)
             store_prefetch_writes(server->store, entries + i,
-                                  (uint32_t)kho_min(STORE_GROUP, count - i));
+                                  (uint32_t)kho_min(STORE_LOOKUP_BATCH, count - i));
         if (status == 0) {
             status = value_matches(&entries[i].record, server->chunk_buffer)
                          ? write_store(server, &entries[i], copy, &sequence)

@@ -8,8 +8,14 @@
 
 enum frame_result handle_write(struct conn *conn, const struct wire_header *header,
                                const uint8_t *body, uint32_t len);
-/* Stores one record whose encoding and content hash have been verified. Returns the record's
- * status. On success, *ret_sequence is the commit to wait for. */
+/* Stores one record whose encoding and content hash have been verified.
+ *
+ * `copy` is false for a new write, and true for an existing version that a write-back or repair
+ * sends (KHO_FRAME_COPY). It has nothing to do with copying memory. For a copy, `purge_generation`
+ * is the one that this node reported before the source replica was read (R7); otherwise it is
+ * unused. `policy` caches the collection's settings, and starts zeroed.
+ *
+ * Returns the record's status. On success, *ret_sequence is the commit to wait for. */
 int handle_write_record(struct conn *conn, struct access_policy *policy,
                         const struct record *record, bool copy, uint64_t purge_generation,
                         uint64_t *ret_sequence);
@@ -23,14 +29,18 @@ struct received_block {
     uint32_t records;
 };
 
-/* Checks and stores `count` records of server->entries, starting at `first`. If `block` is not NULL
- * and all records are accepted, they are stored as that block; otherwise one by one. It writes
- * their statuses to server->statuses, and raises *highest to the commit to wait for. Returns the
- * number of refused records. */
+/* Checks and stores `count` records of server->entries, starting at `first`. `policy` and `copy`
+ * are as for handle_write_record(). If `block` is not NULL and all records are accepted, they are
+ * stored as that block; otherwise one by one.
+ *
+ * It writes their statuses to server->statuses, and raises *highest to the sequence of the commit
+ * to wait for. Returns the number of refused records. */
 uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, uint32_t first,
                               uint32_t count, bool copy, const struct received_block *block,
                               uint64_t *highest);
-/* Makes the request wait for its commit, after each of its entries was stored or refused. */
+/* Makes the request wait until the commit `sequence` is durable. Call it after each of its entries
+ * was stored or refused. `refused` is the number of refused entries; if there are any, the statuses
+ * are taken from server->statuses. */
 void handle_write_await(struct request *request, uint64_t sequence, uint32_t refused);
 
 #endif

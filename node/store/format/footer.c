@@ -207,8 +207,9 @@ static void entries_sort(struct footer_builder *builder)
         sort_pass(builder, KEY_COLLECTION);
     sort_pass(builder, KEY_PARTITION);
     /* The keys are now almost sorted, because two entries of a table rarely share 23 fingerprint
-     * bits. */
-    /* Key bits at and above this shift give the exact order. */
+     * bits. An insertion sort finishes the job. */
+    /* If two keys differ at or above this bit, they are already in the right order. The collection
+     * bits count only if they are enough to tell all collections apart. */
     uint32_t exact_shift = differing < DIGITS ? KEY_FINGERPRINT : KEY_PARTITION;
     uint64_t *keys = builder->keys[0];
     for (uint32_t i = 1; i < builder->count; i++) {

@@ -94,7 +94,8 @@ enum {
     FOOTER_SLACK = 8,
     FOOTER_COLUMNS = 6,
     FOOTERS_MAX = 1024, /* per segment; the log writes no more than this */
-    /* The limit if a footer is due while the previous one is still being written. */
+    /* The most entries in one footer. A footer is normally written with fewer, but entries keep
+     * accumulating if it is due while the previous footer is still being written. */
     FOOTER_ENTRIES_MAX = 24576,
     FOOTER_RANGE_BYTES = 16 << 20
 };
@@ -137,8 +138,8 @@ struct footer_ref {
     uint32_t entries;
 };
 
-/* Returns the space to reserve for a footer with `records` entries that lists `footers` earlier
- * footers. */
+/* Returns the space to reserve for a footer that has `records` entries and lists `footers` earlier
+ * footers, including its padding for the disk's `alignment`. */
 static inline uint64_t footer_bytes(uint64_t records, uint32_t footers, uint32_t alignment)
 {
     uint64_t fixed =
@@ -151,8 +152,8 @@ static inline uint64_t footer_bytes(uint64_t records, uint32_t footers, uint32_t
 
 /* --- Building --------------------------------------------------------------------------------- */
 
-/* Collects the records written to a segment since its last footer, and the list of the segment's
- * footers. */
+/* Collects the "range", which is the commits and records written to a segment since its last
+ * footer. It also keeps the list of the segment's earlier footers. */
 struct footer_builder {
     struct shard_env *env;
     uint32_t due;                 /* entries at which a footer is due; at most FOOTER_ENTRIES */
@@ -169,7 +170,8 @@ struct footer_builder {
     uint32_t *counters;
 };
 
-/* Returns 0 or -ENOMEM. Call footer_builder_fini() in either case. */
+/* `due` is the number of entries at which footer_due() becomes true. Returns 0 or -ENOMEM. Call
+ * footer_builder_fini() in either case. */
 int footer_builder_init(struct footer_builder *builder, struct shard_env *env, uint32_t due);
 void footer_builder_fini(struct footer_builder *builder);
 /* Prepares the builder for a new segment. */

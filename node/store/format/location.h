@@ -59,7 +59,8 @@ static inline uint64_t location_encode(uint32_t slot, uint64_t offset, uint32_t 
     KHO_ASSERT(offset % LOCATION_UNIT == 0 && offset < 256u << 20);
     return (uint64_t)slot << 28 | (offset / LOCATION_UNIT) << 6 | location_class_of(bytes);
 }
-/* These two functions remove and add the slot. Footers store locations without it. */
+/* These two functions convert between a full location and one without the slot, which is the form
+ * that footers store. */
 static inline uint32_t location_in_segment(uint64_t location)
 {
     return (uint32_t)(location & 0xFFFFFFFu);
@@ -81,7 +82,8 @@ static inline uint32_t location_bytes(uint64_t location)
 {
     return location_class_bytes((uint32_t)(location & 0x3Fu));
 }
-/* Returns the location without its size class, which identifies the block. */
+/* Returns the location with its size class set to 0. The slot and offset that remain identify the
+ * block. */
 static inline uint64_t location_block(uint64_t location)
 {
     return location & ~(uint64_t)0x3Fu;

@@ -151,17 +151,18 @@ struct segment {
     /* If unsealed: all commits and footers up to this offset are written. */
     uint64_t written_end;
     uint32_t readers; /* scrub and stream reads in flight */
-    /* It is damaged: compaction copies the intact records, and the file is not reused. */
+    /* The segment is damaged, so compaction must copy its intact records and its file is not
+     * reused. */
     bool rewrite;
-    bool unread;        /* startup could not read all of it */
-    bool read_retried;  /* compaction could not read it either, and tries once more */
-    bool uncompactable; /* compaction cannot empty it */
-    /* Compaction skips it until this time, after a lack of memory or disk space, or a failed
-     * read. */
+    bool unread;        /* startup could not read all of the segment */
+    bool read_retried;  /* compaction failed to read some live records; the next failure is final */
+    bool uncompactable; /* compaction cannot empty the segment */
+    /* Compaction skips the segment until this time, after a lack of memory or disk space, or a
+     * failed read. */
     uint64_t retry_ns;
-    /* The current purge check has not examined it yet (purge_check.h). */
+    /* The current purge check has not examined the segment yet (purge_check.h). */
     bool purge_unchecked;
-    /* It holds a record that is shadowed by a tombstone due for purging. */
+    /* The segment holds an older version of a key whose tombstone is old enough to purge. */
     bool has_shadowed;
     uint8_t state;         /* enum segment_state */
     uint32_t older, newer; /* slots of its listed neighbours by id, or MANIFEST_NO_SLOT */
@@ -218,8 +219,9 @@ struct watermark {
     uint64_t counter;
     uint64_t purge_generation;
     /* The remaining fields are not persisted (purge_check.h). */
-    uint64_t purgeable;  /* tombstones up to this counter shadow nothing in the log */
-    uint64_t lowest_new; /* the lowest tombstone counter since the current purge check began */
+    uint64_t purgeable; /* tombstones up to this counter shadow nothing in the log */
+    /* Lowest counter of a tombstone that the current purge check does not cover. */
+    uint64_t lowest_new;
 };
 
 struct checkpoint {
@@ -247,11 +249,14 @@ struct manifest {
     struct list damages;          /* struct damage, in the order found */
     struct list reclaimed;        /* uint64_t segment ids */
     struct watermark *watermarks; /* one per partition, once `partitions` is known */
-    /* Open markers that make a partition unknown (manifest_unknown_marker()). */
+    /* The number of open markers that make a partition unknown (manifest_unknown_marker()). */
     uint32_t unknown_markers;
     struct checkpoint checkpoint; /* the last one that was read or submitted for writing */
-    uint64_t checkpoint_offset;   /* in the file on disk; 0 if it has none or that is not known */
-    bool checkpoint_damaged; /* the file that was read should have had a valid one, but did not */
+    /* Offset of the checkpoint in the file on disk; 0 if the file has none or the offset is
+     * unknown. */
+    uint64_t checkpoint_offset;
+    /* The file that was read lacked the valid checkpoint that its format requires. */
+    bool checkpoint_damaged;
 };
 
 void manifest_init(struct manifest *manifest, struct shard_env *env);
@@ -306,8 +311,9 @@ uint32_t manifest_damage_count(const struct manifest *manifest);
 /* Removes all damaged ranges of the segment with this id. */
 void manifest_drop_damage(struct manifest *manifest, uint64_t segment);
 /* Removes a sealed segment without live records from the list, together with its damaged ranges.
- * The preceding segment takes over its sequences, so that the log has no gap. The slot stays
- * reserved until manifest_free_slot(). Returns 0, or -ENOMEM without changing anything. */
+ * Its `last` sequence passes to the preceding segment (or to `base` if there is none), so that
+ * recovery does not mistake the removed commits for lost ones. The slot stays reserved until
+ * manifest_free_slot(). Returns 0, or -ENOMEM without changing anything. */
 int manifest_reclaim(struct manifest *manifest, uint32_t slot);
 bool manifest_is_reclaimed(const struct manifest *manifest, uint64_t id);
 /* Records that the file of a reclaimed segment is durably gone. */
@@ -318,8 +324,8 @@ void manifest_free_slot(struct manifest *manifest, uint32_t slot);
 /* Returns true if [offset, offset + length) of the segment lies within a known damaged range. */
 bool manifest_damage_known(const struct manifest *manifest, uint64_t segment, uint64_t offset,
                            uint64_t length);
-/* Adds a damaged range. If the list is full or there is no memory, the range is silently ignored:
- * the list only saves work. */
+/* Adds a damaged range. If the list is full or there is no memory, the range is silently ignored.
+ * That is safe, because the damage is then only treated as new when it is found again. */
 void manifest_add_damage(struct manifest *manifest, const struct damage *damage);
 /* Removes [offset, offset + length) of the segment from the damaged ranges, because it has proved
  * intact. Returns false without changing anything if no damage is known there, or if a range would
@@ -329,9 +335,11 @@ bool manifest_cut_damage(struct manifest *manifest, uint64_t segment, uint64_t o
 
 /* --- Damage markers --------------------------------------------------------------------------- */
 
-/* Returns an open marker with this kind, epoch and `versions_known`, or else a new one without
- * partitions. Returns NULL if there is no memory or MANIFEST_MARKERS_MAX is reached. Reuse keeps
- * the list short, and is safe because the repair that clears a marker runs under a higher epoch. */
+/* Returns an open marker with this kind, epoch and `versions_known`, or else a new one in which no
+ * partition is marked yet. Returns NULL if there is no memory or MANIFEST_MARKERS_MAX is reached.
+ *
+ * Sharing a marker keeps the list short. It is safe because only a repair in a higher epoch can
+ * clear the marker, and that repair starts after all damage of the marker's epoch was found. */
 struct damage_marker *manifest_open_marker(struct manifest *manifest, uint8_t kind, uint64_t epoch,
                                            uint64_t now_ms, bool versions_known);
 void manifest_marker_set(struct manifest *manifest, struct damage_marker *marker,

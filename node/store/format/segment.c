@@ -23,12 +23,13 @@ static_assert(COMMIT_HEADER % BLOCK_ALIGN == 0, "the first block follows its com
 static_assert(BLOCK_BODY_MAX + BLOCK_HEADER + COMMIT_HEADER + (2 << 20) < COMMIT_BYTES_MAX,
               "a commit holds its target and one more record");
 
-void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t at8, const struct identity *identity)
+void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t sequence_or_segment,
+                       const struct identity *identity)
 {
     kho_store32(to, magic);
     kho_store16(to + 4, 1);
     kho_store16(to + 6, 1);
-    kho_store64(to + 8, at8);
+    kho_store64(to + 8, sequence_or_segment);
     memcpy(to + AT_CLUSTER, identity->cluster.bytes, 16);
     memcpy(to + AT_INCARNATION, identity->incarnation.bytes, 16);
     kho_store32(to + AT_SHARD, identity->shard);

@@ -65,8 +65,8 @@ enum {
     SEGMENT_FORMAT = 1,
     SEGMENT_UNIT = 1 << 20,
     SEGMENT_PAGE = 4096,
-    /* Commits of at least this size are padded to a page, and do not benefit from a zero-filled
-     * file. */
+    /* Commits of at least this size are padded to a multiple of SEGMENT_PAGE. For them, filling the
+     * file with zeros in advance costs more than it saves (prealloc.h). */
     SEGMENT_LARGE = 32 << 10,
     SECTOR = 512,
     COMMIT_HEADER = 192,
@@ -108,10 +108,11 @@ static inline uint64_t segment_start(uint32_t alignment)
     return kho_max(SEGMENT_HEADER, alignment);
 }
 
-/* Returns the padded end of a commit or footer that begins at `offset`. Large ones are padded to a
- * page, because file systems allocate whole pages: on ext4, a direct write to part of an unwritten
- * page is serialised with all other writes to the file. Small commits are not padded, because most
- * of them go to pages that are already written. */
+/* Returns the padded end of a commit or footer of `bytes` bytes that begins at `offset`. If `large`
+ * is true, it is padded to a page, because file systems allocate whole pages: on ext4, a direct
+ * write to part of an unwritten page is serialised with all other writes to the file. A small
+ * commit is padded only to `alignment`, because most small commits go to pages that are already
+ * written. */
 static inline uint64_t segment_unit_end(uint64_t offset, uint64_t bytes, uint32_t alignment,
                                         bool large)
 {
@@ -123,10 +124,14 @@ static inline uint32_t segment_slack(uint32_t alignment)
     return alignment < SEGMENT_PAGE ? SEGMENT_PAGE - alignment : 0;
 }
 
-/* Writes the fields that segment, commit and footer headers have in common: magic, format, 8
- * type-specific bytes (`at8`), and the identity. */
-void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t at8, const struct identity *identity);
-/* Verifies the common fields and the checksum. Returns the same codes as block_header_decode(). */
+/* Writes the fields that segment, commit and footer headers have in common: magic, format,
+ * identity, and the 8 bytes at offset 8 (`at8`), which are a commit's sequence or else the segment
+ * id. */
+void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t sequence_or_segment,
+                       const struct identity *identity);
+/* Verifies the common fields and the checksum, which is at offset `checksum_at`. `format` is the
+ * newest format version that the caller can read. Returns the same codes as
+ * block_header_decode(). */
 int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at, uint16_t format,
                       const struct identity *identity);
 

@@ -231,7 +231,8 @@ static uint8_t hash_byte_above(const uint8_t *bucket, uint8_t hash_byte)
 }
 
 /* Among the entries with this hash byte, returns the index of the one with the lowest fingerprint
- * at or above `from`. They share their first 8 bits, so the stored 64 bits determine the order. */
+ * at or above `from`, or the bucket's count if there is none. `from` is the lower 64 bits of a
+ * fingerprint. That is enough to compare, because these entries all have the same first 8 bits. */
 static uint32_t least_with_hash_byte(const uint8_t *bucket, uint8_t hash_byte, uint64_t from)
 {
     uint32_t count = bucket_count(bucket), least = count;

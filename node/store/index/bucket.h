@@ -41,7 +41,7 @@ enum {
     BUCKET_HASH_BYTES = 8,
     BUCKET_ENTRIES_MAX = 64,
     BUCKET_DEPTH_MAX = 66,
-    BUCKET_POOLS = 25 /* the first slab pools hold buckets, one pool per capacity */
+    BUCKET_POOLS = 25 /* slab pools 0 to 24 hold buckets, one pool per capacity */
 };
 
 /* Returns the capacity of the buckets in a pool. Capacities increase in steps of 2 up to 24, of 3
@@ -71,7 +71,8 @@ static inline uint32_t bucket_count(const uint8_t *bucket)
     return bucket[BUCKET_COUNT];
 }
 
-/* Creates an empty bucket. Returns 0 if there is no memory. */
+/* Creates an empty bucket. `owner`, `depth` and `top` are the header fields described above.
+ * Returns the null reference 0 if there is no memory. */
 slab_ref bucket_create(struct slab_allocator *allocator, slab_ref owner, uint32_t depth,
                        uint8_t top);
 void bucket_destroy(struct slab_allocator *allocator, slab_ref ref);
@@ -80,7 +81,8 @@ void bucket_destroy(struct slab_allocator *allocator, slab_ref ref);
  * fingerprint must have the bucket's prefix. */
 uint32_t bucket_find(const uint8_t *bucket, struct key_fingerprint fingerprint);
 /* These two functions split bucket_find() into two steps, so that the caller can prefetch the entry
- * in between. Bit i of the matches is set if entry i has the fingerprint's hash byte. */
+ * in between. bucket_matches() returns a mask in which bit i is set if entry i has the
+ * fingerprint's hash byte. bucket_find_among() then compares only those entries. */
 uint64_t bucket_matches(const uint8_t *bucket, struct key_fingerprint fingerprint);
 uint32_t bucket_find_among(const uint8_t *bucket, struct key_fingerprint fingerprint,
                            uint64_t matches);

@@ -2,10 +2,10 @@
  * (bucket.h) as leaves, keyed by fingerprint bits.
  *
  * A small table is a single bucket. A full bucket is split in two by the next bit of the
- * fingerprint. A directory selects the bucket: it has 2^n references, indexed by the n bits that
- * follow the directory's own prefix. A bucket with a shorter prefix than the directory resolves
- * occupies several consecutive slots. (Fagin, Nievergelt, Pippenger, Strong, "Extendible hashing",
- * 1979.)
+ * fingerprint. A directory selects the bucket: it has 2^n slots, indexed by the n bits that follow
+ * the directory's own prefix. The directory is said to resolve those bits. If a bucket's prefix
+ * ends before the last of them, several consecutive slots refer to that bucket. (Fagin, Nievergelt,
+ * Pippenger, Strong, "Extendible hashing", 1979.)
  *
  * A directory grows by doubling, up to 256 references. A bucket that needs more bits gets a new
  * directory below that one. As a result, no growth step copies more than a few KiB, a lookup takes
@@ -88,8 +88,9 @@ static inline slab_ref extendible_hash_bucket(const struct slab_allocator *alloc
     return ref;
 }
 
-/* Gives an empty tree its first bucket. Returns 0, or KHO_EFULL without changing anything if there
- * is no memory. */
+/* Gives an empty tree its first bucket. `table` becomes the bucket's owner: the table's number with
+ * EXTENDIBLE_HASH_TABLE set. Returns 0, or KHO_EFULL without changing anything if there is no
+ * memory. */
 int extendible_hash_create(struct slab_allocator *allocator, struct extendible_hash *tree,
                            slab_ref table);
 /* Adds a new entry. `bucket` is the bucket for its fingerprint. Returns 0, or KHO_EFULL if there is
@@ -110,8 +111,8 @@ bool extendible_hash_next(const struct slab_allocator *allocator,
  * Returns false if this is the last bucket. */
 bool extendible_hash_after(const uint8_t *bucket, struct key_fingerprint fingerprint,
                            struct key_fingerprint *ret_fingerprint);
-/* Updates the parent and the children of an object that has moved. `tree` is the owning table's
- * tree, or NULL if the owner is a directory. */
+/* Updates the parent and the children of a bucket or directory that has moved from `from` to `to`.
+ * If the object is the root of a table, `tree` is that table's tree. Otherwise `tree` is NULL. */
 void extendible_hash_moved(const struct slab_allocator *allocator, struct extendible_hash *tree,
                            slab_ref from, slab_ref to);
 

@@ -1,13 +1,14 @@
 /* index.c: the tables of the index, their digests, and the index's memory accounting.
  *
- * A collection allocates its tables in groups, each when the first of its tables gets an entry. A
- * small collection therefore needs few groups, and the partitions of other shards need almost none.
  * A table is a digest and a tree of entries (extendible_hash.h). All trees share one slab allocator
- * (slab.h).
+ * (slab.h). A collection has one table per partition, and allocates them in arrays of GROUP_TABLES,
+ * called groups. A group is allocated when the first of its tables gets an entry. A small
+ * collection therefore needs few groups, and the tables of other shards' partitions take almost no
+ * memory.
  *
  * Inserting a new entry fails with KHO_EFULL if it needs a slab that would exceed the memory limit.
- * A reservation is charged to the budget immediately. While one is outstanding, slabs may exceed
- * the limit by the amount charged. */
+ * A reservation (index_reserve()) is charged to the budget immediately. While one is outstanding,
+ * slabs may exceed the limit by the amount charged. */
 #include "node/store/index/index.h"
 
 #include "node/base/env.h"
@@ -36,7 +37,8 @@ struct table {
 
 struct collection {
     uint32_t id;
-    /* Unique among existing collections; table numbers begin at ordinal * partitions. */
+    /* Unique among existing collections. A table's number (extendible_hash.h) is ordinal *
+     * partitions + its partition. */
     uint32_t ordinal;
     uint32_t table_count;
     /* 1 << group_bits groups; NULL if none of a group's tables has had an entry. */
@@ -73,9 +75,9 @@ static inline void digest_change(struct index_digest *digest, const struct index
     digest->sum_high = (uint64_t)(sum >> 64);
 }
 
-/* Encodes the bytes of an entry that are hashed. The hash loads words that span these fields, and
- * the CPU stalls such a load until the stores have reached the cache. Hot callers therefore do
- * other work between this function and digest_hash(). */
+/* Encodes the bytes of an entry that are hashed. The hash function loads words that span several of
+ * these fields, and the CPU stalls such a load until the preceding stores have reached the cache.
+ * Callers on the hot path therefore do other work between this function and digest_hash(). */
 static void digest_encode(const struct index_entry *entry, uint8_t bytes[DIGESTED_BYTES])
 {
     kho_store64(bytes, entry->fingerprint.high);
@@ -100,8 +102,8 @@ static void digest_hash(const struct index *index, struct index_digest *digest,
     digest_change(digest, &one, add);
 }
 
-/* Adds an entry to a digest, or subtracts it. The entry must have the form that bucket_get()
- * returns, so that exactly what was added is subtracted. */
+/* Adds an entry to a digest, or subtracts it. To subtract, pass the entry as bucket_get() returns
+ * it, so that exactly what was added is subtracted. */
 static void digest_entry(const struct index *index, struct index_digest *digest,
                          const struct index_entry *entry, bool add)
 {
@@ -192,8 +194,9 @@ static void collection_release(struct index *index, struct collection *c)
     slab_heap_release(&index->allocator, c->groups, groups_bytes(index));
 }
 
-/* Returns the group of a partition. Consecutive partitions are in different groups. A shard's
- * partitions are a shard count apart, so they tend to share groups. */
+/* Returns the address of the pointer to the partition's group. The low bits of the partition select
+ * the group. The partitions of one shard are equal modulo the shard count, so they tend to share
+ * those bits and to fill few groups. */
 static struct table **group_of(const struct index *index, const struct collection *c,
                                uint32_t partition)
 {
@@ -462,7 +465,8 @@ static void table_finish_change(struct index *index, struct collection *c, struc
     slab_defragment(&index->allocator);
 }
 
-/* Inserts a new entry. `bucket` is the result of table_find(). */
+/* Inserts a new entry. `bucket` is the bucket that table_find() found for it, or 0 if the table is
+ * empty. */
 static int put_at(struct index *index, struct collection *c, struct table *table,
                   uint32_t partition, slab_ref bucket, const struct index_entry *entry)
 {

@@ -72,10 +72,10 @@ void index_destroy(struct index *index);
 
 bool index_get(const struct index *index, uint32_t collection, uint32_t partition,
                struct key_fingerprint fingerprint, struct index_entry *ret_entry);
-/* Looks up at most INDEX_GROUP keys. Bit i of the result is set if keys[i] was found, and
- * ret_entries[i] is then its entry. A key with an invalid partition is not found. A lookup has four
- * cache misses (table, slot, hash bytes, entry) of about 150 ns each, and the misses of a group
- * overlap. */
+/* Looks up a batch of at most INDEX_GROUP keys. Bit i of the result is set if keys[i] was found,
+ * and ret_entries[i] is then its entry. A key with an invalid partition is not found. One lookup
+ * has four CPU cache misses (table, directory slot, hash bytes, entry) of about 150 ns each.
+ * Batching lets the misses of different keys overlap. */
 uint32_t index_get_group(const struct index *index, const struct index_key *keys, uint32_t count,
                          struct index_entry *ret_entries);
 /* Prefetches what index_get() will touch for these keys. This is for callers that look the keys up
@@ -89,17 +89,18 @@ void index_prefetch_puts(const struct index *index, const struct index_key *keys
 uint64_t index_ceiling(const struct index *index, uint32_t collection, uint32_t partition);
 /* Prefetches what index_ceiling() reads, and the fields of the table that a put changes. */
 void index_prefetch_table(const struct index *index, uint32_t collection, uint32_t partition);
-/* Returns true if `entry` should replace the key's existing entry `old`: if its version is higher,
- * or if the versions are equal and `entry` has a location. */
+/* Returns true if `entry` should replace the key's existing entry `old`. That is so if its version
+ * is higher, or if the versions are equal and its value is readable (its location is not
+ * LOCATION_UNKNOWN). */
 static inline bool index_replaces(const struct index_entry *entry, const struct index_entry *old)
 {
     int order = version_compare(entry->version, old->version);
     return order > 0 || (order == 0 && entry->location != LOCATION_UNKNOWN);
 }
 /* Inserts an entry, or replaces the key's existing entry if index_replaces() allows it, with one
- * lookup. Returns 1 if the entry was stored, and 0 if the existing one was kept. *ret_existed and
- * *ret_old describe the previous entry. Returns KHO_EFULL if the key is new and the memory limit is
- * reached; replacing never fails. */
+ * lookup. Returns 1 if the entry was stored, and 0 if the existing one was kept. *ret_existed tells
+ * whether the key already had an entry, and if so, *ret_old is that entry. Returns KHO_EFULL if the
+ * key is new and the memory limit is reached; replacing never fails. */
 int index_put_higher(struct index *index, uint32_t collection, uint32_t partition,
                      const struct index_entry *entry, bool *ret_existed,
                      struct index_entry *ret_old);
@@ -141,9 +142,11 @@ void index_scan(struct index *index, uint32_t collection, uint32_t partition,
                 bool (*each)(void *arg, uint32_t collection, uint32_t partition,
                              struct index_entry *entry),
                 void *arg);
-/* index_tombstones() returns the tombstones at or below `counter` from the bucket that contains
- * *from, unordered and at most INDEX_TOMBSTONES. It advances *from to the next bucket, and returns
- * false after the last one. Start with *from set to zero. */
+/* index_tombstones() iterates over a table's tombstones, one bucket per call. It examines the
+ * bucket that contains *from, and writes the tombstones with a version counter at or below
+ * `counter` to `ret_entries`, unordered. Their number, *ret_count, is at most INDEX_TOMBSTONES.
+ * Start with *from set to zero; each call advances it to the next bucket. The call that examines
+ * the last bucket returns false, but its entries are still valid. */
 enum { INDEX_TOMBSTONES = 64 };
 bool index_tombstones(const struct index *index, uint32_t collection, uint32_t partition,
                       uint64_t counter, struct key_fingerprint *from,

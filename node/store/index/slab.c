@@ -4,9 +4,10 @@
  * has no such slab, it creates one, of 4 KiB while the pool is small and of 61 KiB later. About 1 %
  * is left over at the end of a slab. A slab is released when its last object is freed.
  *
- * To evacuate a slab, the pool picks the emptiest of those that have been partially used for
- * longest, and removes it from the list. Its objects move to other slabs, from the last to the
- * first. A free object has the owner 0.
+ * To evacuate a slab means to move all its objects elsewhere, so that it can be released. The pool
+ * picks the emptiest of the last few slabs in its `partial` list, and removes it from that list.
+ * The slab's objects move to other slabs, from the last to the first. A free object is recognised
+ * by its owner, which is 0.
  *
  * If the budget is exhausted, allocation returns 0 and the caller reports the error. */
 #include "node/store/index/slab.h"
@@ -18,9 +19,9 @@
 enum {
     OBJECT_SIZE_MIN = 8, /* a free object holds an owner and a free-list link */
     SLAB_BYTES_MIN = 4096,
-    /* An odd number of cache lines. If slab headers were a whole number of pages apart, they would
-     * all map to one set of the CPU cache, which holds only eight. Among such sizes, this one
-     * wastes the least space after the last bucket. */
+    /* The size of a large slab is an odd number of cache lines. If slab headers were a whole number
+     * of pages apart, they would all map to one set of the CPU cache, and a set holds only eight
+     * lines. Among the odd sizes, this one wastes the least space after the last bucket. */
     SLAB_BYTES = 981 * 64,
     SLAB_HEADER = 48,     /* offset of the first object */
     HEAP_OVERHEAD = 8,    /* what glibc adds to an allocation; not charged to the budget */
@@ -226,7 +227,8 @@ void slab_notify_moved(const struct slab_allocator *allocator, slab_ref from, sl
 
 /* --- Evacuation ------------------------------------------------------------------------------- */
 
-/* Chooses the slab to evacuate: the emptiest of those that have been partially used for longest. */
+/* Chooses the slab to evacuate: the emptiest of the last EVACUATION_CANDIDATES in the `partial`
+ * list, which are those that have been in the list longest. */
 static struct slab *slab_choose(const struct slab_pool *pool)
 {
     struct slab *chosen = NULL;

@@ -312,7 +312,8 @@ int log_append_block(struct log *log, const struct store_entry *entries, uint32_
 
 bool log_accepts_copies(const struct log *log)
 {
-    /* If a write slot is free and no commit is ready, then a commit is filling or one is free. */
+    /* There are two more commits than write slots. If a write slot is free and no commit is ready,
+     * a commit is therefore always available for the copies. */
     return !log->shared->read_only && log->in_flight_count < log->in_flight_max &&
            queue_empty(&log->ready);
 }
@@ -353,7 +354,8 @@ int log_copy(struct log *log, uint32_t collection, const uint8_t *raw, uint32_t 
 
 /* --- Footers ---------------------------------------------------------------------------------- */
 
-/* Adds a positioned commit to the footer builder. */
+/* Adds a commit whose segment and offset have been chosen to the footer builder,
+ * store_state.tail. */
 static void tail_add_commit(struct log *log, const struct commit *c)
 {
     struct footer_builder *tail = &log->shared->tail;
@@ -374,17 +376,18 @@ static void tail_add_commit(struct log *log, const struct commit *c)
     }
 }
 
-/* Starts writing the footer for the tail. Returns false if the previous footer is still in
- * flight. */
+/* Starts writing the footer for the records in store_state.tail, or skips it if the segment has no
+ * space for it. Returns false if the previous footer is still in flight. */
 static bool footer_start(struct log *log)
 {
     KHO_ASSERT(log->current != LOG_NO_SEGMENT);
     struct store_state *shared = log->shared;
     struct log_footer *f = &log->footer;
     struct segment *segment = manifest_segment(&shared->manifest, log->current);
-    /* Each commit reserves space for its footer. The exception is a footer that a power cut
-     * interrupted, whose entries recovery has put back into the tail. If there is no space, the
-     * footer is skipped, and the next start reads the blocks instead. */
+    /* There is normally space, because each commit reserves space for its footer. The exception is
+     * a footer that a power cut interrupted: it has used its space, and recovery has put its
+     * entries back into the tail. If there is no space, the footer is skipped, and the next start
+     * reads the blocks instead. */
     uint64_t most = footer_bytes(shared->tail.count, shared->tail.ref_count, segment->alignment);
     if (shared->tail.ref_count == FOOTERS_MAX || log->position + most > segment->size) {
         footer_builder_skip(&shared->tail);
@@ -440,8 +443,9 @@ static bool choose_location(struct log *log, struct commit *c)
     bool fits = log_fits_current(log, &load), next_fits = log_fits_next(log, &load);
     if (!fits && !next_fits)
         return false;
-    /* Compaction handles only sealed segments, so leave a segment that must be compacted as soon as
-     * possible. If there is a next segment, there is also a current one. */
+    /* If the current segment must be compacted, switch to the next one now, because compaction
+     * handles only sealed segments. `current` is valid here: there is never a next segment without
+     * a current one. */
     if (next_fits && segment_must_compact(manifest_segment(&shared->manifest, log->current)))
         fits = false;
     if (shared->tail.begun &&

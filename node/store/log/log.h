@@ -23,13 +23,14 @@ enum {
     LOG_COMMIT_BUFFER = 3 << 19, /* size of each commit's permanent buffer */
     LOG_COMMIT_RECORDS = 4096,
     LOG_COMMIT_BLOCKS = 1024,
-    LOG_SLOTS_MAX = 18, /* commits_max in flight, one filling and one ready */
+    LOG_SLOTS_MAX = 18, /* the largest options.commits_max, plus one filling and one ready commit */
     LOG_BUCKETS = 1 << 14
 };
 
-/* A record in flight: its future index entry. If `copy` is set, compaction is relocating a record
- * that is already in the index. The entry is then updated only if it still points to the old
- * location or has lost its value. Writes are not compared with such copies. */
+/* A record that the log has accepted but not yet applied, with the fields of its future index
+ * entry. If `copy` is set, compaction is relocating a record that is already in the index. The
+ * entry is then updated only if it still points to the old location or has lost its value.
+ * log_lookup() does not see such copies, because they bring no new version. */
 struct pending {
     uint32_t next; /* handle of the next record in the hash bucket, or 0 */
     uint32_t collection, partition;
@@ -68,7 +69,8 @@ struct commit {
     struct commit_block *blocks;
     struct pending *entries;
     uint32_t block_count, entry_count;
-    /* Entries applied so far; if the write is done, the rest are waiting for memory. */
+    /* The number of entries applied so far. If applying stopped early, the rest are waiting for
+     * index memory. */
     uint32_t applied;
     uint64_t logical_bytes; /* total logical size of its records (usage.h) */
     uint32_t copied;        /* bytes of the blocks that compaction wrote */
@@ -104,19 +106,22 @@ struct log {
     uint64_t durable;
     uint64_t applied_end; /* end offset of the last applied commit, in `applied_segment` */
     uint32_t applied_segment;
-    uint64_t empty_sequence; /* no empty commit is needed while this equals `durable` */
+    /* The sequence of the last empty commit. No new one is needed while this equals `durable`. */
+    uint64_t empty_sequence;
     struct kho_id predecessor;
     uint32_t current, next; /* segment slots, or LOG_NO_SEGMENT */
     uint64_t position;      /* write offset in the current segment */
     struct log_footer footer;
     uint32_t commit_bytes_mean; /* moving average of the commit size, excluding copies */
-    /* Bytes of the current segment written while that average was large. */
+    /* Bytes of the current segment that were written while that average was at least SEGMENT_LARGE.
+     * They do not count when zero-filling is paced (log_zeros_wanted()). */
     uint64_t bulk_bytes;
     uint64_t idle_since_ns;
     uint64_t awaited_ns;     /* when a write began to wait for the first segment, or 0 */
     uint64_t apply_retry_ns; /* when to retry applying after a lack of memory, or 0 */
     uint64_t commits_applied, bytes_applied, records_applied, footer_bytes_written;
-    uint64_t records_accepted, bytes_accepted; /* excluding copies; bytes as stored in commits */
+    /* Totals without compaction's copies. The bytes are counted as they are stored in commits. */
+    uint64_t records_accepted, bytes_accepted;
 };
 #define LOG_NO_SEGMENT UINT32_MAX
 
@@ -127,9 +132,9 @@ void log_fini(struct log *log);
 enum { LOG_AREAS_MAX = LOG_SLOTS_MAX + 1 };
 uint32_t log_areas(const struct log *log, struct io_area *ret_areas);
 
-/* Appends a record. `reserved` means that memory for its index entry is reserved. Returns the same
- * codes as log_check_capacity(), or KHO_EFULL if there is no memory for a large record and no
- * commit in flight would free any. */
+/* Appends a record, and sets *ret_sequence to the sequence of its commit. `reserved` means that
+ * memory for its index entry is reserved. Returns the same codes as log_check_capacity(), or
+ * KHO_EFULL if there is no memory for a large record and no commit in flight would free any. */
 int log_append(struct log *log, uint32_t partition, struct key_fingerprint fingerprint,
                const struct record *record, bool reserved, struct kho_now now,
                uint64_t *ret_sequence);
@@ -150,19 +155,19 @@ struct log_copy {
 /* Returns true if a block of copies appended now would be submitted at the end of this step, so
  * that it would not delay any write. */
 bool log_accepts_copies(const struct log *log);
-/* Appends copies from one collection as a separate block. `raw` is borrowed, and holds `raw_len`
- * bytes: either small records or one large record. Copies have the highest priority for disk space
- * (R4): if no further segment can be created, the last one is reserved for them. Returns the same
- * codes as log_check_capacity(), or KHO_EFULL if there is currently no memory for a large
- * record. */
+/* Appends `count` copies from one collection as a separate block. `raw` is borrowed, and holds
+ * their records in `raw_len` bytes: either small records or one large record. Copies have the
+ * highest priority for disk space (R4): if no further segment can be created, the last one is
+ * reserved for them. Returns the same codes as log_check_capacity(), or KHO_EFULL if there is
+ * currently no memory for a large record. */
 int log_copy(struct log *log, uint32_t collection, const uint8_t *raw, uint32_t raw_len,
              const struct log_copy *copies, uint32_t count, struct kho_now now,
              uint64_t *ret_sequence);
 /* Closes the filling commit, so that later records go into a new one, for example when the epoch
  * changes. */
 void log_cut(struct log *log);
-/* Starts writing as many ready commits as possible. If `seal` is true, that includes the filling
- * commit. */
+/* Starts writing as many ready commits as possible. If `seal` is true, the filling commit is also
+ * closed and written, provided that it can get a write slot. (This does not seal a segment.) */
 void log_pump(struct log *log, bool seal, struct kho_now now);
 /* Returns true if no commit is filling, ready or in flight. Commits that a read-only shard has
  * abandoned do not count. */

@@ -79,8 +79,8 @@ void log_apply_early(struct log *log, struct commit *c)
 }
 #endif
 
-/* Prefetches what applying the next group of entries will touch. Returns the index after that
- * group. */
+/* Prefetches what applying the next INDEX_GROUP entries of the commit will touch. Returns the
+ * position of the first entry that was not prefetched. */
 static uint32_t apply_prefetch(const struct log *log, const struct commit *c)
 {
     struct index_key keys[INDEX_GROUP];
@@ -104,8 +104,8 @@ static void advance_written_end(const struct log *log, uint32_t slot, uint64_t e
     s->written_end = kho_max(s->written_end, end);
 }
 
-/* Applies a commit. Returns false if memory ran out; the entries before `applied` are then in the
- * index. */
+/* Applies a commit. Returns false if memory ran out; only its first `c->applied` entries are then
+ * in the index. */
 static bool apply_commit(struct log *log, struct commit *c)
 {
     KHO_ASSERT(c->state == COMMIT_DONE && c->applied <= c->entry_count);

@@ -14,7 +14,8 @@ void log_apply_retry(struct log *log, bool last, struct kho_now now);
 /* Handles the completion of a footer's write. */
 void log_footer_completed(struct log *log, struct op *op, struct kho_now now);
 
-/* Exists only in mutation builds (base/mutation.h). */
+/* A deliberate bug for the simulator to find: applies a commit before it is durable. It exists only
+ * in mutation builds (base/mutation.h). */
 void log_apply_early(struct log *log, struct commit *commit);
 
 #endif

@@ -5,7 +5,8 @@
 
 #include "node/store/log/log.h"
 
-/* What the records in flight say about a key. */
+/* The result of log_lookup(), which searches the records in flight for a key. The "requested
+ * version" is that of its `record` argument. */
 struct log_lookup {
     bool found;
     bool same;          /* a record with exactly the requested version is in flight */

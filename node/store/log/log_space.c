@@ -107,7 +107,8 @@ bool log_filling_full(const struct log *log, uint32_t records, uint32_t blocks)
 
 int log_check_capacity(const struct log *log, uint64_t bytes, uint32_t records)
 {
-    /* Any two adjacent packed blocks hold more than 16 KiB together. */
+    /* This bounds the number of blocks. A block is closed only if the next record does not fit, so
+     * any two adjacent blocks together hold more than 16 KiB before compression. */
     uint64_t blocks = kho_min(records, bytes / (BLOCK_RAW_MAX / 2) + 2);
     uint64_t bound = bytes + blocks * (BLOCK_HEADER + BLOCK_ALIGN);
     const struct commit *c = log->filling;
@@ -116,9 +117,10 @@ int log_check_capacity(const struct log *log, uint64_t bytes, uint32_t records)
                 c->block_count + blocks + 2 <= LOG_COMMIT_BLOCKS;
     if (!fits && queue_empty(&log->free))
         return -EAGAIN;
-    /* When the records are appended one by one, the size may be rounded up once more, and to a page
-     * if the commit becomes large. The commit that the first record opens is also counted in
-     * addition to the one that the next record may need. */
+    /* This check must be at least as strict as the checks that log_append() later makes for each
+     * record, so add two margins. First, those checks may round the size up once more, and to a
+     * page if the commit becomes large. Second, if the first record opens a new commit, the check
+     * of the next record counts that commit and one more, each with its footer. */
     uint32_t alignment = log->shared->options.alignment;
     uint32_t footers = (uint32_t)kho_min(log->shared->tail.ref_count + log->slots, FOOTERS_MAX);
     bound +=
@@ -149,9 +151,9 @@ static bool ready_lacks_space(const struct log *log)
     return !log_fits_current(log, &load);
 }
 
-/* Zero-filling saves each commit about 100 µs of file system journaling, but costs as much disk
- * bandwidth as the commit itself. For commits of SEGMENT_LARGE or more, the cost exceeds the
- * saving. */
+/* Tracks whether commits are small enough to benefit from a zero-filled segment. Zero-filling saves
+ * each commit about 100 µs of file system journaling, but costs as much disk bandwidth as the
+ * commit itself. For commits of SEGMENT_LARGE or more, the cost exceeds the saving. */
 void log_account_commit(struct log *log, const struct commit *commit)
 {
     enum { MEAN_COMMITS = 64 };
@@ -171,8 +173,9 @@ uint64_t log_quiet_from(const struct log *log)
 
 uint64_t log_zeros_wanted(const struct log *log, uint64_t size, struct kho_now now)
 {
-    /* While the first segment is prepared, nothing else is written, so zero it at full speed. But
-     * clients time out if the node is silent for long, so limit how long a write waits. */
+    /* While the first segment is prepared, nothing else is written, so zero it at full speed. If a
+     * write has waited FIRST_WAIT_NS for it, skip the remaining zeros, because the client would
+     * time out. */
     if (log->current == LOG_NO_SEGMENT) {
         bool late = log->awaited_ns != 0 && now.mono_ns - log->awaited_ns >= FIRST_WAIT_NS;
         return late ? LOG_SEGMENT_AT_ONCE : size;
@@ -183,8 +186,9 @@ uint64_t log_zeros_wanted(const struct log *log, uint64_t size, struct kho_now n
         return LOG_SEGMENT_AT_ONCE;
     if (now.mono_ns >= log_quiet_from(log))
         return size;
-    /* Zeroing starts at `begin`, and finishes when small commits have filled another half of the
-     * current segment. */
+    /* Zero the next segment in proportion to the use of the current one. Zeroing starts when the
+     * log reaches `begin`, and finishes when small commits have filled another half of the current
+     * segment. Bytes of large commits (`bulk_bytes`) do not count. */
     begin += log->bulk_bytes;
     uint64_t used = log->position > begin ? log->position - begin : 0;
     return kho_min(size, used * size / (segment->size / 2) + size / 64);

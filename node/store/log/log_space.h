@@ -10,13 +10,15 @@
 int log_check_capacity(const struct log *log, uint64_t bytes, uint32_t records);
 /* Returns true if another segment should be preallocated now. */
 bool log_wants_segment(const struct log *log);
-/* Returns how many of the next segment's `size` bytes should have been zeroed by now, or
- * LOG_SEGMENT_AT_ONCE if the log needs the segment immediately. */
+/* Paces the zero-filling of the next segment (prealloc.h). Returns how many of its `size` bytes
+ * should have been zeroed by now, or LOG_SEGMENT_AT_ONCE if the log needs the segment
+ * immediately. */
 uint64_t log_zeros_wanted(const struct log *log, uint64_t size, struct kho_now now);
 #define LOG_SEGMENT_AT_ONCE UINT64_MAX
-/* Returns the monotonic time from which the disk counts as free for background work, unless another
- * commit arrives. Being idle is not enough, because the log is also briefly idle between commits at
- * a few hundred per second. */
+/* Returns the monotonic time from which the disk is considered available for background work,
+ * unless another commit arrives, or UINT64_MAX if the log is busy. The log must have been idle for
+ * options.write_idle_ms, because it is also briefly idle between commits when there are a few
+ * hundred per second. */
 uint64_t log_quiet_from(const struct log *log);
 
 /* The space that some commits will need in a segment. */
@@ -40,7 +42,8 @@ int log_check_space(const struct log *log, uint64_t bytes, uint32_t records, boo
 /* Returns true if the filling commit cannot accept `records` more records in `blocks` more blocks,
  * in addition to the open block. */
 bool log_filling_full(const struct log *log, uint32_t records, uint32_t blocks);
-/* Adds a positioned commit to the statistics that throttle compaction and zero-filling. */
+/* Adds a commit whose offset and length are known to the statistics that throttle compaction and
+ * zero-filling. */
 void log_account_commit(struct log *log, const struct commit *commit);
 
 #endif

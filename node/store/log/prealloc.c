@@ -105,8 +105,8 @@ static void end(struct prealloc *prealloc)
     prealloc->step = STEP_IDLE;
 }
 
-/* Handles a failure to rename the reclaimed file. If the file still exists, reuse is disabled. The
- * next attempt creates a new file. */
+/* Handles a failure to rename the reclaimed file, or a shutdown at that step (`error` is then 0).
+ * If the file still exists, reuse is disabled. The next attempt creates a new file. */
 static void reuse_failed(struct prealloc *prealloc, int error)
 {
     struct store_state *shared = prealloc->shared;
@@ -121,8 +121,8 @@ static void reuse_failed(struct prealloc *prealloc, int error)
     end(prealloc);
 }
 
-/* Returns true if the error means that the file system cannot zero a file in place. Errors that
- * would also affect a new file do not mean that. */
+/* Returns true if an error from zeroing a reused file in place means that the file system does not
+ * support that. EIO, ENOSPC and EDQUOT do not, because a new file would get them too. */
 static bool zeroing_unsupported(int error)
 {
     return error != 0 && error != -EIO && error != -ENOSPC && error != -EDQUOT;

@@ -22,8 +22,8 @@ enum {
     CALM_RECORDS_PER_S = 100,  /* below this client load, compaction runs at the full rate */
     CALM_FACTOR = 4,           /* divides the recluster rate while clients are active */
     SLOWED_FACTOR = 16,        /* the slowed rate is at least compact_rate divided by this */
-    /* Multiplies the rate that just offsets client writes, to cover reading, packing and a
-     * margin. */
+    /* While slowed, the rate is this multiple of the rate that would free space just as fast as
+     * clients write. The factor covers the costs of reading and packing, and a margin. */
     KEEP_UP_FACTOR = 4,
     PACKING_FACTOR = 2, /* cost of packing a byte, relative to reading one */
     COMMIT_SECTORS = 4, /* minimum size of a commit of copies, in alignment units */
@@ -114,9 +114,10 @@ static uint64_t shrinkable_bytes(const struct segment *s)
     return copies_mostly(s) && filled ? s->end : s->size;
 }
 
-/* Returns the bytes that compacting a segment would free. In a segment written by compaction, most
- * dead bytes may be footers, which the copies would need as well. They are not counted. Otherwise
- * small records, or all records on a nearly full disk, would be rewritten endlessly. */
+/* Returns the bytes that compacting a segment would free. If compaction wrote most of the segment,
+ * most of its dead bytes may be footers. Those are not counted, because new copies would need
+ * footers too. If they were counted, small records would be rewritten endlessly, and on a nearly
+ * full disk all records would be. */
 static uint64_t gain(const struct segment *s)
 {
     if (!copies_mostly(s))
@@ -142,8 +143,9 @@ static bool certainly_empty(const struct store_state *shared, const struct segme
     return s->live_records == 0 && !(readable && manifest_has_damage(&shared->manifest, s->id));
 }
 
-/* Returns the dead percentage of the segments that can be compacted now. Counting the others would
- * cause segments with few dead bytes to be rewritten. */
+/* Returns the percentage of dead bytes in the segments that can be compacted now. If postponed or
+ * held segments counted, their dead bytes would keep compaction running on other segments that have
+ * few dead bytes. */
 static double dead_percent(const struct compaction *compaction, struct kho_now now)
 {
     const struct manifest *manifest = &compaction->shared->manifest;
@@ -481,8 +483,9 @@ static void throttle(struct compaction *compaction, double bytes, struct kho_now
     compaction->next_ns = from + (uint64_t)(bytes * 1e9 / (double)kho_max(rate(compaction), 1));
 }
 
-/* Returns the bytes to read or pack in one step. Small slices are not used on a busy shard, which
- * has too few steps, or without a recluster buffer, because each slice would become a commit. */
+/* Returns the bytes to read or pack in one step. A slowed compaction uses small slices, with two
+ * exceptions. A busy shard has too few steps for small slices to reach the rate. Without a
+ * recluster buffer, each small slice would become a commit of its own. */
 static uint64_t slice(const struct compaction *compaction)
 {
     bool small = slowed(compaction) && !compaction->busy && compaction->recluster.memory != NULL;
@@ -500,10 +503,13 @@ static bool packed_enough(const struct compaction *compaction, uint32_t packed)
            commit->used >= COMMIT_SECTORS * compaction->shared->options.alignment;
 }
 
-/* Returns the throttle cost, in bytes of the victim, of packing `packed` of the `used` buffered
- * bytes. The cost is their proportion of the bytes read, or a quarter of that if the goal is to
- * free space. While slowed, it is higher but excludes dead bytes, because compression and commits
- * affect clients more than reading does. */
+/* Returns what packing costs the throttle, in bytes of the victim. `used` is the number of bytes in
+ * the recluster buffer, and `packed` is how many of them were just packed. Their share is the same
+ * fraction of the bytes that were read to fill the buffer. The cost is:
+ * - While slowed: PACKING_FACTOR times the share without its dead bytes, because compression and
+ *   commits affect clients more than reading does.
+ * - Otherwise, when reclustering: the share.
+ * - Otherwise, when freeing space: a quarter of the share. */
 static double packing_cost(const struct compaction *compaction, uint32_t packed, uint32_t used)
 {
     double share = (double)compaction->buffered_source_bytes * packed / used;
@@ -579,8 +585,8 @@ static void postpone_for_memory(struct compaction *compaction, struct kho_now no
     postpone(compaction, now.mono_ns + LATER_NS);
 }
 
-/* Returns true if the disk has no space for copies, and another segment can be freed without
- * copying. */
+/* Returns true if compaction should postpone its victim, because the disk has no space for copies
+ * and another segment can be freed without copying. */
 static bool should_yield(const struct compaction *compaction, struct kho_now now)
 {
     bool copies = compaction->phase == PHASE_COPY || compaction->phase == PHASE_FLUSH;
@@ -695,11 +701,13 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
         return;
     if (now.mono_ns >= compaction->sampled_ns + CHECK_NS) {
         sample_load(compaction, now);
-        /* A recluster or a throttled compaction may have become urgent since it began. */
+        /* Conditions may have changed since this compaction began. Reclustering becomes a normal
+         * compaction if there is now space to free, and a normal compaction may become urgent. */
         if (compaction->reclustering && compaction->phase != PHASE_IDLE)
             compaction->reclustering = choose(compaction, now) == MANIFEST_NO_SLOT;
         compaction->urgent = !compaction->reclustering && urgent(compaction, now);
-        if (unthrottled(compaction)) /* a slowed pause after a large value can last a minute */
+        /* End the throttle's pause, which can last a minute after a large value. */
+        if (unthrottled(compaction))
             compaction->next_ns = kho_min(compaction->next_ns, now.mono_ns);
         if (should_yield(compaction, now))
             postpone(compaction, now.mono_ns + MEMORY_WAIT_NS);

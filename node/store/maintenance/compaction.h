@@ -71,7 +71,7 @@ struct compaction {
     bool urgent;        /* copies do not yield to client commits */
     bool starved;       /* no segment has space for copies */
     bool reclustering;  /* the victim is rewritten to sort its records, not to free space */
-    bool busy, calm;    /* client load in the last second was high; was close to zero */
+    bool busy, calm;    /* in the last second, client load was high (busy) or near zero (calm) */
     bool emptying;      /* the recluster buffer must be drained before reading continues */
     uint32_t victim;    /* slot of the segment being compacted */
     uint32_t resume;    /* offset of the first uncopied record in the current block */
@@ -81,10 +81,11 @@ struct compaction {
     uint64_t next_ns;   /* when the next slice may be processed */
     uint64_t no_memory_since_ns; /* since when the current block has lacked memory, or 0 */
     bool no_memory_logged;       /* a warning about a lack of memory has been logged */
-    /* The last load sample: its time, total records requested and total bytes written. */
+    /* The last load sample: its time, the total records that clients had read or written
+     * (`requested`), and the total bytes that they had written (`taken`). */
     uint64_t sampled_ns, requested, taken;
     uint64_t write_rate; /* bytes per second written by clients, at the last sample */
-    /* Bytes of the victim whose live records are in `recluster`. */
+    /* Bytes of the victim that were read to fill `recluster`, including dead records. */
     uint64_t buffered_source_bytes;
     struct recluster recluster;
     uint8_t *memory;  /* backs `outs` and `scratch`; NULL while there is no work */
@@ -99,7 +100,7 @@ void compaction_init(struct compaction *compaction, struct store_state *shared, 
 void compaction_fini(struct compaction *compaction);
 /* Returns the memory that a running compaction needs, not counting large values. */
 uint64_t compaction_memory(void);
-/* Makes progress. Call it at the end of a step, before the log seals its commit. */
+/* Makes progress. Call it at the end of a step, before log_pump() closes the filling commit. */
 void compaction_step(struct compaction *compaction, struct kho_now now);
 /* Returns the time at which compaction next needs a step, or UINT64_MAX if it needs none. */
 uint64_t compaction_deadline(const struct compaction *compaction);

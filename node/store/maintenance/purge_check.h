@@ -1,15 +1,20 @@
 /* purge_check.h: finds the tombstones that no longer shadow an older version of their key in any
- * segment of the shard. Only those may be purged (R7). Otherwise the older version would reappear
- * if the purged tombstone's copy in the log were later corrupted.
+ * segment of the shard. Only those may be purged (R7). A purged tombstone is gone from the index,
+ * so nothing protects or repairs its bytes in the log. Without them, a restart would bring the
+ * older version back.
  *
  * The check has to examine every record, so it runs as part of the scrub. A pass starts once all
- * earlier writes are durable. That includes copies buffered by a running compaction, which may have
- * been overwritten since they were read. The pass marks every segment that holds records.
+ * earlier writes are durable. It also waits for a running compaction to end, because the records
+ * that compaction has buffered may have been overwritten since it read them. The pass then marks
+ * every segment that holds records as unchecked.
  *
  * If the scrub finds a record that is shadowed by a tombstone old enough to purge, it flags the
  * segment, and compaction rewrites the segment without that record. The pass ends when every marked
- * segment has been checked or durably removed, and none is flagged. All tombstones with a counter
- * below the lowest one that arrived during the pass can then be purged.
+ * segment has been checked or durably removed, and none is flagged.
+ *
+ * A pass does not cover the tombstones that arrived during it, or those that shadow a record but
+ * are too recent to purge. All tombstones with a counter below the lowest of these can be purged
+ * when the pass ends.
  *
  * This state is not persistent. After a restart, nothing can be purged until a pass has ended. */
 #ifndef KHO_NODE_STORE_MAINTENANCE_PURGE_CHECK_H

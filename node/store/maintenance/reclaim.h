@@ -46,8 +46,8 @@ void reclaim_manifest_durable(struct reclaim *reclaim, uint64_t generation);
 /* Continues a reclaim that is waiting for the manifest or for reads, and unlinks the kept file if
  * disk space is low. */
 void reclaim_step(struct reclaim *reclaim);
-/* Handles a completed op. Returns true if a file has been dealt with, so that disk space may be
- * available again. */
+/* Handles a completed op. Returns true if that ends the work on a file (it was unlinked, was kept
+ * for reuse, or could not be removed). The caller should then check the free disk space again. */
 bool reclaim_completed(struct reclaim *reclaim, struct op *op);
 
 #endif

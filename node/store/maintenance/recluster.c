@@ -2,7 +2,8 @@
 #include "node/store/maintenance/recluster.h"
 
 enum {
-    RAW_MAX = 64 << 20, /* about one block (45 records of 300 bytes) for each of 4,096 partitions */
+    /* Enough for about one block (45 records of 300 bytes) in each of 4,096 partitions. */
+    RAW_MAX = 64 << 20,
     RAW_MIN = 256 << 10,
     RECORD_MEAN = 192 /* with smaller records, `items` fills up before `raw` */
 };

@@ -172,7 +172,8 @@ static void finish(struct scrub *scrub, struct segment *s, struct kho_now now)
     scrub->shared->manifest_dirty = true;
     if (scrub->checks_purge && !scrub->broken)
         s->purge_unchecked = false;
-    /* Warn only once per process, because the segment stays if compaction is disabled. */
+    /* If the segment is already flagged, do not warn again. With compaction disabled, every pass
+     * would find the same corruption. */
     if (!scrub->broken || s->rewrite)
         return;
     s->rewrite = true;

@@ -180,8 +180,9 @@ static bool evict_from(struct cache *cache, bool from_small)
     return false;
 }
 
-/* Evicts one block, or returns false if all are pinned. The small queue may only promote blocks, so
- * the main queue is tried after it. */
+/* Evicts one block, or returns false if all are pinned. A pass over the small queue may move all
+ * its candidates to the main queue without evicting any, so the main queue is always tried
+ * afterwards. */
 static bool evict(struct cache *cache)
 {
     if (cache->unpinned == 0)
@@ -192,8 +193,8 @@ static bool evict(struct cache *cache)
 }
 
 /* Returns the memory that the cache leaves free for index growth, commits and pages of large
- * values. It always fits one value of the maximum size, because such a write would otherwise be
- * refused. */
+ * values. It is always enough for one value of the maximum size, because such a write would
+ * otherwise be refused. */
 static uint64_t headroom(const struct shard_env *env)
 {
     return kho_max(env->memory_max / 8, HEADROOM_MIN);

@@ -29,13 +29,14 @@ struct cache_block {
 
 int cache_create(struct shard_env *env, uint64_t bytes_max, struct cache **ret_cache);
 void cache_destroy(struct cache *cache);
-/* Returns the block pinned, or NULL on a miss. A hit counts in the block's favour unless the
- * previous lookup was for the same block, because consecutive reads of neighbouring records are one
- * use. A `sweep` (a read that is part of a full scan) never counts, because it does not predict
- * future reads. */
+/* Returns the block, pinned, or NULL on a miss. A hit increments the block's `hits`, which delays
+ * its eviction, with two exceptions. It does not count if the previous hit was on the same block,
+ * because consecutive reads of neighbouring records are one use. It does not count if `sweep` is
+ * true, which is for reads that do not predict future reads, such as those of a full scan. */
 struct cache_block *cache_get(struct cache *cache, uint64_t location, bool sweep);
-/* Prefetches into the CPU cache what cache_get() will touch for this location. Step 0 fetches the
- * hash bucket. Step 1 fetches the block's struct and the first bytes of its data. */
+/* Prefetches into the CPU cache what cache_get() will touch for this location. Call it with `step`
+ * 0 to fetch the hash bucket, and later with `step` 1 to fetch the block's struct and the first
+ * bytes of its data. */
 void cache_prefetch(const struct cache *cache, uint64_t location, int step);
 /* Allocates a pinned block with `data_bytes` bytes of `data`. Lookups do not find it until
  * cache_publish(). Returns NULL if there is no memory even after evicting all unpinned blocks. */

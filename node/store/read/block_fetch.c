@@ -205,8 +205,8 @@ static void read_fail(struct reader *reader, struct store_read *read, int error)
     read_finish(reader, read);
 }
 
-/* Fails the reads of listings with -ENOMEM. A listing continues without the record instead of
- * waiting for memory. */
+/* Fails the sequential reads (those of listings) in `reads` with -ENOMEM. A listing continues
+ * without the record instead of waiting for memory. */
 static void sweeps_fail(struct reader *reader, struct queue *reads)
 {
     QUEUE_FOREACH_SAFE (link, reads)
@@ -258,8 +258,9 @@ static bool fetch_start(struct reader *reader, struct queue *aside)
     return true;
 }
 
-/* A client that receives a large value slowly may hold the reserved page. That delays only other
- * large reads, which go first in the next step. */
+/* Starts fetches for the waiting reads. A large read may get no page, for example because a slow
+ * client holds the reserved one. Such reads are set aside so that they do not delay the others, and
+ * go first in the next step. */
 static void fetches_start(struct reader *reader)
 {
     struct queue aside;
@@ -397,8 +398,8 @@ static int fetch_check(const struct reader *reader, const struct fetch *f, uint6
 }
 
 /* Handles reads for which neither the cache, the heap nor the reserved page is available. They are
- * fetched again once memory has been released. Sweep reads fail instead, because their own listing
- * may be holding that memory. */
+ * fetched again once memory has been released. Sequential reads fail instead, because the listing
+ * that they belong to may itself be holding that memory. */
 static void reads_starve(struct reader *reader, struct queue *reads)
 {
     sweeps_fail(reader, reads);
@@ -447,7 +448,8 @@ static void resolve_large(struct reader *reader, struct queue *reads, struct fet
         resolve_paged(reader, reads, f->page, NULL, body, raw_len);
         return;
     }
-    /* The record just fitted into a fetch buffer. Copy it, because that buffer is reused. */
+    /* The record is large, but was small enough to be read into the fetch's own buffer. Copy it to
+     * a page, because that buffer will be reused. */
     struct page *page = page_take(reader, raw_len);
     if (page == NULL) {
         reads_starve(reader, reads);
@@ -575,7 +577,8 @@ void reader_completed(struct reader *reader, struct op *op, struct kho_now now)
     f->page = NULL;
     queue_remove(&f->link);
     queue_push(f->wide ? &reader->free_wide : &reader->free, &f->link);
-    /* Record the damage now: a stopping store writes its last manifest once no read is pending. */
+    /* Record the damage now rather than at the end of the step, because a stopping store writes its
+     * last manifest as soon as no read is pending. */
     if (reader->pending == 0)
         damage_record_list(reader->shared, &reader->damaged);
 }

@@ -218,8 +218,8 @@ static void read_apply_entry(struct reader *reader, struct store_read *read,
     bool damaged = manifest_unknown_marker(&reader->shared->manifest, read->partition) != 0 &&
                    !KHO_MUTATION(damaged_partition_votes);
     /* A damaged partition may have lost versions, so reads by key return unknown. Reads by
-     * fingerprint are allowed: repair uses them to fetch a known version, and no other replica may
-     * have its value. */
+     * fingerprint are allowed: repair uses them to fetch a version that it already knows, and this
+     * may be the only replica that has the value. */
     if (damaged && (read->key_len > 0 || entry == NULL || entry->location == LOCATION_UNKNOWN)) {
         read_unknown(read, WIRE_UNKNOWN, (struct version){0});
         return;
@@ -239,10 +239,10 @@ static void read_apply_entry(struct reader *reader, struct store_read *read,
 /* Looks up reads in the index. Returns a mask in which bit i is set if reads[i] needs its block. */
 static uint32_t reads_lookup(struct reader *reader, struct store_read *reads, uint32_t count)
 {
-    struct index_key keys[STORE_GROUP];
-    struct index_entry entries[STORE_GROUP];
+    struct index_key keys[STORE_LOOKUP_BATCH];
+    struct index_entry entries[STORE_LOOKUP_BATCH];
     uint32_t found = 0, wanted = 0;
-    KHO_ASSERT(count <= STORE_GROUP);
+    KHO_ASSERT(count <= STORE_LOOKUP_BATCH);
     for (uint32_t i = 0; i < count; i++)
         keys[i] = (struct index_key){reads[i].collection, reads[i].partition,
                                      key_fingerprint(reads[i].hash)};
@@ -332,7 +332,8 @@ void *reader_retain_page(struct reader *reader, const struct store_read *read)
 {
     struct page *page = read->pin;
     KHO_ASSERT(read->paged && page != NULL);
-    /* A slow client would block all other reads that need the reserved page. */
+    /* The reserved page is never retained, because a slow client would then block all other reads
+     * that need it. */
     if (page == &reader->page)
         return NULL;
     page->refs++;

@@ -61,7 +61,8 @@ struct reader {
     size_t small_bytes; /* buffer size of a fetch that is not wide */
     struct page page;   /* the reserved page */
     struct queue pages; /* pages allocated from the heap */
-    /* starved: reads are waiting for the reserved page or for memory. */
+    /* page_taken: the reserved page is in use. starved: reads are waiting for that page or for
+     * other memory. */
     bool page_taken, starved;
     uint64_t starved_bytes;       /* starvation also ends when memory use falls below this */
     struct queue free, free_wide; /* idle fetches */
@@ -80,16 +81,17 @@ void reader_fini(struct reader *reader);
 void reader_lookup(struct reader *reader, struct store_read *reads, uint32_t count);
 /* Starts a read. Returns true if it completed immediately; otherwise it appears in `done` later. */
 bool reader_read(struct reader *reader, struct store_read *read);
-/* Completes those of at most STORE_GROUP reads that need no disk access. Returns a mask in which
- * bit i is set if reads[i] has completed. */
+/* Completes those of at most STORE_LOOKUP_BATCH reads that need no disk access. Returns a mask in
+ * which bit i is set if reads[i] has completed. */
 uint32_t reader_read_cached(struct reader *reader, struct store_read *reads, uint32_t count);
 void reader_end(struct reader *reader, struct store_read *read);
 /* Returns an additional reference to the read's page, or NULL if that is the reserved page. */
 void *reader_retain_page(struct reader *reader, const struct store_read *read);
 /* Returns true if a pending read refers to a block of the segment in `slot`. */
 bool reader_uses_segment(const struct reader *reader, uint32_t slot);
-/* Gets the content hash of a stored record, to check that a version names only one value (R6).
- * Returns false if the record is not in the cache. */
+/* Finds the stored record in the block at `location` that has this fingerprint and the collection
+ * and version of `record`, and gets its content hash. The caller uses it to check that a version
+ * names only one value (R6). Returns false if the stored record is not in the cache. */
 bool reader_cached_hash(struct reader *reader, uint64_t location,
                         struct key_fingerprint fingerprint, const struct record *record,
                         struct kho_id *ret_hash);

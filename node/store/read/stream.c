@@ -187,7 +187,8 @@ static uint32_t replicas_of(const struct map *map, uint32_t collection)
     return c.replicas;
 }
 
-/* `collection` is 0 for a block that holds several collections. */
+/* Returns true if a block or record of this collection can be wanted. `collection` is 0 for a block
+ * that holds several collections. */
 static bool may_want(const struct stream *stream, uint32_t collection)
 {
     return stream->collection == 0 || collection == 0 || collection == stream->collection;
@@ -235,9 +236,9 @@ static uint32_t stage_wanted(struct stream *stream, const struct block_header *h
     return wanted;
 }
 
-/* Returns true if all records of a block are wanted, without opening it. This holds if a scan wants
- * all partitions of the block's collection and nothing in the segment was overwritten, which is
- * usual for append-only events. */
+/* Returns true if all records of a block are known to be wanted without decompressing it. This
+ * holds if a scan wants all partitions of the block's collection and nothing in the segment was
+ * overwritten, which is usual for append-only events. */
 static bool wanted_unopened(const struct stream *stream, const struct block_header *header)
 {
     const struct segment *segment = manifest_segment(&stream->shared->manifest, stream->slot);

@@ -32,17 +32,20 @@
 struct stream {
     struct store_state *shared;
     struct block_iter block_iter;
-    void *owner;           /* the requester; NULL if no page is being served */
-    const uint8_t *wanted; /* one byte per partition (wire.h); borrowed until stream_end() */
-    uint32_t collection;   /* the only wanted collection; 0 for all */
-    bool everywhere;       /* all partitions are wanted */
+    void *owner; /* the requester; NULL if no page is being served */
+    /* Per partition, a replica index (wire.h). A record is selected if its collection has more
+     * replicas than that. Borrowed until stream_end(). */
+    const uint8_t *wanted;
+    uint32_t collection; /* the only wanted collection; 0 for all */
+    bool everywhere;     /* all partitions are wanted */
     uint64_t limit, looked;
     struct wire_stream_position at;
     bool open; /* the iterator is open on the segment `at.segment` */
     uint32_t slot;
     bool woke; /* a read that the owner was waiting for has completed */
     bool done, failed;
-    /* Three buffers: a decompressed block, staged records and a compressed block; or NULL. */
+    /* One allocation for three buffers: a decompressed block, the staged records (wanted records
+     * that wait to be packed) and a compressed block. NULL while idle. */
     uint8_t *memory;
     uint32_t used;          /* bytes of staged records */
     uint64_t idle_since_ns; /* when the last page ended */
@@ -51,8 +54,9 @@ struct stream {
 void stream_init(struct stream *stream, struct store_state *shared);
 void stream_fini(struct stream *stream);
 /* Starts a page at request->from (segment 0 means the start of the log). The page covers about
- * request->limit bytes of the log, and no commit after the position's `until`. Returns 0, -ENOMEM,
- * or KHO_EBUSY if another page, or a read left over from one, is in flight. */
+ * request->limit bytes of the log, and no commit with a sequence above request->from.until. `owner`
+ * identifies the requester. Returns 0, -ENOMEM, or KHO_EBUSY if another page, or a read left over
+ * from one, is in flight. */
 int stream_begin(struct stream *stream, void *owner, const uint8_t *wanted,
                  const struct wire_stream_request *request);
 /* Produces the next block, which is valid until the next call. `*units` is the number of records

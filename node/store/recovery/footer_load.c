@@ -1,13 +1,14 @@
 /* footer_load.c: reads the footers of a segment and merges them into the index (see footer_load.h).
- * There are two phases:
+ * A "load" is the read of one footer (struct footer_read). There are two phases:
  *
  * - List: read the last footer, which gives the offsets of the others.
  * - Loads: read all footers in order, as many at once as memory allows. When half of that amount
  *   has arrived, merge it into the index, which frees memory for more reads.
  *
- * The merge finds the lowest index table for which any loaded footer has entries, and takes that
- * table's entries from all of them. If they do not fit in the merge buffer, they are split by
- * fingerprint prefix so that each part fills at most half of the buffer on average. */
+ * The merge goes through the index tables in order of (partition, collection). It finds the lowest
+ * table for which any loaded footer has entries, and takes that table's entries from all of them.
+ * If they do not fit in the merge buffer, they are split by fingerprint prefix so that each part
+ * fills at most half of the buffer on average. */
 #include "node/store/recovery/footer_load.h"
 
 #include "node/store/state/usage.h"

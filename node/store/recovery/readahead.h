@@ -48,9 +48,9 @@ void readahead_fini(struct readahead *readahead);
  * because each attempt to read a bad sector nearby can take seconds. */
 void readahead_open(struct readahead *readahead, int32_t file, uint64_t begin, uint64_t end);
 /* Requests the bytes [offset, offset + length), which must lie within the opened range. Offsets
- * must not decrease, and a joined range must not be requested again with a greater length. Returns
- * 1 and sets `*ret_bytes` (valid until the next call), 0 if the bytes are being read, -ENOMEM, or a
- * read error other than EIO. */
+ * must not decrease from call to call. If a range had to be joined in the separate buffer, its
+ * offset must not be requested again with a greater length. Returns 1 and sets `*ret_bytes` (valid
+ * until the next call), 0 if the bytes are being read, -ENOMEM, or a read error other than EIO. */
 int readahead_need(struct readahead *readahead, uint64_t offset, size_t length,
                    const uint8_t **ret_bytes);
 void readahead_completed(struct readahead *readahead, struct op *op);

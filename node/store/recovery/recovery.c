@@ -29,7 +29,8 @@ enum {
     PHASE_REPLAY,
     PHASE_DONE
 };
-/* The steps for one file within a phase. */
+/* The steps for one file within a phase. The phase functions are called repeatedly. Their parameter
+ * `completed` is true if recovery->op has just completed, and false when the phase begins. */
 enum { STEP_OPEN, STEP_READ, STEP_CLOSE, STEP_UNLINK, STEP_SYNC };
 
 #define DISK_REMEDY "repair the disk, or reinitialise the data directory and run 'kho node readmit'"
@@ -194,7 +195,9 @@ static int map_use(struct recovery *recovery)
     return 0;
 }
 
-/* Reads a whole file into the buffer. Returns 1 if an op is in flight, 0 when done, or an error. */
+/* Reads the whole file `found` into the buffer, using the file handle `file`. Call it with
+ * `completed` false to start, and then with `completed` true each time recovery->op has completed.
+ * Returns 1 if an op is in flight, 0 when done, or an error. */
 static int read_small_file(struct recovery *recovery, const struct file_found *found, int32_t file,
                            bool completed)
 {
@@ -209,8 +212,8 @@ static int read_small_file(struct recovery *recovery, const struct file_found *f
         return recovery->at != 0 ? -EIO : 0;
     if (recovery->step == STEP_OPEN)
         return result < 0 ? result : push(recovery, OP_READ, found->name, file, STEP_READ);
-    /* A power cut can leave the checkpoint's sector unreadable. The rest of the manifest is valid.
-     */
+    /* A power cut during an in-place update can leave the checkpoint, at the end of the manifest,
+     * unreadable. The rest of the file is still valid, so read it again without the checkpoint. */
     if (result == -EIO && file == STORE_FILE_MANIFEST &&
         recovery->op.len == recovery->buffer_bytes && recovery->op.len > MANIFEST_CHECKPOINT) {
         memset(recovery->buffer, 0, recovery->buffer_bytes);
@@ -293,8 +296,9 @@ static int stray_step(struct recovery *recovery, const struct file_found *found,
             break;
         return push(recovery, OP_READ, found->name, recovery->op.file, STEP_READ);
     case STEP_READ:
-        /* Release the buffer to record that the file must be kept, since `at` is in use as the
-         * index. */
+        /* If the file is unreadable or holds data after its header, it must be kept. A released
+         * buffer tells STEP_CLOSE that. (`at` cannot be the flag, as in read_small_file(), because
+         * here it is the file's index.) */
         if (result < 0 || (uint64_t)result <= start ||
             !all_zero(recovery->buffer + start, (size_t)result - start))
             buffer_release(recovery);

@@ -127,8 +127,8 @@ static bool footer_at(const struct replay *replay, const uint8_t *bytes,
 
 /* --- Prescan ---------------------------------------------------------------------------------- */
 
-/* Accepts the last footer that the prescan saw, but only if all commits that it covers are known to
- * be durable. */
+/* Makes the last footer that the prescan saw (`s->seen`) the segment's known last footer, but only
+ * if all commits that it covers are known to be durable. */
 static void seen_confirm(const struct replay *replay, struct segment *s)
 {
     if (s->seen.length == 0 || (s->seen.last > replay->durable && !KHO_MUTATION(footer_trusted)))
@@ -191,7 +191,8 @@ static struct footer_builder *tail_of(struct replay *replay)
     return &replay->shared->tail;
 }
 
-/* Adds a commit to the pending footer, unless the commit is damaged. */
+/* Adds a commit to the pending footer if it is `whole`, that is, undamaged. A damaged commit
+ * discards the pending entries instead. */
 static void commit_note(struct replay *replay, const struct commit_header *header, bool whole)
 {
     struct footer_builder *tail = tail_of(replay);
@@ -281,9 +282,10 @@ static int note_loss(struct replay *replay, uint64_t segment, uint64_t offset, u
     return 0;
 }
 
-/* Records corruption and sets a damage marker on the whole shard, unless the manifest already
- * covers the entire range. Known damage may have grown, so a partial match is not enough. For a
- * single block, note_corrupt_block() compares only the start. */
+/* Records corruption and sets a damage marker on the whole shard, unless the manifest already lists
+ * the entire range as damaged. A partial overlap is not enough, because the damage may have grown.
+ * (note_corrupt_block() compares only the block's header, because a block is lost as a whole.)
+ * `what` names the damaged item in the log message. */
 static int note_corruption(struct replay *replay, uint64_t offset, uint64_t length,
                            const char *what)
 {
@@ -314,9 +316,9 @@ static void note_offset(struct replay *replay, uint64_t offset, uint64_t length)
     replay->shared->manifest_dirty = true;
 }
 
-/* Handles damage that shows no lost record. The disk has changed durable bytes, so the shard
- * becomes suspect, unless the damage is already known. Only one byte is recorded, so that the
- * recorded range covers no block. */
+/* Handles damage to bytes that hold no record. The disk has changed durable bytes, so the shard
+ * becomes suspect, unless the damage is already known. The range is recorded with a length of one
+ * byte, so that no block counts as damaged. */
 static void metadata_damaged(struct replay *replay, uint64_t offset, const char *what)
 {
     uint64_t segment = slot_segment(replay, replay->slot)->id;
@@ -342,8 +344,9 @@ static int note_corrupt_block(struct replay *replay, uint64_t offset, uint64_t l
 }
 
 /* Handles an invalid footer after the last accepted commit. That is damage only if the checkpoint
- * says that its write had completed. Otherwise it is recorded as interrupted, because a later
- * checkpoint will cover it. */
+ * says that the footer's write had completed. Otherwise a crash interrupted the write. That is
+ * recorded as a range of length 0, because a later checkpoint will be past this footer, and the
+ * next start would then take it for damage. */
 static void footer_invalid(struct replay *replay, uint64_t offset)
 {
     const struct manifest *manifest = &replay->shared->manifest;
@@ -473,8 +476,8 @@ static bool block_search(const struct replay *replay, const uint8_t *bytes,
     return false;
 }
 
-/* Returns true if the commit's block count proves that each gap between valid block headers holds
- * only one block. */
+/* In a commit with corrupt block headers, a gap is the bytes from a corrupt header to the next
+ * valid one. Returns true if the commit's block count proves that each gap holds only one block. */
 static bool gaps_are_single(const struct replay *replay, const uint8_t *bytes,
                             const struct commit_header *commit)
 {
@@ -573,8 +576,8 @@ static int continues(struct replay *replay, const struct commit_header *header)
         footer_invalid(replay, from);
         return 1;
     }
-    /* If sequences are missing but no bytes are, record only the commit header, so that the range
-     * covers none of this commit's blocks. */
+    /* Commits are missing before this one. If there is no gap in which they could have been, record
+     * this commit's header as the damaged range, so that none of its blocks counts as damaged. */
     int error =
         note_corruption(replay, from, kho_max(replay->position - from, COMMIT_HEADER), "a commit");
     return error != 0 ? error : 1;
@@ -733,8 +736,9 @@ static int footers_begin(struct replay *replay)
     return error;
 }
 
-/* Checks a segment header. Damage makes the shard suspect. Another identity means a foreign file.
- */
+/* Checks the segment's header, and then starts on its footers. A damaged header makes the shard
+ * suspect. A header with another identity or segment id marks the file as foreign, and it is not
+ * read. */
 static int segment_begin(struct replay *replay)
 {
     struct segment_header header;
@@ -804,9 +808,9 @@ static int blocks_end(struct replay *replay)
     return error;
 }
 
-/* Handles a segment after the point of truncation. A used segment is sealed as empty, and an
- * untouched one stays available. A missing file may have been either, so it counts as data loss
- * (R2). */
+/* Handles a segment that comes after the point where the log was truncated. If it was written to,
+ * it is sealed as empty. If it is untouched, it stays available to the log. If its file is missing,
+ * nobody can tell which it was, so that counts as data loss (R2). */
 static int segment_skip(struct replay *replay)
 {
     struct segment *s = slot_segment(replay, replay->slot);
@@ -885,8 +889,9 @@ static int replay_finish(struct replay *replay)
                 "be verified; the shard does not vote until 'kho repair' has run");
         replay->suspect = replay->end_unknown = true;
     }
-    /* This loss is new even if the range is known: the missing commits may have been in a later
-     * segment that now looks unused. */
+    /* The log ends below the durable sequence. Treat that as a new loss even if the manifest
+     * already lists this range: the missing commits may have been in a later segment that now looks
+     * unused. */
     if (!replay->truncated && replay->expected <= replay->durable) {
         s->unread = true;
         error = note_loss(replay, s->id, s->end, DAMAGE_TO_END - s->end, "the end of the log");
@@ -933,7 +938,7 @@ int replay_run(struct replay *replay, struct kho_now now)
         if (state != 0)
             return state;
     }
-    /* Each segment waits for its footer reads. */
+    /* No footer read can be in flight, because the replay of each segment waits for them. */
     KHO_ASSERT(footer_load_idle(&replay->footer_load));
     return readahead_idle(&replay->readahead) ? 0 : 1;
 }

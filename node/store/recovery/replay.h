@@ -3,17 +3,18 @@
  * First, a prescan reads the commit headers of the unsealed segments to find the highest sequence
  * that is known to be durable. Then all segments are replayed in order. Valid footers are loaded
  * into the index. Commits that no valid footer covers are verified, and their records are inserted
- * into the index and into the pending footer (store_state.tail).
+ * into the index and into the pending footer (store_state.tail), which is the next footer that the
+ * log will write.
  *
  * A missing or invalid commit at or below the durable sequence is corruption. It is recorded in the
  * manifest and gets a damage marker, and the log is not truncated. Above that sequence, the first
  * incomplete commit ends the log. If it is clearly a torn write, it is simply dropped. Otherwise
  * the shard becomes suspect, which means that its responses do not count as votes until a repair.
  *
- * The manifest's checkpoint counts as known to be durable, so a log that ends below it is damaged.
- * Damage that shows no lost record (a segment header, a footer, padding, the checkpoint itself)
- * makes the shard suspect. Each damaged range is recorded in the manifest and creates a damage
- * marker only once. */
+ * The sequence in the manifest's checkpoint is also known to be durable, so a log that ends below
+ * it is damaged. Damage to bytes that hold no record (a segment header, a footer, padding, the
+ * checkpoint itself) makes the shard suspect. Each damaged range is recorded in the manifest, so
+ * that it does not create another damage marker at the next start. */
 #ifndef KHO_NODE_STORE_RECOVERY_REPLAY_H
 #define KHO_NODE_STORE_RECOVERY_REPLAY_H
 
@@ -28,7 +29,8 @@ struct replay {
     bool prescanning, finished;
     uint32_t slot;
     uint8_t step; /* progress within the current segment (SLOT_*) */
-    /* Index of the next footer range, which ends the blocks being read. */
+    /* Index in footer_load.ranges of the next range that a valid footer covers. The blocks are read
+     * up to its start. */
     uint32_t range;
     uint64_t end;             /* end of the log in the current segment */
     uint64_t position, limit; /* current offset and end of the blocks being read */
@@ -44,7 +46,7 @@ struct replay {
     bool truncated;   /* the log has ended; later segments are sealed or unused */
     bool missing;     /* an unsealed segment is missing, so the end of the log is unknown */
     bool end_unknown; /* the end of the log is damaged, and therefore unknown */
-    bool suspect;     /* new damage was found that shows no lost record */
+    bool suspect;     /* new damage was found in bytes that hold no record */
     bool last_empty;  /* the last commit is an empty commit */
     uint8_t *scratch; /* BLOCK_RAW_MAX bytes for decompression */
     uint32_t damages; /* number of new losses found by this replay */
@@ -55,8 +57,9 @@ struct replay {
 int replay_init(struct replay *replay, struct store_state *shared);
 void replay_fini(struct replay *replay);
 void replay_start(struct replay *replay, struct kho_now now);
-/* Reports a segment file that holds data but is not in the manifest, which may therefore be an old
- * copy. Call it before replay_run(). Returns 0, or -ENOMEM if no damage marker can be created. */
+/* Reports a segment file that holds data but is not in the manifest. The manifest may then be an
+ * old copy, so the shard gets a damage marker. Call it before replay_run(). Returns 0, or -ENOMEM
+ * if no damage marker can be created. */
 int replay_unlisted(struct replay *replay, uint64_t segment, struct kho_now now);
 /* Makes progress. Returns 1 if it is waiting for a read, 0 when finished, or a fatal error. */
 int replay_run(struct replay *replay, struct kho_now now);

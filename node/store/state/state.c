@@ -36,7 +36,7 @@ int state_map_first(struct store_state *shared, const struct map *map)
     if (error == 0 && shared->manifest.partitions == 0)
         error = manifest_set_partitions(&shared->manifest, map->partitions);
     if (error != 0) {
-        index_destroy(index); /* if an index exists, the manifest must have partitions */
+        index_destroy(index); /* an index must not exist unless the manifest has partitions */
         return error;
     }
     if (index != NULL)
@@ -74,7 +74,7 @@ uint64_t state_replica_since(const struct store_state *shared, const struct map 
     int self = map_node_by_incarnation(map, &shared->options.incarnation);
     if (self < 0)
         return 0;
-    return map_is_listed(map, partition, map->width, (uint32_t)self)
+    return map_is_replica_in_any_placement(map, partition, map->width, (uint32_t)self)
                ? map_listed_since(map, partition, (uint32_t)self)
                : STATE_NOT_REPLICA;
 }
@@ -84,7 +84,7 @@ bool state_holds(const struct store_state *shared, const struct map *map, uint32
     int self = map_node_by_incarnation(map, &shared->options.incarnation);
     if (partition % shared->options.shard_count != shared->options.shard)
         return false;
-    return self < 0 || map_is_listed(map, partition, map->width, (uint32_t)self);
+    return self < 0 || map_is_replica_in_any_placement(map, partition, map->width, (uint32_t)self);
 }
 
 bool state_handle_readmission(struct store_state *shared, const struct map *map, struct kho_now now,

@@ -53,15 +53,17 @@ struct store_state {
     struct map map;             /* the current map; `bytes` is NULL if there is none */
     int self;                   /* this node's index in the map, or -1 */
     uint64_t epoch;             /* of the current map, or 0 */
-    bool watermark_regressed;   /* the map's purge watermark is below that of some partition */
-    struct index *index;        /* created with the first map */
-    bool no_space;              /* the disk had no space for the next segment */
-    bool no_space_logged;       /* that was logged; reset when a segment is created */
+    /* Some partition's own purge watermark is above the map's. Writes are then checked against
+     * both. */
+    bool watermark_regressed;
+    struct index *index;  /* created with the first map */
+    bool no_space;        /* the disk had no space for the next segment */
+    bool no_space_logged; /* that was logged; reset when a segment is created */
     /* When a new key was last refused for lack of memory; 0 if not recently. */
     uint64_t memory_full_ns;
     uint64_t damaged_values;
     uint64_t scanned;     /* records examined by scans, which count as foreground load like reads */
-    uint64_t rewriting;   /* number of the running compaction, or 0 */
+    uint64_t rewriting;   /* the running compaction's serial number (compaction.begun), or 0 */
     uint64_t kept;        /* id of a reclaimed segment whose file is kept for reuse, or 0 */
     bool recycling_fails; /* the file system cannot zero a file in place */
 };
@@ -98,7 +100,7 @@ int state_map_copy(struct store_state *shared, const uint8_t *bytes, size_t leng
                    struct map *ret_map);
 void state_map_release(struct store_state *shared, const struct map *map);
 /* Prepares the store for its first map: creates the index, sizes the manifest's per-partition data,
- * and sets the cluster id. Returns 0, -ENOMEM or KHO_EFULL. */
+ * and sets the cluster id. Returns 0 or -ENOMEM. */
 int state_map_first(struct store_state *shared, const struct map *map);
 /* Undoes state_map_first() if the manifest was written but the map file could not be. No record was
  * accepted under that map, and the next map may belong to another cluster. */
@@ -109,15 +111,15 @@ void state_map_adopt(struct store_state *shared, const struct map *map);
  * kind "wiped" in all of the node's partitions, and returns true. *ret_error is 0 or -ENOMEM. */
 bool state_handle_readmission(struct store_state *shared, const struct map *map, struct kho_now now,
                               int *ret_error);
-/* Called when an empty data directory receives its first map. If the node became a replica in an
- * earlier epoch, the directory was reinitialised or lost its files, and may have held records. The
- * shard must then respond "unknown" until repair has restored them (R2), so this function opens a
- * marker of the kind "wiped" in the map's epoch. Returns true if it opened one. *ret_error is 0 or
- * -ENOMEM. */
+/* Called when an empty data directory receives its first map. If the map shows that the node has
+ * been a replica since an earlier epoch, the directory may have held records and was then
+ * reinitialised or lost its files. The shard must then respond "unknown" until repair has restored
+ * them (R2), so this function opens a marker of the kind "wiped" in the map's epoch. Returns true
+ * if it opened one. *ret_error is 0 or -ENOMEM. */
 bool state_handle_empty_directory(struct store_state *shared, const struct map *map,
                                   struct kho_now now, int *ret_error);
-/* Returns true if the partition belongs to this shard, and this node is its replica or is not in
- * the map at all. */
+/* Returns true if the partition belongs to this shard and this node is one of its replicas. A node
+ * that is not in the map at all counts as a replica of every partition. */
 bool state_holds(const struct store_state *shared, const struct map *map, uint32_t partition);
 /* The result of state_replica_since() for a node that is not a replica. */
 #define STATE_NOT_REPLICA UINT64_MAX
@@ -129,8 +131,8 @@ uint64_t state_replica_since(const struct store_state *shared, const struct map 
 /* Returns the partition of a record, using its collection's placement key. */
 uint32_t state_partition(const struct store_state *shared, const struct record *record,
                          struct key_hash hash);
-/* Opens a damage marker in all partitions that the shard holds under `map`. *ret_id is 0 if there
- * are none. Returns 0 or -ENOMEM. */
+/* Opens a damage marker in all partitions that the shard holds under `map`. *ret_id is the marker's
+ * id, or 0 if the shard holds no partition. Returns 0 or -ENOMEM. */
 int state_mark_all_partitions(struct store_state *shared, const struct map *map, uint8_t kind,
                               struct kho_now now, uint64_t *ret_id);
 

@@ -6,9 +6,9 @@
 #include <proto/wire.h>
 
 /* This many keys are looked up together, so that their cache misses overlap (index.h). */
-enum { STORE_GROUP = 32 };
+enum { STORE_LOOKUP_BATCH = 32 };
 
-/* A record of a block, with its key's hash and partition. */
+/* A record that is to be written (store_write_block()), with its key's hash and partition. */
 struct store_entry {
     struct record record;
     struct key_hash hash;
@@ -16,12 +16,12 @@ struct store_entry {
     int status; /* non-zero if the caller has refused the record; it is then in no block */
     uint64_t purge_generation; /* set by the caller; see store_write() */
     uint8_t replicas;          /* for the caller's use */
-    bool new_key;              /* set by the store */
+    bool new_key;              /* set by the store: memory for a new index entry is needed */
 };
 
-/* One read. The caller zeroes the struct and fills in the first group of fields. The struct and
- * `key` must stay valid until the read is done. If key_len is 0, the record is read by fingerprint
- * and `key` is not used. */
+/* One read. The caller zeroes the struct and fills in the fields from `collection` to `owner`. The
+ * struct and `key` must stay valid until the read is done. If key_len is 0, the record is read by
+ * fingerprint and `key` is not used. */
 struct store_read {
     uint32_t collection;
     uint32_t partition;
@@ -50,7 +50,7 @@ struct store_read {
     void *pin;
     uint64_t location;
     uint32_t bytes; /* upper bound on the stored length of the block */
-    bool paged;     /* true if `pin` is a page, false if it is a cached block */
+    bool paged;     /* true if `pin` is a struct page (reader.h), false if it is a cached block */
     uint8_t part;   /* enum fetch_part: which part of the block is read */
 };
 

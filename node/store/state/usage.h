@@ -64,8 +64,8 @@ static inline uint64_t usage_dead_bytes(const struct segment *segment)
     return live < all ? all - live : 0;
 }
 
-/* Tells the purge check that a tombstone with this counter was written, or an older record that it
- * shadows. */
+/* Tells the purge check that a tombstone with this counter may shadow an older record in the log.
+ * Tombstones from that counter upward cannot be purged until a later pass has checked them. */
 static inline void usage_note_tombstone(struct manifest *manifest, uint32_t partition,
                                         uint64_t counter)
 {

@@ -330,7 +330,7 @@ void store_prefetch_writes(const struct store *store, const struct store_entry *
 {
     (void)store;
     (void)entries;
-    KHO_ASSERT(count <= STORE_GROUP);
+    KHO_ASSERT(count <= STORE_LOOKUP_BATCH);
 }
 
 void store_watermark(const struct store *store, uint32_t partition, uint64_t *ret_watermark,
@@ -360,7 +360,7 @@ static void fake_probe(const struct store *store, uint32_t collection, uint32_t 
 void store_probe(const struct store *store, const struct wire_probe_request *requests,
                  uint32_t count, struct wire_probe_response *ret_responses)
 {
-    KHO_ASSERT(count >= 1 && count <= STORE_GROUP);
+    KHO_ASSERT(count >= 1 && count <= STORE_LOOKUP_BATCH);
     for (uint32_t i = 0; i < count; i++)
         fake_probe(store, requests[i].collection, requests[i].partition, requests[i].hash,
                    &ret_responses[i]);
@@ -398,7 +398,7 @@ void store_kept_end(struct store *store, void *kept)
 }
 uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32_t count)
 {
-    KHO_ASSERT(count <= STORE_GROUP);
+    KHO_ASSERT(count <= STORE_LOOKUP_BATCH);
     uint32_t done = 0;
     for (uint32_t i = 0; i < count && !store->hold_reads; i++) {
         fake_read_fill(&reads[i]);
@@ -418,7 +418,7 @@ uint32_t store_reads_pending(const struct store *store)
 }
 void store_lookup(struct store *store, struct store_read *reads, uint32_t count)
 {
-    KHO_ASSERT(count <= STORE_GROUP);
+    KHO_ASSERT(count <= STORE_LOOKUP_BATCH);
     for (uint32_t i = 0; i < count; i++) {
         struct wire_list_entry entry;
         struct key_fingerprint fingerprint = key_fingerprint(reads[i].hash);

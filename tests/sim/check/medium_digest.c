@@ -309,7 +309,7 @@ static void shard_digests_check(struct workload *w, struct node *node, uint32_t 
         w->checked.digests += t->count != 0 || d->count != 0;
         uint32_t partition = (uint32_t)(i % w->cluster->options.partitions);
         uint64_t since = map_listed_since(map, partition, (uint32_t)self);
-        bool listed = map_is_listed(map, partition, map->width, (uint32_t)self);
+        bool listed = map_is_replica_in_any_placement(map, partition, map->width, (uint32_t)self);
         if (digest_equal(t, d))
             continue;
         /* Records of a former replica do not count. If the node has become a replica again, its

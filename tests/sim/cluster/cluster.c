@@ -304,7 +304,7 @@ static bool shard_is_replica(const struct node_shard *s)
     const struct map *map = shard_map(s->shard);
     int self = map != NULL ? map_node_by_incarnation(map, &s->node->incarnation) : -1;
     for (uint32_t p = s->number; self >= 0 && p < map->partitions; p += s->node->shard_count)
-        if (map_is_listed(map, p, map->width, (uint32_t)self))
+        if (map_is_replica_in_any_placement(map, p, map->width, (uint32_t)self))
             return true;
     return false;
 }

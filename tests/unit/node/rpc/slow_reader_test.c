@@ -71,7 +71,8 @@ static void test_unread_cached(void **state)
     }
     serving_step(s);
     /* Each frame may look up one more group of keys before the limit takes effect. */
-    assert_true(fake->reads_begun - before <= BUDGET / BYTES + STORE_GROUP * FRAMES * READERS);
+    assert_true(fake->reads_begun - before <=
+                BUDGET / BYTES + STORE_LOOKUP_BATCH * FRAMES * READERS);
     assert_int_equal(fake->pinned, 0);
     for (int round = 0; round < 2; round++)
         for (int32_t c = 1; c <= READERS; c++) {

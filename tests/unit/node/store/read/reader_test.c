@@ -144,8 +144,8 @@ static void neighbours(void **state)
     assert_int_equal(count_right(s, 0), READS);
     end_all(s);
     assert_int_equal(stat_of(s, STAT_disk_reads) - before, 1);
-    for (uint32_t i = 0; i < READS; i += STORE_GROUP) {
-        uint32_t count = (uint32_t)kho_min(STORE_GROUP, READS - i);
+    for (uint32_t i = 0; i < READS; i += STORE_LOOKUP_BATCH) {
+        uint32_t count = (uint32_t)kho_min(STORE_LOOKUP_BATCH, READS - i);
         for (uint32_t k = 0; k < count; k++)
             read_prepare(s, i + k);
         uint32_t done = store_read_cached(s->rig.store, &s->reads[i], count);
