@@ -259,8 +259,9 @@ static int init_identify(struct cluster_init *init, uint32_t index,
     address_format(n->address, n->port, &address);
     if (hello->epoch != 0 || !kho_id_is_zero(&hello->cluster)) {
         snprintf(init->message, sizeof init->message,
-                 "node %s (%s) already belongs to a cluster (map epoch %llu); to reuse it, create "
-                 "a new data directory with 'kho-node init'",
+                 "node %s (%s) already belongs to a cluster (map epoch %llu); if the creation of "
+                 "that cluster was interrupted, 'kho repair' completes it; to reuse the node, "
+                 "create a new data directory with 'kho-node init'",
                  n->name, address.text, (unsigned long long)hello->epoch);
         return -EEXIST;
     }

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <base/units.h>
+
 #include "client/cli/util/print.h"
 
 static void on_repair(struct kho *client, int status, const struct kho_repair_result *result,
@@ -151,5 +153,8 @@ bool parse_max_rate(const struct args *args, uint64_t *ret_bytes_per_second)
         *ret_bytes_per_second = KHO_RATE_UNLIMITED;
         return true;
     }
-    return args_size(args, "max-rate", ret_bytes_per_second);
+    if (text == NULL || units_parse_size(text, ret_bytes_per_second))
+        return true;
+    say("--max-rate takes a size such as 64K, 32M or 4G, or 'unlimited', not '%s'", text);
+    return false;
 }

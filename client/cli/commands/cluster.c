@@ -89,8 +89,9 @@ static int init_run(const struct args *args)
     if (rc == 0 && args_text(args, "etcd") != NULL)
         rc = move_authority_to_etcd(args, addresses, deadline_ms);
     if (rc == 0 && args_flag(args, "json"))
-        print_json_result(
-            json_pack("{s:s, s:s?}", "addresses", addresses, "map", kept ? map : NULL), false);
+        print_json_result(json_pack("{s:s, s:o}", "addresses", addresses, "map",
+                                    kept ? text_json(map, strlen(map)) : json_null()),
+                          false);
     else if (rc == 0)
         printf("cluster created%s%s\nexport KHO_CLUSTER=%s\n", kept ? "; its first map is in " : "",
                kept ? map : "", addresses);
@@ -173,6 +174,39 @@ static bool involves_etcd(const struct args *args, struct kho *client, const cha
                             strcmp(info.authority, node) == 0);
 }
 
+/* Checks that each name in --lost is in the map. Returns 0, or an exit code after printing an
+ * error. */
+static int check_lost_names(const struct args *args, struct kho *client)
+{
+    struct kho_map map;
+    const void *bytes;
+    size_t size;
+    const char *name = args_text(args, "lost");
+    if (name == NULL)
+        return 0;
+    int rc = kho_map_export(client, &bytes, &size);
+    if (rc == 0)
+        rc = kho_map_decode(bytes, size, &map);
+    if (rc != 0) {
+        say_error(rc, "%s", kho_strerror(rc));
+        return exit_of(rc);
+    }
+    for (name += strspn(name, ","); *name != '\0'; name += strspn(name, ",")) {
+        size_t len = strcspn(name, ",");
+        bool found = false;
+        for (uint32_t i = 0; i < map.node_count && !found; i++) {
+            struct kho_map_node node;
+            kho_map_node(&map, i, &node);
+            found = strlen(node.name) == len && memcmp(node.name, name, len) == 0;
+        }
+        if (!found)
+            return say_error(CLI_ENONODE, "--lost: the cluster has no node named '%.*s'", (int)len,
+                             name);
+        name += len;
+    }
+    return 0;
+}
+
 static int set_authority_run(const struct args *args)
 {
     bool to_etcd = strcmp(args->words[0], "etcd") == 0 && !args_flag(args, "node");
@@ -183,14 +217,17 @@ static int set_authority_run(const struct args *args)
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
-    if (!to_etcd && !involves_etcd(args, connection->client, node))
-        return node_hand_over_authority(args, connection);
-    if (args_flag(args, "lost"))
+    if (!to_etcd && !involves_etcd(args, connection->client, node)) {
+        code = check_lost_names(args, connection->client);
+        if (code == 0)
+            return node_hand_over_authority(args, connection);
+    } else if (args_flag(args, "lost")) {
         code = say_error(
             CLI_EUSAGE,
             "--lost applies only to a handover from one node to another, not to or from etcd");
-    else
+    } else {
         code = set_authority_with_etcd(args, connection, node);
+    }
     connection_close(connection);
     return code;
 }

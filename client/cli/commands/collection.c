@@ -113,7 +113,8 @@ static int rename_run(const struct args *args)
     if (renamed)
         say("collection '%s' does not exist, but '%s' does; assuming that it was already renamed",
             name, to);
-    if (renamed || (rc == 0 && strcmp(name, to) == 0)) {
+    bool unchanged = renamed || (rc == 0 && strcmp(name, to) == 0);
+    if (unchanged) {
         say_unchanged();
         rc = 0;
     }
@@ -128,7 +129,7 @@ static int rename_run(const struct args *args)
     else if (rc != 0)
         say_error(rc, "%s: %s", rc == KHO_ECOLLECTIONNAME ? to : name, kho_strerror(rc));
     else if (args_flag(args, "json"))
-        print_json_result(json_pack("{s:s}", "collection", to), false);
+        print_json_result(json_pack("{s:s, s:b}", "collection", to, "changed", !unchanged), false);
     return exit_of(rc);
 }
 

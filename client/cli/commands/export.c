@@ -416,7 +416,7 @@ const struct command command_export = {
                "FILE, but it may leave FILE.part.\n\n"
                "For a backup, use the format 'records' (.kho), which holds any key and value.",
     .examples = "kho export notes backup.kho\n"
-                "kho export people - --format jsonl | gzip > people.jsonl.gz",
+                "kho export people - --format csv | gzip > people.csv.gz",
     .options = export_options,
     .words_min = 1,
     .words_max = 2,

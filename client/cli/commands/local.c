@@ -59,6 +59,11 @@ static size_t all_of(const struct local *local, const struct local_node *ret_all
 
 /* --- Status ----------------------------------------------------------------------------------- */
 
+static json_t *path_json(const char *path)
+{
+    return text_json(path, strlen(path));
+}
+
 static void print_local_json(const struct local *local)
 {
     char path[PATH_MAX];
@@ -73,14 +78,15 @@ static void print_local_json(const struct local *local)
         json_object_set_new(one, "running", json_boolean(pid != 0));
         json_object_set_new(one, "pid", pid != 0 ? json_integer(pid) : json_null());
         json_object_set_new(one, "port", json_integer(node->port));
-        json_object_set_new(one, "data", json_string(local_path(local, node, "data", path)));
-        json_object_set_new(one, "log", json_string(local_path(local, node, "log", path)));
+        json_object_set_new(one, "data", path_json(local_path(local, node, "data", path)));
+        json_object_set_new(one, "log", path_json(local_path(local, node, "log", path)));
         json_array_append_new(list, one);
     }
     char addresses[32 * LOCAL_NODES_MAX];
     addresses_of(local, addresses, sizeof addresses);
-    print_json_result(json_pack("{s:s, s:s, s:s, s:o}", "dir", local->dir, "cluster", addresses,
-                                "map", local_path(local, NULL, "map", path), "nodes", list),
+    print_json_result(json_pack("{s:o, s:s, s:o, s:o}", "dir", path_json(local->dir), "cluster",
+                                addresses, "map", path_json(local_path(local, NULL, "map", path)),
+                                "nodes", list),
                       true);
 }
 

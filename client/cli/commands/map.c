@@ -225,7 +225,7 @@ static int save_map(const struct args *args, const char *copy, const void *bytes
     if (rc != 0)
         say_error(rc, "%s: %s", copy, kho_strerror(rc));
     else if (args_flag(args, "json"))
-        print_json_result(json_pack("{s:s}", "map", copy), false);
+        print_json_result(json_pack("{s:o}", "map", text_json(copy, strlen(copy))), false);
     else
         printf("map saved to %s\n", copy);
     return exit_of(rc);

@@ -1,6 +1,6 @@
 /* record.c: the commands `put`, `get`, `stat`, `del` and `append`.
  *
- * Each command makes one call and prints the results in its callback, because they are valid only
+ * Each command prints the results in the callback of its call, because they are valid only
  * there. For a write in doubt it prints the token and the command that retries the write. */
 #include <string.h>
 
@@ -23,6 +23,7 @@ struct request {
     size_t printed; /* the number of results printed so far */
     bool writes;
     bool several;    /* the command has more than one key */
+    bool text_key;   /* an argument in UUID form turned out to name a text key */
     bool makes_key;  /* an append without --key */
     uint64_t failed; /* the number of failed writes */
     bool done;
@@ -46,24 +47,14 @@ static void report_doubt(struct request *request, const struct kho_result *resul
         return;
     }
     if (!request->several) {
-        say("%s/%s: %s: run the same command with --token %s", request->collection, key,
-            kho_strerror(KHO_EINDOUBT), token);
+        say("%s/%s: %s: run the same command with %s--token %s", request->collection, key,
+            kho_strerror(KHO_EINDOUBT), request->text_key ? "--literal " : "", token);
         return;
     }
     key_word(result->key, result->key_len, &word, &escaped);
     say("%s/%s: %s: kho %s %s %s%s --token %s", request->collection, key,
         kho_strerror(KHO_EINDOUBT), request->args->command->words, request->collection, word.text,
         escaped ? " --escaped" : "", token);
-}
-
-/* Returns a hint if a key that was not found has the form of a UUID, and otherwise "". Such an
- * argument is read as 16 bytes, but the user may have meant the text. */
-static const char *literal_hint(const struct kho_result *result, const char *printed)
-{
-    uint8_t bytes[UUID_SIZE];
-    return result->status == KHO_ENOTFOUND && uuid_parse(printed, bytes)
-               ? "; if the key is this text rather than a 16-byte UUID, add --literal"
-               : "";
 }
 
 static void report_failure(struct request *request, const struct kho_result *result)
@@ -76,8 +67,7 @@ static void report_failure(struct request *request, const struct kho_result *res
     if (request->writes && result->outcome == KHO_IN_DOUBT && result->status != KHO_ESTALE)
         report_doubt(request, result);
     else
-        say("%s/%s: %s%s", request->collection, key, kho_strerror(result->status),
-            literal_hint(result, key));
+        say("%s/%s: %s", request->collection, key, kho_strerror(result->status));
 }
 
 static void records_cb(struct kho *client, const struct kho_result *results, size_t count,
@@ -131,15 +121,86 @@ static void print_stat(struct request *request, const struct kho_result *result)
     printf("hash:     %s\n", hash);
 }
 
-static int send_request(struct request *request, records_call call, const struct kho_item *items,
-                        size_t count)
+/* The lookup of the two keys that an argument in UUID form can name: its text and its 16 bytes. */
+struct key_lookup {
+    bool done;
+    bool text_exists;
+    int error;        /* 0, or why it is unknown whether the text key exists */
+    int bytes_status; /* the result for the 16-byte key */
+};
+
+static void key_lookup_cb(struct kho *client, const struct kho_result *results, size_t count,
+                          void *arg)
+{
+    struct key_lookup *lookup = arg;
+    (void)client;
+    for (size_t i = 0; i < count; i++) {
+        int status = results[i].status;
+        if (results[i].key_len == UUID_SIZE)
+            lookup->bytes_status = status;
+        else if (status == 0)
+            lookup->text_exists = true;
+        else if (status != KHO_ENOTFOUND)
+            lookup->error = status;
+    }
+    lookup->done = true;
+}
+
+/* If `argument` has the form of a UUID and a record has that text as its key, makes the text the
+ * key of `item`. Returns 0, or an exit code after printing an error. */
+static int resolve_key(struct connection *connection, struct request *request, const char *argument,
+                       struct kho_item *item)
+{
+    uint8_t bytes[UUID_SIZE];
+    if (args_flag(request->args, "literal") || args_flag(request->args, "escaped") ||
+        !uuid_parse(argument, bytes))
+        return 0;
+    const struct kho_item both[] = {{.key = argument, .key_len = strlen(argument)},
+                                    {.key = bytes, .key_len = sizeof bytes}};
+    struct key_lookup lookup = {0};
+    int rc = kho_stat(connection->client, request->collection, both, 2, connection->deadline_ms,
+                      key_lookup_cb, &lookup, NULL);
+    if (rc == 0) {
+        connection_wait(connection, &lookup.done);
+        rc = lookup.error;
+    }
+    if (rc == 0 && lookup.text_exists && lookup.bytes_status != KHO_ENOTFOUND)
+        rc = lookup.bytes_status;
+    if (rc != 0) {
+        say_error(rc, "%s/%s: %s", request->collection, argument, kho_strerror(rc));
+        return exit_of(rc);
+    }
+    if (!lookup.text_exists)
+        return 0;
+    if (lookup.bytes_status == 0)
+        return say_error(CLI_EUSAGE,
+                         "%s/%s names two records; add --literal for the one whose key is this "
+                         "text, or --escaped for the one whose key is the 16 bytes",
+                         request->collection, argument);
+    item->key = argument;
+    item->key_len = strlen(argument);
+    request->text_key = true;
+    return 0;
+}
+
+/* Makes the call and returns an exit code. `arguments` holds the argument from which the key of
+ * each item was read, or is NULL if the keys are final. */
+static int send_request(struct request *request, records_call call, kho_records_cb cb,
+                        const char *const *arguments, struct kho_item *items, size_t count)
 {
     int code;
     struct connection *connection = connection_open(request->args, &code);
     if (connection == NULL)
         return code;
+    for (size_t i = 0; arguments != NULL && i < count; i++) {
+        code = resolve_key(connection, request, arguments[i], &items[i]);
+        if (code != 0) {
+            connection_close(connection);
+            return code;
+        }
+    }
     int rc = call(connection->client, request->collection, items, count, connection->deadline_ms,
-                  records_cb, request, NULL);
+                  cb, request, NULL);
     if (rc == 0) {
         connection_wait(connection, &request->done);
     } else {
@@ -192,7 +253,7 @@ static int request_keys(const struct args *args, records_call call,
                               .writes = writes,
                               .several = count > 1};
     if (code == 0)
-        code = send_request(&request, call, items, count);
+        code = send_request(&request, call, records_cb, &args->words[1], items, count);
     for (size_t i = 0; i < taken; i++)
         input_fini(&keys[i]);
     free(keys);
@@ -219,7 +280,7 @@ static int put_run(const struct args *args)
         item.value_len = value.len;
         struct request request = {
             .args = args, .collection = args->words[0], .print = print_nothing, .writes = true};
-        code = send_request(&request, kho_put, &item, 1);
+        code = send_request(&request, kho_put, records_cb, &args->words[1], &item, 1);
         input_fini(&value);
     }
     input_fini(&key);
@@ -260,7 +321,7 @@ static int append_run(const struct args *args)
                               .print = print_key,
                               .writes = true,
                               .makes_key = given == NULL};
-    code = send_request(&request, kho_append, &item, 1);
+    code = send_request(&request, kho_append, records_cb, NULL, &item, 1);
     input_fini(&value);
     return code;
 }
@@ -323,19 +384,7 @@ static int get_run(const struct args *args)
         return code;
     struct request request = {.args = args, .collection = args->words[0]};
     struct kho_item item = {.key = key.bytes, .key_len = key.len};
-    struct connection *connection = connection_open(args, &code);
-    if (connection != NULL) {
-        int rc = kho_get(connection->client, request.collection, &item, 1, connection->deadline_ms,
-                         get_cb, &request, NULL);
-        if (rc == 0) {
-            connection_wait(connection, &request.done);
-            code = request.exit;
-        } else {
-            say_error(rc, "%s: %s", request.collection, kho_strerror(rc));
-            code = exit_of(rc);
-        }
-        connection_close(connection);
-    }
+    code = send_request(&request, kho_get, get_cb, &args->words[1], &item, 1);
     input_fini(&key);
     return code;
 }
@@ -354,8 +403,10 @@ static int get_run(const struct args *args)
     }
 #define KEY_RULE                                                                                   \
     "A KEY is the bytes of the argument, except that a UUID (8-4-4-4-12 hex digits) stands for "   \
-    "its 16 bytes. That is the form in which 'kho append' prints keys. If your keys are UUIDs "    \
-    "stored as text, add --literal."
+    "its 16 bytes. That is the form in which 'kho append' prints keys. But if a record has the "   \
+    "UUID's "                                                                                      \
+    "text as its key, the argument means that record. If both records exist, add --literal for "   \
+    "the text or --escaped for the 16 bytes. To create a text key, add --literal."
 
 static const struct option_spec key_options[] = {ESCAPED, LITERAL, {NULL, NULL, NULL}};
 static const struct option_spec write_options[] = {ESCAPED, LITERAL, TOKEN, {NULL, NULL, NULL}};

@@ -144,7 +144,7 @@ static void large_write(struct conn *conn, struct request *request)
     queue_remove(&request->link);
     KHO_ASSERT(request->offset == request->body_len && conn->value_bytes >= request->body_len);
     conn->value_bytes -= request->body_len;
-    conn->slow_ns = 0;
+    conn->rate_start_ns = 0;
     int32_t status = KHO_EEPOCHOLD;
     if (server_epoch(server) == request->epoch) {
         bool matches = value_check_end(large_check_of(request), &record);

@@ -128,7 +128,7 @@ for raw, printed in ((b"100%", b"100%25"), ("Hà Nội".encode(), "Hà Nội".en
     check(run(KHO, "--dir", cluster.dir, "get", "notes", os.fsdecode(raw)).out == b"odd",
           "the raw key %s" % raw)
 
-say("a UUID stands for 16 bytes, unless --literal is given")
+say("a UUID stands for 16 bytes, unless --literal is given or only the text key exists")
 check(str(uuid.UUID(key)) == key, "append prints its key as a UUID: %s" % key)
 check(cluster.kho("get", "notes", key).out == b"an event", "get accepts the UUID")
 escaped = "".join("%%%02X" % byte for byte in uuid.UUID(key).bytes)
@@ -137,10 +137,23 @@ check(cluster.kho("get", "notes", escaped, "--escaped").out == b"an event",
 UUID = "3f2b8c1e-9a47-0d65-b1c0-5e7a92d4f803"
 LOOKALIKE = UUID.replace("-", "%2D", 1)
 cluster.kho("put", "notes", UUID, "text", "--literal")
-check("add --literal" in cluster.kho("get", "notes", UUID, expect=1).text,
-      "the error for a missing UUID suggests --literal")
+check(cluster.kho("get", "notes", UUID).out == b"text", "get finds the text key")
+check(cluster.kho("stat", "notes", UUID, "--json").json()["key"] == LOOKALIKE,
+      "stat finds the text key")
+cluster.kho("put", "notes", UUID, "newer")
+check(cluster.kho("get", "notes", UUID, "--literal").out == b"newer", "put replaces the text key")
+cluster.kho("get", "notes", UUID, "--escaped", expect=1)
+cluster.kho("del", "notes", UUID)
+cluster.kho("get", "notes", UUID, "--literal", expect=1)
 cluster.kho("put", "notes", UUID, "bytes")
-for args, printed, value in (((UUID,), UUID, b"bytes"), ((UUID, "--escaped"), UUID, b"bytes"),
+cluster.kho("put", "notes", UUID, "text", "--literal")
+for command, *value in (("put", "v"), ("get",), ("stat",), ("del",)):
+    check(cluster.kho(command, "notes", UUID, *value, "--json", expect=2).json() ==
+          {"code": "EUSAGE",
+           "message": "notes/%s names two records; add --literal for the one whose key is this "
+                      "text, or --escaped for the one whose key is the 16 bytes" % UUID},
+          "%s refuses an ambiguous key" % command)
+for args, printed, value in (((UUID, "--escaped"), UUID, b"bytes"),
                              ((UUID.upper(),), UUID, b"bytes"),
                              ((UUID, "--literal"), LOOKALIKE, b"text"),
                              ((LOOKALIKE, "--escaped"), LOOKALIKE, b"text")):
@@ -154,6 +167,18 @@ cluster.kho("get", "notes", UUID, "--literal", expect=1)
 check(cluster.kho("get", "notes", UUID).out == b"bytes", "del --literal deletes only the text key")
 check("contradict" in cluster.kho("get", "notes", UUID, "--literal", "--escaped", expect=2).text,
       "--literal and --escaped cannot be combined")
+
+say("a path that is not UTF-8 is escaped in JSON")
+saved = cluster.kho("cluster", "map", "--export", path(os.fsdecode(b"\xff.map")), "--json").json()
+check(saved["code"] == "OK" and saved["map"].endswith("%FF.map"), "the saved map: %s" % saved)
+
+say("an unknown name in --lost changes nothing")
+before = cluster.kho("cluster", "map", "--json").json()
+check(cluster.kho("cluster", "set-authority", "b", "--force", "--lost", "a,typo", "--json",
+                  expect=7).json() ==
+      {"code": "ENONODE", "message": "--lost: the cluster has no node named 'typo'"},
+      "the unknown name is reported")
+check(cluster.kho("cluster", "map", "--json").json() == before, "the map is unchanged")
 
 say("exit codes for a missing record, collection or node")
 check("no record" in cluster.kho("get", "notes", "nope", expect=1).text,
