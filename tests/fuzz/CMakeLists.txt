@@ -33,7 +33,8 @@ foreach(line ${KHO_FUZZ_TARGETS})
     kho_cli_formats kho_bench_lib kho_node_driver PkgConfig::CMOCKA)
   list(APPEND KHO_FUZZ_PROGRAMS fuzz_${name})
 endforeach()
-target_sources(fuzz_words PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/util/args.c)
+target_sources(fuzz_words PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/util/args.c
+  ${PROJECT_SOURCE_DIR}/client/cli/util/help.c)
 # fuzz_recover reuses large allocations between starts of a store.
 target_link_options(fuzz_recover PRIVATE LINKER:--wrap=env_allocate LINKER:--wrap=env_release)
 add_custom_target(fuzzers DEPENDS ${KHO_FUZZ_PROGRAMS})

@@ -28,6 +28,23 @@ void say(const char *sentence, ...)
     g_said = true;
 }
 
+/* The option parser and its suggestions need these two functions of print.h as well. */
+void *must(void *memory)
+{
+    if (memory == NULL)
+        abort();
+    return memory;
+}
+
+void print_wrapped(FILE *file, size_t column, size_t indent, const char *format, ...)
+{
+    (void)file;
+    (void)column;
+    (void)indent;
+    (void)format;
+    abort(); /* Parsing never prints help. */
+}
+
 static void check_numbers(const struct args *args)
 {
     uint64_t number = 7, size = 0;
