@@ -118,7 +118,7 @@ static void signals_log(void)
             continue;
         signals_received[number] = 0;
         struct kho_signal_name name = kho_signal_name(number);
-        logger_write(LEVEL_WARNING, "signal_ignored", json_pack("{s:s}", "signal", name.text),
+        logger_event(LEVEL_WARNING, "signal_ignored", json_pack("{s:s}", "signal", name.text),
                      KHO_SIGNAL_IGNORED_FORMAT, name.text);
     }
 }
@@ -132,16 +132,16 @@ static void log_node_status(struct kho *client, const struct health_node *node)
     struct small_text time;
     json_t *facts = json_pack("{s:s}", "node", node->name);
     if (node->status == 0)
-        logger_write(LEVEL_INFO, "node_reachable", facts, "node %s is reachable again after %s",
+        logger_event(LEVEL_INFO, "node_reachable", facts, "node %s is reachable again after %s",
                      node->name, human_seconds((double)node->before_ms / 1000, &time));
     else if (health_is_unreachable(node->status) && peer != NULL)
-        logger_write(LEVEL_WARNING, "node_unreachable", facts, "node %s is unreachable at %s: %s",
+        logger_event(LEVEL_WARNING, "node_unreachable", facts, "node %s is unreachable at %s: %s",
                      node->name, peer->address, peers_cause(peer->cause));
     else if (health_is_unreachable(node->status))
-        logger_write(LEVEL_WARNING, "node_unreachable", facts, "node %s is unreachable",
+        logger_event(LEVEL_WARNING, "node_unreachable", facts, "node %s is unreachable",
                      node->name);
     else
-        logger_write(LEVEL_WARNING, "node_refused", facts, "node %s: %s", node->name,
+        logger_event(LEVEL_WARNING, "node_refused", facts, "node %s: %s", node->name,
                      kho_strerror(node->status));
     free(peers.errors);
 }
@@ -157,10 +157,10 @@ static void log_conditions(const struct health_node *node, const struct kho_node
         json_t *facts = json_pack("{s:s, s:s}", "node", node->name, "condition", code);
         node_condition_text(status, &node_conditions[i], text);
         if ((node->started >> i & 1) != 0)
-            logger_write(LEVEL_WARNING, "condition_started", facts, "node %s: %s", node->name,
+            logger_event(LEVEL_WARNING, "condition_started", facts, "node %s: %s", node->name,
                          text);
         else
-            logger_write(LEVEL_INFO, "condition_ended", facts,
+            logger_event(LEVEL_INFO, "condition_ended", facts,
                          "node %s: the condition %s has ended", node->name, code);
     }
 }
@@ -210,12 +210,12 @@ static void take_role(struct repaird *repaird, enum role role, const char *holde
     if (role == before)
         return;
     if (role == ROLE_PASSIVE) {
-        logger_write(LEVEL_INFO, "standing_by", json_pack("{s:s}", "holder", holder),
+        logger_event(LEVEL_INFO, "standing_by", json_pack("{s:s}", "holder", holder),
                      "standing by: %s holds the repair lease", holder);
         cancel(repaird);
         consider(repaird);
     } else if (before == ROLE_PASSIVE) {
-        logger_write(LEVEL_INFO, "taking_over", NULL, "taking over as the active repair daemon");
+        logger_event(LEVEL_INFO, "taking_over", NULL, "taking over as the active repair daemon");
         for (size_t i = 0; i < repaird->health.count; i++) {
             if (repaird->health.nodes[i].status != 0)
                 log_node_status(repaird->connection->client, &repaird->health.nodes[i]);
@@ -280,7 +280,7 @@ static void log_repair_start(const struct kho_repair_result *r)
     if (r->markers_found > 0)
         snprintf(damaged, sizeof damaged, ", %s have damage markers",
                  human_count(r->markers_found, &markers));
-    logger_write(LEVEL_INFO, "repair_started",
+    logger_event(LEVEL_INFO, "repair_started",
                  json_pack("{s:I, s:I, s:I}", "partitions_differing",
                            (json_int_t)r->partitions_differing, "damage_markers",
                            (json_int_t)r->markers_found, "partitions_rebalancing",
@@ -298,7 +298,7 @@ static void log_repair_end(const struct kho_repair_result *r, int status, uint64
         snprintf(repaired, sizeof repaired, ", %s damage markers cleared",
                  human_count(r->markers_cleared, &closed));
     bool good = status == 0 || status == KHO_EUNAVAILABLE || status == KHO_ECANCELED;
-    logger_write(good ? LEVEL_INFO : LEVEL_ERROR, "repair_ended",
+    logger_event(good ? LEVEL_INFO : LEVEL_ERROR, "repair_ended",
                  json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:f}", "code", code_of(status),
                            "records_copied", (json_int_t)r->records_copied, "bytes_copied",
                            (json_int_t)r->bytes_copied, "records_lost", (json_int_t)r->records_lost,
@@ -352,24 +352,24 @@ static void log_replacement(const struct repaird *repaird, const char *name, con
                               "replacement", by, "records_copied", (json_int_t)rebalance->copied,
                               "bytes_copied", (json_int_t)rebalance->copied_bytes);
     if (status == 0)
-        logger_write(
+        logger_event(
             LEVEL_INFO, "auto_replace_ended", facts,
             "node %s removed from the map: its replicas moved to %s; %s records (%s) copied", name,
             by[0] != '\0' ? by : "the other nodes", human_count(rebalance->copied, &records),
             human_bytes(rebalance->copied_bytes, &bytes));
     else if (status == KHO_ENOTAUTHORITY)
-        logger_write(LEVEL_ERROR, "auto_replace_ended", facts,
+        logger_event(LEVEL_ERROR, "auto_replace_ended", facts,
                      "cannot replace node %s, because it is the map authority; if it is "
                      "permanently lost, see 'kho help cluster set-authority'",
                      name);
     else if (status == -EINVAL)
-        logger_write(
+        logger_event(
             LEVEL_ERROR, "auto_replace_ended", facts,
             "cannot replace node %s: too few nodes would remain; start a new node and list it "
             "with --standby",
             name);
     else
-        logger_write(LEVEL_ERROR, "auto_replace_ended", facts, "cannot replace node %s yet: %s",
+        logger_event(LEVEL_ERROR, "auto_replace_ended", facts, "cannot replace node %s yet: %s",
                      name, kho_strerror(status));
 }
 
@@ -380,7 +380,7 @@ static void replace_lost(struct repaird *repaird, const struct health_node *node
     snprintf(name, sizeof name, "%s", node->name); /* the next status update frees `node` */
     int before = node->replace_status;
     if (before == 0)
-        logger_write(LEVEL_WARNING, "auto_replace_started", json_pack("{s:s}", "node", name),
+        logger_event(LEVEL_WARNING, "auto_replace_started", json_pack("{s:s}", "node", name),
                      "node %s has been unreachable for %s; replacing it", name,
                      human_seconds((double)(now_ms(repaird) - node->lost_ms) / 1000, &time));
     repaird->rebalance = (struct rebalance){.connection = repaird->connection,
@@ -412,7 +412,7 @@ static struct connection *repaird_connect(const struct args *args, int *ret_exit
         if (connection != NULL || status == -EPERM || exit_of(status) == EXIT_USAGE)
             break;
         if (status != logged)
-            logger_write(LEVEL_WARNING, "no_cluster", NULL,
+            logger_event(LEVEL_WARNING, "no_cluster", NULL,
                          "cannot get the cluster map from %s: %s; retrying", addresses,
                          kho_strerror(status));
         logged = status;
@@ -448,7 +448,7 @@ static void begin(struct repaird *repaird)
         return;
     char id[33];
     hex_encode(info.cluster, sizeof info.cluster, id);
-    logger_write(LEVEL_INFO, "watching",
+    logger_event(LEVEL_INFO, "watching",
                  json_pack("{s:s, s:I}", "cluster", id, "nodes", (json_int_t)info.node_count),
                  "watching cluster %s of %zu nodes, every %s", id, info.node_count,
                  human_seconds(repaird->schedule.interval_ms / 1000.0, &time));
@@ -470,12 +470,12 @@ static bool check_standbys(const char *standbys)
         struct connection *connection =
             connection_open_at(NULL, standby, NULL, STANDBY_TIMEOUT_MS, &status);
         if (connection != NULL)
-            logger_write(
+            logger_event(
                 LEVEL_WARNING, "standby_in_use", json_pack("{s:s}", "standby", standby),
                 "standby node %s already belongs to a cluster, so it cannot replace a lost node",
                 standby);
         else if (status != KHO_ENOMAP) /* a standby is expected to have no map */
-            logger_write(LEVEL_WARNING, "standby_unreachable",
+            logger_event(LEVEL_WARNING, "standby_unreachable",
                          json_pack("{s:s}", "standby", standby),
                          "standby node %s is unreachable: %s", standby, kho_strerror(status));
         connection_close(connection);
@@ -522,7 +522,7 @@ int repaird_run(const struct args *args)
     }
     if (!check_replace_delay(&repaird))
         return EXIT_USAGE;
-    logger_open(args_flag(args, "json"));
+    logger_start(args_flag(args, "json"));
     signals_ignore();
     if (args_text(args, "standby") != NULL && !check_standbys(args_text(args, "standby")))
         return EXIT_USAGE;
@@ -540,7 +540,7 @@ int repaird_run(const struct args *args)
             repair(&repaird);
     }
     release_lease(&repaird);
-    logger_write(LEVEL_INFO, "stopped", NULL, "stopped");
+    logger_event(LEVEL_INFO, "stopped", NULL, "stopped");
     uv_close((uv_handle_t *)&repaird.tick, NULL);
     uv_close((uv_handle_t *)&repaird.term, NULL);
     uv_close((uv_handle_t *)&repaird.interrupt, NULL);

@@ -20,7 +20,7 @@ enum { MESSAGE_MAX = 800 };
 
 static bool in_json, in_journal;
 
-void logger_open(bool json)
+void logger_start(bool json)
 {
     const char *stream = getenv("JOURNAL_STREAM");
     struct stat st;
@@ -44,7 +44,7 @@ static void time_text(char *to, size_t size)
     snprintf(to + len, size - len, ".%03dZ", (int)(now.tv_nsec / 1000000));
 }
 
-void logger_write(enum log_level level, const char *event, json_t *facts, const char *format, ...)
+void logger_event(enum log_level level, const char *event, json_t *facts, const char *format, ...)
 {
     static const char *const levels[] = {
         [LEVEL_INFO] = "info", [LEVEL_WARNING] = "warning", [LEVEL_ERROR] = "error"};

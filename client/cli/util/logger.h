@@ -10,10 +10,10 @@
 enum log_level { LEVEL_INFO, LEVEL_WARNING, LEVEL_ERROR };
 
 /* Selects the format of all later events. */
-void logger_open(bool json);
+void logger_start(bool json);
 /* Logs an event. `event` is its stable name for programs. `facts` holds further members of the JSON
  * object, and this function takes ownership of it; NULL is allowed. */
-void logger_write(enum log_level level, const char *event, json_t *facts, const char *format, ...)
+void logger_event(enum log_level level, const char *event, json_t *facts, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 
 #endif
