@@ -71,7 +71,8 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
             continue;
         responded++;
         disk += (double)connection_stat(&nodes[i], "disk_free");
-        /* An estimate: the cache takes an eighth of the limit, and the buffers a fixed amount. */
+        /* Estimate the free index memory: the cache takes an eighth of the node's memory limit, the
+         * buffers take a fixed amount, and the index may use the rest. */
         index += (double)connection_stat(&nodes[i], "memory_max") * 7 / 8 - BUFFER_BYTES -
                  (double)connection_stat(&nodes[i], "index_bytes");
     }
@@ -170,7 +171,8 @@ static int create_all(struct collections *collections, struct connection *connec
     while (!collections->existing && collections->created < collections->count) {
         const char *name = collections->names[collections->created];
         int error = connection_create_collection(connection, name);
-        /* After any other error, the change may have been committed nevertheless. */
+        /* Unless the name was already in use, the collection may exist even if the call failed.
+         * Count it as created, so that the cleanup drops it. */
         if (error != KHO_ECOLLECTIONEXISTS)
             collections->created++;
         if (error != 0)

@@ -13,7 +13,8 @@
 #define COLLECTIONS_PREFIX   "bench."
 #define COLLECTIONS_CHECK_MS 3000u
 
-/* What a cluster has free. A node that does not respond counts as the mean of the others. */
+/* The free disk space and free index memory of a whole cluster. A node that does not respond counts
+ * as the mean of the others. */
 struct capacity {
     double disk_bytes, index_bytes;
 };
@@ -22,9 +23,11 @@ struct collections {
     const char *seeds;        /* the cluster's addresses; borrowed */
     const char *const *names; /* borrowed; each starts with COLLECTIONS_PREFIX */
     size_t count;
-    bool existing; /* An earlier run has put `records` into the only collection, which is not
-                      dropped. */
-    /* What one replica of the run's records will need, or 0 if that is not known in advance. */
+    /* Set for --loaded. There is then only one collection, into which an earlier run has put
+     * `records` records. It is neither created nor dropped. */
+    bool existing;
+    /* The number of records that the run writes and their total size, before replication. Both are
+     * 0 if they are not known in advance. */
     uint64_t records, bytes;
 
     size_t created;          /* The first `created` names belong to this run. Starts at 0. */

@@ -24,9 +24,10 @@ int connection_open(struct connection *connection, const char *seeds, bool plain
  * zeroed struct is allowed. */
 void connection_close(struct connection *connection);
 
-/* To wait for a call, pass connection_done() and the connection as its callback and argument. Then
- * pass the call's return value to connection_wait(), which returns that error, or else the status
- * given to the callback. */
+/* To wait for a library call, give it connection_done() as its callback and the connection as the
+ * callback's argument. Then pass the call's return value to connection_wait() as `error`. If that
+ * is not 0, connection_wait() returns it at once. Otherwise it waits for the callback and returns
+ * the call's status. */
 void connection_done(struct kho *client, int status, void *connection);
 int connection_wait(struct connection *connection, int error);
 

@@ -30,9 +30,9 @@ struct local_cluster {
  * running. */
 int local_cluster_up(struct local_cluster *local, const char *parent, unsigned nodes,
                      unsigned shards, const char *memory);
-/* Computes a memory limit that fits the index of `records` records and a cache of up to
- * `cached_bytes`. Formats it for local_cluster_up() into `to`, which has at least 32 bytes, and
- * returns `to`. */
+/* Computes a node's memory limit that fits the index of `records` records and a cache of
+ * `cached_bytes`, up to a maximum. Formats it for local_cluster_up() into `to`, which has at least
+ * 32 bytes, and returns `to`. */
 char *local_cluster_memory(char *to, uint64_t records, uint64_t cached_bytes);
 /* Returns the total CPU time and resident memory of the nodes. */
 struct process_usage local_cluster_usage(const struct local_cluster *local);

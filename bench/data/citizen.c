@@ -101,8 +101,8 @@ static uint32_t permute_bits(uint32_t x, unsigned n, uint64_t key)
     return x;
 }
 
-/* A keyed permutation of [0, bound), where bound is above 2^n / 2. A result outside the range is
- * permuted again. */
+/* A keyed permutation of [0, bound). It applies the n-bit permutation repeatedly until the result
+ * is below `bound`. `bound` must be above half of 2^n, so that few repetitions are needed. */
 static uint32_t permute(uint32_t x, uint32_t bound, unsigned n, uint64_t key)
 {
     do

@@ -29,7 +29,8 @@ struct census {
     uint64_t seed;
     uint64_t citizens, eids, activations_1, activations_2, updates;
     /* Citizen numbers are grouped into cohorts, one per province, sex and year of birth. A cohort's
-     * size is proportional to its weight. */
+     * size is proportional to its share of the population. A position is an index into the sequence
+     * of all possible numbers, which is laid out cohort by cohort. */
     uint32_t cohort_count;
     uint32_t *cohort_base;  /* first position of each cohort; cohort_count + 1 entries */
     uint16_t *cohort_guide; /* cohort of every 4,096th position, to narrow a search */

@@ -15,7 +15,7 @@ enum {
     NUMBER_DIGITS = 12,
     REVISION_AT = 25,
     REVISION_DIGITS = 8,
-    REVISION_DISTANCE = 7919 /* slices between two revisions of a record */
+    REVISION_DISTANCE = 7919 /* how many slices apart two consecutive revisions are */
 };
 #define CENSUS_SCALE 0.01 /* 60,188 citizens, which is more than the text needs */
 

@@ -47,8 +47,9 @@ static int testbed_open(struct testbed *testbed, struct engine *engine)
     return 0;
 }
 
-/* Like the log's segments, the files of all rounds are kept until the end. Otherwise a new file
- * could reuse disk blocks that were just written. */
+/* Writes the path of the new baseline file `number` into `to`. Like the log's segments, the files
+ * of all rounds are kept until the end. Otherwise a new file could reuse disk blocks that were just
+ * written. */
 static void new_file_path(const struct testbed *testbed, uint64_t number, char *to)
 {
     char name[32];
@@ -75,9 +76,10 @@ static double records_per_commit(const struct writer_figures *writer)
     return (double)writer->records / (double)kho_max(writer->commits, 1);
 }
 
-/* Measures the baseline of a round that had `in_flight` records in flight: synced writes with the
- * size and concurrency of the engine's commits. With `once`, no part of the file is written
- * twice. */
+/* Measures the baseline for one round of the engine, on the baseline file `at`. It makes synced
+ * writes with the size and concurrency of the engine's commits, which it derives from the round's
+ * figures `writer` and from the `in_flight` records that the round kept in flight. With `once`, no
+ * part of the file is written twice. */
 static int commits_baseline(const struct testbed *testbed, struct baseline *at,
                             const struct writer_figures *writer, uint32_t in_flight, bool once,
                             struct baseline_figures *ret_baseline)
@@ -96,8 +98,9 @@ static int commits_baseline(const struct testbed *testbed, struct baseline *at,
 
 /* --- Incompressible values -------------------------------------------------------------------- */
 
-/* The rows for one value size. One baseline rewrites an existing file, and the other writes new
- * files. With `overwrite`, each round writes the same keys, so the log reuses its segment files. */
+/* The two rows for one value size. The baseline of `old_files` rewrites an existing file, and that
+ * of `new_files` writes a new file in each round. With `overwrite`, each round writes the same
+ * keys, so the log reuses its segment files. */
 struct values {
     bool overwrite;
     struct engine_row old_files, new_files;
@@ -174,7 +177,9 @@ static int values_run(struct engine *engine, struct testbed *testbed, struct rec
     return error;
 }
 
-/* Measures one value size. If `new_name` is NULL, each round overwrites the same keys. */
+/* Measures one value size. `name` is the row whose baseline rewrites a file, and `new_name` is the
+ * row whose baseline writes new files. If `new_name` is NULL, there is only the first row, and each
+ * round overwrites the same keys. */
 static int values_rows(struct engine *engine, const char *name, const char *new_name,
                        uint32_t value_bytes)
 {
@@ -228,7 +233,8 @@ static int values_all(struct engine *engine)
 
 /* --- Citizens --------------------------------------------------------------------------------- */
 
-/* The rows for one queue depth. `core` has an empty name if it is not measured at that depth. */
+/* The rows for one queue depth. `rate` is the throughput, or the latency at depth 1. `core` is the
+ * throughput per CPU second; its name is empty if it is not measured at that depth. */
 struct citizens {
     uint32_t depth;
     struct engine_row rate, core;
@@ -298,8 +304,8 @@ static int citizens_rows(struct engine *engine, struct citizens *c)
 {
     static struct testbed testbed;
     struct record_set record_set;
-    /* This rate should exceed what the machine can do. Otherwise the round ends early, when its
-     * records run out. */
+    /* `rate_max` determines how many records are generated per round, so it should exceed what the
+     * machine can write per second. Otherwise the round ends early, when its records run out. */
     double rate_max = c->depth == 1 ? 5e4 : 1e6;
     uint64_t capacity = kho_max((uint64_t)(rate_max * engine->options->seconds), CITIZENS_MIN);
     if (!engine_options_want(engine->options, c->rate.name) &&

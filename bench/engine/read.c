@@ -73,8 +73,9 @@ static bool cold_begin(struct reads *reads, struct store_read *read)
     return false;
 }
 
-/* Starts reads in a slot until one stays in flight. The attempts are limited because every read may
- * be a cache hit. */
+/* Starts reads in a slot until one misses the cache and stays in flight. Does nothing if `open` is
+ * false, which means that the round is over. The attempts are limited because every read may be a
+ * cache hit. */
 static void cold_refill(struct reads *reads, struct store_read *slot, bool open)
 {
     for (uint32_t i = 0; open && i < STEP_READS; i++)
@@ -145,8 +146,8 @@ static void response_copy(struct reads *reads, const struct record *record)
     reads->response_len += record_encode(record, reads->response + reads->response_len);
 }
 
-/* Reads a group of random hot records. Returns false if one missed the cache and is still in
- * flight. */
+/* Reads GROUP records, chosen at random from the first `hot` records. Returns false if one missed
+ * the cache and is still in flight. */
 static bool hot_group(struct reads *reads, uint64_t hot)
 {
     const struct stored *stored = reads->stored;

@@ -113,8 +113,9 @@ static void on_list_response(void *owner, const struct wire_header *header, cons
         list_send(requests, header->request);
 }
 
-/* Restarts the finished ranges, or all of them. The others continue from the previous round,
- * because what that round read is now cached. */
+/* Prepares the listings of the partition ranges for a round. A range restarts from its beginning if
+ * it has finished or if `all` is set. Any other range continues where the previous round stopped,
+ * because a restart would read data that is now cached. */
 static void ranges_begin(struct requests *requests, bool all)
 {
     uint32_t each = NODE_PARTITIONS / REQUESTS;

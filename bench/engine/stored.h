@@ -1,5 +1,5 @@
-/* stored.h: the data set for the rows that measure stored data. It holds citizens 0 to `records` -
- * 1, in a data directory that was not shut down cleanly. */
+/* stored.h: the data set for the rows that measure stored data. It holds the first `records`
+ * citizens, in a data directory that was not shut down cleanly. */
 #ifndef KHO_BENCH_ENGINE_STORED_H
 #define KHO_BENCH_ENGINE_STORED_H
 

@@ -14,10 +14,12 @@
 /* The measurements of one client. The struct has no pointers, so it can be in shared memory. */
 struct load_figures {
     struct {
-        /* Completed in the window; `bytes` counts keys and values. */
+        /* Totals of the calls that completed in the measurement window. `bytes` counts keys and
+         * values. */
         uint64_t calls, records, bytes;
-        /* Latencies in ns of the calls that completed in the window. An open loop instead counts
-         * all calls that were scheduled in the window, from their scheduled start. */
+        /* Latencies in ns. A closed loop records the calls that completed in the window. An open
+         * loop records the calls that were scheduled to start in the window, and measures from that
+         * scheduled start. */
         struct histogram latency;
     } ops[OPS];
     /* In an open loop, `delayed` counts how often a due call had to wait for a free slot.

@@ -146,8 +146,9 @@ static void sleep_until(uint64_t at_ns)
         continue;
 }
 
-/* Waits like sleep_until(). On a running cluster it ends early, with a failure, if the load takes
- * too much of the cluster's capacity. No check starts so late that it would delay the end. */
+/* Waits like sleep_until(). With --cluster, it also checks periodically how much of the cluster's
+ * free capacity the load has used, and ends early with a failure if that is too much. No check
+ * starts so late that it could run past `at_ns`. */
 static void wait_guarded(struct bench *b, uint64_t at_ns)
 {
     const uint64_t interval_ns = (uint64_t)COLLECTIONS_CHECK_MS * 1000000;

@@ -27,7 +27,8 @@ static const char *const pick_names[KEY_CHOICE_KINDS] = {
     [KEY_CHOICE_LATEST] = "latest",
 };
 
-/* Parses "300" or "100..4K" into value_min and value_max. Its member is the whole struct. */
+/* Parses "300" or "100..4K" into value_min and value_max. The option's offset is 0, so
+ * `ret_options` points to the whole struct instead of one member. */
 static bool parse_value_sizes(const char *text, void *ret_options)
 {
     struct load_options *o = ret_options;

@@ -112,8 +112,8 @@ static uint32_t oldest_of(const struct workload *w, uint64_t number)
                : 0;
 }
 
-/* Returns the next revision of a record. Revisions of different clients differ modulo the number of
- * clients. */
+/* Returns the next revision of a record. Each client uses its own remainder modulo the number of
+ * clients, so two clients never write the same revision. */
 static uint32_t revision_next(struct workload *w, uint64_t number)
 {
     w->sent[number] += 1;
@@ -174,7 +174,8 @@ static enum work_op op_mixed(struct workload *w)
     at -= mix->scan;
     if (at < mix->modify)
         return OP_MODIFY;
-    /* If the oldest incomplete insert is too far behind, new inserts are replaced by reads. */
+    /* If too many inserts have started since the oldest incomplete one, the ring `insert_ended`
+     * could overflow, so read instead. */
     return w->next - w->inserted < WORK_INSERTS / 2 ? OP_INSERT : OP_READ;
 }
 

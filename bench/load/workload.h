@@ -45,7 +45,8 @@ struct work {
     bool writing;      /* OP_MODIFY has reached its write */
     size_t count;      /* number of records; for OP_SCAN, the page limit */
     uint64_t *numbers; /* record numbers; the caller allocates one batch */
-    /* Revision to write, or oldest valid revision of a read; allocated like `numbers`. */
+    /* Per record: the revision to write or, for a read, the oldest revision that it may return. The
+     * caller allocates it like `numbers`. */
     uint32_t *revisions;
     struct kho_cursor from; /* where an OP_SCAN starts */
 };
@@ -61,7 +62,7 @@ enum {
     WORK_KEEPS = 10000,   /* latest acknowledged writes kept for the read-back */
     WORK_CURSORS = 1000,  /* saved start positions for scans */
     WORK_SCAN_MAX = 100,  /* maximum records per scan */
-    WORK_INSERTS = 65536, /* size of the window that starts at the oldest incomplete insert */
+    WORK_INSERTS = 65536, /* entries in the ring `insert_ended` */
 };
 
 struct workload {
@@ -74,9 +75,9 @@ struct workload {
     struct key_choice pick; /* chooses among the existing records */
     uint64_t inserted;      /* this client's inserts below this index are all acknowledged */
     bool *insert_ended;     /* ring of completion flags, starting at `inserted` */
-    /* If the workload overwrites records, these hold the last revision sent and acknowledged per
-     * record. A client knows only its own writes, so it checks the revision of a read only if it is
-     * the record's sole writer. */
+    /* Per record, the last revision that this client has sent and the last that was acknowledged.
+     * Both are NULL unless the workload overwrites records. A client knows only its own writes, so
+     * it checks the revision of a read only if it is the record's sole writer. */
     uint32_t *sent, *acknowledged;
     struct kho_cursor *cursors;
     size_t cursor_count;
@@ -104,7 +105,8 @@ size_t workload_make(const struct workload *w, const struct work *work, struct k
                      char *bytes);
 enum work_verdict workload_check(struct workload *w, const struct work *work, size_t i,
                                  const struct kho_result *result);
-/* These functions check one record of a scan, and record the end of a page. */
+/* workload_check_scanned() checks one record that a scan has returned. workload_note_page() is
+ * called at the end of each page; in PHASE_LIST it saves the cursor `next`. */
 enum work_verdict workload_check_scanned(struct workload *w, const struct kho_result *result);
 void workload_note_page(struct workload *w, const struct kho_cursor *next, bool done);
 /* Call this after checking all results of a call. If the call was the read of a read-modify-write,

@@ -32,7 +32,8 @@ void *peer_alloc(const struct peer *peer, size_t count, size_t size)
 
 /* --- Options ---------------------------------------------------------------------------------- */
 
-/* Parses a comma-separated list of process IDs. Its member is the whole struct. */
+/* Parses a comma-separated list of process IDs. The option's offset is 0, so `ret_peer` points to
+ * the whole struct instead of one member. */
 static bool parse_servers(const char *text, void *ret_peer)
 {
     struct peer *peer = ret_peer;
@@ -84,8 +85,9 @@ void peer_init(struct peer *peer, const char *name, int argc, char **argv)
 
 /* --- The window ------------------------------------------------------------------------------- */
 
-/* Adds the CPU time used so far to the totals, or subtracts it if `sign` is -1. Also samples the
- * resident memory. */
+/* Adds the CPU time used so far to the totals, multiplied by `sign`. A call with -1 at the start of
+ * the window and one with 1 at its end leave the time used in between. Also samples the resident
+ * memory. */
 static void sample(struct peer *peer, double sign)
 {
     struct process_usage usage;

@@ -344,7 +344,8 @@ void shard_rig_crash(struct shard_rig *node)
 {
     while (queue_pop(&node->sockets) != NULL)
         node->in_flight--;
-    /* The kernel may still write into the ops' buffers. */
+    /* Wait for the ops in flight before freeing anything, because the kernel may still write into
+     * their buffers. */
     for (;;) {
         while (queue_pop(&node->done) != NULL)
             node->in_flight--;

@@ -50,8 +50,8 @@ int shard_rig_close(struct shard_rig *node);
 void shard_rig_crash(struct shard_rig *node);
 
 void shard_rig_step_begin(struct shard_rig *node);
-/* With `wait`, blocks until an op completes or a deadline passes, provided that an op is in
- * flight. */
+/* Ends a step and submits the queued ops. If `wait` is set and an op is in flight, it then blocks
+ * until an op completes or a deadline passes. */
 int shard_rig_step_end(struct shard_rig *node, bool wait);
 /* Completes an op from `sockets`. The shard receives it in the next step. */
 static inline void shard_rig_socket_done(struct shard_rig *node, struct op *op, int32_t result)

@@ -22,7 +22,8 @@ struct writer {
     const struct record_set *record_set;
     size_t next;
     uint32_t depth;
-    uint64_t taken, durable_count; /* numbers of records; the difference is in flight */
+    /* Records given to the store, and how many of those are durable. The rest are in flight. */
+    uint64_t taken, durable_count;
     struct flight flights[WRITER_DEPTH_MAX];
     struct histogram latency;
     uint64_t value_bytes;
@@ -40,8 +41,9 @@ static void durable_record(struct writer *writer)
     }
 }
 
-/* Returns the number of records in the next group and stores their size. A group is smaller if its
- * records are large. */
+/* Chooses the next group, which is a run of records whose index lookups are prefetched together.
+ * Returns the number of records, and stores their total size in `*ret_bytes`. A group has fewer
+ * records if they are large. */
 static uint32_t group_choose(const struct writer *writer, uint64_t *ret_bytes)
 {
     uint64_t most = kho_min(GROUP, writer->depth - (writer->taken - writer->durable_count));

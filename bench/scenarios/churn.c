@@ -339,10 +339,11 @@ static int outage(struct churn *c)
     if (before < 0 || after < 0)
         rc = -1;
     churn_load_phase(&c->load, IDLE);
-    /* Each of the four nodes holds three quarters of the records, which all have the same size. To
-     * catch up, the node received records from the repair and from clients that had retained them.
-     * Their number is all that it wrote since the outage began, minus the new writes after its
-     * return. */
+    /* Estimate how many records the node received to catch up, from the repair and from clients
+     * that had retained writes for it. That is everything it wrote since the outage began, minus
+     * its share of the new writes after its return. Its share is three quarters, because four nodes
+     * remain and each record has three replicas. All records have the same size, so their counts
+     * can stand for bytes. */
     const double fraction = (double)REPLICAS / (NODES - 1);
     churn_load_figures(&c->load, REPAIR, figures);
     double sent = after - before - (double)figures->writes * fraction;

@@ -225,7 +225,8 @@ static bool take_equal(struct hanoi *h, const struct kho_result *result, size_t 
     return false;
 }
 
-/* The record's hash can stand for its value, because the library has verified it. */
+/* Adds a record to the tally. The checksum uses the record's content hash instead of its value,
+ * because the library has verified that they match. */
 static void tally_add(struct tally *tally, const struct kho_result *result)
 {
     tally->records++;

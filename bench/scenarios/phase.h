@@ -34,7 +34,7 @@ struct phase_figures {
     uint64_t records, failed, bytes;
     int call_error;                        /* the error that stopped further calls, or 0 */
     double seconds, cpu_nodes, cpu_client; /* in seconds; the caller sets the CPU times */
-    struct histogram latency;              /* nanoseconds of each record's call */
+    struct histogram latency;              /* call latencies in ns, counted once per record */
 };
 
 /* Runs `plan` on the client's loop until all calls have completed. It stops early if `*interrupted`

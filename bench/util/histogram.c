@@ -85,7 +85,8 @@ static double deviation(const struct histogram *h)
     return sqrt(sum / (double)h->count);
 }
 
-/* The output has five lines for each halving of the distance to 100 %. */
+/* As in HdrHistogram, the lines get denser towards the tail: five lines cover 0 to 50 %, five more
+ * cover 50 to 75 %, and so on. */
 int histogram_write(const struct histogram *h, double unit, FILE *file)
 {
     enum { STEPS = 5 };

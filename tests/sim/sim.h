@@ -129,8 +129,9 @@ struct sim {
 
 void sim_init(struct sim *sim, uint64_t seed, bool story);
 void sim_fini(struct sim *sim);
-/* Schedules `call` after `delay_ns`. `owner` and `arg` must still be valid then, or `arg` must let
- * the callback detect that the event is stale. */
+/* These schedule `call`, after `delay_ns` or at the time `at_ns`. An event cannot be cancelled.
+ * `owner` and `arg` must therefore still be valid when it runs, or `arg` must let the callback
+ * detect that the event is stale. */
 void sim_after(struct sim *sim, uint64_t delay_ns, sim_call call, void *owner, uint64_t arg);
 void sim_at(struct sim *sim, uint64_t at_ns, sim_call call, void *owner, uint64_t arg);
 /* Runs the next event. Returns false if there is none or the run has failed. */

@@ -174,7 +174,8 @@ static bool fake_step(struct fake_cluster *cluster)
     return moved;
 }
 
-/* Runs for `ms` milliseconds of virtual time, or until the call of `until` completes. */
+/* Runs for `ms` milliseconds of virtual time. If `until` is not NULL, it stops as soon as the call
+ * that reports to `until` has completed. */
 static void fake_run(struct fake_cluster *cluster, uint64_t ms, const struct fake_done *until)
 {
     uint64_t end = cluster->now.mono_ns + ms * CLIENT_MS_NS;

@@ -120,7 +120,7 @@ struct fake_cluster {
     bool third_collection; /* new maps contain the collection "young" */
     bool names_swapped;    /* new maps swap the names of the first two collections */
     bool two_replicas;     /* new maps give "events" two replicas */
-    /* Fields for new maps, followed by fault injection and the hook that performs etcd ops. */
+    /* The next four fields are used for new maps. */
     uint64_t etcd_id, etcd_since;
     uint16_t authority;
     uint16_t port_offset;
@@ -248,8 +248,8 @@ static struct fake_record *fake_find(struct fake_node *node, uint32_t collection
     return NULL;
 }
 
-/* Finds a record by its full key hash, or by a fingerprint, which has only eight bits of the hash's
- * lower half. */
+/* Finds a record by its full key hash or by its fingerprint. `hash` is treated as a fingerprint if
+ * all but the top eight bits of `hash.low` are zero. */
 static struct fake_record *fake_find_hash(struct fake_node *node, uint32_t collection,
                                           struct key_hash hash)
 {

@@ -28,7 +28,8 @@ static inline int oracle_row_has(const struct targets *targets, const uint16_t *
     return has;
 }
 
-/* Returns true if the node may join the row, ignoring the row's entry at index `but`. */
+/* Returns true if the node may be added to the row as a replacement for the entry at index
+ * `but`. */
 static inline bool oracle_may_join(const struct targets *targets, const uint16_t *row, uint32_t but,
                                    uint32_t node)
 {
@@ -38,8 +39,9 @@ static inline bool oracle_may_join(const struct targets *targets, const uint16_t
     return zone != UINT32_MAX && same < targets->per_row && !oracle_row_has(targets, row, node);
 }
 
-/* For each row of `next` that would prefer another node, lowers the price of the node that it has.
- * Returns true if any price changed. */
+/* Looks for rows of `next` that would profit from exchanging one of their nodes for another. Lowers
+ * the price of the node that such a row holds until the exchange gains nothing. `now` is the table
+ * before the change, and `next` the table after it. Returns true if any price changed. */
 static inline bool oracle_lower_prices(const struct targets *targets, const uint16_t *now,
                                        const uint16_t *next, int64_t *price)
 {

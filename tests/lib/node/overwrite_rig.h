@@ -92,7 +92,7 @@ static inline void enable_compaction(struct rig *rig)
     rig->store->shared.options.compact_rate = rig->options.compact_rate;
 }
 
-/* Advances time until compaction has had enough of it to finish all its work. */
+/* Advances time far enough for compaction to finish all its work. */
 static inline void settle(struct rig *rig)
 {
     for (uint32_t i = 0; i < 300 && !rig->crashed; i++)

@@ -34,8 +34,10 @@ struct serving {
 };
 
 /* Returns an encoded map, which the caller frees. The map has four nodes and R = 3, and most
- * partitions are on the first three nodes. The node under test (incarnation 11) has index `self`.
- * Collection 1 has no separator, and collection 2 has the separator '/'. */
+ * partitions are on the first three nodes. `authority` is the index of the map authority, and
+ * `self` the index of the node under test (incarnation 11). `salt` becomes the time of the last
+ * change, so different salts give different maps of one epoch. Collection 1 has no separator, and
+ * collection 2 has the separator '/'. */
 static inline uint8_t *serving_map(uint64_t epoch, uint64_t salt, uint16_t authority, uint16_t self,
                                    size_t *ret_length)
 {
@@ -386,7 +388,8 @@ static inline struct key_hash serving_hash(const struct serving *s, uint32_t col
                       collection == 2 ? '/' : KHO_NO_SEPARATOR, s->map.partitions, hash);
     return hash;
 }
-/* Generates the n-th key of collection 1 that this node stores (if `replica`) or does not store. */
+/* Writes a key of collection 1 to `ret`. If `replica` is set, it is the n-th of the keys that this
+ * node is a replica for. Otherwise it is the n-th of the other keys. */
 static inline void serving_key(const struct serving *s, uint32_t n, bool replica, char *ret,
                                size_t size)
 {

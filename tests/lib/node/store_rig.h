@@ -24,8 +24,10 @@ struct rig {
     uint32_t held_count;
     uint64_t crash_at; /* Stop executing operations when the disk has executed this many. */
     bool crashed;
-    uint64_t watermark;  /* Purge watermark of the maps built from now on (R7). */
-    uint32_t odd_since;  /* If not 0, the `since` epoch of odd partitions in those maps. */
+    uint64_t watermark; /* Purge watermark of the maps built from now on (R7). */
+    /* If not 0, those maps say that the node has been a replica of the odd-numbered partitions
+     * since this epoch. */
+    uint32_t odd_since;
     bool one_collection; /* If set, those maps contain only the first collection. */
     uint8_t map[16384];
     size_t map_bytes;
@@ -47,8 +49,8 @@ void rig_stop(struct rig *rig);
 void rig_crash(struct rig *rig);
 /* Simulates a process crash: destroys the store and starts again. The disk loses nothing. */
 void rig_kill(struct rig *rig);
-/* Builds a map that contains only this node. The node has been a replica of every partition since
- * epoch `since`. */
+/* Builds a map that contains only this node. The node was last readmitted in epoch `readmitted` (0
+ * for never), and has been a replica of every partition since epoch `since`. */
 void rig_map_build(struct rig *rig, uint64_t epoch, uint64_t readmitted, uint32_t since);
 /* Installs the map that was built last, waits for completion, and returns the status. */
 int rig_map_set(struct rig *rig);

@@ -47,15 +47,16 @@ size_t history_begin(struct history *history, uint32_t key, uint32_t client, enu
 /* Records that the operation ends now. A write in doubt may end again after a retry. */
 void history_end(struct history *history, size_t op, enum history_end end, uint64_t value,
                  struct version version);
-/* Marks an operation that may have relied on a replica that lost it within the window after a crash
- * (ledger.h). If the operation has succeeded, or succeeds later, a write counts as in doubt and a
- * read as failed. */
+/* Exempts an operation from the checks, because a replica that it relied on may have lost data in
+ * the one way that kho permits: within the window of undetected loss after a crash (ledger.h). If
+ * the operation has succeeded, or succeeds later, a write counts as in doubt and a read as
+ * failed. */
 void history_excuse(struct history *history, size_t op);
 /* Returns the highest version that was acknowledged or read. A read that begins now must see at
  * least this version. */
 struct version history_acknowledged(const struct history *history, uint32_t key);
-/* Returns true if the key may have been deleted with a version of at least `least` and a counter of
- * at most `most`. Any delete in doubt with an unknown version qualifies. */
+/* Returns true if the key may have been deleted with a version that is at least `least` and whose
+ * counter is at most `most`. A delete in doubt whose version is unknown always qualifies. */
 bool history_deleted(const struct history *history, uint32_t key, struct version least,
                      uint64_t most);
 

@@ -39,8 +39,8 @@ void known_init(struct known *known, const struct workload *workload);
 void known_fini(struct known *known);
 /* Returns the id of the value with this hash, or 0 if it was never written. */
 uint64_t known_value(const struct known *known, const struct kho_id *hash);
-/* Returns the value that clients saw with this version. Sets `*ret_known` to false if they saw
- * none. */
+/* Returns the id of the value that clients saw with this version of the key, or 0 for a delete. If
+ * no client saw that version, it sets `*ret_known` to false and returns 0. */
 uint64_t known_version(const struct known *known, uint32_t key, struct version version,
                        bool *ret_known);
 /* Returns the tracked key with these bytes, or NULL if no client knows the key. */

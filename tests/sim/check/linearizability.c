@@ -81,8 +81,9 @@ static size_t first_left(const struct search *s)
     return word == WORDS ? OPS_MAX : word * 64 + (size_t)__builtin_ctzll(~s->placed[word]);
 }
 
-/* Returns the time by which the next operation must have begun. The scan can stop early, because
- * operations are sorted by start time and none ends before it begins. */
+/* Returns the earliest end time of an unplaced successful operation. Only an operation that began
+ * by then may come next. `first` is the index of the first unplaced operation. The scan can stop
+ * early, because operations are sorted by start time and none ends before it begins. */
 static uint64_t horizon(const struct search *s, size_t first)
 {
     uint64_t at = UINT64_MAX;
@@ -92,8 +93,8 @@ static uint64_t horizon(const struct search *s, size_t first)
     return at;
 }
 
-/* Among the writes that may come next, returns the one with the lowest rank of at least `rank`.
- * Returns s->count if there is none. */
+/* Among the unplaced writes that began by `until`, returns the index of the one that comes first in
+ * `order`, ignoring the positions below `rank`. Returns s->count if there is none. */
 static size_t next_write(const struct search *s, size_t first, uint64_t until, size_t rank)
 {
     size_t next = s->count;
@@ -313,8 +314,9 @@ void check_history(struct history *h)
             trace_history(h, ops, count);
             break;
         }
-        /* A key that was too hard will be too hard in the next round as well, and costs seconds
-         * each time. So the budget shrinks with every search that gave up. */
+        /* If the search gave up on a key, it will give up in the next round as well, and each
+         * attempt costs seconds. Every search that gave up therefore halves the limit on tries, up
+         * to HALVINGS times. */
         uint64_t tries = TRIES_MAX >> kho_min(h->gave_up, HALVINGS);
         enum check_result result = check_ops(ops, count, tries);
         if (result == CHECK_GAVE_UP) {

@@ -1,5 +1,6 @@
-/* map_changes.c: stores the requested changes and compares them with a map. A value in the map is
- * valid if some call wrote it and no successful call to that field began after that call ended. */
+/* map_changes.c: stores the requested changes and compares them with a map. A field's value in the
+ * map is valid if some call wrote that value and may have been the last writer: no successful call
+ * that sets the same field began after it had ended. */
 #include "tests/sim/check/map_changes.h"
 
 void map_changes_init(struct map_changes *d, struct sim *sim)

@@ -106,8 +106,9 @@ uint32_t medium_partition(const struct workload *w, const struct tracked_key *tr
     return partition_of(w, tracked->event ? 2 : 1, tracked->bytes, tracked->len);
 }
 
-/* Returns how many of these nodes have the key on disk, at version `least` or newer. Before a
- * repair, a weak node's disk that was damaged in this round is counted in `*ret_weak` instead. */
+/* Returns how many of these nodes have the key on disk, at version `least` or newer. Unless
+ * `repaired` is set, a weak node whose disk was damaged in this round is counted in `*ret_weak`
+ * instead, whether it has the key or not. */
 static uint32_t count_copies(struct workload *w, const struct medium_view *view,
                              const struct tracked_key *tracked, struct version least,
                              struct node *const *nodes, bool repaired, uint32_t *ret_weak)
@@ -120,7 +121,8 @@ static uint32_t count_copies(struct workload *w, const struct medium_view *view,
         const struct medium_record *r =
             medium_scan_newest(&view->scans[node->index][partition % o->shards],
                                tracked->event ? 2 : 1, tracked->bytes, tracked->len);
-        /* If a tombstone was purged, no older version may remain. */
+        /* A disk without any record of the key also counts, if the key may have been deleted and
+         * its tombstone purged. A disk with only an older version never counts. */
         bool has = r != NULL ? version_compare(r->version, least) >= 0
                              : workload_maybe_purged(w, tracked->history_key, least);
         bool is_weak = !repaired && node_weak(w, node) &&
@@ -135,8 +137,9 @@ static uint32_t count_copies(struct workload *w, const struct medium_view *view,
     return copies;
 }
 
-/* Checks that enough replicas have the key. During rebalancing, the previous placement is checked:
- * earlier writes have their majority there, and later writes have one in both placements. */
+/* Checks that enough replicas have the key. During a rebalance it checks the old placement, which
+ * has a quorum of every acknowledged write: writes from before the rebalance went only there, and
+ * later writes needed a quorum in both placements. */
 static void key_check(struct workload *w, const struct known *known, const struct medium_view *view,
                       const struct tracked_key *tracked, bool repaired)
 {

@@ -16,10 +16,11 @@ void medium_view_fini(struct medium_view *view);
 
 /* Returns the partition of a key, computed from its bytes. */
 uint32_t medium_partition(const struct workload *workload, const struct tracked_key *tracked);
-/* Checks that each key's acknowledged version, or a newer one, is intact on enough disks: on all R
- * replicas if `repaired`, otherwise on W. In the latter case, a weak node whose disk was damaged in
- * this round is excused. Also checks that each stored version has the value that was written with
- * it, and that no write that ended as not applied is stored. */
+/* Checks that each key's acknowledged version, or a newer one, is intact on enough disks. If
+ * `repaired` is set, all R replicas must have it. Otherwise W must have it, and a weak node
+ * (workload.h) whose disk was damaged in this round counts as having it. Also checks that each
+ * stored version has the value that was written with it, and that no write that ended as not
+ * applied is stored. */
 void medium_check_records(struct workload *workload, const struct medium_view *view, bool repaired);
 /* A key that was found on a disk. */
 struct medium_key {
@@ -27,8 +28,9 @@ struct medium_key {
     size_t len;
     uint8_t bytes[32];
 };
-/* Appends the scanned keys that no client knows to `*keys`, which is reallocated and has `*count`
- * entries. */
+/* Finds the keys on the scanned disk that no client knows, such as those of appends whose client
+ * crashed, and appends them to the array `*keys`. It reallocates the array and updates its length
+ * `*count`. */
 void medium_check_orphans(const struct workload *workload, const struct medium_scan *scan,
                           struct medium_key **keys, size_t *count);
 /* Checks that the digests that each shard reports match the records on its disk. */
@@ -37,8 +39,9 @@ void medium_check_digests(struct workload *workload, const struct medium_view *v
  * Returns NULL if there is none, or if compaction is disabled. */
 const struct node_shard *medium_check_space(struct workload *workload,
                                             const struct medium_view *view);
-/* Checks that each shard votes: it has no damage marker, is neither suspect nor read-only, is in
- * the newest epoch, and its durable sequence has not decreased since the last check. */
+/* Checks that each shard's responses count as votes. The shard must have no damage marker, be
+ * neither suspect nor read-only, and be in the newest epoch. Its durable sequence number must not
+ * have decreased since the last check. */
 void medium_check_votes(struct workload *workload);
 
 #endif

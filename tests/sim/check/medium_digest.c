@@ -31,8 +31,8 @@ struct digest {
     unsigned __int128 sum;
 };
 
-/* Returns the number of collections whose records are known. Admins create and drop the others
- * (admin.c). */
+/* Returns the number of collections whose digests are checked: those of the first map, which have
+ * the lowest ids. Admins create and drop all other collections during the run (admin.c). */
 static uint32_t collections(const struct workload *w)
 {
     return CLUSTER_COLLECTIONS + w->cluster->options.ballast;
@@ -54,8 +54,8 @@ static void digest_add(struct digest *digest, const struct workload *w,
     digest->sum += (unsigned __int128)hash.high64 << 64 | hash.low64;
 }
 
-/* Queries the shard's purge watermark for each partition. Purged tombstones may still be on its
- * disk. */
+/* Queries the shard's purge watermark for each partition. Tombstones at or below it no longer count
+ * in the shard's digests, but may still be on its disk. */
 static void query_watermarks(struct workload *w, struct node *node, uint32_t shard,
                              uint64_t *ret_watermarks)
 {
@@ -127,9 +127,10 @@ static bool digest_equal(const struct digest *a, const struct digest *b)
     return a->count == b->count && a->bytes == b->bytes && a->sum == b->sum;
 }
 
-/* Returns true if choosing one version per key, starting with key `k`, can produce the wanted
- * digest. No choice may be older than a version that a client saw. A key may be omitted if no
- * client saw any version. */
+/* Searches by backtracking for a choice of one stored version per key that produces the digest
+ * `wanted`, and returns true if it finds one. `so_far` is the digest of the choices for the keys
+ * before index `k`. No chosen version may be older than one that a client saw. A key may be omitted
+ * if no client saw any version of it. */
 static bool choice_exists(struct workload *w, struct table *t, size_t k, struct digest so_far,
                           const struct digest *wanted)
 {
@@ -156,15 +157,17 @@ static bool choice_exists(struct workload *w, struct table *t, size_t k, struct 
     return version_is_zero(least) && choice_exists(w, t, k + 1, so_far, wanted);
 }
 
-/* The digest of the records in one block that no client has seen. */
+/* The digest of the unreported records in one block. A record is unreported if no client has seen
+ * any version of its key. */
 struct block_sum {
     uint64_t segment, offset;
     struct digest unreported;
 };
 
-/* Returns true if the digest matches once the unreported records of one or two blocks are excluded.
- * A node does not know such records if its disk returned wrong data during recovery, and no other
- * replica has them. */
+/* Returns true if the disk's digest equals `wanted` once the unreported records of one or two
+ * blocks are excluded. A node may legitimately lack such records: if its disk returned wrong data
+ * for the block during recovery, it did not index them, and if no other replica has them, a repair
+ * cannot restore them. */
 static bool blocks_missing(struct workload *w, const struct table *t, const struct digest *wanted)
 {
     struct block_sum *blocks = zeros(t->key_count, sizeof *blocks);
@@ -199,9 +202,11 @@ static bool blocks_missing(struct workload *w, const struct table *t, const stru
     return found;
 }
 
-/* Returns true if a differing digest has a legitimate cause. A shard that discards a version whose
- * value is lost falls back to the version that the other replicas have. Its disk may hold versions
- * in between, from writes in doubt, which it does not count. */
+/* Returns true if there is a legitimate reason why the shard's digest `reported` differs from the
+ * digest of its disk. `at` is the index of the collection and partition in the array of digests.
+ * One reason is described at blocks_missing(). The other is that a shard that discards a version
+ * whose value is lost falls back to the version that the other replicas have. Its disk may still
+ * hold versions between those two, from writes in doubt, which its digest does not include. */
 static bool digest_explained(struct workload *w, const struct medium_scan *scan, size_t at,
                              const struct digest *reported)
 {
@@ -312,8 +317,10 @@ static void shard_digests_check(struct workload *w, struct node *node, uint32_t 
         bool listed = map_is_replica_in_any_placement(map, partition, map->width, (uint32_t)self);
         if (digest_equal(t, d))
             continue;
-        /* Records of a former replica do not count. If the node has become a replica again, its
-         * disk may hold newer versions from its earlier period that no client has seen. */
+        /* A node that is no longer a replica of the partition reports no records, whatever is still
+         * on its disk. If the node has become a replica again (`since` > 1 below), its disk may
+         * hold newer versions from its earlier period, which it has discarded and no client has
+         * seen. */
         if (!listed && t->count == 0)
             continue;
         if (((w->weak_ever >> node->index & 1) != 0 || since > 1) &&

@@ -1,4 +1,8 @@
-/* run_state.h: the state of one seeded run, which the workload updates and the checks read. */
+/* run_state.h: the state of one seeded run, which the workload updates and the checks read.
+ *
+ * A run consists of rounds. In each round, faults are injected, then all faults end (the cluster is
+ * "healed"), and then the cluster is checked. Only the disks of one node, the weak node, may be
+ * damaged. workload.h has the details. */
 #ifndef KHO_TESTS_SIM_CHECK_RUN_STATE_H
 #define KHO_TESTS_SIM_CHECK_RUN_STATE_H
 
@@ -41,9 +45,10 @@ struct plan {
     uint32_t admins;
     bool full;  /* the nodes reach their memory limit */
     bool churn; /* large values are overwritten, so segments are reclaimed and reused */
-    bool power_cut_on_reuse; /* power fails whenever a segment is reused */
+    bool power_cut_on_reuse; /* a node loses power whenever it reuses a segment */
     bool rebalancing;        /* nodes join and leave all the time */
-    bool unsurvivable;       /* two nodes are weak, which can exceed what replication survives */
+    /* Two nodes are weak, so the damage may exceed what replication can survive. */
+    bool unsurvivable;
 };
 
 /* A key that the workload uses and the history tracks. */
@@ -61,7 +66,7 @@ struct injector {
     struct kho_random rng;
     bool on;
     uint64_t every_ns; /* average interval */
-    uint32_t rate_ppm; /* for a fault that has a probability instead of a schedule */
+    uint32_t rate_ppm; /* Probability in parts per million, for a fault that has no schedule. */
     uint64_t times;    /* attempts in this round */
     uint64_t before;   /* occurrences before this round */
 };
@@ -115,15 +120,16 @@ struct workload {
     uint64_t value_count, value_capacity;
     uint32_t calls_left, calls_in_flight;
     uint64_t calls_made;
-    uint64_t round;            /* counts from 1 */
-    bool faults_stopped;       /* no more faults are injected in this round */
-    bool idle;                 /* all calls have completed */
-    uint32_t admin_calls;      /* admin calls in flight (admin.c) */
-    uint32_t collections;      /* collection creations and drops so far */
-    uint32_t wiped;            /* wipes and restores of the weak node in this round */
+    uint64_t round;       /* counts from 1 */
+    bool faults_stopped;  /* no more faults are injected in this round */
+    bool idle;            /* all calls have completed */
+    uint32_t admin_calls; /* admin calls in flight (admin.c) */
+    uint32_t collections; /* collection creations and drops so far */
+    /* How often the weak node was wiped, or its manifest or map damaged, in this round. */
+    uint32_t wiped;
     bool readmit;              /* the weak node is waiting to be readmitted */
     uint8_t corrupt_file;      /* the file_kind that keeps the weak node from starting, or 0 */
-    uint64_t corrupt_epoch;    /* the node's epoch when that file was damaged */
+    uint64_t corrupt_epoch;    /* The cluster's newest epoch when that file was damaged. */
     int32_t weak;              /* the weak node: the one whose disks may be damaged */
     int32_t second_weak;       /* a second weak node in an unsurvivable run, otherwise -1 */
     int32_t clock;             /* the node whose clock may be far off */
@@ -138,10 +144,11 @@ struct workload {
     uint64_t compacted, recycled; /* segments, since each node's last start */
     struct checked checked;
     struct remembered remembered[VNET_NODES_MAX][NODE_SHARDS_MAX];
-    uint64_t epoch;      /* the newest epoch of any node at the end of the last round */
-    uint32_t weak_ever;  /* a bit per node that has been the weak node */
-    int32_t joiner;      /* the node that may be added in this round, or -1 */
-    uint32_t members;    /* a bit per node whose current directory has been in a map */
+    uint64_t epoch;     /* the newest epoch of any node at the end of the last round */
+    uint32_t weak_ever; /* a bit per node that has been the weak node */
+    int32_t joiner;     /* the node that may be added in this round, or -1 */
+    /* A bit per node that has been in a map since it was last reinitialised. */
+    uint32_t members;
     uint64_t epoch_seen; /* epoch of the newest map that `members` reflects */
     bool rolled_back;    /* a rebalance may have been rolled back with partitions left to move */
 };
@@ -149,11 +156,12 @@ struct workload {
 bool node_weak(const struct workload *workload, const struct node *node);
 /* Returns the newest map that a running node holds, or NULL if there is none. */
 const struct map *workload_map(const struct workload *workload);
-/* Returns true if the key may have been deleted at version `newest` or later, and so long ago that
- * replicas may have purged the tombstone. */
+/* Returns true if the key may have been deleted at version `newest` or later, with a counter at or
+ * below the map's purge watermark. Replicas may have purged such a tombstone. */
 bool workload_maybe_purged(const struct workload *workload, uint32_t key, struct version newest);
-/* workload_member() returns the index of a node in the map, or -1 if the node is not in it. A NULL
- * map stands for the first map. workload_machine() is the inverse. */
+/* workload_member() returns the index in the map of the simulated node `machine`, or -1 if the map
+ * does not contain it. A NULL map stands for the cluster's first map. workload_machine() is the
+ * inverse: it returns the simulated node with that index in the map. */
 int workload_member(const struct workload *workload, const struct map *map,
                     const struct node *machine);
 struct node *workload_machine(const struct workload *workload, const struct map *map,

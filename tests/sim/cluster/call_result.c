@@ -18,8 +18,8 @@ static char *text_of(const char *text)
 
 void call_result_fini(struct call_result *result)
 {
-    /* The caller has stopped waiting and its stack frame is about to end, so the call must not find
-     * this result again. */
+    /* If the caller has given up waiting, the call is still in flight although its result is about
+     * to go out of scope. Unlink the result, so that the call's completion cannot write to it. */
     if (!result->done && result->link.next != NULL)
         queue_remove(&result->link);
     for (size_t i = 0; i < result->count; i++) {
@@ -142,8 +142,8 @@ static void call_result_complete(struct call_result *a, uint64_t now_ns)
         a->then(a, a->arg);
 }
 
-/* Looks the call up among those in flight. The context pointer of an unknown call must not be
- * dereferenced. */
+/* Returns the call in flight that `done` completes, or NULL. It searches the list instead of
+ * dereferencing done->context, which dangles if the caller has given up waiting. */
 static struct call_result *call_result_find(struct sim_client *sim_client,
                                             const struct client_done *done)
 {
@@ -161,7 +161,7 @@ void call_result_deliver(struct sim_client *sim_client, const struct client_done
     struct sim *sim = sim_client->cluster->sim;
     struct call_result *a = call_result_find(sim_client, done);
     if (done->verb == CLIENT_CLOSED && queue_empty(&sim_client->calls))
-        return; /* not the completion of a call, and no call remains */
+        return; /* the client has closed, and no call was left in flight */
     if (done->last)
         sim_trace(sim, "client %u: verb %d ends: %d", sim_client->index, (int)done->verb,
                   done->status);

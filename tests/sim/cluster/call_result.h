@@ -36,7 +36,8 @@ struct call_result {
 
 void call_result_fini(struct call_result *result);
 
-/* The submit functions return 0 if the call has started, otherwise its error. */
+/* Each submit function starts one call of the client core, whose outcome goes into `result`. It
+ * returns 0 if the call has started, or the error with which the core rejected it. */
 int submit_records(struct call_result *result, struct sim_client *sim_client, enum client_verb verb,
                    const char *collection, const struct kho_item *items, size_t count,
                    uint32_t deadline_ms);
@@ -82,8 +83,8 @@ bool call_result_wait(struct call_result *result, struct sim_client *sim_client,
  * failure. */
 bool call_results_wait_all(struct cluster *cluster, uint64_t ns);
 
-/* For cluster_client.c. call_result_deliver() takes a completion from a client's core.
- * call_results_abandon() ends all calls of a client that has crashed. */
+/* Only cluster_client.c uses these. call_result_deliver() copies a completion from a client's core
+ * into the call's result. call_results_abandon() ends all calls of a client that has crashed. */
 void call_result_deliver(struct sim_client *sim_client, const struct client_done *done);
 void call_results_abandon(struct sim_client *sim_client);
 

@@ -84,8 +84,9 @@ static void shard_events(struct node_shard *s)
     }
 }
 
-/* Returns true if this is the sync of a zeroed file and a crash is planned for that moment. Until
- * the sync completes, a power cut may bring the old contents back. */
+/* Tracks the zeroing of files. Returns true if `op` syncs a file that has just been zeroed and a
+ * crash is planned for that moment. Until the sync completes, a power cut may bring the file's old
+ * contents back. */
 static bool zeroing_unsynced(struct node_shard *s, const struct op *op)
 {
     if (op->kind == OP_ALLOCATE && (op->flags & OP_ALLOCATE_ZEROS) != 0)
@@ -253,8 +254,8 @@ static void check_no_damage(const struct node_shard *s)
     }
 }
 
-/* Checks the shard's memory limit. Recovery may use more for a while, and then reports a higher
- * limit. */
+/* Checks the shard's memory limit. During recovery a shard may exceed the configured limit for a
+ * while, so it is checked against the higher limit that it reports. */
 static void check_memory(const struct node_shard *s)
 {
     uint64_t max = shard_phase(s->shard) == SHARD_SERVING ? s->node->memory_max
@@ -286,7 +287,8 @@ static void start_check(const struct node_shard *s, enum shard_phase phase)
         if (strstr(message, refusals[kind].file) != NULL &&
             strstr(message, refusals[kind].remedy) != NULL)
             named = kind;
-    /* A failed operation on any file says nothing about the contents of the files. */
+    /* A start may also fail because of an I/O error on a damaged disk. That says nothing about
+     * whether the manifest and the map are intact. */
     bool io_error =
         strstr(message, "cannot be") != NULL ||
         (strstr(message, "reading the log") != NULL && strstr(message, "repair the disk") != NULL);
@@ -309,8 +311,9 @@ static bool shard_is_replica(const struct node_shard *s)
     return false;
 }
 
-/* Checks a shard that begins to serve. It must account for every commit outside the window, and it
- * must not vote if it has logged damage. */
+/* Checks a shard that begins to serve. Its recovered sequence number must cover every acknowledged
+ * commit outside the window of undetected loss (ledger.h). If it has logged damage, it must have a
+ * damage marker, so that it does not vote. */
 static void recovery_check(const struct node_shard *s)
 {
     struct cluster *cluster = s->node->cluster;
@@ -567,8 +570,8 @@ void node_start(struct node *node)
     node->tick_at = 0;
     node->map_spread_at = 0;
     node->failure[0] = '\0';
-    /* Recovery finds the end of the log by reading. It cannot detect a misdirected read there, so
-     * that fault is disabled. */
+    /* Recovery finds the end of the log by reading until the data is no longer valid. It cannot
+     * tell a misdirected read from that end, so this fault is disabled at every start. */
     for (uint32_t i = 0; i < node->shard_count; i++)
         vdisk_faults(node->shards[i].disk)->misdirected_read = 0;
     vnet_node_back(cluster->net, node->index);

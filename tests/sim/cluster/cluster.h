@@ -1,10 +1,9 @@
-/* cluster.h: a simulated cluster of nodes and clients, driven through their outboxes in virtual
- * time.
+/* cluster.h: a simulated cluster that runs the real node and client cores in virtual time.
  *
  * A node consists of what survives a restart (disks, incarnation, clock) and, while it is up, of
  * its shards. The shards step together and pass maps to each other. A client consists of its core.
- * Like the real drivers, the cluster performs all operations, delivers their completions and runs
- * the steps. */
+ * Like the real drivers, the cluster performs the operations that the cores queue, delivers their
+ * completions and runs the steps. */
 #ifndef KHO_TESTS_SIM_CLUSTER_CLUSTER_H
 #define KHO_TESTS_SIM_CLUSTER_CLUSTER_H
 
@@ -15,12 +14,12 @@
 #include "tests/sim/net/net.h"
 #include "tests/sim/sim.h"
 
-/* The collections are "records" and "events". */
+/* The workload's two collections are "records" (id 1) and "events" (id 2). */
 enum { CLUSTER_COLLECTIONS = 2, CLUSTER_BALLAST_MAX = 256, NODE_SHARDS_MAX = 3 };
 
 struct cluster_options {
     uint32_t nodes, clients;
-    uint32_t standbys; /* the last nodes are standbys, which the first map omits */
+    uint32_t standbys; /* this many of the last nodes are not in the first map */
     uint32_t zones;    /* equal to `replicas`, or 0 to give each node its own zone */
     uint32_t shards;   /* per node, 1 to NODE_SHARDS_MAX */
     uint32_t partitions;
@@ -37,10 +36,14 @@ struct cluster_options {
     uint32_t hedge_ms;
     uint64_t inflight_bytes_max, holdback_bytes_max;
     struct vnet_options net;
-    bool map;  /* push a first map to the nodes at creation */
-    bool etcd; /* simulate etcd, known to all clients except those with a bit in etcd_unknown */
+    bool map; /* push a first map to the nodes at creation */
+    /* Simulates an etcd. Its address is given to every client except those whose bit is set in
+     * `etcd_unknown`. */
+    bool etcd;
     uint64_t etcd_unknown;
-    bool ops_fail; /* a test makes operations fail without the disks' knowledge */
+    /* Set by a test that makes disk operations fail by its own means. A node may then fail to start
+     * although its simulated disks are undamaged. */
+    bool ops_fail;
 };
 
 struct cluster;
@@ -53,8 +56,9 @@ struct node_shard {
     struct queue ended;  /* completed operations to deliver */
     uint64_t steps;
     int32_t zeroing_file; /* 1 + the handle of a file that is zeroed but not synced, or 0 */
-    uint8_t broken;       /* the damaged file_kind that must prevent the start, or 0 */
-    bool damage_logged;   /* the shard has logged new damage since it started */
+    /* The file_kind of a damaged file because of which the shard must refuse to start, or 0. */
+    uint8_t broken;
+    bool damage_logged; /* the shard has logged new damage since it started */
 };
 
 struct node {
@@ -67,8 +71,10 @@ struct node {
     struct vdisk *disk;               /* the first shard's disk */
     uint8_t shard_of[VNET_CONNS_MAX]; /* indexed by connection handle */
     bool up;
-    bool map_due;           /* propagation of the newest map to lagging shards is scheduled */
-    uint64_t map_spread_at; /* from this time, a push is acknowledged even if a shard lags */
+    bool map_due; /* propagation of the newest map to lagging shards is scheduled */
+    /* While some shards lag behind the node's newest map: the time from which a map push is
+     * acknowledged without waiting for them. Otherwise 0. */
+    uint64_t map_spread_at;
     /* Increases at every start and stop, so that stale events are ignored. */
     uint64_t generation;
     uint64_t memory_max; /* per shard, as configured at the last start */
@@ -78,7 +84,8 @@ struct node {
     uint8_t crash_kind;   /* count only operations of this kind; 0 counts all */
     bool crash_power;     /* the crash is a power cut rather than a kill */
     bool crash_due;
-    bool crash_on_zeroing; /* cut the power before a zeroed file is synced, if allowed */
+    /* Cuts the power between the zeroing of a file and its sync, if cluster.may_crash allows it. */
+    bool crash_on_zeroing;
     uint64_t paused_until; /* the process is suspended until this time */
     int64_t skew_ms;
     bool step_due;
@@ -115,13 +122,14 @@ struct cluster {
     struct node nodes[VNET_NODES_MAX];
     struct sim_client clients[VNET_CLIENTS_MAX];
     uint32_t client_count;
-    /* Returns whether a planned crash of the node may happen now. If it returns true, the node goes
-     * down. If the callback is NULL, planned crashes never happen. */
+    /* Returns true if a planned crash of the node may happen now; the node then goes down. If the
+     * callback is NULL, planned crashes never happen. */
     bool (*may_crash)(void *owner, struct node *node);
     /* Receives every log line of every node; NULL is allowed. */
     void (*on_event)(const struct node *node, const struct event *event);
-    /* Reports that what this shard acknowledged from `since_ns` to `until_ns` was zeroed within the
-     * window after a crash (ledger.h), so the shard may have forgotten it. NULL is allowed. */
+    /* Reports a loss that kho permits: commits of this shard turned to zeros within the window of
+     * undetected loss after a crash (ledger.h). The shard may have forgotten whatever it
+     * acknowledged from `since_ns` to `until_ns`. NULL is allowed. */
     void (*window_hit)(void *owner, const struct node_shard *shard, uint64_t since_ns,
                        uint64_t until_ns);
     uint64_t window_hits;

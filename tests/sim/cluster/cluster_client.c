@@ -129,8 +129,9 @@ void sim_client_start(struct sim_client *sim_client)
     options.hedge_ms = cluster->options.hedge_ms;
     options.inflight_bytes_max = cluster->options.inflight_bytes_max;
     options.holdback_bytes_max = cluster->options.holdback_bytes_max;
-    /* Clients alternate between default compression, none, and compressing everything. So the same
-     * value may be sent again with different bytes. */
+    /* Clients, and successive starts of one client, alternate between default compression, none,
+     * and compressing everything. A node may therefore receive the same value in different
+     * encodings. */
     static const uint32_t compress_min[] = {0, UINT32_MAX, 1};
     struct cluster_zone zone = cluster_zone(&cluster->options, sim_client->index);
     options.zone = zone.name;

@@ -6,7 +6,8 @@
 
 /* Returns the wall clock of a machine that is `skew_ms` ahead. */
 uint64_t cluster_wall(const struct cluster *cluster, int64_t skew_ms);
-/* Converts a time on a core's monotonic clock to virtual time. */
+/* Converts the time `mono_ns` on a core's monotonic clock to virtual time. `now` is the present on
+ * that core's clocks, and `now_ns` is the present in virtual time. */
 uint64_t at_virtual(uint64_t mono_ns, struct kho_now now, uint64_t now_ns);
 
 /* The network's callbacks for clients. `owner` is the cluster. */

@@ -12,8 +12,8 @@ struct cluster_zone cluster_zone(const struct cluster_options *o, uint64_t n)
     return zone;
 }
 
-/* Assigns replicas round-robin among all nodes or, if there are zones, among the nodes of zone
- * `k`. */
+/* Without zones, replicas are assigned round-robin among all nodes. With zones, replica `k` is
+ * assigned round-robin among the nodes of zone `k`. */
 uint32_t cluster_map_replica(const struct cluster_options *o, uint32_t partition, uint32_t k)
 {
     uint32_t nodes = o->nodes - o->standbys;

@@ -28,7 +28,9 @@ struct request {
     uint64_t revision;
     uint8_t *data; /* the value of a SWAP that has not arrived yet */
     size_t len;
-    uint32_t events; /* scheduled events; the request is freed only after the last one */
+    /* Scheduled simulator events that refer to this request. It is freed only after the last one
+     * has run. */
+    uint32_t events;
     struct etcd_op_report response;
     uint8_t *value; /* the value in the response */
     /* State of a WATCH. */
@@ -44,7 +46,9 @@ struct vetcd {
     vetcd_put put;
     void *put_owner;
     struct vetcd_faults faults;
-    uint64_t id, now, compacted; /* etcd's cluster id; the current and the compacted revision */
+    /* etcd's cluster id, the store's current revision, and the revision up to which its history is
+     * compacted. */
+    uint64_t id, now, compacted;
     uint8_t *value;
     size_t len;
     uint64_t revision; /* revision of the value, or 0 if there is no value */

@@ -15,7 +15,8 @@ struct vetcd;
 /* Delivers a report to a client. `owner` is the argument of vetcd_create(). */
 typedef void (*vetcd_on_report)(void *owner, uint32_t client, struct etcd_op *op,
                                 const struct etcd_op_report *report);
-/* Announces a new value. `before` is NULL and `before_len` is 0 if there was no previous value. */
+/* Called when a SWAP has replaced the value `before` with `value`. `before` is NULL and
+ * `before_len` is 0 if there was no previous value. */
 typedef void (*vetcd_put)(void *owner, const uint8_t *before, size_t before_len,
                           const uint8_t *value, size_t len);
 
@@ -31,7 +32,7 @@ struct vetcd *vetcd_create(struct sim *sim, vetcd_on_report on_report, void *own
 /* Frees the store. All clients must be gone. NULL is allowed here, in vetcd_client_gone() and in
  * vetcd_heal(). */
 void vetcd_destroy(struct vetcd *etcd);
-/* Registers a callback for every future value. */
+/* Registers a callback that runs whenever the value changes. */
 void vetcd_listen(struct vetcd *etcd, vetcd_put put, void *owner);
 struct vetcd_faults *vetcd_faults(struct vetcd *etcd);
 

@@ -13,7 +13,8 @@ struct raw {
     struct wire_hello_node hello;
 };
 
-/* Connects to a shard and exchanges HELLO. Returns 0 with the node's status in hello.status, or
+/* Connects to a shard and exchanges HELLO. `cluster` and `epoch` are the cluster id and epoch that
+ * the HELLO states; `cluster` may be NULL. Returns 0 with the node's status in hello.status, or
  * KHO_EUNAVAILABLE if there is no connection. raw_open() connects to the first shard. */
 int raw_open_shard(struct raw *raw, struct node *node, uint32_t shard, const struct kho_id *cluster,
                    uint64_t epoch);
@@ -29,23 +30,26 @@ int raw_receive(struct raw *raw, struct wire_header *ret_header, const uint8_t *
 /* Pushes a committed map to a node. Returns 0 or an error. */
 int raw_map_push(struct node *node, const uint8_t *map, size_t len);
 
-/* Sends one request to the shard of a partition, under the map that the shard holds. Returns the
- * status of the response, or of its first entry if entries are statuses. */
+/* Sends one request to the shard that owns `partition`, with the epoch and map hash from that
+ * shard's HELLO. If the response's body is a single status entry, as for a WRITE, it returns that
+ * status. Otherwise it returns the status in the response's header. */
 int raw_request(struct node *node, uint32_t partition, uint8_t type, uint8_t flags,
                 const void *body, size_t len);
 
 enum { RAW_WRITE_MAX = 256 };
-/* Encodes the body of a WRITE of one key of the collection "records". `value` NULL makes a
- * tombstone. Returns the length, at most RAW_WRITE_MAX. */
+/* Encodes into `to` the body of a WRITE of one key of the collection "records", with the version
+ * counter `counter`. If `value` is NULL, the record is a tombstone. With `copy`, the body has the
+ * form that KHO_FRAME_COPY requires, as in a repair. Returns the length, at most RAW_WRITE_MAX. */
 size_t raw_write_encode(const char *key, const char *value, uint64_t counter, bool copy,
                         uint8_t *to);
-/* Returns the partition of such a key. */
+/* Returns the partition of a key of the collection "records". */
 uint32_t raw_partition(const struct cluster *cluster, const char *key);
-/* These send such a WRITE, or a PURGE for the key's partition. Both return the same as
- * raw_request(). */
+/* raw_write() sends the WRITE that raw_write_encode() builds. raw_purge() sends a PURGE of the
+ * tombstones up to `counter` in the key's partition. Both return the same as raw_request(). */
 int raw_write(struct node *node, const char *key, const char *value, uint64_t counter, bool copy);
 int raw_purge(struct node *node, const char *key, uint64_t counter);
-/* Returns a copy of the map with another epoch and purge watermark. The caller frees it. */
+/* Returns an encoded copy of the map with another epoch and, unless `watermark` is 0, another purge
+ * watermark. The caller frees it. */
 uint8_t *raw_map_forge(const struct map *map, uint64_t epoch, uint64_t watermark);
 
 #endif

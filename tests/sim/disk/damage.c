@@ -213,8 +213,8 @@ bool damage_zero(struct sim *sim, struct kho_random *rng, struct vdisk *disk, st
     return zero_range(sim, disk, name, from, to);
 }
 
-/* Chooses a segment. A segment that holds only its header is preallocated, so the log does not end
- * there. */
+/* Chooses a segment: in half of all cases the one in which the log ends, otherwise any. The log
+ * ends in the newest segment that holds more than its header; later ones are only preallocated. */
 static bool segment_draw(struct kho_random *rng, const struct vdisk *disk,
                          struct file_name *ret_name)
 {
@@ -299,7 +299,7 @@ static bool replace_bit(struct sim *sim, struct kho_random *rng, struct vdisk *d
     return replace(sim, disk, name, at, &byte, 1);
 }
 
-/* Copies bytes from a random offset of a file of another kind. */
+/* Copies `len` bytes from a random offset of a random file whose kind is not `kind`. */
 static void foreign_bytes(struct kho_random *rng, const struct vdisk *disk, enum file_kind kind,
                           uint8_t *to, size_t len)
 {

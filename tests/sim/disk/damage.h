@@ -1,8 +1,9 @@
-/* damage.h: corrupts the files on a simulated disk, while its node is up or down.
+/* damage.h: corrupts the files on a simulated disk, while its node is up or down. The used part of
+ * a file reaches up to its last non-zero byte.
  *
  * Each function writes what it damaged to the trace, and returns false if there is nothing to
- * damage. `rng` is the fault's own generator. Functions without that parameter are for scenarios
- * and use the simulation's generator. */
+ * damage. `rng` is the fault's own generator. Functions without that parameter are for hand-written
+ * test scenarios, and use the simulation's generator. */
 #ifndef KHO_TESTS_SIM_DISK_DAMAGE_H
 #define KHO_TESTS_SIM_DISK_DAMAGE_H
 
@@ -12,28 +13,31 @@
 bool damage_flip(struct sim *sim, struct kho_random *rng, struct vdisk *disk);
 /* Does the same, but not in the newest segment. */
 bool damage_flip_sealed(struct sim *sim, struct kho_random *rng, struct vdisk *disk);
-/* Makes one or eight sectors of a segment unreadable. */
+/* Makes one or eight sectors of a segment unreadable. With `sealed`, it spares the newest
+ * segment. */
 bool damage_unreadable(struct sim *sim, struct kho_random *rng, struct vdisk *disk, bool sealed);
 /* Flips a bit in the last `len` used bytes of the newest non-empty segment. */
 bool damage_flip_end(struct sim *sim, struct kho_random *rng, struct vdisk *disk, size_t len);
 /* Flips a bit within the first occurrence of `bytes` in any segment. */
 bool damage_corrupt_bytes(struct sim *sim, struct vdisk *disk, const void *bytes, size_t len);
-/* Writes `len` random bytes into the newest non-empty segment. They start `behind` bytes after the
- * end of its used part, rounded up to 4,096. */
+/* Writes `len` random bytes beyond the end of the log, into the newest non-empty segment. Their
+ * offset is the end of the used part, rounded up to a multiple of 4,096, plus `behind`. */
 bool damage_scribble(struct sim *sim, struct vdisk *disk, uint64_t behind, size_t len);
 /* Zeroes the last `len` used bytes of the newest non-empty segment, as a torn write would. */
 bool damage_tear(struct sim *sim, struct vdisk *disk, size_t len);
-/* Zeroes a range of the file's part in use: all of it, its end, some sectors or any bytes. */
+/* Zeroes a random range of the file's used part. The range is all of it, its end or a piece inside
+ * it, and is usually aligned to sectors. */
 bool damage_zero(struct sim *sim, struct kho_random *rng, struct vdisk *disk,
                  struct file_name name);
-/* Does the same to a segment, in half of all cases to the one in which the log ends. */
+/* Applies damage_zero() to a random segment. In half of all cases, that is the segment in which the
+ * log ends. */
 bool damage_zero_segment(struct sim *sim, struct kho_random *rng, struct vdisk *disk);
-/* Zeroes the last pages of a segment, mostly of the newest. That looks like an interrupted write.
- */
+/* Zeroes the last one to three used pages of a segment, usually the one in which the log ends. That
+ * looks like an interrupted write. */
 bool damage_zero_tail(struct sim *sim, struct kho_random *rng, struct vdisk *disk);
 /* Zeroes the manifest's checkpoint and leaves the rest of the file intact. */
 bool damage_zero_checkpoint(struct sim *sim, struct vdisk *disk);
-/* Truncates a segment within its part in use, or removes it. The node must be down. */
+/* Truncates a segment within its used part or, with `remove`, deletes it. The node must be down. */
 bool damage_shorten(struct sim *sim, struct kho_random *rng, struct vdisk *disk, bool remove);
 /* The kinds of damage: a flipped bit, one or eight unreadable sectors, zeros as after a lost write,
  * or bytes from another file. */
@@ -41,8 +45,8 @@ enum damage_kind { DAMAGE_BIT, DAMAGE_UNREADABLE, DAMAGE_ZEROS, DAMAGE_FOREIGN, 
 /* Damages the used part of the manifest or the map, but not the manifest's checkpoint. */
 bool damage_file(struct sim *sim, struct kho_random *rng, struct vdisk *disk, enum file_kind kind,
                  enum damage_kind how);
-/* Flips a bit in, or zeroes a sector of, a footer of a sealed segment whose footers are all intact.
- * No record is affected. */
+/* Flips a bit or zeroes a sector in one footer of a sealed segment. It does so only if all footers
+ * of that segment are still intact. No record is affected. */
 bool damage_footer(struct sim *sim, struct kho_random *rng, struct vdisk *disk,
                    const struct medium_owner *owner);
 /* Returns the name of the newest non-empty segment and the end of its used part. */

@@ -26,9 +26,10 @@ struct vdisk_faults {
     uint32_t misdirected_read;              /* affects only segments */
     uint32_t short_io;                      /* the driver must continue with the remainder */
     uint32_t slow;                          /* an operation takes up to several seconds */
-    /* A power cut tears at most one write, and keeps a prefix of it. */
+    /* If set, a power cut tears at most one write, and a prefix of that write survives. */
     bool gentle;
-    uint32_t garbage;   /* at a power cut, a sector gets neither its old nor its new bytes */
+    /* Chance that a power cut leaves random bytes in some sectors of a write in flight. */
+    uint32_t garbage;
     bool full;          /* a fault has lowered space_max */
     uint64_t space_max; /* size of the file system in bytes */
     uint64_t write_ns, read_ns;
@@ -55,10 +56,13 @@ size_t vdisk_list(const struct vdisk *disk, struct file_found *ret_files, size_t
 /* Returns true while an operation is in flight. */
 bool vdisk_busy(const struct vdisk *disk);
 
-/* Direct access to a file. vdisk_peek() returns the number of bytes read, or -1 if the file does
- * not exist. vdisk_poke() changes both the visible and the stable bytes, and returns false if the
- * range does not exist. vdisk_scratch() does the same for bytes that belong to no record: it does
- * not mark the disk as damaged, so the node must not report damaged records. */
+/* These access a file directly, without an operation.
+ *
+ * - vdisk_peek() returns the number of bytes read, or -1 if the file does not exist.
+ * - vdisk_poke() changes both the visible and the stable bytes, and marks the disk as damaged. It
+ *   returns false if the range does not exist.
+ * - vdisk_scratch() is like vdisk_poke(), for bytes that belong to no record. It does not mark the
+ *   disk as damaged, so the run still fails if the node reports damaged records. */
 int64_t vdisk_peek(const struct vdisk *disk, struct file_name name, uint64_t offset, uint8_t *to,
                    size_t len);
 bool vdisk_poke(struct vdisk *disk, struct file_name name, uint64_t offset, const uint8_t *bytes,
@@ -67,7 +71,7 @@ bool vdisk_scratch(struct vdisk *disk, struct file_name name, uint64_t offset, c
                    size_t len);
 /* Creates or replaces a file, as an admin would. The node must be down. */
 void vdisk_put(struct vdisk *disk, struct file_name name, const uint8_t *bytes, size_t len);
-/* Shortens or removes a file of a node that is down, and counts that as harm. */
+/* These shorten or remove a file, and mark the disk as damaged. The node must be down. */
 void vdisk_truncate(struct vdisk *disk, struct file_name name, uint64_t size);
 void vdisk_unlink(struct vdisk *disk, struct file_name name);
 

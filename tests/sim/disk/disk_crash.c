@@ -4,8 +4,8 @@
 
 enum tear { TEAR_NOTHING, TEAR_ALL, TEAR_PREFIX, TEAR_RANDOM, TEAR_GARBAGE };
 
-/* Counts the fault. A write counts as torn only if some of its units were kept and some were
- * lost. */
+/* Updates the fault counters for a write that a power cut interrupted. `kept` and `lost` count its
+ * pieces of `unit` bytes. The write counts as torn only if it has both. */
 static void cut_count(struct sim *sim, uint64_t kept, uint64_t lost, uint64_t unit)
 {
     if (kept > 0 && lost > 0)
@@ -14,8 +14,9 @@ static void cut_count(struct sim *sim, uint64_t kept, uint64_t lost, uint64_t un
         sim_fault(sim, kept > 0 ? SIM_FAULT_unsynced_kept : SIM_FAULT_unsynced_lost);
 }
 
-/* Decides which parts of a write in flight survive, in units of one or eight sectors. `most` is the
- * worst outcome allowed, apart from garbage. Returns the outcome. */
+/* Decides which parts of a write in flight survive a power cut, in units of one or eight sectors.
+ * The outcome is one of the values of enum tear up to `most`, or TEAR_GARBAGE if that fault fires.
+ * Returns the outcome. */
 static enum tear write_cut(struct vdisk *disk, struct io *io, struct inode *inode, enum tear most)
 {
     struct sim *sim = disk->sim;
@@ -28,8 +29,8 @@ static enum tear write_cut(struct vdisk *disk, struct io *io, struct inode *inod
     bool large = io->copy.len > 4096;
     if (most >= TEAR_PREFIX && rng_below(&rng, large ? 8 : 4) > 0)
         tear = TEAR_PREFIX;
-    /* A single unit cannot be torn, so small writes use sectors. Large writes are rarer, and mostly
-     * use pages. */
+    /* A unit survives or is lost as a whole, so a write of at most one page needs sectors as units
+     * to be torn. Larger writes are rarer, and mostly use pages. */
     uint64_t unit = !large || rng_below(&rng, 16) == 0 ? MEDIUM_SECTOR : 4096;
     uint64_t units = io->copy.len / unit;
     uint64_t prefix =
@@ -89,7 +90,8 @@ static void writes_cut(struct vdisk *disk)
 static void directory_crash(struct vdisk *disk)
 {
     struct sim *sim = disk->sim;
-    /* A journal preserves a prefix of the changes, but the file system need not have a journal. */
+    /* A journaling file system keeps a prefix of the unstable directory changes. Without a journal,
+     * any subset of them may survive. */
     bool journal = rng_below(&disk->crash_rng, 2) == 0;
     size_t kept = disk->change_count > 0 ? rng_below(&disk->crash_rng, disk->change_count + 1) : 0;
     bool lost = false;

@@ -143,8 +143,8 @@ bool vdisk_part(struct vdisk *disk, struct io *io, struct inode *inode)
         sim_fault(disk->sim, SIM_FAULT_short_read);
         return true;
     }
-    /* If the write would extend the file, leave it to the remainder, which checks the free
-     * space. */
+    /* If the write would extend the file, its first part is not written here. vdisk_write() later
+     * writes all bytes, after the free space has been checked. */
     if (op->offset + op->len <= inode->size)
         inode_write(inode, op->offset, io->bytes, io->part, (op->flags & OP_WRITE_DURABLE) != 0,
                     disk->clock);

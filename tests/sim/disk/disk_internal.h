@@ -29,7 +29,7 @@ struct vdisk {
     uint32_t alignment;
     vdisk_done done;
     void *owner;
-    /* Choose latencies, and what survives a crash. */
+    /* `timing_rng` chooses latencies, and `crash_rng` chooses what survives a crash. */
     struct kho_random timing_rng, crash_rng;
     struct kho_random rng[SIM_FAULT_COUNT]; /* per fault, so that disabling one affects no other */
     struct vdisk_faults faults;

@@ -24,7 +24,8 @@ static uint32_t count_zero_sectors(const uint8_t *bytes, size_t len)
     return count;
 }
 
-/* Protects the acknowledged commits that have reached the given age. */
+/* Moves the acknowledged commits that are at least `age_ns` old out of the window. From then on,
+ * the shard must notice if it loses them. */
 static void protect(struct ledger *ledger, uint64_t age_ns)
 {
     size_t old = 0;

@@ -1,9 +1,10 @@
 /* ledger.h: the simulator's own record of the commits that a shard may have acknowledged.
  *
  * node/doc/durability.md promises that a replica never forgets an acknowledged write unnoticed,
- * except within one window after a crash. The ledger computes that window from the documentation's
- * rule, from the I/O that passes between a shard and its disk, and from virtual time. It never
- * reads the shard's checkpoint.
+ * with one exception. If a commit was acknowledged less than a second before a crash, and reads as
+ * zeros at the next start, the loss may go undetected. That second is called the window. The ledger
+ * computes the window from the documentation's rule, from the I/O that passes between a shard and
+ * its disk, and from virtual time. It never reads the shard's checkpoint.
  *
  * A ledger belongs to a disk, so it survives restarts and moves with the data directory. */
 #ifndef KHO_TESTS_SIM_DISK_LEDGER_H
@@ -30,8 +31,10 @@ struct ledger {
     size_t count, capacity;
     uint64_t acknowledged_sequence; /* all commits up to it have completed */
     uint64_t protected_sequence;    /* commits up to it have left the window */
-    /* This clock stands still while the shard cannot record anything: its process is suspended, I/O
-     * on its manifest is in flight, or its manifest or map had an I/O error. */
+    /* `clock_ns` measures the age of commits. It stands still while the shard cannot record a
+     * checkpoint: while its process is suspended, while I/O on its manifest is in flight, and after
+     * an I/O error on its manifest or map. `advanced_ns` is the virtual time of the last
+     * ledger_advance(). */
     uint64_t clock_ns, advanced_ns;
     uint32_t manifest_ops;
     bool io_failed;
@@ -41,9 +44,9 @@ struct ledger {
 
 /* Frees the ledger's memory and leaves it empty. */
 void ledger_clear(struct ledger *ledger);
-/* Advances the clock to `now_ns`. The process is suspended until `suspended_until_ns`. The caller
- * calls this before that value changes, and before ledger_submitted(), ledger_completed() and
- * ledger_ended(). */
+/* Advances the ledger to the virtual time `now_ns`. Time before `suspended_until_ns`, the end of
+ * the process's pause, does not count. Call this before the end of the pause changes, and before
+ * ledger_submitted(), ledger_completed() and ledger_ended(). */
 void ledger_advance(struct ledger *ledger, uint64_t now_ns, uint64_t suspended_until_ns);
 /* The shard has submitted a disk operation. */
 void ledger_submitted(struct ledger *ledger, const struct op *op);
@@ -51,8 +54,9 @@ void ledger_submitted(struct ledger *ledger, const struct op *op);
 void ledger_completed(struct ledger *ledger, const struct op *op);
 /* The process has ended. A clean stop leaves no window. */
 void ledger_ended(struct ledger *ledger, bool clean);
-/* Returns true if acknowledged records within the window depend on a commit in which sectors have
- * turned to zeros. Then *ret_since_ns is the time at which that commit was acknowledged. */
+/* Returns true if the shard may have lost records in the permitted way: sectors of a commit within
+ * the window have turned to zeros, and that commit or a later one holds acknowledged records. It
+ * then sets *ret_since_ns to the time at which the zeroed commit was acknowledged. */
 bool ledger_window_hit(const struct ledger *ledger, const struct vdisk *disk,
                        uint64_t *ret_since_ns);
 /* The shard has recovered its log up to `sequence` and serves. That closes the window. */

@@ -1,5 +1,7 @@
 /* medium.h: the contents of a simulated disk: files made of sectors, and a directory. Each has a
- * visible and a stable state. `now` and `when` are values of the disk's event counter. */
+ * visible state (`seen`), which reads return, and a stable state, which survives a power cut. The
+ * parameters `now` and `when` are not virtual times, but values of the disk's `clock`, which counts
+ * completed operations. */
 #ifndef KHO_TESTS_SIM_DISK_MEDIUM_H
 #define KHO_TESTS_SIM_DISK_MEDIUM_H
 
@@ -61,8 +63,8 @@ void inode_sync(struct inode *inode, uint64_t when);
 /* Simulates a failed sync: pages written up to `when` count as clean although they are not stable.
  * Reads see the new data until the power fails, and no later sync writes it to the disk. */
 void inode_sync_lost(struct inode *inode, uint64_t when);
-/* Simulates a power cut. Each unstable sector, or group of eight, keeps either its visible or its
- * stable bytes. With `whole`, all sectors get the same choice. */
+/* Simulates a power cut. Each unstable sector, or group of eight, either keeps its visible bytes or
+ * reverts to its stable bytes. With `whole`, either all of them are kept or all revert. */
 void inode_power_cut(struct inode *inode, struct sim *sim, struct kho_random *rng, bool whole);
 struct inode *inode_copy(const struct inode *inode);
 /* Changes bytes in both states, as corruption does. */

@@ -31,8 +31,9 @@ struct medium_owner {
     uint32_t shard;
 };
 
-/* Returns the `*ret_len` bytes of a file up to its last non-zero byte, followed by `slack` zeros.
- * Returns NULL if the file does not exist. The caller frees the buffer. */
+/* Reads a file up to its last non-zero byte, and stores that length in `*ret_len`. Returns a buffer
+ * with those bytes followed by `slack` zeros, or NULL if the file does not exist. The caller frees
+ * the buffer. */
 uint8_t *medium_bytes(const struct vdisk *disk, struct file_name name, size_t slack,
                       size_t *ret_len);
 /* Computes XXH3-128 in canonical byte order. */
@@ -51,7 +52,7 @@ uint8_t medium_broken(const struct vdisk *disk, const struct medium_owner *owner
 struct medium_footer {
     struct file_name name; /* the footer's segment */
     uint64_t offset;
-    uint32_t used, length; /* size without and with the zero padding */
+    uint32_t used, length; /* size in bytes: `used` without the zero padding, `length` with it */
 };
 
 /* Chooses a random footer of a random sealed segment. Returns false if there is none, or if that

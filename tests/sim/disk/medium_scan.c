@@ -60,8 +60,9 @@ static void error(struct medium_scan *scan, const char *what, uint64_t segment, 
 
 /* --- Values ----------------------------------------------------------------------------------- */
 
-/* Decompresses a value that the client compressed into the `raw_len` bytes at `to`. Returns false
- * if it is malformed. */
+/* Decompresses a value that the client has compressed. The input is the `stored_len` bytes at
+ * `from`, and the output is the `raw_len` bytes at `to`. Returns false if the input is
+ * malformed. */
 static bool chunks_decompress(const uint8_t *from, uint32_t stored_len, uint8_t *to,
                               uint32_t raw_len)
 {
@@ -162,8 +163,8 @@ static bool header_valid(const uint8_t *header, const struct medium_owner *owner
            kho_load64(header + B_SEGMENT) == segment && kho_load64(header + B_OFFSET) == offset;
 }
 
-/* Adds the records of a block body with a valid checksum. Any inconsistency in it was written by
- * the node. */
+/* Adds the records of a block body. Its checksum is valid, so any inconsistency in it is a bug of
+ * the node and not disk damage. */
 static void body_scan(struct medium_scan *scan, const uint8_t *header, const uint8_t *raw,
                       uint32_t raw_len)
 {
@@ -214,8 +215,8 @@ static size_t block_scan(struct medium_scan *scan, const uint8_t *header, size_t
     return kho_round_up(B_HEADER + (size_t)stored_len, B_ALIGN);
 }
 
-/* Distributes the stored size of a segment's blocks among its records, which start at index
- * `first`. */
+/* Estimates each record's share of `stored`, the total size of a segment's blocks, in proportion to
+ * its uncompressed size. The segment's records are those from index `first` on. */
 static void records_weigh(struct medium_scan *scan, size_t first, uint64_t stored, bool sealed)
 {
     uint64_t weight = 0;
@@ -250,7 +251,9 @@ static void segment_scan(struct medium_scan *scan, const struct vdisk *disk,
         return;
     size_t whole = len + VALUE_BYTES_MAX / 64, first = scan->count;
     uint64_t stored = 0, epoch = 0, sequence = 0;
-    size_t without_header = first; /* records from here on belong to commits with damaged headers */
+    /* Records from this index on belong to commits whose headers are damaged, so their epoch is
+     * unknown. */
+    size_t without_header = first;
     scan->segments++;
     scan->sealed += sealed;
     scan->sealed_bytes += sealed ? kho_load64(segment + S_SIZE) : 0;
@@ -260,8 +263,9 @@ static void segment_scan(struct medium_scan *scan, const struct vdisk *disk,
         if (commit_begins(bytes + at, id, at)) {
             epoch = kho_load64(bytes + at + C_EPOCH);
             sequence = kho_load64(bytes + at + C_SEQUENCE);
-            /* Those records get the epoch of the next commit. Every commit is soon followed by
-             * another one or by an empty commit, whereas the previous commit may be much older. */
+            /* Give records of unknown epoch the epoch of this commit, the next intact one. That is
+             * the better estimate: every commit is soon followed by another one or by an empty
+             * commit, whereas the previous commit may be much older. */
             while (without_header < scan->count)
                 scan->records[without_header++].epoch = epoch;
         }

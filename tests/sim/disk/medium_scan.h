@@ -19,8 +19,8 @@ struct medium_record {
     struct kho_id hash;       /* hash of the value, computed by the scan */
     uint64_t segment, offset; /* location of the first block in which it was found */
     uint64_t epoch;           /* epoch of its commit; the highest if there are several copies */
-    /* Its part of the segment's bytes, assuming uniform compression; the largest of several
-     * copies. */
+    /* The record's estimated share of its segment's stored bytes, assuming that all records
+     * compress equally. If there are several copies, this is the largest share. */
     uint64_t stored;
     bool sealed; /* some copy is in a sealed segment */
 };
@@ -36,8 +36,8 @@ struct medium_scan {
     /* The number of sealed segments, the size of their files, and the bytes in them that belong to
      * the newest version of a key. */
     uint64_t sealed, sealed_bytes, sealed_wanted;
-    /* A description of the first inconsistency that a correct node never writes, or an empty
-     * string. */
+    /* Describes the first inconsistency found in data with valid checksums, which can only be a bug
+     * of the node. It is an empty string if there is none. */
     char error[160];
 };
 

@@ -1,5 +1,5 @@
-/* counts.h: the totals and the violations of a hunt, accumulated over several invocations of the
- * program.
+/* counts.h: the totals and the violations of a hunt (hunt.h). They can be saved in a state file, so
+ * that a later invocation of the program continues the same range of seeds.
  *
  * A state file is valid for only one build, because results from another build say nothing about
  * this one. A build is identified by its version and the hash of its executable. */

@@ -21,14 +21,16 @@ struct event_line {
 
 struct events {
     uint32_t key;
-    bool history; /* key_lines holds the checker's dump of the history instead of the calls */
+    /* If set, `key_lines` holds the checker's dump of the key's history. Otherwise it holds the
+     * trace lines of the calls on that key. */
+    bool history;
     uint64_t count, key_count; /* total lines seen; only the most recent are kept */
     struct event_line lines[EVENTS_KEPT];
     struct event_line key_lines[EVENTS_KEY_KEPT];
 };
 
 void events_init(struct events *events, uint32_t key);
-/* The callback for sim.listen. */
+/* The callback for sim.listen. It keeps the trace line if it is relevant. */
 void events_listen(void *events, uint64_t now_ns, const char *line);
 /* Prints the events grouped by node, then the operations on the key. */
 void events_print(const struct events *events, FILE *to);

@@ -21,9 +21,9 @@ struct hunt_options {
 };
 
 void hunt_options_init(struct hunt_options *options);
-/* Runs the hunt. It prints a line per violation, reduced runs for the first distinct violations,
- * and a summary. If stderr is a terminal, it also shows the progress. After SIGINT or SIGTERM it
- * lets the running seeds finish; after a second signal it stops at once.
+/* Runs the hunt. It prints a line per violation, a reduced run (reduce.h) for each of the first few
+ * distinct violations, and a summary. If stderr is a terminal, it also shows the progress. After
+ * SIGINT or SIGTERM it lets the running seeds finish; after a second signal it stops at once.
  *
  * `counts` must be initialised, and receives the results. Returns the exit code: 0 on success, 1
  * for a violation or a fault class that never fired (with all_classes), and 2 if a file cannot be

@@ -76,7 +76,8 @@ static bool try(struct reduction *r, const struct limits *limits)
 
 static void fewer_rounds(struct reduction *r)
 {
-    /* Rounds after the failure never started. A process that died did not report how many did. */
+    /* The rounds after the failure never started, so they can be dropped without a test. If the
+     * process died, it did not report how many rounds had started. */
     struct limits limits = r->limits;
     if (r->result.rounds > 0)
         limits.rounds_max = r->limits.rounds_max = r->result.rounds;

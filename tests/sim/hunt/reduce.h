@@ -14,10 +14,11 @@ enum { REDUCE_RUNS_MAX = 60, REDUCE_SECONDS_MAX = 60 };
 struct reduction {
     uint64_t seed;
     run_call run;
-    struct limits limits;         /* limits of the shortest failing run */
-    struct run_result result;     /* result of that run */
-    unsigned runs;                /* number of runs made */
-    struct subprocess subprocess; /* the last run, which has the events of the shortest one */
+    struct limits limits;     /* limits of the shortest failing run */
+    struct run_result result; /* result of that run */
+    unsigned runs;            /* number of runs made */
+    /* The child process of the runs. At the end it holds the events of the shortest failing run. */
+    struct subprocess subprocess;
     /* The remaining fields are private. */
     double bound_s;
     unsigned runs_max;

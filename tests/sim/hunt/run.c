@@ -182,7 +182,7 @@ static _Noreturn void child_run(struct subprocess *subprocess, run_call run,
 {
     sigset_t set;
     prctl(PR_SET_PDEATHSIG, SIGKILL);
-    signal(SIGINT, SIG_IGN); /* the whole process group gets it, but the parent decides */
+    signal(SIGINT, SIG_IGN); /* Ctrl-C is for the parent to handle */
     signal(SIGTERM, SIG_IGN);
     signal(SIGABRT, on_abort);
     signals(&set);

@@ -53,12 +53,12 @@ void subprocess_prepare(void);
 /* Returns 0 or -errno. */
 int subprocess_init(struct subprocess *subprocess);
 void subprocess_fini(struct subprocess *subprocess);
-/* Starts a run. Returns 0 or -errno. The operations on `key` are kept as events, unless it is
- * EVENTS_NO_KEY. */
+/* Starts a run. Returns 0 or -errno. Unless `key` is EVENTS_NO_KEY, the run's events (events.h)
+ * also include the clients' operations on that key. */
 int subprocess_start(struct subprocess *subprocess, run_call run, uint64_t seed,
                      const struct limits *limits, uint32_t key);
-/* Returns true if the run has ended. A run that exceeds `bound_s` is killed and counts as
- * failed. */
+/* Returns true, and fills in `*ret_result`, if the run has ended. It does not wait for the run. A
+ * run that has used more than `bound_s` seconds of CPU time is killed and counts as failed. */
 bool subprocess_ended(struct subprocess *subprocess, double bound_s, struct run_result *ret_result);
 void subprocess_kill(struct subprocess *subprocess);
 /* Waits for one of the blocked signals and returns it, or returns 0 after `seconds`. */

@@ -176,8 +176,8 @@ void vconn_handle_free(struct vconn *c)
     c->handle[NODE] = -1;
 }
 
-/* Closes a connection before the core has seen it, as the driver does. `hello` gives the reason;
- * NULL is allowed. */
+/* Closes a connection before the core has seen it, as the driver does. Unless `hello` is NULL, it
+ * is sent first, to tell the client the reason. */
 static void node_reject(struct vconn *c, const struct wire_hello_node *hello)
 {
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
@@ -326,7 +326,8 @@ static void pump(void *owner, uint64_t from)
         flow->len -= taken;
     }
     flow->delivered += taken;
-    flow->pushed_ns = net->sim->now_ns; /* the remaining bytes are newer, by an unknown amount */
+    /* The send time of the remaining bytes is not tracked, so use the present as an upper bound. */
+    flow->pushed_ns = net->sim->now_ns;
     sim_after(net->sim, 1, sends_later, c, (uint64_t)side);
     if (flow->len > 0 || flow->fin)
         vconn_pump_soon(c, side, rng_below(&c->timing_rng, net->options.delay_ns / 4 + 1));

@@ -33,7 +33,8 @@ struct vnet_callbacks {
     void (*node_accepted)(void *owner, uint32_t node, int32_t conn,
                           const struct wire_hello_client *hello);
     void (*node_refused)(void *owner, uint32_t node, int status, struct wire_hello_node *ret_hello);
-    /* As shard_receive_max(). NULL is allowed. */
+    /* Returns the maximum bytes of the next delivery, as shard_receive_max() does. NULL is
+     * allowed. */
     size_t (*node_receive_max)(void *owner, uint32_t node, int32_t conn);
     void (*node_received)(void *owner, uint32_t node, int32_t conn, const uint8_t *bytes,
                           size_t len);
@@ -72,9 +73,11 @@ void vnet_client_gone(struct vnet *net, uint32_t client, bool silent);
 
 /* --- Faults ----------------------------------------------------------------------------------- */
 
-/* These affect a random connection, and return false if there is none. vnet_drop() breaks it; with
- * `half`, one end does not notice for a long time. vnet_slow_reader() makes one end stop reading
- * for `ns`. vnet_lag() adds `lag_ns` to its delay for `ns`. */
+/* Each of these affects a random connection, and returns false if there is none.
+ *
+ * - vnet_drop() breaks it. With `half`, one end does not notice for a long time.
+ * - vnet_slow_reader() makes one end stop reading for the duration `ns`.
+ * - vnet_lag() adds `lag_ns` to the delay of its deliveries. That lasts for the duration `ns`. */
 bool vnet_drop(struct vnet *net, struct kho_random *rng, bool half);
 bool vnet_slow_reader(struct vnet *net, struct kho_random *rng, uint64_t ns);
 bool vnet_lag(struct vnet *net, struct kho_random *rng, uint64_t lag_ns, uint64_t ns);

@@ -10,8 +10,9 @@
 
 enum { CLIENT = 0, NODE = 1 };
 
-/* A send in flight. It completes when the receiver has read up to `end` minus the window. Until
- * then the network owns its buffer, whose contents must not change. */
+/* A send in flight. `end` is the offset in the flow just after its last byte. The send completes
+ * when the receiver has read to within `window_bytes` of that offset. Until then the network owns
+ * its buffer, whose contents must not change. */
 struct send {
     void *op;
     uint64_t end;
@@ -55,7 +56,8 @@ struct vconn {
 
 struct vnet {
     struct sim *sim;
-    struct kho_random timing_rng, rng; /* choose delays, and how connections end */
+    /* `timing_rng` chooses delays, and `rng` chooses how connections end. */
+    struct kho_random timing_rng, rng;
     struct vnet_options options;
     struct vnet_callbacks callbacks;
     void *owner;
@@ -63,9 +65,10 @@ struct vnet {
     size_t conn_count, conn_capacity;
     size_t first_live; /* all connections before this index have ended */
     struct vconn **by_handle[VNET_NODES_MAX];
-    /* The last client index is for raw connections. */
+    /* Indexed by client, node and sending side. The last client index is for raw connections. */
     bool blocked[VNET_CLIENTS_MAX + 1][VNET_NODES_MAX][2];
-    /* The send time of the newest bytes that have arrived, per direction. */
+    /* The send time of the newest bytes that have arrived, indexed like `blocked`. It is used to
+     * count how often connections overtake each other. */
     uint64_t newest_ns[VNET_CLIENTS_MAX + 1][VNET_NODES_MAX][2];
 };
 

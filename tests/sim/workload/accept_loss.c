@@ -39,7 +39,8 @@ static void readmit(struct workload *w, struct sim_client *sim_client, struct no
                      node->name, rc);
         status = a.status == -EALREADY ? 0 : a.status;
         call_result_fini(&a);
-        /* The node was readmitted by a map that was later superseded, and has stored data since. */
+        /* KHO_EINCARNATION means that the node was readmitted by a map that was later superseded,
+         * and has stored data since. It must be reinitialised before it can be readmitted again. */
         if (status == KHO_EINCARNATION)
             reinitialise(w, node);
         cluster_run(w->cluster, SIM_S);

@@ -1,7 +1,8 @@
 /* buggy_client.c: a client that sends well-formed requests with extreme numbers (buggy_client.h).
  *
- * The checks ignore a node's responses to these requests. They look at what a correct client can do
- * afterwards, so they hold for any choice of limits that does no permanent damage. */
+ * The checks do not require a node to accept or reject any of these requests. They only test what a
+ * correct client can do afterwards. They therefore pass with any protocol limits that prevent
+ * permanent damage. */
 #include "tests/sim/workload/buggy_client.h"
 
 #include <proto/map.h>
@@ -157,13 +158,16 @@ static void key_attack(struct buggy *b, const char *key)
     /* If all replicas have the version, the key stays usable even if the clocks step back. */
     int64_t back_ms = count == replicas ? CLOCK_STEP_MS : 0;
     clocks_move(b, -back_ms);
-    /* A version on a minority is a write in doubt: it may take effect after these two. */
+    /* If only a minority has the bad version, it is like a write in doubt and may take effect after
+     * this put and delete. So no get checks their result here. */
     expect(b, CLIENT_PUT, key, "good", 0);
     expect(b, CLIENT_DEL, key, NULL, 0);
     clocks_move(b, back_ms);
 }
 
-/* Pushes the newest map with other numbers to its nodes, except for the one at index `spared`. */
+/* Forges a map from the newest one, with its epoch raised by `skip` and with the purge watermark
+ * `watermark` (0 keeps it). Pushes that map to all its nodes except the one at index `spared`, or
+ * to all if `spared` is -1. */
 static void map_attack(const struct buggy *b, uint64_t skip, uint64_t watermark, int spared)
 {
     const struct map *newest = workload_map(b->w);
@@ -175,17 +179,21 @@ static void map_attack(const struct buggy *b, uint64_t skip, uint64_t watermark,
         if ((int)i != spared)
             (void)raw_map_push(workload_machine(b->w, &map, i), bytes, map.length);
     free(bytes);
-    cluster_run(b->w->cluster, 2 * SIM_S); /* all shards of a node follow */
+    cluster_run(b->w->cluster, 2 * SIM_S); /* Wait until all shards of each node have the map. */
 }
 
-/* A quorum has a fresh tombstone, and the other replicas still have the record. */
+/* Tries to bring a deleted record back. It writes a fresh tombstone to only a quorum, so that the
+ * other replicas still have the record, and asks that quorum to purge the tombstone at once. After
+ * a repair, the key must still be deleted. */
 static void purge_attack(const struct buggy *b)
 {
     static const char key[] = "buggy-deleted";
     uint32_t quorum = b->w->cluster->options.write_quorum, stored = 0;
     uint64_t watermark = counter_ahead(b, HOUR_MS);
     if (workload_map(b->w)->watermark >= counter_ahead(b, 0))
-        return; /* the clocks went back: the put would be above the tombstone */
+        /* The clocks went back, so the watermark is in the future. The put below could then get a
+         * higher version than the tombstone. */
+        return;
     expect(b, CLIENT_PUT, key, "deleted", 0);
     for (uint32_t k = 0; k < quorum; k++)
         stored += raw_write(replica(b, key, k), key, NULL, watermark - 1, false) == 0;
@@ -213,7 +221,7 @@ static void lease_attack(const struct buggy *b)
     call_result_fini(&a);
 }
 
-/* The map can be changed, and every node catches up. */
+/* Checks that the map can be changed, and that every node catches up. */
 static void expect_changeable(const struct buggy *b)
 {
     struct call_result a = {0};
@@ -246,8 +254,9 @@ void buggy_finish(struct workload *w, struct sim_client *sim_client)
     lease_attack(&b);
     map_attack(&b, UINT32_MAX, 0, -1);
     map_attack(&b, 1, KHO_COUNTER_MAX, -1);
-    /* A valid map that bypasses etcd means that an admin has taken the authority away from etcd,
-     * which is not tested here. */
+    /* The next attacks push maps that the nodes may accept. If etcd is the authority, such a map
+     * would bypass it, as if an admin had taken the authority away from etcd. That case is not
+     * tested here. */
     if (!map_in_etcd(workload_map(w)) && !w->sim->failed) {
         purge_attack(&b);
         const struct map *map = workload_map(w);

@@ -8,17 +8,17 @@
 #include "tests/sim/workload/actions/membership.h"
 #include "tests/sim/workload/buggy_client.h"
 
-/* The maximum number of times that one fault fires in a round, since faults cause damage or take
- * time. LONG_MAX applies to long pauses. */
+/* TIMES_MAX limits how often one fault fires in a round, because faults cause damage or take time.
+ * LONG_MAX is that limit for long pauses. */
 enum { TIMES_MAX = 24, LONG_MAX = 3 };
 /* The interval between membership changes in a run with constant rebalancing. */
 static const uint64_t REBALANCE_INTERVAL_NS = 200 * SIM_MS;
 
 static void injector_fire(void *owner, uint64_t round);
 
-/* The factor for each fault's average interval. Faults that take long or hide others are rarer. A
- * fault with 0 has no schedule: it is a probability per operation, or a consequence of other
- * faults. */
+/* The average interval between two attempts of a fault is proportional to its factor here, so a
+ * larger factor makes the attempts rarer. A fault with 0 has no schedule: it has a probability per
+ * operation, or is a consequence of other faults. */
 static const uint8_t rarity[SIM_FAULT_COUNT] = {
     [SIM_FAULT_kill] = 12,
     [SIM_FAULT_kill_step] = 4,
@@ -69,9 +69,9 @@ static const uint8_t rarity[SIM_FAULT_COUNT] = {
     [SIM_FAULT_etcd_stale] = 12,
 };
 
-/* Returns true for faults that need more than being scheduled: a segment that is being reused, a
- * concurrent write, several minutes, or a fully healthy cluster. They are enabled in most seeds and
- * attempted more often. */
+/* Returns true for faults whose attempts often have no effect, because they need a segment that is
+ * being reused, a concurrent write, several minutes, or a fully healthy cluster. They are enabled
+ * in most seeds and attempted more often. */
 static bool hard_to_trigger(enum sim_fault fault)
 {
     switch (fault) {
@@ -164,7 +164,9 @@ void faults_draw(struct workload *w)
         else if (w->plan.power_cut_on_reuse && disables_node(t->fault))
             t->on = false; /* only one node may be faulty at a time */
         if (w->plan.rebalancing && fault_is_damaging(t->fault))
-            t->on = false; /* otherwise only the weak node could be added */
+            /* With damaging faults, a joining node must be the weak node (membership_begin()), so
+             * most nodes could never be added. */
+            t->on = false;
         if (w->plan.rebalancing && t->fault == SIM_FAULT_member) {
             t->on = !w->limits.without[i];
             t->every_ns = REBALANCE_INTERVAL_NS;
@@ -344,8 +346,8 @@ static void injector_fire(void *owner, uint64_t round)
     bool waits =
         (w->faulty_node >= 0 && disables_node(t->fault)) || t->fault == SIM_FAULT_long_pause;
     injector_run(t);
-    /* Damage may be noticed late or never, so its attempts are counted. Other faults count when
-     * they occur. */
+    /* Stop at the round's limit. For disk damage, the limit applies to attempts, because damage may
+     * be noticed late or never. For other faults, it applies to actual occurrences. */
     uint64_t most = t->fault == SIM_FAULT_long_pause                            ? LONG_MAX
                     : t->fault == SIM_FAULT_stale && w->plan.power_cut_on_reuse ? UINT32_MAX
                     : t->fault == SIM_FAULT_member && w->plan.rebalancing       ? UINT32_MAX
@@ -392,9 +394,9 @@ static void node_heal(struct workload *w, struct node *node)
         node_up(w, node);
 }
 
-/* Waits until the node serves. A start that began before the healing may fail because of an earlier
- * disk fault, and is retried (seed 6000324). `excused` is the node's generation after such a
- * failure, or 0 if no start was in progress. */
+/* Waits until the node serves. A start that began before the faults ended may still fail because of
+ * a disk fault, and is then retried once (seed 6000324). `excused` identifies that start: it is the
+ * generation that the node has if the start fails, or 0 if no start was in progress. */
 static void node_await(struct workload *w, struct node *node, uint64_t excused)
 {
     bool serving = node_wait_serving(node, 900 * SIM_S);

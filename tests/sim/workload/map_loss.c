@@ -5,8 +5,10 @@
  * killed at any point. Then all nodes run again, one of them dies, and a client must be able to
  * write and read every key. That client is new, or it has been running since before the loss.
  *
- * The check also covers the opposite duty: while all nodes are up, a client must not spread a
- * forced map that only one node holds. */
+ * This requires clients to relay maps, so the check also makes sure that they do not relay too
+ * much. A forced map, which replaces the authority node without its consent, is committed only once
+ * a majority of the nodes holds it. While all nodes are up, a client must not spread a forced map
+ * that only one node holds. */
 #include "tests/sim/workload/map_loss.h"
 
 #include "tests/sim/workload/actions/calls.h"
@@ -39,7 +41,8 @@ static uint32_t member_other_than(struct map_loss *loss, uint32_t index)
     return (index + 1 + (uint32_t)rng_below(&loss->rng, loss->count - 1)) % loss->count;
 }
 
-/* Runs the change until it ends, or kills its admin when some nodes have the map. */
+/* Runs the change to its end. With `killed`, it instead kills the admin's client early: after a
+ * short random time, or as soon as one or two nodes have the new map. */
 static void change_run(struct map_loss *loss, enum map_loss_change kind, bool killed)
 {
     struct workload *w = loss->w;
@@ -68,7 +71,8 @@ static void change_run(struct map_loss *loss, enum map_loss_change kind, bool ki
     call_result_fini(&a);
 }
 
-/* A client works for a while with all nodes up. */
+/* Lets a client write while all nodes are up, and checks that it does not relay an uncommitted
+ * forced map. */
 static void work_before_loss(struct map_loss *loss, struct sim_client *sim_client)
 {
     struct workload *w = loss->w;
@@ -103,7 +107,8 @@ static bool map_loss_begin(struct map_loss *loss)
     return true;
 }
 
-/* Returns the node to lose. A node with damage that nobody has found yet must be that one. */
+/* Returns the node to lose. If a node's disk was ever damaged, it must be that node: it may have
+ * damage that nobody has found yet, and losing another node would then be a second failure. */
 static struct node *victim_draw(struct map_loss *loss)
 {
     for (uint32_t i = 0; i < loss->count; i++)
@@ -131,7 +136,7 @@ void map_loss_check(struct workload *w)
     change_run(&loss, kind, killed);
     if (absent != NULL) {
         node_start(absent);
-        /* A start may find damage, and then the promise does not apply. */
+        /* If the start finds damage, losing a node would be a second failure, so skip the check. */
         if (!node_wait_serving(absent, 900 * SIM_S) || node_stat(absent, STAT_damage_markers) > 0)
             return;
     }

@@ -19,8 +19,8 @@ void memory_plan(struct plan *plan, struct cluster_options *options)
     plan->keys = (uint32_t)kho_max(plan->keys, 16);
     options->partitions = 1024;
     options->ballast = 256;
-    /* This is the minimum that a node accepts. The commit buffers leave 2 MiB of it for the
-     * index. */
+    /* 64 MiB is the lowest limit that a node accepts. The buffers for three commits leave 2 MiB of
+     * it for the index. */
     options->memory_max = 64ull << 20;
     options->commits_max = 3;
 }

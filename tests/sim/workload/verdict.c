@@ -194,8 +194,8 @@ static void flush(struct workload *w, struct sim_client *sim_client)
     call_result_fini(&a);
 }
 
-/* Pushes the map to the nodes that missed it. Until then they are behind and serve nothing, and an
- * interrupted change has not taken effect anywhere. */
+/* Pushes the newest map to the nodes that missed it. Until then those nodes serve no requests, and
+ * a map change that was interrupted has not taken effect anywhere. */
 static void push_map(struct workload *w, struct sim_client *sim_client)
 {
     int status = KHO_EUNAVAILABLE;
@@ -209,7 +209,8 @@ static void push_map(struct workload *w, struct sim_client *sim_client)
         status = a.status;
         call_result_fini(&a);
         if (status == KHO_EINCARNATION) {
-            /* The node was readmitted by a map that lost against the successors of an older map. */
+            /* The weak node was readmitted by a map that the cluster has since abandoned in favour
+             * of other successors of an older map. It must be readmitted again. */
             w->readmit = true;
             admin_readmit(w, sim_client);
         }
@@ -528,8 +529,9 @@ void verdict(struct workload *w)
         check_history(&w->history);
     if (!w->sim->failed)
         check_disks(w, false);
-    /* Records under a damage marker can be read only after a repair has cleared it. Corruption that
-     * those reads find needs another repair. */
+    /* Alternate repairs with reads of every replica. Records in a partition with a damage marker
+     * can be read only after a repair has cleared the marker, and corruption that those reads find
+     * needs another repair. */
     for (int round = 0; round < 2 && !w->sim->failed; round++) {
         repair(w, sim_client);
         if (!w->sim->failed)
@@ -543,7 +545,8 @@ void verdict(struct workload *w)
     for (int round = 0; round < 2 && !w->sim->failed && verdict_wants_repair(w, sim_client);
          round++)
         repair(w, sim_client);
-    /* A replica follows the others' purge only after its own scrub has checked the tombstones. */
+    /* If some replicas have purged tombstones, another one does so only after its own scrub has
+     * checked them. Wait for that and repair again. */
     for (int round = 0; round < 3 && purge_lags(w, sim_client); round++) {
         cluster_run(w->cluster, (2 * w->cluster->options.scrub_ms + 20000) * SIM_MS);
         repair(w, sim_client);
@@ -629,8 +632,8 @@ static void unsurvivable_heal(struct workload *w)
         node->crash_after = 0;
         for (int ms = 0; node->stopping && ms < 60000 && !w->sim->failed; ms++)
             cluster_run(w->cluster, SIM_MS);
-        /* A node that is read-only after a failed write needs a restart, because reads write
-         * back. */
+        /* A node that is read-only after a failed write needs a restart, because a get may have to
+         * write its value back to that node (read repair). */
         if (node->up && node_stat(node, STAT_readonly) != 0)
             node_kill(node);
         if (!node->up && !w->sim->failed)
@@ -640,7 +643,8 @@ static void unsurvivable_heal(struct workload *w)
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++)
         (void)node_wait_serving(&w->cluster->nodes[i], 900 * SIM_S);
     wait_disks_idle(w);
-    /* A node whose disk was full checks once per second whether it has space for a write-back. */
+    /* A node whose disk was full checks its free space only once per second. Wait for that, so that
+     * it accepts write-backs again. */
     cluster_run(w->cluster, 2 * SIM_S);
 }
 

@@ -9,7 +9,8 @@ void verdict(struct workload *workload);
  * error. */
 int verdict_probe(struct workload *workload, const struct tracked_key *tracked, uint32_t k,
                   struct wire_probe_response *ret_response);
-/* Checks that every record can be read. If `repaired` is set, there are no exceptions. */
+/* Checks that every record can be read. Unless `repaired` is set, a read may report damage if the
+ * key's newest version is from a write in doubt whose value is lost. */
 void verdict_read_all(struct workload *workload, struct sim_client *sim_client, bool repaired);
 /* Returns true if some replica reports damage or cannot be reached, for example because a map
  * arrived late. */

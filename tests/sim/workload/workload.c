@@ -56,7 +56,9 @@ static void shape_draw(const struct sim *sim, struct cluster_options *o)
         o->holdback_bytes_max = draw(sim, "held back", 1000, 200000);
         o->net.window_bytes = draw(sim, "window", 1000, 200000);
     }
-    o->clients_max = 24; /* enough for the workload's clients, but not during the fault `crowd` */
+    /* Enough for the workload's clients, but the fault `crowd` fills this limit with idle
+     * connections. */
+    o->clients_max = 24;
     o->net.delay_ns = one_of(sim, "delay", 20, 100, 2000) * SIM_US;
     o->net.chunk_bytes_max = (uint32_t)one_of(sim, "chunk", 0, 3000, 64 << 10);
 }
@@ -152,8 +154,9 @@ void plan_draw(struct sim *sim, struct plan *ret_plan, struct cluster_options *r
     o->deadline_ms = p->deadline_ms;
 }
 
-/* Returns true if another node may become the weak node, which requires that no disk has been
- * damaged. Corruption that no scrub has found yet would otherwise be a second damaged replica. */
+/* Returns true if another node may become the weak node, which requires that no disk has ever been
+ * damaged. The old weak node may have corruption that no scrub has found yet, so damaging another
+ * node could leave a record with two damaged replicas. */
 static bool weak_moves(const struct workload *w)
 {
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)

@@ -18,8 +18,8 @@ static void lose_acks(struct fake_cluster *cluster, bool lose)
         cluster->nodes[i].lose_acks = lose;
 }
 
-/* A newer map completes the last pending record of a request frame. The client must not read past
- * the frame's records. */
+/* Installing a newer map completes a batch whose first record is the only one still pending. The
+ * client must not go on to read past the records of that request frame. */
 static void test_map_ends_the_first_of_a_batch(void **state)
 {
     (void)state;
@@ -92,9 +92,10 @@ static void test_long_step(void **state)
     fake_destroy(cluster);
 }
 
-/* A get succeeds if the only node with the newest version returns it and becomes damaged before the
- * write-back. The other two nodes form a majority with the old version, unless the value arrived
- * late enough to be written back immediately. */
+/* Only one node has the newest version. It responds to a get, and is damaged before the write-back.
+ * The get still succeeds, and returns a version that a majority has. Depending on the order of the
+ * responses, that is either the old version of the other two nodes, or the new one after its
+ * write-back. */
 static void test_source_is_damaged_meanwhile(void **state)
 {
     (void)state;

@@ -27,7 +27,8 @@ struct sim_client *admin_client_draw(struct workload *w)
 }
 
 /* Fails the run on errors that an admin must never see:
- * - A call that retries after a lost response and finds its own change must not report a conflict.
+ * - A create or remove must not fail with "already exists" or "not found" unless another call
+ *   caused that. This would happen if it retried after a lost response and found its own change.
  * - KHO_EEPOCHOLD is internal to the client.
  * - etcd never loses the map, so KHO_EETCDMAP is allowed only after a wipe: a wiped node may have
  *   handed the authority to etcd without any other node knowing. */
@@ -293,8 +294,8 @@ static void map_put(struct node *node, const struct map *map)
     free(bytes);
 }
 
-/* Applies the remedy. Returns false if the node has not refused yet, or if no serving node has a
- * map to copy. */
+/* Applies the remedy to the weak node. Returns false if the node has not yet refused to start, or
+ * if no serving node has a map to copy. */
 static bool restore(struct workload *w)
 {
     struct node *node = &w->cluster->nodes[w->weak];
@@ -357,12 +358,14 @@ void admin_readmit(struct workload *w, struct sim_client *sim_client)
             return;
         }
         status = a.status;
-        /* -ENOENT: the node has left. */
+        /* -EALREADY means that the node is already admitted, and -ENOENT that it has left the
+         * cluster. */
         w->readmit = status != 0 && status != -EALREADY && status != -ENOENT;
         call_result_fini(&a);
         if (status == KHO_EINCARNATION && tries == 4) {
-            /* The node was readmitted by a map that the others never got, because one of them was
-             * down. It now belongs to that map alone, so it must be reinitialised again. */
+            /* The node holds a map that readmitted it, but the other nodes never got that map,
+             * because one of them was down. No other map accepts the node's data directory now, so
+             * it must be reinitialised again. */
             struct node *node = &w->cluster->nodes[w->weak];
             node_kill(node);
             node_wipe(node);

@@ -12,10 +12,12 @@ void admin_set_authority(struct workload *workload);
 void admin_wipe(struct workload *workload);
 /* Returns true if the weak node may be reinitialised now. */
 bool admin_may_wipe(const struct workload *workload);
-/* The weak node refuses to start because of this file. Schedules the remedy that its error
- * names. */
+/* Schedules the remedy for a weak node that refuses to start because its file of this kind is
+ * damaged. The remedy is the one that the node's error names: reinitialising it if the manifest is
+ * damaged, or copying another node's map, of at least `epoch`, if the map is damaged. */
 void admin_restore_soon(struct workload *workload, enum file_kind kind, uint64_t epoch);
-/* Applies that remedy now, after waiting for the node to refuse. */
+/* Waits until the weak node has refused to start, and then applies that remedy. Does nothing if no
+ * remedy is pending. */
 void admin_restore(struct workload *workload);
 /* Returns a map of at least this epoch from a serving node other than the weak one, or NULL. */
 const struct map *admin_map_elsewhere(const struct workload *workload, uint64_t epoch);

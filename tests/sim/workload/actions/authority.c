@@ -40,7 +40,9 @@ static void on_put(void *owner, const uint8_t *before, size_t before_len, const 
     if (is.epoch <= was.epoch)
         sim_fail(w->sim, "etcd received epoch %llu, but already had %llu",
                  (unsigned long long)is.epoch, (unsigned long long)was.epoch);
-    if (map_in_etcd(&is) || map_in_etcd(&was)) /* otherwise it only prepares a switch to etcd */
+    /* If neither map names etcd as the authority, the value is not a committed map. It only
+     * prepares a switch to etcd. */
+    if (map_in_etcd(&is) || map_in_etcd(&was))
         map_changes_check(&w->map_changes, &is, true);
 }
 
@@ -162,8 +164,8 @@ void inject_etcd_fault(struct injector *t)
 /* --- Final checks ----------------------------------------------------------------------------- */
 
 /* Returns true if some client watches etcd, which it does once its map names etcd as the authority.
- * If the admin who switched to etcd crashed before any client learned of it, only the next change
- * delivers etcd's map (seed 4006039). */
+ * Nobody watches if the admin who switched to etcd crashed before any client learned of the switch.
+ * etcd's map then reaches the nodes only with the next change (seed 4006039). */
 static bool somebody_watches(const struct workload *w)
 {
     for (uint32_t i = 0; i < w->cluster->client_count; i++) {
@@ -201,8 +203,9 @@ void authority_change(struct workload *w, struct sim_client *sim_client)
     call_result_fini(&a);
 }
 
-/* A node acknowledges a push without waiting for a shard that needs over a second to store the map.
- * Waits until such shards have caught up by themselves (seed 4001315). */
+/* Waits until lagging shards have caught up with their node's map (seed 4001315). This is needed
+ * after a map push, because a node acknowledges the push without waiting for a shard that takes
+ * over a second to store the map. */
 static void slow_shards_await(struct workload *w)
 {
     uint64_t pushed = w->sim->now_ns, until = pushed + 30 * SIM_S;

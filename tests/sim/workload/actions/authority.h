@@ -6,7 +6,7 @@
 
 #include "tests/sim/check/run_state.h"
 
-/* Gives some seeds an etcd. */
+/* Decides from the seed whether the cluster has an etcd, and adjusts the plan if so. */
 void authority_plan(const struct sim *sim, struct plan *plan, struct cluster_options *options);
 /* Runs after the cluster was created. In some seeds it makes etcd the authority from the start. */
 void authority_begin(struct workload *workload);

@@ -217,10 +217,12 @@ static void job_over(struct job *job)
     free(job);
 }
 
-/* Keeps only the job's writes that are in doubt and will be retried. Returns false if there are
- * none. If a replica has no memory for a new key, the write stays in doubt until the limit is
- * raised. That happens only after all calls have ended, so such runs stop retrying with the
- * faults. */
+/* Removes all items from the job except the writes in doubt that will be retried. Returns false if
+ * none remain.
+ *
+ * In a run at the memory limit, retries stop when the faults end. A write of a new key to a full
+ * replica stays in doubt until the limit is raised, and that happens only after all calls have
+ * ended, so the retries would go on forever. */
 static bool job_keep_doubtful(struct job *job)
 {
     const struct call_result *a = &job->result;

@@ -11,8 +11,8 @@ void workload_begin(struct workload *workload);
 void workload_call_over(struct workload *workload, uint32_t client);
 /* Generates the `*ret_len` bytes of the value with this id. The caller frees them. */
 uint8_t *value_make(const struct workload *workload, uint64_t id, size_t *ret_len);
-/* Compares all bytes of a value that was read, and returns its id. Fails the run and returns 0 if
- * no such value was written. */
+/* Checks a value that was read against the value that was written with the id in its first bytes,
+ * and returns that id. Fails the run and returns 0 if no such value was written. */
 uint64_t value_check(struct workload *workload, const struct tracked_key *tracked,
                      const uint8_t *bytes, size_t len);
 /* Puts or deletes a key. Fails the run unless that succeeds. */

@@ -70,9 +70,9 @@ static struct vdisk *disk_draw(struct injector *t, const struct node *node)
     return node->shards[rng_below(&t->rng, node->shard_count)].disk;
 }
 
-/* Zeroes a part of the log and sometimes the checkpoint with it. Only one node loses its
- * checkpoint: if two replicas lose the same writes and their checkpoints, nothing is left to show
- * the loss. */
+/* Zeroes a part of the log, and sometimes also the checkpoint that records how far the log was
+ * durable. Only the first weak node ever loses its checkpoint: if two replicas lost the same writes
+ * and their checkpoints, no node could detect the loss. */
 static void zero_log(struct injector *t, const struct node *node)
 {
     struct workload *w = t->workload;
@@ -122,7 +122,8 @@ void inject_while_down(struct workload *w, struct node *node)
     }
 }
 
-/* The key of an append is not known before it ends, and may then belong to any shard. */
+/* Returns true if the key may belong to the shard. The key of an append is unknown until the append
+ * ends, so until then it may belong to any shard. */
 static bool key_in_shard(const struct workload *w, uint32_t key, const struct node_shard *s)
 {
     for (size_t i = 0; i < w->tracked_count; i++)
@@ -151,8 +152,8 @@ void inject_disk_fault(struct injector *t)
     struct node *node = &w->cluster->nodes[w->weak];
     if (w->second_weak >= 0 && rng_below(&t->rng, 2) == 0)
         node = &w->cluster->nodes[w->second_weak];
-    /* With two weak nodes, the end of the log is spared, because only other replicas can restore
-     * what recovery discards there. */
+    /* With two weak nodes, the newest segment is spared. Recovery discards a damaged end of the
+     * log, and only intact replicas could restore it. */
     bool sealed = w->second_weak >= 0;
     struct vdisk *disk = node->shards[rng_below(&t->rng, node->shard_count)].disk;
     struct vdisk_faults *faults = vdisk_faults(disk);

@@ -12,9 +12,12 @@ void inject_file_damage(struct injector *injector);
 void inject_footer_damage(struct injector *injector);
 /* Zeroes a range of a file of a weak node, and may then stop or crash the node. */
 void inject_zeroing(struct injector *injector);
-/* May zero, truncate or remove a file of a weak node that is about to start. */
+/* May zero, truncate or remove a file of `node`, which is about to start. Does nothing unless it is
+ * a weak node. */
 void inject_while_down(struct workload *workload, struct node *node);
-/* Excuses the operations that may have counted on what a shard lost (cluster.h, window_hit). */
+/* The callback cluster.window_hit. It exempts from the checks all operations on the shard's keys
+ * that overlap the period from `since_ns` to `until_ns`, because the shard may have lost what it
+ * acknowledged then. */
 void excuse_window_loss(void *workload, const struct node_shard *shard, uint64_t since_ns,
                         uint64_t until_ns);
 /* Disables the faults of a node's disks. Existing damage remains. */

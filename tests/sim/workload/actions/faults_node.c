@@ -43,9 +43,11 @@ bool damaging_fault_enabled(const struct workload *w)
 }
 
 /* Configures what a power cut does to the node's disks. Only the weak node gets garbage sectors.
- * The other nodes get gentle cuts, which leave no suspect tail, if the weak node's disk may be
- * damaged or if a node is joining (it may lose its first map and then cannot vote). R = 3 does not
- * survive two damaged replicas at once. */
+ *
+ * R = 3 does not survive two replicas that cannot vote at the same time. One such replica may
+ * already exist if the weak node's disk may be damaged, or if a node is joining, because that node
+ * may lose its first map. In those cases the other nodes get gentle cuts (disk.h), which never make
+ * a shard suspect. */
 static void power_plan(struct workload *w, struct node *node)
 {
     const struct injector *garbage = &w->injectors[SIM_FAULT_garbage];
@@ -70,7 +72,8 @@ void node_up(struct workload *w, struct node *node)
     node_pause(node, 0);
     disk_heal(node);
     if (!node->up) {
-        /* Corruption at the very end of the log is indistinguishable from a torn write. */
+        /* Sometimes flip a bit at the very end of the log, where recovery cannot tell corruption
+         * from a torn write. */
         if (flip->on && (int32_t)node->index == w->weak && w->second_weak < 0 && !node->cloned &&
             w->swapped[0] < 0 && one_in(&flip->rng, 2))
             damage_flip_end(w->sim, &flip->rng,
@@ -78,7 +81,8 @@ void node_up(struct workload *w, struct node *node)
         inject_while_down(w, node);
         sim_fault(w->sim, SIM_FAULT_restart);
         node_start(node);
-        /* Its manifest or map was zeroed, so it will refuse to start. */
+        /* If the weak node's manifest or map was zeroed, it will refuse to start and an admin must
+         * restore it. */
         for (uint32_t i = 0; i < node->shard_count && w->corrupt_file == 0; i++)
             if (node->shards[i].broken != 0 && (int32_t)node->index == w->weak)
                 admin_restore_soon(w, (enum file_kind)node->shards[i].broken, w->corrupt_epoch);
@@ -222,7 +226,9 @@ static void zone_power_cut(struct injector *t, const struct node *one)
     map_node(map, (uint32_t)index, &of);
     sim_trace(w->sim, "fault: no power in zone %s", of.zone);
     sim_fault(w->sim, SIM_FAULT_zone_power);
-    uint32_t there = 0; /* collected first, because the map may belong to one of these nodes */
+    /* A bit per node in the zone. The set is collected before any power cut, because `map` may be
+     * owned by one of these nodes and would be freed with it. */
+    uint32_t there = 0;
     for (uint32_t i = 0; i < map->node_count; i++) {
         map_node(map, i, &node);
         if (strcmp(node.zone, of.zone) == 0)
@@ -282,8 +288,9 @@ static void disk_fails(struct injector *t, struct node *node)
     }
 }
 
-/* Plans a crash in the middle of a step, right after a certain operation. Later operations are
- * never performed. */
+/* Plans a crash in the middle of a step, right after the node has submitted a random number of
+ * operations of a random kind. Later operations are never performed. With `power`, the crash is a
+ * power cut instead of a kill. */
 static void crash_plan(struct injector *t, struct node *node, bool power)
 {
     static const uint8_t kinds[] = {0,       OP_WRITE,    OP_WRITE,  OP_WRITE,    OP_WRITE, OP_SEND,
@@ -377,8 +384,8 @@ void inject_node_fault(struct injector *t)
         node_stop(node);
         break;
     case SIM_FAULT_long_pause:
-        /* No other node fault can happen during the pause, so give those faults their chance
-         * first. */
+        /* A long pause blocks all other node faults, so it may begin only after a quarter of the
+         * round's calls have started. */
         if (w->calls_left > w->plan.calls / 4 * 3)
             return;
         lasts = rng_between(&t->rng, 60, 120) * SIM_S;

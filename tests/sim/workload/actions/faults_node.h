@@ -12,11 +12,14 @@ bool damaging_fault_enabled(const struct workload *workload);
  * fault. */
 void inject_node_fault(struct injector *injector);
 void node_faults_init(struct workload *workload);
-/* Cuts the power of a node the next time that it zeroes a file. */
+/* Plans a power cut for the next time that any node has zeroed a file but not yet synced it. The
+ * cut may bring the file's stale contents back. */
 void inject_stale_data(struct injector *injector);
-/* Cuts the power of the weak node in the middle of a write. */
+/* Plans a power cut of the weak node in the middle of a write, which may leave random bytes in its
+ * sectors. */
 void inject_garbage(struct injector *injector);
-/* Stops, kills or powers off a serving node for a while, at random. */
+/* Takes a serving node down for a while. It chooses at random between a clean stop, a kill and a
+ * power cut. */
 void inject_node_down(struct injector *injector, struct node *node);
 void node_up(struct workload *workload, struct node *node);
 /* Returns swapped and cloned data directories to their own nodes. These nodes are down

@@ -56,7 +56,9 @@ struct expected {
     struct version before; /* the highest version acknowledged or read before the listing began */
     uint64_t value;        /* its value, or 0 for a delete */
     struct version at_page;
-    bool written, deleted; /* a put, or a delete, may have taken effect after `before` */
+    /* `written` is set if a put may have taken effect after `before`, and `deleted` if a delete may
+     * have. */
+    bool written, deleted;
 };
 
 /* Accounts for an operation that succeeded before the listing began or before the key's page was
@@ -90,7 +92,8 @@ static void expect_writes(struct expected *e, const struct history_op *op)
     e->written |= op->value != 0;
 }
 
-/* Returns true if the key is missing. */
+/* Fails the run if the listing returned the key wrongly. Returns true if the listing had to return
+ * the key but did not. */
 static bool check_key(struct listing *l, uint32_t key, const struct expected *e)
 {
     const struct listed *listed = listed_of(l, key);

@@ -2,15 +2,17 @@
  *
  * A record that was acknowledged before the listing began and is not deleted must appear exactly
  * once. A record that was deleted before it began must not appear. No version may be older than one
- * that was acknowledged before its page was requested. Some listings are scans. For those, the
- * start of the scan counts instead of the page, and they continue after a failed page. */
+ * that was acknowledged before its page was requested.
+ *
+ * Some listings use a scan (kho_scan) instead of a cursor. A scan's versions need only be as new as
+ * those acknowledged before the scan began. A scan also continues after a failed page. */
 #ifndef KHO_TESTS_SIM_WORKLOAD_ACTIONS_LISTING_H
 #define KHO_TESTS_SIM_WORKLOAD_ACTIONS_LISTING_H
 
 #include "tests/sim/check/run_state.h"
 
-/* What the listing returned for one key. The array is indexed by the key's number in the
- * history. */
+/* What the listing returned for one key. listing.listed is an array of these, indexed by the key's
+ * number in the history. */
 struct listed {
     uint32_t times;
     uint64_t page_ns; /* when the page was requested */

@@ -7,15 +7,16 @@
 /* Submits a random change of the membership or the placement, if there are more nodes than
  * replicas. */
 void admin_member(struct workload *workload);
-/* If a rollback has left two replicas of a partition in one zone, starts the next rebalance, as the
- * admin was advised to. Returns true in that case. */
+/* A rebalance that was rolled back may leave two replicas of a partition in one zone, and kho then
+ * advises the admin to rebalance again. If that has happened, this function starts the rebalance
+ * and returns true. */
 bool membership_balance(struct workload *workload, struct sim_client *sim_client);
 /* Checks that no partition has two replicas in one zone, provided that there are enough zones. */
 void membership_zones_check(struct workload *workload);
 /* Records that a membership change has completed. */
 void membership_changed(struct workload *workload, enum kho_node_verb verb, int status);
-/* Chooses the node that may be added in this round, and may make it the weak node. `weak_moves`
- * says whether the weak node may change. */
+/* Chooses the node that may be added in this round, and may make it the weak node. That is allowed
+ * only if `weak_moves` is set; otherwise the weak node must stay the same. */
 void membership_begin(struct workload *workload, bool weak_moves);
 /* While faults continue, reinitialises the nodes that have left the cluster. */
 void membership_update(struct workload *workload);

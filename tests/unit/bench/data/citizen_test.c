@@ -180,8 +180,8 @@ static void moves_consistent(void **state)
     census_fini(&census);
 }
 
-/* Identity files and events are JSON of the documented size, and each level has the configured
- * number of events. */
+/* Identity files and activation events are JSON of the documented size. The configured number of
+ * events has activation level 1, and the rest have level 2. */
 static void files_and_events(void **state)
 {
     struct census census;

@@ -37,8 +37,8 @@ static void assert_frequency(uint64_t count, double probability)
     assert_true(fabs((double)count - mean) < 5 * sqrt(mean * (1 - probability)));
 }
 
-/* Zipfian ranks 0 and 1 have their exact probabilities, and each decade of the other ranks is
- * within 10 %. */
+/* Zipfian ranks 0 and 1 occur with their exact probabilities. The other ranks are grouped by powers
+ * of ten, and each group's frequency is within 10 % of its probability. */
 static void zipfian_ranks(void **state)
 {
     struct zipf zipf;
@@ -83,8 +83,9 @@ static void zipfian_grown(void **state)
 }
 
 /* The scrambled Zipfian distribution of YCSB draws every record, and the most frequent record is
- * not the first. That record has the probability of rank 0 among ten billion (1 / 26.469), plus its
- * part of the other ranks. */
+ * not the first. The distribution hashes ten billion ranks onto the records. The most frequent
+ * record therefore has the probability of rank 0 (1 / 26.469), plus that of the other ranks that
+ * hash to it. */
 static void scrambled(void **state)
 {
     struct key_choice pick;

@@ -201,8 +201,8 @@ static void modify_in_two(void **state)
     }
 }
 
-/* A pass over the collection collects cursors from which scans start, and scanned records are
- * verified. */
+/* The workload first lists the whole collection, and keeps the pages' cursors as starting points
+ * for scans. It verifies the records that a scan returns. */
 static void scans(void **state)
 {
     struct kho_cursor next = {.bytes = {1}};

@@ -137,7 +137,8 @@ static void submit(struct fixture *s, const struct kho_cluster_plan *plan)
     run_ops(s);
 }
 
-/* Advances the time until the call ends. Only a timeout may take until the deadline. */
+/* Advances the time until the call ends. Asserts that the call ends at its deadline if it fails
+ * with KHO_EDEADLINE, and earlier otherwise. */
 static struct client_done await(struct fixture *s)
 {
     struct client_done done;

@@ -180,7 +180,8 @@ static void test_states(void **state)
     free(shown);
 }
 
-/* Each stall, clock and map condition has a state, a text with its value, and exit code 6. */
+/* A stalled disk, stalled writes, a wrong clock and an outdated map each have their own node state,
+ * a message that includes the measured value, and exit code 6. */
 static void test_conditions(void **state)
 {
     (void)state;

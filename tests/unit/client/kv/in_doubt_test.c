@@ -125,8 +125,8 @@ static void test_rolling_restart(void **state)
     fake_destroy(cluster);
 }
 
-/* When a connection is lost, the client immediately retries other nodes, and finds one that
- * returned unnoticed. */
+/* When a connection is lost, the client immediately reconnects to the nodes that it believes to be
+ * down. It thereby finds a node that has restarted since the last attempt. */
 static void test_lost_session_hurries_the_others(void **state)
 {
     (void)state;
@@ -186,7 +186,8 @@ static void test_silent_nodes(void **state)
     uint64_t since = cluster->now.mono_ns;
     put = fake_call(cluster, CLIENT_PUT, "k", "x");
     assert_int_equal(put.first.status, KHO_EUNAVAILABLE);
-    assert_int_equal(fake_elapsed_ms(cluster, since), 3001); /* silence, then a new attempt */
+    /* The call waits 2 s for a response, and then 1 s for a new connection. */
+    assert_int_equal(fake_elapsed_ms(cluster, since), 3001);
     /* The client keeps reconnecting, so writes succeed once the nodes respond again. */
     uint32_t hellos = cluster->nodes[2].hellos;
     fake_run(cluster, 6000, NULL);

@@ -93,7 +93,8 @@ static void test_refusals(void **state)
     put = fake_call(cluster, CLIENT_PUT, "m", "v");
     assert_int_equal(put.first.outcome, KHO_NOT_APPLIED);
     assert_true(put.first.status == KHO_EFULL || put.first.status == KHO_ENOSPACE);
-    /* A write that was in flight when a disk failed may reappear. */
+    /* KHO_EREADONLY leaves the write in doubt. The write may have been in flight when the disk
+     * failed, so it may reappear after a restart. */
     for (int i = 0; i < FAKE_NODES; i++)
         cluster->nodes[i].write_status = KHO_EREADONLY;
     put = fake_call(cluster, CLIENT_PUT, "n", "v");

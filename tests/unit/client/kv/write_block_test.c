@@ -273,8 +273,9 @@ static void expect_batches(int calls, uint32_t batch_bytes)
     fake_destroy(cluster);
 }
 
-/* Calls submitted together are sent as one compression batch per step, without waiting for a timer.
- * A batch is a third of the bytes in flight, within fixed bounds. */
+/* If many calls are submitted together, the client compresses and sends one batch of their records
+ * per step, without waiting for a timer. A batch holds a third of the bytes in flight, but at least
+ * COMPRESSION_BATCH_MIN and at most COMPRESSION_BATCH_MAX. */
 static void test_one_batch_per_step(void **state)
 {
     (void)state;

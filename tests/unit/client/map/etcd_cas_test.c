@@ -186,8 +186,8 @@ static void another_admin_commits(struct fake_cluster *cluster)
 
 /* --- Rules ------------------------------------------------------------------------------------ */
 
-/* The verdict on etcd's stored map depends on that map and on the authority named by the current
- * map. */
+/* Checks what the client decides to do about the map that it finds in etcd. The decision depends on
+ * that map, and on which authority the client's current map names. */
 static void test_rules(void **state)
 {
     (void)state;
@@ -198,7 +198,8 @@ static void test_rules(void **state)
         bool absent;
         enum etcd_cas_verdict verdict;
     } cases[] = {
-        /* A node is the authority: etcd gets a placeholder map, or already has one. */
+        /* A node is still the authority. Before a transfer, etcd must hold a placeholder, which is
+         * a map that does not name etcd as the authority (see etcd_cas.h). */
         {ETCD_CAS_STAGE, false, {.epoch = 5}, {0}, true, ETCD_CAS_SWAP_CURRENT},
         {ETCD_CAS_STAGE, false, {.epoch = 5}, {.epoch = 2}, false, ETCD_CAS_DONE},
         {ETCD_CAS_STAGE,

@@ -39,8 +39,9 @@ static void create_begin(struct fake_cluster *cluster, struct fake_done *done)
         client_collection_create(cluster->client, "young", -1, 0, 0, done, cluster->now, NULL), 0);
 }
 
-/* If the same node committed both maps, the second builds on the first. The change therefore
- * succeeds, and is not repeated even if the other admin reverted it. */
+/* Another admin's map replaces the client's map before the client has finished pushing it. If the
+ * same node committed both maps, the newer one was derived from the client's. The client's change
+ * therefore succeeds, and is not repeated even if the other admin reverted it. */
 static void test_overtaken(void **state)
 {
     (void)state;
@@ -58,9 +59,9 @@ static void test_overtaken(void **state)
     }
 }
 
-/* The second map may lack the change if another node committed it (for example, because the
- * authority was presumed lost), or if the map has diverged. The client repeats the change only if
- * it is missing. */
+/* The other admin's newer map need not be derived from the client's map. Another node may have
+ * committed it (for example, because the authority was presumed lost), or the nodes may hold
+ * conflicting maps. The client then repeats its change, but only if the newer map lacks it. */
 static void test_passed_over(void **state)
 {
     (void)state;

@@ -50,8 +50,8 @@ static void assert_distinct(const struct fixture *s, uint32_t width)
                 assert_int_not_equal(s->table[p * width + k], s->table[p * width + j]);
 }
 
-/* Seven equal nodes hold nearly the same number of partitions among the first one, two and three
- * replicas. */
+/* Seven equal nodes hold nearly the same number of replicas. This also holds if only the first one
+ * or two replicas of each partition are counted, as for a collection with fewer replicas. */
 static void test_balanced_in_every_prefix(void **state)
 {
     (void)state;

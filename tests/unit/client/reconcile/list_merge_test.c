@@ -337,7 +337,9 @@ static void test_more_than_requested(void **state)
         send_frame(&client, 0, WIRE_LIST, KHO_FRAME_MORE, 2000, body,
                    WIRE_LIST_HEADER + 2000 * WIRE_LIST_ENTRY);
     }
-    assert_int_equal(frames, 3); /* the bound is the limit of 100 plus one frame of 4,096 */
+    /* The client accepts the 100 requested entries plus one full frame of 4,096, so the third frame
+     * of 2,000 is too much. */
+    assert_int_equal(frames, 3);
     assert_int_equal(merge.per_replica[0].status, KHO_EMALFORMED);
     merge_stop(&client, &merge);
 

@@ -210,8 +210,10 @@ static void test_record_unfit(void **state)
     }
 }
 
-/* The replicas are probed first if the target has not reported its purge generation, if the record
- * is a tombstone (for which the watermarks matter), or if no watermarks were collected. */
+/* In three cases the client probes the replicas instead of copying the listed record directly:
+ * - The target has not reported its purge generation.
+ * - The record is a tombstone, so the purge watermarks decide whether it is copied.
+ * - No purge watermarks were collected. */
 static void test_probed_all_the_same(void **state)
 {
     (void)state;

@@ -62,7 +62,8 @@ static void test_late_responses(void **state)
     uint64_t fast = copy(&throttle, &now, 5000, 100000, MS / 4);
     copy(&throttle, &now, 1000, 100000, 20 * MS);
     uint64_t slow = copy(&throttle, &now, 5000, 100000, 20 * MS);
-    assert_in_range(slow, 4000000, fast / 20); /* 1/64 of the limit gives 5 MB */
+    /* The minimum rate is 1/64 of the limit, which is 5 MB in these 5 s. */
+    assert_in_range(slow, 4000000, fast / 20);
     /* The rate recovers when responses are fast again. */
     copy(&throttle, &now, FULL_SPEED_MS, 100000, MS / 4);
     assert_in_range(copy(&throttle, &now, 5000, 100000, MS / 4), fast * 9 / 10, fast * 11 / 10);

@@ -23,7 +23,8 @@ static void test_fewest_copies_first(void **state)
     assert_false(repair_next(&repair, &partition));
 }
 
-/* While partitions with one intact replica await a backfill, those with more replicas wait. */
+/* While a backfill is pending for partitions with one intact replica, the repair starts no
+ * partition that has more intact replicas. */
 static void test_backfill_before_others(void **state)
 {
     (void)state;

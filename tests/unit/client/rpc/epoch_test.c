@@ -117,8 +117,9 @@ static void test_newest_map_wanted(void **state)
     fake_destroy(cluster);
 }
 
-/* Checks that a client returns to the map of the majority. It gets the newer map of a single node
- * twice: at startup, and when it looks for an unknown collection. */
+/* Only one node has a newer map. The client fetches that map twice: at startup, and when it looks
+ * for an unknown collection. Checks that the client goes back to the map of the majority both
+ * times. */
 static void map_too_early(uint16_t shards)
 {
     struct fake_cluster *cluster = fake_create();
@@ -312,8 +313,9 @@ static void test_young_collection(void **state)
     fake_destroy(cluster);
 }
 
-/* A client's first writes go, in order, to the collection that has the name now, even if its first
- * map is outdated. After that, a write fails if the name passes to another collection. */
+/* A new client starts with an outdated map, in which a name belongs to another collection. Its
+ * first writes still go, in order, to the collection that has the name in the current map. Later, a
+ * write fails if the name passes to another collection. */
 static void test_first_map_names_another_collection(void **state)
 {
     (void)state;
@@ -373,8 +375,9 @@ static void test_readmitted_alone(void **state)
     fake_destroy(cluster);
 }
 
-/* A client whose map is older than a node's incarnation adopts that node's map without waiting for
- * slow nodes. If they turn out to be behind, it returns to their epoch and stays there. */
+/* One node was readmitted in a map that is newer than the client's. The client adopts that map from
+ * it without waiting for the slower nodes. If they turn out to have the older map, the client
+ * returns to their epoch and stays there. */
 static void test_readmitted_node_responds_first(void **state)
 {
     (void)state;

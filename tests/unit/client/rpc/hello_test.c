@@ -110,7 +110,8 @@ static void test_lies(void **state)
         fake_submit(cluster, CLIENT_GET, "people", "a", NULL, NULL, 2500, &get);
         run_lying(cluster, 1, lie, 3000);
         assert_true(get.completed);
-        /* A node whose HELLO is always valid is retried until the deadline. */
+        /* If the HELLO is valid and only what follows it is wrong, the client retries the node
+         * until the deadline. */
         bool hello_valid = lie == NO_FRAME || lie == HALF_AND_NO_FRAME;
         assert_int_equal(get.first.status, honest        ? 0
                                            : hello_valid ? KHO_EDEADLINE

@@ -42,7 +42,8 @@ static void expect_get_ends(struct fake_cluster *cluster, int status, uint64_t m
     assert_int_equal(fake_elapsed_ms(cluster, since), ms);
 }
 
-/* Dead nodes fail a call after 2 s. Hung nodes take 2 s of silence and 1 s of a new attempt. */
+/* If a majority refuses connections, a call fails after 2 s. If the nodes hang, it fails after 3 s:
+ * it waits 2 s for a response, and then 1 s for a new connection. */
 static void test_dead_and_hung(void **state)
 {
     (void)state;
@@ -83,7 +84,8 @@ static void test_stale_connections(void **state)
     fake_destroy(cluster);
 }
 
-/* A call waits while the seeds' names take 8 s to resolve, and for 2 s of silent addresses. */
+/* A call does not fail while the seeds' names take 8 s to resolve, nor while the driver then spends
+ * 2 s trying addresses that do not respond. */
 static void test_slow_resolution(void **state)
 {
     (void)state;

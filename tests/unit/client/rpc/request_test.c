@@ -148,8 +148,9 @@ static void test_new_map(void **state)
     fake_destroy(cluster);
 }
 
-/* A node with an older map is eventually excluded from record operations, but it still receives
- * requests. Those that need no epoch succeed, and all succeed once the node has the map. */
+/* If a node stays on an older map, gets and puts eventually stop using it, but other requests are
+ * still sent to it. Those that need no epoch succeed, and all succeed once the node has the current
+ * map. */
 static void test_behind(void **state)
 {
     (void)state;

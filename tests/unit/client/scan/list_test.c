@@ -525,8 +525,9 @@ static void test_write_back_refused(void **state)
     fake_destroy(cluster);
 }
 
-/* If the replica that sends the records responds last, no other replica is queried and nothing is
- * read twice. A silent replica delays a page no longer than it delays a get. */
+/* One replica sends the records, and another only votes on their versions. If the former responds
+ * last, no third replica is queried and nothing is read twice. A silent replica delays a page no
+ * longer than it delays a get. */
 static void test_records_come_last(void **state)
 {
     (void)state;
@@ -580,7 +581,8 @@ static void test_many_deletes(void **state)
     fake_destroy(cluster);
 }
 
-/* A first page lists the collection that has the name now, even if the first map is outdated. */
+/* A new client starts with an outdated map, in which the name belongs to another collection. Its
+ * first page still lists the collection that has the name in the current map. */
 static void test_outdated_first_map(void **state)
 {
     (void)state;

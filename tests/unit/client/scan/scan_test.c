@@ -13,7 +13,8 @@ static enum lie {
     LIE_TWICE,
     LIE_BUSY_FOR_A_WHILE,
     LIE_ENDLESS,
-    LIE_LEAVES_OUT, /* from here on, some records must be listed instead */
+    /* With this fault and the following ones, the client must fetch some records by listing. */
+    LIE_LEAVES_OUT,
     LIE_OLDER,
     LIE_OTHER_WRITER,
     LIE_OTHER_COLLECTION,
@@ -29,7 +30,7 @@ static enum lie {
     LIE_SILENT,
     LIE_FEW, /* its digest reports one record per partition */
     LIE_NO_DIGEST,
-    LIE_TOO_OLD, /* from here on, nothing is streamed */
+    LIE_TOO_OLD, /* With this fault and the following ones, nothing is streamed. */
     LIE_LARGE,
     LIES
 } lie;
@@ -197,8 +198,9 @@ static unsigned expect_each_once(struct scanning *s)
     return failed;
 }
 
-/* A correct source makes a second listing and all reads unnecessary. A faulty source costs only
- * this extra work. */
+/* A scan returns each record once, whatever fault the source has. With a correct source, the client
+ * needs only the first listing and no reads. With a faulty one, it lists again and reads what is
+ * missing. */
 static void test_lies(void **state)
 {
     (void)state;
@@ -434,7 +436,8 @@ static void test_fingerprints_collide(void **state)
     pending_set_fini(&client, &pending);
 }
 
-/* A scan returns the collection that has the name now, even if the first map is outdated. */
+/* A new client starts with an outdated map, in which the name belongs to another collection. Its
+ * scan still returns the collection that has the name in the current map. */
 static void test_outdated_first_map(void **state)
 {
     (void)state;

@@ -16,7 +16,8 @@ static const char *parsed(const char *text)
     return problem != NULL ? problem : address_format(address.host, address.port, &formatted);
 }
 
-/* Every accepted spelling prints in one canonical form, and every other names its fault. */
+/* A valid address is printed in one canonical form, however it was written. An invalid address
+ * gives an error that says what is wrong. */
 static void test_parse(void **state)
 {
     static const char port[] = "the PORT of HOST:PORT must be a number from 1 to 65535";

@@ -248,7 +248,9 @@ static void test_rules(void **state)
     made.collections[1].id = 1; /* ids must increase */
     expect_refused(&made);
     make_parts(&made);
-    made.since[20] = 4; /* A future epoch would cause all writes until then to be discarded. */
+    /* A node discards the data that it stored before its `since` epoch, so a future epoch would
+     * discard all writes until then. */
+    made.since[20] = 4;
     expect_refused(&made);
     make_parts(&made);
     made.nodes[1].readmitted = 4;
@@ -296,8 +298,8 @@ static void test_previous_placement(void **state)
         assert_int_equal(map_previous(&m, p) != NULL, p == 3 || p == 9);
     assert_int_equal(map_row_replica(map_previous(&m, 3), 2), 3);
     assert_int_equal(map_row_since(&m, map_previous(&m, 9), 1), 2);
-    /* Partition 9 moves from b, c, a to b, c, d. All four nodes are listed, and node a since epoch
-     * 2. */
+    /* Partition 9 moves from b, c, a to b, c, d. Each of the four nodes is in at least one
+     * placement, and node a has been a replica since epoch 2. */
     assert_false(map_is_replica(&m, 9, 3, 0));
     for (uint32_t n = 0; n < 4; n++)
         assert_true(map_is_replica_in_any_placement(&m, 9, 3, n));

@@ -53,7 +53,8 @@ static void expect_limit(uint64_t bytes, const char *source)
     assert_string_equal(limit.source, source);
 }
 
-/* In version 2, the lowest memory.max or memory.high of the cgroup and its ancestors counts. */
+/* With cgroup v2, the limit is the lowest memory.max or memory.high of the cgroup and its
+ * ancestors. */
 static void test_cgroup_v2(void **state)
 {
     (void)state;
@@ -72,7 +73,8 @@ static void test_cgroup_v2(void **state)
     expect_limit(2000, "v2/memory.high");
 }
 
-/* In a version 1 container the mount shows only a subtree, and hidden ancestors still count. */
+/* With cgroup v1, a container sees only a subtree of the hierarchy. The limits of the hidden
+ * ancestors still apply, and are read from memory.stat. */
 static void test_cgroup_v1(void **state)
 {
     (void)state;
@@ -85,7 +87,8 @@ static void test_cgroup_v1(void **state)
     expect_limit(4000, "v1/memory.stat");
 }
 
-/* A volume needs three segments per shard and the reserve. The default segment size adapts. */
+/* A volume needs space for three segments per shard, plus the reserved free space. On a small
+ * volume, the default segment size is reduced. */
 static void test_volume(void **state)
 {
     (void)state;

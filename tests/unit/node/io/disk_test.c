@@ -229,9 +229,10 @@ static void closes_last(void **state)
     assert_int_equal(close.result, 0);
 }
 
-/* Only a few completed reads are returned per step, and they do not delay commits or the closing of
- * a connection. A closed connection must not wait because its number is reused after the step.
- * Closing a file does wait, because the reads belong to it. */
+/* The driver returns at most DISK_READS_PER_STEP completed reads per step. Completed writes and
+ * network operations overtake the remaining reads. The close of a connection must not be delayed,
+ * because its number is reused after the step. The close of a file does wait, because the reads may
+ * belong to that file. */
 static void waits_for_no_reads(void **state)
 {
     enum { READS = 2 * DISK_READS_PER_STEP, MORE = 4 };

@@ -38,8 +38,8 @@ static void expect_notice(struct serving *s, int32_t conn, int status)
 }
 
 /* At the connection limit, a new client replaces the least recently used connection that has
- * nothing in flight. It is refused while the other connections are less than a second old. No
- * connection is evicted without need. */
+ * nothing in flight. The new client is refused if all other connections are less than a second old.
+ * An idle connection stays open unless a new client needs its place. */
 static void test_eviction(void **state)
 {
     (void)state;
@@ -65,7 +65,8 @@ static void test_eviction(void **state)
     serving_destroy(s);
 }
 
-/* Admins can connect while clients are refused, and the reserve is free again a little later. */
+/* Admins can use the reserved connections while other clients are refused. Within a second, the
+ * shard closes enough ordinary connections to restore the reserve. */
 static void test_reserve(void **state)
 {
     (void)state;
@@ -82,8 +83,9 @@ static void test_reserve(void **state)
     serving_destroy(s);
 }
 
-/* A client that waits for memory gets two heartbeats per second if it accepts notices. An idle
- * client gets none. Heartbeats do not save a stalled client from being closed. */
+/* While a client waits for the shard's memory, it gets two heartbeats per second if its HELLO set
+ * KHO_CLIENT_NOTICES. An idle client gets none. A client that stalls in the middle of a value is
+ * still disconnected. */
 static void test_heartbeats(void **state)
 {
     (void)state;
@@ -106,7 +108,8 @@ static void test_heartbeats(void **state)
         serving_expect_nothing(s, c);
     serving_sleep(s, 1500);
     assert_true(s->conns[1].closed);
-    assert_true(s->conns[4].receiving); /* After a stall, the newest sender goes first. */
+    /* The stalled client's memory goes to the client that began to wait last. */
+    assert_true(s->conns[4].receiving);
     serving_destroy(s);
 }
 

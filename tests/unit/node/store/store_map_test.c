@@ -91,8 +91,8 @@ static int discard(struct rig *rig, const struct rig_key *key, uint64_t counter)
 }
 
 /* A version can be discarded only if no write of it can still be acknowledged (R2). The request is
- * refused in the epoch of the damage, while the key is being written, and if the value is
- * present. */
+ * therefore refused until the epoch is higher than the one in which the damage was found, and while
+ * a write of the key is in flight. It is also refused if the value is intact. */
 static void discard_refused(void **state)
 {
     struct rig *rig = *state;

@@ -74,8 +74,8 @@ static void older_versions_go(void **state)
     assert_int_equal(rig_put(rig, &key, T0 + OLD + 1, 1, 100, false, NULL), 0);
     rig_run(rig);
     assert_true(tombstones_of(rig, &key).purgeable >= T0 + DELETED);
-    /* A new tombstone with a similar version has not been checked yet, so it lowers the purgeable
-     * bound. */
+    /* Tombstones are purgeable up to some counter. A new tombstone below that counter has not been
+     * checked yet, so the counter drops to just below it. */
     struct rig_key other = key;
     other.hash.high ^= 1;
     assert_int_equal(rig_put(rig, &other, T0 + DELETED - 1, 1, RIG_TOMBSTONE, false, NULL), 0);
@@ -145,8 +145,9 @@ static void written_meanwhile(void **state)
     assert_int_equal(rig_stat(rig, STAT_records), 1);
 }
 
-/* A purge is refused while the tombstone is fresh, and while the log holds an older version, even
- * though the map's watermark allows it. A partition without tombstones waits for the age alone. */
+/* A purge is refused while the tombstone is too young, and while the log holds an older version of
+ * its key, even though the map's watermark allows the purge. In a partition without tombstones, the
+ * purge only has to wait until its counter is old enough. */
 static void early_purge_is_refused(void **state)
 {
     struct rig *rig = *state;

@@ -27,10 +27,12 @@ static void watermarks_set(struct rig *rig, uint64_t watermark, uint64_t purge_g
     manifest_fini(&manifest);
 }
 
-/* Writes at or below the purge watermark are refused if they could undo a delete (R7). A client's
- * write is stale at or below the map's watermark if the key is absent or the write is a delete. A
- * copy of an absent key is refused at or below the partition's watermark only if a purge has
- * happened since its source was read. Updates of existing keys and newer writes succeed. */
+/* Writes at or below the purge watermark are refused if they could undo a delete (R7):
+ * - A client's write at or below the map's watermark is refused as stale if the key is absent or
+ *   the write is a delete.
+ * - A copy of an absent key at or below the partition's watermark is refused only if the partition
+ *   has been purged since the copy was read from its source.
+ * - Updates of existing keys, and writes above the watermark, succeed. */
 static void watermarks(void **state)
 {
     struct rig *rig = *state;

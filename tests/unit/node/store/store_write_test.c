@@ -138,7 +138,7 @@ static void too_far_ahead(void **state)
     assert_int_equal(rig_put(rig, &other, KHO_COUNTER_MAX, 1, 10, true, NULL), KHO_ETOOFAR);
     assert_int_equal(rig_put(rig, &other, century + 1, 1, 10, true, NULL), KHO_ETOOFAR);
     assert_int_equal(rig_put(rig, &other, century, 1, 10, true, NULL), 0);
-    /* Beyond that limit a key advances in small steps only. */
+    /* Beyond that limit, each write may raise the key's counter by at most 256. */
     for (int copy = 0; copy < 2; copy++, century += 256) {
         assert_int_equal(rig_put(rig, &other, century + 257, 1, 10, copy, NULL), KHO_ETOOFAR);
         assert_int_equal(rig_put(rig, &other, century + 256, 1, 10, copy, NULL), 0);
@@ -146,9 +146,10 @@ static void too_far_ahead(void **state)
     rig_run(rig);
 }
 
-/* Skipping the index lookup for a record that is newer than its whole table does not change the
- * outcome. A write that would be refused for an absent key is accepted if the key exists, and
- * recovery restores each table's newest version. */
+/* The store may skip the index lookup if a record is newer than every version in its index table.
+ * That must not change the outcome. For example, a counter that is too far ahead for an absent key
+ * is still accepted if the existing key is that far ahead. Recovery must also restore each table's
+ * highest counter. */
 static void newest_of_its_table(void **state)
 {
     struct rig *rig = *state;

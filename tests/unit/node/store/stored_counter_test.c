@@ -3,10 +3,11 @@
 #include "node/store/store_internal.h"
 #include "tests/lib/node/store_records.h"
 
-/* KHO_COUNTER_MAX, 140 years earlier. */
+/* KHO_COUNTER_MAX minus 140 years, which is how version_counter_stored() reads it from disk. */
 static const uint64_t LOWERED = 4590696159990775807ull;
 
-/* Appends a record to the log without any check, as an earlier release did with a copy. */
+/* Appends a record with the counter KHO_COUNTER_MAX directly to the log. An earlier release
+ * accepted such a record as a copy, without any check. */
 static void poison(struct rig *rig, const struct rig_key *key, uint32_t len)
 {
     uint64_t sequence;

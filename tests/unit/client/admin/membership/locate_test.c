@@ -115,7 +115,8 @@ static void test_refused_moves(void **state)
     fake_disconnect(cluster, 0);
     fake_disconnect(cluster, 1);
     fake_run(cluster, 1000, NULL);
-    assert_int_equal(move(cluster, "b", name), -EOPNOTSUPP); /* c still has its old HELLO. */
+    /* Node c has not reconnected, so the client does not know yet that it supports long names. */
+    assert_int_equal(move(cluster, "b", name), -EOPNOTSUPP);
     fake_disconnect(cluster, 2);
     fake_run(cluster, 1000, NULL);
     assert_int_equal(move(cluster, "b", name), 0);

@@ -185,8 +185,8 @@ static void test_not_lost(void **state)
     health_fini(&health);
 }
 
-/* If a lost node's replacement in the same zone is also lost, that does not count as a zone
- * outage. */
+/* Node c is lost, and then so is its replacement c-2, the only other node in its zone. The daemon
+ * does not mistake that for a zone outage, and reports c-2 as lost. */
 static void test_lost_successor(void **state)
 {
     (void)state;

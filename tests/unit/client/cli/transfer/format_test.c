@@ -339,7 +339,9 @@ static void test_csv_unclear(void **state)
                 "that as --delimiter, or none if the file has one column|");
 }
 
-/* A first row that resembles the second is refused, but years and ascending labels are names. */
+/* A file is refused if its first row looks like a record instead of a header, because it has
+ * numbers, dates or addresses where the second row has them. Years and ascending numbers are still
+ * accepted as column names. */
 static void test_csv_missing_header(void **state)
 {
     static const char *const records[] = {"bob@x.com,12,3.5\nal@x.com,14,4.5\n",
@@ -376,7 +378,8 @@ static void test_csv_missing_header(void **state)
     expect_with(&options, "size,10\na,5\n", 12, "a@2=a,5|");
 }
 
-/* Whole rows do not become keys because the delimiter is unusual, but single columns are read. */
+/* A file with an unusual delimiter is refused, because each whole row would otherwise become a key.
+ * A file that really has one column is accepted. */
 static void test_csv_unknown_delimiter(void **state)
 {
     static const char *const cases[][2] = {{"id  name  age\n1   Bob   30\n22  Al    4\n", "  "},
@@ -402,7 +405,8 @@ static void test_csv_unknown_delimiter(void **state)
     expect(&format_csv, NULL, "owner/name\na/b\n", "a/b@2=a/b|");
 }
 
-/* Rows that quotes may have joined are kept, repeated headers are skipped, and both are counted. */
+/* If a stray quote may have joined two rows into one record, that record is kept. A repeated header
+ * row is skipped. The splitter counts both cases. */
 static void test_csv_notes(void **state)
 {
     static const char file[] = "id,d\nz,\"x, y\nw\"\na,\"5 disk\nb,4 disk\"\nid,d\n\xEF\xBB\xBF"
@@ -420,7 +424,8 @@ static void test_csv_notes(void **state)
     expect(&format_csv, NULL, "word\nword\n", "word@2=word|");
 }
 
-/* If the key's column is found only without its padding, the keys lose their padding too. */
+/* If the key column's name matches the header only after surrounding spaces are removed, the spaces
+ * around the keys are removed too. */
 static void test_csv_padded_names(void **state)
 {
     (void)state;
@@ -435,7 +440,8 @@ static bool wraps_array(const char *text)
     return json_text_wraps_array((struct json_text){begin, begin + strlen(text)});
 }
 
-/* An array of objects is recognised in any member of the outer object, but not within a string. */
+/* A JSON object is recognised as a wrapper if any of its members is an array of objects. Brackets
+ * inside a string do not count. */
 static void test_json_wrapper(void **state)
 {
     (void)state;

@@ -66,8 +66,9 @@ static int skip_to(uint64_t from, uint64_t to, enum map_trust standing)
     return push(from > 0 ? &current : NULL, &next, standing);
 }
 
-/* Epochs can be skipped only up to half of the limit, which leaves the other half for ordinary
- * changes. */
+/* A node's clock sets a limit on the epoch. A map that is not known to be committed may skip
+ * epochs, but only to an epoch of at most half that limit. The other half remains for ordinary
+ * changes, which raise the epoch by one. */
 static void epochs_cannot_be_exhausted(void **state)
 {
     (void)state;
@@ -83,14 +84,16 @@ static void epochs_cannot_be_exhausted(void **state)
     }
 }
 
-/* A lagging node and a new one accept whatever the others can have accepted. */
+/* A lagging node accepts a committed map, and a new node its first map, with any epoch up to the
+ * limit. Both can therefore catch up with the other nodes. */
 static void every_node_can_catch_up(void **state)
 {
     (void)state;
     assert_int_equal(skip_to(5, LIMIT, MAP_COMMITTED), 0);
     assert_int_equal(skip_to(0, LIMIT, MAP_UNCONFIRMED), 0);
     assert_int_equal(skip_to(5, LIMIT + 11, MAP_COMMITTED), KHO_EMAPLIMIT);
-    /* An earlier release has accepted an epoch above the limit. */
+    /* If an earlier release accepted an epoch far above the limit, the epoch can still rise by up
+     * to 16 per map. */
     assert_int_equal(skip_to(1u << 31, (1u << 31) + 16, MAP_UNCONFIRMED), 0);
     assert_int_equal(skip_to(1u << 31, (1u << 31) + 17, MAP_UNCONFIRMED), KHO_EMAPLIMIT);
 }
@@ -134,7 +137,8 @@ static void other_fields_are_bounded(void **state)
         next.since[1] = field == 5 ? 6 : 1;
         assert_int_equal(push(&current, &next, MAP_UNCONFIRMED), field == 0 ? 0 : KHO_EMAPLIMIT);
     }
-    draft_init(&next, 9); /* Skipping epochs does not allow another separator. */
+    /* A collection's separator cannot change, even in a committed map that skips epochs. */
+    draft_init(&next, 9);
     next.collection.separator = '/';
     assert_int_equal(push(&current, &next, MAP_COMMITTED), KHO_EMAPLIMIT);
     const char *reason = NULL;

@@ -126,8 +126,8 @@ static void test_list_window(void **state)
     serving_destroy(s);
 }
 
-/* Listings that fill their connection's buffer look up each record about once, instead of repeating
- * a whole group of lookups per record. */
+/* If listings keep filling their connection's send buffer, each record is still looked up about
+ * once. A listing must not repeat a whole batch of lookups for every record that it sends. */
 static void test_list_fills_connection(void **state)
 {
     (void)state;
@@ -159,8 +159,9 @@ static void test_list_fills_connection(void **state)
     serving_destroy(s);
 }
 
-/* A listing advances even if each step's work units run out during the search for a group whose
- * first record is not cached, as they do in a sparse collection with thousands of partitions. */
+/* Each step has a limited number of work units. A listing may use them all up while it searches for
+ * its next batch of keys, as in a sparse collection with thousands of partitions. The listing must
+ * still advance, even if the first record of that batch is not cached. */
 static void test_list_advances_with_few_units(void **state)
 {
     (void)state;
@@ -178,7 +179,8 @@ static void test_list_advances_with_few_units(void **state)
     serving_send(s, 0, &frame, WIRE_LIST, 0);
     serving_step(s);
     assert_int_equal(fake->read_count, 10);
-    /* Find the server, and with it the work units, through a read of the first listing. */
+    /* The test needs the server to set its work units, and finds it through a read of the first
+     * listing. */
     struct read_slot *slot = KHO_CONTAINER_OF(fake->reads[0], struct read_slot, read);
     struct server *server = server_of(slot->request->conn);
 

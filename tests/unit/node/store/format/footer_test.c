@@ -244,8 +244,8 @@ static void lists_earlier_footers(void **state)
     assert_int_equal(footer.header.from, second.offset + second.length);
 }
 
-/* A footer is due after a set number of records or bytes, and is required before a commit that has
- * a new epoch or too many entries. */
+/* A footer is due after a set number of records or bytes. A footer must also be written before a
+ * commit that has a new epoch, or whose entries would not fit in the current footer. */
 static void due(void **state)
 {
     struct fixture *b = *state;
@@ -269,7 +269,7 @@ static void due(void **state)
 
 /* Entries are sorted correctly even if the radix sort cannot distinguish them. This applies to keys
  * that share the first 26 bits of their hash, and to collection IDs that differ by a multiple of
- * one digit's range. */
+ * 8,192. */
 static void similar_keys(void **state)
 {
     struct fixture *b = *state;
@@ -356,8 +356,8 @@ static void hostile_refs(void **state)
     }
 }
 
-/* A header is refused if the body leaves no space for it, or if its counters would exceed the
- * maximum. */
+/* A footer is refused if its declared body length leaves no space for the header, or if its version
+ * counters would exceed KHO_COUNTER_MAX. */
 static void hostile_headers(void **state)
 {
     struct fixture *b = *state;

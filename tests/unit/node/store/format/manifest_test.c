@@ -92,8 +92,9 @@ static void nothing_overflows(void **state)
     assert_int_equal(decode(&encoded), KHO_EMALFORMED);
 }
 
-/* The percentage that compaction wrote survives decoding and encoding, whatever the stored size. A
- * size at which the arithmetic would overflow is refused. */
+/* For each segment, the manifest records what percentage of its stored bytes compaction wrote. That
+ * percentage survives decoding and encoding for any number of stored bytes. A number that would
+ * overflow the arithmetic is refused. */
 static void copied_percent_is_stable(void **state)
 {
     static const uint64_t sizes[] = {100, 199, 1000064, UINT32_MAX};

@@ -193,7 +193,8 @@ static void torn(void **state)
     memset(bytes + data - 3 * SECTOR, 0, SECTOR);
     commit_check(bytes, &header, &OURS, &check);
     assert_false(check.torn);
-    /* A sector that was written as zeros is no evidence of a torn write. */
+    /* A zero sector is no evidence of a torn write if the header says that the commit was written
+     * with one. */
     header.zero_sectors += 1;
     memcpy(bytes, whole, LENGTH);
     memset(bytes + SECTOR, 0, SECTOR);

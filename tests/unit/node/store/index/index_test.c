@@ -224,8 +224,8 @@ static void assert_digest_equal(const struct index_digest *a, const struct index
     assert_int_equal(a->sum_high, b->sum_high);
 }
 
-/* Asserts that every table has the model's entries in order, that none exceeds the table's counter
- * ceiling, and that the digests match a recomputation. */
+/* Asserts that every table has the model's entries in order, that no version counter exceeds
+ * index_ceiling(), and that the digests match a recomputation. */
 static void check_whole(struct fixture *f)
 {
     struct index_digest totals = {0}, got;
@@ -265,8 +265,8 @@ static int compare_fingerprints(const void *a, const void *b)
     return key_fingerprint_compare(x->fingerprint, y->fingerprint);
 }
 
-/* Inserts a sorted batch of existing and new keys into one table. The model takes the entries that
- * replace its own. */
+/* Inserts a sorted batch of existing and new keys into one table. The model keeps an existing entry
+ * unless index_replaces() prefers the new one. */
 static void put_all(struct fixture *f, unsigned spread)
 {
     enum { MAX = 600 };
@@ -508,7 +508,7 @@ static void test_full_memory(void **state)
         assert_int_equal(put(f->index, 1, (uint32_t)below(f, PARTITIONS), &e), 0);
         index_unreserve(f->index, 1);
     }
-    /* The reservations covered the entries and the slabs that were started for them. */
+    /* The reserved memory was enough for the entries and for the new slabs that they needed. */
     assert_true(f->env.memory_bytes <= f->env.memory_max);
     fixture_destroy(f);
 }

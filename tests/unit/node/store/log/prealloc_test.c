@@ -273,8 +273,8 @@ static void reuse_error_is_not_fatal(void **state)
 }
 
 /* If zeroing a reused file fails with a general disk error, the effect is the same as for a new
- * file. If renaming fails, another file that was kept in the meantime stays. Stopping during reuse
- * does no harm. */
+ * file. If renaming fails after another file has been set aside for reuse, that other file is still
+ * kept. Stopping during reuse does no harm. */
 static void recycled_fails(void **state)
 {
     static const int errors[] = {-EIO, -ENOSPC, -EDQUOT};

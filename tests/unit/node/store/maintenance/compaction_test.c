@@ -761,9 +761,9 @@ static uint32_t unread_segments(const struct rig *rig)
     return unread;
 }
 
-/* A segment that recovery cannot open is not reclaimed while its damage marker is set, although the
- * index has no record in it. It may be readable at the next startup. This holds even if it happens
- * repeatedly. */
+/* If recovery cannot open a segment, the index has no record in it, so the segment looks entirely
+ * dead. Compaction must not reclaim it while its damage marker is set, because it may be readable
+ * at the next startup. The test repeats this over several startups. */
 static void unread_at_a_start(void **state)
 {
     struct rig *rig = *state;

@@ -194,8 +194,8 @@ static void reclusters_when_idle(void **state)
     assert_int_equal(store_markers(rig->store, NULL, 0), 0);
 }
 
-/* Other users take so much memory that the cache, which leaves an eighth free, is limited to 12
- * MiB. */
+/* The next tests allocate memory on behalf of the shard's other components. The cache always leaves
+ * an eighth of the memory free, so it is then limited to 12 MiB. */
 enum { MANY_RECORDS = 40000 };
 struct others {
     void *memory;

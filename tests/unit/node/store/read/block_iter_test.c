@@ -91,7 +91,8 @@ static void read_end(struct fixture *b)
     block_iter_completed(&b->block_iter, op);
 }
 
-/* Advances to the next block. Returns the iterator's status, which tells why if there is none. */
+/* Advances to the next block and returns BLOCK_ITER_FOUND. Any other status says why there is no
+ * block. */
 static enum block_iter_status next(struct fixture *b, struct block_iter_item *ret_block)
 {
     uint64_t budget = UINT64_MAX;

@@ -307,9 +307,9 @@ static void sweeps_end(struct fixture *s, bool others)
     assert_int_equal(store_reads_pending(s->rig.store), 0);
 }
 
-/* Without free memory, the reads of a listing fail instead of waiting, even among other reads that
- * do wait. They could otherwise deadlock, because a read keeps the reserved memory until its caller
- * releases it. */
+/* Without free memory, all reads share one reserved page, which a read holds until its caller
+ * releases it. The reads of a listing then fail instead of waiting, even among other reads that do
+ * wait. A listing could otherwise deadlock by waiting for the page that it holds itself. */
 static void sweeps_never_wait(void **state)
 {
     struct fixture *s = *state;
@@ -319,8 +319,8 @@ static void sweeps_never_wait(void **state)
     }
 }
 
-/* Ordinary reads wait for memory and resume as soon as any is freed, because the reserved memory
- * may stay in use much longer. */
+/* Ordinary reads wait if there is no free memory. They resume as soon as any memory is freed, and
+ * do not wait for the reserved page, which another read may hold much longer. */
 static void memory_comes_back(void **state)
 {
     struct fixture *s = *state;

@@ -50,8 +50,8 @@ static void repair(struct rig *rig)
     assert_int_equal(store_markers(rig->store, NULL, 0), 0);
 }
 
-/* After a clean stop, zeros from any point of the log on are detected, even without a checkpoint.
- */
+/* After a clean stop, recovery detects a log that was overwritten with zeros from any offset to its
+ * end, even if the checkpoint was zeroed too. */
 static void clean_stop_leaves_no_window(void **state)
 {
     const uint64_t offsets[] = {0, page(0), page(19), page(19) + 512 - 64, page(20)};
@@ -72,8 +72,8 @@ static void clean_stop_leaves_no_window(void **state)
     }
 }
 
-/* The checkpoint is updated 500 ms after the first write. Before that, zeros look like a torn
- * write. */
+/* The checkpoint is updated 500 ms after the first write. If the shard crashes before that,
+ * recovery cannot distinguish a zeroed end of the log from a torn write. */
 static void window_after_a_crash(void **state)
 {
     struct rig *rig = *state;
@@ -100,7 +100,8 @@ static void restart_closes_the_window(void **state)
     assert_marker(rig, WIRE_MARKER_CORRUPTION);
 }
 
-/* Steady writes move the checkpoint twice per second, in place. An idle shard writes none. */
+/* Under steady writes the checkpoint is updated in place twice per second, without rewriting the
+ * manifest. An idle shard does not update it. */
 static void steady_writes(void **state)
 {
     struct rig *rig = *state;
@@ -220,8 +221,9 @@ static void zeroed_segment_within_the_window(void **state)
     repair(rig);
 }
 
-/* A second loss of the log's end is detected, even though the log then seems to end at already
- * known damage. */
+/* The end of the log is lost and repaired, and then the commits written since are lost too.
+ * Recovery detects the second loss, although the log then seems to end at the damage that it
+ * already knows. */
 static void second_loss(void **state)
 {
     struct rig *rig = *state;
@@ -242,7 +244,8 @@ static bool is_footer(const struct op *op)
     return op->purpose == PURPOSE_FOOTER;
 }
 
-/* A footer of zeros is damage if its write had completed, and never if a crash interrupted it. */
+/* A zeroed footer counts as damage if its write had completed, but not if a crash interrupted the
+ * write. */
 static void zeroed_and_interrupted_footers(void **state)
 {
     struct rig *rig = *state;

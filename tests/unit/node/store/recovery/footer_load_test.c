@@ -515,8 +515,9 @@ static void footer_fails(void **state)
         assert_int_equal(check(rig, i, 100), 0);
 }
 
-/* Recovery from footers discards the records from an earlier period as a replica, and each footer
- * covers only one epoch (R5). */
+/* If the node has become a replica of a partition again, recovery from footers discards the records
+ * that it stored there before. Each footer covers only one epoch, so recovery can identify them
+ * (R5). */
 static void former_replica(void **state)
 {
     struct rig *rig = *state;
@@ -658,8 +659,10 @@ static void intact_again_then_corrupt(void **state)
     assert_int_equal(check(rig, 7, 100), KHO_EUNKNOWN);
 }
 
-/* If a footer becomes readable again and reveals a version without a value after its damage marker
- * was cleared, a new marker is set (R2). Otherwise repair would never examine that version. */
+/* A block and its footer are both corrupt, so recovery does not know the block's record, and repair
+ * clears the damage marker. If the footer later becomes readable, it reveals a version whose value
+ * is lost. Recovery then sets a new marker, because repair would otherwise never examine that
+ * version (R2). */
 static void unknown_value_gets_marker(void **state)
 {
     struct rig *rig = *state;

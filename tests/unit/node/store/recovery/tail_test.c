@@ -249,8 +249,8 @@ static void open_refused(void **state)
         assert_int_equal(check(rig, i, 100), 0);
 }
 
-/* A write that is older than a version with an unknown value is stored before it is acknowledged
- * (R1, R2). */
+/* A write with an older version is normally acknowledged without being stored. If the value of the
+ * newer version is damaged, the write must be stored before it is acknowledged (R1, R2). */
 static void below_an_unknown_value(void **state)
 {
     struct rig *rig = *state;
