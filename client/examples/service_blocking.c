@@ -162,7 +162,8 @@ static int run(struct kho_blocking *client)
         failures += workers[i].failures;
     }
     error = kho_blocking_flush(client, 0);
-    /* KHO_EUNAVAILABLE loses nothing here: repair copies the writes to the unreachable replica. */
+    /* KHO_EUNAVAILABLE from a flush means that a replica is unreachable. No write is lost, because
+     * repair copies the writes to that replica later. */
     if (error != 0 && error != KHO_EUNAVAILABLE) {
         fprintf(stderr, "flush: %s\n", kho_strerror(error));
         failures++;

@@ -44,7 +44,8 @@ static void fail(struct service *service, const char *what, int status)
 static void on_flushed(struct kho *client, int status, void *arg)
 {
     struct service *service = arg;
-    /* KHO_EUNAVAILABLE loses nothing here: repair copies the writes to the unreachable replica. */
+    /* KHO_EUNAVAILABLE from a flush means that a replica is unreachable. No write is lost, because
+     * repair copies the writes to that replica later. */
     if (status != 0 && status != KHO_EUNAVAILABLE)
         fail(service, "flush", status);
     kho_close(client, NULL, NULL);

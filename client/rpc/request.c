@@ -322,7 +322,7 @@ static void request_response_refusal(struct client *client, struct session *sess
     struct request *request = inflight->request;
     request_inflight_free(session, inflight);
     int status = header->status;
-    if (broken == KHO_EMAP) /* the node holds another map with our epoch */
+    if (broken == KHO_EMAP) /* same epoch as ours, but a different map */
         status = KHO_EMAP;
     else if (status == KHO_EEPOCHOLD && client->newer.bytes != NULL && epoch_ahead(client, session))
         status = KHO_EUNAVAILABLE; /* the client stays in its epoch, without this node */

@@ -111,8 +111,9 @@ static void unit_add(struct disk *disk, const struct op *op, struct unit unit)
     disk->pending[disk->count++] = unit;
 }
 
-/* Makes the units that a sync covers stable. If `op` is 0, it covers the units of all ops that had
- * completed by `when`. */
+/* Makes pending units stable: the directory's names if `names` is set, else the sectors and size of
+ * `file`. If `op` is not 0, only that op's units are affected. Otherwise those of all ops that had
+ * completed by `when` are. */
 static void make_stable(struct disk *disk, bool names, uint16_t file, uint64_t op, uint64_t when)
 {
     uint32_t kept = 0;

@@ -1,11 +1,15 @@
-/* disk.h: a simulated disk that executes a store's ops in two phases, and tracks what a power cut
- * between any two phases could leave behind.
+/* disk.h: a simulated disk that executes a store's I/O operations (ops) in two phases, and tracks
+ * what a power cut between any two phases could leave behind.
  *
- * disk_submit() starts an op. Its changes are visible at once, but they are pending: each sector,
- * file size and name is a unit that a power cut keeps or loses independently. disk_complete()
- * completes the op. A durable write then makes its own units stable. A sync makes stable the units
- * of its file that had completed before the sync started, and a directory sync does the same for
- * names. An allocation with zeros adds one pending unit per sector that was not zero. */
+ * disk_submit() starts an op. Its changes are visible at once, in the image `seen`, but they are
+ * pending: each changed sector, file size and name is a unit that a power cut keeps or loses
+ * independently. A unit becomes stable, which means that it survives every power cut, when it is
+ * applied to the image `stable`.
+ *
+ * disk_complete() completes the op. A durable write then makes its own units stable. A sync makes
+ * stable the units of its file that had completed before the sync started, and a directory sync
+ * does the same for names. An allocation with zeros adds one pending unit per sector that was not
+ * zero. */
 #ifndef KHO_TESTS_CRASH_DISK_H
 #define KHO_TESTS_CRASH_DISK_H
 

@@ -7,8 +7,10 @@
 
 enum {
     EXHAUSTIVE_MAX = 11, /* up to this many items, all subsets are tried */
-    SAMPLE_MAX = 256,    /* limit on omissions, survivors and 512-byte prefixes */
-    /* Up to this many names, all subsets are tried, with all data and with none. */
+    /* Limit on all-but-one choices, single-item choices and 512-byte prefixes. */
+    SAMPLE_MAX = 256,
+    /* Up to this many pending name changes, all their subsets are tried, each once with all pending
+     * file data and once with none. */
     NAMES_EXHAUSTIVE_MAX = 6,
     RANDOM = 512,          /* number of random subsets */
     SETTINGS = 20,         /* rounds needed to use every combination of settings */
@@ -16,7 +18,7 @@ enum {
     ROUNDS_MAX = 10000,    /* per story */
     SHOWN_MAX = 20,        /* violations that are printed */
     TWICE_EVERY = 16,      /* in one state of this many, the power also fails during recovery */
-    SECOND_EVERY = 16,     /* in one state of this many, the shard keeps running and restarts */
+    SECOND_EVERY = 16,     /* in one state of this many, the recovered shard writes and restarts */
     KILL_EVERY = 4,        /* at one moment of this many, the process is killed */
     EXTRA_KEY = ORACLE_KEYS - 1 /* the key that is written only after a recovery */
 };
@@ -279,8 +281,8 @@ static void cut_twice(struct hunt *hunt, const struct image *image, bool may_sus
 
 /* --- Writes after recovery -------------------------------------------------------------------- */
 
-/* Recovers the image and writes one more record. After the next start, that record must be present
- * too, and no stale data after it in the log may reappear. */
+/* Recovers the image, writes one more record, and recovers again. That record must then be present
+ * too, and no stale data that lay after it in the log may reappear. */
 static void write_after_recovery(struct hunt *hunt, const struct image *image, bool may_suspect)
 {
     struct runner runner;
@@ -476,8 +478,9 @@ void hunt_run(struct hunt *hunt, hunt_story_fn *body)
         hunt->dry = true;
         hunt->mandatory = 0;
         round_run(hunt, body);
-        /* Divide the remaining states among the settings, and then among the moments of this
-         * round. */
+        /* Set the budget. Divide the states that are still wanted among the rounds that remain to
+         * cover all settings, and then among the moments of this round, which the dry run has
+         * counted. */
         uint64_t rounds = round < SETTINGS ? SETTINGS - round : 1;
         uint64_t moments = kho_max(hunt->at.moment, 1);
         uint64_t tries = kho_max((hunt->wanted - hunt->distinct) * 2 / rounds, 1);

@@ -1,13 +1,16 @@
-/* hunt.h: enumerates the disk states that power cuts can leave during a story, recovers each with
- * the production code, and checks the result.
+/* hunt.h: enumerates the disk states that power cuts can leave during a story (a workload, see
+ * stories.h), recovers each with the production code, and checks the result.
  *
- * A moment is a point of the story at which the power may fail. At each moment, the pending units
- * (see disk.h) are grouped into items, with a grain of 512 bytes or 4 KiB for sectors. Each choice
- * of surviving items is a state. Some choices are mandatory: all completed items, and every prefix
- * from none to all (with the 4 KiB grain if more than 256 units are pending). Other choices are
- * tried as the budget allows: all subsets if there are few items, otherwise single omissions,
- * single survivors, subsets of the names, and random subsets. The states include those of a killed
- * process: everything that had completed, and a subset of what was in flight.
+ * A round is one run of the story with its own settings. A moment is a point of the story at which
+ * the power may fail. At each moment, the pending units (see disk.h) are grouped into items, each
+ * of which survives or is lost as a whole. The grain, 512 bytes or 4 KiB, is the amount of file
+ * data in one item. Each choice of surviving items is a state.
+ *
+ * Some choices are mandatory: exactly the completed items, and every prefix of the items from none
+ * to all (with the 4 KiB grain if more than 256 units are pending). Other choices are tried as the
+ * budget allows. If there are few items, these are all subsets. Otherwise they are all items but
+ * one, single items, subsets of the changes to names, and random subsets. The states include those
+ * of a killed process: everything that had completed, and a subset of what was in flight.
  *
  * At some moments only the process is killed. Whatever the next process returns to a reader must
  * then survive a power cut that loses everything that is not stable (R1).

@@ -33,8 +33,8 @@ bool oracle_put(struct oracle *oracle, struct store *store, struct kho_now now, 
                 uint32_t len);
 /* Marks the writes that are now durable as acknowledged. Returns true if there were new ones. */
 bool oracle_acknowledge(struct oracle *oracle, const struct store *store);
-/* Does the same for one key. Use it after a recovery, when the store reuses lost sequence
- * numbers. */
+/* Like oracle_acknowledge(), but only for one key. Use it after a recovery: the store then reuses
+ * the sequence numbers of lost writes, which would make those of other keys look durable. */
 bool oracle_acknowledge_key(struct oracle *oracle, const struct store *store, uint32_t key);
 /* Marks the version that a read returned as acknowledged, because a client has seen it. */
 void oracle_observed(struct oracle *oracle, uint32_t key, const struct store_read *read);

@@ -127,8 +127,9 @@ static int number_order(const void *a, const void *b)
     return x < y ? -1 : x > y;
 }
 
-/* Picks one N per allocation site: its first chance to fail once, or its last to fail forever.
- * Returns how many distinct numbers there are. */
+/* Picks one N per allocation site, which is a distinct call stack. N is the site's first chance or,
+ * if `forever` is set, its last. Stores the distinct numbers in ascending order, and returns how
+ * many there are. */
 static uint32_t site_chances(const struct failure_class *class, bool forever,
                              uint64_t numbers[FAILURE_SITES])
 {
@@ -150,7 +151,7 @@ static uint32_t site_chances(const struct failure_class *class, bool forever,
  * the number of chances in the baseline run, or one per allocation site. */
 struct numbers {
     uint64_t site_numbers[FAILURE_SITES];
-    uint32_t count, at; /* length of the array (0 selects the stride) and position in it */
+    uint32_t count, at; /* entries in site_numbers (0: use the stride), and the next index */
     uint64_t next, last;
 };
 

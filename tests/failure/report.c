@@ -7,7 +7,8 @@ enum { ROWS_MAX = 1024, SORTS_MAX = 12, TEXT = 200 };
 
 struct row {
     const char *story, *class;
-    uint64_t runs[2], fired[2]; /* runs with a failure, and failures; indexed by `forever` */
+    /* Runs with an injected failure; total failures; both indexed by `forever`. */
+    uint64_t runs[2], fired[2];
     uint64_t violations;
     struct {
         char text[TEXT];

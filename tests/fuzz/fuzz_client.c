@@ -1,10 +1,10 @@
 /* fuzz_client.c: tests the client core against hostile nodes. The client makes calls of every kind,
- * and three nodes respond as the input dictates: correctly, with changed bytes and a fixed
+ * and three nodes respond as the input dictates: correctly, with changed bytes and a recomputed
  * checksum, with a body from the input, with raw bytes, late, twice, or not at all. Every call must
  * complete exactly once and by its deadline, and the client must close and free all its memory.
  *
  * Input: 2 bytes that select the calls, then for each response one byte (enum response_mode) and
- * its arguments. The numbers in the comments below are sizes in bytes. */
+ * its arguments. The comments in that enum list the arguments, each with its size in bytes. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <errno.h>
@@ -18,7 +18,7 @@ enum { DEADLINE_MS = 400, RESPONSES_MAX = 200 };
 
 enum response_mode {
     RESPOND_CORRECT,
-    RESPOND_CHANGED, /* offset 2, value 4, width 1: changes the frame and fixes its checksum */
+    RESPOND_CHANGED, /* offset 2, value 4, width 1; changes the frame, then its checksum */
     RESPOND_TWICE_CHANGED,
     RESPOND_FROM_INPUT, /* type 1, flags 1, count 2, status 1, length 2, body */
     RESPOND_PLAIN,      /* length 1, bytes */
@@ -338,7 +338,7 @@ static void frame_from_input(struct wire_header *header)
     header->length = (uint32_t)(KHO_FRAME_HEADER + len);
 }
 
-/* Sends a prepared message in the given mode. `seal` fixes its checksum after a change. */
+/* Sends a prepared message in the given mode. `seal` recomputes its checksum after a change. */
 static void respond(int at, uint8_t *bytes, size_t len, uint8_t response_mode,
                     void (*seal)(uint8_t *, size_t))
 {

@@ -1,5 +1,5 @@
 /* fuzz_commit.c: decodes commits and blocks as a corrupt disk could return them. Each input is
- * tried unchanged, and with the header checksums fixed so that the code after those checks is
+ * tried unchanged, and with the header checksums recomputed so that the code after those checks is
  * reached. */
 #include "tests/fuzz/lib/fuzz.h"
 
@@ -107,7 +107,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         .length = (uint32_t)kho_round_up(COMMIT_HEADER + block_span(block.stored_len), 4096),
         .records = records};
     commit_hash_block_header(&header.headers_hash, to + COMMIT_HEADER);
-    to[0] = 1; /* the header will make the first sector non-zero */
+    to[0] = 1; /* placeholder: the header, encoded below, makes the first sector non-zero */
     header.zero_sectors = zero_sectors(to, header.length);
     struct kho_id checksum;
     commit_header_encode(&header, &g_identity, to, &checksum);

@@ -1,5 +1,5 @@
 /* fuzz_footer.c: decodes footers as a corrupt disk could return them. Each input is tried
- * unchanged, and with its hashes fixed so that the code after those checks is reached. */
+ * unchanged, and with its hashes recomputed so that the code after those checks is reached. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include "node/base/env.h"

@@ -34,7 +34,8 @@ static void check_fit(const struct splitter *s, const struct format_record *reco
 {
     struct splitter judge;
     struct splitter_options options = s->options;
-    /* A header may give the column a name that is another column's number. */
+    /* Skip this case. The check has no header row, so it would read --key as a column number, while
+     * the import may have matched it with a column name such as "2". */
     if (format_is_csv(options.format) && options.key_field != NULL && !options.no_header)
         return;
     if (options.format == &format_json)
@@ -128,8 +129,8 @@ static struct fuzz_input to_utf16(struct fuzz_input file, bool big_endian)
     return (struct fuzz_input){wide, sizeof wide - out_left};
 }
 
-/* jansson rejects some valid JSON, but then it does not report a syntax error, except for unpaired
- * surrogates. */
+/* Checks that json_text_check() and jansson agree. jansson may reject valid JSON only for its known
+ * limits: large numbers, deep nesting, a NUL in a member name, and unpaired surrogates. */
 static void compare_with_jansson(struct fuzz_input file)
 {
     json_error_t error;

@@ -1,6 +1,6 @@
 /* fuzz_hello.c: checks that a HELLO from a client or a node either fails to decode or survives a
- * round trip. The input is also tried with its hash fixed, so that the code after that check is
- * reached. */
+ * round trip. The input is also tried with its hash recomputed, so that the code after that check
+ * is reached. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <proto/wire_codec.h>

@@ -1,7 +1,7 @@
 /* fuzz_manifest.c: checks that a corrupt manifest is either rejected or fully usable: it survives a
  * round trip, and its segments can be reclaimed, its damaged ranges trimmed and its damage markers
- * cleared. The input is also tried with its checksum fixed, so that the code after that check is
- * reached. */
+ * cleared. The input is also tried with its checksum recomputed, so that the code after that check
+ * is reached. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include "node/base/env.h"

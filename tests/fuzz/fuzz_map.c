@@ -1,6 +1,6 @@
 /* fuzz_map.c: checks that a cluster map is either rejected or usable by all its consumers: lookups,
  * quorums, a shard's partitions, a new placement, and encoding. Each input is tried unchanged and
- * with its hash fixed. */
+ * with its hash recomputed. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <proto/map.h>

@@ -1,6 +1,7 @@
 /* fuzz_recover.c: tests recovery from a corrupt data directory. The input is a list of edits to the
- * image of a whole store (see recover_image.h). The production store then recovers the image and is
- * read. Whatever the edits were:
+ * image of a whole store (see recover_image.h). The mode may have the checksums of headers, or also
+ * of bodies, recomputed ("fixed"), so that the edits pass those checks. The production store then
+ * recovers the image and is read. Whatever the edits were:
  *
  * - The store becomes ready, or fails with an error that gives the reason.
  * - Unless the checksums of bodies were fixed, the value of a key and version is what was written.
@@ -38,9 +39,9 @@ static struct kho_now g_now;
 static bool g_error_logged;
 static bool g_verbose; /* KHO_FUZZ_EVENTS is set: print events to stderr, to debug a finding */
 
-/* --- Memory. A start allocates about 30 MiB in a few large blocks. A pool reuses them between
- * runs, which is ten times faster than the heap. Each size has its own entries in the pool. Smaller
- * blocks come from the heap, where the sanitizer checks them.  */
+/* Starting a store allocates about 30 MiB in a few large blocks. A pool reuses them between runs,
+ * which is ten times faster than the heap. Each size has its own entries in the pool. Smaller
+ * blocks come from the heap, where the sanitizer checks them. */
 
 enum { POOL_FROM = 32 << 10, POOL_MAX = 256 };
 
@@ -442,7 +443,7 @@ static void check_keys(struct image *image, struct store *store, uint8_t mode)
         store_probe(store, &(struct wire_probe_request){key.collection, key.partition, key.hash}, 1,
                     &probe);
         int status = read_key(image, store, &key, &read);
-        /* The read may have found damage just now. */
+        /* Check for damage markers only after the read, because the read may have created one. */
         bool known = store_unknown_marker(store, key.partition) == 0 && !store_suspect(store);
         if (status == 0 && read.state != WIRE_ABSENT) {
             KHO_ASSERT(read.state == WIRE_PRESENT || read.state == WIRE_TOMBSTONE);

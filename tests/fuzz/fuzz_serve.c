@@ -4,8 +4,8 @@
  * frames that respond to requests. Every connection must close, and the shard must then hold no
  * more memory than before.
  *
- * Input: a list of steps, each one byte (enum step) and its arguments. The numbers in the comments
- * below are sizes in bytes. */
+ * Input: a list of steps, each one byte (enum step) and its arguments. The comments in that enum
+ * list the arguments, each with its size in bytes. */
 #include <setjmp.h>
 
 #include "tests/fuzz/lib/fuzz.h"
@@ -15,7 +15,9 @@
 #include "tests/lib/node/server_rig.h"
 
 enum step {
-    STEP_FRAME, /* flags 1, length 2, the frame from its type on; header and checksum are fixed */
+    /* Options 1, body length 2, type 1, flags 1, count 2, request id 1, body. The rest of the
+     * header and the checksum are filled in; see frame_step(). */
+    STEP_FRAME,
     STEP_PARTS, /* the same, delivered in parts */
     STEP_BYTES, /* length 1, raw bytes */
     STEP_RUN_LOOP,
@@ -118,7 +120,7 @@ static void frame_step(struct serving *s, int32_t conn, struct fuzz_input *in, b
     header.length = (uint32_t)(KHO_FRAME_HEADER + len);
     if (len > 0)
         memcpy(f.bytes + KHO_FRAME_HEADER, body, len);
-    /* Fix the length and hash of a map too, because a fuzzer cannot guess them. */
+    /* Recompute the length and hash of a pushed map too, because a fuzzer cannot guess them. */
     if (header.type == WIRE_MAP_PUSH && len > WIRE_MAP_PUSH_HEADER + KHO_MAP_HEADER &&
         (bits & 4) == 0) {
         uint8_t *map = f.bytes + KHO_FRAME_HEADER + WIRE_MAP_PUSH_HEADER;
@@ -164,7 +166,8 @@ static void step(struct serving *s, int32_t *conn, struct fuzz_input *in)
         break;
     }
     case STEP_SLEEP:
-        /* While the store has no capacity, the shard polls every few milliseconds. */
+        /* Sleep only briefly while the store has no capacity, because the shard then polls every
+         * few milliseconds, which makes the run slow. */
         serving_sleep(s, fuzz_take(in, 2) % (fake->no_capacity ? WAIT_MS_MAX : 30000));
         break;
     case STEP_CONN:

@@ -1,8 +1,9 @@
-/* fuzz_token.c: checks that a token or cursor with arbitrary bytes is either valid or rejected. A
- * token that is accepted must belong to exactly this write.
+/* fuzz_token.c: checks that a retry token or a listing cursor with arbitrary bytes is either valid
+ * or rejected. A token that is accepted must belong to exactly this write.
  *
- * Input, with sizes in bytes: cursor 16, token 64, flags 1 (fix the token, delete), key length 1,
- * key, value. */
+ * Input: a cursor (16 bytes), a token (64 bytes), flags (1 byte), the key length (1 byte), the key,
+ * and the value. Flag 1 recomputes the token's hashes so that it matches the write. Flag 2 makes
+ * the write a delete. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <errno.h>

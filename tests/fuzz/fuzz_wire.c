@@ -1,6 +1,6 @@
 /* fuzz_wire.c: decodes any frame, both as a request and as a response. Whatever decodes must encode
- * to the same bytes again. The checksum is fixed first, because a fuzzer cannot guess it and the
- * code after that check is under test. */
+ * to the same bytes again. The checksum is recomputed first, because a fuzzer cannot guess it and
+ * the code after that check is under test. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <proto/map.h>
@@ -128,7 +128,7 @@ static int repair_request(const struct wire_header *header, const uint8_t *from,
         wire_stream_request_decode(from, &request);
         wire_stream_request_encode(&request, g_again);
         same(from, WIRE_STREAM_REQUEST);
-        return (int)len; /* one byte per partition */
+        return (int)len; /* the rest of the body has one byte per partition */
     }
     default:
         return KHO_EMALFORMED;

@@ -1,5 +1,11 @@
-/* authority.c: models R5 for map relays. Relaying maps never creates a second map authority, and it
- * lets the cluster lose one node whichever map changes were missed or interrupted.
+/* authority.c: models R5 for map relays. It checks two guarantees:
+ *
+ * - Relaying maps never creates a second map authority.
+ * - The cluster can lose one node, whichever map changes were missed or interrupted.
+ *
+ * A forced map is one with which an admin replaces a lost authority. The new authority seals it by
+ * committing an ordinary map on top of it. A map's term is the epoch of the latest forced map in
+ * its history, or 1 if there was none.
  *
  * Modelled:
  *
@@ -19,9 +25,10 @@
  * The second guarantee excludes conflicts that only `kho repair` resolves: the newest maps differ
  * within one epoch, or they come from an authority that was replaced by force.
  *
- * The implementation is in client/map/relay.c (evidence, and finishing a forced change),
- * client/map/map_push.c and client/map/map_update.c (the new authority gets a forced map last, and
- * seals it), and node/server/handle_admin.c (the check of a relayed map). */
+ * The implementation is in client/map/relay.c (evidence that a map is committed, and finishing a
+ * forced change), client/map/map_push.c and client/map/map_update.c (the new authority gets a
+ * forced map last, and seals it), and node/server/admin/handle_admin.c (the check of a relayed
+ * map). */
 #include "tests/model/models.h"
 
 #include <base/base.h>
@@ -147,7 +154,8 @@ static bool may_relay(struct search *search, const struct state *s, uint32_t nod
     if ((!is_forced(map) && search_enabled(search, MARKED)) ||
         (authority != s->dead && s->holds[authority] == map) || 2 * seen > s->nodes)
         return true;
-    /* The code waits until a quorum is blocked. Safety does not depend on that. */
+    /* The real client relays a forced map only when a quorum is blocked. The model relays it at any
+     * time, to show that safety does not depend on that condition. */
     return is_forced(map) && search_enabled(search, FINISH) &&
            (node != authority || 2 * (seen + 1) > s->nodes ||
             !search_enabled(search, AUTHORITY_LAST));
@@ -168,7 +176,8 @@ static bool has_conflict(const struct state *s)
     return conflict;
 }
 
-/* Any two live nodes may share a partition with the dead one, so all of them have to agree. */
+/* Returns true if all live nodes hold the same map. That is required because any two of them may
+ * share a partition with the dead node, and must then form its quorum. */
 static bool has_quorums(const struct state *s)
 {
     uint32_t map = s->holds[s->dead == 0 ? 1 : 0];

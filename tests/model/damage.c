@@ -89,10 +89,11 @@ struct damage_bounds {
     uint8_t damages;     /* how often a replica loses the key and knows it */
     uint8_t corruptions; /* how often a replica loses the key and is only suspect */
     uint8_t tails;       /* how often a replica is suspect but has lost nothing */
-    uint8_t
-        power_failures; /* power failures: all become suspect, and a loss counts in `corruptions` */
-    bool overlap;       /* several replicas may have lost the key at once */
-    bool sent;          /* put X has already been sent to all replicas, and clocks stand still */
+    /* How often all replicas lose power and become suspect; a key lost then counts in
+     * `corruptions`. */
+    uint8_t power_failures;
+    bool overlap; /* several replicas may have lost the key at once */
+    bool sent;    /* put X has already been sent to all replicas, and clocks stand still */
 };
 
 static const struct scenario damage_scenarios[] = {
@@ -320,8 +321,8 @@ static void op_restarts(struct search *search, const struct state *s, uint32_t o
     }
 }
 
-/* Starts a put without a version query. If it is the only put, the query could not change its
- * version. */
+/* Starts a put without a version query, to save states. This is used only for the first put, whose
+ * query would find no version. */
 static void op_begin_without_query(struct state *s, uint32_t op)
 {
     s->ops[op].phase = WRITING;
@@ -455,8 +456,8 @@ static void pass_lists(struct search *search, const struct state *s, uint32_t i)
                 trust_texts[node->trust]);
 }
 
-/* Copies the newest version that was listed on the other replicas to node i, and clears its damage
- * marker. */
+/* Copies the newest version that was listed on the other replicas to node i, and clears node i's
+ * damage marker. */
 static void pass_clears(struct search *search, const struct state *s, uint32_t i)
 {
     struct state next = *s;

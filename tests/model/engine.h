@@ -25,7 +25,8 @@ struct clause {
     const char *name;
     const char *text;     /* what the clause requires */
     const char *scenario; /* the scenario in which disabling it causes a violation */
-    const char *gap; /* NULL, or why no scenario of this size shows that the clause is needed */
+    /* NULL, or why the scenarios are too limited to show that the clause is needed. */
+    const char *gap;
 };
 
 /* The bounds of a search, such as the number of operations and faults. */
@@ -43,7 +44,8 @@ struct model {
     const struct clause *clauses;
     uint32_t clause_count;
     size_t state_size;
-    size_t state_hashed; /* length of the prefix that identifies a state; node names follow it */
+    /* How many leading bytes identify a state; the rest holds the node names for traces. */
+    size_t state_hashed;
     void (*begin)(void *state, const void *bounds);
     /* Calls search_step() for each step from the state. */
     void (*expand)(struct search *search, const void *state);

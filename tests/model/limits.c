@@ -1,11 +1,17 @@
 /* limits.c: models R6 and R7 against a buggy client. No sequence of requests makes a key
  * unwritable, and none purges a fresh tombstone.
  *
- * The buggy client sends any counter to any replica, as a first-hand write or as a copy (a
- * write-back or a repair). Counters are scaled down: a day is 1, a century is 4, and a step is 1.
- * The model assumes what holds for the real numbers: the clock gains more counters per tick than
- * the requests of a tick can add in steps. All clocks agree. These rules treat a put and a delete
- * alike.
+ * The buggy client sends any counter to any replica, either as a first-hand write (a new version
+ * from its writer) or as a copy (a write-back or a repair). A replica has three limits, which are
+ * scaled down here:
+ *
+ * - A first-hand write may be at most a day (here 1) above the clock or the key's counter.
+ * - Any write may be at most a century (here 4) above the clock.
+ * - Beyond that century, a write may still be one step (here 1) above the key's counter.
+ *
+ * The model assumes what holds for the real numbers: in one tick, the clock advances further than
+ * all requests of that tick can raise a counter step by step. All clocks agree. These rules treat a
+ * put and a delete alike.
  *
  * The implementation is in include/proto/version.h and node/store/store_write.c (the limits of a
  * counter), client/kv/key_op.c (resending as a copy), and node/store/store_purge.c (the age of a

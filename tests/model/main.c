@@ -1,15 +1,16 @@
 /* main.c: kho-models, which checks that the rules hold and that each of their clauses is needed.
  *
- *    kho-models                      check all models
- *    kho-models --model NAME         check one model
- *    kho-models --without CLAUSE     run only the search with that clause disabled
- *    kho-models --story              print the shortest trace of each violation
- *    kho-models --json FILE          also write the results as JSON lines
- *    kho-models --list               list models, scenarios and clauses
+ *     kho-models                      check all models
+ *     kho-models --model NAME         check one model
+ *     kho-models --without CLAUSE     run only the search with that clause disabled
+ *     kho-models --story              print the shortest trace of each violation
+ *     kho-models --json FILE          also write the results as JSON lines
+ *     kho-models --list               list models, scenarios and clauses
  *
  * With all clauses enabled, a model must hold in every reachable state of each scenario. With one
- * clause disabled, the search must find a violation, unless the clause is a known gap. The exit
- * code is 0 if all results are as expected, 1 if not, and 2 for a usage error. */
+ * clause disabled, the search must find a violation. The exception is a "known gap": a clause whose
+ * `gap` field explains why no scenario needs it. The exit code is 0 if all results are as expected,
+ * 1 if not, and 2 for a usage error. */
 #include "tests/model/models.h"
 
 #include <base/base.h>

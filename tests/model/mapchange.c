@@ -28,14 +28,14 @@
  * - client/rpc/epoch.c: chooses the epoch that a client works in;
  * - client/kv/kv_call.c and client/kv/key_op.c: restart an operation with the same version;
  * - node/server/dispatch.c: refuses requests of another epoch;
- * - node/server/handle_write.c: does not acknowledge a write that was accepted in a lower epoch;
+ * - node/server/data/handle_write.c: does not acknowledge a write accepted in a lower epoch;
  * - client/repair/repair_partition.c: proves which replicas were listed, are complete, or are
  *   dominated;
  * - client/repair/repair.c: ends the change only if the placements, and the epochs in which their
  *   replicas joined, are those of the proof (the map's epoch may have risen since);
- * - node/server/handle_admin.c and client/map/map_update.c: the compare-and-swap of the map;
- * - client/admin/membership_edit.c: cancels a change, and keeps the old placement beside a third
- *   one. */
+ * - node/server/admin/handle_admin.c and client/map/map_update.c: the compare-and-swap of the map;
+ * - client/admin/membership/membership_edit.c: cancels a change, and keeps the old placement beside
+ *   a third one. */
 #include "tests/model/models.h"
 
 #include <base/base.h>
@@ -55,7 +55,8 @@ enum {
     OTHER_CANCELLED,
     MAPS
 };
-/* The placements, as bits. OTHER replaces NEW before the change to NEW is complete. */
+/* The placements, as bits. OTHER is a third placement, which replaces NEW before the change to NEW
+ * is complete. */
 enum { OLD = 1, NEW = 2, OTHER = 4 };
 
 enum mapchange_clause {
@@ -126,7 +127,8 @@ struct mapchange_bounds {
     uint8_t puts, gets, admins, deaths, damages;
     bool disjoint;  /* all three replicas are replaced, instead of one */
     bool preloaded; /* two old replicas acknowledged version 2 before the start */
-    /* A write is accepted and becomes durable in two steps, for one commit at a time. */
+    /* A node accepts a write in one step and makes it durable in a later one. At most one commit in
+     * the cluster is between these steps. */
     bool flight;
     bool cancel;     /* the change may be cancelled */
     bool damage_any; /* any replica may be damaged, not only a new one */
@@ -188,8 +190,9 @@ struct node {
     uint8_t has;     /* bit per admin that knows that it has at least the listed version */
     uint8_t reported[OPS];
     uint8_t sent[OPS];
-    /* The map of an older message in flight, plus 1; or ORPHANED for a commit in flight that no
-     * client waits for. */
+    /* Per put: a write that was sent before the put restarted and has not arrived yet. The value is
+     * the map that it was sent under, plus 1; or ORPHANED for a commit in flight that no client
+     * waits for; or 0 for none. */
     uint8_t late[PUTS];
 };
 enum { ORPHANED = MAPS + 1 };
@@ -339,7 +342,8 @@ static void get_chooses_version(struct search *search, const struct state *s, ui
     search_step(search, &next, "%s writes version %d back", op_names[op], highest);
 }
 
-/* Ends the query phase with each minimal quorum of the responses, and with all responses. */
+/* Ends the query phase. There is one step for each minimal quorum among the responses, and one that
+ * uses all responses. */
 static void query_completes(struct search *search, const struct state *s, uint32_t op)
 {
     bool in_both = search_enabled(search, is_put(op) ? JOINT_QUERY : JOINT_READ);
@@ -495,8 +499,8 @@ static void op_restarts(struct search *search, const struct state *s, uint32_t o
     }
 }
 
-/* Starts a put without a version query. If it is the only put, the query could not change its
- * version. */
+/* Starts a put without a version query, to save states. This is used only if it is the only put and
+ * the key is absent, so that the query would find no version. */
 static void op_begin_without_query(struct state *s, uint32_t op)
 {
     s->ops[op].phase = WRITING;
@@ -534,7 +538,8 @@ static void op_steps(struct search *search, const struct state *s, uint32_t op)
 /* --- Nodes ------------------------------------------------------------------------------------ */
 
 /* Repairs node i under a map that is newer than its damage. The node must dominate two other
- * replicas of the current placement, or of the old placement if the map is joint. */
+ * replicas, that is, get a version at least as new as theirs. They are replicas of the current
+ * placement, or of the old placement if the map is joint. */
 static void repair_steps(struct search *search, const struct state *s, uint32_t i)
 {
     uint32_t holders = 0, map = s->nodes[i].map;
@@ -708,8 +713,9 @@ static void admin_steps(struct search *search, const struct state *s, uint32_t a
     }
 }
 
-/* A dead joining node is replaced, or a change restarts. In both cases the admins see another
- * placement. */
+/* Commits JOINT_OTHER: either a dead joining node is replaced, or a cancelled change starts again.
+ * In both cases the admins must discard their progress, because it was made for the earlier
+ * change. */
 static void other_step(struct search *search, const struct state *s)
 {
     const struct mapchange_bounds *bounds = search_bounds(search);

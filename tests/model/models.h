@@ -1,5 +1,5 @@
-/* models.h: the models. Each has the exact rules behind one guarantee, for one key with R = 3 and W
- * = Q = 2. */
+/* models.h: the models. Each contains exactly the rules behind one guarantee. All model a single
+ * key with three replicas and quorums of two. */
 #ifndef KHO_TESTS_MODEL_MODELS_H
 #define KHO_TESTS_MODEL_MODELS_H
 

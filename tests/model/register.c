@@ -23,7 +23,7 @@
  * - node/store/log/log_apply.c: applies commits to the index in order, before they are
  *   acknowledged;
  * - node/store/store_write.c: decides when a write can be acknowledged without storing it;
- * - node/server/handle_write.c: chooses the sequence that a response waits for;
+ * - node/server/data/handle_write.c: chooses the sequence that a response waits for;
  * - node/store/recovery/recovery.c: flushes the log before the node serves;
  * - client/kv/key_op.c: version query and write;
  * - client/kv/read.c: votes and write-back. */

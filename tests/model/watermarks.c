@@ -111,12 +111,13 @@ struct watermarks_bounds {
     bool copier;      /* a copier copies X */
     bool no_delete;   /* the key is not deleted */
     bool clocks;      /* clocks are arbitrary, so a counter may be higher than necessary */
-    bool late;        /* the watermark rose after the put chose its version */
+    bool late;        /* the watermark rose after the put chose its version (see begin_late()) */
     bool retry_stale; /* a stale write may get a new version */
     bool resend;      /* all messages of the put may be resent */
     uint8_t others;   /* the number of replicas that purge another key's tombstone */
     uint8_t damages;
-    uint8_t joins; /* replacements; the second brings the former replica back */
+    /* How often a replica is replaced; the second time, the former replica returns. */
+    uint8_t joins;
 };
 
 static const struct scenario watermarks_scenarios[] = {
@@ -152,7 +153,7 @@ struct node {
     uint8_t damaged;
     uint8_t joined;  /* it is a replacement, not the original replica */
     uint8_t checked; /* the first check found the tombstone and nothing older */
-    uint8_t again;   /* so did the second check, after the watermark rose */
+    uint8_t again;   /* the second check, after the watermark rose, found the same */
     uint8_t others_purged;
     uint8_t listed;
     uint8_t reported[OPS], sent[OPS];
@@ -240,8 +241,8 @@ static bool stale(struct search *search, const struct state *s, const struct nod
 
 /* --- What gets would return ------------------------------------------------------------------- */
 
-/* Checks a get that hears nodes i and k, if i has the higher version. The get returns that version
- * and writes it back. */
+/* Checks a get that nodes i and k respond to, if i has the higher version. The get returns that
+ * version and writes it back. */
 static void check_pair(struct state *s, uint32_t i, uint32_t k)
 {
     const struct node *high = &s->nodes[i], *low = &s->nodes[k];
@@ -483,8 +484,9 @@ static bool copy_refused(struct search *search, const struct state *s, const str
            search_enabled(search, PURGE_GENERATION) && search_enabled(search, COPY_GUARDS);
 }
 
-/* The copier reads X from node i, or writes it there. It gets the purge generations just before it
- * reads, because getting them earlier would only cause more refusals. */
+/* The copier reads X from node i or, once it has read X, writes it to node i. It fetches the
+ * targets' purge generations immediately before the read. Fetching them earlier need not be
+ * modelled, because that would only cause more refusals. */
 static void copier_steps(struct search *search, const struct state *s, uint32_t i)
 {
     const struct node *node = &s->nodes[i];
@@ -577,8 +579,8 @@ static void node_record_purge(const struct state *s, struct node *node, uint8_t 
     node->generation_changed |= s->copier_version != 0;
 }
 
-/* Node i purges the tombstone, at any time. Once one node has done so, all may, whatever has
- * happened since. */
+/* Node i purges the tombstone, at any time after the checks. Once one node has purged it, the
+ * others may do so too, even if the checks have been reset since. */
 static void purge_step(struct search *search, const struct state *s, uint32_t i)
 {
     struct state next = *s;
@@ -646,8 +648,8 @@ static void segment_steps(struct search *search, const struct state *s, uint32_t
         for (uint32_t k = 0; k < NODES; k++)
             if (s->nodes[k].damaged ||
                 (s->nodes[k].current != 0 && is_tombstone(s->nodes[k].current)))
-                /* All keys share the watermark, so this key's tombstone would need its check
-                 * first. */
+                /* All keys share the watermark. It cannot rise for another key while this key has a
+                 * damaged replica or a tombstone, which would have to be checked first. */
                 return;
         next.others_watermark = true;
         epoch_change(search, &next);

@@ -1,4 +1,5 @@
-/* hunt.c: runs each hunt in one child process, which records its progress in shared memory. */
+/* hunt.c: runs hunts. A hunt tries a range of simulator seeds with one mutation enabled, until a
+ * run fails. Each hunt runs in a child process, which records its progress in shared memory. */
 #include "tests/mutation/hunt.h"
 
 #include "tests/sim/workload/workload.h"

@@ -59,7 +59,7 @@ static void print_result(const struct hunt *hunt)
     fflush(stdout);
 }
 
-/* Runs all hunts, `jobs` at a time. */
+/* Runs all hunts (one search through the seeds per mutation), `jobs` at a time. */
 static void hunt_all(struct hunt *hunts, size_t count, size_t jobs)
 {
     size_t next = 0, running = 0;
@@ -193,7 +193,8 @@ int main(int argc, char **argv)
     size_t count = 0, found = 0, error = 0;
     if (!options_take(argc, argv, &o))
         return usage();
-    /* The control starts first, because it takes longest. */
+    /* The control, which has no mutation, starts first. It takes longest because it runs all its
+     * seeds. */
     for (int bug = MUTATION_none; bug < MUTATION_COUNT; bug++) {
         uint64_t seeds = bug == MUTATION_none ? o.control : o.seeds;
         if (bug == MUTATION_none ? seeds == 0 : o.bug != NULL && strcmp(o.bug, names[bug]) != 0)

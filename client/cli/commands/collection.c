@@ -335,8 +335,8 @@ const struct command command_collection_rename = {
     .arguments = "OLD NEW",
     .summary = "Rename a collection.",
     .details =
-        "The rename is atomic: a service that reads NEW sees the old records before it and the new "
-        "ones after it. Writes in flight are rejected or end in doubt, and can be retried.\n\n"
+        "The rename is atomic: a service that reads NEW switches in one step to the records of "
+        "OLD. Writes in flight are rejected or end in doubt, and can be retried.\n\n"
         "The replica count and the separator of a collection cannot be changed. Instead, create "
         "another collection, stop the writers, copy the records with 'kho export --format records' "
         "and 'kho import', and rename the copy with --take-over.",

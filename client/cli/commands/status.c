@@ -384,8 +384,8 @@ static void rebalance_print(struct status_query *query)
         printf("not blocked\n");
     else
         print_wrapped(stdout, 0, 2,
-                      "not blocked: copying %s per second; the rate stays below --max-rate while "
-                      "the nodes respond slowly",
+                      "not blocked: copying %s per second (copying slows to below --max-rate if "
+                      "nodes respond slowly)",
                       human_bytes(query->rate, &bytes));
     if (query->authority[0] != '\0')
         print_wrapped(stdout, 0, 2,

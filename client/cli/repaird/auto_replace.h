@@ -1,5 +1,5 @@
 /* auto_replace.h: moves the replicas of a lost node to a standby node or to the remaining nodes,
- * and then removes it from the map. */
+ * and then removes it from the map. health_lost() and daemon.c decide when that happens. */
 #ifndef KHO_CLIENT_CLI_REPAIRD_AUTO_REPLACE_H
 #define KHO_CLIENT_CLI_REPAIRD_AUTO_REPLACE_H
 

@@ -24,14 +24,14 @@ struct csv_layout {
 int csv_layout_load(struct connection *connection, const char *collection,
                     struct csv_layout *ret_layout);
 
-/* Stores the layout of a collection, and warns if it replaces a different header. A file without a
- * header keeps the stored one if it has the same columns. A failure is only a warning, because
- * the records are stored regardless. */
+/* Stores the layout of a collection, and warns if it replaces a different header. If `layout` has
+ * no header, the stored header is kept, provided that the delimiter and the number of columns are
+ * the same. A failure is only a warning, because the records are stored regardless. */
 void csv_layout_save(struct connection *connection, const char *collection,
                      const struct csv_layout *layout);
 
-/* Parses --delimiter of import and export; 0 if it is not given. Returns false after printing an
- * error. */
+/* Parses the --delimiter option of import and export. Stores 0 in `*ret_delimiter` if the option is
+ * absent. Returns false after printing an error. */
 bool take_delimiter(const struct args *args, uint8_t *ret_delimiter);
 
 #endif

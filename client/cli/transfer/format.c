@@ -168,7 +168,8 @@ static void count_lines(struct splitter *s, const uint8_t *from, const uint8_t *
 
 const uint8_t *format_find_line_end(const uint8_t *from, const uint8_t *to)
 {
-    /* The steps are short so that a file without any LF is not searched to its end per line. */
+    /* Search in short steps. Otherwise, in a file whose lines end with CR alone, the search for an
+     * LF would run to the end of the buffer for every line. */
     while (from < to) {
         size_t step = to - from < 512 ? (size_t)(to - from) : 512;
         const uint8_t *lf = memchr(from, '\n', step);
@@ -215,7 +216,8 @@ bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next)
             s->scan++;
     }
     if (s->scan == s->end) {
-        /* A record whose bytes were all dropped still has to end. */
+        /* An overlong record whose bytes were all discarded must still end, so that it is
+         * reported. */
         *ret_end = *ret_next = s->end;
         return s->ended && s->overlong;
     }
@@ -271,7 +273,7 @@ static int start(struct splitter *s)
             splitter_skip(s, held);
         s->stage = SPLITTER_CONTENT;
     }
-    /* Options that state what the first row is overrule its appearance. */
+    /* Skip the check for another format if the options already say what the first row is. */
     bool stated = s->options.force_header || (s->options.no_header && s->csv.delimiter != 0);
     if (s->stage == SPLITTER_CONTENT && format->no_fields == NULL && !stated) {
         const uint8_t *line;
@@ -379,7 +381,7 @@ static bool feed(struct splitter *s, const void *bytes, size_t len)
         from += part;
         len -= part;
         if (len > 0 && s->options.format->scan(s))
-            return false; /* the record would end before its last byte */
+            return false; /* the scanner found a record end before all bytes were fed */
     }
     return true;
 }
@@ -392,7 +394,8 @@ static bool same_bytes(const uint8_t *a, size_t a_len, const uint8_t *b, size_t 
 enum format_fit format_fit(struct splitter *s, const struct format_record *record)
 {
     splitter_reset(s);
-    s->stage = SPLITTER_RECORDS; /* a byte order mark would be part of the value */
+    /* Skip the start stage, which would strip a byte order mark from the value. */
+    s->stage = SPLITTER_RECORDS;
     snprintf(s->message, sizeof s->message, "an import would not read its bytes as one record");
     const char *separator = s->options.format->separator;
     uint8_t lead[FORMAT_LEAD_MAX];

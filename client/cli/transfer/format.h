@@ -45,8 +45,8 @@ struct format {
     const char *default_key; /* name of the default key field, or NULL */
     const char *separator;   /* what an export writes after each value */
     const char *no_fields;   /* explains why --key is not supported; NULL if it is */
-    /* Writes the prefix (lead) that an export puts before a value, and returns its length. May be
-     * NULL. */
+    /* Writes the lead, which is the prefix that an export puts before a value, and returns its
+     * length. NULL if the format has no lead. */
     size_t (*lead)(const struct format_record *record, uint8_t to[FORMAT_LEAD_MAX]);
     /* Text before the record count in an export's last line; NULL if there is no such line. */
     const char *last;
@@ -155,13 +155,14 @@ struct splitter {
     size_t capacity;
     size_t begin;     /* start of the current record */
     size_t scan;      /* where the format continues scanning */
-    size_t seen;      /* there is no line end in [scan, seen) */
+    size_t seen;      /* [scan, seen) has been searched and holds no line end */
     size_t value_end; /* end of the value, as far as it has been scanned */
     size_t end;       /* number of buffered bytes */
     uint64_t line;    /* line number of bytes[begin], from 1 */
     enum splitter_stage stage;
     bool scanned_cr; /* the last line ended with CR, so an LF that follows belongs to it */
-    bool counted_cr; /* the same, for the bytes that `line` has counted */
+    /* The last byte counted for `line` was a CR, so a following LF is not counted. */
+    bool counted_cr;
     bool ended;
     bool refused;         /* the rest of the file is unreadable, so no more records are returned */
     bool in_record;       /* part of the current record has been seen */
@@ -175,9 +176,11 @@ struct splitter {
     struct csv_dialect csv;
     uint8_t *header; /* csv: a copy of the header row, owned by the splitter; NULL: none */
     size_t header_len;
-    uint64_t unverified_header_line; /* csv: not 0 until the header is compared with a record */
-    uint64_t repeated_headers;       /* csv: how many rows equal the header and were skipped */
-    uint64_t joined_rows;            /* csv: how many rows look like several, joined by quotes */
+    /* csv: the header's line number, or 0 once the header has been compared with a record. */
+    uint64_t unverified_header_line;
+    uint64_t repeated_headers; /* csv: how many rows equal the header and were skipped */
+    /* csv: how many rows look like several rows that stray quotes have joined. */
+    uint64_t joined_rows;
     uint64_t first_joined_line;
     struct json_scan json;
     enum json_position json_position;
@@ -227,7 +230,7 @@ bool format_is_blank(const uint8_t *from, const uint8_t *to);
 /* Writes "file:line: " and the sentence into s->message and returns `code`. */
 int splitter_fail(struct splitter *s, uint64_t line, int code, const char *sentence, ...)
     __attribute__((format(printf, 4, 5)));
-/* Checks the length of a key and sets it. */
+/* Checks the length of a key and stores the key in `record`. */
 int splitter_set_key(struct splitter *s, struct format_record *record, const uint8_t *key,
                      size_t len);
 

@@ -3,8 +3,9 @@
  * quote, and delimiters and line ends are text. The value is the row's bytes without its line end.
  * The key is one decoded field: the first, or the one that --key names. Empty rows are skipped.
  *
- * The delimiter comes from the options, from Excel's "sep=" line, or from a sample of the file: the
- * candidate wins with which most rows have as many columns as the first row.
+ * The delimiter comes from the options, from Excel's "sep=" line, or from a sample of the file. For
+ * a sample, each candidate is tried, and the one is chosen that gives the most rows the same number
+ * of columns as the first row.
  *
  * A row is reported and skipped if its quotes are malformed or it has more columns than the first
  * row. The file is refused if its delimiter, its header or its key column is unclear. */
@@ -20,7 +21,8 @@
 enum { SAMPLE_MAX = 64 << 10 };
 
 static const char COMMON_DELIMITERS[] = "\t;|,";
-/* These also occur in ordinary values, so they count only if every sampled row agrees. */
+/* These characters also occur in ordinary values. One of them is accepted as the delimiter only if
+ * it gives every sampled row the same number of columns. */
 static const char RARE_DELIMITERS[] = "\x1F\x01^~: ";
 
 /* --- Rows ------------------------------------------------------------------------------------- */
@@ -146,8 +148,8 @@ static bool most_lines_contain(const uint8_t *at, const uint8_t *end, const uint
     return 2 * matches > lines;
 }
 
-/* Refuses a file that seems to have one column only because its delimiter is not one of those that
- * are detected. Returns 1 or -EINVAL. */
+/* Called for a file that seems to have one column. Refuses it if most lines contain a symbol that
+ * looks like a delimiter but is not among those detected automatically. Returns 1 or -EINVAL. */
 static int refuse_unknown_delimiter(struct splitter *s)
 {
     const uint8_t *line;
@@ -206,7 +208,8 @@ static int detect_rare_delimiter(struct splitter *s)
     return refuse_unknown_delimiter(s);
 }
 
-/* Returns 1 or -EINVAL. */
+/* Sets s->csv.delimiter from a sample of the file. Returns 1, or -EINVAL if the choice is
+ * unclear. */
 static int detect_delimiter(struct splitter *s)
 {
     struct sample_stats best = {.misfits = SIZE_MAX};
@@ -222,7 +225,7 @@ static int detect_delimiter(struct splitter *s)
         } else if (found.misfits == best.misfits && found.columns >= best.columns) {
             rival = (uint8_t)*c;
         }
-        /* A tab in the first row is hardly ever text. */
+        /* A tab in the first row is almost always a delimiter, so look no further. */
         if (*c == '\t')
             return 1;
     }
@@ -315,7 +318,8 @@ static int find_field(struct splitter *s, const struct format_record *row, const
         enum csv_mode next = next_mode(&s->csv, mode, *at);
         if (next == CSV_FIELD)
             break;
-        /* In TSV, such a field is ordinary text that happens to start with a quotation. */
+        /* Text after a closing quote is an error, except in TSV, where a field may simply begin
+         * with a quotation. */
         if (mode == CSV_CLOSED && next == CSV_PLAIN && s->csv.delimiter != '\t')
             return splitter_fail(s, row->line, KHO_EMALFORMED,
                                  "text follows a closing quote in the row that begins here; write "
@@ -344,7 +348,8 @@ static size_t decode_field(struct splitter *s, struct field field)
     return len;
 }
 
-/* Returns a field without the spaces around it, and without the quotes that those enclose. */
+/* Returns a field without the spaces around it. If the rest is enclosed in quotes, the field is
+ * marked as quoted, so that decode_field() removes them. */
 static struct field trim_field(const struct splitter *s, struct field field)
 {
     while (field.begin < field.end && *field.begin == ' ')
@@ -465,8 +470,9 @@ static bool is_year(double number)
     return number >= 1700 && number <= 2200 && number == (int)number;
 }
 
-/* Returns true if the header has numbers, dates or email addresses where the first record has them,
- * and nothing shows that they are the names of columns. `row` must be well-formed. */
+/* Returns true if the supposed header looks like a record: it has numbers, dates or email addresses
+ * in the same columns as `row`, the first record. Numbers that look like column labels, such as
+ * years or 1, 2, 3, do not count. `row` must be well-formed. */
 static bool header_resembles(struct splitter *s, const struct format_record *row)
 {
     struct format_record header = {.value = s->header, .value_len = s->header_len};
@@ -483,7 +489,8 @@ static bool header_resembles(struct splitter *s, const struct format_record *row
             return false;
         enum field_kind kind = classify_field(s, above, &number);
         enum field_kind kind_below = classify_field(s, below, &number_below);
-        /* A name above a value marks a header, and so does an unnamed index column. */
+        /* The first row is a real header if it has text above a number, or if the key column has no
+         * name, as is usual for an index column. */
         if ((kind == FIELD_TEXT && kind_below == FIELD_NUMBER) ||
             (kind == FIELD_EMPTY && column == s->column))
             return false;
@@ -542,8 +549,8 @@ static int read_header(struct splitter *s, const struct format_record *row)
 }
 
 /* Returns true if a row spans several lines that would each be a complete row. In TSV, two stray
- * quotes have most likely joined them. With other delimiters, it may also be an ordinary address.
- */
+ * quotes have most likely joined them. With other delimiters, the row may also be valid, for
+ * example if a field holds a postal address with commas and line breaks. */
 static bool joins_rows(const struct splitter *s, const struct format_record *row)
 {
     const uint8_t *end = row->value + row->value_len;

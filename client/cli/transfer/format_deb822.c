@@ -86,10 +86,11 @@ static int deb822_key(struct splitter *s, struct format_record *record)
                                  "the line is neither a field (\"Name: text\") nor a continuation "
                                  "(a space, then text); check --format");
         if (rc == 1 && found == 1)
-            return splitter_fail(s, line, KHO_EMALFORMED,
-                                 "the stanza has a second field %.60s; separate stanzas with an "
-                                 "empty line",
-                                 s->options.key_field);
+            return splitter_fail(
+                s, line, KHO_EMALFORMED,
+                "the field %.60s appears twice in this stanza; separate stanzas with an "
+                "empty line",
+                s->options.key_field);
         if (rc == 1) {
             found = take_text(s, record, line, text, end);
             if (found < 0)

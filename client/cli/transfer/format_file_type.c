@@ -78,7 +78,7 @@ const char *detect_signature(const uint8_t *sample, size_t len)
     static const struct {
         size_t offset;
         const char *magic;
-        bool even_in_text; /* no text file starts like this by chance */
+        bool even_in_text; /* the magic counts even if the sample is plain text */
         const char *description;
     } signatures[] = {
         {0, "PK\x03\x04", true,
@@ -125,7 +125,8 @@ static size_t utf16_score(const uint8_t *sample, size_t len, size_t high)
         has_lf |= unit == '\n';
         score += is_one_of(unit, "\t\n\r,;|\" ") ? 8 : unit < 0x80;
     }
-    /* If every LF byte is half of another character, this is rather 8-bit text with a NUL. */
+    /* If there are LF bytes but no UTF-16 LF, and the score is low, the sample is more likely 8-bit
+     * text that contains a NUL. */
     if (!has_lf && score < len / 4 && memchr(sample, '\n', len) != NULL)
         return 0;
     return score > len / 16 ? score : 0;

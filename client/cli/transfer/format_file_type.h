@@ -13,9 +13,10 @@ struct format;
 /* Returns the length of the longest prefix that is valid UTF-8 and contains no NUL. */
 size_t detect_utf8_prefix(const uint8_t *bytes, size_t len);
 
-/* Returns true if `len` bytes from the start of a file are enough for the functions below, and
- * stores how many of them to pass. A first line of plain text is enough, so that a slow pipe is not
- * held up. The result does not depend on the chunks in which the bytes arrive. */
+/* Chooses the sample for the functions below, given the first `len` bytes of a file. `ended` says
+ * that the file has no more bytes. Returns false if more bytes are needed, and otherwise stores the
+ * sample's length. A first line of plain text is enough, so that a slow pipe is not held up. The
+ * result does not depend on the chunks in which the bytes arrive. */
 bool detect_sample(const uint8_t *bytes, size_t len, bool ended, size_t *ret_len);
 
 /* Describes a file that has the signature of an archive, a document or a database; else NULL. */

@@ -39,8 +39,10 @@ static bool end_record(struct splitter *s, size_t value_end, size_t next)
     return true;
 }
 
-/* Ends a record of a sequence whose brackets are still open at `at`. If a line was cut off where a
- * value may follow, the scanner took the next line for that value, and now returns to it. */
+/* Ends a record of a sequence whose brackets are still open at `at`. If the record's line was cut
+ * off after '[', ',' or ':', the scanner has mistaken the next record for a nested value. So if
+ * exactly one later line starts with '{', the broken record ends before that line, which is scanned
+ * again. */
 static bool end_broken_record(struct splitter *s, size_t at)
 {
     if (s->json.restarts == 1 && !s->overlong && at - s->begin <= s->options.value_max)
@@ -52,7 +54,8 @@ static bool end_broken_record(struct splitter *s, size_t at)
 static bool starts_record(struct splitter *s, size_t at)
 {
     uint8_t c = s->bytes[at];
-    /* If the key is an index, the lines of JSON lines are arrays themselves. */
+    /* A '[' at the start normally opens an array of records. But in JSON lines with a numeric
+     * --key, each line is itself an array, and the key is an index into it. */
     bool unwraps = s->options.format == &format_json || !isdigit((uint8_t)*s->options.key_field);
     if ((c == ' ' || c == '\t') && !in_array(s))
         return false; /* The indentation of a line is part of its value. */
@@ -135,7 +138,8 @@ static bool json_scan(struct splitter *s)
     if (!s->ended || (s->mode == JSON_BEFORE && !in_array(s)))
         return false;
     if (in_array(s)) {
-        /* Return an empty record, even after an overlong element, so that json_key reports this. */
+        /* The file ends inside the array. Return an empty record, even after an overlong element,
+         * so that json_key() reports the unclosed array. */
         splitter_skip(s, s->end);
         s->overlong = false;
         s->json.unclosed_array = true;

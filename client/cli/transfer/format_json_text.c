@@ -153,7 +153,7 @@ const char *json_text_check(struct json_text text, size_t *ret_offset)
     return error == NULL && *ret_offset < len ? "invalid UTF-8" : error;
 }
 
-/* jansson may blame the text if an allocation fails, so failures are recorded here. */
+/* jansson may report a failed allocation as a syntax error, so such failures are recorded here. */
 static bool out_of_memory;
 
 static void *json_allocate(size_t size)

@@ -2,7 +2,7 @@
  *
  * jansson cannot do this job, because it rejects valid JSON: integers above 64 bits, reals beyond a
  * double, \u0000 in a member name, unpaired surrogates, and more than 2,048 levels of nesting. It
- * only decodes the strings that an import needs. These functions are not thread-safe. */
+ * is used only to decode the strings that an import needs. These functions are not thread-safe. */
 #ifndef KHO_CLIENT_CLI_TRANSFER_FORMAT_JSON_TEXT_H
 #define KHO_CLIENT_CLI_TRANSFER_FORMAT_JSON_TEXT_H
 
@@ -26,8 +26,9 @@ static inline bool json_text_is_space(uint8_t c)
 const char *json_text_check(struct json_text text, size_t *ret_offset);
 
 /* Finds the value that `path` names in valid text. A path is a list of member names and array
- * indexes, separated by dots. A member whose own name contains the dots takes precedence, and the
- * last of several members with one name counts. Returns 1, 0 if there is none, or -ENOMEM. */
+ * indexes, separated by dots. For the path "a.b", a member named "a.b" takes precedence over the
+ * member "b" of "a". Of several members with the same name, the last one counts. Returns 1, 0 if
+ * there is no such value, or -ENOMEM. */
 int json_text_find(struct json_text text, const char *path, struct json_text *ret_value);
 
 /* Returns true if valid text is an object with a member that is an array of objects. */

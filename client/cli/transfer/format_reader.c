@@ -77,7 +77,7 @@ static ssize_t inflate_buffered(struct format_reader *reader, uint8_t *to, size_
     int rc = inflate(gzip, Z_NO_FLUSH);
     file->begin = file->end - gzip->avail_in;
     reader->in_gzip_member = rc != Z_STREAM_END;
-    /* If there is output, zlib reports the same error again at the next call. */
+    /* Return any output before an error. zlib reports the same error again at the next call. */
     if (gzip->avail_out == space && rc != Z_OK && rc != Z_STREAM_END && rc != Z_BUF_ERROR)
         return fail(reader, "the gzip data is corrupt (%s); get another copy of the file",
                     gzip->msg != NULL ? gzip->msg : zError(rc));

@@ -71,7 +71,7 @@ static const uint8_t *take_number(const uint8_t *at, size_t *ret_number)
     const uint8_t *first = at;
     size_t number = 0;
     for (; *at >= '0' && *at <= '9'; at++)
-        number = number * 10 + (size_t)(*at - '0'); /* may wrap, but over 8 digits are rejected */
+        number = number * 10 + (size_t)(*at - '0'); /* may overflow, but then `fits` is false */
     bool fits = at > first && at - first <= 8 && (*first != '0' || at - first == 1);
     *ret_number = number;
     return fits && *at == ' ' ? at + 1 : NULL;

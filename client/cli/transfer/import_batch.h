@@ -1,5 +1,5 @@
-/* import_batch.h: a batch of records being imported. A stat first finds the records that the
- * cluster already has. A put then writes the others. Writes that end in doubt are retried with
+/* import_batch.h: a batch of records being imported. kho_stat() first finds the records that the
+ * cluster already has. kho_put() then writes the others. Writes that end in doubt are retried with
  * their tokens. */
 #ifndef KHO_CLIENT_CLI_TRANSFER_IMPORT_BATCH_H
 #define KHO_CLIENT_CLI_TRANSFER_IMPORT_BATCH_H

@@ -380,7 +380,8 @@ static void count_bad_input(struct import *im, int rc)
         im->reader.compression == READER_GZIP)
         say("records were already imported from this stream; corrupt gzip data may have altered "
             "them, so import an intact copy");
-    /* Whatever makes a CSV file unreadable as a whole is resolved by an option. */
+    /* If a CSV file is refused as a whole, an option can always fix that, so it is a usage
+     * error. */
     bool usage = rc == -EINVAL && format_is_csv(im->options->splitter.format);
     im->exit = exit_worse(im->exit, usage ? EXIT_USAGE : EXIT_OTHER);
 }
@@ -539,8 +540,8 @@ static void print_notes(const struct import *im)
             source);
 }
 
-/* Reports records that were merged or never found, fills in the result, and frees the import.
- * Returns the exit code. */
+/* Prints the final notes, and the errors for duplicate keys or a file without records. Fills in the
+ * result, frees the import, and returns the exit code. */
 static int conclude(struct import *im, struct import_result *ret_result)
 {
     struct splitter *s = &im->reader.splitter;
@@ -586,7 +587,8 @@ int import_run(struct connection *connection, const struct import_options *optio
     if (im->exit == 0)
         store_records(im);
     int code = conclude(im, ret_result);
-    /* After an outage the import has to be run again anyway. */
+    /* Do not save the CSV layout after an outage. The import has to be run again, and saves it
+     * then. */
     bool outage = code == EXIT_UNAVAILABLE || code == EXIT_IN_DOUBT;
     if (format_is_csv(options->splitter.format) && !outage &&
         ret_result->counts.stored + ret_result->counts.skipped > 0)

@@ -95,7 +95,8 @@ void suggestion_consider(struct suggestion *suggestion, const char *spelling, co
     if (typed_len > NAME_LEN_MAX || len > NAME_LEN_MAX)
         return;
     size_t distance = edit_distance(typed, typed_len, spelling, len);
-    /* A prefix or an extension is close whatever its distance: "coll" or "delete". */
+    /* If one word is a prefix of the other, they are close whatever their edit distance. Examples
+     * are "coll" for "collection" and "delete" for "del". */
     size_t common = kho_min(typed_len, len);
     bool is_close = distance <= (typed_len <= 4 ? 1u : 2u) ||
                     (common >= 3 && strncmp(typed, spelling, common) == 0);

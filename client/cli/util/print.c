@@ -28,7 +28,7 @@ static struct {
     bool pretty;
     bool record_failed;        /* a line with a record's own error code was printed */
     int status;                /* of the most serious say_error(), or 0 */
-    char message[MESSAGE_MAX]; /* of that error; without one, of the last say() */
+    char message[MESSAGE_MAX]; /* the text of that error or, if there is none, of the last say() */
 } report;
 
 void print_set_error(int status, const char *message)
@@ -111,7 +111,7 @@ void *must(void *memory)
 {
     if (memory == NULL) {
         say("out of memory");
-        /* print_finish() would need memory. */
+        /* Write the JSON error directly, because print_finish() would need memory. */
         if (report.stream != NULL)
             fputs("{\"code\":\"ENOMEM\",\"message\":\"out of memory\"}\n", report.stream);
         exit(EXIT_OTHER);

@@ -14,11 +14,12 @@
  * its last message becomes the JSON error, with a code derived from the exit code. Usage errors
  * rely on this. */
 void say(const char *format, ...) __attribute__((format(printf, 1, 2)));
-/* Like say(), for a failure with a known status, which becomes the "code" of the JSON output. Of
- * several failures, the first of those with the most serious exit code is used. Returns
- * exit_of(status). */
+/* Like say(), for a failure with a known status, which becomes the "code" of the JSON output. If it
+ * is called several times, the JSON output reports the failure with the most serious exit code, and
+ * the earliest among equals. Returns exit_of(status). */
 int say_error(int status, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Like say_error(), but prints nothing, because the result already shows the failure. */
+/* Records a failure for the JSON output as say_error() does, but prints nothing. Use it if the
+ * command's output already shows the failure. */
 void print_set_error(int status, const char *message);
 /* Prints that the collection or the node does not exist, and returns EXIT_NO_TARGET. */
 int say_no_collection(const char *name);
@@ -61,8 +62,9 @@ enum { KEY_TEXT_MAX = 3 * 1024 + 1 };
 struct key_text {
     char text[KEY_TEXT_MAX];
 };
-/* Formats bytes reversibly. In printable UTF-8 text, only '%' becomes %XX. In other data, so does
- * every byte except letters, digits, '-', '_' and '.'. */
+/* Formats bytes reversibly. If they are printable UTF-8 text, only '%' is escaped, as %25.
+ * Otherwise every byte is escaped as %XX, except letters, digits, '_', '.' and a '-' that is not
+ * the first byte. */
 const char *bytes_escape(const void *bytes, size_t len, struct key_text *text);
 /* Like bytes_escape(), but a key of 16 bytes that is not text is formatted as a UUID. So that no
  * two keys look the same, a text key that looks like a UUID gets %2D for its first hyphen. */

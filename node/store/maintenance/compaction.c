@@ -492,8 +492,9 @@ static uint64_t slice(const struct compaction *compaction)
     return small ? SLOWED_SLICE : COMPACT_SLICE;
 }
 
-/* Returns true if this step has packed its slice, and the commit is not mostly padding. Padding
- * counts as dead space, and would cause the copies to be compacted again. */
+/* Returns true if this step has copied enough: COMPACT_SLICE bytes, or the smaller quota of slice()
+ * if the commit is then not mostly padding. Padding counts as dead space, and would cause the
+ * copies to be compacted again. */
 static bool packed_enough(const struct compaction *compaction, uint32_t packed)
 {
     const struct commit *commit = compaction->log->filling;

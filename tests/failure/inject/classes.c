@@ -23,7 +23,7 @@ static void add(struct failure_class *classes, uint32_t *count, enum failure_poi
 struct op_class {
     const char *name;
     uint8_t kind;
-    bool shorten, changes; /* it can transfer too few bytes; it modifies the disk */
+    bool shorten, changes; /* whether it can transfer too few bytes; whether it modifies the disk */
 };
 
 static bool can_fail_with(const struct op_class *op, int error)

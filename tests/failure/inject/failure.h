@@ -22,8 +22,11 @@ enum failure_point {
     FAILURE_POINTS
 };
 
-/* Failures other than a plain error: the op transfers half of its bytes; it completes late; it
- * takes full effect but reports an error. */
+/* Failures other than a plain error:
+ *
+ * - FAILURE_SHORT: the op transfers half of its bytes.
+ * - FAILURE_LATE: the op completes late.
+ * - FAILURE_DONE: the op takes full effect but reports an error. */
 enum { FAILURE_SHORT = 1, FAILURE_LATE = 2, FAILURE_DONE = 3 };
 
 struct failure_class {
@@ -39,7 +42,7 @@ struct failure_site {
     uint32_t depth; /* 0 if this entry is unused */
     bool failed;    /* false if the site was reached but never failed */
     uint8_t point;
-    uint64_t first, last; /* its first and last chance in the baseline run */
+    uint64_t first, last; /* its first and last chance in the baseline run, which has no failures */
     void *stack[FAILURE_DEPTH];
 };
 
@@ -89,8 +92,8 @@ void failure_check_heap(void);
 
 /* --- For the hooks ---------------------------------------------------------------------------- */
 
-/* Sets the index of the node or client whose code is running, and returns the previous index. Only
- * the chances of owner 0 count. */
+/* Sets the owner, which is the index of the node or client whose code is running, and returns the
+ * previous owner. Only the chances of owner 0 count, so only it gets failures. */
 int failure_owner(int owner);
 /* Counts a chance. Returns the class's error if it must fail, otherwise 0. */
 int failure_chance(enum failure_point point, uint8_t kind);
@@ -99,15 +102,17 @@ int failure_chance(enum failure_point point, uint8_t kind);
 
 /* Merges the allocation sites of one run into `to`. */
 void failure_sites_add(struct failure_sites *to, const struct failure_sites *from);
-/* Configures a run. If `stacks` is set, the call stack of every allocation is recorded, not only
- * those of failed ones. */
+/* Configures a run in which chance `n` of `class` fails, and all later ones too if `forever` is
+ * set. A NULL class selects the baseline run, in which nothing fails. If `stacks` is set, the call
+ * stack of every allocation is recorded in `sites`, not only those of failed ones. */
 void failure_setup(const struct failure_class *class, uint64_t n, bool forever, bool stacks,
                    struct failure_report *report, struct failure_sites *sites);
 
 /* Prepares a run without failures, from which other runs are forked. `split` is called at chance
  * `first`, and returns the chance at which to call it next, or 0 for never. */
 void failure_split(uint64_t first, uint64_t (*split)(uint64_t n));
-/* Called in the forked process: makes the current chance, which is the N-th, fail. */
+/* Called in a process that `split` has forked at chance `n`. Makes that chance fail, and continues
+ * the run's report in `report`. */
 void failure_become(uint64_t n, struct failure_report *report);
 /* Records that the story ran to its end. */
 void failure_ended(void);

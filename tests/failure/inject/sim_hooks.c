@@ -153,7 +153,8 @@ void __wrap_vdisk_submit(struct vdisk *disk, struct op *op)
     int before = failure_owner(at);
     int error = op->kind != OP_CLOSE_FILE ? failure_chance(FAILURE_DISK, op->kind) : 0;
     failure_owner(before);
-    /* Only the store rig can leave a file that is created but not open. Here it is not created. */
+    /* FAILURE_DONE for an open would leave a file that is created but not open. Only the store rig
+     * can simulate that, so here the open fails without creating the file. */
     if (error == FAILURE_DONE && op->kind == OP_OPEN)
         error = -EIO;
     op->driver = error == FAILURE_DONE ? FAILURE_DONE : 0;
@@ -211,7 +212,8 @@ void __wrap_vnet_client_op(struct vnet *net, uint32_t client, struct client_op *
         __real_vnet_client_op(net, client, op);
         return;
     }
-    /* The simulated network does not know this handle, but closing it must succeed. */
+    /* Complete the op here. If the connect was made to fail, the simulated network does not know
+     * the handle, but closing it must still succeed. */
     bool closes = error == 0 && op->kind == CLIENT_OP_CLOSE;
     op->result = error != 0 ? error : closes ? 0 : -EPIPE;
     *never = op->kind == CLIENT_OP_CONNECT || (*never && !closes);

@@ -31,8 +31,8 @@ struct cluster_rig {
     uint64_t value_count;
 };
 
-/* The functions that return int return the status of the call. If `must` is set, no failure is
- * being injected and the call must succeed. */
+/* Below, the functions that return int return the status of their call. A caller sets `must` when
+ * no failure is being injected, and the call must then succeed. */
 
 /* Creates the cluster. If `given` is NULL, it has three nodes. */
 struct cluster_rig *cluster_rig_begin(const struct cluster_options *given);

@@ -182,8 +182,8 @@ static void test_garbage_tail(void **state)
     story_start(s, 1);
     assert_int_equal(node_stat(&s->nodes[1], STAT_suspect), 1);
     story_expect_filled(s, s->client, "r", 10);
-    /* With one node suspect and one down, a read has neither an unsuspected majority nor all
-     * replicas. */
+    /* With one node suspect and one down, a read fails. It needs either two replicas that are not
+     * suspect, or responses from all three (R3). */
     node_kill(&s->nodes[2]);
     struct outcome o = story_read(s, s->client, CLIENT_GET, "r3", 6000);
     assert_true(o.status == KHO_EUNAVAILABLE || o.status == KHO_EDEADLINE);

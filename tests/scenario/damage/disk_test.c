@@ -32,9 +32,9 @@ static uint64_t used(const struct vdisk *disk)
     return bytes;
 }
 
-/* Disks are full up to their reserve. With two full disks a put is in doubt. With three it fails
- * with KHO_ENOSPACE and is not applied. Reads continue, and so do deletes, which use the
- * reserve. */
+/* Disks fill up until only their reserve is left, which is the space that puts may not use. With
+ * two such disks a put is in doubt. With three it fails with KHO_ENOSPACE and is not applied. Reads
+ * continue, and so do deletes, which may use the reserve. */
 static void test_two_full_disks(void **state)
 {
     (void)state;
@@ -160,7 +160,7 @@ static void test_first_write(void **state)
     }
     struct outcome o = story_write(s, s->client, CLIENT_PUT, "a", "1", NULL, 10000);
     assert_int_equal(o.status, 0);
-    assert_true(o.took_ms < 2000); /* or the client would have given up on the nodes */
+    assert_true(o.took_ms < 2000); /* after 2 s, the client would give up on the nodes */
     story_expect(s, "a", "1");
     story_end(s);
 }

@@ -4,7 +4,7 @@
 
 static const int64_t DAY_MS = 24 * 3600 * 1000;
 
-/* The log lines of all nodes since the story began, each as "name: text". */
+/* The log lines of all nodes since begin() returned, each as "<node index>: <text>". */
 static char log_text[1 << 16];
 
 static void log_append(const struct node *node, const struct event *event)
@@ -60,7 +60,8 @@ static void collection_create(struct story *s, const char *name)
     call_result_fini(&a);
 }
 
-/* A disk that is slow for 9 s is not stalled. One that hangs is, from 10 s until it responds. */
+/* A disk hangs for 9 s, and the node logs nothing. The disk then hangs for 60 s. The node reports
+ * it as stalled from the tenth second until the disk responds again. */
 static void test_hung_disk(void **state)
 {
     (void)state;
@@ -113,7 +114,8 @@ static void test_clock_wrong_at_start(void **state)
     }
 }
 
-/* A jump of 59 s is tolerated. A node logs a jump of 61 s without the help of any client. */
+/* A node's clock jumps ahead by 59 s, which is tolerated. At 61 s the node logs the jump, without
+ * the help of any client. */
 static void test_clock_jumps(void **state)
 {
     (void)state;
@@ -127,7 +129,8 @@ static void test_clock_jumps(void **state)
     assert_int_equal(logged("0: the clock is ahead of the cluster's time by 61 s;"), 1);
     assert_int_equal(seconds(reported(s, 0, STAT_clock_ahead_ms)), 61);
 
-    /* Once all nodes have made the same jump, it is the client's clock that differs. */
+    /* Once all nodes have made the same jump, they agree with each other and none reports a
+     * problem. Only the client's clock differs now. */
     s->nodes[1].skew_ms = s->nodes[2].skew_ms = 61000;
     story_run_ms(s, 3000);
     for (unsigned node = 0; node < 3; node++)
@@ -137,8 +140,9 @@ static void test_clock_jumps(void **state)
     story_end(s);
 }
 
-/* A client with a wrong clock makes no node report a clock problem. A client with a correct clock
- * prevails over two wrong nodes out of three. */
+/* A client's clock is wrong, and no node reports a clock problem. Then the client's clock is
+ * correct and those of two nodes are wrong. These two report the problem, although they are the
+ * majority. */
 static void test_clock_of_client(void **state)
 {
     (void)state;
@@ -158,8 +162,8 @@ static void test_clock_of_client(void **state)
     story_end(s);
 }
 
-/* Normal map changes log nothing about health. A node that cannot store the map is outdated until
- * it has stored it. */
+/* Normal map changes log nothing about health. Then a node's disk hangs during a change, so the
+ * node cannot store the new map. It reports its map as outdated until it has stored the new one. */
 static void test_outdated_map(void **state)
 {
     (void)state;
@@ -188,7 +192,8 @@ static void test_outdated_map(void **state)
     story_end(s);
 }
 
-/* A client that claims an epoch that does not exist misleads a node only until a status call. */
+/* A client claims an epoch that does not exist, so the node reports its own map as outdated. The
+ * next status call corrects that. */
 static void test_false_epoch(void **state)
 {
     (void)state;
@@ -249,7 +254,9 @@ static void test_damage(void **state)
     story_end(s);
 }
 
-/* A burst of clients beyond the connection limit is normal. Refusing them for 10 s is not. */
+/* New clients keep arriving at a node that has reached its connection limit. The node treats this
+ * as a normal burst at first, and logs it after refusing clients for 10 s. It logs the end of the
+ * condition after the connections are closed. */
 static void test_connections_full(void **state)
 {
     (void)state;

@@ -369,7 +369,8 @@ static void test_overlapping_damage_markers(void **state)
     story_start(s, 0);
     story_run_ms(s, 3000);
     assert_int_equal(accept(s, false, &repaired, &loss), KHO_EOVERLAP);
-    assert_int_equal(repaired.loss_count, 2 * s->cluster->options.partitions); /* 2 collections */
+    /* One per partition of 2 collections. */
+    assert_int_equal(repaired.loss_count, 2 * s->cluster->options.partitions);
     assert_int_equal(loss.replicas_damaged, 2);
     assert_int_equal(loss.records_lost, 0);
     assert_int_equal(accept(s, true, &repaired, &loss), 0);
@@ -422,8 +423,9 @@ static void test_backfill(void **state)
     story_end(s);
 }
 
-/* One replica is empty and another is down, so no damage marker can be cleared. The repair
- * therefore does not list empty collections, however many there are. */
+/* One replica is wiped and another is down, so the repair cannot clear any damage marker. Listing
+ * an empty collection would serve only to clear markers. The repair must therefore skip the 100
+ * empty collections, which the test checks by counting simulator steps. */
 static void test_nothing_to_prove(void **state)
 {
     (void)state;
@@ -449,7 +451,8 @@ static void test_nothing_to_prove(void **state)
     story_end(s);
 }
 
-/* A readmission that does nothing reports the reason. */
+/* Readmitting a node that needs no readmission, an unknown node, an empty name or a node that is
+ * down fails with an error. The map does not change. */
 static void test_readmit_refusals(void **state)
 {
     (void)state;
@@ -464,8 +467,8 @@ static void test_readmit_refusals(void **state)
     story_end(s);
 }
 
-/* Collections get ascending ids and unique names. A change needs the map authority, and fails in
- * time without it. */
+/* Creating a collection adds it to the map, and a duplicate or invalid name is refused. Creation
+ * works while another node is down. Without the map authority it fails by its deadline. */
 static void test_collections(void **state)
 {
     (void)state;
@@ -545,8 +548,8 @@ static void test_repair_under_load(void **state)
     }
 }
 
-/* Returns how many partitions repairs work on while records are being written and no replica lags
- * for long. */
+/* Runs ten repairs while records are being written to healthy replicas. Returns the total number of
+ * partitions that the repairs worked on. */
 static uint32_t partitions_repaired(uint64_t seed, uint32_t settle_ms)
 {
     const struct kho_repair_options repair = {.settle_ms = settle_ms};
@@ -568,8 +571,9 @@ static uint32_t partitions_repaired(uint64_t seed, uint32_t settle_ms)
     return partitions;
 }
 
-/* With settle_ms, a continuous repair skips writes that are still in flight to the last replica,
- * but finds records that remain missing. */
+/* With settle_ms, a repair ignores differences that are caused by writes still in flight to the
+ * last replica, so it works on far fewer partitions. It still copies records that a replica really
+ * lacks. */
 static void test_settled(void **state)
 {
     (void)state;
@@ -625,8 +629,9 @@ static void test_cancel(void **state)
     story_end(s);
 }
 
-/* If any allocation fails, the repair succeeds or ends with an error, and the next repair restores
- * everything. */
+/* State for test_out_of_memory(): the number of allocations until one fails, or 0 for no failure.
+ * Whichever allocation fails, the repair succeeds or ends with an error, and the next repair
+ * restores everything. */
 static unsigned failing_left;
 
 static void *failing_allocate(size_t size, void *arg)

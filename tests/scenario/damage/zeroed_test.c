@@ -1,5 +1,9 @@
-/* zeroed_test.c: a replica whose log is zeroed causes no stale read, and the simulator's ledger
- * excuses only the window that node/doc/durability.md states. */
+/* zeroed_test.c: a replica whose log is overwritten with zeros causes no stale read.
+ *
+ * There is one exception, called the window (node/doc/durability.md): after a crash, the loss of
+ * the last second's commits can go undetected, because no checkpoint covers them yet. The
+ * simulator's ledger tracks which commits are in the window, and must tolerate the loss of only
+ * those. */
 #include "tests/scenario/lib/story.h"
 
 static void zero_log(struct story *s, unsigned node)
@@ -12,7 +16,8 @@ static void zero_log(struct story *s, unsigned node)
     free(zeros);
 }
 
-/* Node 2 misses an update. Node 0 acknowledges it, stops or loses power, and loses its log. */
+/* Node 2 misses an update. Node 0 acknowledges it, stops or loses power, and loses its log. After
+ * its restart, node 0 must respond "unknown", and reads must return the update. */
 static void test_no_stale_read(void **state)
 {
     (void)state;
@@ -22,7 +27,7 @@ static void test_no_stale_read(void **state)
         story_flush(s);
         node_kill(&s->nodes[2]);
         story_put(s, "k", "new");
-        sim_client_crash(s->client); /* it would deliver the update to node 2 later */
+        sim_client_crash(s->client); /* otherwise it would deliver the update to node 2 */
         if (clean)
             node_stop(&s->nodes[0]);
         story_run_ms(s, clean ? 100 : 1200);
@@ -42,7 +47,8 @@ static void test_no_stale_read(void **state)
     }
 }
 
-/* A crash directly after a write leaves the window open, and the simulator counts the loss. */
+/* A node crashes directly after a write and loses its log. The write is still in the window, so the
+ * node reports the key as absent. The simulator counts this loss instead of failing. */
 static void test_loss_within_the_window_is_counted(void **state)
 {
     (void)state;
@@ -57,7 +63,8 @@ static void test_loss_within_the_window_is_counted(void **state)
     story_end(s);
 }
 
-/* A commit leaves the window after one second in which the shard could have recorded it. */
+/* A commit leaves the window after one second in which the shard could have written a checkpoint. A
+ * clean stop ends the window at once. */
 static void test_length_of_the_window(void **state)
 {
     (void)state;

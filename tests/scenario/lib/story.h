@@ -41,16 +41,17 @@ struct outcome story_write(struct story *s, struct sim_client *sim_client, enum 
                            uint32_t deadline_ms);
 struct outcome story_read(struct story *s, struct sim_client *sim_client, enum client_verb verb,
                           const char *key, uint32_t deadline_ms);
-/* These use the first client and the default deadline, and must succeed. */
+/* story_put() and story_expect() use the first client and the default deadline. They fail the test
+ * on an unexpected result. */
 void story_put(struct story *s, const char *key, const char *value);
-/* NULL expects that the key is not found. */
+/* Gets `key` and compares its value. If `value` is NULL, the key must not be found. */
 void story_expect(struct story *s, const char *key, const char *value);
 /* story_fill() puts `count` records "<prefix><i>" with incompressible values. story_expect_filled()
  * reads and compares them. */
 void story_fill(struct story *s, const char *prefix, unsigned count);
 void story_expect_filled(struct story *s, struct sim_client *sim_client, const char *prefix,
                          unsigned count);
-/* Generates the 64 bytes of such a value. */
+/* Generates the 64-byte value that story_fill() writes for the key "<prefix><i>". */
 void story_fill_value(const char *prefix, unsigned i, uint8_t *ret_value);
 void story_flush(struct story *s);
 int story_repair(struct story *s, struct kho_repair_result *ret_result);

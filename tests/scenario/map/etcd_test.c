@@ -83,8 +83,8 @@ static void test_two_admins(void **state)
     story_end(s);
 }
 
-/* Only the authority is up when it hands over to etcd. The call fails, however often it is
- * repeated, until a majority of the nodes have the map. */
+/* The authority node hands its role to etcd while both other nodes are down. The call fails,
+ * however often it is repeated, until a majority of the nodes have the map. */
 static void test_set_authority_without_majority(void **state)
 {
     (void)state;
@@ -117,8 +117,9 @@ static void test_former_authority_returns(void **state)
     story_end(s);
 }
 
-/* The same holds for a node that was reinitialised and readmitted but never got a map, because it
- * went down and the admin died at that moment. */
+/* A node is reinitialised and readmitted, but gets no map, because it goes down and the admin dies
+ * at that moment. The node is later made the map authority, and is down again when etcd commits
+ * that. After its restart it receives the newest map and commits the next change. */
 static void test_authority_without_map(void **state)
 {
     (void)state;

@@ -72,7 +72,7 @@ static void test_authority_lost_during_drain(void **state)
     map_node(map, (authority + 2) % 4, &next);
     assert_int_equal(change_node(s, KHO_NODE_DRAIN, node.name, NULL, false), 0);
     assert_true(partitions_rebalancing(s) > 0);
-    /* The node is alive. */
+    /* While the node is still alive, replacing it during the drain is refused. */
     assert_int_equal(replace(s, lost.name, "n4", address), KHO_EREBALANCING);
     node_kill(&s->nodes[authority]);
     story_run_ms(s, 3000);
@@ -86,7 +86,7 @@ static void test_authority_lost_during_drain(void **state)
     assert_int_equal(replace(s, lost.name, "n4", address), 0);
     story_fill(s, "w", 30);
     assert_int_equal(replace(s, lost.name, "n4", address),
-                     /* The lost node has no replicas left. */
+                     /* A repeat is refused: the lost node has no replicas left. */
                      KHO_EREBALANCING);
     assert_int_equal(story_repair(s, NULL), KHO_EUNAVAILABLE); /* the lost node is unreachable */
     assert_int_equal(partitions_rebalancing(s), 0);
@@ -291,8 +291,9 @@ static uint32_t undrain(struct story *s, const char *name)
     return left;
 }
 
-/* A zone change waits for a node that is down. That node is drained, returns, and is undrained.
- * This rolls back the moves of both changes, and those of the first are reported as remaining (seed
+/* A node's zone is changed, which starts a rebalance. Another node goes down, is drained, returns,
+ * and is undrained. The undrain rolls back the moves of both the drain and the zone change. It must
+ * report the moves of the zone change as still to be done, and a new rebalance makes them (seed
  * 3010416). */
 static void test_two_changes_rolled_back(void **state)
 {
@@ -419,8 +420,9 @@ static void test_authority_and_another_wiped(void **state)
     story_end(s);
 }
 
-/* The other nodes go down when only the map authority has the map of a readmission, so no epoch has
- * a majority. Repeating the command pushes the map to the others (seed 4004117). */
+/* A wiped node is readmitted. The other nodes go down when only the map authority has the new map,
+ * so no epoch has a majority. After they restart, repeating the command pushes the map to them
+ * (seed 4004117). */
 static void test_readmit_interrupted(void **state)
 {
     (void)state;
@@ -516,8 +518,9 @@ static unsigned map_conflicts(struct story *s)
     return count;
 }
 
-/* The same works if the map authority is among the lost nodes. The admin forces a new authority and
- * lists the lost nodes, which would otherwise have to respond. */
+/* Two of three machines are permanently lost, including the map authority. Forcing a new authority
+ * fails until the admin names the lost nodes, which would otherwise have to respond. New machines
+ * at other addresses then take their names, and all records are readable. */
 static void test_new_addresses_with_lost_authority(void **state)
 {
     (void)state;
@@ -617,7 +620,7 @@ static void test_replaced_authority_returns(void **state)
     assert_int_equal(change_node(s, KHO_NODE_SET_AUTHORITY, next.name, NULL, true), 0);
     node_kill(&s->nodes[(authority + 1) % 3]);
     node_kill(&s->nodes[(authority + 2) % 3]);
-    /* Or the client relays its map. */
+    /* Block the first client from the old authority, because it would relay the new map to it. */
     vnet_block(s->cluster->net, s->client->index, authority, true, true);
     story_start(s, authority);
     struct sim_client *other = &s->cluster->clients[cluster_client_add(s->cluster)];
@@ -672,8 +675,9 @@ static void test_old_map(void **state)
     story_end(s);
 }
 
-/* One round of a rebalance fills the map almost completely, but leaves space for nodes and
- * collections that are added meanwhile. */
+/* A large rebalance runs in rounds, because the map cannot hold both placements of all partitions.
+ * One round fills the map almost completely, but must leave space for nodes and collections that
+ * are added meanwhile. */
 static void test_full_round_leaves_space(void **state)
 {
     (void)state;

@@ -135,7 +135,8 @@ static void test_blocked(void **state)
     story_end(s);
 }
 
-/* A damaged source does not vote, so it blocks the rebalance. */
+/* A node is drained and goes down, and another old replica is damaged. That replica does not vote,
+ * so the status reports the rebalance as blocked and names the damaged node. */
 static void test_damaged(void **state)
 {
     (void)state;

@@ -51,7 +51,8 @@ static void move_to_etcd(struct story *s)
     assert_int_equal(wait_status(s, &a, submit_set_authority(&a, s->client, NULL, 10000)), 0);
 }
 
-/* Only `node` receives the next change, and the admin is killed as soon as it has it. */
+/* Creates a collection while only `node` is up, and kills the admin as soon as `node` has the new
+ * map. Then restarts the other nodes. */
 static void create_reaches_only(struct story *s, unsigned node)
 {
     struct call_result a = {0};
@@ -69,7 +70,9 @@ static void create_reaches_only(struct story *s, unsigned node)
             story_start(s, i);
 }
 
-/* Gives one node a map with this epoch, term and authority, as an interrupted admin would. */
+/* Gives one node a map with this epoch, term and authority, as an interrupted admin would. The term
+ * is the epoch of the latest forced map in the map's history, or 1 if there was none. A map whose
+ * term equals its epoch is therefore a forced map. */
 static void inject_map(struct story *s, unsigned node, uint64_t epoch, uint32_t term,
                        uint16_t authority)
 {
@@ -82,7 +85,9 @@ static void inject_map(struct story *s, unsigned node, uint64_t epoch, uint32_t 
     free(map);
 }
 
-/* n2 misses a change. Either other node dies before any client has seen n2 again. */
+/* n2 is down during a map change, and restarts with the old map. Then n0 or n1, depending on the
+ * run, dies before any client has contacted n2. A new client must relay the map to n2, and can then
+ * read and write. */
 static void test_missed_change(void **state)
 {
     (void)state;
@@ -99,14 +104,16 @@ static void test_missed_change(void **state)
         story_start(s, 2);
         assert_int_equal(epoch_of(s, 2), etcd ? 2 : 1);
         node_kill(&s->nodes[run % 2]);
-        s->cluster->options.etcd_unknown = 1; /* services need no access to etcd */
+        /* The new client cannot use etcd, and must not need it. */
+        s->cluster->options.etcd_unknown = 1;
         expect_service(s);
         assert_int_equal(epoch_of(s, 2), etcd ? 3 : 2);
         story_end(s);
     }
 }
 
-/* The admin is killed when one node has the committed map, and then any node dies. */
+/* The admin is killed when only one node has the committed map. Then one node dies, a different one
+ * in each run. A new client can still read and write. */
 static void test_interrupted_change(void **state)
 {
     (void)state;
@@ -123,7 +130,9 @@ static void test_interrupted_change(void **state)
     }
 }
 
-/* With five nodes, one node that is ahead and one that is dead share partitions. */
+/* Of five nodes, only n0 has the committed map, and n1 dies. Partitions that have replicas on both
+ * lack a quorum in either epoch. A new client must relay the map to the other nodes, and can then
+ * read and write. */
 static void test_interrupted_change_of_five(void **state)
 {
     (void)state;
@@ -136,8 +145,9 @@ static void test_interrupted_change_of_five(void **state)
     story_end(s);
 }
 
-/* A forced map that one node holds is not committed. It stays there until a quorum depends on it.
- */
+/* Only n2 holds a forced map (one that replaces the authority), so that map is not committed.
+ * Clients do not relay it while n0 and n1 form a quorum in the old epoch. Once one of them dies,
+ * writes need n2, and the client relays the map to the survivor. */
 static void test_uncommitted_map(void **state)
 {
     (void)state;
@@ -155,8 +165,10 @@ static void test_uncommitted_map(void **state)
     }
 }
 
-/* An admin was interrupted while forcing n1, and most nodes are down, where another forced map may
- * be. Neither a client nor an admin tool gives n1 the map until it completes a majority. */
+/* An admin was interrupted while forcing n1 to be the authority, and only n3 has that map. Three of
+ * the five nodes are down, and they might hold a competing forced map. Neither a client nor an
+ * admin tool may give the map to n1 until n1 would complete a majority that holds it. That happens
+ * once n4 has restarted. */
 static void test_new_authority_is_last(void **state)
 {
     (void)state;
@@ -199,7 +211,8 @@ static void test_old_authority_returns(void **state)
     story_end(s);
 }
 
-/* A replaced authority that continued to commit maps is not reinstated by a relay. */
+/* n0 was replaced as the authority but kept committing maps, so it has a higher epoch with an older
+ * term. Clients must not relay its map to the other nodes. */
 static void test_old_authority_is_not_reinstated(void **state)
 {
     (void)state;
@@ -241,8 +254,9 @@ static void test_refresh(void **state)
     story_end(s);
 }
 
-/* A write reaches n0 alone. A read hears of that version, and n0 is wiped at each step that
- * follows. The read starts again with the other two replicas. */
+/* A write reaches only n0, and a get starts that may learn of this version from n0. Each run wipes
+ * n0 once, after N simulator steps, for N from 0 to 59. The get must always succeed. If n0 is wiped
+ * too early to deliver the value, the get returns the older version from the other two replicas. */
 static void test_read_outlives_its_source(void **state)
 {
     (void)state;

@@ -50,8 +50,9 @@ static void test_highest_counter_is_refused(void **state)
     story_end(s);
 }
 
-/* One replica has a version at the limit, and another is down. The key can be written and deleted,
- * and both read repair and repair copy the result to the replica that missed everything. */
+/* One replica has a version with the highest allowed counter, a century ahead of the clock, and
+ * another replica is down. The key can still be written and deleted. Both read repair and repair
+ * copy the result to the replica that missed everything. */
 static void test_version_at_the_limit(void **state)
 {
     (void)state;
@@ -61,7 +62,7 @@ static void test_version_at_the_limit(void **state)
         uint64_t limit = ahead(s, CENTURY_MS);
         assert_int_equal(raw_write(&s->nodes[0], "k", "bad", limit, true), 0);
         put_and_delete(s, "k");
-        sim_client_crash(s->client); /* it does not deliver the writes later */
+        sim_client_crash(s->client); /* so that it does not deliver the writes later */
         story_start(s, 2);
         sim_client_start(s->client);
         assert_int_equal(story_probe(s, 2, "k").state, WIRE_ABSENT);
@@ -77,8 +78,9 @@ static void test_version_at_the_limit(void **state)
     }
 }
 
-/* First-hand writes that each add a day stop at the limit. Until then, they do not keep the key
- * from being written through a replica that lacks them. */
+/* A key's counter on one replica is three days below the limit of a century ahead. Direct writes
+ * (not copies) raise it by a day each. Three succeed, and the fourth is refused. The key can still
+ * be put and deleted, although the quorum includes a replica that has none of these writes. */
 static void test_ratchet_stops(void **state)
 {
     (void)state;
@@ -113,7 +115,8 @@ static void test_large_value_follows_far_version(void **state)
     story_end(s);
 }
 
-/* The longest skips are pushed until the nodes refuse them. The map can still be changed. */
+/* A buggy client pushes maps that each raise the epoch by the largest allowed jump, 2^20, until the
+ * nodes refuse them. Enough epochs remain that an admin can still change the map. */
 static void test_epochs_are_not_exhausted(void **state)
 {
     (void)state;
@@ -131,8 +134,8 @@ static void test_epochs_are_not_exhausted(void **state)
     story_end(s);
 }
 
-/* A node misses two of the longest skips. It gets the next map, and serves again.
- */
+/* A node misses two maps that each raise the epoch by the largest allowed jump. It still accepts
+ * the next map, and serves again. */
 static void test_lagging_node_catches_up(void **state)
 {
     (void)state;

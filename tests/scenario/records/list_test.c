@@ -179,7 +179,8 @@ static void test_large_values(void **state)
     story_end(s);
 }
 
-/* Sends a direct write to one node, with a version newer than any on the other nodes. */
+/* Writes `value`, or a tombstone if it is NULL, directly to one node. The version's counter is
+ * `above` + 1. */
 static void write_to_one(struct story *s, unsigned node, const char *key, const char *value,
                          uint64_t above)
 {
@@ -348,7 +349,8 @@ static void test_rebalancing(void **state)
     story_end(s);
 }
 
-/* If any allocation fails, the listing is complete or ends with an error. It never hangs. */
+/* State for test_out_of_memory(): `left` counts the allocations until one fails. Whichever
+ * allocation fails, the listing is complete or ends with an error. It never hangs. */
 static struct {
     unsigned left;
 } failing;

@@ -39,7 +39,8 @@ static void burst(struct story *s, uint32_t clients, enum client_verb verb, cons
     }
 }
 
-/* Returns the number of the clients' sessions that are connected, or that are parked. */
+/* Counts the sessions of all clients: the connected ones or, if `parked` is set, the parked ones. A
+ * parked session does not reconnect until it has work. */
 static uint32_t sessions(const struct story *s, bool parked)
 {
     uint32_t count = 0;
@@ -69,7 +70,8 @@ static void test_slow_disks(void **state)
     story_end(s);
 }
 
-/* A node has memory for two of these values at a time, and its disk is slow. */
+/* Six clients each put and then get a 9 MiB value at the same time. A node has memory for only two
+ * such values, and its disk is slow. All calls must succeed. */
 static void test_large_values(void **state)
 {
     (void)state;
@@ -111,8 +113,8 @@ static void test_more_clients_than_connections(void **state)
     story_end(s);
 }
 
-/* Each node's only connection is held by a client in the middle of a frame. A put waits until its
- * deadline and names the cause. An admin gets through at once. */
+/* Each node allows one connection, and a client that has sent part of a frame holds it. A put waits
+ * until its deadline and fails with KHO_ECONNLIMIT. An admin's status call gets through at once. */
 static void test_connections_taken(void **state)
 {
     (void)state;

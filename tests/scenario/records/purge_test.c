@@ -74,8 +74,9 @@ static void test_replica_down(void **state)
     story_end(s);
 }
 
-/* Replays the old put of "a" to a node, in the node's epoch or, if `late` is set, in the previous
- * one. Returns the status of the response. */
+/* Replays the old put of "a" to a node, as a copy if `copy` is set, else as a direct write. The
+ * request has the node's epoch or, if `late` is set, the previous one. Returns the status of the
+ * response. */
 static int replay(struct story *s, unsigned node, struct version version, bool copy, bool late)
 {
     uint8_t body[256];
@@ -132,7 +133,7 @@ static void change(struct story *s, enum kho_node_verb verb, const char *name)
 }
 
 /* A node that had the record is drained, is down during the delete, and becomes a replica again
- * after the purge. */
+ * after the purge. The record must stay deleted. */
 static void test_former_replica(void **state)
 {
     (void)state;
@@ -157,7 +158,8 @@ static void test_former_replica(void **state)
     story_end(s);
 }
 
-/* A tombstone is corrupted on one replica, before or after it is purged. */
+/* A tombstone is corrupted on one replica, before or after it is purged. The record must stay
+ * deleted. */
 static void test_corrupt_tombstone(void **state)
 {
     (void)state;

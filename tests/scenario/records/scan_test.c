@@ -152,8 +152,9 @@ static void test_overwritten(void **state)
     story_end(s);
 }
 
-/* The source node dies or stops responding once the pending sets are filled. It is still
- * unavailable for the next scan. */
+/* The node that a scan streams from dies or stops responding once the pending sets are filled. That
+ * scan, and a second one that starts while the node is still unavailable, must return all
+ * records. */
 static void test_source_lost(void **state)
 {
     (void)state;

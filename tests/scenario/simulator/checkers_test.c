@@ -167,7 +167,9 @@ static void test_lost_record(void **state)
     }
 }
 
-/* Before a repair, one intact copy besides the weak node's is enough, and none is not. */
+/* Before a repair, the check does not count the copy on the weak node, which is the node whose disk
+ * the simulator may damage. The test corrupts the other two copies one after the other. The check
+ * must pass after the first and fail after the second. */
 static void test_lost_before_repair(void **state)
 {
     (void)state;
@@ -502,7 +504,8 @@ static void test_order(void **state)
 static void test_map_changes(void **state)
 {
     static const struct {
-        uint32_t value; /* value set by a successful call from 2 s to 4 s */
+        /* The value that a successful call, running from 2 s to 4 s, sets: 0 drops, 1 creates. */
+        uint32_t value;
         /* Times of a call that sets the opposite; ended_s is 0 if it is in doubt. */
         uint64_t begun_s, ended_s;
         bool missing;

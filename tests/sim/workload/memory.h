@@ -7,7 +7,8 @@
 void memory_plan(struct plan *plan, struct cluster_options *options);
 /* Writes records until some node refuses new keys. */
 void memory_fill(struct workload *workload);
-/* After the faults, checks that keys that all replicas have can be updated and deleted. */
+/* After the faults, checks that a key can still be updated and deleted if all its replicas hold it.
+ */
 void memory_check(struct workload *workload, struct sim_client *sim_client);
 /* Restarts all nodes with a higher memory limit. */
 void memory_raise(struct workload *workload);

@@ -155,7 +155,8 @@ static void test_deb822_refusals(void **state)
            "!f:2: the line is neither a field (\"Name: text\") nor a continuation (a space, then "
            "text); check --format|b@4=Package: b|");
     expect(&format_deb822, NULL, "Package: a\nPackage: b\n",
-           "!f:2: the stanza has a second field Package; separate stanzas with an empty line|");
+           "!f:2: the field Package appears twice in this stanza; separate stanzas with an empty "
+           "line|");
     expect(&format_deb822, NULL, "Package:\n a\n\nPackage: b\n",
            "!f:1: the key field Package has no text on its first line; choose "
            "another field with --key|b@4=Package: b|");
