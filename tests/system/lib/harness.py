@@ -188,7 +188,10 @@ class Program:
             return self.process.communicate(timeout=5)
         except subprocess.TimeoutExpired:
             self.process.kill()
-            return self.process.communicate()
+        try:
+            return self.process.communicate(timeout=5)
+        except subprocess.TimeoutExpired as error:  # A child process still holds the pipes.
+            return error.stdout or b"", error.stderr or b""
 
 
 def run(*args, **options):
