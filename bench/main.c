@@ -15,17 +15,17 @@ static const char usage[] =
     "usage: kho-bench COMMAND [OPTION...]\n"
     "\n"
     "Throughput and latency of a cluster\n"
-    "  put       Write records by key.\n"
+    "  put       Write records under keys that the benchmark chooses.\n"
     "  append    Write records under keys that the library generates.\n"
     "  get       Read records by key.\n"
     "  mixed     Read and write records according to a YCSB workload.\n"
     "\n"
     "Scenarios\n"
-    "  hanoi     Load a city's population, update it and check every record.\n"
+    "  hanoi     Load synthetic records of Hà Nội's citizens and check them all.\n"
     "  churn     Measure latency while nodes are drained, replaced and repaired.\n"
     "\n"
     "Storage engine\n"
-    "  engine    Compare one shard with the limits of its disk and CPU.\n"
+    "  engine    Measure one shard against the raw speed of its disk and CPU.\n"
     "\n"
     "Other\n"
     "  help      Print this text. 'help COMMAND' prints a command's options.\n"
@@ -36,10 +36,10 @@ static const char usage[] =
     "  kho-bench mixed --workload b --json result.json\n"
     "\n"
     "A benchmark starts its own local nodes, unless --cluster names a running\n"
-    "cluster. There it uses only collections named bench.*, and drops them at the\n"
-    "end unless --keep is given.\n"
+    "cluster. On such a cluster it uses only collections named bench.*, and drops\n"
+    "them at the end unless --keep is given.\n"
     "\n"
-    "Exit codes: 0 success; 1 a failure or a wrong record; 2 usage error.\n";
+    "Exit codes: 0 success; 1 failed operation or incorrect data; 2 usage error.\n";
 
 static int load_run_main(int argc, char **argv)
 {

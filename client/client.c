@@ -31,7 +31,7 @@
 static const struct rpc_hooks client_hooks = {
     .session_sent = hedge_sent,
     .session_broke = hedge_session_broke,
-    .session_given_up = key_ops_session_given_up,
+    .session_became_unavailable = key_ops_session_unavailable,
     .session_tick = hedge_session,
     .session_deadline = hedge_deadline,
     .map_changing = kv_calls_detach_all,
@@ -39,7 +39,7 @@ static const struct rpc_hooks client_hooks = {
     .epochs_differ = relay_schedule,
 };
 
-static void client_options_take(struct client *client, const struct kho_options *options)
+static void client_apply_options(struct client *client, const struct kho_options *options)
 {
     client->heap = options->heap;
     client->default_deadline_ms =
@@ -54,8 +54,8 @@ static void client_options_take(struct client *client, const struct kho_options 
     hedge_init(client);
     client->inflight_bytes_max =
         options->inflight_bytes_max != 0 ? options->inflight_bytes_max : CLIENT_BYTES_MAX;
-    client->holdback_bytes_max =
-        options->holdback_bytes_max != 0 ? options->holdback_bytes_max : CLIENT_BYTES_MAX;
+    client->retained_bytes_max =
+        options->retained_bytes_max != 0 ? options->retained_bytes_max : CLIENT_BYTES_MAX;
     if (options->zone != NULL)
         memcpy(client->zone, options->zone, strlen(options->zone));
     client->has_etcd = options->etcd != NULL;
@@ -65,14 +65,14 @@ static void client_options_take(struct client *client, const struct kho_options 
 int client_create_unseeded(const struct kho_options *options, uint64_t seed, struct kho_now now,
                            struct client **ret_client)
 {
-    struct client boot = {.heap = options->heap};
-    if (options->zone != NULL && strlen(options->zone) >= sizeof boot.zone)
+    struct client heap_only = {.heap = options->heap};
+    if (options->zone != NULL && strlen(options->zone) >= sizeof heap_only.zone)
         return -EINVAL;
-    struct client *client = (struct client *)client_allocate_zeroed(&boot, sizeof *client);
+    struct client *client = (struct client *)client_allocate_zeroed(&heap_only, sizeof *client);
     if (client == NULL)
         return -ENOMEM;
     client->hooks = &client_hooks;
-    client_options_take(client, options);
+    client_apply_options(client, options);
     kho_random_init(&client->random, seed);
     client->writer = (uint32_t)kho_random_next(&client->random);
     client->version_serial = kho_random_next(&client->random);
@@ -82,19 +82,19 @@ int client_create_unseeded(const struct kho_options *options, uint64_t seed, str
     queue_init(&client->etcd_ops);
     queue_init(&client->sessions);
     queue_init(&client->calls);
-    queue_init(&client->timers.run);
+    queue_init(&client->timers.sorted);
     queue_init(&client->ended);
     queue_init(&client->deliverable);
-    queue_init(&client->ready);
+    queue_init(&client->ready_key_ops);
     queue_init(&client->scans);
     queue_init(&client->retained);
     queue_init(&client->flushes);
     queue_init(&client->capacity_call.link);
     queue_init(&client->closing_call.link);
-    client->chunk = (uint8_t *)client_allocate(client, KHO_CHUNK_MAX);
+    client->chunk_scratch = (uint8_t *)client_allocate(client, KHO_CHUNK_MAX);
     if (client->has_etcd)
         client->etcd_watch = etcd_watch_create(client, now);
-    if (client->chunk == NULL || (client->has_etcd && client->etcd_watch == NULL)) {
+    if (client->chunk_scratch == NULL || (client->has_etcd && client->etcd_watch == NULL)) {
         client_destroy(client);
         return -ENOMEM;
     }
@@ -117,15 +117,15 @@ int client_create(const struct kho_options *options, uint64_t seed, struct kho_n
     return 0;
 }
 
-/* Frees the kv calls of a list if `records` is true, and its other calls otherwise. */
-static void client_destroy_calls(struct client *client, struct queue *list, bool records)
+/* Frees the kv calls of a list if `kv_calls` is true, and its other calls otherwise. */
+static void client_destroy_calls(struct client *client, struct queue *list, bool kv_calls)
 {
     QUEUE_FOREACH_SAFE (link, list) {
         struct call *call = KHO_CONTAINER_OF(link, struct call, link);
-        if (call->kind == NULL || (kv_call_of(call) != NULL) != records)
+        if (call->kind == NULL || (kv_call_of(call) != NULL) != kv_calls)
             continue;
         queue_remove(link);
-        if (records)
+        if (kv_calls)
             kv_call_destroy(client, call);
         else
             call->kind->release(client, call);
@@ -145,8 +145,8 @@ void client_destroy(struct client *client)
 {
     if (client == NULL)
         return;
-    if (client->borrowed != NULL)
-        queue_push(&client->ended, &client->borrowed->link);
+    if (client->last_delivered != NULL)
+        queue_push(&client->ended, &client->last_delivered->link);
     queue_append_all(&client->ended, &client->deliverable);
     etcd_watch_destroy(client);
     relay_destroy(client);
@@ -160,14 +160,14 @@ void client_destroy(struct client *client)
     etcd_ops_destroy(client);
     call_pool_free(client);
     send_buffers_free(client);
-    client_release(client, client->chunk);
+    client_release(client, client->chunk_scratch);
     client_release(client, client->key_queues.buckets);
     client_release(client, client->timers.heap);
-    client_release(client, client->table.slots);
-    client_release(client, client->table.serials);
-    client_release(client, client->table.free_slots);
-    struct client boot = {.heap = client->heap};
-    client_release(&boot, client);
+    client_release(client, client->call_table.slots);
+    client_release(client, client->call_table.serials);
+    client_release(client, client->call_table.free_slots);
+    struct client heap_only = {.heap = client->heap};
+    client_release(&heap_only, client);
 }
 
 /* --- Inputs ----------------------------------------------------------------------------------- */
@@ -211,6 +211,8 @@ void client_tick(struct client *client, struct kho_now now)
     routing_tick(client, now);
 }
 
+/* Queues the CLIENT_CAPACITY result if it was requested, at most half of the limit is in flight,
+ * and the smallest refused call would now be accepted. */
 static void client_capacity_check(struct client *client)
 {
     uint64_t used = client->inflight_bytes, max = client->inflight_bytes_max;
@@ -222,6 +224,8 @@ static void client_capacity_check(struct client *client)
     queue_push(&client->ended, &client->capacity_call.link);
 }
 
+/* Advances a close: waits for the calls, the retained writes and the relay, then closes the
+ * sessions, and finally queues the CLIENT_CLOSED result. */
 static void client_close_check(struct client *client, struct kho_now now)
 {
     if (!client->closing || client->closed)
@@ -233,7 +237,7 @@ static void client_close_check(struct client *client, struct kho_now now)
         relay_destroy(client);
         routing_close(client, now);
     }
-    session_sweep(client);
+    session_free_retired(client);
     if (!client->drained || !queue_empty(&client->sessions))
         return;
     client->closed = true;
@@ -242,7 +246,7 @@ static void client_close_check(struct client *client, struct kho_now now)
 
 void client_step_end(struct client *client, struct kho_now now)
 {
-    if (client->refresh_waited && client->refreshing == 0)
+    if (client->refresh_has_waiters && client->refreshes_pending == 0)
         kv_calls_refreshed(client, now);
     do {
         key_ops_run_ready(client, now);
@@ -250,12 +254,12 @@ void client_step_end(struct client *client, struct kho_now now)
         QUEUE_FOREACH (link, &client->sessions) {
             session_flush(client, KHO_CONTAINER_OF(link, struct session, link), now);
         }
-    } while (!queue_empty(&client->ready));
+    } while (!queue_empty(&client->ready_key_ops));
     readers_rotate(client);
     flushes_end(client);
     client_capacity_check(client);
     client_close_check(client, now);
-    session_sweep(client);
+    session_free_retired(client);
     queue_append_all(&client->deliverable, &client->ended);
 }
 
@@ -293,14 +297,14 @@ const struct map *client_map(const struct client *client)
 
 /* --- Results ---------------------------------------------------------------------------------- */
 
-static void client_release_borrowed(struct client *client)
+static void client_release_delivered(struct client *client)
 {
-    struct call *call = client->borrowed;
-    client->borrowed = NULL;
+    struct call *call = client->last_delivered;
+    client->last_delivered = NULL;
     if (call == NULL || call->kind == NULL)
         return;
     if (!call->outlives_result)
-        call_forget(client, call);
+        call_unregister(client, call);
     call->kind->release(client, call);
 }
 
@@ -308,12 +312,12 @@ static void client_release_borrowed(struct client *client)
  * step. Otherwise a caller that retries at once would starve the network and the timers. */
 bool client_next_done(struct client *client, struct client_done *ret_done)
 {
-    client_release_borrowed(client);
+    client_release_delivered(client);
     struct queue *link = queue_pop(&client->deliverable);
     if (link == NULL)
         return false;
-    client->borrowed = KHO_CONTAINER_OF(link, struct call, link);
-    *ret_done = client->borrowed->done;
+    client->last_delivered = KHO_CONTAINER_OF(link, struct call, link);
+    *ret_done = client->last_delivered->done;
     return true;
 }
 
@@ -366,7 +370,7 @@ void client_on_capacity(struct client *client, void *context)
     call->done = (struct client_done){.verb = CLIENT_CAPACITY, .context = context, .last = true};
     /* If a notification is already queued for delivery, it now carries the new context, and no
      * second one is requested. */
-    client->capacity_wanted = client->borrowed == call || queue_empty(&call->link);
+    client->capacity_wanted = client->last_delivered == call || queue_empty(&call->link);
 }
 
 void client_close(struct client *client, void *context, struct kho_now now)

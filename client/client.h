@@ -53,6 +53,7 @@ void client_destroy(struct client *client);
 
 /* --- Inputs from the driver ------------------------------------------------------------------- */
 
+/* Reports that the driver has finished an op. op->result has the outcome. */
 void client_completed(struct client *client, struct client_op *op, struct kho_now now);
 /* Passes in bytes from a connection. They are borrowed for the duration of the call. */
 void client_received(struct client *client, int32_t conn, const uint8_t *bytes, size_t len,
@@ -60,10 +61,13 @@ void client_received(struct client *client, int32_t conn, const uint8_t *bytes, 
 /* Reports that the peer closed the connection or that it broke. The core then queues
  * CLIENT_OP_CLOSE. */
 void client_disconnected(struct client *client, int32_t conn, int error, struct kho_now now);
+/* Runs the timers that are due. */
 void client_tick(struct client *client, struct kho_now now);
+/* Ends a step: packs the waiting work into sends, and makes the step's results available. */
 void client_step_end(struct client *client, struct kho_now now);
 /* Returns when client_tick() is next due, in monotonic nanoseconds, or UINT64_MAX if it is not. */
 uint64_t client_deadline(const struct client *client);
+/* Takes the next op that the driver must perform, or returns NULL if there is none. */
 struct client_op *client_next_op(struct client *client);
 
 /* --- Calls ------------------------------------------------------------------------------------ */

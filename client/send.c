@@ -46,6 +46,7 @@ static void send_seal(const struct client *client, struct send_buffer *block, ui
         header.map_hash = client->map.hash;
         header.cluster = client->map.cluster;
     }
+    KHO_ASSERT(header.length <= send_free_bytes(block));
     wire_frame_seal(block->bytes + block->len, &header, false);
     block->len += header.length;
 }
@@ -68,13 +69,15 @@ static void send_stream(struct client *client, struct session *session, struct s
         memset(to, 0, len);
     else
         memcpy(to, inflight->request->data + session->stream_sent, len);
-    block->streams = true;
+    block->has_large_value = true;
     session->stream_sent += len;
     session->streaming = session->stream_sent < session->stream_len;
     send_seal(client, block, WIRE_DATA, session->streaming ? KHO_FRAME_MORE : 0, 0, inflight->id,
               len);
 }
 
+/* Adds the first frame of the next waiting large write, and returns true if it did. send_stream()
+ * then sends the value. */
 static bool send_large(struct client *client, struct session *session, struct send_buffer *block,
                        struct kho_now now)
 {
@@ -86,7 +89,7 @@ static bool send_large(struct client *client, struct session *session, struct se
     if (session->inflight_bytes >= SESSION_BYTES_MAX)
         return false;
     uint32_t bytes = (uint32_t)kho_min(request->data_len, SEND_LARGE_BYTES);
-    struct inflight *inflight = request_inflight_take(session, request, bytes, false, now);
+    struct inflight *inflight = request_inflight_assign(session, request, bytes, false, now);
     if (inflight == NULL)
         return false;
     queue_remove(&request->link);
@@ -109,12 +112,12 @@ static void send_requests(struct client *client, struct session *session, struct
 {
     QUEUE_FOREACH_SAFE (link, &session->pending) {
         struct request *request = KHO_CONTAINER_OF(link, struct request, link);
-        /* A node that does not match the current map gets only the request for its map. */
-        if (session->foreign && request->type != WIRE_MAP)
+        /* If the peer is not the incarnation that our map lists, only request its map. */
+        if (session->incarnation_mismatch && request->type != WIRE_MAP)
             continue;
         if (send_free_bytes(block) < KHO_FRAME_HEADER + request->body_len)
             return;
-        struct inflight *inflight = request_inflight_take(
+        struct inflight *inflight = request_inflight_assign(
             session, request, KHO_FRAME_HEADER + request->body_len, false, now);
         if (inflight == NULL)
             return;
@@ -178,11 +181,11 @@ static const uint8_t send_types[REPLICA_OP_KINDS] = {
 };
 
 /* Encodes up to `max` waiting replica ops into the `capacity` bytes at `to`, and returns the bytes
- * written. `tried` is true if write_block_make() has already walked the queue for this frame. It is
- * not called again then, because one walk covers the whole queue. */
+ * written. `blocks_attempted` is true if write_block_make() has already walked the queue for this
+ * frame. It is not called again then, because one walk covers the whole queue. */
 static uint32_t send_entries(struct client *client, struct session *session,
-                             struct request_frame *frame, bool tried, uint32_t max, uint8_t *to,
-                             uint32_t capacity)
+                             struct request_frame *frame, bool blocks_attempted, uint32_t max,
+                             uint8_t *to, uint32_t capacity)
 {
     bool write = frame->kind == REPLICA_OP_WRITE || frame->kind == REPLICA_OP_WRITE_BACK;
     uint32_t used = 0, values = 0;
@@ -194,10 +197,10 @@ static uint32_t send_entries(struct client *client, struct session *session,
             break;
         if (write && replica_op->key_op->value_len > KHO_FRAME_VALUES_MAX - values)
             break;
-        if (frame->kind == REPLICA_OP_WRITE && !tried)
-            tried = write_block_make(client, session);
-        /* A write block whose records all wait on this session starts a new frame. */
-        if (frame->kind == REPLICA_OP_WRITE && frame->count > 0 && write_block_waits(session))
+        if (frame->kind == REPLICA_OP_WRITE && !blocks_attempted)
+            blocks_attempted = write_block_make(client, session);
+        /* Write blocks need a frame of another type, so end this frame if one is next. */
+        if (frame->kind == REPLICA_OP_WRITE && frame->count > 0 && write_block_is_next(session))
             break;
         values += write ? replica_op->key_op->value_len : 0;
         queue_remove(&replica_op->link);
@@ -232,14 +235,14 @@ static int send_key_op_frame(struct client *client, struct session *session,
         return 0;
     if (kind == REPLICA_OP_WRITE && send_has_compression_batch(client, block))
         return 0;
-    bool tried = kind == REPLICA_OP_WRITE && write_block_make(client, session);
+    bool blocks_attempted = kind == REPLICA_OP_WRITE && write_block_make(client, session);
     const struct replica_op *first =
         KHO_CONTAINER_OF(session->waiting[kind].next, struct replica_op, link);
     uint32_t capacity = send_free_bytes(block);
     if (capacity < KHO_FRAME_HEADER || send_entry_size(first) > capacity - KHO_FRAME_HEADER)
         return 0;
     capacity -= KHO_FRAME_HEADER;
-    bool blocks_ready = kind == REPLICA_OP_WRITE && write_block_waits(session);
+    bool blocks_ready = kind == REPLICA_OP_WRITE && write_block_is_next(session);
     uint32_t max = kind == REPLICA_OP_READ ? SEND_READS_MAX : KHO_FRAME_ENTRIES_MAX;
     max = (uint32_t)kho_min(max, session->waiting_count[kind]);
     if (blocks_ready && first->key_op->write_block->stored_len + WIRE_BLOCK_HEADER > capacity)
@@ -256,17 +259,17 @@ static int send_key_op_frame(struct client *client, struct session *session,
     frame->kind = (uint8_t)kind;
     hedge_frame_packed(session, frame, now);
     frame->request.type = blocks_ready ? WIRE_WRITE_BLOCKS : send_types[kind];
-    frame->request.key_ops = true;
+    frame->request.carries_key_ops = true;
     frame->request.deadline_ns = CLIENT_NEVER;
     frame->request.frame = request_frame_response;
     frame->request.end = request_frame_end;
     uint8_t *to = block->bytes + block->len + KHO_FRAME_HEADER;
     uint32_t used = blocks_ready
                         ? write_block_pack(session, frame, max, to, capacity, &block->raw_bytes)
-                        : send_entries(client, session, frame, tried, max, to, capacity);
+                        : send_entries(client, session, frame, blocks_attempted, max, to, capacity);
     KHO_ASSERT(frame->count > 0);
     struct inflight *inflight =
-        request_inflight_take(session, &frame->request, KHO_FRAME_HEADER + used, true, now);
+        request_inflight_assign(session, &frame->request, KHO_FRAME_HEADER + used, true, now);
     KHO_ASSERT(inflight != NULL);
     send_seal(client, block, frame->request.type,
               kind == REPLICA_OP_WRITE_BACK ? KHO_FRAME_COPY : 0, (uint16_t)frame->count,
@@ -291,7 +294,7 @@ static int send_key_ops(struct client *client, struct session *session, struct s
     return 0;
 }
 
-static bool send_replica_ops_wait(const struct session *session)
+static bool send_has_replica_ops(const struct session *session)
 {
     for (int kind = 0; kind < REPLICA_OP_KINDS; kind++)
         if (session->waiting_count[kind] > 0)
@@ -307,10 +310,10 @@ static void send_emit(struct client *client, struct session *session, struct sen
             break;
         }
     }
-    KHO_ASSERT(session->sends < SESSION_SENDS_MAX);
+    KHO_ASSERT(session->sends_in_flight < SESSION_SENDS_MAX);
     KHO_ASSERT(block->len > 0 && block->len <= KHO_FRAME_MAX);
-    session->sends++;
-    session->ops++;
+    session->sends_in_flight++;
+    session->driver_ops++;
     block->serial = ++session->send_serial;
     block->op.kind = CLIENT_OP_SEND;
     block->op.conn = session->conn;
@@ -324,38 +327,40 @@ void session_flush(struct client *client, struct session *session, struct kho_no
 {
     if (session->endpoint == NULL)
         return;
-    if (session->given_up && !session->foreign && !queue_empty(&session->pending) &&
+    if (session->unavailable && !session->incarnation_mismatch && !queue_empty(&session->pending) &&
         session_unusable(session))
-        request_end_pending(client, session, session_cause(session), now);
+        request_end_pending(client, session, session_unavailable_error(session), now);
     if (session->parked && session_has_work(session))
         session_wake(session, now);
     if (session->state != SESSION_UP)
         return;
-    if (session->hold_until_ns != 0 && now.mono_ns >= session->hold_until_ns)
-        session->hold_until_ns = 0;
-    bool open = !session->foreign && session->hold_until_ns == 0;
-    while (session->sends < SESSION_SENDS_MAX) {
-        bool small = open && send_replica_ops_wait(session);
-        bool key_ops = small || (open && !queue_empty(&session->large_writes));
+    if (session->paused_until_ns != 0 && now.mono_ns >= session->paused_until_ns)
+        session->paused_until_ns = 0;
+    bool accepts_key_ops = !session->incarnation_mismatch && session->paused_until_ns == 0;
+    while (session->sends_in_flight < SESSION_SENDS_MAX) {
+        bool has_replica_ops = accepts_key_ops && send_has_replica_ops(session);
+        bool key_ops = has_replica_ops || (accepts_key_ops && !queue_empty(&session->large_writes));
         if (!key_ops && !session->streaming && queue_empty(&session->pending))
             return;
-        struct send_buffer *block = send_buffer_take(client);
+        struct send_buffer *block = send_buffer_get(client);
         if (block == NULL) {
             session_break(client, session, -ENOMEM, now);
             return;
         }
-        bool last = small && session->stream_last;
-        if (!last)
-            send_stream(client, session, block, small ? SEND_STREAM_BYTES : KHO_FRAME_MAX);
+        bool stream_after_ops = has_replica_ops && session->stream_goes_last;
+        if (!stream_after_ops)
+            send_stream(client, session, block,
+                        has_replica_ops ? SEND_STREAM_BYTES : KHO_FRAME_MAX);
         send_requests(client, session, block, now);
         int status = key_ops ? send_key_ops(client, session, block, now) : 0;
         /* Ops that did not fit beside the large value go first in the next buffer. */
-        session->stream_last = small && !last && send_replica_ops_wait(session);
-        if (last)
+        session->stream_goes_last =
+            has_replica_ops && !stream_after_ops && send_has_replica_ops(session);
+        if (stream_after_ops)
             send_stream(client, session, block,
                         (uint32_t)kho_min(send_free_bytes(block), SEND_STREAM_BYTES));
         if (block->len == 0) {
-            send_buffer_give(client, block);
+            send_buffer_put(client, block);
             if (status < 0)
                 session_break(client, session, status, now);
             return;

@@ -26,7 +26,7 @@ else()
 endif()
 
 add_executable(kho-node daemon/main.c)
-target_link_libraries(kho-node PRIVATE kho_flags kho_node_whole)
+target_link_libraries(kho-node PRIVATE kho_flags kho_node_whole PkgConfig::JANSSON)
 set_target_properties(kho-node PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${KHO_NODE_WHOLE})
 install(TARGETS kho-node RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
 

@@ -62,7 +62,7 @@ void shard_destroy(struct shard *shard)
 void shard_start(struct shard *shard, const struct file_found *files, size_t count,
                  struct kho_now now)
 {
-    shard->server.host.now = now;
+    shard->server.shared.now = now;
     health_start(&shard->server.health, now);
     store_start(shard->store, files, count, now);
 }
@@ -70,7 +70,7 @@ void shard_start(struct shard *shard, const struct file_found *files, size_t cou
 static bool shard_all_ended(const struct shard *shard)
 {
     enum store_phase phase = store_phase(shard->store);
-    return shard->store_stopping && shard->server.host.open == 0 &&
+    return shard->store_stopping && shard->server.shared.open_count == 0 &&
            (phase == STORE_STOPPED || phase == STORE_FAILED);
 }
 
@@ -99,7 +99,7 @@ void shard_accepted(struct shard *shard, int32_t conn, const struct wire_hello_c
         refusal = KHO_EUNAVAILABLE;
     else if (shard_phase(shard) != SHARD_SERVING)
         refusal = KHO_ESTOPPING;
-    shard->server.host.now = now;
+    shard->server.shared.now = now;
     server_accepted(&shard->server, conn, hello, refusal);
 }
 
@@ -111,19 +111,19 @@ size_t shard_receive_max(struct shard *shard, int32_t conn)
 void shard_received(struct shard *shard, int32_t conn, const uint8_t *bytes, size_t len,
                     struct kho_now now)
 {
-    shard->server.host.now = now;
+    shard->server.shared.now = now;
     server_received(&shard->server, conn, bytes, len);
 }
 
 void shard_disconnected(struct shard *shard, int32_t conn, struct kho_now now)
 {
-    shard->server.host.now = now;
+    shard->server.shared.now = now;
     server_disconnected(&shard->server, conn);
 }
 
 void shard_completed(struct shard *shard, struct op *op, struct kho_now now)
 {
-    shard->server.host.now = now;
+    shard->server.shared.now = now;
     if (op->owner == OP_OWNER_STORE) {
         health_op_completed(op);
         store_completed(shard->store, op, now);
@@ -135,7 +135,7 @@ void shard_completed(struct shard *shard, struct op *op, struct kho_now now)
 
 void shard_tick(struct shard *shard, struct kho_now now)
 {
-    shard->server.host.now = now;
+    shard->server.shared.now = now;
     store_tick(shard->store, now);
     server_tick(&shard->server);
     if (now.mono_ns >= shard->stop_deadline_ns) {
@@ -147,11 +147,11 @@ void shard_tick(struct shard *shard, struct kho_now now)
 
 void shard_step_end(struct shard *shard, struct kho_now now)
 {
-    shard->server.host.now = now;
+    shard->server.shared.now = now;
     server_step(&shard->server);
     store_step_end(shard->store, now);
     server_flush(&shard->server);
-    if (now.mono_ns >= shard->server.health.check_ns)
+    if (now.mono_ns >= shard->server.health.next_check_ns)
         health_check(&shard->server);
     if (shard->stopping && !shard->store_stopping && server_stopped(&shard->server)) {
         shard->store_stopping = true;
@@ -164,7 +164,7 @@ void shard_stop(struct shard *shard, struct kho_now now)
 {
     if (shard->stopping)
         return;
-    shard->server.host.now = now;
+    shard->server.shared.now = now;
     shard->stopping = true;
     shard->stop_deadline_ns = now.mono_ns + SHARD_STOP_NS;
     server_stop(&shard->server);
@@ -175,13 +175,13 @@ int shard_map_set(struct shard *shard, const uint8_t *bytes, size_t length, stru
     bool done;
     if (shard->stopping)
         return KHO_ESTOPPING;
-    shard->server.host.now = now;
+    shard->server.shared.now = now;
     return store_map_set(shard->store, bytes, length, NULL, 0, now, &done);
 }
 
 void shard_map_propagated(struct shard *shard, uint64_t epoch, struct kho_now now)
 {
-    shard->server.host.now = now;
+    shard->server.shared.now = now;
     handle_map_propagated(&shard->server, epoch);
 }
 
@@ -205,7 +205,7 @@ struct op *shard_next_op(struct shard *shard)
         return NULL;
     struct op *op = KHO_CONTAINER_OF(link, struct op, link);
     if (op->owner == OP_OWNER_STORE)
-        health_op_started(&shard->server.health, op, shard->server.host.now);
+        health_op_started(&shard->server.health, op, shard->server.shared.now);
     return op;
 }
 
@@ -217,7 +217,8 @@ bool shard_next_event(struct shard *shard, struct event *ret_event)
     if (env->events_lost > 0) {
         ret_event->level = EVENT_WARNING;
         snprintf(ret_event->text, sizeof ret_event->text,
-                 "shard %u: %llu log lines were lost: one step produced more than the buffer holds",
+                 "shard %u: %llu log lines were lost, because they were produced faster than they "
+                 "could be written",
                  (unsigned)shard->options.shard, (unsigned long long)env->events_lost);
         env->events_lost = 0;
         return true;

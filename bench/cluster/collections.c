@@ -23,13 +23,13 @@ struct count_call {
     uint64_t records;
 };
 
-static int fail(const char *what, int status)
+static int report_error(const char *what, int status)
 {
     fprintf(stderr, "kho-bench: %s: %s\n", what, kho_strerror(status));
     return -1;
 }
 
-static bool exists(const struct kho_cluster_info *cluster, const char *name)
+static bool collection_exists(const struct kho_cluster_info *cluster, const char *name)
 {
     for (size_t i = 0; i < cluster->collection_count; i++)
         if (strcmp(cluster->collections[i].name, name) == 0)
@@ -43,7 +43,7 @@ static int check_names(const struct collections *collections,
     for (size_t i = 0; i < collections->count; i++) {
         const char *name = collections->names[i];
         KHO_ASSERT(strncmp(name, COLLECTIONS_PREFIX, strlen(COLLECTIONS_PREFIX)) == 0);
-        if (exists(cluster, name) == collections->existing)
+        if (collection_exists(cluster, name) == collections->existing)
             continue;
         if (collections->existing)
             fprintf(stderr,
@@ -92,9 +92,10 @@ static int capacity_read(struct connection *connection, struct capacity *ret_cap
     return error;
 }
 
-/* Checks that `needed` is at most half of the initial capacity. `verb` starts the message. */
-static int check_half(const struct collections *collections, struct capacity needed,
-                      const char *verb)
+/* Checks that `needed` is at most half of the capacity that was free before the run. Otherwise it
+ * prints an error that starts with `message_start`, and returns -1. */
+static int check_within_half_capacity(const struct collections *collections, struct capacity needed,
+                                      const char *message_start)
 {
     const double mib = 1 << 20;
     const struct capacity *initial = &collections->initial;
@@ -102,9 +103,9 @@ static int check_half(const struct collections *collections, struct capacity nee
     if (!disk && needed.index_bytes <= initial->index_bytes / 2)
         return 0;
     fprintf(stderr,
-            "kho-bench: %s %.0f MiB of %s, but a benchmark may take only half of the %.0f MiB that "
-            "the cluster had free; make the run smaller\n",
-            verb, (disk ? needed.disk_bytes : needed.index_bytes) / mib,
+            "kho-bench: %s %.0f MiB of %s, but a benchmark may use at most half of the %.0f MiB "
+            "that was free in the cluster; use fewer or smaller records, or a shorter run\n",
+            message_start, (disk ? needed.disk_bytes : needed.index_bytes) / mib,
             disk ? "disk space" : "index memory",
             fmax(disk ? initial->disk_bytes : initial->index_bytes, 0) / mib);
     return -1;
@@ -115,13 +116,14 @@ static int check_capacity(struct collections *collections, struct connection *co
 {
     int error = capacity_read(connection, &collections->initial);
     if (error != 0)
-        return fail("cannot read the status of the nodes", error);
+        return report_error("cannot read the status of the nodes", error);
     if (collections->existing)
         return 0;
     double records = (double)collections->records * replicas;
     const struct capacity needed = {.disk_bytes = (double)collections->bytes * replicas,
                                     .index_bytes = records * INDEX_BYTES_PER_RECORD};
-    return check_half(collections, needed, "nothing was written: the run needs up to");
+    return check_within_half_capacity(collections, needed,
+                                      "nothing was written: the run needs up to");
 }
 
 int collections_check_usage(const struct collections *collections)
@@ -137,7 +139,7 @@ int collections_check_usage(const struct collections *collections)
     const struct capacity used = {.disk_bytes = collections->initial.disk_bytes - now.disk_bytes,
                                   .index_bytes =
                                       collections->initial.index_bytes - now.index_bytes};
-    return check_half(collections, used, "stopped: the run has used");
+    return check_within_half_capacity(collections, used, "stopped: the run has used");
 }
 
 static void on_verified(struct kho *client, int status, const struct kho_verify_result *results,
@@ -156,12 +158,12 @@ static int check_loaded(const struct collections *collections, struct connection
     int error = connection_wait(connection, kho_verify(connection->client, name,
                                                        CONNECTION_DEADLINE_MS, on_verified, &call));
     if (error != 0)
-        return fail(name, error);
+        return report_error(name, error);
     if (call.records >= collections->records)
         return 0;
     fprintf(stderr,
-            "kho-bench: --loaded expects %llu records in '%s', but it holds %llu; give the "
-            "--records of the run that loaded it\n",
+            "kho-bench: --loaded expects %llu records in '%s', but it holds %llu; pass the same "
+            "--records as in the run that loaded it\n",
             (unsigned long long)collections->records, name, (unsigned long long)call.records);
     return -1;
 }
@@ -176,7 +178,7 @@ static int create_all(struct collections *collections, struct connection *connec
         if (error != KHO_ECOLLECTIONEXISTS)
             collections->created++;
         if (error != 0)
-            return fail(name, error);
+            return report_error(name, error);
     }
     return 0;
 }
@@ -189,7 +191,7 @@ int collections_prepare(struct collections *collections)
     if (error == 0)
         error = kho_cluster(connection.client, &cluster);
     if (error != 0)
-        error = fail(collections->seeds, error);
+        error = report_error(collections->seeds, error);
     if (error == 0)
         error = check_names(collections, &cluster);
     if (error == 0)
@@ -202,7 +204,7 @@ int collections_prepare(struct collections *collections)
     return error;
 }
 
-static int drop(const char *seeds, const char *name)
+static int drop_collection(const char *seeds, const char *name)
 {
     struct connection connection;
     int error = connection_open(&connection, seeds, false);
@@ -226,7 +228,7 @@ int collections_cleanup(struct collections *collections, bool keep)
     for (size_t i = 0; i < collections->created; i++) {
         if (keep)
             fprintf(stderr, "kho-bench: kept the collection '%s'\n", collections->names[i]);
-        else if (drop(collections->seeds, collections->names[i]) != 0)
+        else if (drop_collection(collections->seeds, collections->names[i]) != 0)
             result = -1;
     }
     collections->created = 0;

@@ -26,17 +26,17 @@ int connection_wait(struct connection *connection, int error)
     return connection->status;
 }
 
-/* Prints why each seed failed. */
+/* Prints why the client could not use each of the addresses that it was given. */
 static void print_peer_errors(struct kho *client)
 {
     struct kho_peer_error errors[16];
     size_t count = kho_peer_errors(client, errors, KHO_COUNT_OF(errors));
     for (size_t i = 0; i < count && i < KHO_COUNT_OF(errors); i++)
-        fprintf(stderr, "kho-bench: seed %s: %s\n", errors[i].address,
+        fprintf(stderr, "kho-bench: cannot connect to %s: %s\n", errors[i].address,
                 kho_strerror(errors[i].cause));
 }
 
-int connection_open(struct connection *connection, const char *seeds, bool plain)
+int connection_open(struct connection *connection, const char *seeds, bool no_compression)
 {
     struct kho_options options;
     *connection = (struct connection){.client = NULL};
@@ -50,7 +50,7 @@ int connection_open(struct connection *connection, const char *seeds, bool plain
         return error;
     kho_options_init(&options);
     options.cluster = seeds;
-    if (plain)
+    if (no_compression)
         options.compress_min = UINT32_MAX;
     error = kho_open(&connection->loop, &options, connection_done, connection, &connection->client);
     if (error != 0) {

@@ -17,9 +17,9 @@ struct connection {
     int status;
 };
 
-/* Opens a client of the cluster at `seeds`. If `plain` is set, the client does not compress values.
+/* Opens a client of the cluster at `seeds`. With `no_compression`, it does not compress values.
  * Returns 0 or a negative error code. */
-int connection_open(struct connection *connection, const char *seeds, bool plain);
+int connection_open(struct connection *connection, const char *seeds, bool no_compression);
 /* Waits until each write has reached all replicas or has timed out, then closes the client. A
  * zeroed struct is allowed. */
 void connection_close(struct connection *connection);
@@ -33,6 +33,7 @@ int connection_wait(struct connection *connection, int error);
 
 /* Creates a collection. Returns KHO_ECOLLECTIONEXISTS if the name is already in use. */
 int connection_create_collection(struct connection *connection, const char *name);
+/* Waits until all earlier writes have reached every replica (see kho_flush()). */
 int connection_flush(struct connection *connection);
 
 /* Returns the node's statistic of that name, or 0 if the node has not reported it. */

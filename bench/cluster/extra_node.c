@@ -82,14 +82,15 @@ int extra_node_start(struct extra_node *node, const char *dir, const char *name,
         while (waitpid(pid, &status, 0) < 0 && errno == EINTR)
             continue;
     if (pid < 0 || !WIFEXITED(status) || WEXITSTATUS(status) != 0) {
-        fprintf(stderr, "kho-bench: '%s init %s' failed\n", program, data);
+        fprintf(stderr, "kho-bench: cannot initialise a standby node: '%s init %s' failed\n",
+                program, data);
         return -1;
     }
     node->pid = spawn(
         (char *[]){program, words[1], data, words[3], node->address, words[4], memory_text, NULL},
         log);
     if (node->pid < 0) {
-        fprintf(stderr, "kho-bench: cannot start a node: %s\n", strerror(errno));
+        fprintf(stderr, "kho-bench: cannot start a standby node: %s\n", strerror(errno));
         node->pid = 0;
         return -1;
     }

@@ -16,7 +16,7 @@ struct extra_node {
  * kho-bench's own directory. Returns 0, or -1 after a message on stderr. */
 int extra_node_start(struct extra_node *node, const char *dir, const char *name, unsigned shards,
                      const char *memory);
-/* Ends the node and, without `keep`, removes its directory. The node need not have started. */
+/* Kills the node and, without `keep`, removes its directory. The node need not have started. */
 void extra_node_stop(struct extra_node *node, bool keep);
 
 #endif

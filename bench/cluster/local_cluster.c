@@ -35,7 +35,7 @@ static void kho_find(char *path, size_t size)
 
 /* Runs a program with its standard output redirected to `out`, or discarded if `out` is -1. Returns
  * its exit code, or -1. */
-static int run(char *const *argv, int out)
+static int run_program(char *const *argv, int out)
 {
     int status;
     pid_t pid = fork();
@@ -66,10 +66,11 @@ static int local_run(struct local_cluster *local, char *verb, char *const *optio
     char *argv[5 + LOCAL_OPTIONS_MAX + 1] = {local->kho, words[0], verb, words[1], local->dir};
     for (size_t i = 0; i < LOCAL_OPTIONS_MAX && options[i] != NULL; i++)
         argv[5 + i] = options[i];
-    return run(argv, out);
+    return run_program(argv, out);
 }
 
-static int node_take(struct local_cluster *local, const json_t *node)
+/* Adds one element of the "nodes" array in the output of 'kho local status' to `local`. */
+static int status_parse_node(struct local_cluster *local, const json_t *node)
 {
     const char *name = json_string_value(json_object_get(node, "name"));
     const json_t *pid = json_object_get(node, "pid");
@@ -80,7 +81,7 @@ static int node_take(struct local_cluster *local, const json_t *node)
     return 0;
 }
 
-static int status_take(struct local_cluster *local, const json_t *root)
+static int status_parse(struct local_cluster *local, const json_t *root)
 {
     const char *cluster = json_string_value(json_object_get(root, "cluster"));
     const json_t *nodes = json_object_get(root, "nodes");
@@ -88,14 +89,14 @@ static int status_take(struct local_cluster *local, const json_t *root)
         return -1;
     memcpy(local->cluster, cluster, strlen(cluster) + 1);
     for (size_t i = 0; i < json_array_size(nodes); i++)
-        if (node_take(local, json_array_get(nodes, i)) != 0)
+        if (status_parse_node(local, json_array_get(nodes, i)) != 0)
             return -1;
     return 0;
 }
 
 /* Reads the status of the nodes. It uses a temporary file instead of a pipe, because the output can
  * have any length. */
-static int local_inquire(struct local_cluster *local)
+static int local_read_status(struct local_cluster *local)
 {
     json_error_t error;
     int rc = -1;
@@ -106,7 +107,7 @@ static int local_inquire(struct local_cluster *local)
     if (local_run(local, verb, (char *[]){json, NULL}, fileno(file)) == 0) {
         rewind(file);
         json_t *root = json_loadf(file, 0, &error);
-        rc = root != NULL ? status_take(local, root) : -1;
+        rc = root != NULL ? status_parse(local, root) : -1;
         json_decref(root);
     }
     fclose(file);
@@ -117,7 +118,7 @@ static int local_inquire(struct local_cluster *local)
 }
 
 /* The default is /var/tmp because /tmp may be in memory, where direct I/O does not work. */
-static int dir_make(struct local_cluster *local, const char *parent)
+static int temp_dir_create(struct local_cluster *local, const char *parent)
 {
     if (parent != NULL)
         (void)mkdir(parent, 0777); /* If this fails, mkdtemp() reports why. */
@@ -127,8 +128,10 @@ static int dir_make(struct local_cluster *local, const char *parent)
         parent = "/var/tmp";
     snprintf(local->dir, sizeof local->dir, "%s/kho-bench-XXXXXX", parent);
     if (mkdtemp(local->dir) == NULL) {
-        fprintf(stderr, "kho-bench: cannot create a directory in %s: %s; name another with --dir\n",
-                parent, strerror(errno));
+        fprintf(
+            stderr,
+            "kho-bench: cannot create a directory in %s: %s; choose another location with --dir\n",
+            parent, strerror(errno));
         return -1;
     }
     return 0;
@@ -150,7 +153,7 @@ int local_cluster_up(struct local_cluster *local, const char *parent, unsigned n
     char verb[] = "up", words[6][16] = {"--memory", "", "--nodes", "", "--shards", ""};
     *local = (struct local_cluster){.node_count = 0};
     kho_find(local->kho, sizeof local->kho);
-    if (dir_make(local, parent) != 0)
+    if (temp_dir_create(local, parent) != 0)
         return -1;
     local->up = true;
     snprintf(words[1], sizeof words[1], "%s", memory);
@@ -160,10 +163,12 @@ int local_cluster_up(struct local_cluster *local, const char *parent, unsigned n
         local_run(local, verb,
                   (char *[]){words[0], words[1], words[2], words[3], words[4], words[5], NULL}, -1);
     if (rc != 0)
-        fprintf(stderr, "kho-bench: '%s local up --dir %s' exited with code %d\n", local->kho,
-                local->dir, rc);
+        fprintf(
+            stderr,
+            "kho-bench: cannot start the local nodes: '%s local up --dir %s' exited with code %d\n",
+            local->kho, local->dir, rc);
     if (rc == 0)
-        rc = local_inquire(local);
+        rc = local_read_status(local);
     if (rc != 0)
         local_cluster_down(local, false);
     return rc == 0 ? 0 : -1;
@@ -194,7 +199,8 @@ void local_cluster_down(struct local_cluster *local, bool keep)
                 "--dir %s'\n",
                 local->dir, local->dir);
     else if (keep)
-        fprintf(stderr, "kho-bench: kept the nodes' data; 'kho local up --dir %s' starts them\n",
+        fprintf(stderr,
+                "kho-bench: kept the nodes' data; restart the nodes with 'kho local up --dir %s'\n",
                 local->dir);
     else
         rmdir(local->dir);

@@ -27,7 +27,7 @@ enum {
     YEARS = YEAR_LAST - YEAR_FIRST + 1,
     SERIALS = 1000000,
     SERIAL_BITS = 20,
-    SLAB_UNIT = 8, /* numbers per unit of weight; the largest cohort stays below SERIALS */
+    NUMBERS_PER_WEIGHT = 8, /* numbers per unit of weight; the largest cohort stays below SERIALS */
     YEAR_WEIGHT_MAX = 16,
     GUIDE_SHIFT = 12,
     NUMBER_BITS = 27,
@@ -129,6 +129,8 @@ static unsigned year_weight(int year)
     return steps[i].weight;
 }
 
+/* Builds a lookup table for weighted random choice. Each index from 0 to `count` - 1 fills a part
+ * of the table that is proportional to its weight. */
 static void picks_fill(uint16_t *picks, const unsigned *weights, size_t count)
 {
     uint64_t total = 0, sum = 0;
@@ -142,8 +144,8 @@ static void picks_fill(uint16_t *picks, const unsigned *weights, size_t count)
     }
 }
 
-static void picks_of(struct census *census, enum table table, const struct weighted *from,
-                     size_t count)
+static void picks_build(struct census *census, enum table table, const struct weighted *from,
+                        size_t count)
 {
     unsigned weights[64];
     for (size_t i = 0; i < count; i++)
@@ -151,7 +153,7 @@ static void picks_of(struct census *census, enum table table, const struct weigh
     picks_fill(census->picks[table], weights, count);
 }
 
-static void picks_of_districts(struct census *census)
+static void picks_build_districts(struct census *census)
 {
     unsigned weights[64];
     for (size_t i = 0; i < district_count; i++)
@@ -175,7 +177,7 @@ static int cohorts_make(struct census *census)
         for (int y = 0; y < YEARS; y++) {
             for (int sex = 0; sex < 2; sex++) {
                 census->cohort_base[cohort++] = base;
-                base += provinces[p].weight * year_weight(YEAR_FIRST + y) * SLAB_UNIT;
+                base += provinces[p].weight * year_weight(YEAR_FIRST + y) * NUMBERS_PER_WEIGHT;
             }
         }
     }
@@ -193,9 +195,9 @@ static int cohorts_make(struct census *census)
     return 0;
 }
 
-static uint64_t scaled(uint64_t figure, double scale)
+static uint64_t scaled(uint64_t full_count, double scale)
 {
-    double n = floor((double)figure * scale + 0.5);
+    double n = floor((double)full_count * scale + 0.5);
     return n < 1 ? 1 : (uint64_t)n;
 }
 
@@ -218,14 +220,14 @@ int census_init(struct census *census, uint64_t seed, double scale)
         census_fini(census);
         return error;
     }
-    picks_of(census, TABLE_FAMILY, families, family_count);
-    picks_of(census, TABLE_MIDDLE_MALE, middles_male, middle_male_count);
-    picks_of(census, TABLE_MIDDLE_FEMALE, middles_female, middle_female_count);
-    picks_of(census, TABLE_GIVEN_MALE, givens_male, given_male_count);
-    picks_of(census, TABLE_GIVEN_FEMALE, givens_female, given_female_count);
-    picks_of(census, TABLE_ETHNICITY, ethnicities, ethnicity_count);
-    picks_of(census, TABLE_OCCUPATION, occupations, occupation_count);
-    picks_of_districts(census);
+    picks_build(census, TABLE_FAMILY, families, family_count);
+    picks_build(census, TABLE_MIDDLE_MALE, middles_male, middle_male_count);
+    picks_build(census, TABLE_MIDDLE_FEMALE, middles_female, middle_female_count);
+    picks_build(census, TABLE_GIVEN_MALE, givens_male, given_male_count);
+    picks_build(census, TABLE_GIVEN_FEMALE, givens_female, given_female_count);
+    picks_build(census, TABLE_ETHNICITY, ethnicities, ethnicity_count);
+    picks_build(census, TABLE_OCCUPATION, occupations, occupation_count);
+    picks_build_districts(census);
     return 0;
 }
 
@@ -283,7 +285,7 @@ struct date {
     unsigned month, day;
 };
 
-static bool leap(int year)
+static bool is_leap_year(int year)
 {
     return (year % 4 == 0 && year % 100 != 0) || year % 400 == 0;
 }
@@ -291,9 +293,9 @@ static bool leap(int year)
 static struct date date_draw(struct draw *draw, int year)
 {
     static const uint8_t lengths[12] = {31, 28, 31, 30, 31, 30, 31, 31, 30, 31, 30, 31};
-    unsigned day = draw_below(draw, leap(year) ? 366 : 365);
+    unsigned day = draw_below(draw, is_leap_year(year) ? 366 : 365);
     for (unsigned month = 0;; month++) {
-        unsigned length = lengths[month] + (month == 1 && leap(year) ? 1u : 0u);
+        unsigned length = lengths[month] + (month == 1 && is_leap_year(year) ? 1u : 0u);
         if (day < length)
             return (struct date){.year = year, .month = month + 1, .day = day + 1};
         day -= length;
@@ -310,7 +312,7 @@ static char *put_date(char *to, struct date date)
 }
 
 /* Writes a random time on that date, during office hours in Hà Nội's time zone. */
-static char *put_moment(char *to, struct draw *draw, struct date date)
+static char *put_timestamp(char *to, struct draw *draw, struct date date)
 {
     to = put_date(to, date);
     *to++ = 'T';
@@ -435,7 +437,7 @@ static char *put_card(char *to, struct draw *draw, struct date born)
         expires.year += ages[i];
         if (expires.year - issued.year <= 2)
             continue;
-        if (expires.month == 2 && expires.day == 29 && !leap(expires.year))
+        if (expires.month == 2 && expires.day == 29 && !is_leap_year(expires.year))
             expires.day = 28;
         *to++ = '"';
         to = put_date(to, expires);
@@ -479,7 +481,7 @@ size_t citizen_record(const struct census *census, uint64_t i, unsigned revision
     return (size_t)(p - to);
 }
 
-uint64_t citizen_mover(const struct census *census, uint64_t k)
+uint64_t citizen_nth_mover(const struct census *census, uint64_t k)
 {
     struct draw draw = draw_begin(census->seed, KIND_MOVE, ~k);
     return k * MOVES_ONE_IN + draw_below(&draw, MOVES_ONE_IN);
@@ -488,7 +490,7 @@ uint64_t citizen_mover(const struct census *census, uint64_t k)
 bool citizen_moves(const struct census *census, uint64_t i)
 {
     uint64_t k = i / MOVES_ONE_IN;
-    return k < census->updates && citizen_mover(census, k) == i;
+    return k < census->updates && citizen_nth_mover(census, k) == i;
 }
 
 /* --- Electronic identity --------------------------------------------------------------------- */
@@ -506,7 +508,7 @@ size_t eid_record(const struct census *census, uint64_t i, char *to)
     PUT(p, "\",\"level\":");
     p = put_number(p, draw_below(&draw, 36) == 0 ? 1 : 2);
     PUT(p, ",\"collected\":\"");
-    p = put_moment(p, &draw, date_draw(&draw, 2022));
+    p = put_timestamp(p, &draw, date_draw(&draw, 2022));
     PUT(p, "\",\"office\":\"Công an ");
     p = put_ward(census, p, &draw);
     PUT(p, "\",\"phone\":\"+84");
@@ -540,7 +542,7 @@ size_t activation_record(const struct census *census, uint64_t i, char *to)
     PUT(p, "\",\"level\":");
     p = put_number(p, level);
     PUT(p, ",\"at\":\"");
-    p = put_moment(p, &draw, date_draw(&draw, 2022));
+    p = put_timestamp(p, &draw, date_draw(&draw, 2022));
     PUT(p, "\",\"device\":\"");
     p = put_hex(p, &draw, 16);
     PUT(p, "\",\"request\":\"");

@@ -52,9 +52,9 @@ size_t citizen_record(const struct census *census, uint64_t i, unsigned revision
 size_t eid_record(const struct census *census, uint64_t i, char *to);
 size_t activation_record(const struct census *census, uint64_t i, char *to);
 
-/* citizen_mover() returns the index of the k-th citizen who changes address. It increases with `k`,
- * which is below `updates`. citizen_moves() returns true if citizen `i` is one of them. */
-uint64_t citizen_mover(const struct census *census, uint64_t k);
+/* citizen_nth_mover() returns the index of the k-th citizen who changes address. It increases with
+ * `k`, which is below `updates`. citizen_moves() returns true if citizen `i` is one of them. */
+uint64_t citizen_nth_mover(const struct census *census, uint64_t k);
 bool citizen_moves(const struct census *census, uint64_t i);
 
 #endif

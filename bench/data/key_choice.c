@@ -1,6 +1,13 @@
 /* key_choice.c: implements the request distributions of YCSB. */
 #include "bench/data/key_choice.h"
 
+const char *const key_choice_names[KEY_CHOICE_KINDS] = {
+    [KEY_CHOICE_SEQUENTIAL] = "sequential",
+    [KEY_CHOICE_UNIFORM] = "uniform",
+    [KEY_CHOICE_ZIPFIAN] = "zipfian",
+    [KEY_CHOICE_LATEST] = "latest",
+};
+
 void key_choice_init(struct key_choice *choice, enum key_choice_kind kind, uint64_t count)
 {
     *choice = (struct key_choice){.kind = kind, .count = count};

@@ -15,10 +15,13 @@ enum key_choice_kind {
     KEY_CHOICE_KINDS
 };
 
+/* The name of each distribution, as in --distribution and in the JSON report. */
+extern const char *const key_choice_names[KEY_CHOICE_KINDS];
+
 struct key_choice {
     enum key_choice_kind kind;
     uint64_t count; /* number of records */
-    uint64_t next;
+    uint64_t next;  /* number of sequential choices so far */
     struct zipf zipf;
 };
 

@@ -11,9 +11,9 @@
 
 enum {
     TEXT_BYTES = 6 << 20, /* larger than the private caches of a CPU core */
-    NUMBER_AT = 6,
+    NUMBER_OFFSET = 6,
     NUMBER_DIGITS = 12,
-    REVISION_AT = 25,
+    REVISION_OFFSET = 25,
     REVISION_DIGITS = 8,
     REVISION_DISTANCE = 7919 /* how many slices apart two consecutive revisions are */
 };
@@ -50,7 +50,7 @@ static void slice_add(struct values *values, size_t at)
 
 /* Fills the text with alternating citizens and identity files. A slice may start at any of these
  * records. */
-static int text_of_citizens(struct values *values, size_t bytes, uint64_t seed)
+static int text_fill_citizens(struct values *values, size_t bytes, uint64_t seed)
 {
     struct census census;
     int error = census_init(&census, seed, CENSUS_SCALE);
@@ -73,7 +73,7 @@ static int text_of_citizens(struct values *values, size_t bytes, uint64_t seed)
     return 0;
 }
 
-static void text_of_random_bytes(struct values *values, size_t bytes, uint64_t seed)
+static void text_fill_random(struct values *values, size_t bytes, uint64_t seed)
 {
     struct rng rng = rng_from_seed(seed);
     for (size_t at = 0; at < bytes + values->max; at += sizeof(uint64_t)) {
@@ -93,9 +93,9 @@ int values_init(struct values *values, size_t min, size_t max, bool compressible
     values->starts = malloc((TEXT_BYTES / (VALUE_MIN - VALUE_PREFIX) + 1) * sizeof *values->starts);
     int error = values->text == NULL || values->starts == NULL ? -ENOMEM : 0;
     if (error == 0 && compressible)
-        error = text_of_citizens(values, TEXT_BYTES, seed);
+        error = text_fill_citizens(values, TEXT_BYTES, seed);
     else if (error == 0)
-        text_of_random_bytes(values, TEXT_BYTES, seed);
+        text_fill_random(values, TEXT_BYTES, seed);
     if (error != 0)
         values_fini(values);
     return error;
@@ -122,10 +122,11 @@ bool value_number(const void *key, size_t len, uint64_t *ret_number)
 
 static size_t value_length(const struct values *values, uint64_t number, uint32_t revision)
 {
-    size_t more = values->max - values->min;
-    return more == 0 ? values->min
-                     : values->min +
-                           (size_t)(rng_mix(number * VALUE_REVISIONS + revision + 1) % (more + 1));
+    size_t size_range = values->max - values->min;
+    return size_range == 0
+               ? values->min
+               : values->min +
+                     (size_t)(rng_mix(number * VALUE_REVISIONS + revision + 1) % (size_range + 1));
 }
 
 /* Returns the bytes that follow the prefix in a value. */
@@ -135,12 +136,12 @@ static const char *value_slice(const struct values *values, uint64_t number, uin
     return values->text + values->starts[slice % values->start_count];
 }
 
-size_t value_make(const struct values *values, uint64_t number, uint32_t revision, char *to)
+size_t value_generate(const struct values *values, uint64_t number, uint32_t revision, char *to)
 {
     size_t len = value_length(values, number, revision);
     memcpy(to, prefix, VALUE_PREFIX);
-    digits_write(to + NUMBER_AT, NUMBER_DIGITS, number);
-    digits_write(to + REVISION_AT, REVISION_DIGITS, revision);
+    digits_write(to + NUMBER_OFFSET, NUMBER_DIGITS, number);
+    digits_write(to + REVISION_OFFSET, REVISION_DIGITS, revision);
     memcpy(to + VALUE_PREFIX, value_slice(values, number, revision), len - VALUE_PREFIX);
     return len;
 }
@@ -151,11 +152,11 @@ bool value_check(const struct values *values, uint64_t number, const void *value
     const char *bytes = value;
     char expected[VALUE_PREFIX];
     uint64_t revision;
-    if (len < VALUE_MIN || !digits_read(bytes + REVISION_AT, REVISION_DIGITS, &revision))
+    if (len < VALUE_MIN || !digits_read(bytes + REVISION_OFFSET, REVISION_DIGITS, &revision))
         return false;
     memcpy(expected, prefix, VALUE_PREFIX);
-    digits_write(expected + NUMBER_AT, NUMBER_DIGITS, number);
-    digits_write(expected + REVISION_AT, REVISION_DIGITS, revision);
+    digits_write(expected + NUMBER_OFFSET, NUMBER_DIGITS, number);
+    digits_write(expected + REVISION_OFFSET, REVISION_DIGITS, revision);
     if (memcmp(bytes, expected, VALUE_PREFIX) != 0 ||
         len != value_length(values, number, (uint32_t)revision) ||
         memcmp(bytes + VALUE_PREFIX, value_slice(values, number, (uint32_t)revision),

@@ -25,8 +25,8 @@ enum {
 
 struct values {
     char *text;
-    size_t min, max; /* range of value sizes in bytes; sizes are uniformly distributed */
-    uint32_t *starts;
+    size_t min, max;  /* range of value sizes in bytes; sizes are uniformly distributed */
+    uint32_t *starts; /* the offsets in `text` at which a slice may start */
     size_t start_count;
 };
 
@@ -39,7 +39,7 @@ void value_key(uint64_t number, char *to);
 /* If `key` is a generated key, stores its record number and returns true. */
 bool value_number(const void *key, size_t len, uint64_t *ret_number);
 /* Writes the value, at most values->max bytes, and returns its length. */
-size_t value_make(const struct values *values, uint64_t number, uint32_t revision, char *to);
+size_t value_generate(const struct values *values, uint64_t number, uint32_t revision, char *to);
 /* If `value` is a valid revision of record `number`, stores the revision and returns true. */
 bool value_check(const struct values *values, uint64_t number, const void *value, size_t len,
                  uint32_t *ret_revision);

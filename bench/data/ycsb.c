@@ -4,12 +4,12 @@
 #include <stddef.h>
 
 static const struct ycsb_mix mixes[] = {
-    {.letter = 'a', .read = 50, .update = 50, .pick = KEY_CHOICE_ZIPFIAN},
-    {.letter = 'b', .read = 95, .update = 5, .pick = KEY_CHOICE_ZIPFIAN},
-    {.letter = 'c', .read = 100, .pick = KEY_CHOICE_ZIPFIAN},
-    {.letter = 'd', .read = 95, .insert = 5, .pick = KEY_CHOICE_LATEST},
-    {.letter = 'e', .scan = 95, .insert = 5, .pick = KEY_CHOICE_ZIPFIAN},
-    {.letter = 'f', .read = 50, .modify = 50, .pick = KEY_CHOICE_ZIPFIAN},
+    {.letter = 'a', .read = 50, .update = 50, .distribution = KEY_CHOICE_ZIPFIAN},
+    {.letter = 'b', .read = 95, .update = 5, .distribution = KEY_CHOICE_ZIPFIAN},
+    {.letter = 'c', .read = 100, .distribution = KEY_CHOICE_ZIPFIAN},
+    {.letter = 'd', .read = 95, .insert = 5, .distribution = KEY_CHOICE_LATEST},
+    {.letter = 'e', .scan = 95, .insert = 5, .distribution = KEY_CHOICE_ZIPFIAN},
+    {.letter = 'f', .read = 50, .modify = 50, .distribution = KEY_CHOICE_ZIPFIAN},
 };
 
 const struct ycsb_mix *ycsb_find(const char *letter)

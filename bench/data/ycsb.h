@@ -8,8 +8,8 @@
 /* The percentage of each type of operation in a workload. */
 struct ycsb_mix {
     char letter;
-    unsigned read, update, insert, scan, modify;
-    enum key_choice_kind pick; /* distribution of the keys */
+    unsigned read, update, insert, scan, modify; /* `modify` is a read-modify-write */
+    enum key_choice_kind distribution;           /* distribution of the keys */
 };
 
 /* Returns the workload with that letter, or NULL if there is none. */

@@ -9,11 +9,11 @@
 #define SCRAMBLED_RANKS UINT64_C(10000000000)
 #define SCRAMBLED_SUM   26.46902820178302
 
-static void derive(struct zipf *zipf)
+static void derive_constants(struct zipf *zipf)
 {
-    double two = 1 + pow(0.5, THETA);
+    double first_two_sum = 1 + pow(0.5, THETA);
     zipf->alpha = 1 / (1 - THETA);
-    zipf->eta = (1 - pow(2.0 / (double)zipf->count, 1 - THETA)) / (1 - two / zipf->sum);
+    zipf->eta = (1 - pow(2.0 / (double)zipf->count, 1 - THETA)) / (1 - first_two_sum / zipf->sum);
 }
 
 void zipf_init(struct zipf *zipf, uint64_t count)
@@ -26,7 +26,7 @@ void zipf_grow(struct zipf *zipf, uint64_t count)
 {
     while (zipf->count < count)
         zipf->sum += 1 / pow((double)++zipf->count, THETA);
-    derive(zipf);
+    derive_constants(zipf);
 }
 
 uint64_t zipf_draw(const struct zipf *zipf, struct rng *rng)
@@ -44,7 +44,7 @@ uint64_t zipf_draw(const struct zipf *zipf, struct rng *rng)
 void zipf_init_scrambled(struct zipf *zipf)
 {
     *zipf = (struct zipf){.count = SCRAMBLED_RANKS, .sum = SCRAMBLED_SUM};
-    derive(zipf);
+    derive_constants(zipf);
 }
 
 /* Returns the FNV-1a hash of the value's eight bytes in little-endian order. */

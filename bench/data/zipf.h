@@ -10,9 +10,9 @@
 #include "bench/util/rng.h"
 
 struct zipf {
-    uint64_t count; /* number of ranks */
-    double sum;     /* sum of 1 / i^theta for i from 1 to count */
-    double alpha, eta;
+    uint64_t count;    /* number of ranks */
+    double sum;        /* sum of 1 / i^theta for i from 1 to count */
+    double alpha, eta; /* constants of Gray's generator, derived from `count` and `sum` */
 };
 
 /* `count` must be at least 2. The running time is proportional to it. */

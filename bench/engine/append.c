@@ -23,6 +23,7 @@ struct testbed {
     struct baseline *baseline;
 };
 
+/* Returns the factor by which data sizes shrink if a round is shorter than one second. */
 static double round_scale(const struct engine *engine)
 {
     return engine->options->seconds < 1 ? engine->options->seconds : 1;
@@ -37,7 +38,8 @@ static int testbed_open(struct testbed *testbed, struct engine *engine)
     testbed->new_files = 0;
     engine_path(engine, "node", testbed->node_path);
     engine_path(engine, "baseline", testbed->baseline_path);
-    if (baseline_make(testbed->baseline_path, testbed->baseline_bytes, &testbed->baseline) != 0)
+    if (baseline_create_prewritten(testbed->baseline_path, testbed->baseline_bytes,
+                                   &testbed->baseline) != 0)
         return -1;
     if (shard_rig_init(testbed->node_path, 256) != 0 ||
         shard_rig_open(&testbed->node, testbed->node_path, NODE_MEMORY, NULL) != 0) {
@@ -76,11 +78,11 @@ static double records_per_commit(const struct writer_figures *writer)
     return (double)writer->records / (double)kho_max(writer->commits, 1);
 }
 
-/* Measures the baseline for one round of the engine, on the baseline file `at`. It makes synced
+/* Measures the baseline for one round of the engine, on `baseline_file`. It makes synced
  * writes with the size and concurrency of the engine's commits, which it derives from the round's
  * figures `writer` and from the `in_flight` records that the round kept in flight. With `once`, no
  * part of the file is written twice. */
-static int commits_baseline(const struct testbed *testbed, struct baseline *at,
+static int commits_baseline(const struct testbed *testbed, struct baseline *baseline_file,
                             const struct writer_figures *writer, uint32_t in_flight, bool once,
                             struct baseline_figures *ret_baseline)
 {
@@ -93,7 +95,7 @@ static int commits_baseline(const struct testbed *testbed, struct baseline *at,
         .depth = (uint32_t)kho_min(kho_max(depth, 1), testbed->node.options.commits_max),
         .seed = 2,
         .seconds = testbed->engine->options->seconds};
-    return baseline_run(at, &plan, ret_baseline);
+    return baseline_run(baseline_file, &plan, ret_baseline);
 }
 
 /* --- Incompressible values -------------------------------------------------------------------- */
@@ -121,7 +123,7 @@ static int new_files_round(struct testbed *testbed, const struct writer_figures 
     struct baseline_figures figures;
     char path[ENGINE_PATH_MAX];
     new_file_path(testbed, testbed->new_files++, path);
-    if (baseline_make_new(path, testbed->baseline_bytes, &baseline) != 0)
+    if (baseline_create_unwritten(path, testbed->baseline_bytes, &baseline) != 0)
         return -1;
     int error = commits_baseline(testbed, baseline, writer, depth, true, &figures);
     baseline_close(baseline);
@@ -155,7 +157,8 @@ static int values_round(struct testbed *testbed, struct record_set *record_set,
                        writer.cpu_seconds / writer.seconds * 100);
     if (!values->overwrite)
         return new_files_round(testbed, &writer, depth, values);
-    snprintf(row->note + len, sizeof row->note - (size_t)len, ", %llu of %llu files reused",
+    snprintf(row->note + len, sizeof row->note - (size_t)len,
+             ", %llu of %llu compacted segments reused",
              (unsigned long long)shard_rig_stat(&testbed->node, STAT_recycled_segments),
              (unsigned long long)shard_rig_stat(&testbed->node, STAT_compacted_segments));
     return 0;
@@ -180,8 +183,8 @@ static int values_run(struct engine *engine, struct testbed *testbed, struct rec
 /* Measures one value size. `name` is the row whose baseline rewrites a file, and `new_name` is the
  * row whose baseline writes new files. If `new_name` is NULL, there is only the first row, and each
  * round overwrites the same keys. */
-static int values_rows(struct engine *engine, const char *name, const char *new_name,
-                       uint32_t value_bytes)
+static int value_rows_measure(struct engine *engine, const char *name, const char *new_name,
+                              uint32_t value_bytes)
 {
     bool overwrite = new_name == NULL;
     static struct testbed testbed;
@@ -191,12 +194,12 @@ static int values_rows(struct engine *engine, const char *name, const char *new_
     size_t capacity = (size_t)((double)ROUND_BYTES / value_bytes * round_scale(engine));
     snprintf(values.old_files.name, sizeof values.old_files.name, "%s", name);
     snprintf(values.new_files.name, sizeof values.new_files.name, "%s", overwrite ? "" : new_name);
-    if (!engine_options_want(engine->options, values.old_files.name) &&
-        (overwrite || !engine_options_want(engine->options, values.new_files.name)))
+    if (!engine_row_selected(engine->options, values.old_files.name) &&
+        (overwrite || !engine_row_selected(engine->options, values.new_files.name)))
         return 0;
     if (record_set_init_random(&record_set, 1, value_bytes, 64 * MIB / value_bytes,
                                kho_max(capacity, 16)) != 0) {
-        fprintf(stderr, "kho-bench: %s: out of memory for its values\n", name);
+        fprintf(stderr, "kho-bench: %s: cannot allocate memory for the test values\n", name);
         return -1;
     }
     int error = testbed_open(&testbed, engine);
@@ -214,7 +217,7 @@ static int values_rows(struct engine *engine, const char *name, const char *new_
     return 0;
 }
 
-static int values_all(struct engine *engine)
+static int value_rows_measure_all(struct engine *engine)
 {
     static const struct {
         const char *name, *new_name;
@@ -227,7 +230,7 @@ static int values_all(struct engine *engine)
                 {"overwrite.64k", NULL, 64 << 10}};
     int error = 0;
     for (size_t i = 0; error == 0 && i < KHO_COUNT_OF(rows); i++)
-        error = values_rows(engine, rows[i].name, rows[i].new_name, rows[i].bytes);
+        error = value_rows_measure(engine, rows[i].name, rows[i].new_name, rows[i].bytes);
     return error;
 }
 
@@ -261,11 +264,11 @@ static int disk_bound_round(struct testbed *testbed, const struct writer_figures
     struct baseline_figures baseline;
     if (commits_baseline(testbed, testbed->baseline, writer, c->depth, false, &baseline) != 0)
         return -1;
-    double each = records_per_commit(writer);
+    double per_commit = records_per_commit(writer);
     row_add_with_baseline(&c->rate, (double)writer->records / writer->seconds,
-                          (double)baseline.requests / baseline.seconds * each);
+                          (double)baseline.requests / baseline.seconds * per_commit);
     snprintf(c->rate.note, sizeof c->rate.note, "%.1f records per commit, p50 %.0f µs, CPU %.0f %%",
-             each, (double)writer->p50_ns / 1e3, writer->cpu_seconds / writer->seconds * 100);
+             per_commit, (double)writer->p50_ns / 1e3, writer->cpu_seconds / writer->seconds * 100);
     return 0;
 }
 
@@ -274,7 +277,8 @@ static int cpu_bound_round(const struct record_set *record_set, const struct wri
 {
     struct pack_figures pack;
     if (!baseline_cpu_run(record_set, &pack)) {
-        fprintf(stderr, "kho-bench: a generated record does not match its hash\n");
+        fprintf(stderr,
+                "kho-bench: internal error: a generated record does not match its content hash\n");
         return -1;
     }
     double baseline = (double)record_set->count / pack.seconds;
@@ -300,7 +304,7 @@ static int citizens_round(struct testbed *testbed, struct record_set *record_set
                             : cpu_bound_round(record_set, &writer, c);
 }
 
-static int citizens_rows(struct engine *engine, struct citizens *c)
+static int citizen_rows_measure(struct engine *engine, struct citizens *c)
 {
     static struct testbed testbed;
     struct record_set record_set;
@@ -308,11 +312,12 @@ static int citizens_rows(struct engine *engine, struct citizens *c)
      * machine can write per second. Otherwise the round ends early, when its records run out. */
     double rate_max = c->depth == 1 ? 5e4 : 1e6;
     uint64_t capacity = kho_max((uint64_t)(rate_max * engine->options->seconds), CITIZENS_MIN);
-    if (!engine_options_want(engine->options, c->rate.name) &&
-        (c->core.name[0] == '\0' || !engine_options_want(engine->options, c->core.name)))
+    if (!engine_row_selected(engine->options, c->rate.name) &&
+        (c->core.name[0] == '\0' || !engine_row_selected(engine->options, c->core.name)))
         return 0;
     if (record_set_init_citizens(&record_set, 1, kho_min(capacity, CITIZENS_MAX)) != 0) {
-        fprintf(stderr, "kho-bench: %s: out of memory for its records\n", c->rate.name);
+        fprintf(stderr, "kho-bench: %s: cannot allocate memory for the test records\n",
+                c->rate.name);
         return -1;
     }
     int error = testbed_open(&testbed, engine);
@@ -335,15 +340,16 @@ static int citizens_rows(struct engine *engine, struct citizens *c)
 
 int engine_append(struct engine *engine)
 {
-    struct citizens one = {.depth = 1, .rate = {.name = "append.300.qd1", .unit = "µs p50"}};
-    struct citizens some = {.depth = 64, .rate = {.name = "append.300.qd64", .unit = "records/s"}};
-    struct citizens many = {.depth = 4096,
-                            .rate = {.name = "append.300.qd4096", .unit = "records/s"},
-                            .core = {.name = "append.300.core", .unit = "records/s core"}};
-    int error = values_all(engine);
+    struct citizens single = {.depth = 1, .rate = {.name = "append.300.qd1", .unit = "µs p50"}};
+    struct citizens medium_depth = {.depth = 64,
+                                    .rate = {.name = "append.300.qd64", .unit = "records/s"}};
+    struct citizens high_depth = {.depth = 4096,
+                                  .rate = {.name = "append.300.qd4096", .unit = "records/s"},
+                                  .core = {.name = "append.300.core", .unit = "records/s core"}};
+    int error = value_rows_measure_all(engine);
     if (error == 0)
-        error = citizens_rows(engine, &one);
+        error = citizen_rows_measure(engine, &single);
     if (error == 0)
-        error = citizens_rows(engine, &some);
-    return error == 0 ? citizens_rows(engine, &many) : error;
+        error = citizen_rows_measure(engine, &medium_depth);
+    return error == 0 ? citizen_rows_measure(engine, &high_depth) : error;
 }

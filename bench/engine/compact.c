@@ -9,7 +9,7 @@
 #include "bench/rig/writer.h"
 #include "bench/util/clock.h"
 
-enum { RECORDS_MAX = 2000000, BATCH = 65536, SEGMENT_MIB = 32, MEASURED = 2 };
+enum { RECORDS_MAX = 2000000, BATCH = 65536, SEGMENT_MIB = 32, OVERWRITES_PER_RECORD = 2 };
 
 /* One of the two nodes. Both generate their records from the same seed. */
 struct side {
@@ -29,7 +29,9 @@ struct side_figures {
     double seconds, block_bytes, footer_bytes, zeroed_bytes;
 };
 
-static int side_write(struct compaction *c, struct side *side, uint64_t count, bool resample,
+/* Writes `count` records to one node and adds the measurements to `figures`. With `overwrite`, the
+ * records replace randomly chosen existing ones; otherwise they have new keys. */
+static int side_write(struct compaction *c, struct side *side, uint64_t count, bool overwrite,
                       struct side_figures *figures)
 {
     uint64_t blocks = shard_rig_stat(&side->node, STAT_commit_bytes);
@@ -38,8 +40,8 @@ static int side_write(struct compaction *c, struct side *side, uint64_t count, b
     for (uint64_t written = 0; written < count; written += side->record_set.count) {
         struct writer_figures writer;
         size_t next = 0, batch = (size_t)kho_min(BATCH, count - written);
-        if (resample)
-            record_set_resample(&side->record_set, batch, c->records, clock_wall_ms());
+        if (overwrite)
+            record_set_fill_overwrites(&side->record_set, batch, c->records, clock_wall_ms());
         else
             record_set_fill(&side->record_set, batch, clock_wall_ms());
         if (writer_run(&side->node, &side->record_set, &next, WRITER_DEPTH_MAX, 1e6, &writer) != 0)
@@ -57,7 +59,7 @@ static int prepare(struct compaction *c)
 {
     struct side_figures unused = {0};
     struct side *sides[] = {&c->compacting, &c->reference};
-    engine_progress(c->engine, "compact: writing %llu thousand records twice",
+    engine_progress(c->engine, "compact: writing and then overwriting %llu thousand records",
                     (unsigned long long)c->records / 1000);
     for (size_t i = 0; i < KHO_COUNT_OF(sides); i++)
         if (side_write(c, sides[i], c->records, false, &unused) != 0 ||
@@ -74,20 +76,24 @@ static int rounds_run(struct compaction *c)
     struct side_figures compacting = {0}, reference = {0};
     uint64_t rounds = engine->options->rounds;
     for (uint64_t i = 0; i < rounds; i++) {
-        struct side_figures m = compacting, s = reference;
+        struct side_figures compacting_before = compacting, reference_before = reference;
         engine_progress(engine, "compact: round %llu", (unsigned long long)i + 1);
-        if (side_write(c, &c->compacting, MEASURED * c->records / rounds, true, &compacting) != 0 ||
-            side_write(c, &c->reference, MEASURED * c->records / rounds, true, &reference) != 0)
+        if (side_write(c, &c->compacting, OVERWRITES_PER_RECORD * c->records / rounds, true,
+                       &compacting) != 0 ||
+            side_write(c, &c->reference, OVERWRITES_PER_RECORD * c->records / rounds, true,
+                       &reference) != 0)
             return -1;
-        row_add_with_baseline(
-            &rate, (double)(compacting.records - m.records) / (compacting.seconds - m.seconds),
-            (double)(reference.records - s.records) / (reference.seconds - s.seconds));
+        row_add_with_baseline(&rate,
+                              (double)(compacting.records - compacting_before.records) /
+                                  (compacting.seconds - compacting_before.seconds),
+                              (double)(reference.records - reference_before.records) /
+                                  (reference.seconds - reference_before.seconds));
     }
     row_add_with_baseline(
         &bytes, (compacting.block_bytes + compacting.footer_bytes) / (double)compacting.records,
         reference.block_bytes / (double)reference.records);
     snprintf(bytes.note, sizeof bytes.note,
-             "footers %.1f, zeros %.1f; %.0f %% of the log dead, %llu of %llu files reused",
+             "footers %.1f, zero-fill %.1f; log %.0f %% dead; %llu of %llu segments reused",
              compacting.footer_bytes / (double)compacting.records,
              compacting.zeroed_bytes / (double)compacting.records,
              (double)shard_rig_stat(&c->compacting.node, STAT_dead_bytes) * 100 /
@@ -104,7 +110,7 @@ static int side_open(struct compaction *c, struct side *side, const char *name, 
     uint64_t memory = ((uint64_t)384 << 20) + c->records * 64;
     engine_path(c->engine, name, side->path);
     if (record_set_init_citizens(&side->record_set, 1, BATCH) != 0) {
-        fprintf(stderr, "kho-bench: out of memory for the records\n");
+        fprintf(stderr, "kho-bench: compact: cannot allocate memory for the test records\n");
         return -1;
     }
     int error = shard_rig_init(side->path, SEGMENT_MIB);
@@ -127,8 +133,8 @@ static int side_close(struct side *side)
 int engine_compact(struct engine *engine)
 {
     static struct compaction c;
-    if (!engine_options_want(engine->options, "compact.overwrite") &&
-        !engine_options_want(engine->options, "compact.foreground"))
+    if (!engine_row_selected(engine->options, "compact.overwrite") &&
+        !engine_row_selected(engine->options, "compact.foreground"))
         return 0;
     c = (struct compaction){.engine = engine,
                             .records = kho_min(engine->options->records, RECORDS_MAX)};

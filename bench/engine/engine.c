@@ -41,7 +41,7 @@ void engine_remove(const char *path)
 }
 
 /* The default is /var/tmp because /tmp may be in memory, where direct I/O does not work. */
-static int dir_make(struct engine *engine)
+static int temp_dir_create(struct engine *engine)
 {
     const char *base = engine->options->dir;
     if (base == NULL)
@@ -55,8 +55,10 @@ static int dir_make(struct engine *engine)
     }
     snprintf(engine->dir, sizeof engine->dir, "%s/kho-bench-XXXXXX", base);
     if (mkdtemp(engine->dir) == NULL) {
-        fprintf(stderr, "kho-bench: cannot create a directory in %s: %s; name another with --dir\n",
-                base, strerror(errno));
+        fprintf(
+            stderr,
+            "kho-bench: cannot create a directory in %s: %s; choose another location with --dir\n",
+            base, strerror(errno));
         return -1;
     }
     return 0;
@@ -74,17 +76,18 @@ static int disk_space_check(const struct engine *engine)
     double record_set = (double)o->records * 320 / gib + 3;
     double need = values > record_set ? values : record_set;
     if (statvfs(engine->dir, &fs) != 0) {
-        fprintf(stderr, "kho-bench: %s: %s\n", engine->dir, strerror(errno));
+        fprintf(stderr, "kho-bench: cannot read the free disk space of %s: %s\n", engine->dir,
+                strerror(errno));
         return -1;
     }
     double free_gib = (double)fs.f_bavail * (double)fs.f_frsize / gib;
     if (free_gib >= need)
         return 0;
-    fprintf(
-        stderr,
-        "kho-bench: %s has %.1f GiB free, and up to %.1f GiB may be needed; name another directory "
-        "with --dir, or shrink the run with --records, --rounds or --seconds\n",
-        engine->dir, free_gib, need);
+    fprintf(stderr,
+            "kho-bench: %s has %.1f GiB free, but the run may need up to %.1f GiB; choose another "
+            "directory "
+            "with --dir, or shrink the run with --records, --rounds or --seconds\n",
+            engine->dir, free_gib, need);
     return -1;
 }
 
@@ -104,7 +107,7 @@ void engine_progress(const struct engine *engine, const char *format, ...)
 
 void engine_row_done(struct engine *engine, const struct engine_row *row)
 {
-    if (!engine_options_want(engine->options, row->name))
+    if (!engine_row_selected(engine->options, row->name))
         return;
     engine_progress(engine, "%s", "");
     row_print(row);
@@ -116,7 +119,7 @@ void engine_row_done(struct engine *engine, const struct engine_row *row)
 static int engine_run(struct engine *engine)
 {
     static int (*const groups[])(struct engine *) = {engine_append, engine_stored, engine_compact};
-    int error = dir_make(engine);
+    int error = temp_dir_create(engine);
     if (error != 0)
         return error;
     interrupt_catch();
@@ -143,7 +146,7 @@ int engine_main(int argc, char **argv)
     struct engine engine = {.options = &options, .terminal = isatty(STDERR_FILENO) == 1};
     logger_open(EVENT_WARNING);
     report_init(&engine.report, "engine");
-    report_claim_output(&engine.report, options.json);
+    report_reserve_stdout(&engine.report, options.json);
     bool ok = engine_run(&engine) == 0;
     if (options.json != NULL && report_write(&engine.report, ok, options.json) != 0)
         ok = false;

@@ -23,6 +23,6 @@ extern const struct args_command engine_command;
  * ARGS_ERROR_MAX bytes. */
 int engine_options_read(int argc, char **argv, struct engine_options *ret_options, char *error);
 /* Returns true if the options select that row. */
-bool engine_options_want(const struct engine_options *options, const char *row);
+bool engine_row_selected(const struct engine_options *options, const char *row);
 
 #endif

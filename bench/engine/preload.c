@@ -58,7 +58,7 @@ static int preload_run(struct preload *preload, const char *path, uint64_t memor
                        struct stored_figures *ret_figures)
 {
     if (record_set_init_citizens(&preload->record_set, 1, BATCH) != 0) {
-        fprintf(stderr, "kho-bench: out of memory for the records\n");
+        fprintf(stderr, "kho-bench: cannot allocate memory for the records of the data set\n");
         return -1;
     }
     /* Touch the record set's memory now, so that it is not counted as the node's. */
@@ -79,7 +79,7 @@ static int preload_run(struct preload *preload, const char *path, uint64_t memor
         .block_bytes = (double)shard_rig_stat(&preload->node, STAT_commit_bytes) / records,
         .footer_bytes = (double)shard_rig_stat(&preload->node, STAT_footer_bytes) / records,
         .lz4_bytes = (double)preload->packed.packed_bytes / (double)preload->packed_records,
-        .records_second = records / preload->seconds,
+        .records_per_second = records / preload->seconds,
     };
     return 0;
 }
@@ -115,7 +115,7 @@ int stored_preload(struct engine *engine, const char *path, uint64_t records, ui
     }
     int error = writer > 0 ? writer_await(writer) : -1;
     if (error != 0)
-        fprintf(stderr, "kho-bench: failed to write the data set\n");
+        fprintf(stderr, "kho-bench: the child process that writes the data set failed\n");
     *ret_figures = *shared;
     munmap(shared, sizeof *shared);
     return error;

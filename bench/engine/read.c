@@ -24,12 +24,12 @@ struct reads {
     struct store_read slots[DEPTH];
     uint32_t in_flight;
     uint64_t begun, ended;
-    int status; /* status of the first read that failed */
+    int status; /* error of the first read that failed, or 1 if its record was not found */
     uint8_t response[RESPONSE_BYTES];
     size_t response_len;
 };
 
-static int complain(const char *row, int status)
+static int report_error(const char *row, int status)
 {
     fprintf(stderr, "kho-bench: %s: cannot read a record: %s\n", row,
             status > 0 ? "not found" : kho_strerror(status));
@@ -48,7 +48,7 @@ static void read_prepare(struct store_read *read, const uint8_t *bytes)
                                 .key_len = request.key_len};
 }
 
-static void read_ended(struct reads *reads, struct store_read *read)
+static void read_complete(struct reads *reads, struct store_read *read)
 {
     int status = read->status != 0 ? read->status : read->state == WIRE_PRESENT ? 0 : 1;
     if (reads->status == 0)
@@ -64,21 +64,20 @@ static void read_ended(struct reads *reads, struct store_read *read)
 static bool cold_begin(struct reads *reads, struct store_read *read)
 {
     const struct stored *stored = reads->stored;
-    uint64_t which = kho_random_below(&reads->random, stored->request_count);
-    read_prepare(read, stored->read_requests + which * STORED_REQUEST_SIZE);
+    uint64_t index = kho_random_below(&reads->random, stored->request_count);
+    read_prepare(read, stored->read_requests + index * STORED_REQUEST_SIZE);
     reads->begun++;
     if (!store_read(stored->node.store, read, stored->node.now))
         return true;
-    read_ended(reads, read);
+    read_complete(reads, read);
     return false;
 }
 
-/* Starts reads in a slot until one misses the cache and stays in flight. Does nothing if `open` is
- * false, which means that the round is over. The attempts are limited because every read may be a
- * cache hit. */
-static void cold_refill(struct reads *reads, struct store_read *slot, bool open)
+/* Starts reads in a slot until one misses the cache and stays in flight. Does nothing unless
+ * `round_running` is true. The attempts are limited because every read may be a cache hit. */
+static void cold_refill(struct reads *reads, struct store_read *slot, bool round_running)
 {
-    for (uint32_t i = 0; open && i < STEP_READS; i++)
+    for (uint32_t i = 0; round_running && i < STEP_READS; i++)
         if (cold_begin(reads, slot)) {
             reads->in_flight++;
             return;
@@ -96,13 +95,14 @@ static int cold_steps(struct reads *reads, double seconds)
         if (shard_rig_step_end(node, true) != 0)
             return -1;
         shard_rig_step_begin(node);
-        bool open = node->now.mono_ns < end_ns && !interrupt_requested();
+        bool round_running = node->now.mono_ns < end_ns && !interrupt_requested();
         while (store_next_done(node->store, &done)) {
             if (done.kind != STORE_DONE_READ)
                 continue;
             reads->in_flight--;
-            read_ended(reads, done.read);
-            cold_refill(reads, done.read, open && reads->begun < reads->stored->request_count);
+            read_complete(reads, done.read);
+            cold_refill(reads, done.read,
+                        round_running && reads->begun < reads->stored->request_count);
         }
     }
     return interrupt_requested() ? -1 : 0;
@@ -126,7 +126,7 @@ static int cold_round(struct reads *reads, struct engine_row *row)
     double elapsed = (double)(clock_ns() - began_ns);
     double cpu = (double)(clock_cpu_ns() - cpu_ns);
     if (reads->status != 0)
-        return complain(row->name, reads->status);
+        return report_error(row->name, reads->status);
     hits = shard_rig_stat(&stored->node, STAT_cache_hits) - hits;
     if (baseline_run(stored->baseline, &plan, &baseline) != 0)
         return -1;
@@ -148,7 +148,7 @@ static void response_copy(struct reads *reads, const struct record *record)
 
 /* Reads GROUP records, chosen at random from the first `hot` records. Returns false if one missed
  * the cache and is still in flight. */
-static bool hot_group(struct reads *reads, uint64_t hot)
+static bool hot_read_group(struct reads *reads, uint64_t hot)
 {
     const struct stored *stored = reads->stored;
     struct store *store = stored->node.store;
@@ -156,9 +156,9 @@ static bool hot_group(struct reads *reads, uint64_t hot)
         struct store_read *read = &reads->slots[i];
         read_prepare(read, stored->read_requests +
                                kho_random_below(&reads->random, hot) * STORED_REQUEST_SIZE);
-        struct record named = {
+        struct record key_only = {
             .collection = read->collection, .key = read->key, .key_len = read->key_len};
-        read->partition = shard_rig_partition(&named, &read->hash);
+        read->partition = shard_rig_partition(&key_only, &read->hash);
     }
     uint32_t done = store_read_cached(store, reads->slots, GROUP);
     for (uint32_t i = 0; i < GROUP; i++) {
@@ -169,7 +169,7 @@ static bool hot_group(struct reads *reads, uint64_t hot)
         }
         if (read->status == 0 && read->state == WIRE_PRESENT)
             response_copy(reads, &read->record);
-        read_ended(reads, read);
+        read_complete(reads, read);
     }
     return reads->in_flight == 0;
 }
@@ -186,7 +186,7 @@ static int hot_await(struct reads *reads)
         while (store_next_done(node->store, &done))
             if (done.kind == STORE_DONE_READ) {
                 reads->in_flight--;
-                read_ended(reads, done.read);
+                read_complete(reads, done.read);
             }
     }
     return 0;
@@ -198,7 +198,7 @@ static int hot_steps(struct reads *reads, uint64_t hot, double seconds)
     uint64_t end_ns = clock_ns() + (uint64_t)(seconds * 1e9);
     do {
         for (uint32_t i = 0; i < STEP_READS / GROUP; i++)
-            if (!hot_group(reads, hot) && hot_await(reads) != 0)
+            if (!hot_read_group(reads, hot) && hot_await(reads) != 0)
                 return -1;
         if (shard_rig_step_end(node, false) != 0)
             return -1;
@@ -222,7 +222,7 @@ static int hot_round(struct reads *reads, struct engine_row *row)
     if (hot_steps(reads, hot, seconds) != 0)
         return -1;
     if (reads->status != 0)
-        return complain(row->name, reads->status);
+        return report_error(row->name, reads->status);
     double cpu = (double)(clock_cpu_ns() - cpu_ns);
     hits = shard_rig_stat(&stored->node, STAT_cache_hits) - hits;
     row_add(row, (double)reads->ended / cpu * 1e9);
@@ -237,14 +237,14 @@ static int row_rounds(struct reads *reads, struct engine_row *row,
                       int (*round)(struct reads *, struct engine_row *))
 {
     struct stored *stored = reads->stored;
-    if (!engine_options_want(stored->engine->options, row->name))
+    if (!engine_row_selected(stored->engine->options, row->name))
         return 0;
     int error = shard_rig_open(&stored->node, stored->path, stored->memory, NULL);
     if (error != 0)
         return error;
     for (uint64_t i = 0; error == 0 && i < stored->engine->options->rounds; i++) {
         engine_progress(stored->engine, "%s: round %llu", row->name, (unsigned long long)i + 1);
-        if (i > 0 && stored->small) {
+        if (i > 0 && stored->fits_in_cache) {
             shard_rig_crash(&stored->node);
             error = shard_rig_open(&stored->node, stored->path, stored->memory, NULL);
         }

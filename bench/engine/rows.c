@@ -50,7 +50,7 @@ double row_ratio(const struct engine_row *row)
     return baseline > 0 ? row_value(row) / baseline : 0;
 }
 
-const char *count_name(uint64_t count, char *to)
+const char *count_abbreviate(uint64_t count, char *to)
 {
     if (count > 0 && count % 1000000 == 0)
         snprintf(to, 24, "%llum", (unsigned long long)(count / 1000000));
@@ -65,14 +65,14 @@ const char *count_name(uint64_t count, char *to)
 static const char *number_text(double number, char *to)
 {
     if (number >= 1000)
-        return report_thousands(to, number);
+        return format_thousands(to, number);
     snprintf(to, 32, "%.*f", number >= 100 ? 1 : number >= 10 ? 2 : 3, number);
     return to;
 }
 
 void rows_print_header(void)
 {
-    printf("%-22s %12s  %-14s %12s %7s\n", "row", "kho", "", "baseline", "ratio");
+    printf("%-22s %12s  %-14s %12s %7s\n", "row", "kho", "unit", "baseline", "ratio");
 }
 
 void row_print(const struct engine_row *row)
@@ -82,9 +82,12 @@ void row_print(const struct engine_row *row)
         number_text(row_baseline(row), baseline);
         snprintf(ratio, sizeof ratio, "%.2f", row_ratio(row));
     }
-    int printed = printf("%-22s %12s  %-14s %12s %7s", row->name,
-                         number_text(row_value(row), value), row->unit, baseline, ratio);
-    printf("%s%s\n", printed > 0 && row->note[0] != '\0' ? "  " : "", row->note);
+    /* printf() pads to a number of bytes, and "µ" takes two bytes but one column. */
+    int unit_width = strstr(row->unit, "µ") != NULL ? 15 : 14;
+    printf("%-22s %12s  %-*s %12s %7s\n", row->name, number_text(row_value(row), value), unit_width,
+           row->unit, baseline, ratio);
+    if (row->note[0] != '\0')
+        printf("    %s\n", row->note);
     fflush(stdout);
 }
 

@@ -16,7 +16,7 @@ struct engine_row {
     double values[ROUNDS_MAX], baselines[ROUNDS_MAX];
     size_t rounds;         /* entries in `values` */
     size_t baseline_count; /* entries in `baselines`; 0 if the row has no baseline */
-    char note[96];         /* additional details, or "" */
+    char note[96];         /* details for a second line of output, or "" */
 };
 
 /* These functions add the value of one round, without or with the baseline of that round. */
@@ -31,7 +31,7 @@ double row_ratio(const struct engine_row *row);
 double median(const double *values, size_t count);
 /* Formats a record count for a row name, such as "10m", "250k" or "1234". `to` has at least 24
  * bytes. */
-const char *count_name(uint64_t count, char *to);
+const char *count_abbreviate(uint64_t count, char *to);
 
 /* These functions print the table's header and one row on stdout. */
 void rows_print_header(void);

@@ -37,10 +37,10 @@ struct requests {
     uint64_t requested, requested_max;
     struct range ranges[REQUESTS];
     struct wire_stream_position stream_position; /* where the stream continues in the log */
-    bool sweeps;                                 /* the stream is for a scan, not for a repair */
+    bool for_scan;                               /* the stream is for a scan, not for a repair */
 };
 
-static bool round_is_open(const struct requests *requests)
+static bool round_is_running(const struct requests *requests)
 {
     return requests->now_ns < requests->end_ns && !interrupt_requested();
 }
@@ -74,7 +74,7 @@ static void on_multiget_response(void *owner, const struct wire_header *header, 
     if ((header->flags & KHO_FRAME_MORE) != 0)
         return;
     requests->in_flight--;
-    if (round_is_open(requests) && requests->requested < requests->requested_max)
+    if (round_is_running(requests) && requests->requested < requests->requested_max)
         multiget_send(requests, header->request);
 }
 
@@ -109,7 +109,7 @@ static void on_list_response(void *owner, const struct wire_header *header, cons
     range->list.partition_from = next.next_partition;
     range->list.fingerprint = next.next_fingerprint;
     range->done = next.done;
-    if (!range->done && round_is_open(requests))
+    if (!range->done && round_is_running(requests))
         list_send(requests, header->request);
 }
 
@@ -118,14 +118,15 @@ static void on_list_response(void *owner, const struct wire_header *header, cons
  * because a restart would read data that is now cached. */
 static void ranges_begin(struct requests *requests, bool all)
 {
-    uint32_t each = NODE_PARTITIONS / REQUESTS;
+    uint32_t partitions_per_range = NODE_PARTITIONS / REQUESTS;
     for (uint32_t i = 0; i < REQUESTS; i++)
         if (all || requests->ranges[i].done)
-            requests->ranges[i] = (struct range){.list = {.collection = RECORD_SET_COLLECTION,
-                                                          .partition_from = i * each,
-                                                          .partition_to = (i + 1) * each,
-                                                          .mode = KHO_LIST_RECORDS,
-                                                          .limit = PAGE_ENTRIES}};
+            requests->ranges[i] =
+                (struct range){.list = {.collection = RECORD_SET_COLLECTION,
+                                        .partition_from = i * partitions_per_range,
+                                        .partition_to = (i + 1) * partitions_per_range,
+                                        .mode = KHO_LIST_RECORDS,
+                                        .limit = PAGE_ENTRIES}};
 }
 
 /* --- Streaming the log ------------------------------------------------------------------------ */
@@ -139,12 +140,12 @@ static void stream_send(struct requests *requests, uint64_t request)
     wire_stream_request_encode(&stream, body);
     memset(body + WIRE_STREAM_REQUEST, 0, NODE_PARTITIONS); /* select all partitions */
     kho_store32(body + WIRE_STREAM_REQUEST + NODE_PARTITIONS,
-                requests->sweeps ? RECORD_SET_COLLECTION : 0);
+                requests->for_scan ? RECORD_SET_COLLECTION : 0);
     memory_conn_send(&requests->client, WIRE_STREAM, request, 1, len);
     requests->in_flight++;
 }
 
-static bool block_unpacks(const struct wire_block_header *block, const uint8_t *stored)
+static bool block_decompresses(const struct wire_block_header *block, const uint8_t *stored)
 {
     static char raw[KHO_BLOCK_RAW_MAX];
     return LZ4_decompress_safe((const char *)stored, raw, (int)block->stored_len, sizeof raw) ==
@@ -162,7 +163,7 @@ static void on_stream_response(void *owner, const struct wire_header *header, co
         struct wire_block_header block;
         int used = wire_block_header_decode(body + at, len - at, &block);
         KHO_ASSERT(used > 0);
-        if (requests->sweeps && !block_unpacks(&block, body + at + WIRE_BLOCK_HEADER))
+        if (requests->for_scan && !block_decompresses(&block, body + at + WIRE_BLOCK_HEADER))
             requests->missing += block.records;
         at += (uint32_t)used;
         requests->records += block.records;
@@ -173,7 +174,7 @@ static void on_stream_response(void *owner, const struct wire_header *header, co
     requests->in_flight--;
     wire_stream_header_decode(body, &next);
     requests->stream_position = next.done ? (struct wire_stream_position){0} : next.next;
-    if (round_is_open(requests))
+    if (round_is_running(requests))
         stream_send(requests, header->request);
 }
 
@@ -182,8 +183,8 @@ static void on_stream_response(void *owner, const struct wire_header *header, co
 /* A type of request, with the functions that send it and handle its responses. */
 struct kind {
     struct engine_row row;
-    bool serial; /* a shard accepts only one such request at a time */
-    bool sweeps;
+    bool serial;   /* a shard accepts only one such request at a time */
+    bool for_scan; /* the stream is for a scan, not for a repair */
     void (*send)(struct requests *requests, uint64_t request);
     void (*on_response)(void *owner, const struct wire_header *header, const uint8_t *body);
 };
@@ -213,7 +214,7 @@ static int round_run(struct requests *requests, struct kind *kind)
                                  .depth = BASELINE_DEPTH,
                                  .seed = 6,
                                  .seconds = stored->engine->options->seconds};
-    requests->sweeps = kind->sweeps;
+    requests->for_scan = kind->for_scan;
     requests->client.owner = requests;
     requests->client.on_frame = kind->on_response;
     requests->records = requests->bytes = requests->requested = 0;
@@ -254,18 +255,18 @@ static void requests_close(struct requests *requests)
     shard_rig_crash(&requests->stored->node);
 }
 
-static int kind_rounds(struct requests *requests, struct kind *kind)
+static int measure_kind(struct requests *requests, struct kind *kind)
 {
     struct stored *stored = requests->stored;
     struct engine *engine = stored->engine;
-    if (!engine_options_want(engine->options, kind->row.name))
+    if (!engine_row_selected(engine->options, kind->row.name))
         return 0;
     if (requests_open(requests) != 0)
         return -1;
     int error = 0;
     for (uint64_t i = 0; error == 0 && i < engine->options->rounds; i++) {
         engine_progress(engine, "%s: round %llu", kind->row.name, (unsigned long long)i + 1);
-        if (i > 0 && stored->small) {
+        if (i > 0 && stored->fits_in_cache) {
             requests_close(requests);
             if (requests_open(requests) != 0)
                 return -1;
@@ -282,13 +283,13 @@ static int kind_rounds(struct requests *requests, struct kind *kind)
 static int recluster(struct stored *stored)
 {
     struct shard_rig *node = &stored->node;
-    if (shard_rig_open_eager(node, stored->path, stored->memory) != 0)
+    if (shard_rig_open_unthrottled(node, stored->path, stored->memory) != 0)
         return -1;
     uint64_t began_ns = clock_ns(), bytes = shard_rig_stat(node, STAT_unclustered_bytes),
              left = bytes;
     int error = 0;
     while (error == 0 && left > 0 && !interrupt_requested()) {
-        engine_progress(stored->engine, "scan.reclustered: %llu MB left to recluster",
+        engine_progress(stored->engine, "scan.reclustered: %llu MB left to sort by partition",
                         (unsigned long long)left / 1000000);
         for (int i = 0; error == 0 && i < 1000; i++) {
             shard_rig_step_begin(node);
@@ -298,7 +299,8 @@ static int recluster(struct stored *stored)
     }
     double seconds = (double)(clock_ns() - began_ns) / 1e9;
     if (error == 0)
-        fprintf(stderr, "reclustered %.0f MB in %.1f s\n", (double)bytes / 1e6, seconds);
+        fprintf(stderr, "kho-bench: compaction sorted %.0f MB by partition in %.1f s\n",
+                (double)bytes / 1e6, seconds);
     if (error == 0 && !interrupt_requested())
         return shard_rig_close(node);
     shard_rig_crash(node);
@@ -320,7 +322,7 @@ int engine_serve(struct stored *stored)
                        .on_response = on_stream_response};
     struct kind sweep = {.row = {.name = "scan.sweep", .unit = "MB/s"},
                          .serial = true,
-                         .sweeps = true,
+                         .for_scan = true,
                          .send = stream_send,
                          .on_response = on_stream_response};
     requests = (struct requests){.stored = stored};
@@ -328,14 +330,14 @@ int engine_serve(struct stored *stored)
     struct kind reclustered = {.row = {.name = "scan.reclustered", .unit = "MB/s"},
                                .send = list_send,
                                .on_response = on_list_response};
-    int error = kind_rounds(&requests, &neighbours);
+    int error = measure_kind(&requests, &neighbours);
     if (error == 0)
-        error = kind_rounds(&requests, &scan);
+        error = measure_kind(&requests, &scan);
     if (error == 0)
-        error = kind_rounds(&requests, &sweep);
+        error = measure_kind(&requests, &sweep);
     if (error == 0)
-        error = kind_rounds(&requests, &log);
-    if (error != 0 || !engine_options_want(stored->engine->options, reclustered.row.name))
+        error = measure_kind(&requests, &log);
+    if (error != 0 || !engine_row_selected(stored->engine->options, reclustered.row.name))
         return error;
-    return recluster(stored) == 0 ? kind_rounds(&requests, &reclustered) : -1;
+    return recluster(stored) == 0 ? measure_kind(&requests, &reclustered) : -1;
 }

@@ -5,16 +5,21 @@
 
 #include <errno.h>
 
-enum { RESTART_NAMED = 10000000, REQUESTS_MAX = 10000000, BASELINE_BYTES_MIN = 16 << 20 };
+enum {
+    RESTART_STANDARD_RECORDS = 10000000,
+    REQUESTS_MAX = 10000000,
+    BASELINE_BYTES_MIN = 16 << 20
+};
 
 /* Returns a memory limit that fits the index and buffers, but leaves a cache much smaller than a
  * large data set. */
-static uint64_t memory_for(uint64_t records)
+static uint64_t memory_limit_for(uint64_t records)
 {
     return ((uint64_t)384 << 20) + records * 64;
 }
 
-static void row_one(struct engine *engine, const char *name, const char *unit, double value)
+static void report_single_value(struct engine *engine, const char *name, const char *unit,
+                                double value)
 {
     struct engine_row row = {.rounds = 0};
     snprintf(row.name, sizeof row.name, "%s", name);
@@ -27,10 +32,10 @@ static void preload_report(struct engine *engine, const struct stored_figures *f
 {
     struct engine_row disk = {.name = "disk.over_lz4", .unit = "bytes/record"};
     row_add_with_baseline(&disk, figures->block_bytes, figures->lz4_bytes);
-    snprintf(disk.note, sizeof disk.note, "written at %.0f records/s", figures->records_second);
-    row_one(engine, "memory.per_record", "bytes/record", figures->memory_bytes);
+    snprintf(disk.note, sizeof disk.note, "written at %.0f records/s", figures->records_per_second);
+    report_single_value(engine, "memory.per_record", "bytes/record", figures->memory_bytes);
     engine_row_done(engine, &disk);
-    row_one(engine, "disk.footers", "bytes/record", figures->footer_bytes);
+    report_single_value(engine, "disk.footers", "bytes/record", figures->footer_bytes);
 }
 
 /* --- Restart ---------------------------------------------------------------------------------- */
@@ -40,10 +45,10 @@ static int restart_rounds(struct stored *stored)
     struct engine *engine = stored->engine;
     struct engine_row row = {.unit = "s"};
     char count[24];
-    snprintf(row.name, sizeof row.name, "restart.%s", count_name(stored->records, count));
-    if (!engine_options_want(engine->options, row.name))
+    snprintf(row.name, sizeof row.name, "restart.%s", count_abbreviate(stored->records, count));
+    if (!engine_row_selected(engine->options, row.name))
         return 0;
-    if (stored->records < RESTART_NAMED)
+    if (stored->records < RESTART_STANDARD_RECORDS)
         fprintf(stderr, "kho-bench: restart.10m is skipped because it needs --records 10000000\n");
     for (uint64_t i = 0; i < engine->options->rounds && !interrupt_requested(); i++) {
         double seconds;
@@ -55,7 +60,7 @@ static int restart_rounds(struct stored *stored)
         row_add(&row, seconds);
         if (found == stored->records)
             continue;
-        fprintf(stderr, "kho-bench: recovery found %llu records instead of %llu\n",
+        fprintf(stderr, "kho-bench: crash recovery found %llu records, but %llu were written\n",
                 (unsigned long long)found, (unsigned long long)stored->records);
         return -1;
     }
@@ -73,7 +78,7 @@ static int read_requests_make(struct stored *stored)
     stored->request_count = kho_min(stored->records, REQUESTS_MAX);
     stored->read_requests = malloc(stored->request_count * STORED_REQUEST_SIZE);
     if (stored->read_requests == NULL || census_init(&census, 1, RECORD_SET_SCALE) != 0) {
-        fprintf(stderr, "kho-bench: out of memory for the keys\n");
+        fprintf(stderr, "kho-bench: cannot allocate memory for the read requests\n");
         return -1;
     }
     for (uint64_t i = 0; i < stored->request_count; i++) {
@@ -101,7 +106,8 @@ static int reads_run(struct stored *stored, uint64_t bytes)
     int error = read_requests_make(stored);
     engine_path(stored->engine, "baseline", path);
     if (error == 0)
-        error = baseline_make(path, kho_max(bytes, BASELINE_BYTES_MIN), &stored->baseline);
+        error =
+            baseline_create_prewritten(path, kho_max(bytes, BASELINE_BYTES_MIN), &stored->baseline);
     if (error == 0)
         error = engine_read(stored);
     if (error == 0)
@@ -117,22 +123,22 @@ int engine_stored(struct engine *engine)
     static struct stored stored;
     struct stored_figures figures;
     stored = (struct stored){.engine = engine, .records = engine->options->records};
-    bool reads = engine_options_want(engine->options, "read.cold.qd32") ||
-                 engine_options_want(engine->options, "read.cached") ||
-                 engine_options_want(engine->options, "multiget.neighbours") ||
-                 engine_options_want(engine->options, "scan") ||
-                 engine_options_want(engine->options, "scan.sweep") ||
-                 engine_options_want(engine->options, "scan.log") ||
-                 engine_options_want(engine->options, "scan.reclustered");
+    bool reads = engine_row_selected(engine->options, "read.cold.qd32") ||
+                 engine_row_selected(engine->options, "read.cached") ||
+                 engine_row_selected(engine->options, "multiget.neighbours") ||
+                 engine_row_selected(engine->options, "scan") ||
+                 engine_row_selected(engine->options, "scan.sweep") ||
+                 engine_row_selected(engine->options, "scan.log") ||
+                 engine_row_selected(engine->options, "scan.reclustered");
     char count[24], restart[48];
-    snprintf(restart, sizeof restart, "restart.%s", count_name(stored.records, count));
-    if (!reads && !engine_options_want(engine->options, restart) &&
-        !engine_options_want(engine->options, "memory.per_record") &&
-        !engine_options_want(engine->options, "disk.over_lz4") &&
-        !engine_options_want(engine->options, "disk.footers"))
+    snprintf(restart, sizeof restart, "restart.%s", count_abbreviate(stored.records, count));
+    if (!reads && !engine_row_selected(engine->options, restart) &&
+        !engine_row_selected(engine->options, "memory.per_record") &&
+        !engine_row_selected(engine->options, "disk.over_lz4") &&
+        !engine_row_selected(engine->options, "disk.footers"))
         return 0;
-    stored.memory = memory_for(stored.records);
-    stored.small = stored.records * 300 < stored.memory;
+    stored.memory = memory_limit_for(stored.records);
+    stored.fits_in_cache = stored.records * 300 < stored.memory;
     engine_path(engine, "stored", stored.path);
     int error = shard_rig_init(stored.path, 256);
     if (error == 0)

@@ -12,12 +12,13 @@
 struct stored {
     struct engine *engine;
     char path[ENGINE_PATH_MAX];
-    uint64_t records, memory;
+    uint64_t records;
+    uint64_t memory; /* the node's memory limit, in bytes */
     /* Encoded READ requests for the first records, of STORED_REQUEST_SIZE bytes each. */
     uint8_t *read_requests;
     uint64_t request_count;
     /* The data could fit in the cache, so the node is reopened for each round. */
-    bool small;
+    bool fits_in_cache;
     struct baseline *baseline; /* the file that the read baselines use */
     struct shard_rig node;
 };
@@ -26,11 +27,11 @@ enum { STORED_REQUEST_SIZE = WIRE_READ_REQUEST + RECORD_SET_KEY };
 
 /* Measurements taken while the data set is written. */
 struct stored_figures {
-    double memory_bytes;   /* resident bytes per record, beyond those of an empty node */
-    double block_bytes;    /* bytes of blocks, commit headers and padding per record */
-    double footer_bytes;   /* bytes of footers per record */
-    double lz4_bytes;      /* bytes per record of the same entries in plain LZ4 blocks */
-    double records_second; /* records written per second */
+    double memory_bytes;       /* resident bytes per record, beyond those of an empty node */
+    double block_bytes;        /* bytes of blocks, commit headers and padding per record */
+    double footer_bytes;       /* bytes of footers per record */
+    double lz4_bytes;          /* bytes per record of the same entries in plain LZ4 blocks */
+    double records_per_second; /* records written per second */
 };
 
 /* Writes the data set in a child process, which exits without stopping the node. */

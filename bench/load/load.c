@@ -51,7 +51,7 @@ void load_figures_merge(struct load_figures *sum, const struct load_figures *f)
 
 /* --- Completions ------------------------------------------------------------------------------ */
 
-static void note_verdict(struct load_figures *f, enum work_verdict verdict, int status)
+static void count_verdict(struct load_figures *f, enum work_verdict verdict, int status)
 {
     f->missing += verdict == WORK_MISSING;
     f->wrong += verdict == WORK_WRONG;
@@ -60,23 +60,24 @@ static void note_verdict(struct load_figures *f, enum work_verdict verdict, int 
         f->first_error = status;
 }
 
-static bool within(const struct load_window *window, uint64_t at_ns)
+static bool in_window(const struct load_window *window, uint64_t at_ns)
 {
     return window != NULL && at_ns >= window->begin_ns && at_ns < window->end_ns;
 }
 
 /* Records a completed call. A page of a listing counts as one record, because YCSB counts a scan as
  * one operation. */
-static void note_ended(struct load *load, const struct call *call, uint64_t bytes, uint64_t now_ns)
+static void record_completion(struct load *load, const struct call *call, uint64_t bytes,
+                              uint64_t now_ns)
 {
     const struct load_plan *plan = load->plan;
     enum work_op op = call->work.op;
-    if (within(plan->window, now_ns)) {
+    if (in_window(plan->window, now_ns)) {
         load->figures->ops[op].calls++;
         load->figures->ops[op].records += op == OP_SCAN ? 1 : call->work.count;
         load->figures->ops[op].bytes += bytes;
     }
-    if (within(plan->window, plan->calls_per_second > 0 ? call->slot.began_ns : now_ns))
+    if (in_window(plan->window, plan->calls_per_second > 0 ? call->slot.began_ns : now_ns))
         histogram_add(&load->figures->ops[op].latency, now_ns - call->slot.began_ns, 1);
     load->figures->read_back += op == OP_READBACK ? call->work.count : 0;
 }
@@ -90,15 +91,15 @@ static void on_records(struct kho *client, const struct kho_result *results, siz
     (void)client;
     for (size_t i = 0; i < count; i++) {
         enum work_verdict verdict = workload_check(load->workload, &call->work, i, &results[i]);
-        if (verdict != WORK_RIGHT)
-            note_verdict(load->figures, verdict, results[i].status);
+        if (verdict != WORK_CORRECT)
+            count_verdict(load->figures, verdict, results[i].status);
         bytes += results[i].value != NULL ? results[i].value_len : 0;
     }
-    if (workload_continue(load->workload, &call->work)) {
+    if (workload_advance_to_write(load->workload, &call->work)) {
         pipeline_resubmit(&call->slot);
         return;
     }
-    note_ended(load, call, bytes, now_ns);
+    record_completion(load, call, bytes, now_ns);
     pipeline_complete(&call->slot, now_ns);
 }
 
@@ -111,15 +112,15 @@ static void on_page(struct kho *client, int status, const struct kho_result *res
     (void)client;
     for (size_t i = 0; i < count; i++) {
         enum work_verdict verdict = workload_check_scanned(load->workload, &results[i]);
-        if (verdict != WORK_RIGHT)
-            note_verdict(load->figures, verdict, results[i].status);
+        if (verdict != WORK_CORRECT)
+            count_verdict(load->figures, verdict, results[i].status);
         bytes += results[i].key_len + results[i].value_len;
     }
     if (status == 0)
-        workload_note_page(load->workload, next, done != 0);
+        workload_save_cursor(load->workload, next, done != 0);
     else
         load->figures->call_error = status;
-    note_ended(load, call, bytes, now_ns);
+    record_completion(load, call, bytes, now_ns);
     pipeline_complete(&call->slot, now_ns);
 }
 
@@ -132,7 +133,7 @@ static int call_submit(struct pipeline_call *slot)
     struct work *work = &call->work;
     const struct kho_item *items = load->items;
     const char *collection = load->workload->options->collection;
-    call->sent_bytes = workload_make(load->workload, work, load->items, load->bytes);
+    call->sent_bytes = workload_build_items(load->workload, work, load->items, load->bytes);
     switch (work->op) {
     case OP_SCAN:
         return kho_list(load->pipeline.client, collection, &work->from, work->count,
@@ -163,14 +164,14 @@ static bool call_prepare(struct pipeline_call *slot)
     struct call *call = KHO_CONTAINER_OF(slot, struct call, slot);
     struct load *load = slot->pipeline->owner;
     return load->figures->call_error == 0 &&
-           workload_draw(load->workload, load->plan->batch, &call->work);
+           workload_choose_call(load->workload, load->plan->batch, &call->work);
 }
 
 /* A call that was due in the window but never started has waited at least until now. */
 static void call_missed(struct pipeline *pipeline, uint64_t due_ns, uint64_t now_ns)
 {
     struct load *load = pipeline->owner;
-    if (within(load->plan->window, due_ns))
+    if (in_window(load->plan->window, due_ns))
         histogram_add(&load->figures->never_started, now_ns - due_ns, 1);
 }
 
@@ -217,7 +218,7 @@ int load_run(struct kho *client, uv_loop_t *loop, struct workload *workload,
                                       .missed = call_missed,
                                       .end_ns = plan->window != NULL ? plan->window->end_ns : 0,
                                       .calls_per_second = plan->calls_per_second,
-                                      .fixed = plan->fixed,
+                                      .fixed_intervals = plan->fixed_intervals,
                                       .seed = plan->seed};
     int error = calls_init(&load);
     if (error == 0)

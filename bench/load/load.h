@@ -44,7 +44,7 @@ struct load_plan {
     size_t batch, inflight;
     const struct load_window *window; /* if NULL, the phase runs to its end and nothing is timed */
     double calls_per_second;          /* 0 selects a closed loop; an open loop needs a window */
-    bool fixed;                       /* an open loop uses equal intervals */
+    bool fixed_intervals;             /* an open loop uses equal intervals */
     uint64_t seed;                    /* seed of the start times */
 };
 

@@ -22,7 +22,7 @@
 #include "bench/load/workers.h"
 #include "bench/util/signals.h"
 
-enum { LEAD_NS = 20000000, PHASE_BATCH = 256, PHASE_CALLS = 8, PHASE_BYTES = 32 << 20 };
+enum { START_DELAY_NS = 20000000, PHASE_BATCH = 256, PHASE_CALLS = 8, PHASE_BYTES = 32 << 20 };
 #define NEW_RECORDS 24000000 /* records to size a node's memory for, if a run writes new keys */
 
 struct bench {
@@ -45,7 +45,7 @@ static void on_signal(int number)
     interrupted = number;
 }
 
-static void complain(struct bench *b, const char *what, int status)
+static void report_error(struct bench *b, const char *what, int status)
 {
     fprintf(stderr, "kho-bench: %s: %s\n", what, kho_strerror(status));
     b->failures++;
@@ -65,12 +65,12 @@ struct client {
 static int phase_run(struct client *c, enum work_phase phase)
 {
     static const struct load_plan one_by_one = {.batch = 1, .inflight = 1};
-    const size_t fitting = PHASE_BYTES / PHASE_CALLS / (size_t)c->options->value_max;
-    const struct load_plan plan = {.batch = fitting < 1             ? 1
-                                            : fitting < PHASE_BATCH ? fitting
-                                                                    : PHASE_BATCH,
+    const size_t batch_limit = PHASE_BYTES / PHASE_CALLS / (size_t)c->options->value_max;
+    const struct load_plan plan = {.batch = batch_limit < 1             ? 1
+                                            : batch_limit < PHASE_BATCH ? batch_limit
+                                                                        : PHASE_BATCH,
                                    .inflight = PHASE_CALLS};
-    workload_begin(&c->workload, phase);
+    workload_start_phase(&c->workload, phase);
     return load_run(c->connection.client, &c->connection.loop, &c->workload,
                     phase == PHASE_LIST ? &one_by_one : &plan, c->figures);
 }
@@ -101,16 +101,16 @@ static int client_prepare(struct client *c, struct worker_result *result)
 static int client_work(struct client *c, struct workers *workers)
 {
     const struct load_options *o = c->options;
-    if (workers_wait_go(workers) != 0)
+    if (workers_await_start(workers) != 0)
         return UV_EPIPE;
     const struct load_plan plan = {.batch = o->batch,
                                    .inflight = o->inflight,
                                    .window = workers->window,
                                    .calls_per_second =
                                        o->rate / (double)o->batch / (double)o->clients,
-                                   .fixed = o->fixed,
+                                   .fixed_intervals = o->fixed_intervals,
                                    .seed = o->seed + c->workload.client};
-    workload_begin(&c->workload, PHASE_RUN);
+    workload_start_phase(&c->workload, PHASE_RUN);
     int error =
         load_run(c->connection.client, &c->connection.loop, &c->workload, &plan, c->figures);
     return error == 0 ? phase_run(c, PHASE_READBACK) : error;
@@ -121,7 +121,7 @@ static int client_main(struct workers *workers, size_t index, void *arg)
     struct bench *b = arg;
     struct worker_result *result = &workers->results[index];
     struct client c = {.options = b->options, .figures = &result->figures};
-    int error = connection_open(&c.connection, b->seeds, b->options->plain);
+    int error = connection_open(&c.connection, b->seeds, b->options->no_compression);
     if (error == 0) {
         error = workload_init(&c.workload, b->options, &b->values, index, workers->count);
         if (error == 0)
@@ -132,7 +132,7 @@ static int client_main(struct workers *workers, size_t index, void *arg)
         connection_close(&c.connection);
     }
     if (error != 0)
-        complain(b, "client", error);
+        report_error(b, "a client process failed", error);
     return error == 0 ? 0 : 1;
 }
 
@@ -140,16 +140,19 @@ static int client_main(struct workers *workers, size_t index, void *arg)
 
 static void sleep_until(uint64_t at_ns)
 {
-    struct timespec at = {.tv_sec = (time_t)(at_ns / 1000000000),
-                          .tv_nsec = (long)(at_ns % 1000000000)};
-    while (interrupted == 0 && clock_nanosleep(CLOCK_MONOTONIC, TIMER_ABSTIME, &at, NULL) != 0)
-        continue;
+    /* A signal that arrives just before a sleep does not interrupt it, so each sleep is short. */
+    const uint64_t slice_ns = 100000000;
+    for (uint64_t now_ns; interrupted == 0 && (now_ns = uv_hrtime()) < at_ns;) {
+        uint64_t left_ns = at_ns - now_ns;
+        nanosleep(&(struct timespec){.tv_nsec = (long)(left_ns < slice_ns ? left_ns : slice_ns)},
+                  NULL);
+    }
 }
 
 /* Waits like sleep_until(). With --cluster, it also checks periodically how much of the cluster's
  * free capacity the load has used, and ends early with a failure if that is too much. No check
  * starts so late that it could run past `at_ns`. */
-static void wait_guarded(struct bench *b, uint64_t at_ns)
+static void wait_checking_capacity(struct bench *b, uint64_t at_ns)
 {
     const uint64_t interval_ns = (uint64_t)COLLECTIONS_CHECK_MS * 1000000;
     while (b->options->cluster != NULL && b->failures == 0 && interrupted == 0 &&
@@ -173,13 +176,15 @@ static double cpu_of_clients(const struct bench *b)
     return sum;
 }
 
+/* Waits for the measurement window to pass. Each CPU time is the reading at its end minus the
+ * reading at its start. */
 static void window_wait(struct bench *b, struct load_window window)
 {
     struct load_costs *c = &b->costs;
-    wait_guarded(b, window.begin_ns);
+    wait_checking_capacity(b, window.begin_ns);
     c->nodes_seconds = -local_cluster_usage(&b->local).cpu_seconds;
     c->client_seconds = -cpu_of_clients(b);
-    wait_guarded(b, window.end_ns);
+    wait_checking_capacity(b, window.end_ns);
     struct process_usage usage = local_cluster_usage(&b->local);
     c->nodes_seconds += usage.cpu_seconds;
     c->client_seconds += cpu_of_clients(b);
@@ -207,7 +212,7 @@ static void clients_measure(struct bench *b)
     const struct load_options *o = b->options;
     int error = workers_start(&b->workers, o->clients, client_main, b);
     if (error != 0) {
-        complain(b, "client processes", error);
+        report_error(b, "cannot start the client processes", error);
         return;
     }
     if (workers_wait_ready(&b->workers) != 0) {
@@ -215,9 +220,10 @@ static void clients_measure(struct bench *b)
         b->failures++;
         return;
     }
-    struct load_window window = {.begin_ns = uv_hrtime() + LEAD_NS + (uint64_t)(o->warmup * 1e9)};
+    struct load_window window = {.begin_ns =
+                                     uv_hrtime() + START_DELAY_NS + (uint64_t)(o->warmup * 1e9)};
     window.end_ns = window.begin_ns + (uint64_t)(o->seconds * 1e9);
-    workers_go(&b->workers, window);
+    workers_signal_start(&b->workers, window);
     window_wait(b, window);
     if (interrupted == 0 && b->failures == 0)
         b->failures += (int)workers_wait(&b->workers);
@@ -234,7 +240,7 @@ static void generator_measure(struct bench *b)
         workload_fini(&w);
     }
     if (error != 0)
-        complain(b, "generator", error);
+        report_error(b, "cannot measure the CPU cost of the load generator", error);
 }
 
 /* --- Results ---------------------------------------------------------------------------------- */
@@ -254,7 +260,7 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
         disk += (double)connection_stat(&nodes[i], "segment_bytes");
         index += (double)connection_stat(&nodes[i], "index_bytes");
         if (nodes[i].status != 0 && s->bench->local.up) {
-            fprintf(stderr, "kho-bench: node %s: %s\n", nodes[i].name,
+            fprintf(stderr, "kho-bench: cannot read the status of node %s: %s\n", nodes[i].name,
                     kho_strerror(nodes[i].status));
             s->bench->failures++;
         }
@@ -278,16 +284,16 @@ static void report_nodes(struct bench *b)
             &s.connection, kho_status(s.connection.client, CONNECTION_DEADLINE_MS, on_status, &s));
     connection_close(&s.connection);
     if (error != 0)
-        complain(b, "status", error);
+        report_error(b, "cannot read the status of the nodes", error);
 }
 
 static void report_failures(struct bench *b)
 {
     const struct load_figures *f = b->sum;
     if (f->call_error != 0)
-        complain(b, "the library rejected a call", f->call_error);
+        report_error(b, "the library rejected a call", f->call_error);
     if (f->failed > 0)
-        complain(b, "a record failed", f->first_error);
+        report_error(b, "at least one read or write failed; the first error was", f->first_error);
     if (f->missing + f->wrong > 0) {
         fprintf(stderr,
                 "kho-bench: %llu records were not found, and %llu differed from what was written\n",
@@ -363,12 +369,12 @@ int load_main(const struct load_options *options)
                               : values_init(&b.values, options->value_min, options->value_max,
                                             !options->incompressible, options->seed);
     if (error != 0) {
-        complain(&b, "values", error);
+        report_error(&b, "cannot generate the test values", error);
         free(b.sum);
         return 1;
     }
     report_init(&b.report, load_command_name(options->command));
-    report_claim_output(&b.report, options->json);
+    report_reserve_stdout(&b.report, options->json);
     load_report_settings(&b.report, options);
     signals_catch(on_signal);
     run(&b);

@@ -11,20 +11,14 @@
 
 #define COLLECTION_DEFAULT COLLECTIONS_PREFIX "load"
 
+/* Masks that say which commands accept an option. */
 enum {
-    OF_PUT = 1 << LOAD_PUT,
-    OF_APPEND = 1 << LOAD_APPEND,
-    OF_GET = 1 << LOAD_GET,
-    OF_MIXED = 1 << LOAD_MIXED,
-    OF_LOADED = OF_GET | OF_MIXED,
-    OF_KEYED = OF_PUT | OF_LOADED
-};
-
-static const char *const pick_names[KEY_CHOICE_KINDS] = {
-    [KEY_CHOICE_SEQUENTIAL] = "sequential",
-    [KEY_CHOICE_UNIFORM] = "uniform",
-    [KEY_CHOICE_ZIPFIAN] = "zipfian",
-    [KEY_CHOICE_LATEST] = "latest",
+    FOR_PUT = 1 << LOAD_PUT,
+    FOR_APPEND = 1 << LOAD_APPEND,
+    FOR_GET = 1 << LOAD_GET,
+    FOR_MIXED = 1 << LOAD_MIXED,
+    FOR_READING = FOR_GET | FOR_MIXED,
+    FOR_KEYED = FOR_PUT | FOR_READING
 };
 
 /* Parses "300" or "100..4K" into value_min and value_max. The option's offset is 0, so
@@ -43,12 +37,12 @@ static bool parse_value_sizes(const char *text, void *ret_options)
            VALUE_MIN <= o->value_min && o->value_min <= o->value_max && o->value_max <= 16 << 20;
 }
 
-static bool parse_pick(const char *text, void *ret_pick)
+static bool parse_distribution(const char *text, void *ret_distribution)
 {
     unsigned kind = 0;
-    while (kind < KEY_CHOICE_KINDS && strcmp(text, pick_names[kind]) != 0)
+    while (kind < KEY_CHOICE_KINDS && strcmp(text, key_choice_names[kind]) != 0)
         kind++;
-    *(enum key_choice_kind *)ret_pick = kind;
+    *(enum key_choice_kind *)ret_distribution = kind;
     return kind < KEY_CHOICE_KINDS;
 }
 
@@ -62,56 +56,59 @@ static bool parse_mix(const char *text, void *ret_mix)
 static const struct arg option_table[] = {
     {"local", "N", ARG_COUNT, AT(local), 1, 9,
      .help = "Number of local nodes to start (3 by default)."},
-    {"shards", "N", ARG_COUNT, AT(shards), 1, 16, .initial = "1", .help = "Shards per local node."},
+    {"shards", "N", ARG_COUNT, AT(shards), 1, 16, .default_text = "1",
+     .help = "Shards per local node."},
     {"cluster", "LIST", ARG_TEXT, AT(cluster), 1,
      .help = "Use the running cluster at HOST:PORT,… instead of local nodes. The CPU time of its "
              "nodes is not measured."},
-    {"collection", "NAME", ARG_TEXT, AT(collection), 1, .initial = COLLECTION_DEFAULT,
+    {"collection", "NAME", ARG_TEXT, AT(collection), 1, .default_text = COLLECTION_DEFAULT,
      .help = "Collection to create or, with --loaded, to reuse. The name must start with "
              "'" COLLECTIONS_PREFIX "'."},
     {"dir", "DIR", ARG_TEXT, AT(dir), 1,
      .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
     {"keep", NULL, ARG_FLAG, AT(keep),
-     .help = "Keep the collection, or the local nodes' data, at the end."},
+     .help = "Do not delete the collection (with --cluster) or the local nodes' data at the end."},
     {"memory", "SIZE", ARG_TEXT, AT(memory), 1,
-     .help = "Memory limit of each local node. By default it depends on the number of records, and "
-             "is 2G for new records."},
-    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 0.05, 86400, .initial = "5s",
+     .help = "Memory limit of each local node. The default depends on the number of records, and "
+             "is about 2G if the benchmark may write new keys."},
+    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 0.05, 86400, .default_text = "5s",
      .help = "Length of the measurement."},
-    {"warmup", "TIME", ARG_SECONDS, AT(warmup), 0, 3600, .initial = "1s",
+    {"warmup", "TIME", ARG_SECONDS, AT(warmup), 0, 3600, .default_text = "1s",
      .help = "Length of the warm-up before the measurement."},
-    {"workload", "A", ARG_CUSTOM, AT(mix), .initial = "a", .parse = parse_mix, .variants = OF_MIXED,
-     .help = "YCSB workload, from a to f."},
+    {"workload", "A", ARG_CUSTOM, AT(mix), .default_text = "a", .parse = parse_mix,
+     .variants = FOR_MIXED, .help = "YCSB workload, from a to f."},
     {"batch", "N", ARG_COUNT, AT(batch), 1, 65536,
-     .help = "Records per call (256 by default, 1 for mixed). The library batches single calls "
-             "itself."},
+     .help = "Records per call (256 by default, 1 for mixed). The library also combines small "
+             "calls into larger network messages."},
     {"inflight", "N", ARG_COUNT, AT(inflight), 1, 65536,
      .help = "Calls in flight per client (8 by default, 64 for mixed). With --rate this is an "
-             "upper limit, which by default allows 65,536 records."},
+             "upper limit, and the default is 65,536 divided by --batch."},
     {"rate", "R", ARG_REAL, AT(rate), 1, 1e9,
-     .help = "Run an open loop at R records per second over all clients, instead of a closed loop. "
-             "Latency counts from the scheduled start of a call."},
-    {"fixed", NULL, ARG_FLAG, AT(fixed),
-     .help = "With --rate, start calls at equal intervals instead of as Poisson arrivals."},
-    {"clients", "N", ARG_COUNT, AT(clients), 1, 64, .initial = "1",
+     .help = "Start calls on a schedule of R records per second in total (an open loop), instead "
+             "of when earlier calls complete. Latency counts from the scheduled start of a call."},
+    {"fixed", NULL, ARG_FLAG, AT(fixed_intervals),
+     .help = "With --rate, start calls at equal intervals instead of random (Poisson) intervals."},
+    {"clients", "N", ARG_COUNT, AT(clients), 1, 64, .default_text = "1",
      .help = "Client processes that share the work."},
-    {"records", "N", ARG_COUNT, AT(records), 0, 1e10, .variants = OF_KEYED,
+    {"records", "N", ARG_COUNT, AT(records), 0, 1e10, .variants = FOR_KEYED,
      .help =
          "For put, the number of keys to overwrite repeatedly (0 by default, which always writes "
          "new keys). For get and mixed, the number of records to load first (100,000 by default)."},
-    {"loaded", NULL, ARG_FLAG, AT(loaded), .variants = OF_LOADED,
-     .help = "With --cluster, use the records that an earlier run loaded with --keep and the same "
-             "values and seed. Their collection is kept."},
-    {"distribution", "D", ARG_CUSTOM, AT(pick), .parse = parse_pick, .variants = OF_KEYED,
+    {"loaded", NULL, ARG_FLAG, AT(loaded), .variants = FOR_READING,
+     .help = "With --cluster, skip loading and use the records that an earlier run left with "
+             "--keep. Pass the same --records, --value, --incompressible and --seed. The "
+             "collection is not deleted."},
+    {"distribution", "D", ARG_CUSTOM, AT(distribution), .parse = parse_distribution,
+     .variants = FOR_KEYED,
      .help = "Key distribution: sequential (the default of put), uniform (the default of "
              "get), zipfian or latest. For mixed, the workload sets the default."},
-    {"value", "SIZE", ARG_CUSTOM, 0, .initial = "300", .parse = parse_value_sizes,
+    {"value", "SIZE", ARG_CUSTOM, 0, .default_text = "300", .parse = parse_value_sizes,
      .help = "Value size from 40 B to 16 MiB, or a uniformly distributed range such as 100..4K."},
     {"incompressible", NULL, ARG_FLAG, AT(incompressible),
-     .help = "Use random bytes as values instead of JSON records of citizens."},
-    {"plain", NULL, ARG_FLAG, AT(plain),
+     .help = "Use random bytes as values instead of compressible JSON records."},
+    {"plain", NULL, ARG_FLAG, AT(no_compression),
      .help = "Disable the client's compression of individual values."},
-    {"seed", "N", ARG_COUNT, AT(seed), 0, 1e18, .initial = "1",
+    {"seed", "N", ARG_COUNT, AT(seed), 0, 1e18, .default_text = "1",
      .help = "Seed of the generated records and operations."},
     {"json", "FILE", ARG_TEXT, AT(json), 1,
      .help = "Write the report as JSON to FILE, or to standard output if FILE is '-'."},
@@ -147,13 +144,13 @@ const struct args_command load_commands[LOAD_COMMANDS] = {
     [LOAD_PUT] = {"put",
                   "Writes records by key. A record is acknowledged when a majority of its replicas "
                   "has it on stable storage.",
-                  option_table, put_notes, OF_PUT},
+                  option_table, put_notes, FOR_PUT},
     [LOAD_APPEND] = {"append", "Writes records under keys that the library generates.",
-                     option_table, append_notes, OF_APPEND},
+                     option_table, append_notes, FOR_APPEND},
     [LOAD_GET] = {"get", "Reads records by key from a majority of their replicas.", option_table,
-                  get_notes, OF_GET},
+                  get_notes, FOR_GET},
     [LOAD_MIXED] = {"mixed", "Reads and writes records according to a YCSB workload.", option_table,
-                    workload_notes, OF_MIXED},
+                    workload_notes, FOR_MIXED},
 };
 
 const char *load_command_name(enum load_command command)
@@ -161,7 +158,7 @@ const char *load_command_name(enum load_command command)
     return load_commands[command].name;
 }
 
-static void options_complete(struct load_options *o)
+static void options_fill_defaults(struct load_options *o)
 {
     bool mixed = o->command == LOAD_MIXED;
     if (o->cluster == NULL && o->local == 0)
@@ -172,10 +169,10 @@ static void options_complete(struct load_options *o)
         o->inflight = 65536 / o->batch;
     else if (o->inflight == 0)
         o->inflight = mixed ? 64 : 8;
-    if (o->pick == KEY_CHOICE_KINDS)
-        o->pick = mixed                    ? o->mix->pick
-                  : o->command == LOAD_GET ? KEY_CHOICE_UNIFORM
-                                           : KEY_CHOICE_SEQUENTIAL;
+    if (o->distribution == KEY_CHOICE_KINDS)
+        o->distribution = mixed                    ? o->mix->distribution
+                          : o->command == LOAD_GET ? KEY_CHOICE_UNIFORM
+                                                   : KEY_CHOICE_SEQUENTIAL;
 }
 
 /* Checks the rules that involve several options. */
@@ -190,37 +187,42 @@ static int options_check(const struct load_options *o, char *why, size_t why_siz
     if (o->cluster != NULL && o->local != 0)
         return args_fail(
             why, why_size,
-            "--cluster uses a running cluster and --local starts a new one; give only one of them");
+            "--cluster uses a running cluster and --local starts a new one; use only one of them");
     if (o->cluster != NULL && o->shards != 1)
         return args_fail(why, why_size,
-                         "--shards applies only to local nodes; remove it or --cluster");
+                         "--shards applies only to local nodes and cannot be used with --cluster");
     if (o->loaded && o->cluster == NULL)
         return args_fail(why, why_size,
                          "--loaded needs --cluster, because new local nodes have no records");
-    if ((OF_LOADED & 1u << o->command) != 0 && o->records == 0)
+    if ((FOR_READING & 1u << o->command) != 0 && o->records == 0)
         return args_fail(why, why_size, "%s needs records to read; --records must be at least 1",
                          load_command_name(o->command));
     if (o->records > 0 && o->records < o->clients)
-        return args_fail(why, why_size, "--records must be at least as large as --clients");
-    if (o->command == LOAD_PUT && o->records == 0 && o->pick != KEY_CHOICE_KINDS)
+        return args_fail(why, why_size,
+                         "--records must be at least as large as --clients, because each client "
+                         "needs a record of its own");
+    if (o->command == LOAD_PUT && o->records == 0 && o->distribution != KEY_CHOICE_KINDS)
         return args_fail(why, why_size,
                          "--distribution chooses among existing keys, so put needs --records");
-    if (o->fixed && o->rate == 0)
-        return args_fail(why, why_size, "--fixed needs --rate");
+    if (o->fixed_intervals && o->rate == 0)
+        return args_fail(
+            why, why_size,
+            "--fixed needs --rate, because it sets how the calls of an open loop are spaced");
     return 0;
 }
 
 int load_options_parse(enum load_command command, int count, char *const *words,
                        struct load_options *ret_options, char *why, size_t why_size)
 {
-    /* 0 and KEY_CHOICE_KINDS mark the options that options_complete() sets if the user does not. */
+    /* 0 and KEY_CHOICE_KINDS mark the options that options_fill_defaults() sets if the user does
+     * not. */
     struct load_options options = {.command = command,
-                                   .records = (OF_LOADED & 1u << command) != 0 ? 100000 : 0,
-                                   .pick = KEY_CHOICE_KINDS};
+                                   .records = (FOR_READING & 1u << command) != 0 ? 100000 : 0,
+                                   .distribution = KEY_CHOICE_KINDS};
     if (args_parse(&load_commands[command], count, words, &options, why, why_size) != 0 ||
         options_check(&options, why, why_size) != 0)
         return -1;
-    options_complete(&options);
+    options_fill_defaults(&options);
     *ret_options = options;
     return 0;
 }

@@ -23,19 +23,19 @@ struct load_options {
     uint64_t clients;       /* number of client processes */
     /* Records per call, and calls in flight per client. */
     uint64_t batch, inflight;
-    double rate; /* total records per second in an open loop; 0 selects a closed loop */
-    bool fixed;  /* an open loop uses equal intervals instead of Poisson arrivals */
+    double rate;          /* total records per second in an open loop; 0 selects a closed loop */
+    bool fixed_intervals; /* an open loop uses equal intervals instead of Poisson arrivals */
     /* For put, the number of keys to overwrite repeatedly, or 0 to always write new keys. For get
      * and mixed, the number of records to preload. */
     uint64_t records;
     /* An earlier run with the same seed and values has loaded the records. */
     bool loaded;
-    enum key_choice_kind pick;     /* distribution of the keys */
-    const struct ycsb_mix *mix;    /* the YCSB workload; only mixed uses it */
-    uint64_t value_min, value_max; /* range of value sizes, in bytes */
+    enum key_choice_kind distribution; /* distribution of the keys */
+    const struct ycsb_mix *mix;        /* the YCSB workload; only mixed uses it */
+    uint64_t value_min, value_max;     /* range of value sizes, in bytes */
     bool incompressible;
-    bool plain; /* the client does not compress values */
-    bool keep;  /* The collection, or the data of local nodes, is not removed at the end. */
+    bool no_compression; /* the client does not compress values */
+    bool keep; /* The collection, or the data of local nodes, is not removed at the end. */
     uint64_t seed;
     const char *json;      /* path of the JSON report, or NULL */
     const char *histogram; /* path of the latency distribution, or NULL */

@@ -6,13 +6,6 @@
 #include <stdio.h>
 #include <string.h>
 
-static const char *pick_name(const struct load_options *o)
-{
-    static const char *const names[KEY_CHOICE_KINDS] = {"sequential", "uniform", "zipfian",
-                                                        "latest"};
-    return names[o->pick];
-}
-
 void load_report_settings(struct report *report, const struct load_options *o)
 {
     char workload[2] = {o->mix->letter, '\0'};
@@ -20,17 +13,17 @@ void load_report_settings(struct report *report, const struct load_options *o)
         "{s:f, s:f, s:I, s:I, s:I, s:I, s:I, s:f, s:b, s:I, s:s, s:I, s:I, s:b, s:I}", "seconds",
         o->seconds, "warmup", o->warmup, "local", (json_int_t)o->local, "shards",
         (json_int_t)o->shards, "clients", (json_int_t)o->clients, "batch", (json_int_t)o->batch,
-        "inflight", (json_int_t)o->inflight, "rate", o->rate, "fixed", (int)o->fixed, "records",
-        (json_int_t)o->records, "distribution", pick_name(o), "value_min", (json_int_t)o->value_min,
-        "value_max", (json_int_t)o->value_max, "incompressible", (int)o->incompressible, "seed",
-        (json_int_t)o->seed);
+        "inflight", (json_int_t)o->inflight, "rate", o->rate, "fixed", (int)o->fixed_intervals,
+        "records", (json_int_t)o->records, "distribution", key_choice_names[o->distribution],
+        "value_min", (json_int_t)o->value_min, "value_max", (json_int_t)o->value_max,
+        "incompressible", (int)o->incompressible, "seed", (json_int_t)o->seed);
     if (o->command == LOAD_MIXED)
         json_object_set_new(settings, "workload", json_string(workload));
     json_object_set_new(report->root, "settings", settings);
 }
 
-static void row(struct report *report, const char *prefix, const char *name, double value,
-                const char *unit)
+static void report_prefixed_row(struct report *report, const char *prefix, const char *name,
+                                double value, const char *unit)
 {
     char full[64];
     snprintf(full, sizeof full, "%s%s", prefix, name);
@@ -44,10 +37,11 @@ static void report_latency(struct report *report, const char *prefix, const stru
         double percent;
     } points[] = {{"p50", 50}, {"p90", 90}, {"p99", 99}, {"p999", 99.9}, {"p9999", 99.99}};
     for (size_t i = 0; i < sizeof points / sizeof points[0]; i++)
-        row(report, prefix, points[i].name,
-            (double)histogram_percentile(h, points[i].percent) / 1e3, "us");
-    row(report, prefix, "max", (double)h->max / 1e3, "us");
-    row(report, prefix, "mean", h->count > 0 ? h->sum / (double)h->count / 1e3 : 0, "us");
+        report_prefixed_row(report, prefix, points[i].name,
+                            (double)histogram_percentile(h, points[i].percent) / 1e3, "us");
+    report_prefixed_row(report, prefix, "max", (double)h->max / 1e3, "us");
+    report_prefixed_row(report, prefix, "mean", h->count > 0 ? h->sum / (double)h->count / 1e3 : 0,
+                        "us");
 }
 
 /* Merges the latencies of all operations, including those that never started. */
@@ -66,7 +60,8 @@ static void report_operations(struct report *report, const struct load_options *
         if (f->ops[op].calls == 0)
             continue;
         snprintf(prefix, sizeof prefix, "%s.", work_op_names[op]);
-        row(report, prefix, "rate", (double)f->ops[op].records / o->seconds, "records/s");
+        report_prefixed_row(report, prefix, "rate", (double)f->ops[op].records / o->seconds,
+                            "records/s");
         report_latency(report, prefix, &f->ops[op].latency);
     }
 }
@@ -81,12 +76,13 @@ static void report_open_loop(struct report *report, const struct load_options *o
 
 static void report_costs(struct report *report, const struct load_costs *c, uint64_t records)
 {
-    double each = records > 0 ? 1e6 / (double)records : 0;
+    double us_per_record_scale = records > 0 ? 1e6 / (double)records : 0;
     if (c->nodes_seconds >= 0) {
-        report_row(report, "cpu.nodes", c->nodes_seconds * each, "us/record");
-        report_row(report, "cpu.total", (c->nodes_seconds + c->client_seconds) * each, "us/record");
+        report_row(report, "cpu.nodes", c->nodes_seconds * us_per_record_scale, "us/record");
+        report_row(report, "cpu.total",
+                   (c->nodes_seconds + c->client_seconds) * us_per_record_scale, "us/record");
     }
-    report_row(report, "cpu.client", c->client_seconds * each, "us/record");
+    report_row(report, "cpu.client", c->client_seconds * us_per_record_scale, "us/record");
     report_row(report, "cpu.client.generator", c->generator_seconds * 1e6, "us/record");
     if (c->nodes_seconds >= 0)
         report_row(report, "memory.rss", c->rss_bytes / 1e6, "MB");

@@ -40,7 +40,7 @@ static size_t respond(const struct overhead *overhead, const struct work *work, 
         return 0;
     result->value = bytes;
     result->value_len =
-        value_make(overhead->w->values, work->numbers[i], work->revisions[i], bytes);
+        value_generate(overhead->w->values, work->numbers[i], work->revisions[i], bytes);
     return result->value_len;
 }
 
@@ -53,7 +53,7 @@ static void respond_to_group(struct overhead *overhead)
                           &overhead->results[k * overhead->batch + i]);
 }
 
-static void take_call(struct overhead *overhead, size_t k)
+static void check_call(struct overhead *overhead, size_t k)
 {
     struct work *work = &overhead->works[k];
     struct kho_result *results = &overhead->results[k * overhead->batch];
@@ -62,9 +62,9 @@ static void take_call(struct overhead *overhead, size_t k)
     do {
         for (size_t i = 0; i < work->count; i++)
             workload_check(overhead->w, work, i, &results[i]);
-        if (!workload_continue(overhead->w, work))
+        if (!workload_advance_to_write(overhead->w, work))
             break;
-        workload_make(overhead->w, work, overhead->items, overhead->sent);
+        workload_build_items(overhead->w, work, overhead->items, overhead->sent);
     } while (true);
     histogram_add(overhead->latency, uv_hrtime() % 1000000, 1);
 }
@@ -73,14 +73,14 @@ static void run_group(struct overhead *overhead)
 {
     double began = cpu_now();
     for (size_t k = 0; k < overhead->group; k++) {
-        workload_draw(overhead->w, overhead->batch, &overhead->works[k]);
-        workload_make(overhead->w, &overhead->works[k], overhead->items, overhead->sent);
+        workload_choose_call(overhead->w, overhead->batch, &overhead->works[k]);
+        workload_build_items(overhead->w, &overhead->works[k], overhead->items, overhead->sent);
     }
     double drawn = cpu_now();
     respond_to_group(overhead);
     double responded = cpu_now();
     for (size_t k = 0; k < overhead->group; k++)
-        take_call(overhead, k);
+        check_call(overhead, k);
     overhead->seconds += cpu_now() - responded + drawn - began;
 }
 
@@ -124,20 +124,20 @@ double overhead_measure(struct workload *w, size_t batch)
 {
     struct overhead overhead = {
         .w = w, .batch = batch, .group = batch < GROUP_RECORDS ? GROUP_RECORDS / batch : 1};
-    double each = -1;
+    double seconds_per_record = -1;
     while (overhead.group > 1 && overhead.group * workload_buffer_size(w, batch) > GROUP_BYTES)
         overhead.group /= 2;
     if (overhead_init(&overhead)) {
         size_t done = 0;
-        workload_begin(w, PHASE_RUN);
+        workload_start_phase(w, PHASE_RUN);
         /* The first group warms the caches. */
         run_group(&overhead);
         overhead.seconds = 0;
         for (; done < OVERHEAD_RECORDS && overhead.seconds < OVERHEAD_SECONDS;
              done += overhead.group * batch)
             run_group(&overhead);
-        each = overhead.seconds / (double)done;
+        seconds_per_record = overhead.seconds / (double)done;
     }
     overhead_fini(&overhead);
-    return each;
+    return seconds_per_record;
 }

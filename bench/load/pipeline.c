@@ -33,7 +33,7 @@ static bool try_submit(struct pipeline *p, struct pipeline_call *call)
         pipeline_add(p, call);
     } else if (error != KHO_EBUSY) {
         p->call_error = error;
-        p->over = true;
+        p->stopping = true;
     }
     return error != KHO_EBUSY;
 }
@@ -74,18 +74,18 @@ static void start(struct pipeline *p, uint64_t began_ns)
     if (p->prepare(call))
         submit_or_wait(p, call);
     else
-        p->over = true;
+        p->stopping = true;
 }
 
 /* Starts the calls of an open loop that are due, and sets the timer for the next one. */
 static void start_due(struct pipeline *p, uint64_t now_ns)
 {
-    if (!p->over && now_ns >= p->end_ns) {
+    if (!p->stopping && now_ns >= p->end_ns) {
         for (; p->due_ns < p->end_ns; p->due_ns = arrivals_next(&p->arrivals))
             p->missed(p, p->due_ns, now_ns);
-        p->over = true;
+        p->stopping = true;
     }
-    while (!p->over && p->due_ns <= now_ns) {
+    while (!p->stopping && p->due_ns <= now_ns) {
         if (p->idle == NULL) {
             p->delayed++;
             return; /* The next completion starts the call. */
@@ -94,7 +94,7 @@ static void start_due(struct pipeline *p, uint64_t now_ns)
         p->due_ns = arrivals_next(&p->arrivals);
         p->armed = false;
     }
-    if (p->over || p->armed)
+    if (p->stopping || p->armed)
         return;
     uint64_t next_ns = kho_min(p->due_ns, p->end_ns);
     struct itimerspec at = {.it_value = {.tv_sec = (time_t)(next_ns / 1000000000),
@@ -130,15 +130,15 @@ void pipeline_complete(struct pipeline_call *call, uint64_t now_ns)
         if (p->due_ns <= now_ns)
             start_due(p, now_ns);
     } else if (now_ns >= p->end_ns) {
-        p->over = true;
-    } else if (!p->over) {
+        p->stopping = true;
+    } else if (!p->stopping) {
         start(p, now_ns);
     }
 }
 
 static void run_until_done(struct pipeline *p, uv_loop_t *loop)
 {
-    while (!p->over || p->in_flight > 0 || p->waiting != NULL)
+    while (!p->stopping || p->in_flight > 0 || p->waiting != NULL)
         uv_run(loop, UV_RUN_ONCE);
 }
 
@@ -149,7 +149,7 @@ static void on_timer_closed(uv_handle_t *handle)
 
 static int run_open_loop(struct pipeline *p, uv_loop_t *loop)
 {
-    arrivals_init(&p->arrivals, uv_hrtime(), p->calls_per_second, !p->fixed, p->seed);
+    arrivals_init(&p->arrivals, uv_hrtime(), p->calls_per_second, !p->fixed_intervals, p->seed);
     p->due_ns = arrivals_next(&p->arrivals);
     p->timer = timerfd_create(CLOCK_MONOTONIC, TFD_NONBLOCK | TFD_CLOEXEC);
     if (p->timer < 0)
@@ -177,7 +177,7 @@ int pipeline_run(struct pipeline *p, uv_loop_t *loop)
         p->end_ns = UINT64_MAX;
     if (p->calls_per_second > 0)
         return run_open_loop(p, loop);
-    while (!p->over && p->idle != NULL)
+    while (!p->stopping && p->idle != NULL)
         start(p, uv_hrtime());
     run_until_done(p, loop);
     return 0;

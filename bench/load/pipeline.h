@@ -38,7 +38,7 @@ struct pipeline {
     void (*missed)(struct pipeline *pipeline, uint64_t due_ns, uint64_t now_ns);
     uint64_t end_ns;         /* no call starts after this uv_hrtime(); 0 means no limit */
     double calls_per_second; /* 0 selects a closed loop */
-    bool fixed;              /* an open loop uses equal intervals instead of Poisson arrivals */
+    bool fixed_intervals;    /* an open loop uses equal intervals instead of Poisson arrivals */
     uint64_t seed;           /* seed of the Poisson arrivals */
 
     /* Results. */
@@ -47,7 +47,7 @@ struct pipeline {
 
     /* Private. */
     size_t in_flight;
-    bool over;
+    bool stopping; /* no more calls start */
     struct pipeline_call *idle, *waiting, **waiting_end;
     struct arrivals arrivals;
     uint64_t due_ns; /* scheduled start of the next call */

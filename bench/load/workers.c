@@ -18,7 +18,7 @@ static size_t shared_bytes(const struct workers *workers)
     return sizeof *workers->window + workers->count * sizeof *workers->results;
 }
 
-static int shared_make(struct workers *workers)
+static int shared_state_create(struct workers *workers)
 {
     void *memory = mmap(NULL, shared_bytes(workers), PROT_READ | PROT_WRITE,
                         MAP_SHARED | MAP_ANONYMOUS, -1, 0);
@@ -31,7 +31,7 @@ static int shared_make(struct workers *workers)
     return 0;
 }
 
-static void end_close(int *end)
+static void pipe_end_close(int *end)
 {
     if (*end > 0)
         close(*end);
@@ -43,13 +43,13 @@ int workers_start(struct workers *workers, size_t count,
 {
     pid_t parent = getpid();
     *workers = (struct workers){.count = count};
-    int error = shared_make(workers);
+    int error = shared_state_create(workers);
     for (size_t i = 0; error == 0 && i < count; i++) {
         pid_t pid = fork();
         if (pid == 0) {
             prctl(PR_SET_PDEATHSIG, SIGKILL);
-            end_close(&workers->ready[0]);
-            end_close(&workers->go[1]);
+            pipe_end_close(&workers->ready[0]);
+            pipe_end_close(&workers->go[1]);
             _exit(getppid() == parent ? work(workers, i, arg) : 1);
         }
         if (pid < 0)
@@ -57,20 +57,20 @@ int workers_start(struct workers *workers, size_t count,
         else
             workers->pids[i] = pid;
     }
-    end_close(&workers->ready[1]);
-    end_close(&workers->go[0]);
+    pipe_end_close(&workers->ready[1]);
+    pipe_end_close(&workers->go[0]);
     if (error != 0)
         workers_stop(workers);
     return error;
 }
 
-int workers_wait_go(struct workers *workers)
+int workers_await_start(struct workers *workers)
 {
     char byte = 1;
     return write(workers->ready[1], &byte, 1) == 1 && read(workers->go[0], &byte, 1) == 1 ? 0 : -1;
 }
 
-static bool one_has_ended(const struct workers *workers)
+static bool any_worker_exited(const struct workers *workers)
 {
     for (size_t i = 0; i < workers->count; i++) {
         siginfo_t info = {.si_pid = 0};
@@ -94,14 +94,14 @@ int workers_wait_ready(struct workers *workers)
             if (got <= 0)
                 return -1;
             ready += (size_t)got;
-        } else if (one_has_ended(workers)) {
+        } else if (any_worker_exited(workers)) {
             return -1;
         }
     }
     return 0;
 }
 
-void workers_go(struct workers *workers, struct load_window window)
+void workers_signal_start(struct workers *workers, struct load_window window)
 {
     char byte = 1;
     *workers->window = window;
@@ -132,8 +132,8 @@ void workers_stop(struct workers *workers)
             waitpid(workers->pids[i], NULL, 0);
         }
     for (size_t i = 0; i < 2; i++) {
-        end_close(&workers->ready[i]);
-        end_close(&workers->go[i]);
+        pipe_end_close(&workers->ready[i]);
+        pipe_end_close(&workers->go[i]);
     }
     if (workers->window != NULL)
         munmap(workers->window, shared_bytes(workers));

@@ -30,11 +30,11 @@ int workers_start(struct workers *workers, size_t count,
                   int (*work)(struct workers *workers, size_t index, void *arg), void *arg);
 /* A worker calls this when it is ready. Returns 0 when the window has been set, or -1 if the parent
  * has given up. */
-int workers_wait_go(struct workers *workers);
+int workers_await_start(struct workers *workers);
 /* The parent calls this to wait until all workers are ready. Returns 0, or -1 if one has exited. */
 int workers_wait_ready(struct workers *workers);
 /* Sets the measurement window and tells the workers to start. */
-void workers_go(struct workers *workers, struct load_window window);
+void workers_signal_start(struct workers *workers, struct load_window window);
 /* Waits for all workers to exit. Returns the number that failed. */
 size_t workers_wait(struct workers *workers);
 /* Kills the remaining workers and frees all resources. A zeroed struct is allowed. */

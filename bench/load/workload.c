@@ -16,7 +16,7 @@ const char *const work_op_names[OPS] = {
     [OP_MODIFY] = "modify", [OP_APPEND] = "append", [OP_READBACK] = "back",
 };
 
-static uint64_t smaller(uint64_t a, uint64_t b)
+static uint64_t min_u64(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
 }
@@ -35,9 +35,9 @@ static bool overwrites(const struct load_options *o)
 
 /* Returns true if no other client writes this client's keys. With sequential keys, each key has a
  * single writer. */
-static bool writes_alone(const struct workload *w)
+static bool is_sole_writer(const struct workload *w)
 {
-    return w->clients == 1 || w->pick.kind == KEY_CHOICE_SEQUENTIAL;
+    return w->clients == 1 || w->distribution.kind == KEY_CHOICE_SEQUENTIAL;
 }
 
 int workload_init(struct workload *w, const struct load_options *options,
@@ -48,10 +48,10 @@ int workload_init(struct workload *w, const struct load_options *options,
                            .client = client,
                            .clients = clients,
                            .rng = rng_from_seed(options->seed * 1000003 + client)};
-    key_choice_init(&w->pick, options->pick,
-                    options->pick == KEY_CHOICE_SEQUENTIAL ? own_record_count(w)
-                                                           : options->records);
-    w->kept = calloc(WORK_KEEPS, sizeof *w->kept);
+    key_choice_init(&w->distribution, options->distribution,
+                    options->distribution == KEY_CHOICE_SEQUENTIAL ? own_record_count(w)
+                                                                   : options->records);
+    w->kept = calloc(WORK_READBACK_MAX, sizeof *w->kept);
     w->insert_ended = calloc(WORK_INSERTS, sizeof *w->insert_ended);
     w->cursors = calloc(WORK_CURSORS, sizeof *w->cursors);
     if (w->kept == NULL || w->insert_ended == NULL || w->cursors == NULL)
@@ -78,7 +78,7 @@ void workload_fini(struct workload *w)
     *w = (struct workload){.options = NULL};
 }
 
-void workload_begin(struct workload *w, enum work_phase phase)
+void workload_start_phase(struct workload *w, enum work_phase phase)
 {
     w->phase = phase;
     w->next = 0;
@@ -91,23 +91,25 @@ void workload_begin(struct workload *w, enum work_phase phase)
 /* --- Choosing calls --------------------------------------------------------------------------- */
 
 /* Returns the number of this client's k-th new record. */
-static uint64_t number_new(const struct workload *w, uint64_t k)
+static uint64_t new_record_number(const struct workload *w, uint64_t k)
 {
     bool after_preload = w->phase != PHASE_PRELOAD && w->phase != PHASE_WARM;
     return (after_preload ? w->options->records : 0) + w->client + w->clients * k;
 }
 
-static uint64_t number_picked(struct workload *w)
+static uint64_t choose_existing_record(struct workload *w)
 {
-    uint64_t at = key_choice_draw(&w->pick, &w->rng);
-    if (w->pick.kind == KEY_CHOICE_SEQUENTIAL)
+    uint64_t at = key_choice_draw(&w->distribution, &w->rng);
+    if (w->distribution.kind == KEY_CHOICE_SEQUENTIAL)
         return w->client + w->clients * at;
-    return at < w->options->records ? at : number_new(w, at - w->options->records);
+    return at < w->options->records ? at : new_record_number(w, at - w->options->records);
 }
 
-static uint32_t oldest_of(const struct workload *w, uint64_t number)
+/* Returns the oldest revision that a read of the record may return. That is the last acknowledged
+ * one, or 0 if this client cannot know it. */
+static uint32_t oldest_allowed_revision(const struct workload *w, uint64_t number)
 {
-    return w->acknowledged != NULL && number < w->options->records && writes_alone(w)
+    return w->acknowledged != NULL && number < w->options->records && is_sole_writer(w)
                ? w->acknowledged[number]
                : 0;
 }
@@ -123,18 +125,18 @@ static uint32_t revision_next(struct workload *w, uint64_t number)
 static void draw_new(struct workload *w, struct work *work)
 {
     for (size_t i = 0; i < work->count; i++) {
-        work->numbers[i] = number_new(w, w->next++);
+        work->numbers[i] = new_record_number(w, w->next++);
         work->revisions[i] = 0;
     }
 }
 
-static void draw_picked(struct workload *w, struct work *work)
+static void draw_existing(struct workload *w, struct work *work)
 {
     for (size_t i = 0; i < work->count; i++) {
-        uint64_t number = number_picked(w);
+        uint64_t number = choose_existing_record(w);
         work->numbers[i] = number;
         work->revisions[i] =
-            work->op == OP_UPDATE ? revision_next(w, number) : oldest_of(w, number);
+            work->op == OP_UPDATE ? revision_next(w, number) : oldest_allowed_revision(w, number);
     }
 }
 
@@ -142,7 +144,7 @@ static void draw_readback(struct workload *w, struct work *work)
 {
     for (size_t i = 0; i < work->count; i++) {
         work->numbers[i] = w->next++;
-        work->revisions[i] = oldest_of(w, w->kept[work->numbers[i]].number);
+        work->revisions[i] = oldest_allowed_revision(w, w->kept[work->numbers[i]].number);
     }
 }
 
@@ -203,7 +205,7 @@ static enum work_op op_next(struct workload *w)
     return w->options->records > 0 ? OP_UPDATE : OP_INSERT;
 }
 
-static uint64_t left_of(const struct workload *w)
+static uint64_t remaining_in_phase(const struct workload *w)
 {
     switch (w->phase) {
     case PHASE_PRELOAD:
@@ -212,16 +214,16 @@ static uint64_t left_of(const struct workload *w)
     case PHASE_LIST:
         return w->listed ? 0 : 1;
     case PHASE_READBACK:
-        return smaller(w->kept_count, WORK_KEEPS) - w->next;
+        return min_u64(w->kept_count, WORK_READBACK_MAX) - w->next;
     case PHASE_RUN:
         break;
     }
     return UINT64_MAX;
 }
 
-bool workload_draw(struct workload *w, size_t batch, struct work *ret_work)
+bool workload_choose_call(struct workload *w, size_t batch, struct work *ret_work)
 {
-    size_t count = (size_t)smaller(left_of(w), batch);
+    size_t count = (size_t)min_u64(remaining_in_phase(w), batch);
     if (count == 0)
         return false;
     ret_work->op = op_next(w);
@@ -236,11 +238,11 @@ bool workload_draw(struct workload *w, size_t batch, struct work *ret_work)
     else if (ret_work->op == OP_INSERT || ret_work->op == OP_APPEND || w->phase == PHASE_WARM)
         draw_new(w, ret_work);
     else
-        draw_picked(w, ret_work);
+        draw_existing(w, ret_work);
     return true;
 }
 
-bool workload_continue(struct workload *w, struct work *work)
+bool workload_advance_to_write(struct workload *w, struct work *work)
 {
     if (work->op != OP_MODIFY || work->writing)
         return false;
@@ -262,8 +264,8 @@ size_t workload_buffer_size(const struct workload *w, size_t batch)
     return batch * (VALUE_KEY + w->values->max);
 }
 
-size_t workload_make(const struct workload *w, const struct work *work, struct kho_item *items,
-                     char *bytes)
+size_t workload_build_items(const struct workload *w, const struct work *work,
+                            struct kho_item *items, char *bytes)
 {
     size_t sum = 0;
     if (work->op == OP_SCAN)
@@ -282,7 +284,8 @@ size_t workload_make(const struct workload *w, const struct work *work, struct k
         }
         if (work_writes(work)) {
             item->value = bytes;
-            item->value_len = value_make(w->values, work->numbers[i], work->revisions[i], bytes);
+            item->value_len =
+                value_generate(w->values, work->numbers[i], work->revisions[i], bytes);
             bytes += item->value_len;
         }
         sum += item->key_len + item->value_len;
@@ -292,8 +295,8 @@ size_t workload_make(const struct workload *w, const struct work *work, struct k
 
 /* --- Checking results ------------------------------------------------------------------------- */
 
-static enum work_verdict take_read(const struct workload *w, uint64_t number, uint32_t oldest,
-                                   const struct kho_result *result)
+static enum work_verdict check_read(const struct workload *w, uint64_t number, uint32_t oldest,
+                                    const struct kho_result *result)
 {
     uint32_t revision;
     if (result->status == KHO_ENOTFOUND)
@@ -303,26 +306,26 @@ static enum work_verdict take_read(const struct workload *w, uint64_t number, ui
     if (!value_check(w->values, number, result->value, result->value_len, &revision) ||
         revision < oldest)
         return WORK_WRONG;
-    return WORK_RIGHT;
+    return WORK_CORRECT;
 }
 
-static void keep(struct workload *w, uint64_t number, const struct kho_result *result)
+static void keep_for_readback(struct workload *w, uint64_t number, const struct kho_result *result)
 {
-    struct work_kept *kept = &w->kept[w->kept_count++ % WORK_KEEPS];
+    struct work_kept *kept = &w->kept[w->kept_count++ % WORK_READBACK_MAX];
     kept->number = number;
     memcpy(kept->key, result->key, VALUE_KEY);
 }
 
 /* Records a completed insert. Reads may choose a new record only when all earlier inserts have
  * completed too. */
-static void take_inserted(struct workload *w, uint64_t number)
+static void record_insert(struct workload *w, uint64_t number)
 {
     uint64_t before = w->inserted;
     w->insert_ended[(number - w->options->records) / w->clients % WORK_INSERTS] = true;
     while (w->insert_ended[w->inserted % WORK_INSERTS])
         w->insert_ended[w->inserted++ % WORK_INSERTS] = false;
-    if (w->inserted > before && w->pick.kind == KEY_CHOICE_LATEST)
-        key_choice_grow(&w->pick, w->options->records + w->inserted);
+    if (w->inserted > before && w->distribution.kind == KEY_CHOICE_LATEST)
+        key_choice_grow(&w->distribution, w->options->records + w->inserted);
 }
 
 enum work_verdict workload_check(struct workload *w, const struct work *work, size_t i,
@@ -330,19 +333,19 @@ enum work_verdict workload_check(struct workload *w, const struct work *work, si
 {
     uint64_t number = work->numbers[i];
     if (work->op == OP_READBACK)
-        return take_read(w, w->kept[number].number, work->revisions[i], result);
+        return check_read(w, w->kept[number].number, work->revisions[i], result);
     if (!work_writes(work))
-        return take_read(w, number, work->revisions[i], result);
+        return check_read(w, number, work->revisions[i], result);
     if (result->status != 0 || result->outcome != KHO_APPLIED || result->key_len != VALUE_KEY)
         return WORK_FAILED;
     if (w->phase != PHASE_RUN)
-        return WORK_RIGHT;
+        return WORK_CORRECT;
     if (work->op == OP_INSERT && w->options->command == LOAD_MIXED)
-        take_inserted(w, number);
+        record_insert(w, number);
     else if (w->acknowledged != NULL && w->acknowledged[number] < work->revisions[i])
         w->acknowledged[number] = work->revisions[i];
-    keep(w, number, result);
-    return WORK_RIGHT;
+    keep_for_readback(w, number, result);
+    return WORK_CORRECT;
 }
 
 enum work_verdict workload_check_scanned(struct workload *w, const struct kho_result *result)
@@ -352,10 +355,10 @@ enum work_verdict workload_check_scanned(struct workload *w, const struct kho_re
         return WORK_FAILED;
     if (!value_number(result->key, result->key_len, &number))
         return WORK_WRONG;
-    return take_read(w, number, 0, result);
+    return check_read(w, number, 0, result);
 }
 
-void workload_note_page(struct workload *w, const struct kho_cursor *next, bool done)
+void workload_save_cursor(struct workload *w, const struct kho_cursor *next, bool done)
 {
     if (w->phase != PHASE_LIST)
         return;

@@ -52,17 +52,17 @@ struct work {
 };
 
 enum work_verdict {
-    WORK_RIGHT,
+    WORK_CORRECT,
     WORK_FAILED,  /* an error, or a write that was not applied */
     WORK_MISSING, /* a stored record was not found */
     WORK_WRONG,   /* wrong bytes, or a revision older than the acknowledged one */
 };
 
 enum {
-    WORK_KEEPS = 10000,   /* latest acknowledged writes kept for the read-back */
-    WORK_CURSORS = 1000,  /* saved start positions for scans */
-    WORK_SCAN_MAX = 100,  /* maximum records per scan */
-    WORK_INSERTS = 65536, /* entries in the ring `insert_ended` */
+    WORK_READBACK_MAX = 10000, /* latest acknowledged writes kept for the read-back */
+    WORK_CURSORS = 1000,       /* saved start positions for scans */
+    WORK_SCAN_MAX = 100,       /* maximum records per scan */
+    WORK_INSERTS = 65536,      /* entries in the ring `insert_ended` */
 };
 
 struct workload {
@@ -71,17 +71,17 @@ struct workload {
     uint64_t client, clients;
     struct rng rng;
     enum work_phase phase;
-    uint64_t next;          /* records issued so far in this phase */
-    struct key_choice pick; /* chooses among the existing records */
-    uint64_t inserted;      /* this client's inserts below this index are all acknowledged */
-    bool *insert_ended;     /* ring of completion flags, starting at `inserted` */
+    uint64_t next;                  /* records issued so far in this phase */
+    struct key_choice distribution; /* chooses among the existing records */
+    uint64_t inserted;  /* this client's inserts below this index are all acknowledged */
+    bool *insert_ended; /* ring of completion flags, starting at `inserted` */
     /* Per record, the last revision that this client has sent and the last that was acknowledged.
      * Both are NULL unless the workload overwrites records. A client knows only its own writes, so
      * it checks the revision of a read only if it is the record's sole writer. */
     uint32_t *sent, *acknowledged;
     struct kho_cursor *cursors;
     size_t cursor_count;
-    bool listed;
+    bool listed; /* PHASE_LIST has saved all cursors */
     struct work_kept {
         uint64_t number;
         char key[VALUE_KEY];
@@ -93,24 +93,26 @@ struct workload {
 int workload_init(struct workload *w, const struct load_options *options,
                   const struct values *values, uint64_t client, uint64_t clients);
 void workload_fini(struct workload *w);
-void workload_begin(struct workload *w, enum work_phase phase);
+/* Starts a phase from its first record. */
+void workload_start_phase(struct workload *w, enum work_phase phase);
 
 /* Chooses the next call, of at most `batch` records. Returns false if the phase is complete. */
-bool workload_draw(struct workload *w, size_t batch, struct work *ret_work);
-/* Returns the size of the buffer that workload_make() needs for `batch` records. */
+bool workload_choose_call(struct workload *w, size_t batch, struct work *ret_work);
+/* Returns the size of the buffer that workload_build_items() needs for `batch` records. */
 size_t workload_buffer_size(const struct workload *w, size_t batch);
 /* Builds the items of a call. Their keys and values point into `bytes` or into the workload.
  * Returns the total size of the keys and values. */
-size_t workload_make(const struct workload *w, const struct work *work, struct kho_item *items,
-                     char *bytes);
+size_t workload_build_items(const struct workload *w, const struct work *work,
+                            struct kho_item *items, char *bytes);
+/* Checks the result of record `i` of a call, and remembers an acknowledged write. */
 enum work_verdict workload_check(struct workload *w, const struct work *work, size_t i,
                                  const struct kho_result *result);
-/* workload_check_scanned() checks one record that a scan has returned. workload_note_page() is
+/* workload_check_scanned() checks one record that a scan has returned. workload_save_cursor() is
  * called at the end of each page; in PHASE_LIST it saves the cursor `next`. */
 enum work_verdict workload_check_scanned(struct workload *w, const struct kho_result *result);
-void workload_note_page(struct workload *w, const struct kho_cursor *next, bool done);
+void workload_save_cursor(struct workload *w, const struct kho_cursor *next, bool done);
 /* Call this after checking all results of a call. If the call was the read of a read-modify-write,
  * it turns `work` into the write and returns true. */
-bool workload_continue(struct workload *w, struct work *work);
+bool workload_advance_to_write(struct workload *w, struct work *work);
 
 #endif

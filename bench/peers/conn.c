@@ -89,7 +89,7 @@ static void conn_flush(struct conn *conn)
     conn->out_len -= sent;
 }
 
-static void conn_receive(struct conn *conn, size_t (*take)(struct conn *conn))
+static void conn_receive(struct conn *conn, size_t (*parse_input)(struct conn *conn))
 {
     if (conn->in_len == conn->in_capacity) {
         conn->in_capacity *= 2;
@@ -101,7 +101,7 @@ static void conn_receive(struct conn *conn, size_t (*take)(struct conn *conn))
     if (n <= 0)
         peer_die(conn->peer, n == 0 ? "the server closed the connection" : strerror(errno));
     conn->in_len += (size_t)n;
-    size_t taken = take(conn);
+    size_t taken = parse_input(conn);
     memmove(conn->in, conn->in + taken, conn->in_len - taken);
     conn->in_len -= taken;
 }
@@ -115,20 +115,20 @@ static void conn_watch(int epoll, struct conn *conn, int how)
 }
 
 static void conn_serve(int epoll, struct conn *conn, uint32_t events,
-                       size_t (*take)(struct conn *conn))
+                       size_t (*parse_input)(struct conn *conn))
 {
     bool blocked = conn->blocked;
     if ((events & EPOLLOUT) != 0)
         conn->blocked = false;
     if ((events & ~(uint32_t)EPOLLOUT) != 0)
-        conn_receive(conn, take);
+        conn_receive(conn, parse_input);
     conn_flush(conn);
     if (conn->blocked != blocked)
         conn_watch(epoll, conn, EPOLL_CTL_MOD);
 }
 
-void conns_run(struct conn *conns, size_t count, size_t (*take)(struct conn *conn),
-               bool (*busy)(const void *owner))
+void conns_run(struct conn *conns, size_t count, size_t (*parse_input)(struct conn *conn),
+               bool (*has_requests_in_flight)(const void *owner))
 {
     struct epoll_event events[EVENTS];
     int epoll = epoll_create1(EPOLL_CLOEXEC);
@@ -136,10 +136,10 @@ void conns_run(struct conn *conns, size_t count, size_t (*take)(struct conn *con
         conn_flush(&conns[i]);
         conn_watch(epoll, &conns[i], EPOLL_CTL_ADD);
     }
-    while (busy(conns[0].owner)) {
+    while (has_requests_in_flight(conns[0].owner)) {
         int n = epoll_wait(epoll, events, EVENTS, -1);
         for (int i = 0; i < n; i++)
-            conn_serve(epoll, events[i].data.ptr, events[i].events, take);
+            conn_serve(epoll, events[i].data.ptr, events[i].events, parse_input);
     }
     close(epoll);
 }

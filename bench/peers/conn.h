@@ -21,9 +21,9 @@ void conn_close(struct conn *conn);
 char *conn_reserve(struct conn *conn, size_t len);
 void conn_put(struct conn *conn, const void *bytes, size_t len);
 
-/* Serves all connections until `busy` returns false. `take` parses a connection's received bytes
- * and returns how many it has consumed. */
-void conns_run(struct conn *conns, size_t count, size_t (*take)(struct conn *conn),
-               bool (*busy)(const void *owner));
+/* Serves all connections until `has_requests_in_flight` returns false. `parse_input` parses a
+ * connection's received bytes and returns how many it has consumed. */
+void conns_run(struct conn *conns, size_t count, size_t (*parse_input)(struct conn *conn),
+               bool (*has_requests_in_flight)(const void *owner));
 
 #endif

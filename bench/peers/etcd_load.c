@@ -35,7 +35,7 @@ struct link {
 struct call {
     struct etcd *etcd;
     struct link *link;
-    struct peer_request unit;
+    struct peer_request batch;
     unsigned char *request, *response;
     size_t request_len, sent, response_len;
     bool ok; /* grpc-status was 0 */
@@ -85,7 +85,7 @@ struct field {
     const unsigned char *bytes; /* NULL for a varint */
 };
 
-static bool varint_take(const unsigned char **at, const unsigned char *end, uint64_t *ret_value)
+static bool varint_parse(const unsigned char **at, const unsigned char *end, uint64_t *ret_value)
 {
     uint64_t value = 0;
     for (unsigned shift = 0; *at < end && shift < 64; shift += 7) {
@@ -100,10 +100,10 @@ static bool varint_take(const unsigned char **at, const unsigned char *end, uint
 }
 
 /* Parses the next field. Returns false at the end, or if the field is malformed or unsupported. */
-static bool field_take(const unsigned char **at, const unsigned char *end, struct field *ret_field)
+static bool field_parse(const unsigned char **at, const unsigned char *end, struct field *ret_field)
 {
     uint64_t tag, value;
-    if (!varint_take(at, end, &tag) || !varint_take(at, end, &value))
+    if (!varint_parse(at, end, &tag) || !varint_parse(at, end, &value))
         return false;
     *ret_field = (struct field){.number = (unsigned)(tag >> 3), .value = value};
     if ((tag & 7) == WIRE_VARINT)
@@ -119,7 +119,7 @@ static bool field_take(const unsigned char **at, const unsigned char *end, struc
 static bool field_find(const unsigned char *at, const unsigned char *end, unsigned number,
                        struct field *ret_field)
 {
-    while (field_take(&at, end, ret_field))
+    while (field_parse(&at, end, ret_field))
         if (ret_field->number == number)
             return true;
     return false;
@@ -127,36 +127,37 @@ static bool field_find(const unsigned char *at, const unsigned char *end, unsign
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
-static unsigned char *put_make(const struct values *values, unsigned char *to, uint64_t number)
+static unsigned char *put_encode(const struct values *values, unsigned char *to, uint64_t number)
 {
     to = field_put(to, 1, VALUE_KEY);
     value_key(number, (char *)to);
     to = field_put(to + VALUE_KEY, 2, values->max);
-    return to + value_make(values, number, 0, (char *)to);
+    return to + value_generate(values, number, 0, (char *)to);
 }
 
-static unsigned char *txn_make(const struct peer *peer, unsigned char *to, const uint64_t *numbers)
+static unsigned char *txn_encode(const struct peer *peer, unsigned char *to,
+                                 const uint64_t *numbers)
 {
     size_t put = field_len(VALUE_KEY) + field_len(peer->values.max);
     for (uint64_t i = 0; i < peer->batch; i++) {
         to = field_put(to, 2, field_len(put));
         to = field_put(to, 2, put);
-        to = put_make(&peer->values, to, numbers[i]);
+        to = put_encode(&peer->values, to, numbers[i]);
     }
     return to;
 }
 
-static void request_make(const struct peer *peer, struct call *call)
+static void request_encode(const struct peer *peer, struct call *call)
 {
     unsigned char *begin = call->request + GRPC_HEADER, *end = begin;
-    if (!call->unit.writes) {
+    if (!call->batch.writes) {
         end = field_put(end, 1, VALUE_KEY);
-        value_key(call->unit.numbers[0], (char *)end);
+        value_key(call->batch.numbers[0], (char *)end);
         end += VALUE_KEY;
     } else if (peer->batch == 1) {
-        end = put_make(&peer->values, end, call->unit.numbers[0]);
+        end = put_encode(&peer->values, end, call->batch.numbers[0]);
     } else {
-        end = txn_make(peer, end, call->unit.numbers);
+        end = txn_encode(peer, end, call->batch.numbers);
     }
     size_t len = (size_t)(end - begin);
     call->request[0] = 0;
@@ -192,9 +193,9 @@ static nghttp2_nv header(const char *name, const char *value)
 static void call_begin(struct call *call, uint64_t now_ns)
 {
     struct etcd *e = call->etcd;
-    if (!peer_draw(&e->peer, &call->unit, now_ns))
+    if (!peer_next_request(&e->peer, &call->batch, now_ns))
         return;
-    const char *path = !call->unit.writes   ? "/etcdserverpb.KV/Range"
+    const char *path = !call->batch.writes  ? "/etcdserverpb.KV/Range"
                        : e->peer.batch == 1 ? "/etcdserverpb.KV/Put"
                                             : "/etcdserverpb.KV/Txn";
     const nghttp2_nv headers[] = {header(":method", "POST"),
@@ -204,12 +205,12 @@ static void call_begin(struct call *call, uint64_t now_ns)
                                   header("content-type", "application/grpc"),
                                   header("te", "trailers")};
     const nghttp2_data_provider body = {.source.ptr = call, .read_callback = on_read};
-    request_make(&e->peer, call);
+    request_encode(&e->peer, call);
     call->sent = call->response_len = 0;
     call->ok = false;
     if (nghttp2_submit_request(call->link->session, NULL, headers,
                                sizeof headers / sizeof headers[0], &body, call) < 0)
-        peer_die(&e->peer, "no more streams can be opened");
+        peer_die(&e->peer, "cannot open another HTTP/2 stream");
     e->in_flight++;
 }
 
@@ -247,7 +248,7 @@ static bool txn_succeeded(const struct peer *peer, const unsigned char *at,
     struct field field;
     uint64_t responses = 0;
     bool succeeded = false;
-    while (field_take(&at, end, &field)) {
+    while (field_parse(&at, end, &field)) {
         if (field.number == 2 && field.bytes == NULL)
             succeeded = field.value == 1;
         responses += field.number == 3;
@@ -255,22 +256,22 @@ static bool txn_succeeded(const struct peer *peer, const unsigned char *at,
     return succeeded && responses == peer->batch;
 }
 
-static void call_take(struct call *call)
+static void call_check_response(struct call *call)
 {
     struct peer *peer = &call->etcd->peer;
     const unsigned char *at = call->response + GRPC_HEADER,
                         *end = call->response + call->response_len;
     struct field pair, value = {.bytes = NULL};
     if (!call->ok || call->response_len < GRPC_HEADER)
-        peer_die(peer, "the server returned an error");
-    if (call->unit.writes) {
+        peer_die(peer, "etcd returned a gRPC error or an incomplete response");
+    if (call->batch.writes) {
         if (peer->batch > 1 && !txn_succeeded(peer, at, end))
             peer_die(peer, "a transaction did not succeed");
         return;
     }
     bool found = field_find(at, end, 2, &pair) && pair.bytes != NULL &&
                  field_find(pair.bytes, pair.bytes + pair.value, 5, &value);
-    peer_check(peer, call->unit.numbers[0], found ? value.bytes : NULL, (size_t)value.value);
+    peer_check(peer, call->batch.numbers[0], found ? value.bytes : NULL, (size_t)value.value);
 }
 
 static int on_close(nghttp2_session *session, int32_t stream, uint32_t error, void *arg)
@@ -281,10 +282,10 @@ static int on_close(nghttp2_session *session, int32_t stream, uint32_t error, vo
         return 0;
     if (error != NGHTTP2_NO_ERROR)
         peer_die(&call->etcd->peer, nghttp2_http2_strerror(error));
-    call_take(call);
+    call_check_response(call);
     call->etcd->in_flight--;
     uint64_t now_ns = clock_ns();
-    peer_complete(&call->etcd->peer, &call->unit, now_ns);
+    peer_complete(&call->etcd->peer, &call->batch, now_ns);
     call_begin(call, now_ns);
     return 0;
 }
@@ -292,7 +293,7 @@ static int on_close(nghttp2_session *session, int32_t stream, uint32_t error, vo
 /* --- The run ---------------------------------------------------------------------------------- */
 
 /* Moves the session's pending output to the connection's send buffer. */
-static void link_pump(struct link *link)
+static void link_flush(struct link *link)
 {
     const uint8_t *bytes;
     ssize_t len;
@@ -302,7 +303,7 @@ static void link_pump(struct link *link)
         peer_die(link->conn->peer, nghttp2_strerror((int)len));
 }
 
-static size_t take(struct conn *conn)
+static size_t parse_input(struct conn *conn)
 {
     struct etcd *e = conn->owner;
     struct link *link = &e->links[conn - e->conns];
@@ -310,23 +311,23 @@ static size_t take(struct conn *conn)
         nghttp2_session_mem_recv(link->session, (const uint8_t *)conn->in, conn->in_len);
     if (taken < 0)
         peer_die(conn->peer, nghttp2_strerror((int)taken));
-    link_pump(link);
+    link_flush(link);
     return (size_t)taken;
 }
 
-static bool busy(const void *owner)
+static bool has_requests_in_flight(const void *owner)
 {
     return ((const struct etcd *)owner)->in_flight > 0;
 }
 
 static void phase_run(struct etcd *e, enum peer_phase phase)
 {
-    peer_begin(&e->peer, phase);
+    peer_start_phase(&e->peer, phase);
     for (size_t i = 0; i < e->peer.conns * e->peer.flight; i++)
         call_begin(&e->calls[i], clock_ns());
     for (size_t i = 0; i < e->peer.conns; i++)
-        link_pump(&e->links[i]);
-    conns_run(e->conns, e->peer.conns, take, busy);
+        link_flush(&e->links[i]);
+    conns_run(e->conns, e->peer.conns, parse_input, has_requests_in_flight);
 }
 
 static void call_open(struct etcd *e, struct call *call, struct link *link)
@@ -334,7 +335,7 @@ static void call_open(struct etcd *e, struct call *call, struct link *link)
     struct peer *peer = &e->peer;
     call->etcd = e;
     call->link = link;
-    call->unit.numbers = peer_alloc(peer, peer->batch, sizeof(uint64_t));
+    call->batch.numbers = peer_alloc(peer, peer->batch, sizeof(uint64_t));
     call->request = peer_alloc(peer, peer->batch, PUT_MAX);
     call->response = peer_alloc(peer, 1, RESPONSE_MAX);
 }
@@ -371,7 +372,7 @@ static void etcd_open(struct etcd *e)
 static void etcd_close(struct etcd *e)
 {
     for (size_t i = 0; i < e->peer.conns * e->peer.flight; i++) {
-        free(e->calls[i].unit.numbers);
+        free(e->calls[i].batch.numbers);
         free(e->calls[i].request);
         free(e->calls[i].response);
     }
@@ -397,5 +398,5 @@ int main(int argc, char **argv)
     peer->batch = 1; /* Records written in transactions are read back one at a time. */
     phase_run(&e, PEER_READBACK);
     etcd_close(&e);
-    return peer_end(peer);
+    return peer_report(peer);
 }

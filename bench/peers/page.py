@@ -42,7 +42,7 @@ def table(headers, rows):
     return "\n".join(lines + ["</table>"])
 
 
-def texts(headers, rows):
+def text_table(headers, rows):
     return table(headers, rows).replace("<td>", '<td class="text">')
 
 
@@ -79,21 +79,21 @@ error aborts the comparison.</p>
        report["rounds"], "" if report["rounds"] == 1 else "s")
 
 
-def promises(report):
+def guarantees_section(report):
     rows = [(s["label"], s["version"] or "this tree", "%d" % s["copies"], s["durable"])
             for s in report["systems"]]
     notes = "".join("<p>%s</p>" % html.escape(note) for note in report["notes"])
     return ("<h2>What an acknowledged write means</h2>"
             "<p><i>Stable storage</i>: the system's write or flush to the disk has returned. "
             "A virtual machine cannot see what its host does after that.</p>"
-            + texts(["system", "version", "copies", "guarantees"], rows) + notes)
+            + text_table(["system", "version", "copies", "guarantees"], rows) + notes)
 
 
 def methods(report):
     return ("<h2>How the load was generated</h2><p>Each system uses the fastest method that was tried. A record "
             "counts only after the system has acknowledged it. Server CPU time covers all server processes. "
             "Reads choose at random among %s records, which all systems hold in memory.</p>"
-            % "{:,}".format(report["read_records"])) + texts(
+            % "{:,}".format(report["read_records"])) + text_table(
         ["system", "method"], [(s["label"], s["method"]) for s in report["systems"]])
 
 
@@ -129,7 +129,7 @@ def space_table(report):
                            for s in report["systems"] if s["name"] == "kho"), None)))
 
 
-def better(report):
+def better_than_kho_section(report):
     """Returns the section that lists each case and measure in which another system beats kho."""
     lines = []
     kho = next((s for s in report["systems"] if s["name"] == "kho"), None)
@@ -154,7 +154,7 @@ def better(report):
             "copy to write where the others have three.</p>" + body)
 
 
-def again(report):
+def reproduce_section(report):
     return """<h2>How to run it again</h2>
 <p>On a Debian 12 machine, from a clone of kho, as root or with sudo:
 <code>bench/compare --rounds %d --seconds %g</code>. It installs what is missing from Debian, builds, and
@@ -178,10 +178,10 @@ def render(report, images):
     return "\n".join([
         '<!DOCTYPE html><html lang="en"><head><meta charset="utf-8">',
         "<title>kho and other storage systems</title><style>%s</style></head><body>" % STYLE,
-        introduction(report), shown(lambda name: name == "throughput.svg"), promises(report),
-        better(report), methods(report), "<h2>Figures</h2>", cases,
+        introduction(report), shown(lambda name: name == "throughput.svg"), guarantees_section(report),
+        better_than_kho_section(report), methods(report), "<h2>Figures</h2>", cases,
         "<h2>Costs</h2>", shown(lambda name: name.startswith("cpu")),
-        space_table(report), shown(lambda name: name == "space.svg"), again(report),
+        space_table(report), shown(lambda name: name == "space.svg"), reproduce_section(report),
         "</body></html>\n"])
 
 

@@ -49,23 +49,25 @@ static bool parse_servers(const char *text, void *ret_peer)
 
 static const struct arg option_table[] = {
     {"at", "WHERE", ARG_TEXT, AT(at), .help = "HOST:PORT of the server, or a data directory."},
-    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 1e-9, 1e9, .initial = "3s",
+    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 1e-9, 1e9, .default_text = "3s",
      .help = "Length of the measurement."},
-    {"warmup", "TIME", ARG_SECONDS, AT(warmup), 0, 1e9, .initial = "1s",
+    {"warmup", "TIME", ARG_SECONDS, AT(warmup), 0, 1e9, .default_text = "1s",
      .help = "Length of the warm-up."},
-    {"connections", "N", ARG_COUNT, AT(conns), 1, UINT32_MAX, .initial = "1",
+    {"connections", "N", ARG_COUNT, AT(conns), 1, UINT32_MAX, .default_text = "1",
      .help = "Connections or threads."},
-    {"inflight", "N", ARG_COUNT, AT(flight), 1, UINT32_MAX, .initial = "1",
+    {"inflight", "N", ARG_COUNT, AT(flight), 1, UINT32_MAX, .default_text = "1",
      .help = "Requests in flight per connection."},
-    {"batch", "N", ARG_COUNT, AT(batch), 1, UINT32_MAX, .initial = "1",
+    {"batch", "N", ARG_COUNT, AT(batch), 1, UINT32_MAX, .default_text = "1",
      .help = "Records per request."},
     {"records", "N", ARG_COUNT, AT(records), 0, UINT32_MAX,
-     .help = "Records to load and then read."},
+     .help = "Records to load for a read benchmark; 0 selects a write benchmark."},
     {"replicas", "N", ARG_COUNT, AT(replicas), 0, UINT32_MAX,
      .help = "Redis replicas that must confirm a write."},
     {"servers", "LIST", ARG_CUSTOM, 0, .parse = parse_servers,
-     .help = "Process IDs of at most 8 servers."},
-    {"json", "FILE", ARG_TEXT, AT(json), .help = "Destination of the report."},
+     .help =
+         "Comma-separated IDs of up to 8 server processes whose CPU time and memory are measured."},
+    {"json", "FILE", ARG_TEXT, AT(json),
+     .help = "Write the JSON report to FILE instead of standard output."},
     {.name = NULL},
 };
 
@@ -124,7 +126,7 @@ static void *sampler_main(void *arg)
     return NULL;
 }
 
-void peer_begin(struct peer *peer, enum peer_phase phase)
+void peer_start_phase(struct peer *peer, enum peer_phase phase)
 {
     peer->phase = phase;
     peer->drawn = 0;
@@ -138,7 +140,7 @@ void peer_begin(struct peer *peer, enum peer_phase phase)
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
-static bool phase_goes_on(const struct peer *peer, uint64_t now_ns)
+static bool phase_has_work(const struct peer *peer, uint64_t now_ns)
 {
     switch (peer->phase) {
     case PEER_LOAD:
@@ -150,27 +152,27 @@ static bool phase_goes_on(const struct peer *peer, uint64_t now_ns)
     }
 }
 
-bool peer_draw(struct peer *peer, struct peer_request *unit, uint64_t now_ns)
+bool peer_next_request(struct peer *peer, struct peer_request *request, uint64_t now_ns)
 {
-    if (!phase_goes_on(peer, now_ns))
+    if (!phase_has_work(peer, now_ns))
         return false;
-    unit->writes = peer->phase == PEER_LOAD || (peer->phase == PEER_RUN && peer->records == 0);
-    unit->began_ns = now_ns;
+    request->writes = peer->phase == PEER_LOAD || (peer->phase == PEER_RUN && peer->records == 0);
+    request->began_ns = now_ns;
     for (uint64_t i = 0; i < peer->batch; i++)
-        unit->numbers[i] = unit->writes
-                               ? peer->next++
-                               : peer->first + rng_below(&peer->rng, peer->next - peer->first);
+        request->numbers[i] = request->writes
+                                  ? peer->next++
+                                  : peer->first + rng_below(&peer->rng, peer->next - peer->first);
     peer->drawn += peer->batch;
     return true;
 }
 
-void peer_complete(struct peer *peer, const struct peer_request *unit, uint64_t now_ns)
+void peer_complete(struct peer *peer, const struct peer_request *request, uint64_t now_ns)
 {
     if (peer->phase == PEER_READBACK)
         peer->read_back += peer->batch;
     if (peer->phase != PEER_RUN || now_ns < peer->begin_ns || now_ns >= peer->end_ns)
         return;
-    histogram_add(&peer->latency, now_ns - unit->began_ns, 1);
+    histogram_add(&peer->latency, now_ns - request->began_ns, 1);
     peer->done += peer->batch;
 }
 
@@ -194,14 +196,14 @@ void peer_merge(struct peer *peer, const struct peer *from)
 
 /* --- Report ----------------------------------------------------------------------------------- */
 
-int peer_end(struct peer *peer)
+int peer_report(struct peer *peer)
 {
     static const struct {
         const char *name;
         double percent;
     } points[] = {{"p50", 50}, {"p99", 99}, {"p999", 99.9}};
     struct report report;
-    double each = peer->done > 0 ? 1e6 / (double)peer->done : 0;
+    double us_per_record_scale = peer->done > 0 ? 1e6 / (double)peer->done : 0;
     bool ok = peer->wrong == 0 && peer->done > 0;
     pthread_join(peer->sampler, NULL);
     if (peer->server_count == 0) {
@@ -213,8 +215,8 @@ int peer_end(struct peer *peer)
     for (size_t i = 0; i < sizeof points / sizeof points[0]; i++)
         report_row(&report, points[i].name,
                    (double)histogram_percentile(&peer->latency, points[i].percent) / 1e3, "us");
-    report_row(&report, "cpu.nodes", peer->servers_cpu * each, "us/record");
-    report_row(&report, "cpu.client", peer->client_cpu * each, "us/record");
+    report_row(&report, "cpu.nodes", peer->servers_cpu * us_per_record_scale, "us/record");
+    report_row(&report, "cpu.client", peer->client_cpu * us_per_record_scale, "us/record");
     report_row(&report, "memory.rss", peer->rss / 1e6, "MB");
     report_row(&report, "stored", (double)(peer->next - peer->first), "records");
     report_row(&report, "read_back", (double)peer->read_back, "records");

@@ -64,11 +64,11 @@ struct peer_request {
 /* Parses the options, and exits if they are invalid. */
 void peer_init(struct peer *peer, const char *name, int argc, char **argv);
 /* Starts a phase. PEER_RUN sets the window, and samples CPU time and memory at both ends of it. */
-void peer_begin(struct peer *peer, enum peer_phase phase);
+void peer_start_phase(struct peer *peer, enum peer_phase phase);
 /* Chooses the records of the next request. Returns false if the phase is complete. */
-bool peer_draw(struct peer *peer, struct peer_request *unit, uint64_t now_ns);
+bool peer_next_request(struct peer *peer, struct peer_request *request, uint64_t now_ns);
 /* Records that a request has completed. */
-void peer_complete(struct peer *peer, const struct peer_request *unit, uint64_t now_ns);
+void peer_complete(struct peer *peer, const struct peer_request *request, uint64_t now_ns);
 /* Checks a value read for record `number`, and counts it as wrong if it differs. `value` is NULL if
  * the record was not found. */
 void peer_check(struct peer *peer, uint64_t number, const void *value, size_t len);
@@ -76,7 +76,7 @@ void peer_check(struct peer *peer, uint64_t number, const void *value, size_t le
 void peer_merge(struct peer *peer, const struct peer *from);
 /* Writes the report. Returns the exit code, which is 1 if a record was wrong or nothing was
  * measured. */
-int peer_end(struct peer *peer);
+int peer_report(struct peer *peer);
 /* Prints a message and exits, because the results of a run with errors are meaningless. */
 void peer_die(const struct peer *peer, const char *what) __attribute__((noreturn));
 /* Like calloc(), but exits if memory runs out. */

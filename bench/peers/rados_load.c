@@ -17,7 +17,7 @@ enum { VALUE_BYTES_MAX = 512, FLIGHT_MAX = 4096 /* this many indexes fit in the 
 
 struct flight {
     uint32_t index;
-    struct peer_request unit;
+    struct peer_request request;
     uint64_t record;
     rados_completion_t completion;
     char value[VALUE_BYTES_MAX];
@@ -25,9 +25,9 @@ struct flight {
 
 static struct peer peer;
 static rados_ioctx_t pool;
-static int ends[2]; /* the completion pipe */
+static int completion_pipe[2]; /* the completion pipe */
 
-static void must(int code)
+static void exit_on_error(int code)
 {
     if (code < 0)
         peer_die(&peer, strerror(-code));
@@ -37,7 +37,7 @@ static void on_complete(rados_completion_t completion, void *arg)
 {
     uint32_t index = ((const struct flight *)arg)->index;
     (void)completion;
-    if (write(ends[1], &index, sizeof index) != sizeof index)
+    if (write(completion_pipe[1], &index, sizeof index) != sizeof index)
         peer_die(&peer, "cannot write to the completion pipe");
 }
 
@@ -45,15 +45,15 @@ static void on_complete(rados_completion_t completion, void *arg)
 static bool flight_begin(struct flight *f)
 {
     char key[VALUE_KEY + 1] = {0};
-    if (!peer_draw(&peer, &f->unit, clock_ns()))
+    if (!peer_next_request(&peer, &f->request, clock_ns()))
         return false;
     value_key(f->record, key);
-    must(rados_aio_create_completion2(f, on_complete, &f->completion));
-    if (f->unit.writes)
-        must(rados_aio_write_full(pool, key, f->completion, f->value,
-                                  value_make(&peer.values, f->record, 0, f->value)));
+    exit_on_error(rados_aio_create_completion2(f, on_complete, &f->completion));
+    if (f->request.writes)
+        exit_on_error(rados_aio_write_full(pool, key, f->completion, f->value,
+                                           value_generate(&peer.values, f->record, 0, f->value)));
     else
-        must(rados_aio_read(pool, key, f->completion, f->value, sizeof f->value, 0));
+        exit_on_error(rados_aio_read(pool, key, f->completion, f->value, sizeof f->value, 0));
     return true;
 }
 
@@ -61,21 +61,21 @@ static void flight_end(struct flight *f)
 {
     int result = rados_aio_get_return_value(f->completion);
     rados_aio_release(f->completion);
-    if (f->unit.writes || result != -ENOENT)
-        must(result);
-    if (!f->unit.writes)
+    if (f->request.writes || result != -ENOENT)
+        exit_on_error(result);
+    if (!f->request.writes)
         peer_check(&peer, f->record, result >= 0 ? f->value : NULL, (size_t)result);
-    peer_complete(&peer, &f->unit, clock_ns());
+    peer_complete(&peer, &f->request, clock_ns());
 }
 
 static void phase_run(struct flight *flights, enum peer_phase phase)
 {
     uint32_t in_flight = 0, ended[64];
-    peer_begin(&peer, phase);
+    peer_start_phase(&peer, phase);
     while (in_flight < peer.flight && flight_begin(&flights[in_flight]))
         in_flight++;
     while (in_flight > 0) {
-        ssize_t bytes = read(ends[0], ended, sizeof ended);
+        ssize_t bytes = read(completion_pipe[0], ended, sizeof ended);
         if (bytes <= 0)
             peer_die(&peer, "cannot read from the completion pipe");
         for (size_t i = 0; i < (size_t)bytes / sizeof *ended; i++) {
@@ -94,7 +94,7 @@ static void pool_await(void)
         value_key(i, key);
         int code = rados_stat(pool, key, NULL, NULL);
         if (code != -ENOENT)
-            must(code);
+            exit_on_error(code);
     }
 }
 
@@ -105,15 +105,15 @@ int main(int argc, char **argv)
     if (peer.conns != 1 || peer.batch != 1 || peer.flight > FLIGHT_MAX ||
         peer.values.max > VALUE_BYTES_MAX)
         peer_die(&peer, "--connections and --batch must be 1, and --inflight at most 4096");
-    if (pipe2(ends, O_CLOEXEC) != 0)
-        must(-errno);
+    if (pipe2(completion_pipe, O_CLOEXEC) != 0)
+        exit_on_error(-errno);
     struct flight *flights = peer_alloc(&peer, peer.flight, sizeof *flights);
     for (uint32_t i = 0; i < peer.flight; i++)
-        flights[i] = (struct flight){.index = i, .unit.numbers = &flights[i].record};
-    must(rados_create(&cluster, NULL));
-    must(rados_conf_read_file(cluster, peer.at));
-    must(rados_connect(cluster));
-    must(rados_ioctx_create(cluster, "records", &pool));
+        flights[i] = (struct flight){.index = i, .request.numbers = &flights[i].record};
+    exit_on_error(rados_create(&cluster, NULL));
+    exit_on_error(rados_conf_read_file(cluster, peer.at));
+    exit_on_error(rados_connect(cluster));
+    exit_on_error(rados_ioctx_create(cluster, "records", &pool));
     pool_await();
     phase_run(flights, PEER_LOAD);
     phase_run(flights, PEER_RUN);
@@ -121,5 +121,5 @@ int main(int argc, char **argv)
     rados_ioctx_destroy(pool);
     rados_shutdown(cluster);
     free(flights);
-    return peer_end(&peer);
+    return peer_report(&peer);
 }

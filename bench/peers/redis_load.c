@@ -14,15 +14,15 @@
 
 enum { WAIT_MS = 10000, COMMAND_MAX = 96 /* maximum bytes of a command without its value */ };
 
-struct unit {
-    struct peer_request what;
+struct pipeline {
+    struct peer_request request;
     uint64_t received, expected; /* numbers of responses */
 };
 
 struct redis {
     struct peer peer;
     struct conn *conns;
-    struct unit *units; /* one per connection */
+    struct pipeline *pipelines; /* one per connection */
     size_t in_flight;
 };
 
@@ -41,7 +41,7 @@ static void add_set(struct conn *conn, uint64_t number)
     value_key(number, at);
     at += VALUE_KEY;
     at += sprintf(at, "\r\n$%zu\r\n", values->max);
-    at += value_make(values, number, 0, at);
+    at += value_generate(values, number, 0, at);
     conn->out_len += (size_t)(line_end(at) - begin);
 }
 
@@ -63,31 +63,31 @@ static void add_wait(struct conn *conn)
     conn_put(conn, text, (size_t)len);
 }
 
-static void unit_begin(struct redis *r, size_t i, uint64_t now_ns)
+static void pipeline_begin(struct redis *r, size_t i, uint64_t now_ns)
 {
     struct peer *peer = &r->peer;
-    struct unit *unit = &r->units[i];
-    if (!peer_draw(peer, &unit->what, now_ns))
+    struct pipeline *pipeline = &r->pipelines[i];
+    if (!peer_next_request(peer, &pipeline->request, now_ns))
         return;
-    unit->received = 0;
-    unit->expected = peer->batch;
+    pipeline->received = 0;
+    pipeline->expected = peer->batch;
     for (uint64_t k = 0; k < peer->batch; k++) {
-        if (unit->what.writes)
-            add_set(&r->conns[i], unit->what.numbers[k]);
+        if (pipeline->request.writes)
+            add_set(&r->conns[i], pipeline->request.numbers[k]);
         else
-            add_get(&r->conns[i], unit->what.numbers[k]);
+            add_get(&r->conns[i], pipeline->request.numbers[k]);
     }
-    if (unit->what.writes && peer->replicas > 0) {
+    if (pipeline->request.writes && peer->replicas > 0) {
         add_wait(&r->conns[i]);
-        unit->expected++;
+        pipeline->expected++;
     }
     r->in_flight++;
 }
 
 /* Parses and checks a bulk string whose length line has `line` bytes. Returns its total size, or 0
  * if it is incomplete. */
-static size_t value_take(struct peer *peer, uint64_t number, const char *at, size_t len,
-                         size_t line)
+static size_t value_parse(struct peer *peer, uint64_t number, const char *at, size_t len,
+                          size_t line)
 {
     long value_len = strtol(at + 1, NULL, 10);
     if (value_len < 0) {
@@ -101,56 +101,57 @@ static size_t value_take(struct peer *peer, uint64_t number, const char *at, siz
 }
 
 /* Parses the next response of a request. Returns its size, or 0 if it is incomplete. */
-static size_t response_parse(struct peer *peer, const struct unit *unit, const char *at, size_t len)
+static size_t response_parse(struct peer *peer, const struct pipeline *pipeline, const char *at,
+                             size_t len)
 {
     const char *end = memchr(at, '\n', len);
     if (end == NULL)
         return 0;
     size_t line = (size_t)(end + 1 - at);
-    if (!unit->what.writes && at[0] == '$')
-        return value_take(peer, unit->what.numbers[unit->received], at, len, line);
-    bool is_wait = unit->received == peer->batch;
-    if (unit->what.writes && is_wait && at[0] == ':') {
+    if (!pipeline->request.writes && at[0] == '$')
+        return value_parse(peer, pipeline->request.numbers[pipeline->received], at, len, line);
+    bool is_wait = pipeline->received == peer->batch;
+    if (pipeline->request.writes && is_wait && at[0] == ':') {
         if (strtoull(at + 1, NULL, 10) < peer->replicas)
             peer_die(peer, "WAIT reported fewer replicas than --replicas requires");
         return line;
     }
-    if (!unit->what.writes || is_wait || line != 5 || memcmp(at, "+OK\r\n", 5) != 0)
-        peer_die(peer, "the server returned an error");
+    if (!pipeline->request.writes || is_wait || line != 5 || memcmp(at, "+OK\r\n", 5) != 0)
+        peer_die(peer, "Redis returned an error or an unexpected response");
     return line;
 }
 
-static size_t take(struct conn *conn)
+static size_t parse_input(struct conn *conn)
 {
     struct redis *r = conn->owner;
     size_t i = (size_t)(conn - r->conns), at = 0;
-    struct unit *unit = &r->units[i];
-    while (at < conn->in_len && unit->received < unit->expected) {
-        size_t len = response_parse(&r->peer, unit, conn->in + at, conn->in_len - at);
+    struct pipeline *pipeline = &r->pipelines[i];
+    while (at < conn->in_len && pipeline->received < pipeline->expected) {
+        size_t len = response_parse(&r->peer, pipeline, conn->in + at, conn->in_len - at);
         if (len == 0)
             break;
         at += len;
-        if (++unit->received < unit->expected)
+        if (++pipeline->received < pipeline->expected)
             continue;
         uint64_t now_ns = clock_ns();
         r->in_flight--;
-        peer_complete(&r->peer, &unit->what, now_ns);
-        unit_begin(r, i, now_ns);
+        peer_complete(&r->peer, &pipeline->request, now_ns);
+        pipeline_begin(r, i, now_ns);
     }
     return at;
 }
 
-static bool busy(const void *owner)
+static bool has_requests_in_flight(const void *owner)
 {
     return ((const struct redis *)owner)->in_flight > 0;
 }
 
 static void phase_run(struct redis *r, enum peer_phase phase)
 {
-    peer_begin(&r->peer, phase);
+    peer_start_phase(&r->peer, phase);
     for (size_t i = 0; i < r->peer.conns; i++)
-        unit_begin(r, i, clock_ns());
-    conns_run(r->conns, r->peer.conns, take, busy);
+        pipeline_begin(r, i, clock_ns());
+    conns_run(r->conns, r->peer.conns, parse_input, has_requests_in_flight);
 }
 
 int main(int argc, char **argv)
@@ -161,18 +162,18 @@ int main(int argc, char **argv)
     if (peer->flight != 1 || peer->replicas > 9)
         peer_die(peer, "--inflight must be 1, and --replicas at most 9");
     r.conns = peer_alloc(peer, peer->conns, sizeof *r.conns);
-    r.units = peer_alloc(peer, peer->conns, sizeof *r.units);
+    r.pipelines = peer_alloc(peer, peer->conns, sizeof *r.pipelines);
     for (size_t i = 0; i < peer->conns; i++) {
         conn_open(&r.conns[i], peer, &r);
-        r.units[i].what.numbers = peer_alloc(peer, peer->batch, sizeof(uint64_t));
+        r.pipelines[i].request.numbers = peer_alloc(peer, peer->batch, sizeof(uint64_t));
     }
     for (enum peer_phase phase = PEER_LOAD; phase <= PEER_READBACK; phase++)
         phase_run(&r, phase);
     for (size_t i = 0; i < peer->conns; i++) {
         conn_close(&r.conns[i]);
-        free(r.units[i].what.numbers);
+        free(r.pipelines[i].request.numbers);
     }
     free(r.conns);
-    free(r.units);
-    return peer_end(peer);
+    free(r.pipelines);
+    return peer_report(peer);
 }

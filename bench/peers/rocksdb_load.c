@@ -16,12 +16,12 @@ enum { CACHE_BYTES = 256 << 20, BLOOM_BITS = 10, VALUE_BYTES_MAX = 512 };
 struct thread {
     pthread_t id;
     struct peer *own; /* this thread's copy of the options and counters */
-    struct peer_request unit;
+    struct peer_request request;
 };
 
 static rocksdb_t *db;
-static rocksdb_writeoptions_t *synced;
-static rocksdb_readoptions_t *reading;
+static rocksdb_writeoptions_t *write_options;
+static rocksdb_readoptions_t *read_options;
 
 static void db_open(const struct peer *peer)
 {
@@ -42,80 +42,81 @@ static void db_open(const struct peer *peer)
     rocksdb_cache_destroy(cache);
     rocksdb_block_based_options_destroy(table);
     rocksdb_options_destroy(options);
-    synced = rocksdb_writeoptions_create();
-    rocksdb_writeoptions_set_sync(synced, 1);
-    reading = rocksdb_readoptions_create();
+    write_options = rocksdb_writeoptions_create();
+    rocksdb_writeoptions_set_sync(write_options, 1);
+    read_options = rocksdb_readoptions_create();
 }
 
 static void db_close(void)
 {
     rocksdb_close(db);
-    rocksdb_writeoptions_destroy(synced);
-    rocksdb_readoptions_destroy(reading);
+    rocksdb_writeoptions_destroy(write_options);
+    rocksdb_readoptions_destroy(read_options);
 }
 
-static void unit_write(struct peer *own, const struct peer_request *unit)
+static void request_write(struct peer *own, const struct peer_request *request)
 {
     char key[VALUE_KEY], value[VALUE_BYTES_MAX], *error = NULL;
     rocksdb_writebatch_t *writes = rocksdb_writebatch_create();
     for (uint64_t i = 0; i < own->batch; i++) {
-        value_key(unit->numbers[i], key);
-        size_t len = value_make(&own->values, unit->numbers[i], 0, value);
+        value_key(request->numbers[i], key);
+        size_t len = value_generate(&own->values, request->numbers[i], 0, value);
         rocksdb_writebatch_put(writes, key, VALUE_KEY, value, len);
     }
-    rocksdb_write(db, synced, writes, &error);
+    rocksdb_write(db, write_options, writes, &error);
     if (error != NULL)
         peer_die(own, error);
     rocksdb_writebatch_destroy(writes);
 }
 
-static void unit_read(struct peer *own, const struct peer_request *unit)
+static void request_read(struct peer *own, const struct peer_request *request)
 {
     for (uint64_t i = 0; i < own->batch; i++) {
         char key[VALUE_KEY], *error = NULL;
         size_t len = 0;
-        value_key(unit->numbers[i], key);
-        char *value = rocksdb_get(db, reading, key, VALUE_KEY, &len, &error);
+        value_key(request->numbers[i], key);
+        char *value = rocksdb_get(db, read_options, key, VALUE_KEY, &len, &error);
         if (error != NULL)
             peer_die(own, error);
-        peer_check(own, unit->numbers[i], value, len);
+        peer_check(own, request->numbers[i], value, len);
         rocksdb_free(value);
     }
 }
 
-static void units_run(struct thread *t)
+static void requests_run(struct thread *t)
 {
     uint64_t now_ns = clock_ns();
-    while (peer_draw(t->own, &t->unit, now_ns)) {
-        if (t->unit.writes)
-            unit_write(t->own, &t->unit);
+    while (peer_next_request(t->own, &t->request, now_ns)) {
+        if (t->request.writes)
+            request_write(t->own, &t->request);
         else
-            unit_read(t->own, &t->unit);
+            request_read(t->own, &t->request);
         now_ns = clock_ns();
-        peer_complete(t->own, &t->unit, now_ns);
+        peer_complete(t->own, &t->request, now_ns);
     }
 }
 
 static void *thread_main(void *arg)
 {
     struct thread *t = arg;
-    units_run(t);
-    peer_begin(t->own, PEER_READBACK);
-    units_run(t);
+    requests_run(t);
+    peer_start_phase(t->own, PEER_READBACK);
+    requests_run(t);
     return NULL;
 }
 
 /* Writes all records for a read benchmark in one batch. */
 static void load(struct peer *peer)
 {
-    struct peer_request unit = {.numbers = peer_alloc(peer, peer->records + 1, sizeof(uint64_t))};
+    struct peer_request request = {.numbers =
+                                       peer_alloc(peer, peer->records + 1, sizeof(uint64_t))};
     uint64_t batch = peer->batch;
     peer->batch = peer->records;
-    peer_begin(peer, PEER_LOAD);
-    if (peer_draw(peer, &unit, clock_ns()))
-        unit_write(peer, &unit);
+    peer_start_phase(peer, PEER_LOAD);
+    if (peer_next_request(peer, &request, clock_ns()))
+        request_write(peer, &request);
     peer->batch = batch;
-    free(unit.numbers);
+    free(request.numbers);
 }
 
 static void threads_start(struct peer *peer, struct thread *threads)
@@ -128,7 +129,7 @@ static void threads_start(struct peer *peer, struct thread *threads)
         t->own->read_back_max = PEER_READ_BACK / peer->conns + 1;
         if (peer->records == 0)
             t->own->first = t->own->next = i * THREAD_NUMBERS;
-        t->unit.numbers = peer_alloc(peer, peer->batch, sizeof(uint64_t));
+        t->request.numbers = peer_alloc(peer, peer->batch, sizeof(uint64_t));
         if (pthread_create(&t->id, NULL, thread_main, t) != 0)
             peer_die(peer, "cannot start a thread");
     }
@@ -140,7 +141,7 @@ static void threads_end(struct peer *peer, struct thread *threads)
         pthread_join(threads[i].id, NULL);
         peer_merge(peer, threads[i].own);
         free(threads[i].own);
-        free(threads[i].unit.numbers);
+        free(threads[i].request.numbers);
     }
 }
 
@@ -154,10 +155,10 @@ int main(int argc, char **argv)
     db_open(&peer);
     if (peer.records > 0)
         load(&peer);
-    peer_begin(&peer, PEER_RUN);
+    peer_start_phase(&peer, PEER_RUN);
     threads_start(&peer, threads);
     threads_end(&peer, threads);
     free(threads);
     db_close();
-    return peer_end(&peer);
+    return peer_report(&peer);
 }

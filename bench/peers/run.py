@@ -43,13 +43,13 @@ def options():
     return o
 
 
-def present(o, system):
+def skip_reason(o, system):
     """Returns the reason why a system must be skipped, or None."""
     for program in system.needs:
         if not shutil.which(program):
             return "%s isn't installed" % program
     if system.server and not os.access(os.path.join(o.bin, system.options[0]), os.X_OK):
-        return "its generator isn't built"
+        return "its load generator isn't built"
     return None
 
 
@@ -72,15 +72,15 @@ def run_generator(argv, json_path, seconds, env=None):
     return {row["name"]: row["value"] for row in report["rows"]}, report["machine"]
 
 
-def window(o, json_path):
+def common_arguments(o, json_path):
     return ["--seconds", str(o.seconds), "--warmup", str(o.warmup), "--json", json_path]
 
 
 def measure_kho(o, system, case, directory):
     json_path = os.path.join(directory, "report.json")
     rows, machine = run_generator(
-        [os.path.join(o.bin, "kho-bench")] + system.cases[case] + window(o, json_path), json_path,
-        o.seconds + CASE_SECONDS, dict(os.environ, TMPDIR=directory))
+        [os.path.join(o.bin, "kho-bench")] + system.cases[case] + common_arguments(o, json_path),
+        json_path, o.seconds + CASE_SECONDS, dict(os.environ, TMPDIR=directory))
     rows["disk"] = rows["disk.per_record"]
     return rows, machine
 
@@ -90,7 +90,7 @@ def measure_peer(o, system, case, directory):
     server = system.server(directory)
     try:
         argv = [os.path.join(o.bin, system.options[0])] + system.options[1:] + system.cases[case]
-        argv += ["--at", server.at] + window(o, json_path)
+        argv += ["--at", server.at] + common_arguments(o, json_path)
         if server.processes:
             argv += ["--servers", ",".join(str(process.pid) for process in server.processes)]
         rows, machine = run_generator(argv, json_path, o.seconds + CASE_SECONDS)
@@ -113,7 +113,7 @@ def measure(o, system, case, work):
     return rows, machine
 
 
-# --- All cases -- ----------------------------------------------------------------------------------
+# --- All cases ------------------------------------------------------------------------------------
 
 
 def median_of(rounds):
@@ -163,7 +163,7 @@ def measure_all(o, systems, report, work):
         entry["median"] = {case: median_of(rounds) for case, rounds in entry["rounds"].items()}
 
 
-def end(number, _frame):
+def exit_on_signal(number, _frame):
     """Exits, and ignores further signals so that they cannot interrupt the shutdown of the servers."""
     for one in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(one, signal.SIG_IGN)
@@ -174,10 +174,10 @@ def main():
     o = options()
     for one in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         if signal.getsignal(one) != signal.SIG_IGN:
-            signal.signal(one, end)
+            signal.signal(one, exit_on_signal)
     systems, skipped = [], []
     for system in SYSTEMS:
-        why = "" if system.family not in o.only else present(o, system)
+        why = "" if system.family not in o.only else skip_reason(o, system)
         if why is None:
             systems.append(system)
         elif why:

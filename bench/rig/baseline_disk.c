@@ -43,7 +43,7 @@ struct run {
     bool ended;      /* the file's end was reached */
 };
 
-static int complain(const char *what, int error)
+static int report_error(const char *what, int error)
 {
     fprintf(stderr, "kho-bench: %s: %s\n", what, strerror(error));
     return -1;
@@ -70,11 +70,12 @@ static int file_fill(int fd, uint64_t bytes, uint64_t seed)
     return error;
 }
 
-static int make(const char *path, uint64_t bytes, bool filled, struct baseline **ret_baseline)
+static int baseline_create(const char *path, uint64_t bytes, bool filled,
+                           struct baseline **ret_baseline)
 {
     struct baseline *baseline = calloc(1, sizeof *baseline);
     if (baseline == NULL)
-        return complain(path, ENOMEM);
+        return report_error(path, ENOMEM);
     bytes -= bytes % MIB;
     int fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_DIRECT | O_CLOEXEC, 0600);
     int error = fd < 0 ? errno : posix_fallocate(fd, 0, (off_t)bytes);
@@ -86,20 +87,20 @@ static int make(const char *path, uint64_t bytes, bool filled, struct baseline *
         error = errno;
     if (error != 0) {
         baseline_close(baseline);
-        return complain(path, error);
+        return report_error(path, error);
     }
     *ret_baseline = baseline;
     return 0;
 }
 
-int baseline_make(const char *path, uint64_t bytes, struct baseline **ret_baseline)
+int baseline_create_prewritten(const char *path, uint64_t bytes, struct baseline **ret_baseline)
 {
-    return make(path, bytes, true, ret_baseline);
+    return baseline_create(path, bytes, true, ret_baseline);
 }
 
-int baseline_make_new(const char *path, uint64_t bytes, struct baseline **ret_baseline)
+int baseline_create_unwritten(const char *path, uint64_t bytes, struct baseline **ret_baseline)
 {
-    return make(path, bytes, false, ret_baseline);
+    return baseline_create(path, bytes, false, ret_baseline);
 }
 
 void baseline_close(struct baseline *baseline)
@@ -215,10 +216,10 @@ int baseline_run(struct baseline *baseline, const struct baseline_plan *plan,
     uint32_t in_flight = 0;
     KHO_ASSERT(plan->depth >= 1 && plan->depth <= DEPTH_MAX);
     if (baseline->size < plan->bytes)
-        return complain("the baseline file is smaller than one request", EINVAL);
+        return report_error("the baseline file is smaller than one I/O request", EINVAL);
     int error = run_init(&run);
     if (error != 0)
-        return complain("cannot set up io_uring for the baseline", error);
+        return report_error("cannot set up io_uring for the baseline", error);
     histogram_clear(&baseline->latency);
     uint64_t began_ns = clock_ns(), end_ns = began_ns + (uint64_t)(plan->seconds * 1e9);
     while (in_flight < plan->depth && request_begin(&run, &run.requests[in_flight]))
@@ -236,5 +237,5 @@ int baseline_run(struct baseline *baseline, const struct baseline_plan *plan,
      * only after that. */
     io_uring_queue_exit(&run.ring);
     free(run.memory);
-    return error == 0 ? 0 : complain("a baseline request failed", error);
+    return error == 0 ? 0 : report_error("a read or write of the baseline file failed", error);
 }

@@ -14,9 +14,10 @@ enum { BASELINE_ALIGNMENT = 4096 };
 
 /* Creates the file `path` and fills it with incompressible data. `bytes` is rounded down to whole
  * MiB. Returns 0, or -1 after a message on stderr. */
-int baseline_make(const char *path, uint64_t bytes, struct baseline **ret_baseline);
-/* Like baseline_make(), but only allocates the file's blocks and does not write them. */
-int baseline_make_new(const char *path, uint64_t bytes, struct baseline **ret_baseline);
+int baseline_create_prewritten(const char *path, uint64_t bytes, struct baseline **ret_baseline);
+/* Like baseline_create_prewritten(), but only allocates the file's blocks and does not write them.
+ */
+int baseline_create_unwritten(const char *path, uint64_t bytes, struct baseline **ret_baseline);
 /* Closes the file without removing it. NULL is allowed. */
 void baseline_close(struct baseline *baseline);
 

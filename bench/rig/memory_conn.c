@@ -10,7 +10,7 @@
 
 enum { OUT_BYTES = 4 << 20, IN_BYTES = 1 << 20, RECEIVE_MAX = 256 << 10, CHECKED_ONE_IN = 16 };
 
-static int complain(const char *why)
+static int report_error(const char *why)
 {
     fprintf(stderr, "kho-bench: in-memory connection: %s\n", why);
     return -1;
@@ -29,13 +29,13 @@ static struct wire_header header_peek(const uint8_t *frame)
                                 .status = (int32_t)kho_load32(frame + 56)};
 }
 
-static int frame_take(struct memory_conn *client, const uint8_t *frame)
+static int frame_process(struct memory_conn *client, const uint8_t *frame)
 {
     struct wire_header header = header_peek(frame);
     if (client->frames++ % CHECKED_ONE_IN == 0 && wire_frame_decode(frame, &header) != 0)
-        return complain("a response frame is corrupt");
+        return report_error("a response frame is corrupt");
     if (header.status != 0)
-        return complain(kho_strerror(header.status));
+        return report_error(kho_strerror(header.status));
     client->on_frame(client->owner, &header, frame + KHO_FRAME_HEADER);
     return 0;
 }
@@ -47,34 +47,34 @@ static int message_length(const struct memory_conn *client, const uint8_t *bytes
     return client->handshake_done ? wire_frame_length(bytes, len) : (int)KHO_HELLO_NODE_SIZE;
 }
 
-static int message_take(struct memory_conn *client, const uint8_t *message)
+static int message_process(struct memory_conn *client, const uint8_t *message)
 {
     if (client->handshake_done)
-        return frame_take(client, message);
+        return frame_process(client, message);
     client->handshake_done = true;
     int status = wire_hello_node_decode(message, &client->hello);
     if (status == 0)
         status = client->hello.status;
-    return status == 0 ? 0 : complain(kho_strerror(status));
+    return status == 0 ? 0 : report_error(kho_strerror(status));
 }
 
 /* Processes all complete messages at the start of `bytes`. Returns their total size, or -1. */
-static ssize_t messages_take(struct memory_conn *client, const uint8_t *bytes, size_t len)
+static ssize_t messages_process(struct memory_conn *client, const uint8_t *bytes, size_t len)
 {
     size_t at = 0;
     for (;;) {
         int length = message_length(client, bytes + at, len - at);
         if (length < 0)
-            return complain("a response frame has an invalid length");
+            return report_error("a response frame has an invalid length");
         if (length == 0 || (size_t)length > len - at)
             return (ssize_t)at;
-        if (message_take(client, bytes + at) != 0)
+        if (message_process(client, bytes + at) != 0)
             return -1;
         at += (size_t)length;
     }
 }
 
-static int bytes_take(struct memory_conn *client, const uint8_t *bytes, size_t len)
+static int bytes_process(struct memory_conn *client, const uint8_t *bytes, size_t len)
 {
     if (client->in_len > 0) {
         KHO_ASSERT(client->in_len + len <= IN_BYTES);
@@ -82,11 +82,11 @@ static int bytes_take(struct memory_conn *client, const uint8_t *bytes, size_t l
         bytes = client->in;
         len += client->in_len;
     }
-    ssize_t taken = messages_take(client, bytes, len);
-    if (taken < 0)
+    ssize_t consumed = messages_process(client, bytes, len);
+    if (consumed < 0)
         return -1;
-    client->in_len = len - (size_t)taken;
-    memmove(client->in, bytes + taken, client->in_len);
+    client->in_len = len - (size_t)consumed;
+    memmove(client->in, bytes + consumed, client->in_len);
     return 0;
 }
 
@@ -100,7 +100,7 @@ static int ops_perform(struct memory_conn *client)
         if (op->kind == OP_SEND) {
             result = (int32_t)op->len;
             if (error == 0)
-                error = bytes_take(client, op->data, op->len);
+                error = bytes_process(client, op->data, op->len);
         } else if (op->kind == OP_RECEIVE) {
             client->receiving = op->len != 0;
         } else {
@@ -152,7 +152,7 @@ int memory_conn_step(struct memory_conn *client)
     if (shard_rig_step_end(client->node, !client->receiving || client->out_len == 0) != 0 ||
         ops_perform(client) != 0)
         return -1;
-    return client->closed ? complain("closed by the shard") : 0;
+    return client->closed ? report_error("the shard closed the connection") : 0;
 }
 
 /* --- Opening and closing ---------------------------------------------------------------------- */
@@ -165,7 +165,7 @@ int memory_conn_open(struct memory_conn *client, struct shard_rig *node)
     client->in = malloc(IN_BYTES);
     if (client->out == NULL || client->in == NULL) {
         memory_conn_close(client);
-        return complain("out of memory");
+        return report_error("out of memory");
     }
     shard_accepted(node->shard, 0, &hello, node->now);
     while (!client->handshake_done)

@@ -69,36 +69,37 @@ static void key_write(uint64_t number, uint8_t *to)
 
 static uint8_t *random_fill(const struct record_set *record_set, uint8_t *at, struct record *record)
 {
-    size_t which = record_set->next % record_set->distinct;
+    size_t index = record_set->next % record_set->distinct;
     size_t bytes = kho_round_up(record_set->value_bytes, sizeof(uint64_t));
     key_write(record_set->next, at);
     record->key = at;
     record->raw_len = record_set->value_bytes;
-    record->value = record_set->bytes + which * bytes;
-    record->hash = record_set->hashes[which];
+    record->value = record_set->bytes + index * bytes;
+    record->hash = record_set->hashes[index];
     return at + RECORD_SET_KEY;
 }
 
-static uint8_t *citizen_fill(const struct record_set *record_set, uint64_t which, uint8_t *at,
+static uint8_t *citizen_fill(const struct record_set *record_set, uint64_t index, uint8_t *at,
                              struct record *record)
 {
-    KHO_ASSERT(which < record_set->census.citizens);
-    citizen_number(&record_set->census, which, (char *)at);
+    KHO_ASSERT(index < record_set->census.citizens);
+    citizen_number(&record_set->census, index, (char *)at);
     record->key = at;
     record->value = at + RECORD_SET_KEY;
     record->raw_len =
-        (uint32_t)citizen_record(&record_set->census, which, 0, (char *)at + RECORD_SET_KEY);
+        (uint32_t)citizen_record(&record_set->census, index, 0, (char *)at + RECORD_SET_KEY);
     record->hash = content_hash(record->value, record->raw_len);
     return at + RECORD_SET_KEY + record->raw_len;
 }
 
 static struct record record_begin(struct record_set *record_set, uint64_t wall_ms)
 {
-    uint64_t drawn = kho_random_below(&record_set->random, (uint64_t)1 << KHO_COUNTER_TIME_BITS);
+    uint64_t random_offset =
+        kho_random_below(&record_set->random, (uint64_t)1 << KHO_COUNTER_TIME_BITS);
     return (struct record){
         .collection = RECORD_SET_COLLECTION,
         .key_len = RECORD_SET_KEY,
-        .version = {.counter = version_counter_at(wall_ms) + drawn, .writer = 1}};
+        .version = {.counter = version_counter_at(wall_ms) + random_offset, .writer = 1}};
 }
 
 void record_set_fill(struct record_set *record_set, size_t count, uint64_t wall_ms)
@@ -117,14 +118,15 @@ void record_set_fill(struct record_set *record_set, size_t count, uint64_t wall_
     record_set->count = count;
 }
 
-void record_set_resample(struct record_set *record_set, size_t count, uint64_t among,
-                         uint64_t wall_ms)
+void record_set_fill_overwrites(struct record_set *record_set, size_t count, uint64_t citizen_count,
+                                uint64_t wall_ms)
 {
     uint8_t *at = record_set->bytes;
     KHO_ASSERT(count <= record_set->capacity && record_set->hashes == NULL);
     for (size_t i = 0; i < count; i++) {
         struct record record = record_begin(record_set, wall_ms);
-        at = citizen_fill(record_set, kho_random_below(&record_set->random, among), at, &record);
+        at = citizen_fill(record_set, kho_random_below(&record_set->random, citizen_count), at,
+                          &record);
         record.stored_len = record.raw_len;
         record_set->records[i] = record;
     }

@@ -21,7 +21,7 @@ struct record_set {
     uint8_t *bytes;        /* storage for the keys and values */
     struct kho_id *hashes; /* hashes of the incompressible values; NULL for citizens */
     uint32_t value_bytes;
-    size_t distinct;
+    size_t distinct;          /* number of different incompressible values */
     struct kho_random random; /* generates the versions */
 };
 
@@ -36,8 +36,8 @@ void record_set_fini(struct record_set *record_set);
 /* Generates `count` records with new keys; `count` is at most `capacity`. Each gets a random
  * version, like that of a client writing at `wall_ms`. */
 void record_set_fill(struct record_set *record_set, size_t count, uint64_t wall_ms);
-/* Generates `count` overwrites of citizens chosen at random from the first `among`. */
-void record_set_resample(struct record_set *record_set, size_t count, uint64_t among,
-                         uint64_t wall_ms);
+/* Generates `count` overwrites of citizens chosen at random from the first `citizen_count`. */
+void record_set_fill_overwrites(struct record_set *record_set, size_t count, uint64_t citizen_count,
+                                uint64_t wall_ms);
 
 #endif

@@ -21,7 +21,7 @@ static_assert((int)URING_ERROR_MAX <= (int)DATADIR_ERROR_MAX,
 static const struct kho_id CLUSTER = {{'b', 'e', 'n', 'c', 'h'}};
 static const struct kho_id INCARNATION = {{'e', 'n', 'g', 'i', 'n', 'e'}};
 
-static int complain(const char *what, const char *why)
+static int report_error(const char *what, const char *why)
 {
     fprintf(stderr, "kho-bench: %s: %s\n", what, why);
     return -1;
@@ -44,7 +44,7 @@ void shard_rig_step_begin(struct shard_rig *node)
     struct queue ended, *link;
     node->now = time_read();
     uring_reap(node->uring);
-    disk_ended(&node->done, &ended);
+    disk_take_completed(&node->done, &ended);
     while ((link = queue_pop(&ended)) != NULL) {
         struct op *op = KHO_CONTAINER_OF(link, struct op, link);
         KHO_ASSERT(node->in_flight > 0);
@@ -101,16 +101,18 @@ static void outputs_perform(struct shard_rig *node)
         logger_write((enum event_level)event.level, "%s", event.text);
 }
 
-static int node_fails(const struct shard_rig *node)
+static int node_check_failure(const struct shard_rig *node)
 {
     if (node->shard != NULL) {
         if (shard_phase(node->shard) == SHARD_FAILED)
-            return complain("the node", "its shard cannot start");
+            return report_error("the node under test failed", "its shard cannot start");
         return 0;
     }
     if (store_phase(node->store) == STORE_FAILED)
-        return complain("the node", "its store cannot start");
-    return store_failed(node->store) == 0 ? 0 : complain("the node", "a write to its disk failed");
+        return report_error("the node under test failed", "its store cannot start");
+    return store_failed(node->store) == 0
+               ? 0
+               : report_error("the node under test failed", "a disk write returned an error");
 }
 
 static uint64_t wait_ns(const struct shard_rig *node)
@@ -130,10 +132,11 @@ int shard_rig_step_end(struct shard_rig *node, bool wait)
     outputs_perform(node);
     bool idle = node->in_flight > 0 && queue_empty(&node->done) && queue_empty(&node->sockets);
     int code = uring_wait(node->uring, wait && idle ? wait_ns(node) : 0);
-    return code != 0 ? complain("io_uring", strerror(-code)) : node_fails(node);
+    return code != 0 ? report_error("cannot wait for io_uring completions", strerror(-code))
+                     : node_check_failure(node);
 }
 
-int shard_rig_settle(struct shard_rig *node)
+int shard_rig_wait_idle(struct shard_rig *node)
 {
     int error = 0;
     do {
@@ -220,10 +223,10 @@ static int map_install_own(struct shard_rig *node)
         if (shard_rig_step_end(node, !done) != 0)
             return -1;
     }
-    return status == 0 ? 0 : complain("cannot install the cluster map", kho_strerror(status));
+    return status == 0 ? 0 : report_error("cannot install the cluster map", kho_strerror(status));
 }
 
-static bool starting(const struct shard_rig *node)
+static bool is_starting(const struct shard_rig *node)
 {
     if (node->shard != NULL)
         return shard_phase(node->shard) == SHARD_STARTING;
@@ -240,16 +243,16 @@ static int start_await(struct shard_rig *node, const char *path, double *ret_sec
         shard_start(node->shard, dir->files, dir->file_count, node->now);
     else
         store_start(node->store, dir->files, dir->file_count, node->now);
-    while (starting(node)) {
+    while (is_starting(node)) {
         shard_rig_step_begin(node);
         if (shard_rig_step_end(node, true) != 0)
-            return complain(path, "cannot start a node on this data directory");
+            return report_error(path, "cannot start a node on this data directory");
     }
     if (ret_seconds != NULL)
         *ret_seconds = (double)(clock_ns() - began_ns) / 1e9;
     if (node->store != NULL && store_map(node->store) == NULL && map_install_own(node) != 0)
         return -1;
-    return shard_rig_settle(node);
+    return shard_rig_wait_idle(node);
 }
 
 /* Opens the data directory, the ring and the disk driver. */
@@ -267,19 +270,19 @@ static int driver_open(struct shard_rig *node, const char *path)
     node->uring = uring_create(TASKS, error, &refused);
     if (node->uring == NULL) {
         datadir_close(&node->dir);
-        return complain("io_uring", error);
+        return report_error("cannot set up io_uring", error);
     }
     uring_set_busy_poll(node->uring, BUSY_POLL_NS);
     node->disk = disk_create(node->uring, &node->dir.shards[0], &node->done);
     if (node->disk == NULL) {
         shard_rig_crash(node);
-        return complain("the disk driver", strerror(ENOMEM));
+        return report_error("cannot create the disk driver", strerror(ENOMEM));
     }
     return 0;
 }
 
 /* The kind of core to open. */
-enum core { CORE_STORE, CORE_STORE_NO_COMPACTION, CORE_EAGER_STORE, CORE_SHARD };
+enum core { CORE_STORE, CORE_STORE_NO_COMPACTION, CORE_STORE_UNTHROTTLED, CORE_SHARD };
 
 /* Registers the I/O buffers with the ring. Like a real node, it continues with plain buffers if
  * that fails. */
@@ -307,7 +310,7 @@ static int core_open(struct shard_rig *node, const char *path, uint64_t memory, 
     env_init(&node->env, memory, 1);
     if (core == CORE_STORE_NO_COMPACTION)
         options->compact_rate = 0;
-    if (core == CORE_EAGER_STORE)
+    if (core == CORE_STORE_UNTHROTTLED)
         options->compact_rate = options->recluster_rate = (uint64_t)1 << 40;
     int code = core == CORE_SHARD ? shard_create(options, &node->shard)
                                   : store_create(options, &node->env, &node->store);
@@ -315,7 +318,7 @@ static int core_open(struct shard_rig *node, const char *path, uint64_t memory, 
         areas_register(node);
     if (code != 0 || start_await(node, path, ret_seconds) != 0) {
         shard_rig_crash(node);
-        return code != 0 ? complain("the shard", strerror(-code)) : -1;
+        return code != 0 ? report_error("cannot create the shard", strerror(-code)) : -1;
     }
     return 0;
 }
@@ -330,9 +333,9 @@ int shard_rig_open_no_compaction(struct shard_rig *node, const char *path, uint6
     return core_open(node, path, memory, CORE_STORE_NO_COMPACTION, NULL);
 }
 
-int shard_rig_open_eager(struct shard_rig *node, const char *path, uint64_t memory)
+int shard_rig_open_unthrottled(struct shard_rig *node, const char *path, uint64_t memory)
 {
-    return core_open(node, path, memory, CORE_EAGER_STORE, NULL);
+    return core_open(node, path, memory, CORE_STORE_UNTHROTTLED, NULL);
 }
 
 int shard_rig_open_shard(struct shard_rig *node, const char *path, uint64_t memory)

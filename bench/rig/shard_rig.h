@@ -41,7 +41,7 @@ int shard_rig_open(struct shard_rig *node, const char *path, uint64_t memory, do
 /* Opens a store that never compacts. */
 int shard_rig_open_no_compaction(struct shard_rig *node, const char *path, uint64_t memory);
 /* Opens a store that compacts without a rate limit. */
-int shard_rig_open_eager(struct shard_rig *node, const char *path, uint64_t memory);
+int shard_rig_open_unthrottled(struct shard_rig *node, const char *path, uint64_t memory);
 /* Opens a complete shard. The data directory must already have a map. */
 int shard_rig_open_shard(struct shard_rig *node, const char *path, uint64_t memory);
 /* Shuts a store down cleanly. */
@@ -60,7 +60,7 @@ static inline void shard_rig_socket_done(struct shard_rig *node, struct op *op, 
     queue_push(&node->done, &op->link);
 }
 /* Runs steps until no disk op is in flight. */
-int shard_rig_settle(struct shard_rig *node);
+int shard_rig_wait_idle(struct shard_rig *node);
 uint64_t shard_rig_stat(const struct shard_rig *node, enum wire_stat stat);
 
 /* Returns a record's partition and stores its key hash, computed as the server does. */

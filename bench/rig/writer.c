@@ -13,7 +13,7 @@
 
 enum { GROUP = STORE_LOOKUP_BATCH, GROUP_BYTES = 16 << 10, STEP_BYTES = 256 << 10 };
 
-struct flight {
+struct pending_write {
     uint64_t sequence, began_ns;
 };
 
@@ -23,21 +23,22 @@ struct writer {
     size_t next;
     uint32_t depth;
     /* Records given to the store, and how many of those are durable. The rest are in flight. */
-    uint64_t taken, durable_count;
-    struct flight flights[WRITER_DEPTH_MAX];
+    uint64_t submitted, durable_count;
+    struct pending_write pending_writes[WRITER_DEPTH_MAX];
     struct histogram latency;
     uint64_t value_bytes;
     int error;
 };
 
-static void durable_record(struct writer *writer)
+static void record_latencies(struct writer *writer)
 {
     uint64_t durable = store_durable(writer->node->store), now_ns = clock_ns();
-    for (; writer->durable_count < writer->taken; writer->durable_count++) {
-        const struct flight *flight = &writer->flights[writer->durable_count % WRITER_DEPTH_MAX];
-        if (flight->sequence > durable)
+    for (; writer->durable_count < writer->submitted; writer->durable_count++) {
+        const struct pending_write *pending_write =
+            &writer->pending_writes[writer->durable_count % WRITER_DEPTH_MAX];
+        if (pending_write->sequence > durable)
             return;
-        histogram_add(&writer->latency, now_ns - flight->began_ns, 1);
+        histogram_add(&writer->latency, now_ns - pending_write->began_ns, 1);
     }
 }
 
@@ -46,10 +47,11 @@ static void durable_record(struct writer *writer)
  * records if they are large. */
 static uint32_t group_choose(const struct writer *writer, uint64_t *ret_bytes)
 {
-    uint64_t most = kho_min(GROUP, writer->depth - (writer->taken - writer->durable_count));
+    uint64_t count_max =
+        kho_min(GROUP, writer->depth - (writer->submitted - writer->durable_count));
     uint64_t bytes = 0;
     uint32_t count = 0;
-    while (count < most && writer->next + count < writer->record_set->count &&
+    while (count < count_max && writer->next + count < writer->record_set->count &&
            (count == 0 || bytes < GROUP_BYTES))
         bytes += record_size(&writer->record_set->records[writer->next + count++]);
     *ret_bytes = bytes;
@@ -69,15 +71,16 @@ static int group_write(struct writer *writer, uint32_t count)
     }
     store_prefetch_writes(node->store, entries, count);
     for (uint32_t i = 0; i < count; i++) {
-        struct flight *flight = &writer->flights[writer->taken % WRITER_DEPTH_MAX];
+        struct pending_write *pending_write =
+            &writer->pending_writes[writer->submitted % WRITER_DEPTH_MAX];
         int status = record_value_matches(&records[i]) ? 0 : KHO_ECHECKSUM;
         if (status == 0)
             status = store_write(node->store, entries[i].partition, entries[i].hash, &records[i],
-                                 false, 0, node->now, &flight->sequence);
+                                 false, 0, node->now, &pending_write->sequence);
         if (status != 0)
             return status;
-        flight->began_ns = began_ns;
-        writer->taken++;
+        pending_write->began_ns = began_ns;
+        writer->submitted++;
         writer->next++;
         writer->value_bytes += records[i].raw_len;
     }
@@ -88,29 +91,29 @@ static int group_write(struct writer *writer, uint32_t count)
  * limit. */
 static bool step_write(struct writer *writer)
 {
-    uint64_t bytes, in_all = 0;
-    while (in_all < STEP_BYTES) {
+    uint64_t bytes, step_bytes = 0;
+    while (step_bytes < STEP_BYTES) {
         uint32_t count = group_choose(writer, &bytes);
         if (count == 0 || !store_has_capacity(writer->node->store, bytes, count))
             return false;
         writer->error = group_write(writer, count);
         if (writer->error != 0)
             return false;
-        in_all += bytes;
+        step_bytes += bytes;
     }
     return true;
 }
 
 static int steps_run(struct writer *writer, uint64_t end_ns)
 {
-    bool open = true;
-    while (open || writer->durable_count < writer->taken) {
+    bool accepting = true;
+    while (accepting || writer->durable_count < writer->submitted) {
         bool more = false;
         shard_rig_step_begin(writer->node);
-        durable_record(writer);
-        open = open && writer->next < writer->record_set->count &&
-               writer->node->now.mono_ns < end_ns && !interrupt_requested();
-        if (open)
+        record_latencies(writer);
+        accepting = accepting && writer->next < writer->record_set->count &&
+                    writer->node->now.mono_ns < end_ns && !interrupt_requested();
+        if (accepting)
             more = step_write(writer);
         if (writer->error != 0) {
             fprintf(stderr, "kho-bench: the store rejected a record: %s\n",
@@ -136,7 +139,7 @@ int writer_run(struct shard_rig *node, const struct record_set *record_set, size
         return -1;
     *next = writer.next;
     *ret_figures = (struct writer_figures){
-        .records = writer.taken,
+        .records = writer.submitted,
         .value_bytes = writer.value_bytes,
         .commits = shard_rig_stat(node, STAT_commits) - commits,
         .commit_bytes = shard_rig_stat(node, STAT_commit_bytes) - bytes,

@@ -41,35 +41,37 @@ struct options {
 #define AT(member) offsetof(struct options, member)
 
 static const struct arg option_table[] = {
-    {"records", "N", ARG_COUNT, AT(records), 1000, 1e8, .initial = "200000",
+    {"records", "N", ARG_COUNT, AT(records), 1000, 1e8, .default_text = "200000",
      .help = "Records to load at the start."},
-    {"value", "SIZE", ARG_SIZE, AT(value), VALUE_MIN, 65536, .initial = "300",
+    {"value", "SIZE", ARG_SIZE, AT(value), VALUE_MIN, 65536, .default_text = "300",
      .help = "Size of each value."},
-    {"rate", "R", ARG_COUNT, AT(rate), 10, 1e6, .initial = "2000",
+    {"rate", "R", ARG_COUNT, AT(rate), 10, 1e6, .default_text = "2000",
      .help = "Operations per second while the cluster changes."},
-    {"reads", "P", ARG_COUNT, AT(reads), 0, 100, .initial = "50",
+    {"reads", "P", ARG_COUNT, AT(reads), 0, 100, .default_text = "50",
      .help = "Percentage of operations that are reads."},
-    {"clients", "N", ARG_COUNT, AT(clients), 1, CHURN_CLIENTS_MAX, .initial = "2",
+    {"clients", "N", ARG_COUNT, AT(clients), 1, CHURN_CLIENTS_MAX, .default_text = "2",
      .help = "Client processes."},
-    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 1, 3600, .initial = "10s",
-     .help = "Length of the steady period before each change."},
-    {"outage", "TIME", ARG_SECONDS, AT(outage), 1, 3600, .initial = "60s",
-     .help = "Length of the outage of one node."},
+    {"seconds", "TIME", ARG_SECONDS, AT(seconds), 1, 3600, .default_text = "10s",
+     .help =
+         "Length of the undisturbed period that is measured before each change, for comparison."},
+    {"outage", "TIME", ARG_SECONDS, AT(outage), 1, 3600, .default_text = "60s",
+     .help = "How long one node stays suspended before it is resumed and repaired."},
     {"max-rate", "SIZE", ARG_SIZE, AT(max_rate), 1000, 1ull << 40,
-     .help = "Bytes per second that a repair may copy under load. By default the library's limit "
-             "applies."},
-    {"shards", "N", ARG_COUNT, AT(shards), 1, 64, .initial = "1", .help = "Shards per node."},
-    {"seed", "N", ARG_COUNT, AT(seed), 0, UINT32_MAX, .initial = "1",
+     .help = "Maximum bytes per second that repair and rebalancing copy while the load runs. By "
+             "default the library's own limit applies."},
+    {"shards", "N", ARG_COUNT, AT(shards), 1, 64, .default_text = "1", .help = "Shards per node."},
+    {"seed", "N", ARG_COUNT, AT(seed), 0, UINT32_MAX, .default_text = "1",
      .help = "Seed of the generated records."},
     {"dir", "DIR", ARG_TEXT, AT(dir),
      .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
-    {"keep", NULL, ARG_FLAG, AT(keep), .help = "Keep the nodes' data at the end."},
+    {"keep", NULL, ARG_FLAG, AT(keep), .help = "Do not delete the nodes' data at the end."},
     {"json", "FILE", ARG_TEXT, AT(json),
      .help = "Write the report as JSON to FILE, or to standard output if FILE is '-'."},
     {"check", NULL, ARG_FLAG, AT(check),
-     .help = "Fail unless p99 stays within twice that of the steady period, a replacement reaches "
-             "0.7 of the nodes' put rate, the stopped node is repaired within 10 s and "
-             "receives at most 1.2 times what it missed, and a comparison takes at most 100 ms."},
+     .help = "Exit with 1 unless all targets are met: the p99 latency at most doubles during a "
+             "change; a replacement node is filled at 70 % or more of the cluster's put rate; the "
+             "suspended node catches up within 10 s and receives at most 1.2 times the records "
+             "that it missed; verifying all replicas takes at most 100 ms."},
     {.name = NULL},
 };
 
@@ -77,17 +79,18 @@ const struct args_command churn_command = {
     .name = "churn",
     .summary =
         "Runs continuous reads and writes on five local nodes while one node is drained, one is "
-        "killed and replaced, and one is stopped and later repaired. Reports the p99 latency "
-        "before and during each change, how long the stopped node takes to catch up, how much it "
-        "receives relative to what it missed, and how long a comparison of all replicas takes. "
-        "Finally it measures an unthrottled replacement without load, from the time the dead node "
-        "is considered gone, and compares it with the put rate of the same nodes.",
+        "killed and replaced, and one is suspended and later repaired. Reports the p99 latency "
+        "before and during each change, how long the suspended node takes to catch up, how many "
+        "records it receives relative to those it missed, and how long it takes to verify all "
+        "replicas. Finally it stops the load, replaces another node without a rate limit, and "
+        "compares the copy rate with the put rate of the same nodes. That measurement excludes the "
+        "time to detect the failure.",
     .options = option_table,
     .notes = "Examples\n"
              "  kho-bench churn --check\n"
              "  kho-bench churn --records 20000 --seconds 2s --outage 5s\n\n"
              "Exit codes: 0 all records were correct; 1 an operation failed, a record differed\n"
-             "or a --check limit was missed; 2 usage error.\n"};
+             "or a --check target was missed; 2 usage error.\n"};
 
 struct churn {
     const struct options *options;
@@ -112,7 +115,7 @@ static void on_signal(int number)
     interrupted = number;
 }
 
-static int complain(struct churn *c, const char *what, int status)
+static int report_error(struct churn *c, const char *what, int status)
 {
     fprintf(stderr, "kho-bench: %s: %s\n", what, kho_strerror(status));
     c->failures++;
@@ -129,14 +132,14 @@ static void announce(const char *what)
     fprintf(stderr, "kho-bench: %s\n", what);
 }
 
-/* idle() runs the event loop while it waits, so that the admin client keeps its connections. This
- * timer wakes it. */
+/* idle_for() runs the event loop while it waits, so that the admin client keeps its connections.
+ * This timer wakes it. */
 static void on_timer(uv_timer_t *timer)
 {
     uv_stop(timer->loop);
 }
 
-static void idle(struct churn *c, double seconds)
+static void idle_for(struct churn *c, double seconds)
 {
     uv_timer_t timer;
     double until = now_s() + seconds;
@@ -199,14 +202,15 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
 }
 
 /* Returns how many records the node has written since it started, or -1 if it does not respond. */
-static double written(struct churn *c, size_t node)
+static double records_written(struct churn *c, size_t node)
 {
     c->written[node] = UINT64_MAX;
     int status =
         connection_wait(&c->connection, kho_status(c->connection.client, CHANGE_MS, on_status, c));
     if (status == 0 && c->written[node] != UINT64_MAX)
         return (double)c->written[node];
-    return complain(c, "status", status != 0 ? status : KHO_EUNAVAILABLE);
+    return report_error(c, "cannot read the status of a node",
+                        status != 0 ? status : KHO_EUNAVAILABLE);
 }
 
 /* Repeats a repair until it succeeds, and adds what was copied to `sum`. */
@@ -218,9 +222,9 @@ static int repair(struct churn *c, uint64_t max_rate, struct kho_repair_result *
         sum->records_copied += c->repaired.records_copied;
         sum->bytes_copied += c->repaired.bytes_copied;
         if (status != 0)
-            idle(c, 0.2);
+            idle_for(c, 0.2);
     }
-    return status == 0 ? 0 : complain(c, "repair", status);
+    return status == 0 ? 0 : report_error(c, "the repair did not complete", status);
 }
 
 /* Repeats a repair until no partition is rebalancing. An unreachable node is not an error here. */
@@ -233,12 +237,12 @@ static int rebalance(struct churn *c, uint64_t max_rate, struct kho_repair_resul
         sum->bytes_copied += c->repaired.bytes_copied;
         if (c->repaired.partitions_rebalancing == 0 && (status == 0 || status == KHO_EUNAVAILABLE))
             return 0;
-        idle(c, 0.2);
+        idle_for(c, 0.2);
     }
-    return complain(c, "repair", status);
+    return report_error(c, "the rebalance did not complete", status);
 }
 
-static int change_once(struct churn *c, struct kho_node_change *change)
+static int submit_change(struct churn *c, struct kho_node_change *change)
 {
     int status = KHO_EUNAVAILABLE;
     change->struct_size = sizeof *change;
@@ -246,21 +250,21 @@ static int change_once(struct churn *c, struct kho_node_change *change)
         status = connection_wait(
             &c->connection, kho_node_change(c->connection.client, change, CHANGE_MS, on_change, c));
         if (status == KHO_EUNAVAILABLE)
-            idle(c, 0.2);
+            idle_for(c, 0.2);
     }
-    return status == 0 ? 0 : complain(c, "membership change", status);
+    return status == 0 ? 0 : report_error(c, "cannot change the cluster's membership", status);
 }
 
 /* Makes a membership change and runs all rebalancing rounds that it needs. */
 static int change(struct churn *c, struct kho_node_change change, uint64_t max_rate,
                   struct kho_repair_result *sum)
 {
-    int rc = change_once(c, &change);
+    int rc = submit_change(c, &change);
     change.verb = KHO_NODE_REBALANCE;
     while (rc == 0 && c->changed.partitions > 0) {
         rc = rebalance(c, max_rate, sum);
         if (rc == 0)
-            rc = change_once(c, &change);
+            rc = submit_change(c, &change);
     }
     return rc;
 }
@@ -271,21 +275,21 @@ static int replace_node(struct churn *c, size_t index, const struct extra_node *
 {
     struct kho_node_change replace = {.verb = KHO_NODE_REPLACE,
                                       .name = c->local.nodes[index].name,
-                                      .by = strrchr(by->dir, '/') + 1,
+                                      .replacement = strrchr(by->dir, '/') + 1,
                                       .address = by->address};
-    struct kho_node_change gone = {.verb = KHO_NODE_REMOVE, .name = replace.name};
+    struct kho_node_change removal = {.verb = KHO_NODE_REMOVE, .name = replace.name};
     int rc = change(c, replace, max_rate, sum);
-    return rc == 0 ? change_once(c, &gone) : rc;
+    return rc == 0 ? submit_change(c, &removal) : rc;
 }
 
 /* --- Phases ----------------------------------------------------------------------------------- */
 
-static void steady(struct churn *c, enum phase phase)
+static void measure_steady(struct churn *c, enum phase phase)
 {
-    idle(c, 2); /* Let the effects of the previous step fade. */
-    announce("measuring the steady state");
-    churn_load_phase(&c->load, phase);
-    idle(c, c->options->seconds);
+    idle_for(c, 2); /* Let the effects of the previous step fade. */
+    announce("measuring latency while the cluster is undisturbed");
+    churn_load_set_phase(&c->load, phase);
+    idle_for(c, c->options->seconds);
 }
 
 static int drain(struct churn *c)
@@ -293,11 +297,11 @@ static int drain(struct churn *c)
     struct kho_repair_result sum = {0};
     double began = now_s();
     announce("draining a node");
-    churn_load_phase(&c->load, DRAIN);
-    const struct kho_node_change wanted = {.verb = KHO_NODE_DRAIN, .name = c->local.nodes[4].name};
-    if (change(c, wanted, c->options->max_rate, &sum) != 0)
+    churn_load_set_phase(&c->load, DRAIN);
+    const struct kho_node_change request = {.verb = KHO_NODE_DRAIN, .name = c->local.nodes[4].name};
+    if (change(c, request, c->options->max_rate, &sum) != 0)
         return -1;
-    churn_load_phase(&c->load, IDLE);
+    churn_load_set_phase(&c->load, IDLE);
     report_row(&c->report, "drain.seconds", now_s() - began, "s");
     report_row(&c->report, "drain.bytes", (double)sum.bytes_copied, "bytes");
     return 0;
@@ -308,11 +312,11 @@ static int replace(struct churn *c)
     struct kho_repair_result sum = {0};
     double began = now_s();
     announce("killing and replacing a node");
-    churn_load_phase(&c->load, REPLACE);
+    churn_load_set_phase(&c->load, REPLACE);
     kill(c->local.nodes[3].pid, SIGKILL);
     if (replace_node(c, 3, &c->standbys[0], c->options->max_rate, &sum) != 0)
         return -1;
-    churn_load_phase(&c->load, IDLE);
+    churn_load_set_phase(&c->load, IDLE);
     report_row(&c->report, "replace.seconds", now_s() - began, "s");
     report_row(&c->report, "replace.bytes", (double)sum.bytes_copied, "bytes");
     return 0;
@@ -324,21 +328,21 @@ static int outage(struct churn *c)
     struct churn_figures *figures = malloc(sizeof *figures);
     pid_t pid = c->local.nodes[2].pid;
     if (figures == NULL)
-        return complain(c, "figures", UV_ENOMEM);
-    double before = written(c, 2);
+        return report_error(c, "cannot allocate memory for the measurements", UV_ENOMEM);
+    double before = records_written(c, 2);
     announce("suspending a node");
-    churn_load_phase(&c->load, OUTAGE);
+    churn_load_set_phase(&c->load, OUTAGE);
     kill(pid, SIGSTOP);
-    idle(c, c->options->outage);
-    churn_load_phase(&c->load, REPAIR);
-    double back = now_s();
+    idle_for(c, c->options->outage);
+    churn_load_set_phase(&c->load, REPAIR);
+    double resumed_at = now_s();
     kill(pid, SIGCONT);
     int rc = repair(c, c->options->max_rate, &sum);
-    report_row(&c->report, "outage.seconds", now_s() - back, "s");
-    double after = written(c, 2);
+    report_row(&c->report, "outage.seconds", now_s() - resumed_at, "s");
+    double after = records_written(c, 2);
     if (before < 0 || after < 0)
         rc = -1;
-    churn_load_phase(&c->load, IDLE);
+    churn_load_set_phase(&c->load, IDLE);
     /* Estimate how many records the node received to catch up, from the repair and from clients
      * that had retained writes for it. That is everything it wrote since the outage began, minus
      * its share of the new writes after its return. Its share is three quarters, because four nodes
@@ -358,20 +362,22 @@ static int outage(struct churn *c)
 
 static int verify(struct churn *c)
 {
-    double least = 1e9;
+    double minimum = 1e9;
     announce("verifying all replicas");
     for (int i = 0; i < VERIFIES; i++) {
         double began = now_s();
         int status = connection_wait(
             &c->connection, kho_verify(c->connection.client, NULL, CHANGE_MS, on_verify, c));
         if (status != 0)
-            return complain(c, "comparison", status);
-        least = now_s() - began < least ? now_s() - began : least;
+            return report_error(c, "cannot verify the replicas", status);
+        minimum = now_s() - began < minimum ? now_s() - began : minimum;
     }
-    report_row(&c->report, "verify.seconds", least, "s");
+    report_row(&c->report, "verify.seconds", minimum, "s");
     if (c->differing == 0)
         return 0;
-    fprintf(stderr, "kho-bench: %llu partitions still differ after the repair\n",
+    fprintf(stderr,
+            "kho-bench: after the repair, %llu partitions have replicas that differ or are "
+            "unreachable\n",
             (unsigned long long)c->differing);
     c->failures++;
     return -1;
@@ -382,7 +388,7 @@ static int replace_unthrottled(struct churn *c, double put_rate)
     struct kho_repair_result sum = {0};
     announce("replacing a node without load or rate limit");
     kill(c->local.nodes[1].pid, SIGKILL);
-    idle(c, FAILURE_DETECTION_S);
+    idle_for(c, FAILURE_DETECTION_S);
     double began = now_s();
     if (replace_node(c, 1, &c->standbys[1], KHO_RATE_UNLIMITED, &sum) != 0)
         return -1;
@@ -393,6 +399,8 @@ static int replace_unthrottled(struct churn *c, double put_rate)
 
 /* --- Results ---------------------------------------------------------------------------------- */
 
+/* Reports the p99 latency and the operation count of a phase, in rows that start with `name`.
+ * Returns the p99 latency in microseconds. */
 static double p99_of(struct churn *c, enum phase phase, const char *name)
 {
     struct churn_figures *figures = malloc(sizeof *figures);
@@ -412,7 +420,7 @@ static double p99_of(struct churn *c, enum phase phase, const char *name)
 static void report_latencies(struct churn *c)
 {
     static const struct {
-        enum phase steady, during;
+        enum phase measure_steady, during;
         const char *steady_name, *name;
     } pairs[] = {{STEADY_1, DRAIN, "steady.drain", "drain"},
                  {STEADY_2, REPLACE, "steady.replace", "replace"},
@@ -420,7 +428,7 @@ static void report_latencies(struct churn *c)
     double worst = 0;
     for (size_t i = 0; i < sizeof pairs / sizeof pairs[0]; i++) {
         char row[48];
-        double before = p99_of(c, pairs[i].steady, pairs[i].steady_name);
+        double before = p99_of(c, pairs[i].measure_steady, pairs[i].steady_name);
         double during = p99_of(c, pairs[i].during, pairs[i].name);
         double ratio = before > 0 ? during / before : 0;
         snprintf(row, sizeof row, "%s.p99.ratio", pairs[i].name);
@@ -444,7 +452,7 @@ static void report_failures(struct churn *c)
     report_row(&c->report, "errors", (double)failed, "operations");
     report_row(&c->report, "wrong", (double)wrong, "records");
     if (failed > 0)
-        complain(c, "an operation failed", first);
+        report_error(c, "at least one read or write failed; the first error was", first);
     if (wrong > 0) {
         fprintf(stderr, "kho-bench: %llu records differed from what was written\n",
                 (unsigned long long)wrong);
@@ -457,7 +465,7 @@ static int check(const struct churn *c)
 {
     static const struct {
         const char *row;
-        double least, most;
+        double minimum, maximum;
     } bounds[] = {{"p99.ratio", 0, 2},
                   {"replace.rate", 0.7, INFINITY},
                   {"outage.seconds", 0, 10},
@@ -465,12 +473,12 @@ static int check(const struct churn *c)
                   {"verify.seconds", 0, 0.1}};
     int missed = 0;
     for (size_t i = 0; i < sizeof bounds / sizeof bounds[0]; i++) {
-        double figure = report_figure(&c->report, bounds[i].row);
-        if (figure >= bounds[i].least && figure <= bounds[i].most)
+        double figure = report_ratio_or_value(&c->report, bounds[i].row);
+        if (figure >= bounds[i].minimum && figure <= bounds[i].maximum)
             continue;
-        bool high = figure > bounds[i].most;
+        bool high = figure > bounds[i].maximum;
         fprintf(stderr, "kho-bench: %s is %.3g, but should be at %s %.3g\n", bounds[i].row, figure,
-                high ? "most" : "least", high ? bounds[i].most : bounds[i].least);
+                high ? "most" : "least", high ? bounds[i].maximum : bounds[i].minimum);
         missed++;
     }
     return missed;
@@ -494,7 +502,7 @@ static int prepare(struct churn *c)
         error = connection_create_collection(&c->connection, CHURN_COLLECTION);
     connection_close(&c->connection);
     if (error != 0)
-        return complain(c, c->local.cluster, error);
+        return report_error(c, c->local.cluster, error);
     c->load = (struct churn_load){.seeds = c->local.cluster,
                                   .values = &c->values,
                                   .records = o->records,
@@ -506,7 +514,7 @@ static int prepare(struct churn *c)
     if (churn_load_start(&c->load) != 0)
         return -1;
     error = connection_open(&c->connection, c->local.cluster, false);
-    return error == 0 ? 0 : complain(c, c->local.cluster, error);
+    return error == 0 ? 0 : report_error(c, c->local.cluster, error);
 }
 
 /* Returns the replica copies per second that the nodes stored during the preload. */
@@ -520,15 +528,15 @@ static double put_rate(const struct churn *c)
     return slowest > 0 ? (double)c->options->records * REPLICAS / slowest : 0;
 }
 
-static int changes(struct churn *c)
+static int run_changes(struct churn *c)
 {
-    steady(c, STEADY_1);
+    measure_steady(c, STEADY_1);
     if (drain(c) != 0)
         return -1;
-    steady(c, STEADY_2);
+    measure_steady(c, STEADY_2);
     if (replace(c) != 0)
         return -1;
-    steady(c, STEADY_3);
+    measure_steady(c, STEADY_3);
     return outage(c);
 }
 
@@ -539,7 +547,7 @@ static void run(struct churn *c)
         return;
     }
     report_row_baseline(&c->report, "put.rate", put_rate(c), "copies/s", 0);
-    int rc = changes(c);
+    int rc = run_changes(c);
     c->failures += (int)churn_load_stop(&c->load);
     if (rc == 0)
         report_latencies(c);
@@ -557,9 +565,9 @@ int churn_main(int argc, char **argv)
         return args_usage_error(&churn_command, message);
     int error = values_init(&c.values, options.value, options.value, true, options.seed);
     if (error != 0)
-        return complain(&c, "values", error) == 0 ? 0 : 1;
+        return report_error(&c, "cannot generate the test values", error) == 0 ? 0 : 1;
     report_init(&c.report, "churn");
-    report_claim_output(&c.report, options.json);
+    report_reserve_stdout(&c.report, options.json);
     signals_catch(on_signal);
     run(&c);
     c.failures += interrupted != 0;

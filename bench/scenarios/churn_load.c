@@ -22,7 +22,7 @@ enum { SLOTS = 1024, BATCH = 256, BATCHES = 8, DEADLINE_MS = 10000, POLL_MS = 50
 
 struct churn_op {
     struct pipeline_call slot;
-    uint64_t own; /* index among the client's records; for a batch, the first index */
+    uint64_t own_index; /* index among the client's records; for a batch, the first index */
     uint32_t phase, revision;
     bool write;
 };
@@ -32,9 +32,9 @@ struct churn_client {
     struct churn_shared *shared;
     size_t index;
     struct connection connection;
-    uint64_t count; /* number of records that this client owns */
-    uint32_t *acked, *sent;
-    uint8_t *written_in; /* per record, 1 + the last phase in which it was written */
+    uint64_t count;         /* number of records that this client owns */
+    uint32_t *acked, *sent; /* per record, the last revision acknowledged and the last one sent */
+    uint8_t *written_in;    /* per record, 1 + the last phase in which it was written */
     struct churn_op ops[SLOTS];
     struct rng rng;
     char *value;
@@ -44,9 +44,9 @@ struct churn_client {
     char *bytes;
 };
 
-static uint64_t number_of(const struct churn_client *c, uint64_t own)
+static uint64_t record_number(const struct churn_client *c, uint64_t own_index)
 {
-    return own * c->load->clients + c->index;
+    return own_index * c->load->clients + c->index;
 }
 
 static void failed(struct churn_client *c, int error)
@@ -58,7 +58,8 @@ static void failed(struct churn_client *c, int error)
 
 /* --- Preload ---------------------------------------------------------------------------------- */
 
-static void preloaded(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+static void on_preloaded(struct kho *client, const struct kho_result *results, size_t count,
+                         void *arg)
 {
     struct pipeline_call *slot = arg;
     (void)client;
@@ -72,28 +73,28 @@ static bool preload_prepare(struct pipeline_call *slot)
 {
     struct churn_op *op = KHO_CONTAINER_OF(slot, struct churn_op, slot);
     struct churn_client *c = slot->pipeline->owner;
-    op->own = c->next;
+    op->own_index = c->next;
     c->next += BATCH;
-    return op->own < c->count;
+    return op->own_index < c->count;
 }
 
 static int preload_submit(struct pipeline_call *slot)
 {
     const struct churn_op *op = KHO_CONTAINER_OF(slot, struct churn_op, slot);
     struct churn_client *c = slot->pipeline->owner;
-    size_t count = kho_min(BATCH, c->count - op->own);
+    size_t count = kho_min(BATCH, c->count - op->own_index);
     for (size_t i = 0; i < count; i++) {
         char *at = c->bytes + i * (c->load->values->max + VALUE_KEY);
-        uint64_t number = number_of(c, op->own + i);
+        uint64_t number = record_number(c, op->own_index + i);
         value_key(number, at);
-        c->items[i] =
-            (struct kho_item){.key = at,
-                              .key_len = VALUE_KEY,
-                              .value = at + VALUE_KEY,
-                              .value_len = value_make(c->load->values, number, 0, at + VALUE_KEY)};
+        c->items[i] = (struct kho_item){
+            .key = at,
+            .key_len = VALUE_KEY,
+            .value = at + VALUE_KEY,
+            .value_len = value_generate(c->load->values, number, 0, at + VALUE_KEY)};
     }
-    return kho_put(c->connection.client, CHURN_COLLECTION, c->items, count, 60000, preloaded, slot,
-                   NULL);
+    return kho_put(c->connection.client, CHURN_COLLECTION, c->items, count, 60000, on_preloaded,
+                   slot, NULL);
 }
 
 static int run(struct churn_client *c, struct pipeline pipeline, size_t slots)
@@ -130,21 +131,22 @@ static void op_record(struct churn_op *op, const struct kho_result *result, uint
         failed(c, result->status);
     } else if (op->write) {
         figures->writes++;
-        if (c->acked[op->own] < op->revision)
-            c->acked[op->own] = op->revision;
-        figures->touched += c->written_in[op->own] != op->phase + 1;
-        c->written_in[op->own] = (uint8_t)(op->phase + 1);
+        if (c->acked[op->own_index] < op->revision)
+            c->acked[op->own_index] = op->revision;
+        figures->touched += c->written_in[op->own_index] != op->phase + 1;
+        c->written_in[op->own_index] = (uint8_t)(op->phase + 1);
     } else {
         uint32_t revision = 0;
         figures->reads++;
-        if (!value_check(c->load->values, number_of(c, op->own), result->value, result->value_len,
-                         &revision) ||
-            revision < op->revision || revision > c->sent[op->own])
+        if (!value_check(c->load->values, record_number(c, op->own_index), result->value,
+                         result->value_len, &revision) ||
+            revision < op->revision || revision > c->sent[op->own_index])
             c->shared->clients[c->index].wrong++;
     }
 }
 
-static void op_ended(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+static void on_op_done(struct kho *client, const struct kho_result *results, size_t count,
+                       void *arg)
 {
     struct churn_op *op = arg;
     uint64_t now_ns = uv_hrtime();
@@ -157,7 +159,7 @@ static void op_ended(struct kho *client, const struct kho_result *results, size_
 static bool op_prepare(struct pipeline_call *slot)
 {
     const struct churn_client *c = slot->pipeline->owner;
-    return __atomic_load_n(&c->shared->over, __ATOMIC_ACQUIRE) == 0;
+    return __atomic_load_n(&c->shared->stopping, __ATOMIC_ACQUIRE) == 0;
 }
 
 /* An operation that the library rejects counts as failed, even if the client is only busy. */
@@ -166,23 +168,23 @@ static int op_submit(struct pipeline_call *slot)
     struct churn_op *op = KHO_CONTAINER_OF(slot, struct churn_op, slot);
     struct churn_client *c = slot->pipeline->owner;
     char key[VALUE_KEY];
-    op->own = rng_below(&c->rng, c->count);
+    op->own_index = rng_below(&c->rng, c->count);
     op->phase = __atomic_load_n(&c->shared->phase, __ATOMIC_ACQUIRE);
     op->write = (double)rng_below(&c->rng, 1000000) >= c->load->reads * 1e6;
-    uint64_t number = number_of(c, op->own);
+    uint64_t number = record_number(c, op->own_index);
     struct kho_item item = {.key = key, .key_len = VALUE_KEY};
     value_key(number, key);
     int error;
     if (op->write) {
-        op->revision = ++c->sent[op->own];
+        op->revision = ++c->sent[op->own_index];
         item.value = c->value;
-        item.value_len = value_make(c->load->values, number, op->revision, c->value);
-        error = kho_put(c->connection.client, CHURN_COLLECTION, &item, 1, DEADLINE_MS, op_ended, op,
-                        NULL);
+        item.value_len = value_generate(c->load->values, number, op->revision, c->value);
+        error = kho_put(c->connection.client, CHURN_COLLECTION, &item, 1, DEADLINE_MS, on_op_done,
+                        op, NULL);
     } else {
-        op->revision = c->acked[op->own];
-        error = kho_get(c->connection.client, CHURN_COLLECTION, &item, 1, DEADLINE_MS, op_ended, op,
-                        NULL);
+        op->revision = c->acked[op->own_index];
+        error = kho_get(c->connection.client, CHURN_COLLECTION, &item, 1, DEADLINE_MS, on_op_done,
+                        op, NULL);
     }
     if (error == 0)
         return 0;
@@ -190,7 +192,7 @@ static int op_submit(struct pipeline_call *slot)
     return PIPELINE_SKIPPED;
 }
 
-static int work(struct churn_client *c)
+static int run_operations(struct churn_client *c)
 {
     const struct pipeline pipeline = {.prepare = op_prepare,
                                       .submit = op_submit,
@@ -224,15 +226,15 @@ static int client_run(const struct churn_load *load, size_t index)
         error = preload(c);
     if (error == 0) {
         __atomic_store_n(&c->shared->clients[index].ready, 1, __ATOMIC_RELEASE);
-        error = work(c);
+        error = run_operations(c);
         connection_close(&c->connection);
     }
     if (error != 0)
-        fprintf(stderr, "kho-bench: client: %s\n", kho_strerror(error));
+        fprintf(stderr, "kho-bench: a client process failed: %s\n", kho_strerror(error));
     return error != 0;
 }
 
-static bool ended_early(const struct churn_load *load)
+static bool any_client_exited(const struct churn_load *load)
 {
     for (size_t i = 0; i < load->clients; i++) {
         siginfo_t info = {.si_pid = 0};
@@ -250,7 +252,7 @@ int churn_load_start(struct churn_load *load)
         mmap(NULL, sizeof *load->shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (load->shared == MAP_FAILED) {
         load->shared = NULL;
-        fprintf(stderr, "kho-bench: memory: %s\n", strerror(errno));
+        fprintf(stderr, "kho-bench: cannot allocate shared memory: %s\n", strerror(errno));
         return -1;
     }
     for (size_t i = 0; i < load->clients; i++) {
@@ -260,7 +262,7 @@ int churn_load_start(struct churn_load *load)
             _exit(getppid() == parent ? client_run(load, i) : 1);
         }
         if (load->pids[i] < 0) {
-            fprintf(stderr, "kho-bench: client processes: %s\n", strerror(errno));
+            fprintf(stderr, "kho-bench: cannot start the client processes: %s\n", strerror(errno));
             return -1;
         }
     }
@@ -268,7 +270,7 @@ int churn_load_start(struct churn_load *load)
         ready = 0;
         for (size_t i = 0; i < load->clients; i++)
             ready += __atomic_load_n(&load->shared->clients[i].ready, __ATOMIC_ACQUIRE);
-        if (ready < load->clients && ended_early(load)) {
+        if (ready < load->clients && any_client_exited(load)) {
             fprintf(stderr, "kho-bench: a client process exited before it was ready\n");
             return -1;
         }
@@ -277,7 +279,7 @@ int churn_load_start(struct churn_load *load)
     return 0;
 }
 
-void churn_load_phase(struct churn_load *load, uint32_t phase)
+void churn_load_set_phase(struct churn_load *load, uint32_t phase)
 {
     __atomic_store_n(&load->shared->phase, phase, __ATOMIC_RELEASE);
 }
@@ -287,7 +289,7 @@ size_t churn_load_stop(struct churn_load *load)
     size_t failures = 0;
     if (load->shared == NULL)
         return 0;
-    __atomic_store_n(&load->shared->over, 1, __ATOMIC_RELEASE);
+    __atomic_store_n(&load->shared->stopping, 1, __ATOMIC_RELEASE);
     for (size_t i = 0; i < load->clients; i++) {
         int status = -1;
         if (load->pids[i] <= 0)

@@ -38,8 +38,8 @@ struct churn_load {
 
 /* The memory that the parent and the clients share. */
 struct churn_shared {
-    uint32_t phase; /* atomic; the current phase */
-    uint32_t over;  /* atomic; if set, no more operations start */
+    uint32_t phase;    /* atomic; the current phase */
+    uint32_t stopping; /* atomic; if set, no more operations start */
     struct {
         uint32_t ready; /* atomic; set when the preload is complete */
         uint64_t preload_ns;
@@ -53,7 +53,7 @@ struct churn_shared {
  * an open client. Returns 0, or -1 after a message on stderr. */
 int churn_load_start(struct churn_load *load);
 /* Counts the operations that start from now on under `phase`. */
-void churn_load_phase(struct churn_load *load, uint32_t phase);
+void churn_load_set_phase(struct churn_load *load, uint32_t phase);
 /* Stops the clients and waits for them to exit. Returns how many failed. The load need not have
  * started. */
 size_t churn_load_stop(struct churn_load *load);

@@ -34,10 +34,10 @@
 enum {
     EVENT_KEY = 16,
     PHASES = 7,
-    LOADS = 3, /* the first three phases load records */
+    LOAD_PHASES = 3, /* the first three phases load records */
     LATENCIES = 3,
     ADMIN_DEADLINE_MS = 120000,
-    MANY_RECORDS = 1000000,
+    MEMORY_ROW_RECORDS_MIN = 1000000,
     LOCAL_NODES = 3,
     COLLECTIONS = 3,
     RECORD_BYTES = 400 /* slightly above the mean uncompressed size, including the key */
@@ -56,19 +56,21 @@ struct hanoi_options {
 #define AT(member) offsetof(struct hanoi_options, member)
 
 static const struct arg option_table[] = {
-    {"scale", "F", ARG_REAL, AT(scale), 1e-9, 20, .initial = "0.01",
+    {"scale", "F", ARG_REAL, AT(scale), 1e-9, 20, .default_text = "0.01",
      .help = "Size of the population. 1 means 6,018,769 citizens, 4,026,354 identity files and "
              "543,906 activation events."},
-    {"seed", "N", ARG_COUNT, AT(seed), 0, (double)UINT64_MAX, .initial = "1",
+    {"seed", "N", ARG_COUNT, AT(seed), 0, (double)UINT64_MAX, .default_text = "1",
      .help = "Seed of the generated records."},
-    {"batch", "N", ARG_COUNT, AT(batch), 1, 65536, .initial = "256", .help = "Records per call."},
-    {"inflight", "N", ARG_COUNT, AT(inflight), 1, 1024, .initial = "8", .help = "Calls in flight."},
+    {"batch", "N", ARG_COUNT, AT(batch), 1, 65536, .default_text = "256",
+     .help = "Records per call."},
+    {"inflight", "N", ARG_COUNT, AT(inflight), 1, 1024, .default_text = "8",
+     .help = "Calls in flight."},
     {"dir", "DIR", ARG_TEXT, AT(dir),
      .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
     {"cluster", "LIST", ARG_TEXT, AT(cluster),
      .help = "Use the running cluster at HOST:PORT,… instead of local nodes."},
     {"keep", NULL, ARG_FLAG, AT(keep),
-     .help = "Keep the collections, or the local nodes' data, at the end."},
+     .help = "Do not delete the collections (with --cluster) or the local nodes' data at the end."},
     {"json", "FILE", ARG_TEXT, AT(json),
      .help = "Write the report as JSON to FILE, or to standard output if FILE is '-'."},
     {.name = NULL},
@@ -76,14 +78,15 @@ static const struct arg option_table[] = {
 
 const struct args_command hanoi_command = {
     .name = "hanoi",
-    .summary = "Loads a population like Hà Nội's into the collections bench.population, bench.eid "
-               "and bench.activation. Then it updates one citizen in a hundred, reads every record "
-               "back and compares all replicas.",
+    .summary = "Loads synthetic records modelled on the population of Hà Nội: citizens (collection "
+               "bench.population), their electronic identity files (bench.eid) and the events that "
+               "activate those identities (bench.activation). Then it updates one citizen in a "
+               "hundred, reads every record back and verifies that all replicas agree.",
     .options = option_table,
     .notes = "Examples\n"
              "  kho-bench hanoi --scale 0.1\n"
              "  kho-bench hanoi --scale 1 --json hanoi.json\n\n"
-             "Exit codes: 0 all records were equal; 1 a failure or difference; 2 usage error.\n"};
+             "Exit codes: 0 success; 1 failed operation or incorrect data; 2 usage error.\n"};
 
 static const char *const collection_names[COLLECTIONS] = {POPULATION, EID, ACTIVATION};
 
@@ -123,7 +126,7 @@ static void on_signal(int number)
     interrupted = number;
 }
 
-static void complain(struct hanoi *h, const char *what, int status)
+static void report_error(struct hanoi *h, const char *what, int status)
 {
     fprintf(stderr, "kho-bench: %s: %s\n", what, kho_strerror(status));
     h->failures++;
@@ -148,18 +151,18 @@ static void put_citizen(struct hanoi *h, uint64_t i, unsigned revision, struct k
     *at = value + item->value_len;
 }
 
-static void make_citizen(void *owner, uint64_t i, struct kho_item *item, char **at)
+static void generate_citizen(void *owner, uint64_t i, struct kho_item *item, char **at)
 {
     put_citizen(owner, i, 0, item, at);
 }
 
-static void make_move(void *owner, uint64_t i, struct kho_item *item, char **at)
+static void generate_move(void *owner, uint64_t i, struct kho_item *item, char **at)
 {
     struct hanoi *h = owner;
-    put_citizen(h, citizen_mover(&h->census, i), 1, item, at);
+    put_citizen(h, citizen_nth_mover(&h->census, i), 1, item, at);
 }
 
-static void make_eid(void *owner, uint64_t i, struct kho_item *item, char **at)
+static void generate_eid(void *owner, uint64_t i, struct kho_item *item, char **at)
 {
     struct hanoi *h = owner;
     char *key = *at, *value = key + CITIZEN_NUMBER;
@@ -171,7 +174,7 @@ static void make_eid(void *owner, uint64_t i, struct kho_item *item, char **at)
     *at = value + item->value_len;
 }
 
-static void make_activation(void *owner, uint64_t i, struct kho_item *item, char **at)
+static void generate_activation(void *owner, uint64_t i, struct kho_item *item, char **at)
 {
     struct hanoi *h = owner;
     item->value = *at;
@@ -179,7 +182,7 @@ static void make_activation(void *owner, uint64_t i, struct kho_item *item, char
     *at += item->value_len;
 }
 
-static void make_key_citizen(void *owner, uint64_t i, struct kho_item *item, char **at)
+static void generate_key_citizen(void *owner, uint64_t i, struct kho_item *item, char **at)
 {
     struct hanoi *h = owner;
     citizen_number(&h->census, i, *at);
@@ -188,7 +191,7 @@ static void make_key_citizen(void *owner, uint64_t i, struct kho_item *item, cha
     *at += CITIZEN_NUMBER;
 }
 
-static void make_key_activation(void *owner, uint64_t i, struct kho_item *item, char **at)
+static void generate_key_activation(void *owner, uint64_t i, struct kho_item *item, char **at)
 {
     struct hanoi *h = owner;
     (void)at;
@@ -196,24 +199,24 @@ static void make_key_activation(void *owner, uint64_t i, struct kho_item *item, 
     item->key_len = EVENT_KEY;
 }
 
-static bool take_applied(void *owner, uint64_t i, const struct kho_result *result)
+static bool check_applied(void *owner, uint64_t i, const struct kho_result *result)
 {
     (void)owner;
     (void)i;
     return result->status == 0 && result->outcome == KHO_APPLIED;
 }
 
-static bool take_appended(void *owner, uint64_t i, const struct kho_result *result)
+static bool check_appended(void *owner, uint64_t i, const struct kho_result *result)
 {
     struct hanoi *h = owner;
-    if (!take_applied(owner, i, result) || result->key_len != EVENT_KEY)
+    if (!check_applied(owner, i, result) || result->key_len != EVENT_KEY)
         return false;
     memcpy(h->event_keys + i * EVENT_KEY, result->key, EVENT_KEY);
     return true;
 }
 
 /* Compares a result with the `len` bytes of h->expected. */
-static bool take_equal(struct hanoi *h, const struct kho_result *result, size_t len)
+static bool check_equal(struct hanoi *h, const struct kho_result *result, size_t len)
 {
     if (result->status != 0) {
         h->missing++;
@@ -235,24 +238,24 @@ static void tally_add(struct tally *tally, const struct kho_result *result)
                                        XXH3_64bits(result->key, result->key_len));
 }
 
-static bool take_citizen(void *owner, uint64_t i, const struct kho_result *result)
+static bool check_citizen(void *owner, uint64_t i, const struct kho_result *result)
 {
     struct hanoi *h = owner;
     unsigned revision = citizen_moves(&h->census, i) ? 1 : 0;
     tally_add(&h->read, result);
-    return take_equal(h, result, citizen_record(&h->census, i, revision, h->expected));
+    return check_equal(h, result, citizen_record(&h->census, i, revision, h->expected));
 }
 
-static bool take_eid(void *owner, uint64_t i, const struct kho_result *result)
+static bool check_eid(void *owner, uint64_t i, const struct kho_result *result)
 {
     struct hanoi *h = owner;
-    return take_equal(h, result, eid_record(&h->census, i, h->expected));
+    return check_equal(h, result, eid_record(&h->census, i, h->expected));
 }
 
-static bool take_activation(void *owner, uint64_t i, const struct kho_result *result)
+static bool check_activation(void *owner, uint64_t i, const struct kho_result *result)
 {
     struct hanoi *h = owner;
-    return take_equal(h, result, activation_record(&h->census, i, h->expected));
+    return check_equal(h, result, activation_record(&h->census, i, h->expected));
 }
 
 /* --- Phases ---------------------------------------------------------------------------------- */
@@ -263,7 +266,7 @@ static double cpu_of_client(void)
     return process_usage(getpid(), &usage) == 0 ? usage.cpu_seconds : 0;
 }
 
-static void phase_of(struct hanoi *h, struct phase_plan plan)
+static void measure_phase(struct hanoi *h, struct phase_plan plan)
 {
     struct phase_figures *f = &h->phases[h->phase_count++];
     double nodes = local_cluster_usage(&h->local).cpu_seconds, client = cpu_of_client();
@@ -277,7 +280,7 @@ static void phase_of(struct hanoi *h, struct phase_plan plan)
     if (error == 0)
         error = f->call_error;
     if (error != 0)
-        complain(h, plan.name, error);
+        report_error(h, plan.name, error);
     h->failures += f->failed > 0 || f->records != plan.total;
 }
 
@@ -288,48 +291,48 @@ static void phases_run(struct hanoi *h)
                                               .collection = POPULATION,
                                               .call = kho_put,
                                               .total = c->citizens,
-                                              .make = make_citizen,
-                                              .take = take_applied},
+                                              .generate = generate_citizen,
+                                              .check = check_applied},
                                              {.name = "load.eid",
                                               .collection = EID,
                                               .call = kho_put,
                                               .total = c->eids,
-                                              .make = make_eid,
-                                              .take = take_applied},
+                                              .generate = generate_eid,
+                                              .check = check_applied},
                                              {.name = "load.activation",
                                               .collection = ACTIVATION,
                                               .call = kho_append,
                                               .total = h->event_count,
-                                              .make = make_activation,
-                                              .take = take_appended},
+                                              .generate = generate_activation,
+                                              .check = check_appended},
                                              {.name = "update.population",
                                               .collection = POPULATION,
                                               .call = kho_put,
                                               .total = c->updates,
-                                              .make = make_move,
-                                              .take = take_applied},
+                                              .generate = generate_move,
+                                              .check = check_applied},
                                              {.name = "readback.population",
                                               .collection = POPULATION,
                                               .call = kho_get,
                                               .total = c->citizens,
-                                              .make = make_key_citizen,
-                                              .take = take_citizen},
+                                              .generate = generate_key_citizen,
+                                              .check = check_citizen},
                                              {.name = "readback.eid",
                                               .collection = EID,
                                               .call = kho_get,
                                               .total = c->eids,
-                                              .make = make_key_citizen,
-                                              .take = take_eid},
+                                              .generate = generate_key_citizen,
+                                              .check = check_eid},
                                              {.name = "readback.activation",
                                               .collection = ACTIVATION,
                                               .call = kho_get,
                                               .total = h->event_count,
-                                              .make = make_key_activation,
-                                              .take = take_activation}};
+                                              .generate = generate_key_activation,
+                                              .check = check_activation}};
     for (size_t i = 0; i < PHASES && !interrupted; i++) {
-        if (i == LOADS + 1 && h->failures > 0)
+        if (i == LOAD_PHASES + 1 && h->failures > 0)
             fprintf(stderr, "kho-bench: a write phase failed; reading the records back anyway\n");
-        phase_of(h, plans[i]);
+        measure_phase(h, plans[i]);
     }
 }
 
@@ -356,14 +359,15 @@ static void scan_citizens(struct hanoi *h)
     kho_scan_close(h->connection.client, scan);
     double seconds = (double)(uv_hrtime() - began_ns) / 1e9;
     if (error != 0)
-        complain(h, "scan", error);
+        report_error(h, "cannot scan " POPULATION, error);
     if (!h->scan_done)
         return;
     report_row(&h->report, "scan.rate", (double)h->scanned.records / seconds, "records/s");
     report_row(&h->report, "scan.bandwidth", (double)h->scanned.bytes / 1e6 / seconds, "MB/s");
     if (h->scanned.records != h->read.records || h->scanned.sum != h->read.sum) {
         fprintf(stderr,
-                "kho-bench: the %llu citizens of the scan differ from the %llu read by key\n",
+                "kho-bench: the %llu records that the scan returned differ from the %llu records "
+                "read by key\n",
                 (unsigned long long)h->scanned.records, (unsigned long long)h->read.records);
         h->failures++;
     }
@@ -391,7 +395,7 @@ static void verify(struct hanoi *h)
             connection_wait(&h->connection, kho_verify(h->connection.client, collection_names[i],
                                                        ADMIN_DEADLINE_MS, on_verified, h));
         if (error != 0)
-            complain(h, "verify", error);
+            report_error(h, "cannot verify the replicas", error);
     }
     double differing = h->verified.partitions_differing, records = (double)h->verified.records;
     double unreached = h->verified.partitions_unreached, damaged = h->verified.partitions_damaged;
@@ -403,9 +407,8 @@ static void verify(struct hanoi *h)
     double stored = (double)record_count(h);
     if (differing + unreached + damaged > 0 || records != stored) {
         fprintf(stderr,
-                "kho-bench: verify: %.0f records were stored and %.0f were found; %.0f partitions "
-                "differ, "
-                "%.0f were unreachable, %.0f are damaged\n",
+                "kho-bench: replica verification failed: %.0f records were written and %.0f were "
+                "found; %.0f partitions differ, %.0f are unreachable and %.0f are damaged\n",
                 stored, records, differing, unreached, damaged);
         h->failures++;
     }
@@ -417,21 +420,21 @@ static void flush(struct hanoi *h)
     int error = connection_wait(&h->connection, kho_flush(h->connection.client, ADMIN_DEADLINE_MS,
                                                           connection_done, &h->connection));
     if (error != 0)
-        complain(h, "flush", error);
+        report_error(h, "cannot flush the writes to all replicas", error);
     report_row(&h->report, "flush.seconds", (double)(uv_hrtime() - began_ns) / 1e9, "s");
 }
 
 /* --- Results ---------------------------------------------------------------------------------- */
 
-static void row(struct hanoi *h, const char *phase, const char *what, double value,
-                const char *unit)
+static void report_prefixed_row(struct hanoi *h, const char *phase, const char *what, double value,
+                                const char *unit)
 {
     char name[64];
     snprintf(name, sizeof name, "%s.%s", phase, what);
     report_row(&h->report, name, value, unit);
 }
 
-static double per(double sum, uint64_t count)
+static double per_record(double sum, uint64_t count)
 {
     return count > 0 ? sum / (double)count : 0;
 }
@@ -439,19 +442,22 @@ static double per(double sum, uint64_t count)
 static void report_phase(struct hanoi *h, const struct phase_figures *f)
 {
     double seconds = f->seconds > 0 ? f->seconds : 1e-9;
-    row(h, f->name, "records", (double)f->records, "records");
-    row(h, f->name, "rate", (double)f->records / seconds, "records/s");
-    row(h, f->name, "bandwidth", (double)f->bytes / 1e6 / seconds, "MB/s");
+    report_prefixed_row(h, f->name, "records", (double)f->records, "records");
+    report_prefixed_row(h, f->name, "rate", (double)f->records / seconds, "records/s");
+    report_prefixed_row(h, f->name, "bandwidth", (double)f->bytes / 1e6 / seconds, "MB/s");
     for (size_t i = 0; i < LATENCIES; i++)
-        row(h, f->name, latencies[i].name,
-            (double)histogram_percentile(&f->latency, latencies[i].percent) / 1e6, "ms");
+        report_prefixed_row(h, f->name, latencies[i].name,
+                            (double)histogram_percentile(&f->latency, latencies[i].percent) / 1e6,
+                            "ms");
     if (h->local.up)
-        row(h, f->name, "cpu.nodes", per(f->cpu_nodes * 1e6, f->records), "us/record");
-    row(h, f->name, "cpu.client", per(f->cpu_client * 1e6, f->records), "us/record");
+        report_prefixed_row(h, f->name, "cpu.nodes", per_record(f->cpu_nodes * 1e6, f->records),
+                            "us/record");
+    report_prefixed_row(h, f->name, "cpu.client", per_record(f->cpu_client * 1e6, f->records),
+                        "us/record");
 }
 
 /* Returns the totals of the phases in [from, to). */
-static struct phase_figures sum_of(const struct hanoi *h, size_t from, size_t to)
+static struct phase_figures sum_phases(const struct hanoi *h, size_t from, size_t to)
 {
     struct phase_figures sum = {.name = ""};
     for (size_t i = from; i < to && i < h->phase_count; i++) {
@@ -465,20 +471,23 @@ static struct phase_figures sum_of(const struct hanoi *h, size_t from, size_t to
 
 static void report_phases(struct hanoi *h)
 {
-    struct phase_figures load = sum_of(h, 0, LOADS), back = sum_of(h, LOADS + 1, PHASES);
+    struct phase_figures load = sum_phases(h, 0, LOAD_PHASES),
+                         readback = sum_phases(h, LOAD_PHASES + 1, PHASES);
     for (size_t i = 0; i < h->phase_count; i++)
         report_phase(h, &h->phases[i]);
     report_row(&h->report, "load.seconds", load.seconds, "s");
-    report_row(&h->report, "load.rate", per((double)load.records, 1) / (load.seconds + 1e-9),
+    report_row(&h->report, "load.rate", per_record((double)load.records, 1) / (load.seconds + 1e-9),
                "records/s");
-    report_row(&h->report, "readback.rate", (double)back.records / (back.seconds + 1e-9),
+    report_row(&h->report, "readback.rate", (double)readback.records / (readback.seconds + 1e-9),
                "records/s");
     report_row(&h->report, "readback.wrong", (double)h->wrong, "records");
     report_row(&h->report, "readback.missing", (double)h->missing, "records");
     /* The CPU time per record covers only the load phases. */
     if (h->local.up)
-        report_row(&h->report, "cpu.nodes", per(load.cpu_nodes * 1e6, load.records), "us/record");
-    report_row(&h->report, "cpu.client", per(load.cpu_client * 1e6, load.records), "us/record");
+        report_row(&h->report, "cpu.nodes", per_record(load.cpu_nodes * 1e6, load.records),
+                   "us/record");
+    report_row(&h->report, "cpu.client", per_record(load.cpu_client * 1e6, load.records),
+               "us/record");
 }
 
 /* The memory per record counts only the index, because buffers and cache have a fixed size. The
@@ -489,28 +498,28 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
     struct hanoi *h = arg;
     double index = 0, disk = 0, records = 0;
     for (size_t i = 0; i < count; i++) {
-        double here = (double)connection_stat(&nodes[i], "records");
+        double node_records = (double)connection_stat(&nodes[i], "records");
         double bytes = (double)connection_stat(&nodes[i], "segment_bytes");
         char name[64];
         index += (double)connection_stat(&nodes[i], "index_bytes");
         disk += bytes;
-        records += here;
+        records += node_records;
         snprintf(name, sizeof name, "disk.per_record.%s", nodes[i].name);
-        report_row(&h->report, name, here > 0 ? bytes / here : 0, "bytes");
+        report_row(&h->report, name, node_records > 0 ? bytes / node_records : 0, "bytes");
     }
     if (records > 0)
         report_row(&h->report, "disk.per_record", disk / records, "bytes");
-    if (count > 0 && records / (double)count >= MANY_RECORDS)
+    if (count > 0 && records / (double)count >= MEMORY_ROW_RECORDS_MIN)
         report_row(&h->report, "memory.per_record", index / records, "bytes");
     connection_done(client, status, &h->connection);
 }
 
-static void measure(struct hanoi *h)
+static void measure_space(struct hanoi *h)
 {
     int error = connection_wait(&h->connection,
                                 kho_status(h->connection.client, ADMIN_DEADLINE_MS, on_status, h));
     if (error != 0)
-        complain(h, "status", error);
+        report_error(h, "cannot read the status of the nodes", error);
     for (size_t i = 0; i < h->local.node_count; i++) {
         struct process_usage usage;
         char name[96];
@@ -524,19 +533,29 @@ static void measure(struct hanoi *h)
 static void print_phases(const struct hanoi *h)
 {
     char records[32], rate[32];
-    printf("%-20s %12s %10s %8s %9s %9s %9s %10s %11s\n", "phase", "records", "records/s", "MB/s",
-           "p50 ms", "p99 ms", "p99.9 ms", "nodes us/r", "client us/r");
+    printf("%-20s %12s %10s %7s %8s %8s %8s\n", "phase", "records", "records/s", "MB/s", "p50 ms",
+           "p99 ms", "p99.9 ms");
     for (size_t i = 0; i < h->phase_count; i++) {
         const struct phase_figures *f = &h->phases[i];
         double seconds = f->seconds > 0 ? f->seconds : 1e-9;
-        printf("%-20s %12s %10s %8.1f", f->name, report_thousands(records, (double)f->records),
-               report_thousands(rate, (double)f->records / seconds),
+        printf("%-20s %12s %10s %7.1f", f->name, format_thousands(records, (double)f->records),
+               format_thousands(rate, (double)f->records / seconds),
                (double)f->bytes / 1e6 / seconds);
         for (size_t k = 0; k < LATENCIES; k++)
-            printf(" %9.2f", (double)histogram_percentile(&f->latency, latencies[k].percent) / 1e6);
-        printf(" %10.2f %11.2f\n", per(f->cpu_nodes * 1e6, f->records),
-               per(f->cpu_client * 1e6, f->records));
+            printf(" %8.2f", (double)histogram_percentile(&f->latency, latencies[k].percent) / 1e6);
+        putchar('\n');
     }
+}
+
+static void print_phase_cpu(const struct hanoi *h)
+{
+    printf("\n%-20s %23s %25s\n", "phase", "node CPU, us/record", "client CPU, us/record");
+    for (size_t i = 0; i < h->phase_count; i++) {
+        const struct phase_figures *f = &h->phases[i];
+        printf("%-20s %23.2f %25.2f\n", f->name, per_record(f->cpu_nodes * 1e6, f->records),
+               per_record(f->cpu_client * 1e6, f->records));
+    }
+    putchar('\n');
 }
 
 /* Prints the rows that belong to no phase. */
@@ -555,7 +574,7 @@ static void print_rows(const struct hanoi *h)
         if (of_phase)
             continue;
         if (value >= 1000 || value == (double)(int)value)
-            report_thousands(text, value);
+            format_thousands(text, value);
         else
             snprintf(text, sizeof text, "%.3f", value);
         printf("%-20s %12s %s\n", name, text, json_string_value(json_object_get(r, "unit")));
@@ -564,7 +583,7 @@ static void print_rows(const struct hanoi *h)
 
 /* --- The run --------------------------------------------------------------------------------- */
 
-static void work(struct hanoi *h)
+static void run_scenario(struct hanoi *h)
 {
     h->collections = (struct collections){
         .seeds = h->local.cluster, .names = collection_names, .count = COLLECTIONS};
@@ -579,7 +598,7 @@ static void work(struct hanoi *h)
     }
     int error = connection_open(&h->connection, h->collections.seeds, false);
     if (error != 0) {
-        complain(h, h->collections.seeds, error);
+        report_error(h, h->collections.seeds, error);
         return;
     }
     phases_run(h);
@@ -592,7 +611,7 @@ static void work(struct hanoi *h)
     report_phases(h);
     flush(h);
     verify(h);
-    measure(h);
+    measure_space(h);
 }
 
 static int prepare(struct hanoi *h)
@@ -606,7 +625,7 @@ static int prepare(struct hanoi *h)
         error = h->event_keys == NULL || h->phases == NULL ? -ENOMEM : 0;
     }
     if (error != 0)
-        complain(h, "start", error);
+        report_error(h, "cannot prepare the synthetic population", error);
     return error;
 }
 
@@ -617,7 +636,7 @@ static int hanoi_run(const struct hanoi_options *options)
     if (prepare(&h) != 0)
         goto out;
     report_init(&h.report, "hanoi");
-    report_claim_output(&h.report, options->json);
+    report_reserve_stdout(&h.report, options->json);
     report_row(&h.report, "scale", options->scale, "");
     signals_catch(on_signal);
     local_cluster_memory(memory, record_count(&h), 0);
@@ -625,19 +644,21 @@ static int hanoi_run(const struct hanoi_options *options)
         local_cluster_up(&h.local, options->dir, LOCAL_NODES, 1, memory) != 0)
         h.failures++;
     else
-        work(&h);
+        run_scenario(&h);
     connection_close(&h.connection);
     if (options->cluster != NULL && collections_cleanup(&h.collections, options->keep) != 0)
         h.failures++;
     local_cluster_down(&h.local, options->keep);
     if (h.phase_count > 0) {
         print_phases(&h);
+        print_phase_cpu(&h);
         print_rows(&h);
     }
     if (options->json != NULL && report_write(&h.report, h.failures == 0, options->json) != 0)
         h.failures++;
-    printf("%s\n", h.failures == 0 ? "ok: every record compared equal, all replicas agree"
-                                   : "failed: see the messages above");
+    printf("%s\n", h.failures == 0
+                       ? "ok: every record was read back correctly, and all replicas agree"
+                       : "failed: see the messages above");
     report_fini(&h.report);
 out:
     census_fini(&h.census);

@@ -43,9 +43,9 @@ static void progress(struct run *run, uint64_t now_ns)
         return;
     run->shown_ns = now_ns;
     fprintf(stderr, "\r%-18s %s of %s records, %s/s, %.1f MB/s\033[K", f->name,
-            report_thousands(done, (double)f->records),
-            report_thousands(total, (double)run->plan->total),
-            report_thousands(rate, (double)f->records / seconds), (double)f->bytes / 1e6 / seconds);
+            format_thousands(done, (double)f->records),
+            format_thousands(total, (double)run->plan->total),
+            format_thousands(rate, (double)f->records / seconds), (double)f->bytes / 1e6 / seconds);
 }
 
 static void record_failed(struct run *run, uint64_t i, const struct kho_result *result)
@@ -54,7 +54,7 @@ static void record_failed(struct run *run, uint64_t i, const struct kho_result *
         fprintf(stderr, "%s%s: record %llu: %s\n", run->terminal ? "\r\033[K" : "",
                 run->figures->name, (unsigned long long)i,
                 result->status != 0 ? kho_strerror(result->status)
-                                    : "differs from the generated record");
+                                    : "the result differs from the expected record");
 }
 
 static void on_records(struct kho *client, const struct kho_result *results, size_t count,
@@ -70,7 +70,7 @@ static void on_records(struct kho *client, const struct kho_result *results, siz
         const struct kho_item *item = &batch->items[i];
         f->bytes += item->value != NULL ? item->key_len + item->value_len
                                         : results[i].key_len + results[i].value_len;
-        if (!run->plan->take(run->plan->owner, batch->first + i, &results[i]))
+        if (!run->plan->check(run->plan->owner, batch->first + i, &results[i]))
             record_failed(run, batch->first + i, &results[i]);
     }
     f->records += count;
@@ -102,12 +102,12 @@ static bool batch_prepare(struct pipeline_call *slot)
     run->next += batch->count;
     for (size_t i = 0; i < batch->count; i++) {
         batch->items[i] = (struct kho_item){.key = NULL};
-        plan->make(plan->owner, batch->first + i, &batch->items[i], &at);
+        plan->generate(plan->owner, batch->first + i, &batch->items[i], &at);
     }
     return true;
 }
 
-static int batches_make(struct run *run)
+static int batches_create(struct run *run)
 {
     const struct phase_plan *plan = run->plan;
     run->batches = calloc(plan->inflight, sizeof *run->batches);
@@ -145,7 +145,7 @@ int phase_run(struct kho *client, uv_loop_t *loop, const struct phase_plan *plan
                       .interrupted = interrupted,
                       .terminal = isatty(STDERR_FILENO) == 1};
     *ret_figures = (struct phase_figures){.name = plan->name};
-    int error = batches_make(&run);
+    int error = batches_create(&run);
     if (error == 0) {
         run.began_ns = run.shown_ns = uv_hrtime();
         error = pipeline_run(&run.pipeline, loop);

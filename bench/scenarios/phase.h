@@ -20,9 +20,9 @@ struct phase_plan {
     uint64_t total;
     /* Generates record `i`. It writes at most `record_max` bytes of key and value at `*at`, and
      * advances `*at` past them. */
-    void (*make)(void *owner, uint64_t i, struct kho_item *item, char **at);
+    void (*generate)(void *owner, uint64_t i, struct kho_item *item, char **at);
     /* Checks the result of record `i`. Returns true if it is correct. */
-    bool (*take)(void *owner, uint64_t i, const struct kho_result *result);
+    bool (*check)(void *owner, uint64_t i, const struct kho_result *result);
     void *owner;
     size_t record_max;
     size_t batch, inflight;

@@ -23,7 +23,8 @@ int args_fail(char *error, size_t error_size, const char *format, ...)
 
 int args_usage_error(const struct args_command *command, const char *error)
 {
-    fprintf(stderr, "kho-bench: %s\n'kho-bench help %s' lists the options\n", error, command->name);
+    fprintf(stderr, "kho-bench: %s\nRun 'kho-bench help %s' for the options.\n", error,
+            command->name);
     return 2;
 }
 
@@ -117,7 +118,7 @@ int args_parse(const struct args_command *command, int count, char *const *words
                char *error, size_t error_size)
 {
     for (const struct arg *arg = command->options; arg->name != NULL; arg++) {
-        bool valid = arg->initial == NULL || store(arg, arg->initial, options);
+        bool valid = arg->default_text == NULL || store(arg, arg->default_text, options);
         KHO_ASSERT(valid);
     }
     for (int i = 0; i < count; i++) {
@@ -163,14 +164,15 @@ void args_print_help(const struct args_command *command)
     printf("\nOptions\n");
     for (const struct arg *arg = command->options; arg->name != NULL; arg++) {
         char text[512], limits[LIMITS_SIZE];
-        bool numeric = is_numeric(arg), initial = arg->initial != NULL;
+        bool numeric = is_numeric(arg), has_default = arg->default_text != NULL;
         if (!applies(command, arg))
             continue;
         snprintf(text, sizeof text, "  --%s %s", arg->name, arg->value != NULL ? arg->value : "");
         printf("%-*s", HELP_INDENT, text);
         snprintf(text, sizeof text, "%s%s%s%s%s%s%s", arg->help, numeric ? " Range: " : "",
                  numeric ? format_limits(arg, limits) : "", numeric ? "." : "",
-                 initial ? " Default: " : "", initial ? arg->initial : "", initial ? "." : "");
+                 has_default ? " Default: " : "", has_default ? arg->default_text : "",
+                 has_default ? "." : "");
         print_wrapped(text, HELP_INDENT);
     }
     if (command->notes != NULL)

@@ -28,7 +28,7 @@ struct arg {
     size_t offset;   /* offset of the member in the caller's struct */
     double min, max; /* inclusive limits of the numeric kinds */
     const char
-        *initial; /* the default, as a user would write it; NULL leaves the member as it is */
+        *default_text; /* the default, as a user would write it; NULL leaves the member as it is */
     const char *help;
     bool (*parse)(const char *text, void *ret_member); /* returns false if the text is invalid */
     unsigned variants; /* if not 0, only commands whose `variant` is in this mask have the option */

@@ -61,7 +61,7 @@ void report_init(struct report *report, const char *bench)
     json_object_set_new(report->root, "rows", report->rows);
 }
 
-void report_claim_output(struct report *report, const char *path)
+void report_reserve_stdout(struct report *report, const char *path)
 {
     if (path == NULL || strcmp(path, "-") != 0)
         return;
@@ -111,7 +111,7 @@ void report_row_baseline(struct report *report, const char *name, double value, 
                baseline > 0 ? json_real(value / baseline) : json_null());
 }
 
-double report_figure(const struct report *report, const char *name)
+double report_ratio_or_value(const struct report *report, const char *name)
 {
     size_t i;
     json_t *row;
@@ -133,7 +133,7 @@ void report_print(const struct report *report)
         double value = json_number_value(json_object_get(row, "value"));
         char text[32];
         if (value >= 1000 || value == floor(value))
-            report_thousands(text, value);
+            format_thousands(text, value);
         else
             snprintf(text, sizeof text, "%.3f", value);
         printf("%-22s %14s %s\n", json_string_value(json_object_get(row, "name")), text,
@@ -158,7 +158,7 @@ int report_write(struct report *report, bool ok, const char *path)
     return 0;
 }
 
-char *report_thousands(char *to, double value)
+char *format_thousands(char *to, double value)
 {
     char digits[24];
     int len = snprintf(digits, sizeof digits, "%lld", llround(value));

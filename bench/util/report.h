@@ -22,14 +22,14 @@ struct report {
 void report_init(struct report *report, const char *bench);
 /* Call this before printing anything. If `path` is "-", it reserves standard output for the JSON
  * report and redirects all other output to standard error. NULL is allowed. */
-void report_claim_output(struct report *report, const char *path);
+void report_reserve_stdout(struct report *report, const char *path);
 void report_fini(struct report *report);
 void report_row(struct report *report, const char *name, double value, const char *unit);
 void report_row_baseline(struct report *report, const char *name, double value, const char *unit,
                          double baseline);
 /* Returns a row's ratio, or its value if it has no baseline. Returns NAN if there is no such
  * row. */
-double report_figure(const struct report *report, const char *name);
+double report_ratio_or_value(const struct report *report, const char *name);
 /* Prints the rows as a table. */
 void report_print(const struct report *report);
 /* Writes the report to `path`, or to standard output if `path` is "-". Returns 0, or -1 after a
@@ -37,6 +37,6 @@ void report_print(const struct report *report);
 int report_write(struct report *report, bool ok, const char *path);
 
 /* Formats a number like 12,345,678 into `to`, which has at least 32 bytes. Returns `to`. */
-char *report_thousands(char *to, double value);
+char *format_thousands(char *to, double value);
 
 #endif

@@ -52,8 +52,8 @@ void admin_call_prepare_change(struct admin_call *admin, struct map_update *chan
 static int admin_call_timeout_status(const struct client *client, struct admin_call *admin)
 {
     int status = KHO_EDEADLINE;
-    if (admin->cause != 0)
-        status = admin->cause;
+    if (admin->deadline_status != 0)
+        status = admin->deadline_status;
     else if (!client_has_map(client) && client->map_error != 0)
         status = client->map_error;
     return admin->kind->timeout_status != NULL ? admin->kind->timeout_status(admin, status)

@@ -31,8 +31,9 @@ struct admin_call {
     struct call call;
     const struct admin_kind *kind;
     bool waiting; /* the call is waiting for the first map, or for the end of a pause */
-    int cause;    /* if not 0, it replaces KHO_EDEADLINE as the status at the deadline */
-    struct map_update *change; /* set by admin_call_prepare_change() */
+    /* If not 0, the call reports this error at its deadline instead of KHO_EDEADLINE. */
+    int deadline_status;
+    struct map_update *change; /* the call's map update, or NULL; see admin_call_prepare_change() */
 };
 
 /* Submits a call that was allocated zeroed. Ownership and errors are those of call_submit(). */

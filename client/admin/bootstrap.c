@@ -17,8 +17,8 @@
 #include "client/placement/placement.h"
 #include "client/rpc/session.h"
 
-#define INIT_POLL_NS     (10 * CLIENT_MS_NS) /* how often the sessions are checked */
-#define INIT_COMMIT_FLAG 16u                 /* offset of the commit flag in the body of MAP_PUSH */
+#define INIT_POLL_NS            (10 * CLIENT_MS_NS) /* how often the sessions are checked */
+#define INIT_COMMIT_FLAG_OFFSET 16u /* offset of the commit flag in the body of MAP_PUSH */
 
 enum init_node_state { INIT_CONNECTING, INIT_IDENTIFIED, INIT_PUSHING, INIT_STORED };
 
@@ -32,8 +32,9 @@ struct cluster_init {
     struct call call;
     uint32_t deadline_ms;
     struct plan plan;
-    struct init_node *nodes;     /* one per node of the plan; NULL if the plan is invalid */
-    uint32_t identified, stored; /* how many nodes have reached these states */
+    struct init_node *nodes; /* one per node of the plan; NULL if the plan is invalid */
+    /* Number of nodes whose HELLO has been accepted, and that have stored the map. */
+    uint32_t identified_count, stored_count;
     uint8_t *body; /* the MAP_PUSH body: a header, then the map; NULL until the map is built */
     size_t map_len;
     char message[CLIENT_INIT_MESSAGE_SIZE];
@@ -59,7 +60,7 @@ static void init_end(struct client *client, struct cluster_init *init, int statu
         if (init->nodes[i].adhoc != NULL)
             routing_adhoc_close(client, init->nodes[i].adhoc, now);
     init->call.done.init.message = init->message;
-    if (init->stored > 0) {
+    if (init->stored_count > 0) {
         init->call.done.init.map = init->body + WIRE_MAP_PUSH_HEADER;
         init->call.done.init.map_len = init->map_len;
     }
@@ -68,7 +69,7 @@ static void init_end(struct client *client, struct cluster_init *init, int statu
 
 /* Returns a description of an error code. The core cannot use strerror(), because it does not call
  * the operating system. */
-static const char *init_cause(int status, char *number, size_t size)
+static const char *init_error_text(int status, char *number, size_t size)
 {
     const char *sentence = kho_error_sentence(status);
     if (sentence != NULL)
@@ -105,9 +106,11 @@ static const char *init_cause(int status, char *number, size_t size)
     }
 }
 
-/* Writes a message that names the node and the cause. Returns `status`. */
+/* Writes the message "node NAME (ADDRESS) WHAT: CAUSE" for the node at `index`, where the cause is
+ * the description of `status`. Returns `status`. */
 static int init_node_error(struct cluster_init *init, uint32_t index, int status, const char *what)
 {
+    KHO_ASSERT(index < init->plan.node_count);
     const struct map_node *n = &init->plan.nodes[index];
     char number[32];
     struct address_text address;
@@ -115,8 +118,8 @@ static int init_node_error(struct cluster_init *init, uint32_t index, int status
     int cause = status == KHO_EDEADLINE ? -ETIMEDOUT : status;
     snprintf(init->message, sizeof init->message, "node %s (%s) %s: %s%s", n->name,
              address_format(n->address, n->port, &address), what,
-             init_cause(cause, number, sizeof number),
-             init->stored > 0
+             init_error_text(cause, number, sizeof number),
+             init->stored_count > 0
                  ? "; the cluster exists, run 'kho repair' to send the map to this node"
                  : "");
     return status;
@@ -133,20 +136,21 @@ static int init_session_error(struct cluster_init *init, uint32_t index)
     if (session->connect_op.result < 0 || error == -ENOMEM)
         what = "cannot be reached";
     else if (session->hello_op.result < 0)
-        what = "did not accept our HELLO message";
+        what = "did not accept the connection handshake (HELLO)";
     else if (error == KHO_ENOTKHO)
         what = "sent an invalid HELLO";
     else if (init->nodes[index].state == INIT_CONNECTING && kho_error_name(error) != NULL)
-        what = "refused HELLO";
+        what = "refused the connection handshake (HELLO)";
     else if (error != KHO_ECONNLIMIT && kho_error_name(error) != NULL)
-        what = "sent an invalid frame";
+        what = "sent an invalid message";
     return init_node_error(init, index, error, what);
 }
 
 /* --- The map ---------------------------------------------------------------------------------- */
 
-static int init_encode(struct client *client, struct cluster_init *init, const uint16_t *table,
-                       const uint32_t *since, struct kho_now now)
+static int init_encode_and_install_map(struct client *client, struct cluster_init *init,
+                                       const uint16_t *table, const uint32_t *since,
+                                       struct kho_now now)
 {
     const struct plan *plan = &init->plan;
     struct map_parts parts = {
@@ -165,8 +169,8 @@ static int init_encode(struct client *client, struct cluster_init *init, const u
         .since = since,
     };
     init->map_len = map_size(&parts);
-    /* The header stays zero. It then says that the map is to be stored only by a node that has
-     * none. */
+    /* The MAP_PUSH header stays zeroed, which tells a node to store the map only if it has none
+     * yet. */
     init->body = client_allocate_zeroed(client, WIRE_MAP_PUSH_HEADER + init->map_len);
     if (init->body == NULL)
         return -ENOMEM;
@@ -175,7 +179,7 @@ static int init_encode(struct client *client, struct cluster_init *init, const u
     return rc < 0 ? rc : 0;
 }
 
-static int init_build(struct client *client, struct cluster_init *init, struct kho_now now)
+static int init_build_map(struct client *client, struct cluster_init *init, struct kho_now now)
 {
     const struct plan *plan = &init->plan;
     size_t table_len = (size_t)plan->partitions * plan->replicas;
@@ -189,56 +193,57 @@ static int init_build(struct client *client, struct cluster_init *init, struct k
                                NULL, table);
     }
     if (rc == 0)
-        rc = init_encode(client, init, table, since, now);
+        rc = init_encode_and_install_map(client, init, table, since, now);
     client_release(client, table);
     client_release(client, since);
     if (rc != 0)
         snprintf(init->message, sizeof init->message, "cannot build the cluster map: %s",
-                 rc == -ENOMEM ? "out of memory" : "the nodes' responses are inconsistent");
+                 rc == -ENOMEM ? "out of memory"
+                               : "the nodes reported values that do not form a valid map");
     return rc;
 }
 
-static void init_pushed(struct client *client, struct request *request, int status,
-                        struct kho_now now);
+static void init_push_ended(struct client *client, struct request *request, int status,
+                            struct kho_now now);
 
 static void init_push(struct client *client, struct cluster_init *init, uint32_t index,
                       struct kho_now now)
 {
     struct init_node *node = &init->nodes[index];
-    KHO_ASSERT(node->state == INIT_IDENTIFIED && (index == 0) == (init->stored == 0));
+    KHO_ASSERT(node->state == INIT_IDENTIFIED && (index == 0) == (init->stored_count == 0));
     node->state = INIT_PUSHING;
     /* All requests share one body, although only the first node gets the commit flag. That is safe,
      * because the first node responds before any other request is sent. */
-    init->body[INIT_COMMIT_FLAG] = index == 0;
+    init->body[INIT_COMMIT_FLAG_OFFSET] = index == 0;
     node->push = (struct request){.type = WIRE_MAP_PUSH,
                                   .count = 1,
                                   .body = init->body,
                                   .body_len = (uint32_t)(WIRE_MAP_PUSH_HEADER + init->map_len),
                                   .deadline_ns = CLIENT_NEVER,
-                                  .end = init_pushed,
+                                  .end = init_push_ended,
                                   .owner = init,
                                   .user_data = index};
     request_send_on(client, &node->push, node->adhoc->sessions[0], now);
 }
 
-static void init_pushed(struct client *client, struct request *request, int status,
-                        struct kho_now now)
+static void init_push_ended(struct client *client, struct request *request, int status,
+                            struct kho_now now)
 {
     struct cluster_init *init = request->owner;
     uint32_t index = (uint32_t)request->user_data;
     if (status != 0) {
-        bool broke =
+        bool connection_lost =
             status == KHO_EUNAVAILABLE && init->nodes[index].adhoc->sessions[0]->error != 0;
-        status = broke ? init_session_error(init, index)
-                       : init_node_error(init, index, status, "refused the new map");
+        status = connection_lost ? init_session_error(init, index)
+                                 : init_node_error(init, index, status, "refused the new map");
         init_end(client, init, status, now);
         return;
     }
     init->nodes[index].state = INIT_STORED;
-    init->stored++;
+    init->stored_count++;
     for (uint32_t i = 1; index == 0 && i < init->plan.node_count; i++)
         init_push(client, init, i, now);
-    if (init->stored == init->plan.node_count)
+    if (init->stored_count == init->plan.node_count)
         init_end(client, init, 0, now);
 }
 
@@ -266,7 +271,8 @@ static int init_identify(struct cluster_init *init, uint32_t index,
         return -EEXIST;
     }
     if (hello->shard_count < 1 || hello->shard_count > 256 || kho_id_is_zero(&hello->incarnation))
-        return init_node_error(init, index, KHO_EMALFORMED, "refused HELLO");
+        return init_node_error(init, index, KHO_EMALFORMED,
+                               "reported an invalid shard count or incarnation");
     if ((hello->features & KHO_FEATURE_LONG_HOSTS) == 0 && init_has_long_host(init))
         return init_node_error(init, index, -EOPNOTSUPP, "cannot store the map");
     for (uint32_t i = 0; i < init->plan.node_count; i++) {
@@ -284,7 +290,7 @@ static int init_identify(struct cluster_init *init, uint32_t index,
     n->incarnation = hello->incarnation;
     n->shards = (uint16_t)hello->shard_count;
     init->nodes[index].state = INIT_IDENTIFIED;
-    init->identified++;
+    init->identified_count++;
     return 0;
 }
 
@@ -299,8 +305,8 @@ static int init_check_node(struct cluster_init *init, uint32_t index)
     if (node->state != INIT_CONNECTING ||
         (session->state != SESSION_HELLO && session->state != SESSION_UP))
         return 0;
-    /* A host name has been resolved by now. If it is not a loopback address, no other node may have
-     * one. */
+    /* If the address is a host name, it has been resolved by now. If it did not resolve to
+     * loopback, no other node may have a loopback address, because this node could not reach it. */
     if (address_scope(node->adhoc->address) == ADDRESS_NAME && !session->connect_op.loopback &&
         bootstrap_spec_check_loopback(&init->plan, index, init->message, sizeof init->message) != 0)
         return KHO_EADDRESS;
@@ -328,8 +334,8 @@ static void init_timer(struct client *client, struct call *call, struct kho_now 
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < init->plan.node_count; i++)
         rc = init_check_node(init, i);
-    if (rc == 0 && init->identified == init->plan.node_count && init->body == NULL) {
-        rc = init_build(client, init, now);
+    if (rc == 0 && init->identified_count == init->plan.node_count && init->body == NULL) {
+        rc = init_build_map(client, init, now);
         if (rc == 0)
             init_push(client, init, 0, now);
     }

@@ -10,27 +10,27 @@
 #include <base/address.h>
 
 struct plan_list {
-    const char *at; /* the next item, or NULL after the last */
+    const char *next; /* the next item, or NULL after the last */
 };
 
 /* Gets the next item of a comma-separated list, without the white space around it. Returns false at
  * the end of the list. */
-static bool plan_next(struct plan_list *list, const char **ret_item, size_t *ret_len)
+static bool plan_list_next(struct plan_list *list, const char **ret_item, size_t *ret_len)
 {
-    if (list->at == NULL)
+    if (list->next == NULL)
         return false;
-    const char *comma = strchr(list->at, ',');
-    const char *item = list->at + strspn(list->at, ADDRESS_SPACE);
+    const char *comma = strchr(list->next, ',');
+    const char *item = list->next + strspn(list->next, ADDRESS_SPACE);
     size_t len = strcspn(item, ",");
     while (len > 0 && strchr(ADDRESS_SPACE, item[len - 1]) != NULL)
         len--;
     *ret_item = item;
     *ret_len = len;
-    list->at = comma != NULL ? comma + 1 : NULL;
+    list->next = comma != NULL ? comma + 1 : NULL;
     return true;
 }
 
-static size_t plan_count(const char *text)
+static size_t plan_list_count(const char *text)
 {
     size_t count = 1;
     for (; *text != '\0'; text++)
@@ -38,7 +38,7 @@ static size_t plan_count(const char *text)
     return count;
 }
 
-static bool plan_text_valid(const char *text, size_t len)
+static bool plan_text_printable(const char *text, size_t len)
 {
     for (size_t i = 0; i < len; i++)
         if (text[i] < 0x21 || text[i] > 0x7E)
@@ -59,7 +59,7 @@ static bool plan_name_valid(const char *text, size_t len)
 }
 
 /* Copies the addresses into the plan and checks them. `text` has passed address_list_check(). */
-static int plan_addresses(const char *text, struct plan *plan, char *message, size_t size)
+static int plan_parse_addresses(const char *text, struct plan *plan, char *message, size_t size)
 {
     struct address_list list = {.rest = text};
     for (uint32_t i = 0; address_list_next(&list); i++) {
@@ -113,19 +113,19 @@ int bootstrap_spec_check_loopback(const struct plan *plan, uint32_t routable, ch
     return 0;
 }
 
-static int plan_names(const char *text, struct plan *plan, char *message, size_t size)
+static int plan_parse_names(const char *text, struct plan *plan, char *message, size_t size)
 {
     struct plan_list list = {text};
     const char *item = NULL;
     size_t len = 0;
-    if (text != NULL && plan_count(text) != plan->node_count) {
+    if (text != NULL && plan_list_count(text) != plan->node_count) {
         snprintf(message, size, "got %zu names for %u nodes; give one name per node",
-                 plan_count(text), plan->node_count);
+                 plan_list_count(text), plan->node_count);
         return -EINVAL;
     }
     for (uint32_t i = 0; i < plan->node_count; i++) {
         char *name = plan->nodes[i].name;
-        if (!plan_next(&list, &item, &len)) {
+        if (!plan_list_next(&list, &item, &len)) {
             /* The default names are a to z, then n26, n27 and so on. */
             if (i < 26)
                 snprintf(name, 33, "%c", (char)('a' + (int)i));
@@ -149,7 +149,7 @@ static int plan_names(const char *text, struct plan *plan, char *message, size_t
     return 0;
 }
 
-static int plan_zones(const char *text, struct plan *plan, char *message, size_t size)
+static int plan_parse_zones(const char *text, struct plan *plan, char *message, size_t size)
 {
     struct plan_list list = {text};
     const char *item;
@@ -159,13 +159,13 @@ static int plan_zones(const char *text, struct plan *plan, char *message, size_t
             memcpy(plan->nodes[i].zone, plan->nodes[i].name, sizeof plan->nodes[i].zone);
         return 0;
     }
-    if (plan_count(text) != plan->node_count) {
+    if (plan_list_count(text) != plan->node_count) {
         snprintf(message, size, "got %zu zones for %u nodes; give one zone per node",
-                 plan_count(text), plan->node_count);
+                 plan_list_count(text), plan->node_count);
         return -EINVAL;
     }
-    for (uint32_t i = 0; plan_next(&list, &item, &len); i++) {
-        if (len > 32 || !plan_text_valid(item, len)) {
+    for (uint32_t i = 0; plan_list_next(&list, &item, &len); i++) {
+        if (len > 32 || !plan_text_printable(item, len)) {
             snprintf(
                 message, size,
                 "invalid zone name '%.*s': use up to 32 printable ASCII characters, without spaces",
@@ -180,8 +180,8 @@ static int plan_zones(const char *text, struct plan *plan, char *message, size_t
 
 /* Applies the defaults for partitions, replicas and quorums, and checks that the values are
  * consistent. */
-static int plan_numbers(const struct kho_cluster_plan *from, struct plan *plan, char *message,
-                        size_t size)
+static int plan_set_replication(const struct kho_cluster_plan *from, struct plan *plan,
+                                char *message, size_t size)
 {
     uint32_t partitions = from->partitions != 0 ? from->partitions : KHO_PARTITIONS_DEFAULT;
     unsigned nodes = plan->node_count;
@@ -246,13 +246,13 @@ int bootstrap_spec_read(const struct kho_cluster_plan *from, struct plan *ret_pl
         snprintf(message, message_size, "out of memory for a list of %zu nodes", count);
         return -ENOMEM;
     }
-    int rc = plan_addresses(from->addresses, &plan, message, message_size);
+    int rc = plan_parse_addresses(from->addresses, &plan, message, message_size);
     if (rc == 0)
-        rc = plan_names(from->names, &plan, message, message_size);
+        rc = plan_parse_names(from->names, &plan, message, message_size);
     if (rc == 0)
-        rc = plan_zones(from->zones, &plan, message, message_size);
+        rc = plan_parse_zones(from->zones, &plan, message, message_size);
     if (rc == 0)
-        rc = plan_numbers(from, &plan, message, message_size);
+        rc = plan_set_replication(from, &plan, message, message_size);
     if (rc != 0) {
         bootstrap_spec_fini(&plan);
         return rc;

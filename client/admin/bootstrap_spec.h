@@ -22,9 +22,9 @@ int bootstrap_spec_read(const struct kho_cluster_plan *from, struct plan *ret_pl
 /* Frees the nodes of the plan. A zeroed struct is allowed. */
 void bootstrap_spec_fini(struct plan *plan);
 
-/* Checks that loopback addresses are not mixed with others. The node at index `routable` must be
- * known not to be on loopback. Returns 0 if no node has a loopback address, else KHO_EADDRESS with
- * a `message`. */
+/* Checks that loopback addresses are not mixed with others. `routable` is the index of a node that
+ * is known not to be on loopback. Returns 0 if no node has a loopback address. Otherwise returns
+ * KHO_EADDRESS and writes an explanation to `message`, a buffer of `size` bytes. */
 int bootstrap_spec_check_loopback(const struct plan *plan, uint32_t routable, char *message,
                                   size_t size);
 

@@ -21,11 +21,12 @@ struct collection {
     char name[KHO_NAME_MAX + 1];
     uint16_t separator;
     uint8_t replicas;
-    char to[KHO_NAME_MAX + 1]; /* the new name, for a rename */
+    char new_name[KHO_NAME_MAX + 1]; /* the new name, for a rename */
     bool take_over;
     uint32_t id; /* the collection to drop or rename; 0 until it has been seen in the current map */
-    /* The nodes were queried for a newer map, because the client's map lacks the name. */
-    bool looked;
+    /* Set once the call has asked the nodes for a newer map, because the client's map lacks the
+     * name. */
+    bool map_requested;
     struct map_update change;
 };
 
@@ -48,14 +49,16 @@ static int collection_edit_create(struct client *client, struct map_update *chan
     const struct collection *wanted = change->owner;
     int index = map_collection_by_name(&client->map, wanted->name);
     if (index >= 0) {
-        const struct map_collection *there = &parts->collections[index];
-        /* If the outcome of our earlier proposal is in doubt, that proposal may have created the
-         * collection. Only a map newer than the proposal needs this check: if the proposal itself
-         * were the current map, the update would have succeeded without calling this function
-         * again. */
-        bool ours = change->in_doubt && client->map.epoch > change->proposed_epoch &&
-                    there->since == change->proposed_epoch && there->separator == wanted->separator;
-        return ours ? -EALREADY : KHO_ECOLLECTIONEXISTS;
+        const struct map_collection *existing = &parts->collections[index];
+        /* The collection exists, but this call may have created it, if the response to its earlier
+         * proposal of a map was lost. That is assumed if the collection dates from the proposed
+         * epoch and has our separator. Only a map newer than the proposal needs this check: if the
+         * proposal itself were the current map, the update would have succeeded without calling
+         * this function again. */
+        bool created_by_us = change->in_doubt && client->map.epoch > change->proposed_epoch &&
+                             existing->since == change->proposed_epoch &&
+                             existing->separator == wanted->separator;
+        return created_by_us ? -EALREADY : KHO_ECOLLECTIONEXISTS;
     }
     uint16_t count = parts->parts.collection_count;
     uint8_t replicas = wanted->replicas != 0 ? wanted->replicas : parts->parts.replicas;
@@ -66,8 +69,7 @@ static int collection_edit_create(struct client *client, struct map_update *chan
     struct map_collection *collection = &parts->collections[count];
     memset(collection, 0, sizeof *collection);
     memcpy(collection->name, wanted->name, sizeof wanted->name);
-    /* The new epoch is a safe id: no earlier map had this epoch, so no dropped collection had this
-     * id. */
+    /* The new epoch serves as the id. Epochs only grow, so no dropped collection had this id. */
     collection->id = (uint32_t)parts->parts.epoch;
     if (count > 0)
         collection->id = kho_max(collection->id, parts->collections[count - 1].id + 1);
@@ -94,7 +96,7 @@ static int collection_edit_rename(struct client *client, struct map_update *chan
 {
     struct collection *wanted = change->owner;
     int index = collection_index(client, wanted);
-    int other = map_collection_by_name(&client->map, wanted->to);
+    int other = map_collection_by_name(&client->map, wanted->new_name);
     if (index < 0)
         return KHO_ENOCOLLECTION;
     if (other == index)
@@ -111,7 +113,7 @@ static int collection_edit_rename(struct client *client, struct map_update *chan
             return KHO_ECOLLECTIONNAME;
         memcpy(holder->name, name, (size_t)len + 1);
     }
-    memcpy(parts->collections[index].name, wanted->to, sizeof wanted->to);
+    memcpy(parts->collections[index].name, wanted->new_name, sizeof wanted->new_name);
     return 0;
 }
 
@@ -131,8 +133,8 @@ static int collection_edit_drop(struct client *client, struct map_update *change
 
 /* --- The call --------------------------------------------------------------------------------- */
 
-static void collection_changed(struct client *client, struct map_update *change, int status,
-                               struct kho_now now)
+static void collection_update_ended(struct client *client, struct map_update *change, int status,
+                                    struct kho_now now)
 {
     admin_call_end(client, change->owner, status, now);
 }
@@ -145,10 +147,10 @@ static bool collection_awaits_map(struct client *client, struct collection *coll
     if (collection->base.call.done.verb == CLIENT_COLLECTION_CREATE ||
         map_collection_by_name(&client->map, collection->name) >= 0)
         return false;
-    if (!collection->looked)
+    if (!collection->map_requested)
         routing_refresh(client, now);
-    collection->looked = true;
-    return client->refreshing > 0;
+    collection->map_requested = true;
+    return client->refreshes_pending > 0;
 }
 
 static void collection_start(struct client *client, struct admin_call *base, struct kho_now now)
@@ -162,8 +164,9 @@ static void collection_start(struct client *client, struct admin_call *base, str
     map_update_edit_fn edit = verb == CLIENT_COLLECTION_DROP     ? collection_edit_drop
                               : verb == CLIENT_COLLECTION_RENAME ? collection_edit_rename
                                                                  : collection_edit_create;
-    collection->change.discards = verb == CLIENT_COLLECTION_DROP;
-    admin_call_prepare_change(&collection->base, &collection->change, edit, collection_changed);
+    collection->change.discards_records = verb == CLIENT_COLLECTION_DROP;
+    admin_call_prepare_change(&collection->base, &collection->change, edit,
+                              collection_update_ended);
     int rc = map_update_start(client, &collection->change, now);
     if (rc != 0)
         admin_call_end(client, &collection->base, rc, now);
@@ -233,7 +236,7 @@ int client_collection_rename(struct client *client, const char *name, const char
         return KHO_ECOLLECTIONNAME;
     struct collection *collection = collection_new(client, name);
     if (collection != NULL) {
-        memcpy(collection->to, to, strlen(to));
+        memcpy(collection->new_name, to, strlen(to));
         collection->take_over = take_over != 0;
     }
     return collection_begin(client, collection, CLIENT_COLLECTION_RENAME, deadline_ms, context, now,

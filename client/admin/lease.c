@@ -16,7 +16,7 @@
 
 #include "client/admin/admin_call.h"
 
-#define LEASE_PAUSE_NS (100 * CLIENT_MS_NS)
+#define LEASE_PAUSE_NS (100 * CLIENT_MS_NS) /* pause before the call starts over */
 
 enum lease_phase { LEASE_PROBE, LEASE_REQUEST };
 
@@ -24,12 +24,12 @@ struct lease {
     struct admin_call base;
     enum lease_phase phase;
     struct wire_lease_request query;
-    uint32_t passed; /* number of nodes skipped so far, counted from the map authority */
-    uint32_t old;    /* how many of those do not support leases */
+    uint32_t skipped_nodes;     /* number of nodes skipped so far, counted from the map authority */
+    uint32_t unsupported_nodes; /* how many of the skipped nodes do not support leases */
     struct request request;
     bool requested;
     uint8_t body[WIRE_LEASE_REQUEST];
-    bool heard;
+    bool response_valid;
     struct wire_lease_response response;
     char name[WIRE_LEASE_NAME + 1];
 };
@@ -63,15 +63,15 @@ static void lease_send(struct client *client, struct lease *lease, enum wire_typ
                        struct kho_now now);
 
 /* Starts over after a pause, with the map that is current then. */
-static void lease_again(struct client *client, struct lease *lease, struct kho_now now)
+static void lease_restart(struct client *client, struct lease *lease, struct kho_now now)
 {
-    lease->passed = lease->old = 0;
+    lease->skipped_nodes = lease->unsupported_nodes = 0;
     admin_call_retry(client, &lease->base, now.mono_ns + LEASE_PAUSE_NS);
 }
 
-static uint32_t lease_node(const struct client *client, const struct lease *lease)
+static uint32_t lease_current_node(const struct client *client, const struct lease *lease)
 {
-    return (client->map.authority + lease->passed) % client->map.node_count;
+    return (client->map.authority + lease->skipped_nodes) % client->map.node_count;
 }
 
 static void lease_frame(struct client *client, struct request *request,
@@ -84,9 +84,10 @@ static void lease_frame(struct client *client, struct request *request,
     if (lease->phase != LEASE_REQUEST || header->count != 1 || len != WIRE_LEASE_RESPONSE)
         return;
     wire_lease_response_decode(body, &lease->response);
-    /* If another client holds the lease for longer than the maximum, which only a node of an
-     * earlier release grants, the response is ignored and the next node is tried. */
-    lease->heard = lease->response.held || lease->response.left_ms <= WIRE_LEASE_MS_MAX;
+    /* Only a node of an earlier release grants a lease for longer than WIRE_LEASE_MS_MAX. If
+     * another client holds such a lease, it could block repair for too long, so the response is
+     * ignored and the next node is tried. */
+    lease->response_valid = lease->response.held || lease->response.left_ms <= WIRE_LEASE_MS_MAX;
 }
 
 static void lease_responded(struct client *client, struct request *request, int status,
@@ -97,21 +98,22 @@ static void lease_responded(struct client *client, struct request *request, int 
     if (status == -ENOMEM) {
         admin_call_end(client, &lease->base, status, now);
     } else if (status == KHO_EEPOCHOLD) {
-        lease_again(client, lease, now);
-    } else if (lease->phase == LEASE_REQUEST && lease->heard) {
+        lease_restart(client, lease, now);
+    } else if (lease->phase == LEASE_REQUEST && lease->response_valid) {
         admin_call_end(client, &lease->base, 0, now);
     } else if (lease->phase == LEASE_PROBE && status == 0) {
-        const struct session *session = routing_session(client, lease_node(client, lease), 0, now);
+        const struct session *session =
+            routing_session(client, lease_current_node(client, lease), 0, now);
         if (session != NULL && (session->hello.features & KHO_FEATURE_LEASE) != 0) {
             lease->phase = LEASE_REQUEST;
             lease_send(client, lease, WIRE_LEASE, now);
             return;
         }
-        lease->old++;
-        lease->passed++;
+        lease->unsupported_nodes++;
+        lease->skipped_nodes++;
         lease_probe(client, lease, now);
     } else {
-        lease->passed++;
+        lease->skipped_nodes++;
         lease_probe(client, lease, now);
     }
 }
@@ -131,7 +133,7 @@ static void lease_send(struct client *client, struct lease *lease, enum wire_typ
         .end = lease_responded,
         .owner = lease,
     };
-    int rc = request_send(client, &lease->request, lease_node(client, lease), 0, now);
+    int rc = request_send(client, &lease->request, lease_current_node(client, lease), 0, now);
     lease->requested = rc == 0;
     if (rc != 0)
         admin_call_end(client, &lease->base, rc, now);
@@ -139,8 +141,9 @@ static void lease_send(struct client *client, struct lease *lease, enum wire_typ
 
 static void lease_probe(struct client *client, struct lease *lease, struct kho_now now)
 {
-    if (lease->passed >= client->map.node_count) {
-        admin_call_end(client, &lease->base, lease->old > 0 ? -EOPNOTSUPP : KHO_EUNAVAILABLE, now);
+    if (lease->skipped_nodes >= client->map.node_count) {
+        admin_call_end(client, &lease->base,
+                       lease->unsupported_nodes > 0 ? -EOPNOTSUPP : KHO_EUNAVAILABLE, now);
         return;
     }
     lease->phase = LEASE_PROBE;

@@ -17,10 +17,10 @@
 
 struct refresh {
     struct admin_call base;
-    struct request *probes; /* one per node of the map; NULL: no round is in flight */
+    struct request *probes; /* one per node of the map, or NULL if none is in flight */
     uint32_t probe_count;
-    uint32_t waiting; /* requests in flight: the probes and the read from etcd */
-    int authority;    /* the status of the call if no newer map is found */
+    uint32_t waiting;     /* requests in flight: the probes and the read from etcd */
+    int authority_status; /* the status of the call if no newer map is found */
     struct etcd_cas cas;
 };
 
@@ -48,37 +48,37 @@ static void refresh_restart(struct client *client, struct refresh *refresh, uint
 
 /* Handles the response of a node or of etcd. `confirmed` means that it comes from the map
  * authority, which has no newer map. */
-static void refresh_heard(struct client *client, struct refresh *refresh, bool confirmed,
-                          int status, struct kho_now now)
+static void refresh_handle_response(struct client *client, struct refresh *refresh, bool confirmed,
+                                    int status, struct kho_now now)
 {
     if (status == KHO_EEPOCHOLD)
         refresh_restart(client, refresh, now.mono_ns + REFRESH_RETRY_NS);
     else if (confirmed)
         admin_call_end(client, &refresh->base, 0, now);
     else if (--refresh->waiting == 0)
-        admin_call_end(client, &refresh->base, refresh->authority, now);
+        admin_call_end(client, &refresh->base, refresh->authority_status, now);
 }
 
-static void refresh_probed(struct client *client, struct request *request, int status,
-                           struct kho_now now)
+static void refresh_probe_ended(struct client *client, struct request *request, int status,
+                                struct kho_now now)
 {
     struct refresh *refresh = request->owner;
     bool is_authority = !map_in_etcd(&client->map) && request->user_data == client->map.authority;
-    /* An authority node cannot have committed a successor of the client's map if it is behind, has
-     * lost its data, or holds a conflicting map. The call then succeeds, unless another node sends
-     * a newer map. */
+    /* These statuses mean that the authority node has an older map, has lost its data, or holds a
+     * conflicting map. It then cannot have committed a map newer than the client's. The call
+     * therefore succeeds, unless another node sends a newer map. */
     if (is_authority && (status == KHO_EBEHIND || status == KHO_ENOMAP ||
                          status == KHO_EINCARNATION || status == KHO_EMAP))
-        refresh->authority = 0;
-    refresh_heard(client, refresh, is_authority && status == 0, status, now);
+        refresh->authority_status = 0;
+    refresh_handle_response(client, refresh, is_authority && status == 0, status, now);
 }
 
 static void refresh_etcd_read(struct client *client, struct etcd_cas *cas, int status,
                               struct kho_now now)
 {
     struct refresh *refresh = cas->owner;
-    refresh->authority = status;
-    refresh_heard(client, refresh, status == 0, status, now);
+    refresh->authority_status = status;
+    refresh_handle_response(client, refresh, status == 0, status, now);
 }
 
 static int refresh_send(struct client *client, struct refresh *refresh, struct kho_now now)
@@ -88,11 +88,11 @@ static int refresh_send(struct client *client, struct refresh *refresh, struct k
     if (refresh->probes == NULL)
         return -ENOMEM;
     refresh->probe_count = refresh->waiting = count;
-    refresh->authority = KHO_EAUTHORITYUNREACHABLE;
+    refresh->authority_status = KHO_EAUTHORITYUNREACHABLE;
     for (uint32_t i = 0; i < count; i++) {
         refresh->probes[i] = (struct request){.type = WIRE_PROBE,
                                               .deadline_ns = CLIENT_NEVER,
-                                              .end = refresh_probed,
+                                              .end = refresh_probe_ended,
                                               .owner = refresh,
                                               .user_data = i};
         if (request_send(client, &refresh->probes[i], i, 0, now) != 0)
@@ -102,7 +102,7 @@ static int refresh_send(struct client *client, struct refresh *refresh, struct k
         refresh->cas =
             (struct etcd_cas){.goal = ETCD_CAS_SYNC, .end = refresh_etcd_read, .owner = refresh};
         int rc = etcd_cas_start(client, &refresh->cas);
-        refresh->authority = rc != 0 ? rc : KHO_EETCDUNREACHABLE;
+        refresh->authority_status = rc != 0 ? rc : KHO_EETCDUNREACHABLE;
         refresh->waiting += rc == 0;
     }
     return 0;
@@ -120,7 +120,7 @@ static int refresh_timeout_status(struct admin_call *base, int status)
 {
     struct refresh *refresh = refresh_of(base);
     (void)status;
-    return refresh->authority != 0 ? refresh->authority : KHO_EDEADLINE;
+    return refresh->authority_status != 0 ? refresh->authority_status : KHO_EDEADLINE;
 }
 
 static void refresh_map_changed(struct client *client, struct admin_call *base, struct kho_now now)

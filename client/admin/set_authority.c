@@ -26,16 +26,17 @@
 struct handover {
     struct admin_call base;
     char authority[33]; /* name of the node that becomes the authority; empty for etcd */
-    bool force, forced;
-    bool pushed; /* a majority of the nodes has the map that names the new authority */
+    bool force;
+    bool replaces_etcd; /* `force` applies: the configured etcd takes over from a lost one */
+    bool pushed;        /* a majority of the nodes has the map that names the new authority */
     uint64_t etcd_id;
-    bool pushing; /* the map update is the PUSH step */
+    bool pushing; /* the current map update runs the PUSH step, not COMMIT */
     struct etcd_cas cas;
     struct map_update change;
 };
 
-static void handover_change(struct client *client, struct handover *handover, bool pushing,
-                            struct kho_now now);
+static void handover_start_update(struct client *client, struct handover *handover, bool pushing,
+                                  struct kho_now now);
 
 static struct handover *handover_of(struct admin_call *base)
 {
@@ -52,13 +53,13 @@ static void handover_stop(struct client *client, struct admin_call *base)
 static void handover_pause(struct client *client, struct handover *handover, int cause,
                            struct kho_now now)
 {
-    handover->base.cause = cause;
+    handover->base.deadline_status = cause;
     admin_call_retry(client, &handover->base, now.mono_ns + HANDOVER_PAUSE_NS);
 }
 
 /* Handles an error from etcd: retries if it is temporary, and otherwise ends the call. */
-static void handover_retry(struct client *client, struct handover *handover, int status,
-                           struct kho_now now)
+static void handover_handle_etcd_error(struct client *client, struct handover *handover, int status,
+                                       struct kho_now now)
 {
     if (status == KHO_EETCDUNREACHABLE || status == KHO_EEPOCHOLD)
         handover_pause(client, handover, status == KHO_EETCDUNREACHABLE ? status : 0, now);
@@ -66,18 +67,18 @@ static void handover_retry(struct client *client, struct handover *handover, int
         admin_call_end(client, &handover->base, status, now);
 }
 
-/* --- Settle ----------------------------------------------------------------------------------- */
+/* --- SETTLE: storing the committed map in etcd ------------------------------------------------ */
 
 static void handover_settled(struct client *client, struct etcd_cas *cas, int status,
                              struct kho_now now)
 {
     struct handover *handover = cas->owner;
     if (status != 0)
-        handover_retry(client, handover, status, now);
+        handover_handle_etcd_error(client, handover, status, now);
     else if (handover->pushed)
         admin_call_end(client, &handover->base, 0, now);
     else
-        handover_change(client, handover, true, now);
+        handover_start_update(client, handover, true, now);
 }
 
 static void handover_settle(struct client *client, struct handover *handover, struct kho_now now)
@@ -120,8 +121,8 @@ static int handover_edit(struct client *client, struct map_update *change,
     return map_update_check_authority(client, (uint32_t)index, change->now);
 }
 
-static void handover_changed(struct client *client, struct map_update *change, int status,
-                             struct kho_now now)
+static void handover_update_ended(struct client *client, struct map_update *change, int status,
+                                  struct kho_now now)
 {
     struct handover *handover = change->owner;
     /* KHO_EUNAVAILABLE can mean that the map was committed but did not reach a majority of the
@@ -129,10 +130,10 @@ static void handover_changed(struct client *client, struct map_update *change, i
     bool committed = status == 0 || (status == KHO_EUNAVAILABLE && map_in_etcd(&client->map));
     /* If the update succeeded but the current map does not name etcd, another admin has already
      * reversed the transfer. */
-    bool back = status == 0 && !map_in_etcd(&client->map);
+    bool reversed = status == 0 && !map_in_etcd(&client->map);
     handover->pushed = status == 0;
-    if (!committed || handover->pushing || handover->authority[0] != '\0' || handover->forced ||
-        back)
+    if (!committed || handover->pushing || handover->authority[0] != '\0' ||
+        handover->replaces_etcd || reversed)
         admin_call_end(client, &handover->base, status, now);
     else
         handover_settle(client, handover, now);
@@ -140,14 +141,15 @@ static void handover_changed(struct client *client, struct map_update *change, i
 
 /* Runs COMMIT, or PUSH if `pushing` is set. Both are map updates. In PUSH the edit returns
  * -EALREADY, so the update only pushes the current map. */
-static void handover_change(struct client *client, struct handover *handover, bool pushing,
-                            struct kho_now now)
+static void handover_start_update(struct client *client, struct handover *handover, bool pushing,
+                                  struct kho_now now)
 {
     handover->pushing = pushing;
-    admin_call_prepare_change(&handover->base, &handover->change, handover_edit, handover_changed);
-    handover->change.seize = handover->forced;
+    admin_call_prepare_change(&handover->base, &handover->change, handover_edit,
+                              handover_update_ended);
+    handover->change.overwrite_etcd = handover->replaces_etcd;
     int rc = map_update_start(client, &handover->change, now);
-    /* The node may still be connecting. */
+    /* The node that is to become the authority may still be connecting, so try again. */
     if (rc == KHO_EUNAVAILABLE && handover->authority[0] != '\0') {
         handover_pause(client, handover, rc, now);
         return;
@@ -157,7 +159,7 @@ static void handover_change(struct client *client, struct handover *handover, bo
     admin_call_set_timer(client, &handover->base);
 }
 
-/* --- Stage ------------------------------------------------------------------------------------ */
+/* --- STAGE: preparing etcd -------------------------------------------------------------------- */
 
 static void handover_staged(struct client *client, struct etcd_cas *cas, int status,
                             struct kho_now now)
@@ -165,15 +167,15 @@ static void handover_staged(struct client *client, struct etcd_cas *cas, int sta
     struct handover *handover = cas->owner;
     handover->etcd_id = cas->etcd_id;
     if (status == 0)
-        handover_change(client, handover, false, now);
+        handover_start_update(client, handover, false, now);
     else
-        handover_retry(client, handover, status, now);
+        handover_handle_etcd_error(client, handover, status, now);
 }
 
 static void handover_stage(struct client *client, struct handover *handover, struct kho_now now)
 {
     handover->cas = (struct etcd_cas){.goal = ETCD_CAS_STAGE,
-                                      .seize = handover->force,
+                                      .overwrite_etcd = handover->force,
                                       .end = handover_staged,
                                       .owner = handover};
     int rc = etcd_cas_start(client, &handover->cas);
@@ -189,9 +191,9 @@ static void handover_start(struct client *client, struct admin_call *base, struc
 {
     struct handover *handover = handover_of(base);
     bool in_etcd = map_in_etcd(&client->map);
-    handover->forced = in_etcd && handover->force && handover->authority[0] == '\0';
+    handover->replaces_etcd = in_etcd && handover->force && handover->authority[0] == '\0';
     if (handover->authority[0] != '\0')
-        handover_change(client, handover, false, now);
+        handover_start_update(client, handover, false, now);
     else if (in_etcd && !handover->force)
         handover_settle(client, handover, now);
     else

@@ -18,7 +18,7 @@ static const char *const status_names[] = {
 #undef STATUS_NAME
 };
 
-struct status_part {
+struct status_query {
     struct status *status;
     struct request request;
     uint32_t node;
@@ -33,8 +33,8 @@ struct status_node {
 
 struct status {
     struct admin_call base;
-    struct status_part *parts;
-    uint32_t part_count;
+    struct status_query *shard_queries;
+    uint32_t shard_query_count;
     uint32_t waiting;
     struct status_node *nodes;
     struct kho_node_status *results;
@@ -49,12 +49,12 @@ static struct status *status_of(struct admin_call *base)
 static void status_stop(struct client *client, struct admin_call *base)
 {
     struct status *status = status_of(base);
-    for (uint32_t i = 0; i < status->part_count; i++)
-        if (status->parts[i].requested)
-            request_drop(client, &status->parts[i].request);
-    client_release(client, status->parts);
-    status->parts = NULL;
-    status->part_count = status->waiting = 0;
+    for (uint32_t i = 0; i < status->shard_query_count; i++)
+        if (status->shard_queries[i].requested)
+            request_drop(client, &status->shard_queries[i].request);
+    client_release(client, status->shard_queries);
+    status->shard_queries = NULL;
+    status->shard_query_count = status->waiting = 0;
 }
 
 static void status_free_result(struct client *client, struct admin_call *base)
@@ -70,9 +70,10 @@ static void status_free_result(struct client *client, struct admin_call *base)
 
 /* Updates the statistics on clock skew and epoch lag. Nodes never talk to each other, so a node
  * knows these only from earlier reports of clients. This call has just compared all nodes, so it
- * replaces the values with its own. It also reports them to each node that is out of step, or that
- * believed it was. */
-static void status_compare(struct client *client, struct status *status, struct kho_now now)
+ * replaces the values with its own. It also sends the new values to each node whose clock or epoch
+ * is off, or whose own statistics wrongly said so. */
+static void status_update_skew_and_lag(struct client *client, struct status *status,
+                                       struct kho_now now)
 {
     struct skew_reference reference = skew_reference(client, now);
     struct wire_health_report report = {.epoch = client->map.epoch};
@@ -84,13 +85,14 @@ static void status_compare(struct client *client, struct status *status, struct 
             continue;
         const struct endpoint *endpoint = client->endpoints[i];
         uint64_t *stats = status->nodes[i].stats;
-        uint64_t believed_behind = stats[STAT_epochs_behind];
-        bool believed_wrong = stats[STAT_clock_ahead_ms] != 0 || stats[STAT_clock_behind_ms] != 0;
+        uint64_t reported_epoch_lag = stats[STAT_epochs_behind];
+        bool reported_clock_skew =
+            stats[STAT_clock_ahead_ms] != 0 || stats[STAT_clock_behind_ms] != 0;
         report.clock_skew_ms = skew_of(endpoint->sessions[0], &reference, now);
         if (report.clock_skew_ms != KHO_CLOCK_SKEW_UNKNOWN)
             wire_clock_stats(report.clock_skew_ms, stats);
         stats[STAT_epochs_behind] = report.epoch - status->results[i].epoch;
-        if (!believed_wrong && believed_behind == 0 && stats[STAT_clock_ahead_ms] == 0 &&
+        if (!reported_clock_skew && reported_epoch_lag == 0 && stats[STAT_clock_ahead_ms] == 0 &&
             stats[STAT_clock_behind_ms] == 0 && stats[STAT_epochs_behind] == 0)
             continue;
         for (uint32_t shard = 0; shard < endpoint->shards; shard++)
@@ -103,11 +105,12 @@ static void status_finish(struct client *client, struct admin_call *base, int co
 {
     struct status *status = status_of(base);
     if (code == 0)
-        for (uint32_t i = 0; i < status->part_count; i++)
-            if (status->parts[i].requested && status->results[status->parts[i].node].status == 0)
-                status->results[status->parts[i].node].status = KHO_EDEADLINE;
+        for (uint32_t i = 0; i < status->shard_query_count; i++)
+            if (status->shard_queries[i].requested &&
+                status->results[status->shard_queries[i].node].status == 0)
+                status->results[status->shard_queries[i].node].status = KHO_EDEADLINE;
     if (code == 0)
-        status_compare(client, status, now);
+        status_update_skew_and_lag(client, status, now);
     for (uint32_t i = 0; i < status->node_count; i++)
         if (status->results[i].status != 0)
             status->results[i].stat_count = 0;
@@ -116,7 +119,7 @@ static void status_finish(struct client *client, struct admin_call *base, int co
 }
 
 /* Returns true if the statistic describes the whole node rather than one shard. */
-static bool status_is_shared(uint32_t stat)
+static bool status_is_node_wide(uint32_t stat)
 {
     return stat == STAT_disk_free || stat == STAT_epoch || stat == STAT_recovery_ms ||
            stat == STAT_scrub_age || stat == STAT_disk_stalled_ms ||
@@ -129,9 +132,9 @@ static void status_frame(struct client *client, struct request *request,
                          const struct wire_header *header, const uint8_t *body, size_t len,
                          struct kho_now now)
 {
-    struct status_part *part = request->owner;
-    struct status *status = part->status;
-    struct status_node *node = &status->nodes[part->node];
+    struct status_query *query = request->owner;
+    struct status *status = query->status;
+    struct status_node *node = &status->nodes[query->node];
     uint64_t *stats = node->stats;
     (void)now;
     /* A newer node may report more statistics than this client knows, and an older node fewer. */
@@ -140,81 +143,82 @@ static void status_frame(struct client *client, struct request *request,
         if (i == STAT_epoch && node->responded)
             stats[i] = kho_min(stats[i], value); /* a node's epoch is the lowest of its shards */
         else
-            stats[i] = status_is_shared(i) ? kho_max(stats[i], value) : stats[i] + value;
+            stats[i] = status_is_node_wide(i) ? kho_max(stats[i], value) : stats[i] + value;
         body += WIRE_STAT_VALUE;
         len -= WIRE_STAT_VALUE;
     }
-    uint64_t *epoch = &status->results[part->node].epoch;
+    uint64_t *epoch = &status->results[query->node].epoch;
     *epoch = node->responded ? kho_min(*epoch, header->epoch) : header->epoch;
     node->responded = true;
-    status->results[part->node].map_conflict |=
+    status->results[query->node].map_conflict |=
         header->epoch == client->map.epoch && header->map_hash != client->map.hash;
 }
 
 /* Copies the incarnation from the node's HELLO into the result, and also the epoch if the node sent
  * no statistics. */
-static void status_hello(struct client *client, struct status *status, struct status_part *part,
-                         struct kho_now now)
+static void status_copy_hello(struct client *client, struct status *status,
+                              struct status_query *query, struct kho_now now)
 {
-    struct kho_node_status *result = &status->results[part->node];
-    if (part->node >= client->map.node_count)
+    struct kho_node_status *result = &status->results[query->node];
+    if (query->node >= client->map.node_count)
         return;
-    struct session *session = routing_session(client, part->node, 0, now);
+    struct session *session = routing_session(client, query->node, 0, now);
     if (session == NULL || !session->hello_known)
         return;
     memcpy(result->incarnation, session->hello.incarnation.bytes, sizeof result->incarnation);
-    if (!status->nodes[part->node].responded)
+    if (!status->nodes[query->node].responded)
         result->epoch = session->hello.epoch;
 }
 
 static void status_ended(struct client *client, struct request *request, int code,
                          struct kho_now now)
 {
-    struct status_part *part = request->owner;
-    struct status *status = part->status;
-    part->requested = false;
-    if (code != 0 && status->results[part->node].status == 0)
-        status->results[part->node].status = code;
-    status_hello(client, status, part, now);
+    struct status_query *query = request->owner;
+    struct status *status = query->status;
+    query->requested = false;
+    if (code != 0 && status->results[query->node].status == 0)
+        status->results[query->node].status = code;
+    status_copy_hello(client, status, query, now);
     if (--status->waiting == 0)
         admin_call_end(client, &status->base, 0, now);
 }
 
-static int status_request(struct client *client, struct status *status, struct status_part *part,
+static int status_request(struct client *client, struct status *status, struct status_query *query,
                           uint32_t node, uint32_t shard, struct kho_now now)
 {
     uint64_t left = status->base.call.deadline_ns - now.mono_ns;
-    part->status = status;
-    part->node = node;
-    part->request = (struct request){
+    query->status = status;
+    query->node = node;
+    query->request = (struct request){
         .type = WIRE_STATUS,
         .deadline_ns = now.mono_ns + (left - left / 8),
         .frame = status_frame,
         .end = status_ended,
-        .owner = part,
+        .owner = query,
     };
-    int rc = request_send(client, &part->request, node, shard, now);
-    part->requested = rc == 0;
+    int rc = request_send(client, &query->request, node, shard, now);
+    query->requested = rc == 0;
     status->waiting += rc == 0;
     return rc;
 }
 
-static int status_reserve(struct client *client, struct status *status)
+static int status_allocate(struct client *client, struct status *status)
 {
     const struct map *map = &client->map;
-    uint32_t parts = 0;
+    uint32_t shard_count = 0;
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node;
         map_node(map, i, &node);
-        parts += node.shards;
+        shard_count += node.shards;
     }
     status->nodes = client_allocate_zeroed(client, map->node_count * sizeof *status->nodes);
     status->results = client_allocate_zeroed(client, map->node_count * sizeof *status->results);
-    status->parts = client_allocate_zeroed(client, (parts + 1u) * sizeof *status->parts);
-    if (status->nodes == NULL || status->results == NULL || status->parts == NULL)
+    status->shard_queries =
+        client_allocate_zeroed(client, (shard_count + 1u) * sizeof *status->shard_queries);
+    if (status->nodes == NULL || status->results == NULL || status->shard_queries == NULL)
         return -ENOMEM;
     status->node_count = map->node_count;
-    status->part_count = parts;
+    status->shard_query_count = shard_count;
     return 0;
 }
 
@@ -231,7 +235,7 @@ static int status_request_all(struct client *client, struct status *status, stru
 {
     const struct map *map = &client->map;
     status_free_result(client, &status->base);
-    int rc = status_reserve(client, status);
+    int rc = status_allocate(client, status);
     if (rc != 0)
         return rc;
     uint32_t at = 0;
@@ -251,7 +255,7 @@ static int status_request_all(struct client *client, struct status *status, stru
         };
         memcpy(result->incarnation, node->node.incarnation.bytes, sizeof result->incarnation);
         for (uint32_t shard = 0; shard < node->node.shards && rc == 0; shard++)
-            rc = status_request(client, status, &status->parts[at++], i, shard, now);
+            rc = status_request(client, status, &status->shard_queries[at++], i, shard, now);
     }
     return rc;
 }

@@ -18,15 +18,15 @@
 
 #define VERIFY_TIMEOUT_NS (30000 * CLIENT_MS_NS)
 /* Pause before a node with an outdated map is queried again. */
-#define VERIFY_BEHIND_NS (50 * CLIENT_MS_NS)
+#define VERIFY_BEHIND_PAUSE_NS (50 * CLIENT_MS_NS)
 
 struct verify {
     struct admin_call base;
-    bool all;
+    bool all_collections;
     char name[KHO_NAME_MAX + 1];
     uint64_t started_ns; /* when the digest collection began */
     /* When to stop waiting for nodes with an outdated map; 0 if none has been seen. */
-    uint64_t behind_ns;
+    uint64_t behind_deadline_ns;
     struct digest_set digest_set;
     /* The names are copied, because the map may be replaced before the caller reads the result. */
     char (*collections)[KHO_NAME_MAX + 1];
@@ -47,18 +47,18 @@ static void verify_stop(struct client *client, struct admin_call *base)
 }
 
 /* Gets the map indices of the collections to compare: from *ret_first up to, but excluding,
- * *ret_past. */
-static void verify_range(const struct client *client, const struct verify *verify,
-                         uint32_t *ret_first, uint32_t *ret_past)
+ * *ret_end. */
+static void verify_collection_range(const struct client *client, const struct verify *verify,
+                                    uint32_t *ret_first, uint32_t *ret_end)
 {
-    int index = verify->all ? 0 : map_collection_by_name(&client->map, verify->name);
+    int index = verify->all_collections ? 0 : map_collection_by_name(&client->map, verify->name);
     KHO_ASSERT(index >= 0);
     *ret_first = (uint32_t)index;
-    *ret_past = verify->all ? client->map.collection_count : (uint32_t)index + 1;
+    *ret_end = verify->all_collections ? client->map.collection_count : (uint32_t)index + 1;
 }
 
 /* Copies the names that the results point to. Returns false if memory runs out. */
-static bool verify_names(struct client *client, struct verify *verify)
+static bool verify_copy_names(struct client *client, struct verify *verify)
 {
     const struct map *map = &client->map;
     verify->collections =
@@ -81,8 +81,8 @@ static bool verify_names(struct client *client, struct verify *verify)
 
 /* --- Digests ---------------------------------------------------------------------------------- */
 
-static void verify_sum(const struct digest_set *digest_set, uint32_t node, uint32_t collection,
-                       struct kho_digest *digest)
+static void verify_sum_digests(const struct digest_set *digest_set, uint32_t node,
+                               uint32_t collection, struct kho_digest *digest)
 {
     const struct digest_set_node *n = &digest_set->nodes[node];
     unsigned __int128 sum = 0;
@@ -105,7 +105,7 @@ static int verify_digests(struct client *client, struct verify *verify)
 {
     const struct map *map = &client->map;
     uint32_t first, past;
-    verify_range(client, verify, &first, &past);
+    verify_collection_range(client, verify, &first, &past);
     size_t count = (size_t)(past - first) * map->node_count;
     verify->digests = client_allocate_zeroed(client, (count + 1) * sizeof *verify->digests);
     if (verify->digests == NULL)
@@ -117,7 +117,7 @@ static int verify_digests(struct client *client, struct verify *verify)
         for (uint32_t i = 0; i < map->node_count; i++, digest++) {
             digest->collection = verify->collections[c];
             digest->node = verify->nodes[i];
-            verify_sum(&verify->digest_set, i, collection.id, digest);
+            verify_sum_digests(&verify->digest_set, i, collection.id, digest);
         }
     }
     verify->base.call.done.digests.digests = verify->digests;
@@ -132,9 +132,9 @@ static void verify_partition(const struct client *client, const struct verify *v
                              const struct map_collection *collection, uint32_t partition,
                              struct kho_verify_result *result)
 {
-    static const struct wire_digest_entry nothing;
+    static const struct wire_digest_entry empty_digest;
     const struct digest_set *digest_set = &verify->digest_set;
-    const struct wire_digest_entry *one = NULL;
+    const struct wire_digest_entry *previous = NULL;
     uint64_t records = 0, bytes = 0;
     bool differing = false, unreached = false, damaged = false;
     uint16_t nodes[REPLICA_INDEXES_MAX];
@@ -149,12 +149,12 @@ static void verify_partition(const struct client *client, const struct verify *v
         }
         const struct wire_digest_entry *entry =
             digest_set_find(digest_set, node, collection->id, partition);
-        entry = entry != NULL ? entry : &nothing;
+        entry = entry != NULL ? entry : &empty_digest;
         damaged |= digest_set_damaged(digest_set, node, partition);
-        if (one != NULL)
-            differing |= one->count != entry->count || one->sum_low != entry->sum_low ||
-                         one->sum_high != entry->sum_high;
-        one = entry;
+        if (previous != NULL)
+            differing |= previous->count != entry->count || previous->sum_low != entry->sum_low ||
+                         previous->sum_high != entry->sum_high;
+        previous = entry;
         records = kho_max(records, entry->count);
         bytes = kho_max(bytes, entry->bytes);
     }
@@ -170,7 +170,7 @@ static int verify_replicas(struct client *client, struct verify *verify)
 {
     const struct map *map = &client->map;
     uint32_t first, past;
-    verify_range(client, verify, &first, &past);
+    verify_collection_range(client, verify, &first, &past);
     verify->results = client_allocate_zeroed(client, (past - first + 1u) * sizeof *verify->results);
     if (verify->results == NULL)
         return -ENOMEM;
@@ -189,23 +189,25 @@ static int verify_replicas(struct client *client, struct verify *verify)
 
 /* --- The call --------------------------------------------------------------------------------- */
 
-/* Returns true if a node has an outdated map and there is enough time to query it again. */
-static bool verify_behind(const struct client *client, struct verify *verify, struct kho_now now)
+/* Returns true if a node has an outdated map and there is enough time to query it again. A new
+ * attempt is assumed to take the pause plus twice as long as the last attempt. */
+static bool verify_should_retry_outdated(const struct client *client, struct verify *verify,
+                                         struct kho_now now)
 {
     for (uint32_t i = 0; i < verify->digest_set.node_count; i++) {
         if (verify->digest_set.nodes[i].status != KHO_EBEHIND)
             continue;
-        if (verify->behind_ns == 0)
-            verify->behind_ns =
+        if (verify->behind_deadline_ns == 0)
+            verify->behind_deadline_ns =
                 kho_min(now.mono_ns + client->unavailable_after_ns, verify->digest_set.deadline_ns);
         uint64_t took = now.mono_ns - verify->started_ns;
-        return now.mono_ns + VERIFY_BEHIND_NS + 2 * took < verify->behind_ns;
+        return now.mono_ns + VERIFY_BEHIND_PAUSE_NS + 2 * took < verify->behind_deadline_ns;
     }
     return false;
 }
 
 /* Starts the call over at `at_ns`. */
-static void verify_again(struct client *client, struct verify *verify, uint64_t at_ns)
+static void verify_restart(struct client *client, struct verify *verify, uint64_t at_ns)
 {
     digest_set_stop(client, &verify->digest_set);
     admin_call_retry(client, &verify->base, at_ns);
@@ -216,14 +218,14 @@ static void verify_digests_ready(struct client *client, struct digest_set *diges
 {
     struct verify *verify = digest_set->owner;
     if (status == KHO_EEPOCHOLD) { /* a newer map has arrived */
-        verify_again(client, verify, now.mono_ns);
+        verify_restart(client, verify, now.mono_ns);
         return;
     }
-    if (status == 0 && verify_behind(client, verify, now)) {
-        verify_again(client, verify, now.mono_ns + VERIFY_BEHIND_NS);
+    if (status == 0 && verify_should_retry_outdated(client, verify, now)) {
+        verify_restart(client, verify, now.mono_ns + VERIFY_BEHIND_PAUSE_NS);
         return;
     }
-    if (status == 0 && !verify_names(client, verify))
+    if (status == 0 && !verify_copy_names(client, verify))
         status = -ENOMEM;
     if (status == 0)
         status = verify->base.call.done.verb == CLIENT_DIGESTS ? verify_digests(client, verify)
@@ -236,7 +238,7 @@ static void verify_start(struct client *client, struct admin_call *base, struct 
     struct verify *verify = verify_of(base);
     uint64_t deadline_ns = verify->base.call.deadline_ns;
     uint32_t collection = KHO_ALL;
-    if (!verify->all) {
+    if (!verify->all_collections) {
         struct map_collection c;
         int index = map_collection_by_name(&client->map, verify->name);
         if (index < 0) {
@@ -283,7 +285,7 @@ int client_verify(struct client *client, enum client_verb verb, const char *coll
     struct verify *verify = client_allocate_zeroed(client, sizeof *verify);
     if (verify == NULL)
         return -ENOMEM;
-    verify->all = collection == NULL;
+    verify->all_collections = collection == NULL;
     if (collection != NULL)
         memcpy(verify->name, collection, strlen(collection) + 1);
     return admin_call_submit(client, &verify->base, &verify_kind, verb, deadline_ms, context, now,

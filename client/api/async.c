@@ -93,7 +93,7 @@ static void on_etcd_report(void *owner, struct etcd_op *op, const struct etcd_op
 {
     struct kho *client = owner;
     client_etcd_reported(client->core, op, report, os_now());
-    net_touch(&client->net);
+    net_request_step(&client->net);
 }
 
 static void etcd_submit_ops(struct kho *client)
@@ -249,7 +249,7 @@ int submission_end(struct kho *client, const struct submission *s, kho_call_id *
             callback_release(client, s->callback);
         return s->error;
     }
-    net_touch(&client->net);
+    net_request_step(&client->net);
     if (ret_call != NULL)
         *ret_call = s->call;
     return 0;
@@ -318,7 +318,7 @@ void kho_close(struct kho *client, kho_done_cb closed, void *arg)
         return;
     client->closed = (struct callback){.done = closed, .arg = arg};
     client_close(client->core, NULL, os_now());
-    net_touch(&client->net);
+    net_request_step(&client->net);
 }
 
 void kho_cancel(struct kho *client, kho_call_id call)
@@ -326,7 +326,7 @@ void kho_cancel(struct kho *client, kho_call_id call)
     if (!async_usable(client))
         return;
     client_cancel(client->core, call, os_now());
-    net_touch(&client->net);
+    net_request_step(&client->net);
 }
 
 /* --- Records --------------------------------------------------------------------------------- */
@@ -391,7 +391,7 @@ void kho_on_capacity(struct kho *client, kho_done_cb cb, void *arg)
         return;
     client->capacity = (struct callback){.done = cb, .arg = arg};
     client_on_capacity(client->core, NULL);
-    net_touch(&client->net);
+    net_request_step(&client->net);
 }
 
 int kho_flush(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg)
@@ -443,7 +443,7 @@ void kho_scan_close(struct kho *client, struct kho_scan *scan)
     if (scan == NULL || !async_usable(client))
         return;
     client_scan_close(client->core, scan, os_now());
-    net_touch(&client->net);
+    net_request_step(&client->net);
 }
 
 /* --- The cluster ----------------------------------------------------------------------------- */

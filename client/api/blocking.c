@@ -211,7 +211,8 @@ static int job_scan(struct job *job, uint32_t deadline_ms)
 
 static void on_deadline(uv_timer_t *timer);
 
-static void blocking_shut(struct kho_blocking *b)
+/* Closes the client and the loop's handles, so that the loop ends. */
+static void blocking_close_handles(struct kho_blocking *b)
 {
     kho_close(b->client, NULL, NULL);
     uv_close((uv_handle_t *)&b->wake, NULL);
@@ -248,7 +249,7 @@ static int job_start(struct job *job)
         return kho_collection_create(b->client, job->collection, job->separator, job->replicas,
                                      left_ms, on_done, job);
     default:
-        blocking_shut(b);
+        blocking_close_handles(b);
         job_end(job, 0);
         return 0;
     }
@@ -408,9 +409,9 @@ static void blocking_free(struct kho_blocking *b)
 }
 
 /* Closes the loop and frees the client after a failure that occurred before the thread started. */
-static void blocking_undo(struct kho_blocking *b)
+static void blocking_abort_open(struct kho_blocking *b)
 {
-    blocking_shut(b);
+    blocking_close_handles(b);
     uv_run(&b->loop, UV_RUN_DEFAULT);
     uv_loop_close(&b->loop);
     blocking_free(b);
@@ -435,7 +436,7 @@ static int blocking_start(struct kho_blocking *b, const struct kho_options *opti
     if (error == 0)
         error = blocking_thread(b);
     if (error != 0)
-        blocking_undo(b);
+        blocking_abort_open(b);
     return error;
 }
 

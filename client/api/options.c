@@ -33,7 +33,7 @@ void kho_options_init_sized(struct kho_options *options, size_t struct_size)
                               .unavailable_after_ms = UNAVAILABLE_AFTER_MS_DEFAULT,
                               .hedge_ms = HEDGE_MS_DEFAULT,
                               .inflight_bytes_max = BYTES_MAX_DEFAULT,
-                              .holdback_bytes_max = BYTES_MAX_DEFAULT,
+                              .retained_bytes_max = BYTES_MAX_DEFAULT,
                               .compress_min = COMPRESS_MIN_DEFAULT};
     memcpy(options, &all, kho_min(struct_size, sizeof all));
 }
@@ -57,8 +57,8 @@ int options_copy(const struct kho_options *options, struct kho_options *ret_opti
         copy.hedge_ms = defaults.hedge_ms;
     if (copy.inflight_bytes_max == 0)
         copy.inflight_bytes_max = defaults.inflight_bytes_max;
-    if (copy.holdback_bytes_max == 0)
-        copy.holdback_bytes_max = defaults.holdback_bytes_max;
+    if (copy.retained_bytes_max == 0)
+        copy.retained_bytes_max = defaults.retained_bytes_max;
     if (copy.compress_min == 0)
         copy.compress_min = defaults.compress_min;
     if (copy.heap.allocate == NULL)

@@ -12,7 +12,7 @@
 /* Reserves an entry for one more call in the table and in the timer heap. Returns 0 or -ENOMEM. */
 static int call_reserve(struct client *client)
 {
-    struct call_table *table = &client->table;
+    struct call_table *table = &client->call_table;
     if (table->free_count > 0)
         return 0;
     uint32_t capacity = table->capacity == 0 ? 64 : table->capacity * 2;
@@ -50,16 +50,16 @@ static int call_reserve(struct client *client)
 static struct call *call_find(const struct client *client, kho_call_id id)
 {
     uint32_t slot = (uint32_t)id - 1;
-    if ((uint32_t)id == 0 || slot >= client->table.capacity ||
-        client->table.serials[slot] != (uint32_t)(id >> 32))
+    if ((uint32_t)id == 0 || slot >= client->call_table.capacity ||
+        client->call_table.serials[slot] != (uint32_t)(id >> 32))
         return NULL;
-    return client->table.slots[slot];
+    return client->call_table.slots[slot];
 }
 
 int call_begin(struct client *client, struct call *call, const struct call_kind *kind,
                enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now)
 {
-    struct call_table *table = &client->table;
+    struct call_table *table = &client->call_table;
     KHO_ASSERT(kind->timer != NULL && kind->cancel != NULL && kind->release != NULL);
     if (client->closing)
         return KHO_ECLOSED;
@@ -82,8 +82,8 @@ int call_begin(struct client *client, struct call *call, const struct call_kind 
     call->done.context = context;
     call->done.last = true;
     queue_push(&client->calls, &call->link);
-    client->newest_wanted += call_wants_newest(kind);
-    client->relays |= verb <= CLIENT_SCAN || verb == CLIENT_MAP_REFRESH;
+    client->newest_map_calls += call_wants_newest(kind);
+    client->relay_enabled |= verb <= CLIENT_SCAN || verb == CLIENT_MAP_REFRESH;
     call_timer_set(client, call, call->deadline_ns);
     return 0;
 }
@@ -105,9 +105,9 @@ void call_free(struct client *client, struct call *call)
     client_release(client, call);
 }
 
-void call_forget(struct client *client, struct call *call)
+void call_unregister(struct client *client, struct call *call)
 {
-    struct call_table *table = &client->table;
+    struct call_table *table = &client->call_table;
     KHO_ASSERT(table->slots[call->slot] == call);
     call_timer_set(client, call, CLIENT_NEVER);
     table->slots[call->slot] = NULL;
@@ -125,7 +125,7 @@ void call_end(struct client *client, struct call *call, int status)
     call->done.last = true;
     call_timer_set(client, call, CLIENT_NEVER);
     queue_remove(&call->link);
-    client->newest_wanted -= call_wants_newest(call->kind);
+    client->newest_map_calls -= call_wants_newest(call->kind);
     queue_push(&client->ended, &call->link);
 }
 
@@ -222,9 +222,9 @@ void call_timer_set(struct client *client, struct call *call, uint64_t mono_ns)
     call->timer_ns = mono_ns;
     if (mono_ns == CLIENT_NEVER)
         return;
-    struct call *last = KHO_CONTAINER_OF(timers->run.prev, struct call, timer_link);
-    if (queue_empty(&timers->run) || !timer_before(call, last)) {
-        queue_push(&timers->run, &call->timer_link);
+    struct call *last = KHO_CONTAINER_OF(timers->sorted.prev, struct call, timer_link);
+    if (queue_empty(&timers->sorted) || !timer_before(call, last)) {
+        queue_push(&timers->sorted, &call->timer_link);
         return;
     }
     KHO_ASSERT(timers->count < timers->capacity);
@@ -234,9 +234,9 @@ void call_timer_set(struct client *client, struct call *call, uint64_t mono_ns)
 static struct call *timers_first(const struct call_timers *timers)
 {
     struct call *heaped = timers->count > 0 ? timers->heap[0] : NULL;
-    if (queue_empty(&timers->run))
+    if (queue_empty(&timers->sorted))
         return heaped;
-    struct call *first = KHO_CONTAINER_OF(timers->run.next, struct call, timer_link);
+    struct call *first = KHO_CONTAINER_OF(timers->sorted.next, struct call, timer_link);
     return heaped != NULL && timer_before(heaped, first) ? heaped : first;
 }
 

@@ -38,14 +38,14 @@ struct call {
      * client->deliverable. After delivery, the call is in no list. */
     struct queue link;
     const struct call_kind *kind;
-    uint32_t slot;           /* index in client->table */
-    struct queue timer_link; /* in client->timers.run, or in no list */
+    uint32_t slot;           /* index in client->call_table */
+    struct queue timer_link; /* in client->timers.sorted, or in no list */
     uint32_t timer_index;    /* index in client->timers.heap, or UINT32_MAX */
     uint64_t timer_ns;       /* CLIENT_NEVER if no timer is set */
     uint64_t deadline_ns;    /* CLIENT_NEVER if there is no deadline, as in a repair */
     bool ended;
     /* If set, the call stays allocated after `release` has run, and its kind must call
-     * call_forget() before it frees the call. */
+     * call_unregister() before it frees the call. */
     bool outlives_result;
     struct client_done done; /* the result; the kind's code fills it in before call_end() */
 };
@@ -71,7 +71,7 @@ void call_timer_set(struct client *client, struct call *call, uint64_t mono_ns);
 void call_end(struct client *client, struct call *call, int status);
 /* Frees the call's id and timer entry. The client does this before `release`, unless
  * `outlives_result` is set. */
-void call_forget(struct client *client, struct call *call);
+void call_unregister(struct client *client, struct call *call);
 /* Cancels the call with this id. Does nothing if there is no such call, or if it has ended. */
 void call_cancel(struct client *client, kho_call_id id, struct kho_now now);
 /* Returns the result of a call that has ended but has not been delivered yet, or NULL. */

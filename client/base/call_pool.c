@@ -15,14 +15,14 @@ static bool worth_keeping(size_t bytes)
 static struct pooled_block call_pool_remove(struct call_pool *call_pool, unsigned i)
 {
     KHO_ASSERT(i < call_pool->count);
-    struct pooled_block pooled_block = call_pool->kept[i];
+    struct pooled_block pooled_block = call_pool->large[i];
     call_pool->count--;
-    memmove(&call_pool->kept[i], &call_pool->kept[i + 1],
+    memmove(&call_pool->large[i], &call_pool->large[i + 1],
             (call_pool->count - i) * sizeof pooled_block);
     return pooled_block;
 }
 
-struct pooled_block call_pool_take(struct client *client, size_t bytes)
+struct pooled_block call_pool_get(struct client *client, size_t bytes)
 {
     struct call_pool *call_pool = &client->call_pool;
     bytes = kho_max(bytes, CALL_POOL_BYTES_SMALL);
@@ -31,7 +31,7 @@ struct pooled_block call_pool_take(struct client *client, size_t bytes)
                                      .bytes = bytes};
     if (worth_keeping(bytes)) {
         for (unsigned i = call_pool->count; i-- > 0;)
-            if (call_pool->kept[i].bytes >= bytes && call_pool->kept[i].bytes / 2 <= bytes)
+            if (call_pool->large[i].bytes >= bytes && call_pool->large[i].bytes / 2 <= bytes)
                 return call_pool_remove(call_pool, i);
         /* Round the size up, so that a slightly larger call can reuse the block. */
         bytes = kho_round_up(bytes, CALL_POOL_BYTES_MIN / 2);
@@ -44,7 +44,7 @@ struct pooled_block call_pool_take(struct client *client, size_t bytes)
     return (struct pooled_block){.block = block, .bytes = bytes};
 }
 
-void call_pool_give(struct client *client, struct pooled_block pooled_block)
+void call_pool_put(struct client *client, struct pooled_block pooled_block)
 {
     struct call_pool *call_pool = &client->call_pool;
     if (pooled_block.bytes == CALL_POOL_BYTES_SMALL &&
@@ -58,7 +58,7 @@ void call_pool_give(struct client *client, struct pooled_block pooled_block)
     }
     if (call_pool->count == CALL_POOL_BLOCKS_MAX)
         client_release(client, call_pool_remove(call_pool, 0).block);
-    call_pool->kept[call_pool->count++] = pooled_block;
+    call_pool->large[call_pool->count++] = pooled_block;
 }
 
 void call_pool_free(struct client *client)

@@ -6,7 +6,8 @@
  * each until the client is closed.
  *
  * Calls with one small record arrive at a rate of 100,000 or more per second. Their blocks all have
- * the same size, and the pool keeps 1 MiB of them. */
+ * CALL_POOL_BYTES_SMALL bytes, and the pool keeps up to CALL_POOL_SMALL_MAX of them (1 MiB) in a
+ * separate stack. */
 #ifndef KHO_CLIENT_BASE_CALL_POOL_H
 #define KHO_CLIENT_BASE_CALL_POOL_H
 
@@ -23,16 +24,16 @@ struct pooled_block {
 };
 
 struct call_pool {
-    struct pooled_block kept[CALL_POOL_BLOCKS_MAX]; /* oldest first */
+    struct pooled_block large[CALL_POOL_BLOCKS_MAX]; /* oldest first */
     unsigned count;
     void *small[CALL_POOL_SMALL_MAX];
     unsigned small_count;
 };
 
-/* Returns an uninitialised block of at least `bytes`, which the caller owns until call_pool_give().
+/* Returns an uninitialised block of at least `bytes`, which the caller owns until call_pool_put().
  * The `block` member is NULL if memory runs out. */
-struct pooled_block call_pool_take(struct client *client, size_t bytes);
-void call_pool_give(struct client *client, struct pooled_block pooled_block);
+struct pooled_block call_pool_get(struct client *client, size_t bytes);
+void call_pool_put(struct client *client, struct pooled_block pooled_block);
 /* Frees all cached blocks. */
 void call_pool_free(struct client *client);
 

@@ -49,11 +49,12 @@ struct rpc_hooks;
 struct etcd_watch;
 struct relay;
 
-/* The calls, ordered by timer. Most timers are set in rising order, because most calls have the
- * same timeout. Those are in the sorted list `run`, where insertion and removal take constant time.
- * The others are in a binary heap, whose `capacity` is at least the number of calls in flight. */
+/* The calls, ordered by the time at which their timers expire. Most timers are set in rising order,
+ * because most calls have the same timeout. Those are in the list `sorted`, where insertion and
+ * removal take constant time. The others are in a binary heap, whose `capacity` is at least the
+ * number of calls in flight. */
 struct call_timers {
-    struct queue run; /* linked by call.timer_link */
+    struct queue sorted; /* linked by call.timer_link */
     struct call **heap;
     uint32_t count;
     uint32_t capacity;
@@ -77,7 +78,7 @@ struct key_queue_table {
 };
 
 /* Cached buffers of KHO_FRAME_MAX bytes, for sends and for partly received frames. */
-struct block_pool {
+struct send_buffer_pool {
     struct send_buffer *free_blocks;
     uint32_t free_count;
 };
@@ -98,7 +99,7 @@ struct client {
     struct kho_random random;
     struct kho_id cluster; /* the expected cluster id; if zero, the first map received sets it */
     /* The writer id in the versions that this client chooses. It is replaced after a write ends in
-     * doubt. */
+     * doubt, so that a later write cannot get the same version for another value (R6). */
     uint32_t writer;
     uint64_t version_serial;    /* supplies the low bits of our version counters */
     bool has_written;           /* some write has begun to send its record */
@@ -109,13 +110,14 @@ struct client {
     uint64_t hedge_ns; /* the longest delay before a hedge; CLIENT_NEVER disables hedging */
     /* Both members belong to kv/hedge.c. `hedge_after_ns` is the latency above which a READ or a
      * PROBE counts as late, or 0 if it is not known yet. It is the median of the sessions' 99th
-     * percentiles. `hedge_budget` limits the number of hedges. */
+     * percentiles. `hedge_budget` is a token bucket that limits the number of hedges. */
     uint64_t hedge_after_ns[REPLICA_OP_KINDS];
     uint64_t hedge_budget;
     uint64_t inflight_bytes_max;
-    uint64_t holdback_bytes_max;
+    uint64_t retained_bytes_max;
     uint32_t compress_min;
-    uint8_t *chunk;      /* scratch space of one chunk, for checking compressed values */
+    /* KHO_CHUNK_MAX bytes, into which values are decompressed to verify them. */
+    uint8_t *chunk_scratch;
     struct queue outbox; /* of struct client_op */
 
     /* Replicas in this zone are read first; if it is empty, reads rotate among all replicas. */
@@ -124,20 +126,20 @@ struct client {
     /* Access to etcd, for clusters in which etcd is the map authority. */
     bool has_etcd;
     struct queue etcd_outbox;      /* of struct etcd_op, linked by `link` */
-    struct queue etcd_ops;         /* all etcd ops that have not ended, linked by `live` */
+    struct queue etcd_ops;         /* all etcd ops that have not ended, linked by `ops_link` */
     struct etcd_watch *etcd_watch; /* NULL if etcd is not configured */
 
     /* Routing: the current map and its nodes. `map.bytes` is NULL until the first map arrives. */
     struct map map;
     uint8_t *map_bytes;
-    struct newer_map newer;
-    uint32_t newest_wanted;      /* calls in flight that need the newest map */
+    struct newer_map newer_map;
+    uint32_t newest_map_calls;   /* how many calls in flight need the newest map */
     struct endpoint **endpoints; /* indexed like the nodes of the map */
     uint32_t endpoint_count;
     char *seed_list;         /* a copy of options.cluster */
     struct endpoint **seeds; /* NULL unless the seeds are being queried */
     uint32_t seed_count;
-    struct endpoint *adhocs;
+    struct endpoint *adhoc_endpoints;
     struct relocation *relocations; /* nodes that were found at other addresses (relocation.h) */
     struct queue sessions;          /* all sessions, in order of creation */
     struct session **conns;         /* by connection handle */
@@ -149,42 +151,41 @@ struct client {
      * (map/etcd_watch.c). It has no effect unless it equals the current epoch. */
     uint64_t undistributed_epoch;
     struct relay *relay; /* NULL until a node is found to be behind */
-    bool relays;         /* the client has made a call that enables relaying (relay.h) */
+    bool relay_enabled;  /* set by the first read, write or map refresh (relay.h) */
 
     /* A map refresh: the client requests a newer map, because a call names an unknown
      * collection. */
-    uint32_t refreshing; /* responses outstanding */
-    uint64_t refresh_ns; /* when the refresh began */
-    bool refresh_waited; /* some call waits for the refresh */
+    uint32_t refreshes_pending; /* nodes that have not responded yet */
+    uint64_t refresh_ns;        /* when the refresh began */
+    bool refresh_has_waiters;   /* some call waits for the refresh */
 
     /* Calls. */
-    struct queue calls;       /* in flight, in order of submission */
-    struct queue ended;       /* ended in this step; moved to `deliverable` when the step ends */
-    struct queue deliverable; /* waiting for client_next_done() */
-    struct call *borrowed;    /* the call whose result client_next_done() returned last */
+    struct queue calls;          /* in flight, in order of submission */
+    struct queue ended;          /* ended in this step; moved to `deliverable` when the step ends */
+    struct queue deliverable;    /* waiting for client_next_done() */
+    struct call *last_delivered; /* the call whose result client_next_done() returned last */
     struct call_timers timers;
-    struct call_table table;
-    uint32_t call_serial;
-    struct queue ready; /* key ops that reached the front of their key queue in this step */
-    struct queue scans; /* open scans (scan.c) */
+    struct call_table call_table;
+    struct queue ready_key_ops; /* key ops that reached the front of their key queue in this step */
+    struct queue scans;         /* open scans (scan.c) */
 
     /* Calls on records. */
     struct key_queue_table key_queues;
-    struct block_pool blocks;
+    struct send_buffer_pool send_buffer_pool;
     struct call_pool call_pool;
     uint64_t inflight_bytes;
     uint64_t retained_bytes; /* bytes of ended calls that are retained for lagging replicas */
     struct queue retained;   /* the retained calls, oldest first */
     /* Writes that the client abandoned before all R replicas had them. */
-    uint64_t given_up;
-    uint64_t given_up_reported; /* how many of those a flush has reported */
-    uint64_t write_serial;      /* serial number of the latest writing call */
-    uint64_t unsettled;         /* write calls that have not settled, as kv/flush.c defines it */
-    struct queue flushes;       /* of struct flush, in order of submission */
+    uint64_t writes_abandoned;
+    uint64_t writes_abandoned_reported; /* how many of those a flush has reported */
+    uint64_t write_serial;              /* serial number of the latest writing call */
+    uint64_t unsettled_writes;          /* write calls that are still being sent to some replica */
+    struct queue flushes;               /* of struct flush, in order of submission */
     bool flush_due; /* some flush has nothing left to wait for, and ends with this step */
 
-    /* The capacity and close notifications. They are embedded here so that they need no
-     * allocation. */
+    /* The results that client_on_capacity() and client_close() request. They are embedded here so
+     * that they need no allocation. */
     struct call capacity_call;
     struct call closing_call;
     bool capacity_wanted;

@@ -29,7 +29,7 @@ struct etcd_op *etcd_op_submit(struct client *client, enum etcd_op_kind kind, ui
                                client->map.cluster.bytes[i]);
     snprintf(op->key + at, sizeof op->key - at, "/map");
     queue_push(&client->etcd_outbox, &op->link);
-    queue_push(&client->etcd_ops, &op->live);
+    queue_push(&client->etcd_ops, &op->ops_link);
     return op;
 }
 
@@ -43,7 +43,7 @@ void etcd_ops_destroy(struct client *client)
 {
     QUEUE_FOREACH_SAFE (link, &client->etcd_ops) {
         queue_remove(link);
-        client_release(client, KHO_CONTAINER_OF(link, struct etcd_op, live));
+        client_release(client, KHO_CONTAINER_OF(link, struct etcd_op, ops_link));
     }
     queue_init(&client->etcd_outbox);
 }
@@ -60,7 +60,7 @@ void client_etcd_reported(struct client *client, struct etcd_op *op,
     etcd_op_fn callback = op->callback;
     KHO_ASSERT(report->last || op->kind == ETCD_OP_WATCH);
     if (report->last)
-        queue_remove(&op->live);
+        queue_remove(&op->ops_link);
     if (callback != NULL)
         callback(client, op, report, now);
     if (report->last)

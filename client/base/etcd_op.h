@@ -53,8 +53,8 @@ struct etcd_op {
     char key[ETCD_OP_KEY_SIZE];
     void *driver; /* private to the driver */
 
-    struct queue live;   /* in client->etcd_ops until the op ends */
-    etcd_op_fn callback; /* NULL if the op was dropped */
+    struct queue ops_link; /* in client->etcd_ops until the op ends */
+    etcd_op_fn callback;   /* NULL if the op was dropped */
     void *owner;
 };
 

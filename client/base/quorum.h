@@ -33,7 +33,7 @@ static inline uint32_t replica_mask_count(replica_mask_t mask)
 }
 /* Returns true if the mask has at least `need` replicas. It uses a loop because `need` is small,
  * and because popcount is a function call on CPUs without that instruction. */
-static inline bool replica_mask_has(replica_mask_t mask, uint32_t need)
+static inline bool replica_mask_has_at_least(replica_mask_t mask, uint32_t need)
 {
     for (; need > 0 && mask != 0; need--)
         mask = (replica_mask_t)(mask & (mask - 1));
@@ -49,15 +49,19 @@ static inline replica_mask_t placements_joining(struct placements placements)
 {
     return placements.current & (replica_mask_t)~placements.previous;
 }
+/* Returns true if the partition is being rebalanced, so that its two placements differ. */
 static inline bool placements_joint(struct placements placements)
 {
     return placements.current != placements.previous;
 }
-/* Returns true if `mask` has at least `need` replicas of each placement. */
-static inline bool placements_have(struct placements placements, replica_mask_t mask, uint32_t need)
+/* Returns true if `mask` has at least `need` replicas of the current placement, and also of the
+ * previous one. */
+static inline bool placements_have_quorum(struct placements placements, replica_mask_t mask,
+                                          uint32_t need)
 {
-    return replica_mask_has(mask & placements.current, need) &&
-           (!placements_joint(placements) || replica_mask_has(mask & placements.previous, need));
+    return replica_mask_has_at_least(mask & placements.current, need) &&
+           (!placements_joint(placements) ||
+            replica_mask_has_at_least(mask & placements.previous, need));
 }
 /* Returns true if enough replicas of `placement` have responded for a read or a version query. That
  * requires `quorum` replicas in `votes`, or all replicas in `responded` (R3). `responded` has every
@@ -65,8 +69,10 @@ static inline bool placements_have(struct placements placements, replica_mask_t 
 static inline bool placement_voted(replica_mask_t placement, replica_mask_t votes,
                                    replica_mask_t responded, uint32_t quorum)
 {
-    return replica_mask_has(votes & placement, quorum) || (responded & placement) == placement;
+    return replica_mask_has_at_least(votes & placement, quorum) ||
+           (responded & placement) == placement;
 }
+/* Like placement_voted(), but the condition must hold in both placements. */
 static inline bool placements_voted(struct placements placements, replica_mask_t votes,
                                     replica_mask_t responded, uint32_t quorum)
 {
@@ -105,6 +111,7 @@ static inline uint32_t placements_nodes(const struct map *map, uint32_t partitio
     return count;
 }
 
+/* These return W and Q for a collection with `replicas` replicas. */
 static inline uint8_t quorum_write(const struct map *map, uint32_t replicas)
 {
     return replicas == map->replicas ? map->write_quorum : (uint8_t)(replicas / 2 + 1);

@@ -91,7 +91,7 @@ static int print_version(const struct args *args)
 }
 
 /* Returns how many words at argv[at] name this command, or 0 if they do not. */
-static int match(const struct command *command, int argc, char **argv, int at)
+static int match_command(const struct command *command, int argc, char **argv, int at)
 {
     const char *space = strchr(command->words, ' ');
     if (space == NULL)
@@ -101,10 +101,10 @@ static int match(const struct command *command, int argc, char **argv, int at)
     return first && at + 1 < argc && strcmp(space + 1, argv[at + 1]) == 0 ? 2 : 0;
 }
 
-static const struct command *find(int argc, char **argv, int *at)
+static const struct command *find_command(int argc, char **argv, int *at)
 {
     for (size_t i = 0; i < COMMANDS; i++) {
-        int words = match(commands[i].command, argc, argv, *at);
+        int words = match_command(commands[i].command, argc, argv, *at);
         if (words > 0) {
             *at += words;
             return commands[i].command;
@@ -134,9 +134,9 @@ static int print_subcommands(const char *word, FILE *file)
 /* Returns the command that is closest to the words, or NULL. `next` may be NULL. */
 static const char *suggest_command(const char *word, const char *next, bool word_is_known)
 {
-    char both[2 * PRINT_COLUMNS];
-    snprintf(both, sizeof both, "%s %s", word, next != NULL ? next : "");
-    struct suggestion pair = {.typed = both};
+    char two_words[2 * PRINT_COLUMNS];
+    snprintf(two_words, sizeof two_words, "%s %s", word, next != NULL ? next : "");
+    struct suggestion pair = {.typed = two_words};
     struct suggestion single = {.typed = word_is_known && next != NULL ? next : word};
     if (!word_is_known) {
         suggestion_consider(&single, "help", "help");
@@ -156,23 +156,23 @@ static const char *suggest_command(const char *word, const char *next, bool word
 }
 
 /* Reports an unknown command. `next` is the argument after `word`, or NULL. */
-static int say_unknown(const char *word, const char *next)
+static int report_unknown_command(const char *word, const char *next)
 {
     bool known = print_subcommands(word, stderr) > 0;
     if (next != NULL && next[0] == '-')
         next = NULL;
     if (known && next == NULL)
-        return say_error(CLI_EUSAGE, "'%s' needs a subcommand; see 'kho help %s'", word, word);
+        return report_error(CLI_EUSAGE, "'%s' needs a subcommand; see 'kho help %s'", word, word);
     const char *suggestion = suggest_command(word, next, known);
     const char *space = known ? " " : "", *second = known ? next : "";
     if (suggestion != NULL)
-        return say_error(CLI_EUSAGE, "unknown command '%s%s%s'; did you mean 'kho %s'?", word,
-                         space, second, suggestion);
-    return say_error(CLI_EUSAGE, "unknown command '%s%s%s'; 'kho help' lists the commands", word,
-                     space, second);
+        return report_error(CLI_EUSAGE, "unknown command '%s%s%s'; did you mean 'kho %s'?", word,
+                            space, second, suggestion);
+    return report_error(CLI_EUSAGE, "unknown command '%s%s%s'; 'kho help' lists the commands", word,
+                        space, second);
 }
 
-static int help(int argc, char **argv, int at)
+static int run_help(int argc, char **argv, int at)
 {
     while (at < argc && argv[at][0] == '-')
         at++;
@@ -181,20 +181,20 @@ static int help(int argc, char **argv, int at)
         return EXIT_OK;
     }
     const char *word = argv[at];
-    const struct command *command = find(argc, argv, &at);
+    const struct command *command = find_command(argc, argv, &at);
     at += command == NULL;
-    bool more = at < argc && argv[at][0] != '-';
-    if (more && command != NULL) {
-        say("'%s' has no subcommand '%s'", command->words, argv[at]);
+    bool has_next_word = at < argc && argv[at][0] != '-';
+    if (has_next_word && command != NULL) {
+        report_message("'%s' has no subcommand '%s'", command->words, argv[at]);
         return EXIT_USAGE;
     }
     if (command != NULL) {
         help_print_command(command);
         return EXIT_OK;
     }
-    if (!more && print_subcommands(word, stdout) > 0)
+    if (!has_next_word && print_subcommands(word, stdout) > 0)
         return EXIT_OK;
-    return say_unknown(word, more ? argv[at] : NULL);
+    return report_unknown_command(word, has_next_word ? argv[at] : NULL);
 }
 
 static int run_command(struct args *args, int argc, char **argv, int at)
@@ -207,11 +207,11 @@ static int run_command(struct args *args, int argc, char **argv, int at)
         help_print_command(command);
         return EXIT_OK;
     }
-    bool few = args->word_count < (size_t)command->words_min;
-    bool many = command->words_max >= 0 && args->word_count > (size_t)command->words_max;
-    if (few || many) {
-        say("too %s arguments: kho %s %s", few ? "few" : "many", command->words,
-            command->arguments);
+    bool too_few = args->word_count < (size_t)command->words_min;
+    bool too_many = command->words_max >= 0 && args->word_count > (size_t)command->words_max;
+    if (too_few || too_many) {
+        report_message("too %s arguments: kho %s %s", too_few ? "few" : "many", command->words,
+                       command->arguments);
         return EXIT_USAGE;
     }
     return command->run(args);
@@ -232,7 +232,7 @@ static int dispatch(struct args *args, int argc, char **argv)
         return EXIT_USAGE;
     }
     if (at == argc || strcmp(argv[at], "help") == 0)
-        return help(argc, argv, at == argc ? at : at + 1);
+        return run_help(argc, argv, at == argc ? at : at + 1);
     if (strcmp(argv[at], "version") == 0) {
         for (at++; at < argc && argv[at][0] == '-';)
             if (!args_parse_option(args, NULL, argc, argv, &at))
@@ -240,14 +240,15 @@ static int dispatch(struct args *args, int argc, char **argv)
         return print_version(args);
     }
     int first = at;
-    args->command = find(argc, argv, &at);
+    args->command = find_command(argc, argv, &at);
     if (args->command == NULL) {
         if (args_flag(args, "help"))
-            return help(argc, argv, first);
-        bool more = first + 1 < argc;
-        if (more && (strcmp(argv[first + 1], "--help") == 0 || strcmp(argv[first + 1], "-h") == 0))
-            return help(argc, argv, first);
-        return say_unknown(argv[first], more ? argv[first + 1] : NULL);
+            return run_help(argc, argv, first);
+        bool has_next_word = first + 1 < argc;
+        if (has_next_word &&
+            (strcmp(argv[first + 1], "--help") == 0 || strcmp(argv[first + 1], "-h") == 0))
+            return run_help(argc, argv, first);
+        return report_unknown_command(argv[first], has_next_word ? argv[first + 1] : NULL);
     }
     return run_command(args, argc, argv, at);
 }
@@ -270,7 +271,7 @@ int main(int argc, char **argv)
     print_set_json_stream(mentions_json(argc, argv) ? stdout : NULL);
     int code = dispatch(&args, argc, argv);
     print_finish(code);
-    peers_explain(&args, code);
+    peers_explain_exit_code(&args, code);
     args_fini(&args);
     if (!print_flush() && code == EXIT_OK)
         code = EXIT_OTHER;

@@ -2,8 +2,8 @@
  *
  *   example_service_blocking --cluster HOST:PORT[,HOST:PORT...]
  *
- * Two threads share one client. Each stores dossiers, reads them back, compares every byte, and
- * deletes the last one. The exit code is 0 if everything succeeded. */
+ * Two threads share one client. Each stores dossiers (small JSON records), reads them back,
+ * compares every byte, and deletes the last one. The exit code is 0 if everything succeeded. */
 #include <pthread.h>
 #include <stdio.h>
 #include <string.h>
@@ -11,7 +11,7 @@
 
 #include <kho/blocking.h>
 
-enum { THREADS = 2, DOSSIERS = 50, TRIES = 30 };
+enum { THREADS = 2, DOSSIERS = 50, RETRIES_MAX = 30 };
 
 struct worker {
     struct kho_blocking *client;
@@ -52,11 +52,11 @@ static int report_failure(const char *what, const struct kho_item *item, int sta
 static int retry_put(struct kho_blocking *client, const struct kho_item *item,
                      struct kho_token token)
 {
-    struct kho_item again = *item;
-    again.token = &token;
-    for (int i = 0; i < TRIES; i++) {
+    struct kho_item retry = *item;
+    retry.token = &token;
+    for (int i = 0; i < RETRIES_MAX; i++) {
         struct kho_results *results;
-        int error = kho_blocking_put(client, "dossiers", &again, 1, 0, &results);
+        int error = kho_blocking_put(client, "dossiers", &retry, 1, 0, &results);
         if (error != 0)
             return report_failure("put", item, error);
         struct kho_result r = results->records[0];
@@ -71,7 +71,8 @@ static int retry_put(struct kho_blocking *client, const struct kho_item *item,
     return report_failure("put", item, KHO_EINDOUBT);
 }
 
-/* Stores the items and handles the three outcomes of a write. Returns the number of failures. */
+/* Stores the items and handles the three outcomes of a write. Returns the number of failures. In
+ * every call, the deadline 0 selects the client's default. */
 static int store(struct kho_blocking *client, const struct kho_item *items, size_t count)
 {
     struct kho_results *results;
@@ -90,7 +91,8 @@ static int store(struct kho_blocking *client, const struct kho_item *items, size
     return failures;
 }
 
-static int compare(struct kho_blocking *client, const struct kho_item *items)
+/* Reads the items back and compares their values. Returns the number of failures. */
+static int read_and_compare(struct kho_blocking *client, const struct kho_item *items)
 {
     struct kho_results *results;
     int failures = 0;
@@ -128,14 +130,14 @@ static int delete_last(struct kho_blocking *client, const struct kho_item *item)
     return status == KHO_ENOTFOUND ? 0 : report_failure("stat after del", item, status);
 }
 
-static void *work(void *arg)
+static void *worker_main(void *arg)
 {
     struct worker *worker = arg;
     struct dossier dossiers[DOSSIERS];
     struct kho_item items[DOSSIERS];
     dossiers_make(dossiers, items, worker->number);
     worker->failures += store(worker->client, items, DOSSIERS);
-    worker->failures += compare(worker->client, items);
+    worker->failures += read_and_compare(worker->client, items);
     worker->failures += delete_last(worker->client, &items[DOSSIERS - 1]);
     return NULL;
 }
@@ -145,6 +147,8 @@ static int run(struct kho_blocking *client)
     struct worker workers[THREADS];
     pthread_t threads[THREADS];
     int failures = 0, started = 0;
+    /* The arguments -1, 0, 0 select no key separator, and the default replica count and deadline.
+     */
     int error = kho_blocking_collection_create(client, "dossiers", -1, 0, 0);
     if (error != 0 && error != KHO_ECOLLECTIONEXISTS) {
         fprintf(stderr, "collection dossiers: %s\n", kho_strerror(error));
@@ -152,7 +156,7 @@ static int run(struct kho_blocking *client)
     }
     for (; started < THREADS; started++) {
         workers[started] = (struct worker){.client = client, .number = started};
-        if (pthread_create(&threads[started], NULL, work, &workers[started]) != 0) {
+        if (pthread_create(&threads[started], NULL, worker_main, &workers[started]) != 0) {
             failures++;
             break;
         }

@@ -13,7 +13,7 @@
 
 #include <kho/kho.h>
 
-enum { BATCHES = 20, BATCH = 32, TICK_MS = 5 };
+enum { BATCHES = 20, BATCH_SIZE = 32, TICK_MS = 5 };
 
 struct service {
     uv_loop_t *loop;
@@ -27,13 +27,13 @@ struct service {
 struct batch {
     struct service *service;
     int number;
-    char keys[BATCH][32];
-    char values[BATCH][128];
+    char keys[BATCH_SIZE][32];
+    char values[BATCH_SIZE][128];
     char event[64];
-    struct kho_item items[BATCH];
+    struct kho_item items[BATCH_SIZE];
 };
 
-static void fail(struct service *service, const char *what, int status)
+static void record_failure(struct service *service, const char *what, int status)
 {
     fprintf(stderr, "%s: %s\n", what, kho_strerror(status));
     service->failures++;
@@ -47,7 +47,7 @@ static void on_flushed(struct kho *client, int status, void *arg)
     /* KHO_EUNAVAILABLE from a flush means that a replica is unreachable. No write is lost, because
      * repair copies the writes to that replica later. */
     if (status != 0 && status != KHO_EUNAVAILABLE)
-        fail(service, "flush", status);
+        record_failure(service, "flush", status);
     kho_close(client, NULL, NULL);
 }
 
@@ -56,7 +56,7 @@ static void service_stop(struct service *service)
     uv_close((uv_handle_t *)&service->traffic, NULL);
     int error = kho_flush(service->client, 0, on_flushed, service);
     if (error != 0) {
-        fail(service, "flush", error);
+        record_failure(service, "flush", error);
         kho_close(service->client, NULL, NULL);
     }
 }
@@ -78,14 +78,15 @@ static void on_event_read(struct kho *client, const struct kho_result *results, 
     (void)client;
     (void)count;
     if (results[0].status != 0)
-        fail(batch->service, "get of an event", results[0].status);
+        record_failure(batch->service, "get of an event", results[0].status);
     else if (results[0].value_len != strlen(batch->event) ||
              memcmp(results[0].value, batch->event, results[0].value_len) != 0)
-        fail(batch->service, "an event was read back with a different value", 0);
+        record_failure(batch->service, "an event was read back with a different value", 0);
     batch_end(batch);
 }
 
-static void on_event(struct kho *client, const struct kho_result *results, size_t count, void *arg)
+static void on_event_appended(struct kho *client, const struct kho_result *results, size_t count,
+                              void *arg)
 {
     struct batch *batch = arg;
     (void)count;
@@ -95,7 +96,7 @@ static void on_event(struct kho *client, const struct kho_result *results, size_
         error = kho_get(client, "events", &item, 1, 0, on_event_read, batch, NULL);
     }
     if (error != 0) {
-        fail(batch->service, "append of an event", error);
+        record_failure(batch->service, "append of an event", error);
         batch_end(batch);
     }
 }
@@ -106,17 +107,17 @@ static void on_read(struct kho *client, const struct kho_result *results, size_t
     for (size_t i = 0; i < count; i++) {
         const struct kho_item *item = &batch->items[i];
         if (results[i].status != 0)
-            fail(batch->service, batch->keys[i], results[i].status);
+            record_failure(batch->service, batch->keys[i], results[i].status);
         else if (results[i].value_len != item->value_len ||
                  memcmp(results[i].value, item->value, item->value_len) != 0)
-            fail(batch->service, "a request was read back with a different value", 0);
+            record_failure(batch->service, "a request was read back with a different value", 0);
     }
     int len = snprintf(batch->event, sizeof batch->event, "batch %d of %zu requests", batch->number,
                        count);
     struct kho_item event = {.value = batch->event, .value_len = (size_t)len};
-    int error = kho_append(client, "events", &event, 1, 0, on_event, batch, NULL);
+    int error = kho_append(client, "events", &event, 1, 0, on_event_appended, batch, NULL);
     if (error != 0) {
-        fail(batch->service, "append of an event", error);
+        record_failure(batch->service, "append of an event", error);
         batch_end(batch);
     }
 }
@@ -126,10 +127,10 @@ static void on_stored(struct kho *client, const struct kho_result *results, size
     struct batch *batch = arg;
     for (size_t i = 0; i < count; i++)
         if (results[i].outcome != KHO_APPLIED)
-            fail(batch->service, batch->keys[i], results[i].status);
+            record_failure(batch->service, batch->keys[i], results[i].status);
     int error = kho_get(client, "requests", batch->items, count, 0, on_read, batch, NULL);
     if (error != 0) {
-        fail(batch->service, "get", error);
+        record_failure(batch->service, "get", error);
         batch_end(batch);
     }
 }
@@ -141,9 +142,9 @@ static struct batch *batch_make(struct service *service)
         abort();
     batch->service = service;
     batch->number = service->batches_begun;
-    for (int i = 0; i < BATCH; i++) {
-        int key_len =
-            snprintf(batch->keys[i], sizeof batch->keys[i], "uv-%05d", batch->number * BATCH + i);
+    for (int i = 0; i < BATCH_SIZE; i++) {
+        int key_len = snprintf(batch->keys[i], sizeof batch->keys[i], "uv-%05d",
+                               batch->number * BATCH_SIZE + i);
         int value_len = snprintf(batch->values[i], sizeof batch->values[i],
                                  "{\"procedure\":\"birth registration\",\"batch\":%d,\"line\":%d}",
                                  batch->number, i);
@@ -172,7 +173,7 @@ static void on_traffic(uv_timer_t *timer)
     struct service *service = timer->data;
     struct batch *batch = batch_make(service);
     int error =
-        kho_put(service->client, "requests", batch->items, BATCH, 0, on_stored, batch, NULL);
+        kho_put(service->client, "requests", batch->items, BATCH_SIZE, 0, on_stored, batch, NULL);
     if (error == KHO_EBUSY) {
         free(batch);
         uv_timer_stop(timer);
@@ -182,7 +183,7 @@ static void on_traffic(uv_timer_t *timer)
     if (++service->batches_begun == BATCHES)
         uv_timer_stop(timer);
     if (error != 0) {
-        fail(service, "put", error);
+        record_failure(service, "put", error);
         batch_end(batch);
     }
 }
@@ -194,7 +195,7 @@ static void on_events_created(struct kho *client, int status, void *arg)
     struct service *service = arg;
     (void)client;
     if (status != 0 && status != KHO_ECOLLECTIONEXISTS) {
-        fail(service, "collection events", status);
+        record_failure(service, "collection events", status);
         service_stop(service);
         return;
     }
@@ -208,7 +209,7 @@ static void on_requests_created(struct kho *client, int status, void *arg)
     if (status == 0 || status == KHO_ECOLLECTIONEXISTS)
         error = kho_collection_create(client, "events", -1, 0, 0, on_events_created, service);
     if (error != 0) {
-        fail(service, "collections", error);
+        record_failure(service, "collections", error);
         service_stop(service);
     }
 }
@@ -217,10 +218,12 @@ static void on_opened(struct kho *client, int status, void *arg)
 {
     struct service *service = arg;
     int error = status;
+    /* The arguments -1, 0, 0 select no key separator, and the default replica count and deadline.
+     */
     if (status == 0)
         error = kho_collection_create(client, "requests", -1, 0, 0, on_requests_created, service);
     if (error != 0) {
-        fail(service, "open", error);
+        record_failure(service, "open", error);
         service_stop(service);
     }
 }
@@ -247,6 +250,6 @@ int main(int argc, char **argv)
     uv_loop_close(service.loop);
     if (service.failures == 0)
         printf("%d requests stored, read back and compared, an event for each of %d batches\n",
-               BATCHES * BATCH, BATCHES);
+               BATCHES * BATCH_SIZE, BATCHES);
     return service.failures == 0 ? 0 : 1;
 }

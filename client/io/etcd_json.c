@@ -230,8 +230,8 @@ bool etcd_json_token_expired(long http, const char *text, size_t len)
     static const char old[] = "revision of auth store is old";
     int status;
     json_t *response = parse(http, text, len, &status);
-    bool gone = status != 0 && (code_of(response) == GRPC_UNAUTHENTICATED ||
-                                (len > 0 && memmem(text, len, old, sizeof old - 1) != NULL));
+    bool expired = status != 0 && (code_of(response) == GRPC_UNAUTHENTICATED ||
+                                   (len > 0 && memmem(text, len, old, sizeof old - 1) != NULL));
     json_decref(response);
-    return gone;
+    return expired;
 }

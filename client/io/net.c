@@ -35,7 +35,8 @@ enum {
     ADDRESSES_MAX = 8,
     CONNS_MAX = 1 << 20,
     ATTEMPT_DELAY_NS = 250000000, /* the Connection Attempt Delay of RFC 8305 */
-    SLOW_POLL_NS = 50000000,
+    LOOP_HANDLES = 4,             /* the timer and the prepare, check and idle hooks */
+    SLOW_POLL_NS = 50000000,      /* see net_may_tick() */
     TICKS_DEFERRED_MAX = 3,
     /* A step repeats its work (net_round()) at most this often. Further work waits for the next
      * step, after a non-blocking poll. */
@@ -45,8 +46,8 @@ enum {
 /* How long the result of a lookup is cached. This exceeds the core's delay between two retries. */
 #define LOOKUP_TTL_NS UINT64_C(5000000000)
 
-/* A connection attempt, which becomes the connection if it succeeds. It outlives its conn until
- * libuv has closed the poll handle. */
+/* The socket of one connection attempt, which becomes the connection's socket if it succeeds. It
+ * outlives its conn until libuv has closed the poll handle. */
 struct sock {
     uv_poll_t poll;
     struct net *net;
@@ -80,13 +81,13 @@ struct conn {
     struct sockaddr_storage addresses[ADDRESSES_MAX];
     struct sock *attempts[ADDRESSES_MAX]; /* pending attempts, indexed like `addresses` */
     unsigned address_count, address_next;
-    unsigned rotation;   /* `addresses` is the lookup's list, rotated to start at this index */
-    struct queue racing; /* in net->racing while untried addresses remain */
-    int error;           /* the most informative error of the failed attempts */
-    bool received_data;  /* the peer has sent something */
-    struct queue sends;  /* queued SEND ops */
-    struct queue unsent; /* in net->unsent */
-    uint32_t sent;       /* bytes of the first SEND op that were sent */
+    unsigned rotation;        /* `addresses` is the lookup's list, rotated to start at this index */
+    struct queue racing;      /* in net->racing while untried addresses remain */
+    int error;                /* the most informative error of the failed attempts */
+    bool received_data;       /* the peer has sent something */
+    struct queue sends;       /* queued SEND ops */
+    struct queue unsent_link; /* in net->unsent */
+    uint32_t sent;            /* bytes of the first SEND op that were sent */
     int events;
     bool broken;
 };
@@ -97,7 +98,7 @@ static void op_end(struct net *net, struct client_op *op, int result)
 {
     op->result = result;
     queue_push(&net->ended, &op->link);
-    net->due = true;
+    net->step_due = true;
 }
 
 static void sends_end(struct conn *conn, int result)
@@ -114,7 +115,7 @@ static void sock_closed(uv_handle_t *handle)
 {
     struct sock *sock = handle->data;
     struct net *net = sock->net;
-    net->live--;
+    net->unreleased_count--;
     os_release(&net->heap, sock);
 }
 
@@ -143,7 +144,7 @@ static void conn_free(struct conn *conn)
         sock_close(conn->sock);
     conn_stop_attempts(conn);
     queue_remove(&conn->lookup_link);
-    queue_remove(&conn->unsent);
+    queue_remove(&conn->unsent_link);
     os_release(&net->heap, conn);
 }
 
@@ -178,7 +179,7 @@ static void conn_broke(struct conn *conn, int error)
     conn_watch(conn, 0);
     sends_end(conn, error);
     net->core->disconnected(net->owner, conn->handle, error, os_now());
-    net->due = true;
+    net->step_due = true;
 }
 
 static int sock_open(struct conn *conn, unsigned index)
@@ -210,7 +211,7 @@ static int sock_open(struct conn *conn, unsigned index)
     sock->conn = conn;
     sock->address = index;
     conn->attempts[index] = sock;
-    net->live++;
+    net->unreleased_count++;
     uv_unref((uv_handle_t *)&sock->poll);
     uv_poll_start(&sock->poll, UV_WRITABLE, on_poll);
     return 0;
@@ -223,7 +224,7 @@ out_free:
 
 /* Records why an attempt failed. Some errors only mean that this machine has no IPv4 or no IPv6.
  * They are the least informative, so they never replace an earlier error. */
-static void conn_note(struct conn *conn, int error)
+static void conn_record_error(struct conn *conn, int error)
 {
     bool unusable = error == -ENETUNREACH || error == -EADDRNOTAVAIL || error == -EAFNOSUPPORT;
     if (conn->error == 0 || !unusable)
@@ -232,19 +233,19 @@ static void conn_note(struct conn *conn, int error)
 
 /* Starts an attempt at the next address. Fails the connection if none is left and none is pending.
  */
-static void conn_try(struct conn *conn)
+static void conn_try_next_address(struct conn *conn)
 {
     queue_remove(&conn->racing);
     while (conn->address_next < conn->address_count) {
         int error = sock_open(conn, conn->address_next++);
         if (error != 0) {
-            conn_note(conn, error);
+            conn_record_error(conn, error);
             continue;
         }
         conn->connect->attempt_ns = os_now().mono_ns;
         if (conn->address_next < conn->address_count)
             queue_push(&conn->net->racing, &conn->racing);
-        conn->net->due = true; /* The next step sets the timer. */
+        conn->net->step_due = true; /* The next step sets the timer. */
         return;
     }
     for (unsigned i = 0; i < conn->address_count; i++)
@@ -260,7 +261,7 @@ static void conn_begin(struct conn *conn)
     for (unsigned i = 0; i < conn->address_count; i++)
         if (address_scope_socket((const void *)&conn->addresses[i]) != ADDRESS_LOOPBACK)
             conn->connect->loopback = false;
-    conn_try(conn);
+    conn_try_next_address(conn);
 }
 
 /* --- Sending and receiving ------------------------------------------------------------------- */
@@ -299,6 +300,7 @@ static void conn_sent(struct conn *conn, size_t bytes)
 
 static void conn_flush(struct conn *conn)
 {
+    KHO_ASSERT(conn->sock != NULL && conn->connect == NULL);
     struct iovec vectors[SEND_VECTORS];
     while (!queue_empty(&conn->sends)) {
         struct msghdr message = {.msg_iov = vectors};
@@ -325,7 +327,7 @@ static void conn_receive(struct conn *conn, unsigned times)
         if (n > 0) {
             conn->received_data = true;
             net->core->received(net->owner, conn->handle, net->buffer, (size_t)n, os_now());
-            net->due = true;
+            net->step_due = true;
             if (n < RECEIVE_BYTES)
                 return;
         } else if (n == 0) {
@@ -354,8 +356,8 @@ static void conn_connected(struct conn *conn, struct sock *sock)
     int error = sock_error(sock);
     if (error != 0) {
         sock_close(sock);
-        conn_note(conn, error);
-        conn_try(conn);
+        conn_record_error(conn, error);
+        conn_try_next_address(conn);
         return;
     }
     conn->attempts[sock->address] = NULL;
@@ -431,7 +433,7 @@ static const struct addrinfo *lookup_next(const struct addrinfo *info, int famil
 
 /* Stores the addresses, alternating between the IP versions and beginning with the version that the
  * resolver prefers (RFC 8305, section 4). */
-static void lookup_keep(struct lookup *lookup, const struct addrinfo *info)
+static void lookup_store_addresses(struct lookup *lookup, const struct addrinfo *info)
 {
     const struct addrinfo *next[2] = {lookup_next(info, AF_INET), lookup_next(info, AF_INET6)};
     unsigned family = info != NULL && info == next[1];
@@ -495,12 +497,12 @@ static void on_lookup(uv_getaddrinfo_t *request, int status, struct addrinfo *in
     struct lookup *lookup = request->data;
     struct queue *link;
     int error = lookup_error(status);
-    lookup->net->live--;
+    lookup->net->unreleased_count--;
     lookup->ended_ns = os_now().mono_ns;
     /* Replace the cached addresses only if the resolver returned new ones, or said that the name
      * has none. After a temporary failure, the previous addresses stay in use. */
     if (status == 0 || error == KHO_ERESOLVE)
-        lookup_keep(lookup, status == 0 ? info : NULL);
+        lookup_store_addresses(lookup, status == 0 ? info : NULL);
     uv_freeaddrinfo(info);
     while ((link = queue_pop(&lookup->waiting)) != NULL)
         conn_resolved(KHO_CONTAINER_OF(link, struct conn, lookup_link), error);
@@ -550,7 +552,7 @@ static void conn_look_up(struct conn *conn, const char *host)
             return;
         }
         lookup->ended_ns = 0;
-        net->live++;
+        net->unreleased_count++;
     }
     conn->connect->attempt_ns = UINT64_MAX;
     queue_push(&lookup->waiting, &conn->lookup_link);
@@ -560,24 +562,24 @@ static void conn_look_up(struct conn *conn, const char *host)
 
 static struct conn *conn_find(const struct net *net, int32_t handle)
 {
-    return handle >= 0 && (uint32_t)handle < net->conn_max ? net->conns[handle] : NULL;
+    return handle >= 0 && (uint32_t)handle < net->conn_capacity ? net->conns[handle] : NULL;
 }
 
 static int conns_grow(struct net *net, int32_t handle)
 {
-    if ((uint32_t)handle < net->conn_max)
+    if ((uint32_t)handle < net->conn_capacity)
         return 0;
-    uint32_t max = net->conn_max == 0 ? 16 : net->conn_max;
+    uint32_t max = net->conn_capacity == 0 ? 16 : net->conn_capacity;
     while (max <= (uint32_t)handle)
         max *= 2;
     struct conn **conns = os_allocate_zeroed(&net->heap, max * sizeof(void *));
     if (conns == NULL)
         return -ENOMEM;
-    if (net->conn_max > 0)
-        memcpy(conns, net->conns, net->conn_max * sizeof(void *));
+    if (net->conn_capacity > 0)
+        memcpy(conns, net->conns, net->conn_capacity * sizeof(void *));
     os_release(&net->heap, net->conns);
     net->conns = conns;
-    net->conn_max = max;
+    net->conn_capacity = max;
     return 0;
 }
 
@@ -601,7 +603,7 @@ static void op_connect(struct net *net, struct client_op *op)
     queue_init(&conn->lookup_link);
     queue_init(&conn->racing);
     op->loopback = false;
-    queue_init(&conn->unsent);
+    queue_init(&conn->unsent_link);
     net->conns[op->conn] = conn;
     if (address_numeric(op->host, op->port, &conn->addresses[0])) {
         conn->address_count = 1;
@@ -619,8 +621,8 @@ static void op_send(struct net *net, struct client_op *op)
         return;
     }
     queue_push(&conn->sends, &op->link);
-    if (queue_empty(&conn->unsent))
-        queue_push(&net->unsent, &conn->unsent);
+    if (queue_empty(&conn->unsent_link))
+        queue_push(&net->unsent, &conn->unsent_link);
 }
 
 static void op_close(struct net *net, struct client_op *op)
@@ -651,7 +653,7 @@ static void net_submit_ops(struct net *net)
     }
     struct queue *link;
     while ((link = queue_pop(&net->unsent)) != NULL) {
-        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, unsent);
+        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, unsent_link);
         bool ready = conn->connect == NULL && (conn->events & UV_WRITABLE) == 0;
         if (ready && !conn->broken)
             conn_flush(conn);
@@ -664,7 +666,7 @@ static void on_timer(uv_timer_t *timer)
 {
     struct net *net = timer->data;
     net->timer_ms = 0;
-    net->due = true;
+    net->step_due = true;
 }
 
 /* Returns when the first connection in net->racing tries its next address, or UINT64_MAX. */
@@ -710,7 +712,7 @@ static bool net_may_tick(struct net *net, bool after_poll, struct kho_now now)
         return false;
     if (now.mono_ns - net->polled_ns > SLOW_POLL_NS && net->ticks_deferred < TICKS_DEFERRED_MAX) {
         net->ticks_deferred++;
-        net->due = true;
+        net->step_due = true;
         return false;
     }
     net->ticks_deferred = 0;
@@ -722,7 +724,7 @@ static void net_round(struct net *net, bool after_poll)
     struct queue ended, *link;
     struct kho_now now = os_now();
     while (net_next_attempt_ns(net) <= now.mono_ns)
-        conn_try(KHO_CONTAINER_OF(net->racing.next, struct conn, racing));
+        conn_try_next_address(KHO_CONTAINER_OF(net->racing.next, struct conn, racing));
     queue_init(&ended);
     queue_append_all(&ended, &net->ended);
     while ((link = queue_pop(&ended)) != NULL)
@@ -737,11 +739,11 @@ static void net_round(struct net *net, bool after_poll)
 /* Runs a step if one is due. Returns true if it did. */
 static bool net_step(struct net *net, bool after_poll)
 {
-    if (net->in_step || net->closing || !net->due)
+    if (net->in_step || net->closing || !net->step_due)
         return false;
     net->in_step = true;
-    for (unsigned i = 0; i < ROUNDS_PER_STEP && net->due && !net->closing; i++) {
-        net->due = false;
+    for (unsigned i = 0; i < ROUNDS_PER_STEP && net->step_due && !net->closing; i++) {
+        net->step_due = false;
         net_round(net, after_poll && i == 0);
     }
     net->in_step = false;
@@ -755,13 +757,14 @@ static bool net_step(struct net *net, bool after_poll)
 static void on_hook_closed(uv_handle_t *handle)
 {
     struct net *net = handle->data;
-    if (--net->hooks == 0)
+    KHO_ASSERT(net->open_handles > 0);
+    if (--net->open_handles == 0)
         net->closed(net->owner);
 }
 
 static void net_hooks_close(struct net *net)
 {
-    if (net->hooks != 4 || uv_is_closing((uv_handle_t *)&net->prepare))
+    if (net->open_handles != LOOP_HANDLES || uv_is_closing((uv_handle_t *)&net->prepare))
         return;
     uv_close((uv_handle_t *)&net->timer, on_hook_closed);
     uv_close((uv_handle_t *)&net->prepare, on_hook_closed);
@@ -776,15 +779,15 @@ static void net_hook(struct net *net, bool after_poll)
 {
     bool stepped = net_step(net, after_poll);
     if (net->closing) {
-        if (net->live == 0)
+        if (net->unreleased_count == 0)
             net_hooks_close(net);
         return;
     }
     /* An expired deadline is handled in the step after the poll. */
     net->polled_ns = os_now().mono_ns;
     if (!after_poll && net->polled_ns >= net->core->deadline(net->owner))
-        net->due = true;
-    if (net->due || (stepped && !after_poll))
+        net->step_due = true;
+    if (net->step_due || (stepped && !after_poll))
         uv_idle_start(&net->idle, on_idle);
     else
         uv_idle_stop(&net->idle);
@@ -833,8 +836,8 @@ void net_start(struct net *net)
     uv_unref((uv_handle_t *)&net->timer);
     uv_unref((uv_handle_t *)&net->check);
     uv_unref((uv_handle_t *)&net->idle);
-    net->hooks = 4;
-    net->due = true;
+    net->open_handles = LOOP_HANDLES;
+    net->step_due = true;
 }
 
 void net_close(struct net *net, void (*closed)(void *owner))
@@ -842,7 +845,7 @@ void net_close(struct net *net, void (*closed)(void *owner))
     KHO_ASSERT(closed != NULL);
     net->closing = true;
     net->closed = closed;
-    for (uint32_t i = 0; i < net->conn_max; i++)
+    for (uint32_t i = 0; i < net->conn_capacity; i++)
         if (net->conns[i] != NULL)
             conn_free(net->conns[i]);
     QUEUE_FOREACH_SAFE (link, &net->lookups) {

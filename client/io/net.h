@@ -37,23 +37,25 @@ struct net {
     void (*closed)(void *owner);
 
     struct conn **conns; /* indexed by handle; NULL if the handle is unused */
-    uint32_t conn_max;
-    struct queue unsent;  /* connections with sends to try */
-    struct queue ended;   /* completed ops that are not reported yet */
-    struct queue lookups; /* one per host name */
-    struct queue racing;  /* connections that have more addresses to try, by attempt_ns */
-    size_t live;          /* sockets and lookups that libuv has not released yet */
-    uint8_t *buffer;      /* the receive buffer that all connections share */
+    uint32_t conn_capacity;
+    struct queue unsent;     /* connections with sends to try */
+    struct queue ended;      /* completed ops that are not reported yet */
+    struct queue lookups;    /* one per host name */
+    struct queue racing;     /* connections that have more addresses to try, by attempt_ns */
+    size_t unreleased_count; /* sockets and lookups that libuv has not released yet */
+    uint8_t *buffer;         /* the receive buffer that all connections share */
 
     uv_timer_t timer;
     uv_prepare_t prepare; /* keeps the loop alive until net_close */
     uv_check_t check;
-    uv_idle_t idle; /* active while work remains, so that the poll does not block */
-    uint64_t timer_ms;
+    uv_idle_t idle;          /* active while work remains, so that the poll does not block */
+    uint64_t timer_ms;       /* the loop time at which `timer` fires, or 0 if it is stopped */
     uint64_t polled_ns;      /* when the prepare or check hook last finished */
     unsigned ticks_deferred; /* consecutive ticks postponed after a slow poll (net_may_tick()) */
-    unsigned hooks; /* how many of `timer`, `prepare`, `check` and `idle` are not closed yet */
-    bool due, in_step, closing;
+    unsigned
+        open_handles; /* how many of `timer`, `prepare`, `check` and `idle` are not closed yet */
+    bool step_due;    /* there is work, so the next hook runs a step */
+    bool in_step, closing;
 };
 
 /* Initialises `net` and copies the heap. The loop is not used before net_start(). Returns 0 or
@@ -63,9 +65,9 @@ int net_init(struct net *net, uv_loop_t *loop, const struct kho_heap *heap,
 void net_fini(struct net *net);
 void net_start(struct net *net);
 /* Requests a step in the current iteration of the loop. */
-static inline void net_touch(struct net *net)
+static inline void net_request_step(struct net *net)
 {
-    net->due = true;
+    net->step_due = true;
 }
 /* Closes everything that is open, without reporting it to the core. `closed` runs when libuv has
  * released all handles. The caller may then call net_fini(). */

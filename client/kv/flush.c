@@ -1,10 +1,10 @@
 /* flush.c: owns CLIENT_FLUSH, which waits until all earlier writes have settled.
  *
- * A write has settled when all of its replicas have it, or when the client has given up on the
- * rest. A flush counts the unsettled calls that were submitted before it, and ends with the step in
- * which that count reaches 0.
+ * A write has settled when all of its replicas have it, or when the client has stopped sending it
+ * to the others (the write is then abandoned). A flush counts the unsettled calls that were
+ * submitted before it, and ends with the step in which that count reaches 0.
  *
- * It ends with KHO_EUNAVAILABLE if the client gave up on a write that no earlier flush has
+ * It ends with KHO_EUNAVAILABLE if the client abandoned a write that no earlier flush has
  * reported, and with KHO_EDEADLINE if writes are still unsettled at its deadline. */
 #include "client/kv/flush.h"
 
@@ -15,7 +15,7 @@ struct flush {
     struct queue link;
     uint64_t serial;    /* serial number of the last writing call before the flush */
     uint64_t remaining; /* earlier writing calls that have not settled */
-    uint64_t reported;  /* client->given_up_reported when the flush was submitted */
+    uint64_t reported;  /* client->writes_abandoned_reported when the flush was submitted */
 };
 
 static void flush_end(struct client *client, struct flush *flush, int status)
@@ -26,8 +26,9 @@ static void flush_end(struct client *client, struct flush *flush, int status)
 
 static void flush_done(struct client *client, struct flush *flush)
 {
-    flush_end(client, flush, client->given_up > flush->reported ? KHO_EUNAVAILABLE : 0);
-    client->given_up_reported = client->given_up;
+    KHO_ASSERT(flush->remaining == 0);
+    flush_end(client, flush, client->writes_abandoned > flush->reported ? KHO_EUNAVAILABLE : 0);
+    client->writes_abandoned_reported = client->writes_abandoned;
 }
 
 static void flush_timer(struct client *client, struct call *call, struct kho_now now)
@@ -87,8 +88,8 @@ int client_flush(struct client *client, uint32_t deadline_ms, void *context, str
     if (status != 0)
         return status;
     flush->serial = client->write_serial;
-    flush->remaining = client->unsettled;
-    flush->reported = client->given_up_reported;
+    flush->remaining = client->unsettled_writes;
+    flush->reported = client->writes_abandoned_reported;
     queue_push(&client->flushes, &flush->link);
     if (flush->remaining == 0)
         flush_done(client, flush);

@@ -6,8 +6,8 @@
 
 int client_flush(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
                  kho_call_id *ret_call);
-/* Notes that the writing call with this serial number has settled: each of its writes has reached
- * all replicas or was given up. */
+/* Notes that the write call with this serial number has settled: each of its writes has reached all
+ * replicas, or the client has stopped sending it. */
 void flush_settled(struct client *client, uint64_t serial);
 /* Ends the flushes that have nothing left to wait for. The client calls it at the end of a step. */
 void flushes_end(struct client *client);

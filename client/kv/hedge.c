@@ -9,7 +9,7 @@
  * hedge_ms. Until latencies are known, it is hedge_ms. The reads of a late frame are sent to other
  * replicas.
  *
- * Hedges are paid from a budget: each new read adds 1, and each hedge costs HEDGE_PRICE. Hedges are
+ * Hedges are paid from a budget: each new read adds 1, and each hedge costs HEDGE_COST. Hedges are
  * therefore at most 5 % of the reads, and an overload that makes every read late does not double
  * the load. A node that is completely silent for hedge_ms has probably failed, so its reads are
  * hedged regardless of the budget. A node that is much slower than the others is chosen last for a
@@ -21,11 +21,11 @@
 #include "client/kv/read.h"
 #include "client/kv/replica_op.h"
 
-#define HEDGE_AFTER_MIN  CLIENT_MS_NS
-#define HEDGE_PRICE      20u
-#define HEDGES_SAVED_MAX 512u
-#define HEDGE_SLOW_TIMES 4u
-#define HEDGE_SLOW_NS    (2000 * CLIENT_MS_NS) /* how long a slow node is avoided */
+#define HEDGE_AFTER_MIN   CLIENT_MS_NS
+#define HEDGE_COST        20u
+#define HEDGE_BURST_MAX   512u
+#define HEDGE_SLOW_FACTOR 4u
+#define HEDGE_SLOW_NS     (2000 * CLIENT_MS_NS) /* how long a slow node is avoided */
 
 static const enum replica_op_kind hedge_kinds[] = {REPLICA_OP_READ, REPLICA_OP_PROBE};
 
@@ -38,12 +38,12 @@ static bool hedge_is_kind(enum replica_op_kind kind)
 
 void hedge_init(struct client *client)
 {
-    client->hedge_budget = (uint64_t)HEDGE_PRICE * HEDGES_SAVED_MAX;
+    client->hedge_budget = (uint64_t)HEDGE_COST * HEDGE_BURST_MAX;
 }
 
-void hedge_earn(struct client *client)
+void hedge_budget_add(struct client *client)
 {
-    if (client->hedge_budget < (uint64_t)HEDGE_PRICE * HEDGES_SAVED_MAX)
+    if (client->hedge_budget < (uint64_t)HEDGE_COST * HEDGE_BURST_MAX)
         client->hedge_budget++;
 }
 
@@ -73,18 +73,18 @@ void hedge_sent(struct session *session, uint64_t send_serial, struct kho_now no
     }
 }
 
-/* Updates the running estimate of the median over all sessions. `high` is one session's 99th
+/* Updates the running estimate of the median over all sessions. `p99` is one session's 99th
  * percentile. The estimate moves towards it by at most an eighth, so a minority of slow nodes
  * cannot move the estimate far. */
-static void hedge_median_move(struct client *client, enum replica_op_kind kind, uint64_t high)
+static void hedge_update_median(struct client *client, enum replica_op_kind kind, uint64_t p99)
 {
     uint64_t *median = &client->hedge_after_ns[kind];
     if (*median == 0)
-        *median = high;
-    else if (high > *median)
-        *median = kho_min(high, *median + *median / 8);
+        *median = p99;
+    else if (p99 > *median)
+        *median = kho_min(p99, *median + *median / 8);
     else
-        *median = kho_max(high, *median - *median / 8);
+        *median = kho_max(p99, *median - *median / 8);
 }
 
 void hedge_frame_ended(struct client *client, struct request_frame *frame, bool responded,
@@ -93,14 +93,14 @@ void hedge_frame_ended(struct client *client, struct request_frame *frame, bool 
     enum replica_op_kind kind = (enum replica_op_kind)frame->kind;
     struct session *session = frame->session;
     queue_remove(&frame->unhedged);
-    if (!responded || !hedge_is_kind(kind) || frame->slow_by_size)
+    if (!responded || !hedge_is_kind(kind) || frame->had_large_value)
         return;
     struct latency *latency = &session->latency[kind];
     if (!latency_add(latency, now.mono_ns - frame->sent_ns, now.mono_ns))
         return;
-    uint64_t high = latency_high(latency);
-    hedge_median_move(client, kind, high);
-    if (high <= HEDGE_SLOW_TIMES * kho_max(client->hedge_after_ns[kind], HEDGE_AFTER_MIN))
+    uint64_t p99 = latency_p99(latency);
+    hedge_update_median(client, kind, p99);
+    if (p99 <= HEDGE_SLOW_FACTOR * kho_max(client->hedge_after_ns[kind], HEDGE_AFTER_MIN))
         return;
     /* Avoid this slow node for a while. Clear its histograms, so that it is judged only by new
      * samples when it is used again. */
@@ -125,7 +125,7 @@ static void hedge_move_waiting(struct client *client, struct session *session, s
 {
     struct queue moved, *link;
     queue_init(&moved);
-    session->moved_ns = session->waiting_since_ns;
+    session->reads_moved_ns = session->waiting_since_ns;
     for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {
         queue_append_all(&moved, &session->waiting[hedge_kinds[i]]);
         session->waiting_count[hedge_kinds[i]] = 0;
@@ -153,11 +153,12 @@ void hedge_session_broke(struct client *client, struct session *session, struct 
 static bool hedge_waiting_stuck(const struct session *session)
 {
     return session->waiting_count[REPLICA_OP_READ] + session->waiting_count[REPLICA_OP_PROBE] > 0 &&
-           session->moved_ns != session->waiting_since_ns;
+           session->reads_moved_ns != session->waiting_since_ns;
 }
 
 /* --- Reads in flight -------------------------------------------------------------------------- */
 
+/* Returns true if the op belongs to an unfinished read that may have another replica to try. */
 static bool hedge_helps(const struct replica_op *replica_op)
 {
     return replica_op != NULL && replica_op->key_op->phase == KEY_OP_READ &&
@@ -173,9 +174,9 @@ static bool hedge_frame(struct client *client, struct request_frame *frame, bool
         struct replica_op *replica_op = frame->replica_ops[frame->hedged];
         if (!hedge_helps(replica_op))
             continue;
-        if (!silent && client->hedge_budget < HEDGE_PRICE)
+        if (!silent && client->hedge_budget < HEDGE_COST)
             return false;
-        client->hedge_budget -= kho_min(client->hedge_budget, HEDGE_PRICE);
+        client->hedge_budget -= kho_min(client->hedge_budget, HEDGE_COST);
         if (replica_op->kind == REPLICA_OP_READ)
             reader_hedge(client, replica_op->key_op, now);
         else

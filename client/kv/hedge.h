@@ -7,7 +7,7 @@
 /* Gives a new client the full hedge budget. */
 void hedge_init(struct client *client);
 /* Adds a fraction of one hedge to the budget. Each read calls it once. */
-void hedge_earn(struct client *client);
+void hedge_budget_add(struct client *client);
 /* Notes that a frame was packed at `now` into the session's next send buffer, which will get the
  * serial number session->send_serial + 1. */
 void hedge_frame_packed(struct session *session, struct request_frame *frame, struct kho_now now);

@@ -47,10 +47,10 @@ static bool key_op_init_replicas(struct client *client, struct key_op *key_op, s
 {
     struct kv_call *call = key_op->call;
     uint16_t nodes[REPLICA_INDEXES_MAX];
-    key_op->replica_ops = call->replica_ops + (size_t)key_op->index * call->width;
+    key_op->replica_ops = call->replica_ops + (size_t)key_op->index * call->replica_ops_per_key;
     key_op->replica_count = (uint8_t)placements_nodes(&client->map, key_op->partition,
                                                       call->replicas, nodes, &key_op->placements);
-    KHO_ASSERT(key_op->replica_count <= call->width);
+    KHO_ASSERT(key_op->replica_count <= call->replica_ops_per_key);
     for (uint32_t k = 0; k < key_op->replica_count; k++) {
         uint32_t node = nodes[k];
         uint32_t shard = routing_shard(client, node, key_op->partition);
@@ -72,8 +72,10 @@ static void key_op_query_begin(struct client *client, struct key_op *key_op, str
     key_op->has_version = false;
     key_op->watermark = 0;
     key_op->lowest_wall_ms = UINT64_MAX;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        KHO_ASSERT(r->stage == REPLICA_OP_IDLE);
         replica_op_submit(client, r, REPLICA_OP_PROBE, now);
+    }
     key_op_check_quorum(client, key_op, now);
 }
 
@@ -90,12 +92,14 @@ static void key_op_write_begin(struct client *client, struct key_op *key_op, str
     key_op_check_write(client, key_op, now);
 }
 
+/* Chooses a version above the key's highest version and the purge watermarks, based on the node
+ * time `wall_ms`. Returns false if no such counter is left. */
 static bool key_op_choose_version(struct client *client, struct key_op *key_op, uint64_t wall_ms)
 {
     /* The low bits are a serial number, not random, so that two versions that one client chooses
      * within a millisecond cannot collide. */
     uint64_t counter = version_next_counter(
-        KHO_MUTATION(version_below_highest) ? 0 : key_op->highest.counter,
+        KHO_MUTATION(version_below_highest) ? 0 : key_op->highest_version.counter,
         kho_max(key_op->watermark, client->map.watermark), wall_ms, client->version_serial++);
     if (counter == 0)
         return false;
@@ -116,10 +120,11 @@ static uint64_t key_op_estimate_node_time(const struct key_op *key_op, struct kh
         if (session->wall_ms == 0)
             continue;
         heard |= replica_op_bit(r);
-        lowest = kho_min(lowest,
-                         session->wall_ms + (now.mono_ns - session->wall_heard_ns) / CLIENT_MS_NS);
+        lowest = kho_min(lowest, session->wall_ms +
+                                     (now.mono_ns - session->wall_received_ns) / CLIENT_MS_NS);
     }
-    return placements_have(key_op->placements, heard, key_op->call->read_quorum) ? lowest : 0;
+    return placements_have_quorum(key_op->placements, heard, key_op->call->read_quorum) ? lowest
+                                                                                        : 0;
 }
 
 static void key_op_write_start(struct client *client, struct key_op *key_op, struct kho_now now)
@@ -128,7 +133,7 @@ static void key_op_write_start(struct client *client, struct key_op *key_op, str
         key_op_write_begin(client, key_op, now);
         return;
     }
-    uint64_t wall_ms = key_op->unprobed ? key_op_estimate_node_time(key_op, now) : 0;
+    uint64_t wall_ms = key_op->skips_query ? key_op_estimate_node_time(key_op, now) : 0;
     if (wall_ms != 0 && key_op_choose_version(client, key_op, wall_ms))
         key_op_write_begin(client, key_op, now);
     else
@@ -141,7 +146,7 @@ void key_op_start(struct client *client, struct key_op *key_op, struct kho_now n
     key_op->phase = write ? KEY_OP_QUERY : KEY_OP_READ;
     if (!key_op_init_replicas(client, key_op, now)) {
         key_op->replica_ops = NULL;
-        key_op_give_up(client, key_op, -ENOMEM, now);
+        key_op_abort(client, key_op, -ENOMEM, now);
         return;
     }
     if (write)
@@ -153,7 +158,7 @@ void key_op_start(struct client *client, struct key_op *key_op, struct kho_now n
 void key_ops_run_ready(struct client *client, struct kho_now now)
 {
     struct queue *link;
-    while ((link = queue_pop(&client->ready)) != NULL)
+    while ((link = queue_pop(&client->ready_key_ops)) != NULL)
         key_op_start(client, KHO_CONTAINER_OF(link, struct key_op, link), now);
 }
 
@@ -162,10 +167,10 @@ void key_ops_run_ready(struct client *client, struct kho_now now)
 /* Returns the number of replica ops that are waiting or in flight. */
 static uint32_t key_op_pending_replicas(const struct key_op *key_op)
 {
-    uint32_t open = 0;
+    uint32_t pending = 0;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        open += r->stage != REPLICA_OP_IDLE;
-    return open;
+        pending += r->stage != REPLICA_OP_IDLE;
+    return pending;
 }
 
 static void key_op_detach_all(struct client *client, struct key_op *key_op)
@@ -193,19 +198,19 @@ static void key_op_applied(struct client *client, struct key_op *key_op)
     result->version =
         (struct kho_version){.counter = key_op->version.counter, .writer = key_op->version.writer};
     result->value_len = key_op->value_len;
-    memcpy(result->hash, key_op->content.bytes, 16);
+    memcpy(result->hash, key_op->content_hash.bytes, 16);
     if (key_op_pending_replicas(key_op) > 0) {
         key_op->retained = true;
-        key_op->call->retained++;
+        key_op->call->retained_count++;
     } else if (key_op->acks != placements_all(key_op->placements)) {
-        client->given_up++;
+        client->writes_abandoned++;
     }
     key_op_ended(client, key_op);
 }
 
 bool key_op_may_be_stored(const struct key_op *key_op)
 {
-    if (key_op->token || key_op->sent_before)
+    if (key_op->has_token || key_op->sent_before)
         return true;
     if (key_op->phase != KEY_OP_WRITE || key_op->replica_ops == NULL)
         return false;
@@ -222,7 +227,7 @@ static void key_op_end_write(struct client *client, struct key_op *key_op, int s
     /* A write in doubt normally reports KHO_EINDOUBT, but two errors are passed on. One is a
      * conflict. The other is KHO_ESTALE for a retry whose token is at or below the purge watermark:
      * no replica accepts that write any more, although one may have accepted it earlier. */
-    bool reportable = status == KHO_ECONFLICT || (status == KHO_ESTALE && key_op->token);
+    bool reportable = status == KHO_ECONFLICT || (status == KHO_ESTALE && key_op->has_token);
     result->status = doubt && !reportable ? KHO_EINDOUBT : status;
     result->outcome = doubt ? KHO_IN_DOUBT : KHO_NOT_APPLIED;
     if (doubt) {
@@ -230,7 +235,7 @@ static void key_op_end_write(struct client *client, struct key_op *key_op, int s
                                                .writer = key_op->version.writer};
         token_make(key_op, &result->token);
         client->writer = (uint32_t)kho_random_next(&client->random);
-        client->given_up++;
+        client->writes_abandoned++;
     }
     key_op_detach_all(client, key_op);
     key_op_ended(client, key_op);
@@ -246,13 +251,13 @@ void key_op_end_read(struct client *client, struct key_op *key_op, int status)
     if (status == 0) {
         result->value = key_op->call->verb == CLIENT_GET ? key_op->raw : NULL;
         result->value_len = key_op->value_len;
-        memcpy(result->hash, key_op->content.bytes, 16);
+        memcpy(result->hash, key_op->content_hash.bytes, 16);
     }
     key_op_detach_all(client, key_op);
     key_op_ended(client, key_op);
 }
 
-void key_op_give_up(struct client *client, struct key_op *key_op, int status, struct kho_now now)
+void key_op_abort(struct client *client, struct key_op *key_op, int status, struct kho_now now)
 {
     (void)now;
     if (key_op->phase == KEY_OP_ENDED)
@@ -263,29 +268,30 @@ void key_op_give_up(struct client *client, struct key_op *key_op, int status, st
         key_op_end_read(client, key_op, status);
 }
 
-void key_op_background_end(struct client *client, struct key_op *key_op)
+void key_op_retained_end(struct client *client, struct key_op *key_op)
 {
     KHO_ASSERT(key_op->retained && key_op->phase == KEY_OP_ENDED);
     key_op_detach_all(client, key_op);
     bool all = key_op->replica_ops != NULL;
     for (struct replica_op *r = replica_ops_begin(key_op); all && r < replica_ops_end(key_op); r++)
         all = r->acked;
-    client->given_up += !all;
+    client->writes_abandoned += !all;
     key_op->retained = false;
     kv_call_key_op_settled(client, key_op->call);
 }
 
-void key_op_background_restart(struct client *client, struct key_op *key_op, struct kho_now now)
+void key_op_retained_restart(struct client *client, struct key_op *key_op, struct kho_now now)
 {
+    KHO_ASSERT(key_op->retained && key_op->phase == KEY_OP_ENDED);
     if (!key_op_init_replicas(client, key_op, now)) {
         key_op->replica_ops = NULL;
-        key_op_background_end(client, key_op);
+        key_op_retained_end(client, key_op);
         return;
     }
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         replica_op_submit(client, r, REPLICA_OP_WRITE, now);
     if (key_op_pending_replicas(key_op) == 0)
-        key_op_background_end(client, key_op);
+        key_op_retained_end(client, key_op);
 }
 
 /* --- Version query ---------------------------------------------------------------------------- */
@@ -301,7 +307,7 @@ static void key_op_query_done(struct client *client, struct key_op *key_op, stru
     uint64_t wall_ms =
         KHO_MUTATION(version_from_client_clock) ? now.wall_ms : key_op->lowest_wall_ms;
     if (!key_op_choose_version(client, key_op, wall_ms)) {
-        key_op_give_up(client, key_op, KHO_ETOOFAR, now);
+        key_op_abort(client, key_op, KHO_ETOOFAR, now);
         return;
     }
     key_op_write_begin(client, key_op, now);
@@ -326,7 +332,7 @@ static void key_op_query_response(struct client *client, struct replica_op *repl
     struct key_op *key_op = replica_op->key_op;
     bool plausible = key_op_query_plausible(client, response, wall_ms);
     if (plausible) {
-        key_op->highest = version_max(key_op->highest, response->version);
+        key_op->highest_version = version_max(key_op->highest_version, response->version);
         key_op->watermark = kho_max(key_op->watermark, response->watermark);
     }
     if (!plausible || (response->state == WIRE_UNKNOWN && !KHO_MUTATION(unknown_votes))) {
@@ -359,18 +365,18 @@ void key_op_probe_response(struct client *client, struct replica_op *replica_op,
 static void key_op_check_query(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     const struct kv_call *call = key_op->call;
-    replica_mask_t open = 0, live = 0;
+    replica_mask_t pending = 0, available = 0;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
-        if (r->session->given_up)
+        if (r->session->unavailable)
             continue;
-        live |= replica_op_bit(r);
+        available |= replica_op_bit(r);
         if (!r->replied && !r->unknown)
-            open |= replica_op_bit(r);
+            pending |= replica_op_bit(r);
     }
-    bool votes = placements_voted(key_op->placements, key_op->votes | open,
-                                  key_op->responded | open, call->read_quorum);
-    if (!votes || !placements_have(key_op->placements, live, call->write_quorum))
-        key_op_give_up(client, key_op, KHO_EUNAVAILABLE, now);
+    bool votes = placements_voted(key_op->placements, key_op->votes | pending,
+                                  key_op->responded | pending, call->read_quorum);
+    if (!votes || !placements_have_quorum(key_op->placements, available, call->write_quorum))
+        key_op_abort(client, key_op, KHO_EUNAVAILABLE, now);
 }
 
 /* --- Write ------------------------------------------------------------------------------------ */
@@ -432,7 +438,7 @@ static bool key_op_resend_as_write_back(const struct replica_op *replica_op)
 {
     const struct key_op *key_op = replica_op->key_op;
     return replica_op->kind == REPLICA_OP_WRITE && !KHO_MUTATION(far_write_not_copied) &&
-           (key_op->token || key_op->version.counter == key_op->highest.counter + 1);
+           (key_op->has_token || key_op->version.counter == key_op->highest_version.counter + 1);
 }
 
 void key_op_write_response(struct client *client, struct replica_op *replica_op, int status,
@@ -443,7 +449,7 @@ void key_op_write_response(struct client *client, struct replica_op *replica_op,
         replica_op->acked = true;
         key_op->acks |= replica_op_bit(replica_op);
     } else if (key_op_refusal_is_transient(status)) {
-        session_hold(replica_op->session, now);
+        session_pause_key_ops(replica_op->session, now);
         replica_op_submit(client, replica_op, REPLICA_OP_WRITE, now);
         return;
     } else if (status == KHO_ETOOFAR && key_op_resend_as_write_back(replica_op)) {
@@ -453,12 +459,12 @@ void key_op_write_response(struct client *client, struct replica_op *replica_op,
         key_op_refused(client, replica_op, status);
     }
     if (key_op->phase == KEY_OP_WRITE &&
-        placements_have(key_op->placements, key_op->acks, key_op->call->write_quorum))
+        placements_have_quorum(key_op->placements, key_op->acks, key_op->call->write_quorum))
         key_op_applied(client, key_op);
     else if (key_op->phase == KEY_OP_WRITE)
         key_op_check_write(client, key_op, now);
     else if (key_op->retained && key_op_pending_replicas(key_op) == 0)
-        key_op_background_end(client, key_op);
+        key_op_retained_end(client, key_op);
 }
 
 /* Handles a write that can no longer reach a quorum: ends it, or repeats the version query if R7
@@ -466,20 +472,20 @@ void key_op_write_response(struct client *client, struct replica_op *replica_op,
  * distinguish "not applied" from "in doubt". */
 static void key_op_write_failed(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    bool stale = false, open = false;
+    bool stale = false, pending = false;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
         bool sent = r->stage == REPLICA_OP_SENT;
         if (r->stage == REPLICA_OP_WAITING)
             replica_op_detach(client, r);
         /* Do not wait for the response to a write that was sent twice. Even a refusal leaves it in
          * doubt, because the first send may have been stored. */
-        open |= sent && !r->sent_twice && !r->session->given_up;
+        pending |= sent && !r->sent_twice && !r->session->unavailable;
         stale |= r->stale;
     }
-    if (open)
+    if (pending)
         return;
     if (stale && !key_op_may_be_stored(key_op)) {
-        key_op->unprobed = false;
+        key_op->skips_query = false;
         for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
             replica_op_detach(client, r);
             replica_op_reset(r, key_op, r->session);
@@ -487,16 +493,16 @@ static void key_op_write_failed(struct client *client, struct key_op *key_op, st
         key_op_query_begin(client, key_op, now);
         return;
     }
-    key_op_give_up(client, key_op, key_op->refusal != 0 ? key_op->refusal : KHO_EUNAVAILABLE, now);
+    key_op_abort(client, key_op, key_op->refusal != 0 ? key_op->refusal : KHO_EUNAVAILABLE, now);
 }
 
 static void key_op_check_write(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     replica_mask_t possible = key_op->acks;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (r->stage != REPLICA_OP_IDLE && !r->session->given_up)
+        if (r->stage != REPLICA_OP_IDLE && !r->session->unavailable)
             possible |= replica_op_bit(r);
-    if (!placements_have(key_op->placements, possible, key_op->call->write_quorum))
+    if (!placements_have_quorum(key_op->placements, possible, key_op->call->write_quorum))
         key_op_write_failed(client, key_op, now);
 }
 
@@ -522,7 +528,7 @@ static bool key_op_on_session(const struct key_op *key_op, const struct session 
     return false;
 }
 
-void key_ops_session_given_up(struct client *client, struct session *session, struct kho_now now)
+void key_ops_session_unavailable(struct client *client, struct session *session, struct kho_now now)
 {
     QUEUE_FOREACH_SAFE (link, &client->calls) {
         struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));

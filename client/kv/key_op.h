@@ -4,9 +4,10 @@
 
 #include "client/kv/types.h"
 
-/* Notes that a session has become unavailable ("given up", see session.h), and ends the key ops
+/* Notes that a session has become unavailable (session_unavailable()), and ends the key ops
  * that can no longer reach a quorum. */
-void key_ops_session_given_up(struct client *client, struct session *session, struct kho_now now);
+void key_ops_session_unavailable(struct client *client, struct session *session,
+                                 struct kho_now now);
 /* Starts a key op that is at the front of its key queue, or restarts it under a new map. */
 void key_op_start(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Starts the key ops that reached the front of their key queue in this step. */
@@ -14,13 +15,13 @@ void key_ops_run_ready(struct client *client, struct kho_now now);
 void key_op_end_read(struct client *client, struct key_op *key_op, int status);
 /* Ends a key op for an external reason: deadline, cancellation or unavailability. A write that was
  * already sent ends in doubt. */
-void key_op_give_up(struct client *client, struct key_op *key_op, int status, struct kho_now now);
+void key_op_abort(struct client *client, struct key_op *key_op, int status, struct kho_now now);
 /* Stops sending an applied write to its lagging replicas. */
-void key_op_background_end(struct client *client, struct key_op *key_op);
+void key_op_retained_end(struct client *client, struct key_op *key_op);
 /* Sends a retained write again after the map has changed. A retained write is applied, but some
  * replicas have not acknowledged it. It goes to all replicas, including those that already have
  * it. */
-void key_op_background_restart(struct client *client, struct key_op *key_op, struct kho_now now);
+void key_op_retained_restart(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Returns true if some replica may have stored the write. */
 bool key_op_may_be_stored(const struct key_op *key_op);
 void key_op_probe_response(struct client *client, struct replica_op *replica_op,

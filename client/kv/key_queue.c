@@ -56,6 +56,7 @@ void key_queue_prefetch(const struct client *client, const struct key_op *key_op
 
 bool key_queue_join(struct client *client, struct key_op *key_op)
 {
+    KHO_ASSERT(client->key_queues.bucket_count > 0);
     struct key_op **bucket = &client->key_queues.buckets[key_queue_bucket(client, key_op)];
     if (KHO_MUTATION(order_swapped))
         return true;
@@ -91,6 +92,7 @@ void key_queue_leave(struct client *client, struct key_op *key_op)
     next->bucket_next = key_op->bucket_next;
     *at = next;
     queue_append_all(&next->waiters, &key_op->waiters);
-    next->highest = version_max(next->highest, version_max(key_op->highest, key_op->version));
-    queue_push(&client->ready, &next->link);
+    next->highest_version =
+        version_max(next->highest_version, version_max(key_op->highest_version, key_op->version));
+    queue_push(&client->ready_key_ops, &next->link);
 }

@@ -9,7 +9,7 @@
  * Invalid arguments and lack of memory are reported at submission, and nothing else happens. A call
  * submitted before the first map waits for it until all seeds are unreachable. The deadline ends
  * all remaining key ops. The memory retained for lagging replicas is limited. Beyond the limit, the
- * oldest call's writes are given up and counted. A flush reports them, and repair completes
+ * oldest call's writes are abandoned and counted. A flush reports them, and repair completes
  * them. */
 #include "client/kv/kv_call.h"
 
@@ -24,11 +24,11 @@
 
 #include <proto/value_codec.h>
 
-#define KV_CALL_COUNT_MAX 65536u
-#define KV_CALL_KEY_NEW   16u                 /* length of a key that append generates */
-#define KV_CALL_POLL_NS   (50 * CLIENT_MS_NS) /* polling interval of a call that waits for a map */
-#define KV_CALL_CHUNK_MIN (4u << 10)
-#define KV_CALL_CHUNK_MAX (256u << 10)
+#define KV_CALL_COUNT_MAX          65536u
+#define KV_CALL_GENERATED_KEY_SIZE 16u                 /* length of a key that append generates */
+#define KV_CALL_POLL_NS            (50 * CLIENT_MS_NS) /* polling interval of a call that waits for a map */
+#define KV_CALL_ARENA_MIN          (4u << 10)
+#define KV_CALL_ARENA_MAX          (256u << 10)
 
 static void kv_call_timer(struct client *client, struct call *base, struct kho_now now);
 static void kv_call_cancel(struct client *client, struct call *base, struct kho_now now);
@@ -49,25 +49,25 @@ struct kv_call *kv_call_of(struct call *call)
 
 uint8_t *kv_call_allocate_value(struct client *client, struct kv_call *call, size_t len)
 {
-    struct value_arena *chunk = call->chunks;
+    struct value_arena *arena = call->arenas;
     if (len <= call->free_bytes) {
         uint8_t *value = call->free_at;
         call->free_at += len;
         call->free_bytes -= (uint32_t)len;
         return value;
     }
-    if (chunk == NULL || chunk->size - chunk->used < len) {
-        size_t size = chunk == NULL ? KV_CALL_CHUNK_MIN : chunk->size * 2;
-        size = (size_t)kho_min(size, KV_CALL_CHUNK_MAX);
+    if (arena == NULL || arena->size - arena->used < len) {
+        size_t size = arena == NULL ? KV_CALL_ARENA_MIN : arena->size * 2;
+        size = (size_t)kho_min(size, KV_CALL_ARENA_MAX);
         size = (size_t)kho_max(size, len);
-        chunk = (struct value_arena *)client_allocate(client, sizeof *chunk + size);
-        if (chunk == NULL)
+        arena = (struct value_arena *)client_allocate(client, sizeof *arena + size);
+        if (arena == NULL)
             return NULL;
-        *chunk = (struct value_arena){.next = call->chunks, .size = size};
-        call->chunks = chunk;
+        *arena = (struct value_arena){.next = call->arenas, .size = size};
+        call->arenas = arena;
     }
-    uint8_t *value = chunk->bytes + chunk->used;
-    chunk->used += len;
+    uint8_t *value = arena->bytes + arena->used;
+    arena->used += len;
     return value;
 }
 
@@ -76,13 +76,13 @@ static void kv_call_free(struct client *client, struct kv_call *call)
     /* Until the call is resolved, no key op is in a write block, and some may be uninitialised. */
     for (uint32_t i = 0; call->resolved && i < call->count; i++)
         write_block_leave(client, &call->key_ops[i]);
-    while (call->chunks != NULL) {
-        struct value_arena *chunk = call->chunks;
-        call->chunks = chunk->next;
-        client_release(client, chunk);
+    while (call->arenas != NULL) {
+        struct value_arena *arena = call->arenas;
+        call->arenas = arena->next;
+        client_release(client, arena);
     }
-    client_release(client, call->replica_ops_own);
-    call_pool_give(client, (struct pooled_block){call, call->block_bytes});
+    client_release(client, call->replica_ops_allocated);
+    call_pool_put(client, (struct pooled_block){call, call->block_bytes});
 }
 
 /* --- Submission ------------------------------------------------------------------------------- */
@@ -101,9 +101,9 @@ static int kv_call_check(enum client_verb verb, const char *collection,
         const struct kho_item *key_op = &items[i];
         size_t key_len = key_op->key_len;
         if (verb == CLIENT_APPEND && key_len == 0)
-            key_len = KV_CALL_KEY_NEW;
+            key_len = KV_CALL_GENERATED_KEY_SIZE;
         else if (key_op->key == NULL || key_len < 1 || key_len > KHO_KEY_MAX ||
-                 (verb == CLIENT_APPEND && key_len != KV_CALL_KEY_NEW))
+                 (verb == CLIENT_APPEND && key_len != KV_CALL_GENERATED_KEY_SIZE))
             return KHO_EKEYSIZE;
         if (values && key_op->value_len > KHO_VALUE_MAX)
             return KHO_EVALUESIZE;
@@ -121,7 +121,7 @@ static uint32_t kv_call_copy_value(const struct client *client, struct key_op *k
                                    const uint8_t *from, uint8_t *to)
 {
     uint32_t len = key_op->value_len;
-    key_op->content = content_hash(from, len);
+    key_op->content_hash = content_hash(from, len);
     key_op->value = to;
     key_op->stored_len = len >= client->compress_min ? value_pack(from, len, to) : 0;
     key_op->codec = key_op->stored_len > 0 ? KHO_CODEC_LZ4 : KHO_CODEC_NONE;
@@ -150,9 +150,9 @@ static int kv_call_copy(struct client *client, struct kv_call *call, uint32_t in
     key_op->key_len = (uint16_t)from->key_len;
     if (from->key_len == 0) {
         struct kho_id id = kho_random_id(&client->random);
-        memcpy(*to, id.bytes, KV_CALL_KEY_NEW);
-        key_op->key_len = KV_CALL_KEY_NEW;
-        key_op->unprobed = true;
+        memcpy(*to, id.bytes, KV_CALL_GENERATED_KEY_SIZE);
+        key_op->key_len = KV_CALL_GENERATED_KEY_SIZE;
+        key_op->skips_query = true;
     } else {
         memcpy(*to, from->key, from->key_len);
     }
@@ -167,14 +167,14 @@ static int kv_call_copy(struct client *client, struct kv_call *call, uint32_t in
     call->results[index].key_len = key_op->key_len;
     if (from->token == NULL || !kv_call_is_write(call))
         return 0;
-    key_op->token = true;
+    key_op->has_token = true;
     key_op->has_version = !KHO_MUTATION(token_gets_new_version);
     return token_check(from->token, key_op);
 }
 
 /* Returns the most replica ops that a key op may need under the current map. If there is no map
  * yet, it returns KHO_MAP_REPLICAS_MAX. */
-static uint32_t kv_call_width(const struct client *client)
+static uint32_t kv_call_replica_ops_per_key(const struct client *client)
 {
     if (!client_has_map(client))
         return KHO_MAP_REPLICAS_MAX;
@@ -184,13 +184,13 @@ static uint32_t kv_call_width(const struct client *client)
 static struct kv_call *kv_call_create(struct client *client, enum client_verb verb,
                                       const char *collection, size_t count, uint64_t bytes)
 {
-    uint32_t width = kv_call_width(client);
+    uint32_t width = kv_call_replica_ops_per_key(client);
     size_t key_ops_at = kho_round_up(sizeof(struct kv_call), 16);
     size_t results_at = key_ops_at + count * sizeof(struct key_op);
     size_t replica_ops_at = results_at + count * sizeof(struct kho_result);
     size_t bytes_at = replica_ops_at + count * width * sizeof(struct replica_op);
     size_t size = bytes_at + (size_t)bytes;
-    struct pooled_block memory = call_pool_take(client, size);
+    struct pooled_block memory = call_pool_get(client, size);
     uint8_t *block = memory.block;
     if (block == NULL)
         return NULL;
@@ -199,9 +199,9 @@ static struct kv_call *kv_call_create(struct client *client, enum client_verb ve
     queue_init(&call->retained_link);
     call->verb = verb;
     call->count = (uint32_t)count;
-    call->width = width;
+    call->replica_ops_per_key = width;
     call->bytes = bytes;
-    memcpy(call->name, collection, strlen(collection));
+    memcpy(call->collection_name, collection, strlen(collection));
     call->key_ops = (struct key_op *)(void *)(block + key_ops_at);
     call->results = (struct kho_result *)(void *)(block + results_at);
     memset(call->results, 0, count * sizeof *call->results);
@@ -233,7 +233,7 @@ int client_records(struct client *client, enum client_verb verb, const char *col
     struct kv_call *call = kv_call_create(client, verb, collection, count, bytes);
     if (call == NULL)
         return -ENOMEM;
-    uint8_t *to = (uint8_t *)(void *)(call->replica_ops + count * call->width);
+    uint8_t *to = (uint8_t *)(void *)(call->replica_ops + count * call->replica_ops_per_key);
     for (uint32_t i = 0; i < count && status == 0; i++)
         status = kv_call_copy(client, call, i, &items[i], &to);
     if (status == 0 && kv_call_is_write(call))
@@ -250,7 +250,7 @@ int client_records(struct client *client, enum client_verb verb, const char *col
     client->inflight_bytes += bytes;
     if (kv_call_is_write(call)) {
         call->serial = ++client->write_serial;
-        client->unsettled++;
+        client->unsettled_writes++;
     }
     *ret_call = call->call.done.call;
     if (client_has_map(client))
@@ -263,17 +263,17 @@ int client_records(struct client *client, enum client_verb verb, const char *col
 
 /* --- Starting --------------------------------------------------------------------------------- */
 
-static void kv_call_give_up(struct client *client, struct kv_call *call, int status,
-                            struct kho_now now)
+static void kv_call_abort(struct client *client, struct kv_call *call, int status,
+                          struct kho_now now)
 {
     for (uint32_t i = 0; i < call->count && !call->all_ended; i++)
-        key_op_give_up(client, &call->key_ops[i], status, now);
+        key_op_abort(client, &call->key_ops[i], status, now);
 }
 
 /* Looks up the collection in the current map. Returns false if no collection has that name. */
 static bool kv_call_resolve(const struct client *client, struct kv_call *call)
 {
-    int index = map_collection_by_name(&client->map, call->name);
+    int index = map_collection_by_name(&client->map, call->collection_name);
     if (index < 0)
         return false;
     struct map_collection collection;
@@ -311,19 +311,19 @@ static void kv_call_start_key_op(struct client *client, struct kv_call *call, st
 
 /* Moves the replica ops to a separate allocation if the current map needs more of them than the
  * call's block holds. They must all be detached. Returns false if memory runs out. */
-static bool kv_call_widen(struct client *client, struct kv_call *call)
+static bool kv_call_grow_replica_ops(struct client *client, struct kv_call *call)
 {
     uint32_t width = call->replicas * (client->map.previous_count > 0 ? 2u : 1u);
-    if (width <= call->width)
+    if (width <= call->replica_ops_per_key)
         return true;
     size_t size = (size_t)call->count * width * sizeof(struct replica_op);
     struct replica_op *replica_ops = (struct replica_op *)client_allocate_zeroed(client, size);
     if (replica_ops == NULL)
         return false;
-    client_release(client, call->replica_ops_own);
-    call->replica_ops_own = replica_ops;
+    client_release(client, call->replica_ops_allocated);
+    call->replica_ops_allocated = replica_ops;
     call->replica_ops = replica_ops;
-    call->width = width;
+    call->replica_ops_per_key = width;
     return true;
 }
 
@@ -332,10 +332,10 @@ static bool kv_call_widen(struct client *client, struct kv_call *call)
 static void kv_call_await_refresh(struct client *client, struct kv_call *call, struct kho_now now)
 {
     if (!routing_refresh(client, now)) {
-        kv_call_give_up(client, call, KHO_ENOCOLLECTION, now);
+        kv_call_abort(client, call, KHO_ENOCOLLECTION, now);
         return;
     }
-    client->refresh_waited = true;
+    client->refresh_has_waiters = true;
     call_timer_set(client, &call->call,
                    kho_min(call->call.deadline_ns, client->refresh_ns + ROUTING_REFRESH_NS));
 }
@@ -351,8 +351,8 @@ static void kv_call_resolve_and_start(struct client *client, struct kv_call *cal
                    call->call.deadline_ns +
                        (KHO_MUTATION(deadline_missed) ? 1000 * CLIENT_MS_NS : 0));
     /* The block was sized at submission, and the map may have changed since. */
-    if (!kv_call_widen(client, call)) {
-        kv_call_give_up(client, call, -ENOMEM, now);
+    if (!kv_call_grow_replica_ops(client, call)) {
+        kv_call_abort(client, call, -ENOMEM, now);
         return;
     }
     for (uint32_t i = 0; i < call->count; i++)
@@ -363,11 +363,11 @@ static void kv_call_resolve_and_start(struct client *client, struct kv_call *cal
 
 void kv_calls_refreshed(struct client *client, struct kho_now now)
 {
-    client->refresh_waited = false;
+    client->refresh_has_waiters = false;
     QUEUE_FOREACH_SAFE (link, &client->calls) {
         struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
         if (call != NULL && !call->resolved)
-            kv_call_give_up(client, call, KHO_ENOCOLLECTION, now);
+            kv_call_abort(client, call, KHO_ENOCOLLECTION, now);
     }
 }
 
@@ -407,7 +407,7 @@ void kv_calls_detach_all(struct client *client)
  * never may, because its first attempt may have been applied. */
 static bool kv_call_may_follow_name(const struct client *client, const struct key_op *key_op)
 {
-    return !kv_call_is_write(key_op->call) || (!client->has_written && !key_op->token);
+    return !kv_call_is_write(key_op->call) || (!client->has_written && !key_op->has_token);
 }
 
 /* Handles a call whose collection name is missing from the current map (`found` is false), or now
@@ -416,8 +416,8 @@ static bool kv_call_may_follow_name(const struct client *client, const struct ke
 static void kv_call_lost_collection(struct client *client, struct kv_call *call, bool found,
                                     struct kho_now now)
 {
-    bool again = found && kv_call_widen(client, call);
-    uint32_t left = call->all_ended ? call->retained : call->count;
+    bool can_restart = found && kv_call_grow_replica_ops(client, call);
+    uint32_t left = call->all_ended ? call->retained_count : call->count;
     bool ended = call->all_ended;
     for (uint32_t i = 0; left > 0; i++) {
         struct key_op *key_op = &call->key_ops[i];
@@ -425,8 +425,8 @@ static void kv_call_lost_collection(struct client *client, struct kv_call *call,
         if (key_op->retained || key_op->phase < KEY_OP_ENDED)
             key_op->replica_ops = NULL;
         if (key_op->retained) {
-            key_op_background_end(client, key_op);
-        } else if (again && key_op->phase < KEY_OP_ENDED &&
+            key_op_retained_end(client, key_op);
+        } else if (can_restart && key_op->phase < KEY_OP_ENDED &&
                    kv_call_may_follow_name(client, key_op)) {
             /* Key queues are per collection, so a write must leave its queue in the old one. */
             if (key_op->phase == KEY_OP_QUEUED)
@@ -435,7 +435,7 @@ static void kv_call_lost_collection(struct client *client, struct kv_call *call,
             kv_call_locate(client, call, key_op);
             kv_call_start_key_op(client, call, key_op, now);
         } else {
-            key_op_give_up(client, key_op, found ? KHO_ECOLLECTIONGONE : KHO_ENOCOLLECTION, now);
+            key_op_abort(client, key_op, found ? KHO_ECOLLECTIONGONE : KHO_ENOCOLLECTION, now);
         }
     }
 }
@@ -448,12 +448,12 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
         kv_call_lost_collection(client, call, found, now);
         return;
     }
-    bool wide = kv_call_widen(client, call);
+    bool has_replica_ops = kv_call_grow_replica_ops(client, call);
     /* If the call's result was already delivered, the call is freed when its last retained key op
      * ends. For an ended call, the loop therefore counts the retained key ops and stops after the
      * last one. `ended` is read first, because the call may end during the loop. */
     bool ended = call->all_ended;
-    uint32_t left = ended ? call->retained : call->count;
+    uint32_t left = ended ? call->retained_count : call->count;
     for (uint32_t i = 0; left > 0; i++) {
         struct key_op *key_op = &call->key_ops[i];
         bool active = key_op->phase >= KEY_OP_QUERY && key_op->phase < KEY_OP_ENDED;
@@ -463,14 +463,14 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
             key_op->replica_ops = NULL;
         if (KHO_MUTATION(restart_gets_new_version) && active)
             key_op->has_version = false;
-        if (key_op->retained && wide)
-            key_op_background_restart(client, key_op, now);
+        if (key_op->retained && has_replica_ops)
+            key_op_retained_restart(client, key_op, now);
         else if (key_op->retained)
-            key_op_background_end(client, key_op);
-        else if (active && wide)
+            key_op_retained_end(client, key_op);
+        else if (active && has_replica_ops)
             key_op_start(client, key_op, now);
-        else if (active || (queued && !wide))
-            key_op_give_up(client, key_op, -ENOMEM, now);
+        else if (active || (queued && !has_replica_ops))
+            key_op_abort(client, key_op, -ENOMEM, now);
     }
 }
 
@@ -492,10 +492,10 @@ void kv_calls_map_changed(struct client *client, struct kho_now now)
 
 static void kv_call_check_settled(struct client *client, struct kv_call *call)
 {
-    if (!call->all_ended || call->retained > 0)
+    if (!call->all_ended || call->retained_count > 0)
         return;
-    if (call->retaining) {
-        call->retaining = false;
+    if (call->in_retained_list) {
+        call->in_retained_list = false;
         queue_remove(&call->retained_link);
         KHO_ASSERT(client->retained_bytes >= call->bytes);
         client->retained_bytes -= call->bytes;
@@ -503,27 +503,27 @@ static void kv_call_check_settled(struct client *client, struct kv_call *call)
     }
     if (kv_call_is_write(call) && !call->settled) {
         call->settled = true;
-        KHO_ASSERT(client->unsettled > 0);
-        client->unsettled--;
+        KHO_ASSERT(client->unsettled_writes > 0);
+        client->unsettled_writes--;
         flush_settled(client, call->serial);
     }
     if (call->delivered) {
-        call_forget(client, &call->call);
+        call_unregister(client, &call->call);
         kv_call_free(client, call);
     }
 }
 
 void kv_call_key_op_ended(struct client *client, struct kv_call *call)
 {
-    KHO_ASSERT(call->ended < call->count);
-    if (++call->ended < call->count)
+    KHO_ASSERT(call->ended_count < call->count);
+    if (++call->ended_count < call->count)
         return;
     call->all_ended = true;
     KHO_ASSERT(client->inflight_bytes >= call->bytes);
     client->inflight_bytes -= call->bytes;
     call_end(client, &call->call, 0);
-    if (call->retained > 0) {
-        call->retaining = true;
+    if (call->retained_count > 0) {
+        call->in_retained_list = true;
         client->retained_bytes += call->bytes;
         queue_push(&client->retained, &call->retained_link);
         call_timer_set(client, &call->call, call->call.deadline_ns);
@@ -533,20 +533,20 @@ void kv_call_key_op_ended(struct client *client, struct kv_call *call)
 
 void kv_call_key_op_settled(struct client *client, struct kv_call *call)
 {
-    KHO_ASSERT(call->retained > 0);
-    call->retained--;
+    KHO_ASSERT(call->retained_count > 0);
+    call->retained_count--;
     kv_call_check_settled(client, call);
 }
 
-/* Gives up the call's writes to lagging replicas. This may free the call. */
+/* Abandons the call's writes to lagging replicas. This may free the call. */
 static void kv_call_drop_retained(struct client *client, struct kv_call *call)
 {
-    uint32_t left = call->retained;
+    uint32_t left = call->retained_count;
     for (uint32_t i = 0; left > 0; i++) {
         if (!call->key_ops[i].retained)
             continue;
         left--;
-        key_op_background_end(client, &call->key_ops[i]);
+        key_op_retained_end(client, &call->key_ops[i]);
     }
 }
 
@@ -554,7 +554,7 @@ static void kv_call_drop_retained(struct client *client, struct kv_call *call)
  * admits a call of any size if nothing else is in flight. */
 void kv_calls_limit_retained(struct client *client)
 {
-    while (client->retained_bytes > client->holdback_bytes_max &&
+    while (client->retained_bytes > client->retained_bytes_max &&
            client->retained.next != client->retained.prev)
         kv_call_drop_retained(
             client, KHO_CONTAINER_OF(client->retained.next, struct kv_call, retained_link));
@@ -563,7 +563,7 @@ void kv_calls_limit_retained(struct client *client)
 /* Returns the status for a key op that missed its deadline. If it was waiting for a node that
  * refused the connection because of overload, that is the node's error. Otherwise it is
  * KHO_EDEADLINE. */
-static int kv_call_late_cause(const struct key_op *key_op)
+static int kv_call_deadline_error(const struct key_op *key_op)
 {
     if (key_op->replica_ops == NULL || key_op->phase < KEY_OP_QUERY ||
         key_op->phase >= KEY_OP_ENDED)
@@ -579,24 +579,24 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
     struct kv_call *call = KHO_CONTAINER_OF(base, struct kv_call, call);
     if (!call->resolved && now.mono_ns < base->deadline_ns) {
         /* The call waits for a map that has its collection. Without any map, it waits while some
-         * seed is usable. During a map refresh, it waits for slow nodes unless only one response is
-         * outstanding. */
+         * seed is usable. During a map refresh, it waits while at least two of the queried nodes
+         * have not responded, so that one dead node does not delay it. */
         bool has_map = client_has_map(client);
-        if (has_map ? client->refreshing > 1 : !routing_seeds_unusable(client))
+        if (has_map ? client->refreshes_pending > 1 : !routing_seeds_unusable(client))
             call_timer_set(client, base, kho_min(base->deadline_ns, now.mono_ns + KV_CALL_POLL_NS));
         else
-            kv_call_give_up(client, call, has_map ? KHO_ENOCOLLECTION : KHO_EUNAVAILABLE, now);
+            kv_call_abort(client, call, has_map ? KHO_ENOCOLLECTION : KHO_EUNAVAILABLE, now);
         return;
     }
     for (uint32_t i = 0; i < call->count && !call->all_ended; i++)
-        key_op_give_up(client, &call->key_ops[i], kv_call_late_cause(&call->key_ops[i]), now);
-    if (call->retained > 0)
+        key_op_abort(client, &call->key_ops[i], kv_call_deadline_error(&call->key_ops[i]), now);
+    if (call->retained_count > 0)
         kv_call_drop_retained(client, call);
 }
 
 static void kv_call_cancel(struct client *client, struct call *base, struct kho_now now)
 {
-    kv_call_give_up(client, KHO_CONTAINER_OF(base, struct kv_call, call), KHO_ECANCELED, now);
+    kv_call_abort(client, KHO_CONTAINER_OF(base, struct kv_call, call), KHO_ECANCELED, now);
 }
 
 static void kv_call_release(struct client *client, struct call *base)

@@ -26,7 +26,7 @@ void kv_calls_refreshed(struct client *client, struct kho_now now);
 /* Takes all replica ops of all calls off their sessions, before the map is replaced. */
 void kv_calls_detach_all(struct client *client);
 /* Limits the memory of retained writes, which are applied but still being sent to lagging replicas.
- * It abandons the oldest until the rest fit within options.holdback_bytes_max. */
+ * It abandons the oldest until the rest fit within options.retained_bytes_max. */
 void kv_calls_limit_retained(struct client *client);
 /* Frees a kv call in any state. It is for client_destroy(). */
 void kv_call_destroy(struct client *client, struct call *call);

@@ -32,15 +32,15 @@ struct reader_view {
     struct version highest;
     /* `responded` has the replicas that responded, and `votes` has those that are not suspect. */
     replica_mask_t votes, responded;
-    replica_mask_t open; /* replicas that may still respond */
+    replica_mask_t pending; /* replicas that may still respond */
     /* Replicas that reported the highest version or acknowledged its write-back. */
-    replica_mask_t have;
+    replica_mask_t holders;
     bool tombstone; /* the highest version is a tombstone */
 };
 
 static bool reader_replica_pending(const struct replica_op *replica_op)
 {
-    return !replica_op->replied && !replica_op->unknown && !replica_op->session->given_up;
+    return !replica_op->replied && !replica_op->unknown && !replica_op->session->unavailable;
 }
 
 static bool reader_replica_has(const struct replica_op *replica_op, struct version version)
@@ -53,7 +53,7 @@ static struct reader_view reader_summarise(const struct key_op *key_op)
     struct reader_view view = {0};
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
         if (reader_replica_pending(r))
-            view.open |= replica_op_bit(r);
+            view.pending |= replica_op_bit(r);
         if (!r->replied)
             continue;
         view.highest = version_max(view.highest, r->version);
@@ -65,7 +65,7 @@ static struct reader_view reader_summarise(const struct key_op *key_op)
         bool at = reader_replica_has(r, view.highest);
         bool copied = r->acked && version_compare(key_op->version, view.highest) == 0;
         if (at || copied)
-            view.have |= replica_op_bit(r);
+            view.holders |= replica_op_bit(r);
         view.tombstone |= at && r->state == WIRE_TOMBSTONE;
     }
     return view;
@@ -115,22 +115,22 @@ static replica_mask_t reader_write_back_targets(const struct key_op *key_op, str
 
 /* --- Choosing replicas ------------------------------------------------------------------------ */
 
-#define READER_RUN 64u /* consecutive reads that go to the same replica first */
+#define READER_ROTATION_READS 64u /* consecutive reads that go to the same replica first */
 
 /* Returns true if the session is up, and has not been silent for so long that a hedge is due. */
 static bool reader_session_healthy(const struct client *client, const struct session *session,
                                    struct kho_now now)
 {
-    return session->state == SESSION_UP && !session->foreign && !session->given_up &&
-           session->hold_until_ns == 0 &&
+    return session->state == SESSION_UP && !session->incarnation_mismatch &&
+           !session->unavailable && session->paused_until_ns == 0 &&
            (session->inflight_count == 0 ||
             now.mono_ns - session->waiting_since_ns < client->hedge_ns);
 }
 
 /* Returns the replica's rank as a source; the lowest is preferred. Replicas in the client's zone
- * come first, and client->read_rotation breaks ties. Up to READER_RUN consecutive reads of one step
- * have the same first choice if they have the same replicas. They then share frames, and only one
- * node has to decompress a block that holds neighbouring keys. */
+ * come first, and client->read_rotation breaks ties. Up to READER_ROTATION_READS consecutive reads
+ * of one step have the same first choice if they have the same replicas. They then share frames,
+ * and only one node has to decompress a block that holds neighbouring keys. */
 static uint32_t reader_rank(const struct client *client, const struct replica_op *replica_op)
 {
     const struct key_op *key_op = replica_op->key_op;
@@ -143,15 +143,17 @@ static uint32_t reader_rank(const struct client *client, const struct replica_op
 
 void readers_rotate(struct client *client)
 {
-    if (client->rotation_reads_left < READER_RUN)
+    if (client->rotation_reads_left < READER_ROTATION_READS)
         client->read_rotation++;
-    client->rotation_reads_left = READER_RUN;
+    client->rotation_reads_left = READER_ROTATION_READS;
 }
 
+/* Returns true if a READ may be sent to this replica. If `highest` is not NULL, the replica must
+ * have reported that version. */
 static bool reader_can_supply(const struct replica_op *replica_op, const struct version *highest)
 {
     bool reading = replica_op->kind == REPLICA_OP_READ && replica_op->stage != REPLICA_OP_IDLE;
-    if (reading || replica_op->no_value || replica_op->unknown || replica_op->session->given_up)
+    if (reading || replica_op->no_value || replica_op->unknown || replica_op->session->unavailable)
         return false;
     if (highest != NULL && !reader_replica_has(replica_op, *highest))
         return false;
@@ -168,9 +170,10 @@ static bool reader_unqueried(const struct replica_op *replica_op)
  * and must have version `highest` unless that is NULL. If `healthy` is set, its session must be
  * healthy. Replicas that are not slow are preferred. So are replicas that have not been queried
  * yet, because their response adds a vote. */
-static struct replica_op *reader_source(const struct client *client, const struct key_op *key_op,
-                                        const struct version *highest, bool healthy,
-                                        struct kho_now now)
+static struct replica_op *reader_choose_source(const struct client *client,
+                                               const struct key_op *key_op,
+                                               const struct version *highest, bool healthy,
+                                               struct kho_now now)
 {
     uint32_t replica_count = key_op->replica_count, best_rank = 0;
     struct replica_op *best = NULL;
@@ -204,8 +207,9 @@ void reader_probe_all(struct client *client, struct key_op *key_op, struct kho_n
             reader_request(client, r, REPLICA_OP_PROBE, now);
 }
 
-/* Returns how many replicas must agree for a read to end without a write-back. */
-static uint32_t reader_enough(const struct kv_call *call)
+/* Returns how many replicas must agree for a read to end without a write-back: Q for the votes, and
+ * R - Q + 1 so that every later quorum includes one of them. */
+static uint32_t reader_agreement_needed(const struct kv_call *call)
 {
     return (uint32_t)kho_max(call->read_quorum, (uint32_t)call->replicas - call->read_quorum + 1);
 }
@@ -225,8 +229,8 @@ static replica_mask_t reader_votes_expected(const struct client *client,
 
 /* Stores the next replica to probe, or NULL, in `ret_next`. Returns false if some replica is not
  * healthy. */
-static bool reader_next(const struct client *client, const struct key_op *key_op,
-                        struct kho_now now, struct replica_op **ret_next)
+static bool reader_next_to_probe(const struct client *client, const struct key_op *key_op,
+                                 struct kho_now now, struct replica_op **ret_next)
 {
     uint32_t best = UINT32_MAX;
     *ret_next = NULL;
@@ -244,16 +248,17 @@ static bool reader_next(const struct client *client, const struct key_op *key_op
     return true;
 }
 
-/* Probes replicas in order of preference, until enough votes are expected (reader_enough()). It
- * probes all replicas if hedging is disabled. It also does so if some replica is not healthy, so
- * that the client notices when that replica recovers. */
+/* Probes replicas in order of preference, until enough votes are expected
+ * (reader_agreement_needed()). It probes all replicas if hedging is disabled. It also does so if
+ * some replica is not healthy, so that the client notices when that replica recovers. */
 static void reader_probe_quorum(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    uint32_t enough = reader_enough(key_op->call);
+    uint32_t enough = reader_agreement_needed(key_op->call);
     replica_mask_t votes = reader_votes_expected(client, key_op, now);
-    while (!placements_have(key_op->placements, votes, enough)) {
+    while (!placements_have_quorum(key_op->placements, votes, enough)) {
         struct replica_op *next;
-        bool healthy = reader_next(client, key_op, now, &next) && client->hedge_ns != CLIENT_NEVER;
+        bool healthy =
+            reader_next_to_probe(client, key_op, now, &next) && client->hedge_ns != CLIENT_NEVER;
         if (!healthy || next == NULL) {
             reader_probe_all(client, key_op, now);
             return;
@@ -263,11 +268,13 @@ static void reader_probe_quorum(struct client *client, struct key_op *key_op, st
     }
 }
 
-static bool reader_reading(const struct client *client, const struct key_op *key_op, bool healthy,
-                           struct kho_now now)
+/* Returns true if a READ is outstanding at an available replica. If `healthy` is set, only healthy
+ * sessions count. */
+static bool reader_read_outstanding(const struct client *client, const struct key_op *key_op,
+                                    bool healthy, struct kho_now now)
 {
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE && !r->session->given_up &&
+        if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE && !r->session->unavailable &&
             (!healthy || reader_session_healthy(client, r->session, now)))
             return true;
     return false;
@@ -282,7 +289,7 @@ void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now n
     bool older = key_op->have_record && version_compare(key_op->version, view.highest) < 0;
     if (!key_op->have_record || older) {
         struct replica_op *replica_op =
-            reader_source(client, key_op, older ? &view.highest : NULL, true, now);
+            reader_choose_source(client, key_op, older ? &view.highest : NULL, true, now);
         if (replica_op != NULL)
             reader_request(client, replica_op, REPLICA_OP_READ, now);
     }
@@ -294,7 +301,7 @@ void reader_source_lost(struct client *client, struct replica_op *replica_op, st
     struct key_op *key_op = replica_op->key_op;
     if (!replica_op->replied)
         reader_request(client, replica_op, REPLICA_OP_PROBE, now);
-    if (!reader_reading(client, key_op, false, now))
+    if (!reader_read_outstanding(client, key_op, false, now))
         reader_hedge(client, key_op, now);
     reader_advance(client, key_op, now);
 }
@@ -317,13 +324,13 @@ void reader_start(struct client *client, struct key_op *key_op, struct kho_now n
         r->key_op = key_op;
         r->session = session;
     }
-    struct replica_op *source = reader_source(client, key_op, NULL, true, now);
+    struct replica_op *source = reader_choose_source(client, key_op, NULL, true, now);
     if (source == NULL)
-        source = reader_source(client, key_op, NULL, false, now);
+        source = reader_choose_source(client, key_op, NULL, false, now);
     if (source != NULL)
         reader_request(client, source, REPLICA_OP_READ, now);
     reader_probe_quorum(client, key_op, now);
-    hedge_earn(client);
+    hedge_budget_add(client);
     client->rotation_reads_left -= client->rotation_reads_left > 0;
     if (client->rotation_reads_left == 0)
         readers_rotate(client);
@@ -334,7 +341,7 @@ void reader_start(struct client *client, struct key_op *key_op, struct kho_now n
 
 /* Makes `version` the version of the record that the read holds, and cancels write-backs of any
  * other. */
-static void reader_take(struct client *client, struct key_op *key_op, struct version version)
+static void reader_set_version(struct client *client, struct key_op *key_op, struct version version)
 {
     key_op->have_record = true;
     if (version_compare(key_op->version, version) == 0)
@@ -349,17 +356,17 @@ static void reader_take(struct client *client, struct key_op *key_op, struct ver
     }
 }
 
-static void reader_take_tombstone(struct client *client, struct key_op *key_op,
-                                  struct version version)
+static void reader_set_tombstone(struct client *client, struct key_op *key_op,
+                                 struct version version)
 {
-    reader_take(client, key_op, version);
+    reader_set_version(client, key_op, version);
     key_op->tombstone = true;
     key_op->value = NULL;
     key_op->raw = NULL;
     key_op->value_len = 0;
     key_op->stored_len = 0;
     key_op->codec = KHO_CODEC_NONE;
-    memset(&key_op->content, 0, sizeof key_op->content);
+    memset(&key_op->content_hash, 0, sizeof key_op->content_hash);
 }
 
 /* The read cannot finish with the responses that it has. If one of them came from a replica that is
@@ -369,7 +376,7 @@ static void reader_restart_or_end(struct client *client, struct key_op *key_op, 
                                   struct kho_now now)
 {
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
-        if (r->replied && r->session->given_up) {
+        if (r->replied && r->session->unavailable) {
             reader_start(client, key_op, now);
             return;
         }
@@ -381,25 +388,27 @@ static void reader_restart_or_end(struct client *client, struct key_op *key_op, 
 static void reader_fetch(struct client *client, struct key_op *key_op,
                          const struct reader_view *view, struct kho_now now)
 {
-    if (reader_reading(client, key_op, true, now))
+    if (reader_read_outstanding(client, key_op, true, now))
         return;
-    struct replica_op *source = reader_source(client, key_op, &view->highest, true, now);
-    if (source == NULL && reader_reading(client, key_op, false, now))
+    struct replica_op *source = reader_choose_source(client, key_op, &view->highest, true, now);
+    if (source == NULL && reader_read_outstanding(client, key_op, false, now))
         return;
     if (source == NULL)
-        source = reader_source(client, key_op, &view->highest, false, now);
+        source = reader_choose_source(client, key_op, &view->highest, false, now);
     if (source != NULL)
         reader_request(client, source, REPLICA_OP_READ, now);
-    else if (view->open == 0)
+    else if (view->pending == 0)
         reader_restart_or_end(client, key_op, KHO_EDAMAGED, now);
 }
 
+/* Probes a replica that has the highest version once more. If it still has that version, the record
+ * may be written back to the replicas that have responded by now (R7). */
 static void reader_confirm(struct client *client, struct key_op *key_op,
                            const struct reader_view *view, struct kho_now now)
 {
     struct replica_op *source = NULL;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
-        if (!reader_replica_has(r, view->highest) || r->session->given_up)
+        if (!reader_replica_has(r, view->highest) || r->session->unavailable)
             continue;
         if (source == NULL || reader_session_healthy(client, r->session, now))
             source = r;
@@ -407,12 +416,12 @@ static void reader_confirm(struct client *client, struct key_op *key_op,
     if (source == NULL) {
         /* The replicas that had the version are unreachable. Wait for the others, if any can still
          * respond. */
-        if (view->open == 0)
+        if (view->pending == 0)
             reader_restart_or_end(client, key_op, KHO_EUNAVAILABLE, now);
         return;
     }
     key_op->confirming = true;
-    key_op->source = (uint8_t)(source - key_op->replica_ops);
+    key_op->confirm_replica = (uint8_t)(source - key_op->replica_ops);
     reader_request(client, source, REPLICA_OP_PROBE, now);
 }
 
@@ -422,11 +431,12 @@ static replica_mask_t reader_send_write_backs(struct client *client, struct key_
                                               const struct reader_view *view,
                                               bool *ret_needs_confirm, struct kho_now now)
 {
-    replica_mask_t possible = view->have, before = reader_write_back_targets(key_op, view->highest);
+    replica_mask_t possible = view->holders,
+                   before = reader_write_back_targets(key_op, view->highest);
     *ret_needs_confirm = false;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
         bool lacks = r->unknown || (r->replied && !reader_replica_has(r, view->highest));
-        if (!lacks || r->acked || r->refused || r->session->given_up)
+        if (!lacks || r->acked || r->refused || r->session->unavailable)
             continue;
         if ((before & replica_op_bit(r)) == 0) {
             *ret_needs_confirm = true;
@@ -440,18 +450,20 @@ static replica_mask_t reader_send_write_backs(struct client *client, struct key_
     return possible;
 }
 
+/* Advances the read repair, until `need` replicas of each placement have the highest version. */
 static void reader_write_back(struct client *client, struct key_op *key_op,
                               const struct reader_view *view, uint32_t need, struct kho_now now)
 {
     bool needs_confirm;
-    if (placements_have(key_op->placements,
-                        reader_send_write_backs(client, key_op, view, &needs_confirm, now), need))
+    if (placements_have_quorum(key_op->placements,
+                               reader_send_write_backs(client, key_op, view, &needs_confirm, now),
+                               need))
         return;
-    if (key_op->confirming && !key_op->replica_ops[key_op->source].session->given_up)
+    if (key_op->confirming && !key_op->replica_ops[key_op->confirm_replica].session->unavailable)
         return;
     if (needs_confirm)
         reader_confirm(client, key_op, view, now);
-    else if (view->open == 0)
+    else if (view->pending == 0)
         reader_restart_or_end(client, key_op,
                               key_op->refusal != 0 ? key_op->refusal : KHO_EUNAVAILABLE, now);
 }
@@ -470,7 +482,7 @@ static void reader_no_majority(struct client *client, struct key_op *key_op)
 {
     int status = KHO_EDAMAGED;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (r->session->given_up)
+        if (r->session->unavailable)
             status = KHO_EUNAVAILABLE;
     key_op_end_read(client, key_op, status);
 }
@@ -484,11 +496,11 @@ void reader_advance(struct client *client, struct key_op *key_op, struct kho_now
     uint32_t votes = KHO_MUTATION(read_quorum_one) ? 1 : call->read_quorum;
     if (!placements_voted(key_op->placements, view.votes, view.responded, votes)) {
         if (!key_op->queried_all &&
-            !placements_have(key_op->placements, reader_votes_expected(client, key_op, now),
-                             reader_enough(call)))
+            !placements_have_quorum(key_op->placements, reader_votes_expected(client, key_op, now),
+                                    reader_agreement_needed(call)))
             reader_probe_all(client, key_op, now);
-        if (!placements_voted(key_op->placements, view.votes | view.open,
-                              view.responded | view.open, call->read_quorum))
+        if (!placements_voted(key_op->placements, view.votes | view.pending,
+                              view.responded | view.pending, call->read_quorum))
             reader_no_majority(client, key_op);
         return;
     }
@@ -508,11 +520,11 @@ void reader_advance(struct client *client, struct key_op *key_op, struct kho_now
     bool have = key_op->have_record && (version_compare(key_op->version, view.highest) == 0 ||
                                         KHO_MUTATION(older_record_returned));
     if (view.tombstone && !have) {
-        reader_take_tombstone(client, key_op, view.highest);
+        reader_set_tombstone(client, key_op, view.highest);
         have = true;
         view = reader_summarise(key_op);
     }
-    bool agreed = placements_have(key_op->placements, view.have, need);
+    bool agreed = placements_have_quorum(key_op->placements, view.holders, need);
     if (!agreed && !key_op->want_value && !view.tombstone) {
         /* A stat requests only the header. It must now write the record back, so it needs the value
          * too. */
@@ -529,7 +541,7 @@ void reader_advance(struct client *client, struct key_op *key_op, struct kho_now
     }
     /* Probe all replicas, unless the quorum agrees and a healthy source is already sending the
      * record. */
-    if (!agreed || !reader_reading(client, key_op, true, now))
+    if (!agreed || !reader_read_outstanding(client, key_op, true, now))
         reader_probe_all(client, key_op, now);
     if (have)
         reader_write_back(client, key_op, &view, need, now);
@@ -551,31 +563,31 @@ void reader_probe_response(struct client *client, struct replica_op *replica_op,
     reader_note_purge_generation(replica_op, response->purge_generation);
     replica_op->version = response->state == WIRE_ABSENT ? (struct version){0} : response->version;
     replica_op->no_value |= response->state == WIRE_VALUE_UNKNOWN;
-    if (key_op->confirming && replica_op == &key_op->replica_ops[key_op->source])
+    if (key_op->confirming && replica_op == &key_op->replica_ops[key_op->confirm_replica])
         key_op->confirming = false;
     reader_advance(client, key_op, now);
 }
 
-bool reader_wants(const struct key_op *key_op, struct version version)
+bool reader_needs_version(const struct key_op *key_op, struct version version)
 {
     return !key_op->have_record || version_compare(version, key_op->version) > 0;
 }
 
-static void reader_record(struct client *client, struct key_op *key_op, const struct record *record,
-                          const uint8_t *raw)
+static void reader_accept_record(struct client *client, struct key_op *key_op,
+                                 const struct record *record, const uint8_t *raw)
 {
     bool tombstone = record_is_tombstone(record);
     bool usable = tombstone || !key_op->want_value || record->value != NULL;
-    if (!usable || !reader_wants(key_op, record->version))
+    if (!usable || !reader_needs_version(key_op, record->version))
         return;
-    reader_take(client, key_op, record->version);
+    reader_set_version(client, key_op, record->version);
     key_op->tombstone = tombstone;
     key_op->value = record->value;
     key_op->raw = raw;
     key_op->value_len = record->raw_len;
     key_op->stored_len = record->stored_len;
     key_op->codec = record->codec;
-    key_op->content = record->hash;
+    key_op->content_hash = record->hash;
 }
 
 void reader_read_response(struct client *client, struct replica_op *replica_op, int status,
@@ -596,7 +608,7 @@ void reader_read_response(struct client *client, struct replica_op *replica_op, 
         replica_op->replied &= status != KHO_EUNKNOWN;
         if (!replica_op->replied)
             reader_request(client, replica_op, REPLICA_OP_PROBE, now);
-        if (!reader_reading(client, key_op, false, now))
+        if (!reader_read_outstanding(client, key_op, false, now))
             reader_hedge(client, key_op, now);
     } else {
         replica_op->unknown = false;
@@ -606,7 +618,7 @@ void reader_read_response(struct client *client, struct replica_op *replica_op, 
         reader_note_purge_generation(replica_op, response->purge_generation);
         replica_op->version = record != NULL ? record->version : (struct version){0};
         if (record != NULL)
-            reader_record(client, key_op, record, raw);
+            reader_accept_record(client, key_op, record, raw);
     }
     reader_advance(client, key_op, now);
 }
@@ -628,7 +640,7 @@ void reader_write_back_response(struct client *client, struct replica_op *replic
     case KHO_EBEHIND:
     case KHO_EBUSY:
     case KHO_ESTOPPING:
-        session_hold(replica_op->session, now);
+        session_pause_key_ops(replica_op->session, now);
         replica_op_submit(client, replica_op, REPLICA_OP_WRITE_BACK, now);
         return;
     default:

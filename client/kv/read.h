@@ -23,7 +23,7 @@ void reader_write_back_response(struct client *client, struct replica_op *replic
  * connection broke. */
 void reader_source_lost(struct client *client, struct replica_op *replica_op, struct kho_now now);
 /* Returns true if the read has no record yet, or only one that is older than `version`. */
-bool reader_wants(const struct key_op *key_op, struct version version);
+bool reader_needs_version(const struct key_op *key_op, struct version version);
 /* Probes every replica that has not been queried yet. */
 void reader_probe_all(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Requests the record from one more replica, and probes all others. */

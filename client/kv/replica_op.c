@@ -30,7 +30,7 @@ struct record key_op_record(const struct key_op *key_op)
         .version = key_op->version,
         .raw_len = key_op->value_len,
         .stored_len = key_op->stored_len,
-        .hash = key_op->content,
+        .hash = key_op->content_hash,
         .key = key_op->key,
         .value = key_op->value,
     };
@@ -64,6 +64,7 @@ static void replica_op_mark_sent(struct replica_op *replica_op)
 
 void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame, uint32_t index)
 {
+    KHO_ASSERT(replica_op->stage == REPLICA_OP_WAITING);
     replica_op->frame = frame;
     replica_op->index = index;
     replica_op_mark_sent(replica_op);
@@ -101,8 +102,8 @@ static void large_frame(struct client *client, struct request *request,
     replica_op_write_response(client, replica_op, status, now);
 }
 
-static bool replica_op_large_wait(struct client *client, struct replica_op *replica_op,
-                                  struct kho_now now)
+static bool replica_op_submit_large(struct client *client, struct replica_op *replica_op,
+                                    struct kho_now now)
 {
     const struct key_op *key_op = replica_op->key_op;
     struct large_write *large = (struct large_write *)client_allocate_zeroed(client, sizeof *large);
@@ -123,7 +124,7 @@ static bool replica_op_large_wait(struct client *client, struct replica_op *repl
     large->request.body_len = (uint32_t)(to - large->body);
     large->request.data = key_op->value;
     large->request.data_len = key_op->stored_len;
-    large->request.key_ops = true;
+    large->request.carries_key_ops = true;
     large->request.deadline_ns = CLIENT_NEVER;
     large->request.frame = large_frame;
     large->request.end = key_op_large_end;
@@ -166,7 +167,7 @@ void replica_op_submit(struct client *client, struct replica_op *replica_op,
     if (replica_op_writes(replica_op) &&
         replica_op_record_size(replica_op) > REPLICA_OP_VALUE_FRAME_MAX) {
         replica_op->stage = REPLICA_OP_WAITING;
-        if (replica_op_large_wait(client, replica_op, now))
+        if (replica_op_submit_large(client, replica_op, now))
             return;
         /* Nothing was sent, because the client is out of memory. Treat it as a refusal by this
          * replica. */
@@ -306,7 +307,7 @@ static bool request_frame_write_response(struct client *client, struct request_f
 }
 
 /* Returns true if the record has the collection and the key that were requested. */
-static bool request_frame_record_fits(const struct key_op *key_op, const struct record *record)
+static bool request_frame_record_matches(const struct key_op *key_op, const struct record *record)
 {
     return record->collection == key_op->call->collection && record->key_len == key_op->key_len &&
            memcmp(record->key, key_op->key, key_op->key_len) == 0;
@@ -315,12 +316,13 @@ static bool request_frame_record_fits(const struct key_op *key_op, const struct 
 /* Checks a record's value against its content hash. If the value is compressed, `wanted` is set and
  * the call is a get, it decompresses the value into the call's memory and points *ret_raw there.
  * Otherwise *ret_raw points to the record's own bytes. Returns 0, KHO_ECHECKSUM or -ENOMEM. */
-static int request_frame_value(struct client *client, const struct key_op *key_op,
-                               const struct record *record, bool wanted, const uint8_t **ret_raw)
+static int request_frame_check_value(struct client *client, const struct key_op *key_op,
+                                     const struct record *record, bool wanted,
+                                     const uint8_t **ret_raw)
 {
     if (record->codec == KHO_CODEC_NONE || !wanted || key_op->call->verb != CLIENT_GET) {
         *ret_raw = record->value;
-        return value_matches(record, client->chunk) ? 0 : KHO_ECHECKSUM;
+        return value_matches(record, client->chunk_scratch) ? 0 : KHO_ECHECKSUM;
     }
     uint8_t *raw = kv_call_allocate_value(client, key_op->call, record->raw_len);
     if (raw == NULL)
@@ -340,10 +342,10 @@ static void request_frame_record(struct client *client, struct replica_op *repli
     struct key_op *key_op = replica_op->key_op;
     const uint8_t *raw = NULL;
     bool wanted = key_op->want_value && record->value != NULL && !record_is_tombstone(record) &&
-                  reader_wants(key_op, record->version);
-    int status = request_frame_record_fits(key_op, record) ? 0 : KHO_ECOLLISION;
+                  reader_needs_version(key_op, record->version);
+    int status = request_frame_record_matches(key_op, record) ? 0 : KHO_ECOLLISION;
     if (status == 0 && record->value != NULL)
-        status = request_frame_value(client, key_op, record, wanted, &raw);
+        status = request_frame_check_value(client, key_op, record, wanted, &raw);
     if (wanted && status == 0) {
         uint8_t *value = kv_call_allocate_value(client, key_op->call, record->stored_len);
         if (value != NULL && record->stored_len > 0)
@@ -369,14 +371,14 @@ static int request_frame_read_entry(struct client *client, struct request_frame 
     if (len < WIRE_READ_RESPONSE)
         return KHO_EMALFORMED;
     wire_read_response_decode(from, &response);
-    bool has = response.status == 0 &&
-               (response.state == WIRE_PRESENT || response.state == WIRE_TOMBSTONE);
+    bool has_record = response.status == 0 &&
+                      (response.state == WIRE_PRESENT || response.state == WIRE_TOMBSTONE);
     if (response.index >= frame->count || response.record_len > len - WIRE_READ_RESPONSE ||
-        (response.status == 0 && !has && response.state != WIRE_ABSENT) ||
-        (has ? response.record_len == 0 : response.record_len != 0))
+        (response.status == 0 && !has_record && response.state != WIRE_ABSENT) ||
+        (has_record ? response.record_len == 0 : response.record_len != 0))
         return KHO_EMALFORMED;
     const uint8_t *bytes = from + WIRE_READ_RESPONSE;
-    if (has) {
+    if (has_record) {
         int used = record_decode(bytes, response.record_len, &record);
         if (used < 0)
             used = record_decode_header(bytes, response.record_len, &record);
@@ -385,7 +387,7 @@ static int request_frame_read_entry(struct client *client, struct request_frame 
             return KHO_EMALFORMED;
     }
     struct replica_op *replica_op = request_frame_take(frame, response.index);
-    if (replica_op != NULL && has)
+    if (replica_op != NULL && has_record)
         request_frame_record(client, replica_op, suspect, &response, &record, now);
     else if (replica_op != NULL)
         reader_read_response(client, replica_op, response.status, suspect, &response, NULL, NULL,
@@ -407,10 +409,10 @@ static bool request_frame_large_begin(struct client *client, struct request_fram
         response->state != WIRE_PRESENT ||
         record_decode_header(body + WIRE_READ_RESPONSE, len - WIRE_READ_RESPONSE, record) < 0)
         return false;
-    frame->large_open = true;
-    frame->slow_by_size = true;
+    frame->large_in_progress = true;
+    frame->had_large_value = true;
     frame->large_suspect = suspect;
-    frame->large_got = 0;
+    frame->large_received = 0;
     frame->large_bytes = NULL;
     struct replica_op *replica_op = frame->replica_ops[response->index];
     frame->large_replica_op = replica_op;
@@ -418,7 +420,7 @@ static bool request_frame_large_begin(struct client *client, struct request_fram
         return true;
     /* An error that makes the value unusable is reported to the key op after the last frame. */
     frame->large_status = 0;
-    if (!request_frame_record_fits(replica_op->key_op, record))
+    if (!request_frame_record_matches(replica_op->key_op, record))
         frame->large_status = KHO_ECOLLISION;
     else if (!replica_op->key_op->want_value)
         return false; /* a protocol error, because only the header was requested */
@@ -433,7 +435,7 @@ static void request_frame_large_done(struct client *client, struct request_frame
                                      struct kho_now now)
 {
     struct record *record = &frame->large;
-    frame->large_open = false;
+    frame->large_in_progress = false;
     if (frame->large_replica_op == NULL)
         return;
     struct replica_op *replica_op = request_frame_take(frame, frame->large_response.index);
@@ -441,11 +443,11 @@ static void request_frame_large_done(struct client *client, struct request_frame
     record->value = frame->large_bytes;
     int status = frame->large_status;
     const uint8_t *raw = NULL;
-    bool wanted = reader_wants(replica_op->key_op, record->version);
+    bool wanted = reader_needs_version(replica_op->key_op, record->version);
     if (status == 0 && record->value == NULL)
         status = -ENOMEM;
     else if (status == 0)
-        status = request_frame_value(client, replica_op->key_op, record, wanted, &raw);
+        status = request_frame_check_value(client, replica_op->key_op, record, wanted, &raw);
     reader_read_response(client, replica_op, status, frame->large_suspect, &frame->large_response,
                          status == 0 ? record : NULL, raw, now);
 }
@@ -454,14 +456,14 @@ static bool request_frame_large_data(struct client *client, struct request_frame
                                      const struct wire_header *header, const uint8_t *body,
                                      size_t len, struct kho_now now)
 {
-    if (!frame->large_open || len > frame->large.stored_len - frame->large_got)
+    if (!frame->large_in_progress || len > frame->large.stored_len - frame->large_received)
         return false;
     if (frame->large_replica_op != NULL && frame->large_bytes != NULL && len > 0)
-        memcpy(frame->large_bytes + frame->large_got, body, len);
-    frame->large_got += (uint32_t)len;
+        memcpy(frame->large_bytes + frame->large_received, body, len);
+    frame->large_received += (uint32_t)len;
     if ((header->flags & KHO_FRAME_LAST_DATA) == 0)
         return true;
-    if (frame->large_got != frame->large.stored_len)
+    if (frame->large_received != frame->large.stored_len)
         return false;
     request_frame_large_done(client, frame, now);
     return true;
@@ -474,7 +476,7 @@ static bool request_frame_read_response(struct client *client, struct request_fr
     bool suspect = (header->flags & KHO_FRAME_SUSPECT) != 0;
     if (header->type == WIRE_DATA)
         return request_frame_large_data(client, frame, header, body, len, now);
-    if (frame->large_open)
+    if (frame->large_in_progress)
         return false;
     if ((header->flags & KHO_FRAME_LARGE) != 0)
         return header->count == 1 && request_frame_large_begin(client, frame, suspect, body, len);

@@ -15,6 +15,7 @@ void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame,
 void key_op_large_sent(struct request *request);
 /* Returns the record that a key op writes. */
 struct record key_op_record(const struct key_op *key_op);
+/* The `frame` and `end` callbacks (request.h) of a request that carries replica ops. */
 void request_frame_response(struct client *client, struct request *request,
                             const struct wire_header *header, const uint8_t *body, size_t len,
                             struct kho_now now);

@@ -21,7 +21,7 @@
 
 static void token_key(const struct key_op *key_op, uint8_t *to)
 {
-    const char *name = key_op->call->name;
+    const char *name = key_op->call->collection_name;
     XXH128_canonical_t canonical;
     uint64_t seed = XXH3_64bits(name, strlen(name));
     XXH128_canonicalFromHash(&canonical, XXH3_128bits_withSeed(key_op->key, key_op->key_len, seed));
@@ -38,7 +38,7 @@ static void token_encode(const struct key_op *key_op, uint8_t *to)
     kho_store32(to + 16, key_op->version.writer);
     kho_store32(to + 20, key_op->value_len);
     token_key(key_op, to + 24);
-    memcpy(to + 40, key_op->content.bytes, 16);
+    memcpy(to + 40, key_op->content_hash.bytes, 16);
     kho_store64(to + 56, XXH3_64bits(to, 56));
 }
 

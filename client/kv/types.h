@@ -50,8 +50,9 @@ struct replica_op {
     bool stale : 1;        /* refused as KHO_ESTALE */
     bool maybe_stored : 1; /* the write was sent and not definitely refused */
     bool sent_twice : 1;   /* an earlier send of the write may have been stored */
-    /* For reads (R7). `known_at_request` has the replicas whose purge generation was known when the
-     * latest request to this replica was sent. When the response arrives, it is copied to
+    /* For reads. A write-back must carry a purge generation that its target reported before the
+     * record was read (R7). `known_at_request` has the replicas whose purge generation was known
+     * when the latest request to this replica was sent. When the response arrives, it is copied to
      * `known_for_response`. Only those replicas may get a write-back of the version in that
      * response. */
     replica_mask_t known_at_request, known_for_response;
@@ -69,7 +70,7 @@ enum key_op_phase {
 };
 
 struct key_op {
-    struct queue link;    /* in the `waiters` of another key op, or in client->ready */
+    struct queue link;    /* in the `waiters` of another key op, or in client->ready_key_ops */
     struct queue waiters; /* at the front of a key queue: the writes behind this one */
     struct key_op *bucket_next;
     struct kv_call *call;
@@ -89,32 +90,32 @@ struct key_op {
     uint8_t phase;
     uint8_t replica_count; /* replicas of either placement */
     struct placements placements;
-    /* Version query: `responded` has the replicas that responded, and `votes` has those that are
-     * not suspect. */
+    /* Version query: `responded` has the replicas that responded, and `votes` has those among them
+     * that are not suspect (R3). */
     replica_mask_t votes, responded;
     replica_mask_t acks;
     bool queue_head : 1; /* at the front of its key queue */
     bool tombstone : 1;
-    bool has_version : 1; /* `version` has been chosen */
-    bool token : 1;       /* a retry with a token, so replicas may already have the version */
-    bool unprobed : 1;    /* append: the version comes from node clocks, without a query */
-    bool sent_before : 1; /* an attempt under an older epoch may have been stored */
-    bool have_record : 1; /* read: the value or header of `version` has arrived */
-    bool want_value : 1;  /* read: a get, or a stat that must write back */
-    bool confirming : 1;  /* read: a probe checks that the source still has `version` */
-    bool queried_all : 1; /* read: every replica has been queried, or is about to be */
-    bool retained : 1;    /* ended, but some replica ops are still outstanding */
-    bool standalone : 1;  /* write: the record is not sent in a write block */
-    uint8_t source;       /* read: index of the replica that is probed to confirm */
-    int refusal;          /* the latest refusal, but KHO_ECONFLICT is never overwritten */
+    bool has_version : 1;    /* `version` has been chosen */
+    bool has_token : 1;      /* a retry with a token, so replicas may already have the version */
+    bool skips_query : 1;    /* append: the version comes from node clocks, without a query */
+    bool sent_before : 1;    /* an attempt under an older epoch may have been stored */
+    bool have_record : 1;    /* read: the value or header of `version` has arrived */
+    bool want_value : 1;     /* read: a get, or a stat that must write back */
+    bool confirming : 1;     /* read: a probe checks that the source still has `version` */
+    bool queried_all : 1;    /* read: every replica has been queried, or is about to be */
+    bool retained : 1;       /* ended, but some replica ops are still outstanding */
+    bool standalone : 1;     /* write: the record is not sent in a write block */
+    uint8_t confirm_replica; /* read: index of the replica that is probed to confirm */
+    int refusal;             /* the latest refusal, but KHO_ECONFLICT is never overwritten */
     struct key_hash hash;
-    struct kho_id content;
+    struct kho_id content_hash; /* the content hash of the value */
     struct version version;
     /* The highest version that the version query has found. Its initial value is the version of the
      * previous write in the key queue. */
-    struct version highest;
-    uint64_t watermark;
-    uint64_t lowest_wall_ms;
+    struct version highest_version;
+    uint64_t watermark;      /* the highest purge watermark that the version query has found */
+    uint64_t lowest_wall_ms; /* the lowest clock among the replicas that responded */
 };
 
 /* One allocation from which the values of a read call are carved. */
@@ -130,25 +131,25 @@ struct kv_call {
     enum client_verb verb;
     uint64_t serial; /* order of submission, for flush */
     uint32_t count;
-    uint32_t ended;
-    uint32_t retained; /* key ops that continue in the background */
-    uint32_t width;    /* replica ops allocated per key op */
+    uint32_t ended_count;
+    uint32_t retained_count;      /* key ops that continue in the background */
+    uint32_t replica_ops_per_key; /* replica ops allocated per key op */
     bool delivered;
     bool all_ended;
-    bool resolved;  /* the collection was found and the keys are hashed */
-    bool settled;   /* nothing is left to write, and flushes have been notified */
-    bool retaining; /* in client->retained */
+    bool resolved;         /* the collection was found and the keys are hashed */
+    bool settled;          /* nothing is left to write, and flushes have been notified */
+    bool in_retained_list; /* in client->retained */
     uint32_t collection;
     uint16_t separator;
     uint8_t replicas, write_quorum, read_quorum;
     uint64_t bytes; /* total size of keys and values */
-    char name[KHO_NAME_MAX + 1];
+    char collection_name[KHO_NAME_MAX + 1];
     struct key_op *key_ops;
     struct kho_result *results;
     struct replica_op *replica_ops;
     /* A separate allocation, if a map needed more replica ops than the block holds. */
-    struct replica_op *replica_ops_own;
-    struct value_arena *chunks;
+    struct replica_op *replica_ops_allocated;
+    struct value_arena *arenas;
     size_t block_bytes;
     uint32_t free_bytes; /* unused bytes at the end of the block, for values that are read */
     uint8_t *free_at;
@@ -159,7 +160,7 @@ struct request_frame {
     struct request request; /* must be the first member */
     struct session *session;
     uint8_t kind;
-    bool slow_by_size;     /* the response had a large value, so its latency is not recorded */
+    bool had_large_value;  /* the response had a large value, so its latency is not recorded */
     struct queue unhedged; /* in session->unhedged[kind], or in no list */
     uint64_t send_serial;  /* serial number of the send that carries the frame */
     uint64_t sent_ns;
@@ -167,14 +168,14 @@ struct request_frame {
     uint32_t count;
     uint32_t responded; /* PROBE, WRITE: entries answered so far, which come in order */
     /* READ: the large value being received. It is discarded if `large_replica_op` is NULL. */
-    bool large_open;
+    bool large_in_progress;
     bool large_suspect;
     int large_status; /* 0, or why the value is unusable */
     struct replica_op *large_replica_op;
     struct wire_read_response large_response;
     struct record large;  /* its key pointer is NULL, because the key was checked on arrival */
     uint8_t *large_bytes; /* in the call's memory */
-    uint32_t large_got;
+    uint32_t large_received;
     struct replica_op *replica_ops[]; /* an entry is NULL once it is detached */
 };
 

@@ -29,7 +29,7 @@ static uint32_t key_op_bytes(const struct key_op *key_op)
     return KHO_RECORD_HEADER + key_op->key_len + key_op->stored_len;
 }
 
-static bool key_op_fits(const struct key_op *key_op)
+static bool key_op_can_join_block(const struct key_op *key_op)
 {
     return key_op->write_block == NULL && !key_op->standalone && key_op->codec == KHO_CODEC_NONE &&
            key_op->stored_len <= WRITE_BLOCK_VALUE_MAX;
@@ -61,7 +61,7 @@ static uint32_t bytes_available(const struct session *session, const struct key_
         const struct key_op *key_op = KHO_CONTAINER_OF(link, struct replica_op, link)->key_op;
         if (walked++ == WRITE_BLOCK_WALK_MAX)
             break;
-        if (!key_op_fits(key_op) || !same_replicas(first, key_op))
+        if (!key_op_can_join_block(key_op) || !same_replicas(first, key_op))
             continue;
         if (bytes + key_op_bytes(key_op) > batch_bytes)
             break;
@@ -105,7 +105,7 @@ static void write_block_compress(struct client *client, struct key_op **key_ops,
 bool write_block_make(struct client *client, struct session *session)
 {
     const struct replica_op *head = replica_op_first(session);
-    if (head == NULL || !key_op_fits(head->key_op))
+    if (head == NULL || !key_op_can_join_block(head->key_op))
         return false;
     const struct key_op *first = head->key_op;
     uint32_t left = bytes_available(session, first, write_block_batch_bytes(client));
@@ -119,7 +119,7 @@ bool write_block_make(struct client *client, struct session *session)
         struct key_op *key_op = KHO_CONTAINER_OF(link, struct replica_op, link)->key_op;
         if (left == 0 || target == 0)
             break;
-        if (!key_op_fits(key_op) || !same_replicas(first, key_op))
+        if (!key_op_can_join_block(key_op) || !same_replicas(first, key_op))
             continue;
         uint32_t size = key_op_bytes(key_op);
         if (used + size > KHO_BLOCK_RAW_MAX || (used >= target && left >= WRITE_BLOCK_RAW_MIN)) {
@@ -164,7 +164,7 @@ static bool write_block_all_waiting(const struct write_block *write_block,
     return true;
 }
 
-bool write_block_waits(const struct session *session)
+bool write_block_is_next(const struct session *session)
 {
     const struct replica_op *first = replica_op_first(session);
     return first != NULL && first->key_op->write_block != NULL &&
@@ -189,6 +189,7 @@ uint32_t write_block_pack(struct session *session, struct request_frame *frame, 
     uint32_t used = 0, raw = 0;
     do {
         const struct write_block *write_block = replica_op_first(session)->key_op->write_block;
+        KHO_ASSERT(write_block != NULL);
         uint32_t size = WIRE_BLOCK_HEADER + write_block->stored_len;
         if (size > capacity - used || frame->count + write_block->count > max ||
             raw + write_block->raw_len > KHO_FRAME_RAW_MAX)
@@ -201,7 +202,7 @@ uint32_t write_block_pack(struct session *session, struct request_frame *frame, 
         write_block_take(write_block, session, frame);
         used += size;
         raw += write_block->raw_len;
-    } while (write_block_waits(session));
+    } while (write_block_is_next(session));
     *raw_bytes += raw;
     return used;
 }

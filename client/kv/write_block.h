@@ -45,9 +45,9 @@ struct write_block {
  * built. */
 bool write_block_make(struct client *client, struct session *session);
 /* Returns true if the first waiting write belongs to a write block that can be sent whole. */
-bool write_block_waits(const struct session *session);
+bool write_block_is_next(const struct session *session);
 /* Moves as many write blocks as fit from the session's queue into a WRITE_BLOCKS frame, whose body
- * may have `capacity` bytes and `max` records. write_block_waits() must be true. Adds the
+ * may have `capacity` bytes and `max` records. write_block_is_next() must be true. Adds the
  * uncompressed size to *raw_bytes. Returns the bytes written, or 0 if no block fits. */
 uint32_t write_block_pack(struct session *session, struct request_frame *frame, uint32_t max,
                           uint8_t *to, uint32_t capacity, uint32_t *raw_bytes);

@@ -10,17 +10,18 @@
 #include "client/base/context.h"
 #include "client/rpc/routing.h"
 
-enum etcd_cas_verdict etcd_cas_evaluate(enum etcd_cas_goal goal, bool seize,
+enum etcd_cas_verdict etcd_cas_evaluate(enum etcd_cas_goal goal, bool overwrite_etcd,
                                         const struct map *current, const struct map *stored,
                                         uint64_t etcd_id)
 {
-    bool in_etcd = map_in_etcd(current), ours = !in_etcd || seize || current->etcd_id == etcd_id;
+    bool in_etcd = map_in_etcd(current),
+         ours = !in_etcd || overwrite_etcd || current->etcd_id == etcd_id;
     if (!ours || (stored != NULL && !kho_id_equal(&stored->cluster, &current->cluster)))
         return ETCD_CAS_REFUSE;
     if (stored == NULL) {
         if (goal == ETCD_CAS_STAGE)
-            return !in_etcd || seize ? ETCD_CAS_SWAP_CURRENT : ETCD_CAS_REFUSE;
-        return goal == ETCD_CAS_COMMIT && seize ? ETCD_CAS_SWAP_NEXT : ETCD_CAS_REFUSE;
+            return !in_etcd || overwrite_etcd ? ETCD_CAS_SWAP_CURRENT : ETCD_CAS_REFUSE;
+        return goal == ETCD_CAS_COMMIT && overwrite_etcd ? ETCD_CAS_SWAP_NEXT : ETCD_CAS_REFUSE;
     }
     /* Our map names a node as the authority. etcd then holds either a placeholder, or a map from
      * after a handover that this client has not seen. */
@@ -29,16 +30,16 @@ enum etcd_cas_verdict etcd_cas_evaluate(enum etcd_cas_goal goal, bool seize,
             return ETCD_CAS_REFUSE;
         /* The stored map may name etcd as the authority without being newer than ours. In that case
          * a node handed over to etcd and was later lost, together with every node that knew of the
-         * handover. Only `seize` overwrites such a map. */
+         * handover. Such a map is replaced only if `overwrite_etcd` is set. */
         return !map_in_etcd(stored)             ? ETCD_CAS_DONE
                : stored->epoch > current->epoch ? ETCD_CAS_INSTALL
-               : seize                          ? ETCD_CAS_SWAP_CURRENT
+               : overwrite_etcd                 ? ETCD_CAS_SWAP_CURRENT
                                                 : ETCD_CAS_REFUSE;
     }
     if (stored->epoch > current->epoch)
         return ETCD_CAS_INSTALL;
     if (goal == ETCD_CAS_STAGE)
-        return seize ? ETCD_CAS_DONE : ETCD_CAS_REFUSE;
+        return overwrite_etcd ? ETCD_CAS_DONE : ETCD_CAS_REFUSE;
     if (stored->epoch == current->epoch && stored->hash == current->hash)
         return goal == ETCD_CAS_COMMIT ? ETCD_CAS_SWAP_NEXT : ETCD_CAS_DONE;
     if (stored->epoch == current->epoch && map_in_etcd(stored))
@@ -46,7 +47,7 @@ enum etcd_cas_verdict etcd_cas_evaluate(enum etcd_cas_goal goal, bool seize,
     if (stored->epoch < current->epoch && !map_in_etcd(stored) &&
         current->epoch == current->etcd_since)
         return ETCD_CAS_SWAP_CURRENT;
-    return goal == ETCD_CAS_COMMIT && seize ? ETCD_CAS_SWAP_NEXT : ETCD_CAS_REFUSE;
+    return goal == ETCD_CAS_COMMIT && overwrite_etcd ? ETCD_CAS_SWAP_NEXT : ETCD_CAS_REFUSE;
 }
 
 void etcd_cas_stop(struct etcd_cas *cas)
@@ -63,26 +64,26 @@ static void etcd_cas_end(struct client *client, struct etcd_cas *cas, int status
     cas->end(client, cas, status, now);
 }
 
-static void etcd_cas_swapped(struct client *client, struct etcd_op *op,
+static void etcd_cas_on_swap(struct client *client, struct etcd_op *op,
                              const struct etcd_op_report *report, struct kho_now now);
-static void etcd_cas_got(struct client *client, struct etcd_op *op,
-                         const struct etcd_op_report *report, struct kho_now now);
+static void etcd_cas_on_get(struct client *client, struct etcd_op *op,
+                            const struct etcd_op_report *report, struct kho_now now);
 
 static int etcd_cas_get(struct client *client, struct etcd_cas *cas)
 {
-    cas->op = etcd_op_submit(client, ETCD_OP_GET, 0, NULL, 0, etcd_cas_got, cas);
+    cas->op = etcd_op_submit(client, ETCD_OP_GET, 0, NULL, 0, etcd_cas_on_get, cas);
     return cas->op != NULL ? 0 : -ENOMEM;
 }
 
 static void etcd_cas_swap(struct client *client, struct etcd_cas *cas, uint64_t revision,
                           const uint8_t *bytes, uint32_t len, struct kho_now now)
 {
-    cas->op = etcd_op_submit(client, ETCD_OP_SWAP, revision, bytes, len, etcd_cas_swapped, cas);
+    cas->op = etcd_op_submit(client, ETCD_OP_SWAP, revision, bytes, len, etcd_cas_on_swap, cas);
     if (cas->op == NULL)
         etcd_cas_end(client, cas, -ENOMEM, now);
 }
 
-static void etcd_cas_swapped(struct client *client, struct etcd_op *op,
+static void etcd_cas_on_swap(struct client *client, struct etcd_op *op,
                              const struct etcd_op_report *report, struct kho_now now)
 {
     struct etcd_cas *cas = op->owner;
@@ -112,7 +113,7 @@ static void etcd_cas_act(struct client *client, struct etcd_cas *cas,
 {
     const struct map *current = &client->map;
     cas->etcd_id = report->etcd_id;
-    switch (etcd_cas_evaluate(cas->goal, cas->seize, current, stored, report->etcd_id)) {
+    switch (etcd_cas_evaluate(cas->goal, cas->overwrite_etcd, current, stored, report->etcd_id)) {
     case ETCD_CAS_SWAP_NEXT:
         cas->final_swap = true;
         etcd_cas_swap(client, cas, report->revision, cas->next, cas->next_len, now);
@@ -136,8 +137,8 @@ static void etcd_cas_act(struct client *client, struct etcd_cas *cas,
     }
 }
 
-static void etcd_cas_got(struct client *client, struct etcd_op *op,
-                         const struct etcd_op_report *report, struct kho_now now)
+static void etcd_cas_on_get(struct client *client, struct etcd_op *op,
+                            const struct etcd_op_report *report, struct kho_now now)
 {
     struct etcd_cas *cas = op->owner;
     struct map stored;

@@ -18,8 +18,8 @@
  *
  * If etcd holds a newer map, the client installs it. If etcd holds an older map than the nodes,
  * etcd was restored from a backup. If the current map names another etcd id, the client is using
- * the wrong etcd. These last two cases fail with KHO_EETCDMAP, unless `seize` is set, by which an
- * admin declares etcd's contents permanently lost. */
+ * the wrong etcd. These last two cases fail with KHO_EETCDMAP, unless `overwrite_etcd` is set. An
+ * admin sets it to declare that etcd's contents are permanently lost. */
 #ifndef KHO_CLIENT_MAP_ETCD_CAS_H
 #define KHO_CLIENT_MAP_ETCD_CAS_H
 
@@ -45,7 +45,7 @@ enum etcd_cas_goal {
 struct etcd_cas {
     /* The owner zeroes the struct and sets these members. */
     enum etcd_cas_goal goal;
-    bool seize;
+    bool overwrite_etcd;
     const uint8_t *next; /* for ETCD_CAS_COMMIT; borrowed until the exchange ends */
     uint32_t next_len;
     etcd_cas_fn end;
@@ -77,7 +77,7 @@ enum etcd_cas_verdict {
     ETCD_CAS_REFUSE
 };
 /* Returns the next action. `stored` is the map that etcd holds, or NULL if the key is missing. */
-enum etcd_cas_verdict etcd_cas_evaluate(enum etcd_cas_goal goal, bool seize,
+enum etcd_cas_verdict etcd_cas_evaluate(enum etcd_cas_goal goal, bool overwrite_etcd,
                                         const struct map *current, const struct map *stored,
                                         uint64_t etcd_id);
 

@@ -32,9 +32,9 @@
 #define ETCD_WATCH_REQUEST_NS (3000 * CLIENT_MS_NS)
 
 struct etcd_watch {
-    struct etcd_op *op; /* the op in flight, or NULL */
-    uint64_t next;      /* the first unseen revision; 0 if a GET must come first */
-    uint64_t at_ns;     /* when to submit the next op */
+    struct etcd_op *op;     /* the op in flight, or NULL */
+    uint64_t next_revision; /* the first unseen revision; 0 if a GET must come first */
+    uint64_t next_op_ns;    /* when to submit the next op */
     uint64_t pause_ns;
     uint8_t *bytes;   /* the map to push, or NULL */
     struct map map;   /* the decoded view of `bytes` */
@@ -47,7 +47,7 @@ struct etcd_watch *etcd_watch_create(struct client *client, struct kho_now now)
     struct etcd_watch *watch = (struct etcd_watch *)client_allocate_zeroed(client, sizeof *watch);
     if (watch == NULL)
         return NULL;
-    watch->at_ns = now.mono_ns + ETCD_WATCH_FIRST_NS;
+    watch->next_op_ns = now.mono_ns + ETCD_WATCH_FIRST_NS;
     watch->push_ns = CLIENT_NEVER;
     watch->pause_ns = ETCD_WATCH_PAUSE_NS;
     return watch;
@@ -80,7 +80,7 @@ uint64_t etcd_watch_deadline(const struct client *client)
         return CLIENT_NEVER;
     if (watch->bytes == NULL && etcd_watch_must_distribute(client))
         return 0;
-    return kho_min(watch->op == NULL ? watch->at_ns : CLIENT_NEVER, watch->push_ns);
+    return kho_min(watch->op == NULL ? watch->next_op_ns : CLIENT_NEVER, watch->push_ns);
 }
 
 /* --- Pushing ---------------------------------------------------------------------------------- */
@@ -94,7 +94,7 @@ static void etcd_watch_clear_map(struct client *client, struct etcd_watch *watch
 }
 
 /* Returns true if the saved map still has to be pushed. */
-static bool etcd_watch_wanted(const struct client *client, const struct etcd_watch *watch)
+static bool etcd_watch_push_needed(const struct client *client, const struct etcd_watch *watch)
 {
     return watch->map.epoch > client->map.epoch ||
            (watch->map.epoch == client->map.epoch && etcd_watch_must_distribute(client));
@@ -112,7 +112,7 @@ static void etcd_watch_pushed(struct client *client, struct map_push *push, stru
         (void)routing_map_install(client, watch->bytes, watch->map.length, now);
     if (client->etcd_watch != watch || push->nodes == NULL || push->waiting > 0)
         return;
-    if (!etcd_watch_wanted(client, watch))
+    if (!etcd_watch_push_needed(client, watch))
         etcd_watch_clear_map(client, watch);
     else
         watch->push_ns = now.mono_ns + ETCD_WATCH_REQUEST_NS;
@@ -120,7 +120,7 @@ static void etcd_watch_pushed(struct client *client, struct map_push *push, stru
 
 static void etcd_watch_push(struct client *client, struct etcd_watch *watch, struct kho_now now)
 {
-    if (!etcd_watch_wanted(client, watch)) {
+    if (!etcd_watch_push_needed(client, watch)) {
         etcd_watch_clear_map(client, watch); /* a majority has the map, or a newer map is current */
         return;
     }
@@ -135,8 +135,8 @@ static void etcd_watch_push(struct client *client, struct etcd_watch *watch, str
 /* --- Reports from etcd ------------------------------------------------------------------------ */
 
 /* Saves a copy of the map and schedules its push. */
-static void etcd_watch_keep(struct client *client, struct etcd_watch *watch, const uint8_t *map,
-                            size_t len, struct kho_now now)
+static void etcd_watch_save_map(struct client *client, struct etcd_watch *watch, const uint8_t *map,
+                                size_t len, struct kho_now now)
 {
     uint8_t *bytes = client_allocate(client, len);
     if (bytes == NULL)
@@ -149,8 +149,8 @@ static void etcd_watch_keep(struct client *client, struct etcd_watch *watch, con
     watch->push_ns = now.mono_ns + kho_random_next(&client->random) % ETCD_WATCH_PUSH_NS;
 }
 
-static void etcd_watch_take(struct client *client, struct etcd_watch *watch,
-                            const struct etcd_op_report *report, struct kho_now now)
+static void etcd_watch_handle_map(struct client *client, struct etcd_watch *watch,
+                                  const struct etcd_op_report *report, struct kho_now now)
 {
     struct map map;
     if (report->revision == 0 || report->etcd_id != client->map.etcd_id ||
@@ -158,12 +158,12 @@ static void etcd_watch_take(struct client *client, struct etcd_watch *watch,
         !kho_id_equal(&map.cluster, &client->map.cluster) || map.epoch <= client->map.epoch ||
         (watch->bytes != NULL && map.epoch <= watch->map.epoch))
         return;
-    etcd_watch_keep(client, watch, report->value, report->len, now);
+    etcd_watch_save_map(client, watch, report->value, report->len, now);
 }
 
 static void etcd_watch_pause(struct etcd_watch *watch, struct kho_now now)
 {
-    watch->at_ns = now.mono_ns + watch->pause_ns;
+    watch->next_op_ns = now.mono_ns + watch->pause_ns;
     watch->pause_ns = kho_min(2 * watch->pause_ns, ETCD_WATCH_PAUSE_MAX);
 }
 
@@ -174,18 +174,18 @@ static void etcd_watch_reported(struct client *client, struct etcd_op *op,
     if (report->last)
         watch->op = NULL;
     if (report->status == 0 && op->kind == ETCD_OP_GET) {
-        watch->next = report->store_revision + 1;
-        watch->at_ns = now.mono_ns;
+        watch->next_revision = report->store_revision + 1;
+        watch->next_op_ns = now.mono_ns;
     } else if (report->status == 0 && report->revision != 0) {
-        watch->next = kho_max(watch->next, report->revision + 1);
+        watch->next_revision = kho_max(watch->next_revision, report->revision + 1);
         watch->pause_ns = ETCD_WATCH_PAUSE_NS;
     } else if (report->last) {
         if (report->status != 0)
-            watch->next = 0;
+            watch->next_revision = 0;
         etcd_watch_pause(watch, now);
     }
     if (report->status == 0)
-        etcd_watch_take(client, watch, report, now);
+        etcd_watch_handle_map(client, watch, report, now);
 }
 
 void etcd_watch_tick(struct client *client, struct kho_now now)
@@ -194,18 +194,18 @@ void etcd_watch_tick(struct client *client, struct kho_now now)
     if (watch == NULL)
         return;
     if (watch->bytes == NULL && etcd_watch_must_distribute(client)) {
-        etcd_watch_keep(client, watch, client->map.bytes, client->map.length, now);
+        etcd_watch_save_map(client, watch, client->map.bytes, client->map.length, now);
         if (watch->bytes == NULL)
             /* Out of memory; the next repair or map update distributes it. */
             client->undistributed_epoch = 0;
     }
     if (now.mono_ns >= watch->push_ns)
         etcd_watch_push(client, watch, now);
-    if (watch->op != NULL || now.mono_ns < watch->at_ns)
+    if (watch->op != NULL || now.mono_ns < watch->next_op_ns)
         return;
-    watch->at_ns = now.mono_ns + ETCD_WATCH_CHECK_NS;
+    watch->next_op_ns = now.mono_ns + ETCD_WATCH_CHECK_NS;
     if (!client_has_map(client) || !map_in_etcd(&client->map))
         return;
-    watch->op = etcd_op_submit(client, watch->next == 0 ? ETCD_OP_GET : ETCD_OP_WATCH, watch->next,
-                               NULL, 0, etcd_watch_reported, watch);
+    watch->op = etcd_op_submit(client, watch->next_revision == 0 ? ETCD_OP_GET : ETCD_OP_WATCH,
+                               watch->next_revision, NULL, 0, etcd_watch_reported, watch);
 }

@@ -27,13 +27,14 @@ static int map_push_send(struct client *client, struct map_push *push, uint32_t 
  * whether the authority already holds the map. */
 static void map_push_send_withheld(struct client *client, struct map_push *push, struct kho_now now)
 {
-    uint32_t authority = (uint32_t)push->withheld, voters = push->target_count;
+    KHO_ASSERT(push->withheld_authority >= 0);
+    uint32_t authority = (uint32_t)push->withheld_authority, voters = push->target_count;
     for (uint32_t i = 0; i < push->node_count; i++)
         voters -= push->nodes[i].ended && push->nodes[i].status == KHO_EINCARNATION;
     bool majority = 2 * (push->holders + 1) > voters;
     if (!majority && push->waiting > 0)
         return;
-    push->withheld = -1;
+    push->withheld_authority = -1;
     int rc = client->map.epoch != push->epoch || authority >= client->endpoint_count
                  ? KHO_EEPOCHOLD
                  : map_push_send(client, push, authority, !majority, now);
@@ -82,11 +83,12 @@ static void map_push_ended(struct client *client, struct request *request, int s
     push->holders += status == 0;
     if (status != 0 && push->error == 0)
         push->error = status;
-    if (push->withheld >= 0)
+    if (push->withheld_authority >= 0)
         map_push_send_withheld(client, push, now);
     push->callback(client, push, now);
 }
 
+/* Sends the map to the node at `index`, or only an empty PROBE if `probe` is set. */
 static int map_push_send(struct client *client, struct map_push *push, uint32_t index, bool probe,
                          struct kho_now now)
 {
@@ -120,8 +122,8 @@ bool map_push_conflict(const struct map_push *push)
     return map_push_has_status(push, KHO_EMAP);
 }
 
-int map_push_start(struct client *client, struct map_push *push, const struct map *map, int except,
-                   int later, struct kho_now now)
+int map_push_start(struct client *client, struct map_push *push, const struct map *map,
+                   int lost_authority, int new_authority, struct kho_now now)
 {
     const struct map *current = &client->map;
     map_push_stop(client, push);
@@ -138,18 +140,18 @@ int map_push_start(struct client *client, struct map_push *push, const struct ma
     push->body[16] = push->relay_to != NULL ? KHO_PUSH_RELAY : 0;
     push->node_count = current->node_count;
     /* Withhold a forced map from its authority (map_push.h). A relay, and a forced update that
-     * passes `later`, apply that rule themselves. */
+     * passes `new_authority`, apply that rule themselves. */
     bool withhold = map_is_forced(map) && map->epoch == current->epoch && current->node_count > 1 &&
-                    !push->committed && push->relay_to == NULL && later < 0;
-    push->withheld = withhold ? current->authority : -1;
+                    !push->committed && push->relay_to == NULL && new_authority < 0;
+    push->withheld_authority = withhold ? current->authority : -1;
     for (uint32_t i = 0; i < current->node_count; i++) {
         struct map_node node;
         map_node(current, i, &node);
-        if ((int)i == except || (int)i == later || node.state == MAP_NODE_OUT)
+        if ((int)i == lost_authority || (int)i == new_authority || node.state == MAP_NODE_OUT)
             continue;
         if (push->relay_to != NULL && !push->relay_to(client, map, i, now))
             continue;
-        if ((int)i != push->withheld && map_push_send(client, push, i, false, now) != 0)
+        if ((int)i != push->withheld_authority && map_push_send(client, push, i, false, now) != 0)
             goto fail;
         push->target_count++;
     }

@@ -36,7 +36,7 @@ struct map_push {
     int error;             /* the first failure */
     /* The index of the authority while a forced map is withheld from it (map_push_start()), or
      * -1. */
-    int withheld;
+    int withheld_authority;
 
     uint8_t *body; /* the MAP_PUSH body: a header, then the map */
     uint32_t body_len;
@@ -46,21 +46,19 @@ struct map_push {
  * that already has the map responds at once. The shard that receives a map passes it to the other
  * shards of its node. Returns 0, or -ENOMEM if nothing was started.
  *
- * `except` and `later` are each a node index or -1. This push skips both nodes, and counts neither
- * in `target_count`:
+ * `lost_authority` and `new_authority` are each a node index or -1. This push skips both nodes, and
+ * counts neither in `target_count`:
  *
- * - `except` is a node that is not to get the map at all: the old authority, which has lost its
- *   map.
- * - `later` is the new authority, to which the caller itself sends the map afterwards. Setting it
- *   turns off the rule below.
+ * - `lost_authority` is the old authority, which has lost its map and does not get this one.
+ * - `new_authority` gets the map from the caller afterwards. Setting it turns off the rule below.
  *
  * A forced map is one that is distributed before it is committed, because no authority was left to
  * commit it (map_update.c). The authority that it names starts to commit further changes as soon as
  * it has the map (R5). If the current map is forced, the push therefore withholds it from that node
  * until the holders and that node together are a majority. This does not apply if `committed` or
  * `relay_to` is set. */
-int map_push_start(struct client *client, struct map_push *push, const struct map *map, int except,
-                   int later, struct kho_now now);
+int map_push_start(struct client *client, struct map_push *push, const struct map *map,
+                   int lost_authority, int new_authority, struct kho_now now);
 /* Drops the requests in flight and frees the push's memory. A zeroed struct is allowed. */
 void map_push_stop(struct client *client, struct map_push *push);
 

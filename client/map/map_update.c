@@ -28,7 +28,7 @@
  * Two admins who force a map at the same time may each reach some nodes, and a node refuses a
  * second map of the same epoch. At most one of the maps reaches a majority, so at most one is
  * committed, and possibly neither. Reinitialised nodes are not counted, because they hold no map.
- * Nor are nodes that an admin declares lost (`lost`).
+ * Nor are nodes that an admin declares lost (`lost_names`).
  *
  * The update also goes to GATHER if the authority holds a different map with our epoch (KHO_EMAP).
  * Either map may already be committed if its holders and the nodes that did not respond together
@@ -264,7 +264,7 @@ static int map_update_propose(struct client *client, struct map_update *update, 
         /* The edit still had something to change, so no earlier proposal has taken effect. */
         update->proposed_epoch = client->map.epoch + 1;
         update->in_doubt = false;
-        update->found_epoch = 0;
+        update->already_applied_epoch = 0;
     }
     map_update_parts_free(client, parts);
     return rc;
@@ -306,7 +306,7 @@ static bool map_update_node_reinitialised(struct client *client, uint32_t index,
 }
 
 /* Returns true if `name` is in the comma-separated list `names`, which may be NULL. */
-static bool names_have(const char *names, const char *name)
+static bool name_list_contains(const char *names, const char *name)
 {
     size_t len = strlen(name);
     for (const char *at = names; at != NULL; at = strchr(at, ',')) {
@@ -331,7 +331,8 @@ static bool map_update_node_lost(struct client *client, const struct map_update 
         status != KHO_ECLUSTER)
         return false;
     map_node(&client->map, index, &node);
-    return (int)index == update->lost_authority || names_have(update->lost, node.name);
+    return (int)index == update->lost_authority ||
+           name_list_contains(update->lost_names, node.name);
 }
 
 /* Returns true if the current map is certainly a successor of the pushed map, and so contains the
@@ -348,7 +349,7 @@ static bool map_update_has_successor(const struct client *client, const struct m
     const struct map *next = &client->map;
     struct map ours;
     struct map_node authority, next_authority;
-    if (next->epoch <= push->epoch || update->found_epoch != 0 || map_push_conflict(push))
+    if (next->epoch <= push->epoch || update->already_applied_epoch != 0 || map_push_conflict(push))
         return false;
     int rc =
         map_decode(push->body + WIRE_MAP_PUSH_HEADER, push->body_len - WIRE_MAP_PUSH_HEADER, &ours);
@@ -364,7 +365,7 @@ static bool map_update_has_successor(const struct client *client, const struct m
  * check. */
 static void map_update_recheck(struct client *client, struct map_update *update, struct kho_now now)
 {
-    update->in_doubt |= update->found_epoch == 0;
+    update->in_doubt |= update->already_applied_epoch == 0;
     map_update_retry(client, update, 0, now);
 }
 
@@ -372,27 +373,28 @@ static void map_update_distribute_responded(struct client *client, struct map_pu
                                             struct kho_now now)
 {
     struct map_update *update = push->owner;
-    bool followed = map_update_has_successor(client, update);
+    bool has_successor = map_update_has_successor(client, update);
     bool newer = client->map.epoch > push->epoch || map_push_has_status(push, KHO_EEPOCHOLD);
-    uint32_t has = push->holders;
-    for (uint32_t i = 0; followed && i < push->node_count; i++)
-        has += push->nodes[i].ended && push->nodes[i].status == KHO_EEPOCHOLD;
+    uint32_t holders = push->holders;
+    for (uint32_t i = 0; has_successor && i < push->node_count; i++)
+        holders += push->nodes[i].ended && push->nodes[i].status == KHO_EEPOCHOLD;
     uint32_t voters = push->target_count;
-    bool passed = update->lost_authority >= 0 || update->lost != NULL;
-    for (uint32_t i = 0; passed && i < push->node_count; i++)
+    bool has_lost_nodes = update->lost_authority >= 0 || update->lost_names != NULL;
+    for (uint32_t i = 0; has_lost_nodes && i < push->node_count; i++)
         voters -= push->nodes[i].ended &&
                   map_update_node_lost(client, update, i, push->nodes[i].status, now);
-    update->majority = 2 * has > voters;
-    if (update->majority && push->epoch == client->undistributed_epoch)
+    update->has_majority = 2 * holders > voters;
+    if (update->has_majority && push->epoch == client->undistributed_epoch)
         client->undistributed_epoch = 0;
-    update->busy = push->waiting == 0 && !update->majority && map_push_has_status(push, KHO_EBUSY);
-    if (push->waiting == 0 && !update->majority && newer && !followed)
+    update->busy =
+        push->waiting == 0 && !update->has_majority && map_push_has_status(push, KHO_EBUSY);
+    if (push->waiting == 0 && !update->has_majority && newer && !has_successor)
         map_update_recheck(client, update, now);
     else if (update->busy)
         map_update_wake_at(client, update, now.mono_ns + MAP_UPDATE_BUSY_NS);
     else if (push->waiting == 0)
-        map_update_end(client, update, update->majority ? 0 : KHO_EUNAVAILABLE, now);
-    else if (update->majority)
+        map_update_end(client, update, update->has_majority ? 0 : KHO_EUNAVAILABLE, now);
+    else if (update->has_majority)
         map_update_wake_at(client, update, now.mono_ns + MAP_UPDATE_GRACE_NS);
 }
 
@@ -401,14 +403,14 @@ static void map_update_distribute(struct client *client, struct map_update *upda
                                   struct kho_now now)
 {
     map_update_set_phase(update, MAP_UPDATE_DISTRIBUTE);
-    update->majority = update->busy = update->authority_unreachable = false;
+    update->has_majority = update->busy = update->authority_unreachable = false;
     client->undistributed_epoch = client->map.epoch;
     update->push.deadline_ns = update->deadline_ns;
     update->push.callback = map_update_distribute_responded;
     /* With `committed`, the push does not withhold a forced map from its authority. That is also
      * needed if the admin has declared nodes lost, because the push would count those nodes when it
      * looks for a majority. */
-    update->push.committed = map_update_is_current(client, update) || update->lost != NULL;
+    update->push.committed = map_update_is_current(client, update) || update->lost_names != NULL;
     update->push.owner = update;
     map_update_wake_at(client, update, update->deadline_ns);
     if (map_push_start(client, &update->push, &client->map, -1, -1, now) != 0)
@@ -442,6 +444,7 @@ static bool map_update_needs_force(const struct client *client, const struct map
 /* Returns the decoded view of the proposed map. */
 static struct map map_update_proposal(const struct map_update *update)
 {
+    KHO_ASSERT(update->body != NULL);
     struct map map;
     int rc = map_decode(update->body + WIRE_MAP_PUSH_HEADER,
                         update->body_len - WIRE_MAP_PUSH_HEADER, &map);
@@ -574,10 +577,11 @@ static const struct map_update_node *map_update_rival(const struct map_update *u
     return rival;
 }
 
+/* Chooses the next action once GATHER has ended, by the rules at the top of this file. */
 static void map_update_gathered(struct client *client, struct map_update *update,
                                 struct kho_now now)
 {
-    uint32_t voters_total = 0, silent = 0, ours = 0, theirs;
+    uint32_t voters_total = 0, silent = 0, ours = 0, rival_holders;
     if (client->map.epoch != update->gathering.epoch ||
         client->map.hash != update->gathering.hash) {
         map_update_retry(client, update, 0, now); /* the current map has changed */
@@ -585,18 +589,18 @@ static void map_update_gathered(struct client *client, struct map_update *update
     }
     for (uint32_t i = 0; i < update->node_count; i++) {
         const struct map_update_node *node = &update->nodes[i];
-        if (node->update == NULL || node->gone)
+        if (node->update == NULL || node->lost)
             continue;
         voters_total++;
         silent += !node->responded;
         ours +=
             node->responded && node->hash == client->map.hash && node->epoch == client->map.epoch;
     }
-    const struct map_update_node *rival = map_update_rival(update, &theirs);
-    bool may_be = rival != NULL && 2 * (theirs + silent) > voters_total;
+    const struct map_update_node *rival = map_update_rival(update, &rival_holders);
+    bool rival_may_be_committed = rival != NULL && 2 * (rival_holders + silent) > voters_total;
     /* The nodes are split between our map and another of the same epoch, and neither can be
      * committed. Propose a successor of ours, which is newer than both. */
-    if (!may_be && rival != NULL && 2 * (ours + silent) <= voters_total &&
+    if (!rival_may_be_committed && rival != NULL && 2 * (ours + silent) <= voters_total &&
         map_update_is_current(client, update)) {
         int rc = map_update_propose_raise(client, update, now);
         if (rc != 0) {
@@ -604,7 +608,7 @@ static void map_update_gathered(struct client *client, struct map_update *update
             return;
         }
     }
-    if (!may_be) {
+    if (!rival_may_be_committed) {
         map_update_spread(client, update, now);
     } else if (2 * (ours + silent) > voters_total) {
         map_update_retry(client, update, KHO_EUNAVAILABLE, now);
@@ -651,7 +655,7 @@ static void map_update_map_ended(struct client *client, struct request *request,
     struct map_update *update = node->update;
     node->in_flight = false;
     node->responded &= status == 0;
-    node->gone =
+    node->lost =
         map_update_node_lost(client, update, (uint32_t)(node - update->nodes), status, now);
     if (--update->waiting == 0)
         map_update_gathered(client, update, now);
@@ -745,7 +749,7 @@ static void map_update_cas_ended(struct client *client, struct etcd_cas *cas, in
 static int map_update_commit_in_etcd(struct client *client, struct map_update *update)
 {
     update->cas = (struct etcd_cas){.goal = ETCD_CAS_COMMIT,
-                                    .seize = update->seize,
+                                    .overwrite_etcd = update->overwrite_etcd,
                                     .next = update->body + WIRE_MAP_PUSH_HEADER,
                                     .next_len = update->body_len - WIRE_MAP_PUSH_HEADER,
                                     .end = map_update_cas_ended,
@@ -805,7 +809,7 @@ static void map_update_retry(struct client *client, struct map_update *update, i
     case KHO_ENOMAP:
     case KHO_ENOTAUTHORITY:
         if (cause == KHO_ENOMAP && update->phase == MAP_UPDATE_COMMIT &&
-            !relay_may_be_first(client, &client->map, now)) {
+            !relay_may_send_first_map(client, &client->map, now)) {
             /* The authority has no map, so it has lost its files. Our map may not be the last one
              * that it committed, so do not push it yet. Connect to all nodes to learn their
              * epochs. */
@@ -840,7 +844,7 @@ static void map_update_retry(struct client *client, struct map_update *update, i
         return;
     case KHO_EMAP:
         /* The authority, or the node that was to become it, holds another map of this epoch. */
-        if (!update->discards &&
+        if (!update->discards_records &&
             (update->phase == MAP_UPDATE_COMMIT || map_update_needs_force(client, update))) {
             update->map_conflict = true;
             pause = true;
@@ -897,7 +901,7 @@ static int map_update_try(struct client *client, struct map_update *update, stru
     update->sealing &= same;
     int rc = same ? 0 : map_update_propose(client, update, now);
     if (rc == -EALREADY) {
-        update->found_epoch = client->map.epoch;
+        update->already_applied_epoch = client->map.epoch;
         map_update_distribute(client, update, now);
         return 0;
     }
@@ -912,7 +916,7 @@ int map_update_start(struct client *client, struct map_update *update, struct kh
 {
     KHO_ASSERT(update->phase == MAP_UPDATE_IDLE && client_has_map(client));
     update->tries = 0;
-    update->found_epoch = 0;
+    update->already_applied_epoch = 0;
     update->in_doubt = update->map_conflict = update->authority_unreachable = update->sealing =
         false;
     update->proposed_epoch = 0;
@@ -928,7 +932,7 @@ void map_update_tick(struct client *client, struct map_update *update, struct kh
 {
     if (update->phase == MAP_UPDATE_IDLE || now.mono_ns < update->wake_ns)
         return;
-    if (update->phase == MAP_UPDATE_DISTRIBUTE && update->majority) {
+    if (update->phase == MAP_UPDATE_DISTRIBUTE && update->has_majority) {
         map_update_end(client, update, 0, now);
     } else if (now.mono_ns >= update->deadline_ns) {
         bool unavailable =

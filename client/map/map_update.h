@@ -32,12 +32,12 @@ typedef void (*map_update_end_fn)(struct client *client, struct map_update *upda
 
 enum map_update_phase {
     MAP_UPDATE_IDLE,
-    MAP_UPDATE_PAUSE,
-    MAP_UPDATE_COMMIT,
-    MAP_UPDATE_GATHER,
-    MAP_UPDATE_SPREAD,
-    MAP_UPDATE_HAND_OVER,
-    MAP_UPDATE_DISTRIBUTE
+    MAP_UPDATE_PAUSE,     /* waiting before the next attempt */
+    MAP_UPDATE_COMMIT,    /* compare-and-swap at the authority */
+    MAP_UPDATE_GATHER,    /* forced update: requesting the maps of the nodes */
+    MAP_UPDATE_SPREAD,    /* forced update: pushing to all nodes but the new authority */
+    MAP_UPDATE_HAND_OVER, /* forced update: pushing to the new authority */
+    MAP_UPDATE_DISTRIBUTE /* pushing the committed map to all nodes */
 };
 
 /* What a node has reported about its map in the GATHER phase. */
@@ -45,7 +45,7 @@ struct map_update_node {
     struct map_update *update;
     struct request request;
     bool in_flight, responded;
-    bool gone;            /* the node has no vote (map_update_node_lost()) */
+    bool lost;            /* the node was reinitialised or declared lost, so it has no vote */
     uint64_t epoch, hash; /* both 0 if the node has no map */
     uint8_t *bytes;       /* the node's map, if it has our epoch but differs from ours */
     uint32_t len;
@@ -60,25 +60,25 @@ struct map_update {
     void *owner;
     uint64_t deadline_ns;
     int lost_authority; /* index of the authority if it has lost its map, or -1 (map_update.c) */
-    const char *lost;   /* names of other permanently lost nodes, such as "b,d", or NULL */
+    const char *lost_names; /* names of other permanently lost nodes, such as "b,d", or NULL */
     /* Commit in the configured etcd, even if the current map names another etcd cluster, or etcd
      * has lost data (etcd_cas.h). */
-    bool seize;
+    bool overwrite_etcd;
     /* An ad hoc connection (routing.h) to the authority if its address in the map is outdated, or
      * NULL. */
     struct endpoint *adhoc;
     /* The new map makes nodes discard records, so no node may see it before it is committed. The
      * update is therefore not forced if it meets conflicting maps, and ends with KHO_EMAP
      * instead. */
-    bool discards;
+    bool discards_records;
 
     /* When the owner must call map_update_tick(), or CLIENT_NEVER. */
     uint64_t wake_ns;
     /* The epoch of the latest proposal. An edit may use it to check whether that proposal has
      * become current. */
     uint64_t proposed_epoch;
-    bool in_doubt;        /* a proposal was sent and its outcome is unknown */
-    uint64_t found_epoch; /* epoch at which the edit returned -EALREADY, or 0 */
+    bool in_doubt;                  /* a proposal was sent and its outcome is unknown */
+    uint64_t already_applied_epoch; /* epoch at which the edit returned -EALREADY, or 0 */
 
     /* Private to map_update.c. */
     enum map_update_phase phase;
@@ -90,9 +90,9 @@ struct map_update {
     uint64_t hash; /* hash of the map in `body` */
     uint32_t tries;
     struct map_push push;
-    bool majority; /* a majority has the map; the other nodes get a grace period */
-    bool busy;     /* nodes were storing another client's push, so ours is repeated */
-    bool sealing;  /* the proposal only adds one epoch after a forced map, to seal it */
+    bool has_majority; /* a majority has the map; the other nodes get a grace period */
+    bool busy;         /* nodes were storing another client's push, so ours is repeated */
+    bool sealing; /* the proposal only raises the epoch, to confirm a forced map as committed */
     /* The authority holds a different map with our epoch, so it cannot commit the update. The
      * update must be forced (map_update.c). */
     bool map_conflict;

@@ -29,9 +29,9 @@ struct relay {
     uint64_t round_ns; /* when the next round is due, or CLIENT_NEVER */
     uint64_t push_ns;  /* the same push is not repeated before this time */
     uint64_t pause_ns;
-    uint64_t pushed;        /* identifies the map and the nodes of the last push */
-    uint32_t rounds;        /* rounds since the relay was scheduled */
-    bool authority_allowed; /* the map's authority may get the map in this round */
+    uint64_t last_push_hash; /* a hash of the map and the nodes of the last push */
+    uint32_t rounds;         /* rounds since the relay was scheduled */
+    bool authority_allowed;  /* the map's authority may get the map in this round */
     bool draining;
     struct map_push push;
 };
@@ -50,7 +50,7 @@ void relay_schedule(struct client *client, struct kho_now now)
     if (relay->round_ns != CLIENT_NEVER)
         return;
     relay->rounds = 0;
-    relay->pushed = 0;
+    relay->last_push_hash = 0;
     relay->round_ns =
         now.mono_ns + RELAY_DELAY_NS + kho_random_below(&client->random, RELAY_DELAY_NS);
 }
@@ -65,14 +65,14 @@ void relay_destroy(struct client *client)
 
 uint64_t relay_deadline(const struct client *client)
 {
-    return client->relay != NULL && client->relays ? client->relay->round_ns : CLIENT_NEVER;
+    return client->relay != NULL && client->relay_enabled ? client->relay->round_ns : CLIENT_NEVER;
 }
 
 /* --- Evidence --------------------------------------------------------------------------------- */
 
 /* Translates `node`, an index in the client's current map, to that node's index in `map`. Returns
  * -1 if `map` lacks the node or lists it as out. */
-static int relay_member(const struct client *client, const struct map *map, uint32_t node)
+static int relay_node_index(const struct client *client, const struct map *map, uint32_t node)
 {
     struct map_node member;
     int index = map_node_by_incarnation(map, &client->endpoints[node]->incarnation);
@@ -92,7 +92,7 @@ static bool relay_is_committed(const struct client *client, const struct map *ma
     for (uint32_t i = 0; i < client->endpoint_count; i++) {
         struct epoch_view view = epoch_view(client, i, now);
         bool holds = view.epoch == map->epoch && view.hash == map->hash;
-        int index = holds ? relay_member(client, map, i) : -1;
+        int index = holds ? relay_node_index(client, map, i) : -1;
         holders += index >= 0;
         authority_holds |= index == map->authority;
     }
@@ -110,7 +110,8 @@ static bool relay_serves_below(const struct client *client, uint32_t node, uint6
     for (uint32_t i = 0; i < endpoint->shards; i++) {
         const struct session *session = endpoint->sessions[i];
         if (session != NULL && session->inflight_count > 0 &&
-            now.mono_ns > kho_max(session->waiting_since_ns, session->heard_ns) + RELAY_SILENT_NS)
+            now.mono_ns >
+                kho_max(session->waiting_since_ns, session->last_received_ns) + RELAY_SILENT_NS)
             return false;
     }
     return view.session != NULL && view.epoch != 0 && view.epoch < epoch;
@@ -131,7 +132,7 @@ static bool relay_quorum_is_blocked(const struct client *client, uint64_t epoch,
         uint32_t count = placements_nodes(map, partition, map->replicas, nodes, &placements);
         for (uint32_t k = 0; k < count; k++)
             serving |= serves[nodes[k]] ? replica_bit(k) : 0;
-        if (!placements_have(placements, serving, quorum))
+        if (!placements_have_quorum(placements, serving, quorum))
             return true;
     }
     return false;
@@ -139,7 +140,8 @@ static bool relay_quorum_is_blocked(const struct client *client, uint64_t epoch,
 
 /* --- Rounds ----------------------------------------------------------------------------------- */
 
-bool relay_may_be_first(const struct client *client, const struct map *map, struct kho_now now)
+bool relay_may_send_first_map(const struct client *client, const struct map *map,
+                              struct kho_now now)
 {
     uint32_t holders = 0;
     for (uint32_t i = 0; i < client->endpoint_count; i++) {
@@ -156,19 +158,19 @@ static struct session *relay_lagging(const struct client *client, const struct m
                                      uint32_t node, struct kho_now now)
 {
     struct epoch_view view = epoch_view(client, node, now);
-    if (view.session == NULL || view.session->foreign || view.epoch >= map->epoch ||
+    if (view.session == NULL || view.session->incarnation_mismatch || view.epoch >= map->epoch ||
         (view.session->hello.features & KHO_FEATURE_RELAY) == 0)
         return NULL;
     /* An authority without a map has lost its files, and it may have committed a later map. */
-    if (view.epoch == 0 && (relay_member(client, map, node) == map->authority ||
-                            !relay_may_be_first(client, map, now)))
+    if (view.epoch == 0 && (relay_node_index(client, map, node) == map->authority ||
+                            !relay_may_send_first_map(client, map, now)))
         return NULL;
-    return relay_member(client, map, node) >= 0 ? view.session : NULL;
+    return relay_node_index(client, map, node) >= 0 ? view.session : NULL;
 }
 
 static bool relay_is_recent(const struct session *session, struct kho_now now)
 {
-    return now.mono_ns <= session->wall_heard_ns + RELAY_RECENT_NS;
+    return now.mono_ns <= session->wall_received_ns + RELAY_RECENT_NS;
 }
 
 static bool relay_is_target(struct client *client, const struct map *map, uint32_t node,
@@ -176,7 +178,8 @@ static bool relay_is_target(struct client *client, const struct map *map, uint32
 {
     const struct session *session = relay_lagging(client, map, node, now);
     return session != NULL && (relay_is_recent(session, now) || client->relay->draining) &&
-           (client->relay->authority_allowed || relay_member(client, map, node) != map->authority);
+           (client->relay->authority_allowed ||
+            relay_node_index(client, map, node) != map->authority);
 }
 
 static void relay_pushed(struct client *client, struct map_push *push, struct kho_now now)
@@ -195,11 +198,12 @@ static void relay_push(struct client *client, const struct map *map, struct kho_
     for (uint32_t i = 0; i < client->endpoint_count; i++)
         if (relay_is_target(client, map, i, now))
             targets = targets * 1031 + i + 1;
-    if (targets == map->hash || (targets == relay->pushed && now.mono_ns < relay->push_ns))
+    if (targets == map->hash || (targets == relay->last_push_hash && now.mono_ns < relay->push_ns))
         return;
-    relay->pause_ns = targets == relay->pushed ? kho_min(2 * relay->pause_ns, RELAY_PAUSE_MAX_NS)
-                                               : RELAY_ROUND_NS;
-    relay->pushed = targets;
+    relay->pause_ns = targets == relay->last_push_hash
+                          ? kho_min(2 * relay->pause_ns, RELAY_PAUSE_MAX_NS)
+                          : RELAY_ROUND_NS;
+    relay->last_push_hash = targets;
     relay->push_ns = now.mono_ns + relay->pause_ns;
     relay->push.deadline_ns = now.mono_ns + (relay->draining ? RELAY_DRAIN_NS : RELAY_PUSH_NS);
     relay->push.callback = relay_pushed;
@@ -231,7 +235,7 @@ static enum relay_outcome relay_map(struct client *client, const struct map *map
         /* The client has adopted this map because at least half of the nodes hold it, and not
          * because an admin call needed it. It will not return to the older map, so it relays this
          * one even if no quorum is blocked. */
-        bool adopted = map == &client->map && client->newest_wanted == 0;
+        bool adopted = map == &client->map && client->newest_map_calls == 0;
         if (relay->rounds < 2 || KHO_MUTATION(forced_map_abandoned) ||
             (!adopted && !relay_quorum_is_blocked(client, map->epoch, now)))
             return RELAY_NOT_ALLOWED;
@@ -246,8 +250,8 @@ static void relay_round(struct client *client, struct kho_now now)
     struct relay *relay = client->relay;
     enum relay_outcome outcome = RELAY_NOT_NEEDED;
     struct map newer;
-    bool has_newer = client->newer.bytes != NULL &&
-                     map_decode(client->newer.bytes, client->newer.len, &newer) == 0;
+    bool has_newer = client->newer_map.bytes != NULL &&
+                     map_decode(client->newer_map.bytes, client->newer_map.len, &newer) == 0;
     if (has_newer)
         outcome = relay_map(client, &newer, now);
     if (outcome != RELAY_WORKING && client_has_map(client))
@@ -273,7 +277,7 @@ bool relay_drain(struct client *client, struct kho_now now)
     if (relay->draining)
         return relay->push.waiting == 0 || now.mono_ns >= relay->push.deadline_ns;
     relay->draining = true;
-    relay->pushed = 0;
+    relay->last_push_hash = 0;
     map_push_stop(client, &relay->push);
     relay_round(client, now);
     relay->round_ns = now.mono_ns; /* the next step sends the requests */

@@ -5,23 +5,23 @@
 #include <errno.h>
 #include <stdlib.h>
 
-static bool lacks(const struct placement *p, uint32_t node)
+static bool below_target(const struct placement *p, uint32_t node)
 {
     return p->load[node] < p->target[node];
 }
 
 /* Returns a node below its target that can receive cell `k` of the row `cells`, or NO_INDEX. The
  * cell leaves its zone only if that zone is above its target. */
-static uint32_t taker_of(const struct placement *p, const uint16_t *cells, uint32_t k)
+static uint32_t find_receiver(const struct placement *p, const uint16_t *cells, uint32_t k)
 {
     uint32_t zone = p->targets.zone[cells[k]];
     if (p->zone_load[zone] > p->zone_target[zone]) {
-        zone = zone_best(p, cells, k);
+        zone = neediest_zone(p, cells, k);
         if (zone == NO_INDEX || p->zone_load[zone] >= p->zone_target[zone])
             return NO_INDEX;
     }
-    uint32_t node = node_best(p, zone, cells, k);
-    return node != NO_INDEX && lacks(p, node) ? node : NO_INDEX;
+    uint32_t node = neediest_node(p, zone, cells, k);
+    return node != NO_INDEX && below_target(p, node) ? node : NO_INDEX;
 }
 
 /* Returns true if the cell has already moved. Moving it again transfers no additional data. */
@@ -31,21 +31,22 @@ static bool cell_moved(const struct placement *p, const uint16_t *cell)
 }
 
 /* A node above its target. */
-struct giver {
+struct donor {
     uint32_t node;
-    int64_t slack; /* cells that another node could take, minus the node's excess */
+    int64_t slack; /* number of its cells that could move, minus the number that must move */
 };
 
-static int giver_order(const void *a, const void *b)
+static int donor_compare(const void *a, const void *b)
 {
-    const struct giver *x = a, *y = b;
+    const struct donor *x = a, *y = b;
     if (x->slack != y->slack)
         return x->slack < y->slack ? -1 : 1;
     return (x->node > y->node) - (x->node < y->node);
 }
 
-/* Lists each node's cells in the shuffled row order. Those of node n start at list[first[n]]. */
-static void cells_list(const struct placement *p, uint32_t *first, uint32_t *list)
+/* Fills `list` with the table indexes of all cells, grouped by node and in the shuffled row order.
+ * The cells of node n start at list[first[n]]. */
+static void list_cells_by_node(const struct placement *p, uint32_t *first, uint32_t *list)
 {
     for (uint32_t n = 0, at = 0; n <= p->targets.node_count; n++) {
         first[n] = at;
@@ -62,21 +63,21 @@ static void cells_list(const struct placement *p, uint32_t *first, uint32_t *lis
 }
 
 /* Moves the node's excess cells to other nodes, and returns true if any moved. `list` has the
- * indexes of the node's `count` cells. If `again` is set, it considers only cells that have already
- * moved. */
-static bool give(struct placement *p, uint32_t node, const uint32_t *list, uint32_t count,
-                 bool again)
+ * indexes of the node's `count` cells. If `only_moved` is set, it considers only cells that have
+ * already moved, because moving those again transfers no additional data. */
+static bool move_excess_cells(struct placement *p, uint32_t node, const uint32_t *list,
+                              uint32_t count, bool only_moved)
 {
     bool moved = false;
     for (uint32_t i = 0; i < count && p->load[node] > p->target[node]; i++) {
         uint16_t *cell = p->table + list[i];
-        if (*cell != node || (again && !cell_moved(p, cell)))
+        if (*cell != node || (only_moved && !cell_moved(p, cell)))
             continue;
         uint32_t k = list[i] % p->width;
-        uint32_t taker = taker_of(p, cell - k, k);
-        if (taker == NO_INDEX)
+        uint32_t receiver = find_receiver(p, cell - k, k);
+        if (receiver == NO_INDEX)
             continue;
-        cell_set(p, cell, taker);
+        cell_set(p, cell, receiver);
         moved = true;
     }
     return moved;
@@ -85,28 +86,28 @@ static bool give(struct placement *p, uint32_t node, const uint32_t *list, uint3
 /* Makes one pass over the nodes above their target, and returns true if any cell moved. The node
  * with the fewest choices goes first. Otherwise other nodes would use up the rows that could
  * relieve it. */
-static bool equalise_pass(struct placement *p, struct giver *givers, uint32_t *first,
+static bool equalise_pass(struct placement *p, struct donor *donors, uint32_t *first,
                           uint32_t *list)
 {
     bool moved = false;
     uint32_t count = 0;
-    cells_list(p, first, list);
+    list_cells_by_node(p, first, list);
     for (uint32_t n = 0; n < p->targets.node_count; n++) {
         if (p->targets.zone[n] == NO_INDEX || p->load[n] <= p->target[n])
             continue;
-        int64_t choice = 0;
+        int64_t movable = 0;
         for (uint32_t i = first[n]; i < first[n + 1]; i++) {
             const uint16_t *cell = p->table + list[i];
             uint32_t k = list[i] % p->width;
-            choice += taker_of(p, cell - k, k) != NO_INDEX;
+            movable += find_receiver(p, cell - k, k) != NO_INDEX;
         }
-        givers[count++] = (struct giver){n, choice - (p->load[n] - p->target[n])};
+        donors[count++] = (struct donor){n, movable - (p->load[n] - p->target[n])};
     }
-    qsort(givers, count, sizeof *givers, giver_order);
+    qsort(donors, count, sizeof *donors, donor_compare);
     for (uint32_t pass = 0; pass < 2; pass++)
         for (uint32_t i = 0; i < count; i++) {
-            uint32_t n = givers[i].node;
-            moved |= give(p, n, list + first[n], first[n + 1] - first[n], pass == 0);
+            uint32_t n = donors[i].node;
+            moved |= move_excess_cells(p, n, list + first[n], first[n + 1] - first[n], pass == 0);
         }
     return moved;
 }
@@ -114,44 +115,47 @@ static bool equalise_pass(struct placement *p, struct giver *givers, uint32_t *f
 static int equalise_directly(struct placement *p)
 {
     uint32_t n = p->targets.node_count;
-    struct giver *givers = calloc(n, sizeof *givers);
+    struct donor *donors = calloc(n, sizeof *donors);
     uint32_t *first = calloc(n + 1u, sizeof *first);
     uint32_t *list = calloc((size_t)p->partitions * p->width, sizeof *list);
-    int rc = givers != NULL && first != NULL && list != NULL ? 0 : -ENOMEM;
-    while (rc == 0 && equalise_pass(p, givers, first, list))
+    int rc = donors != NULL && first != NULL && list != NULL ? 0 : -ENOMEM;
+    while (rc == 0 && equalise_pass(p, donors, first, list))
         ;
-    free(givers);
+    free(donors);
     free(first);
     free(list);
     return rc;
 }
 
-#define DETOUR_STEPS (UINT64_C(1) << 26) /* limit on the cells examined in total */
+#define SEARCH_STEPS_MAX (UINT64_C(1) << 26) /* limit on the cells examined in total */
 
-/* Moves one cell from `from` to a third node, which gives a cell in another row to `to`. `moved` is
- * 0, 1 or 2: at least that many of the two cells must have moved already, because moving those
- * again is free. *steps is the remaining search budget. Returns false if it finds no such pair of
- * cells. */
-static bool detour(struct placement *p, uint32_t from, uint32_t to, uint32_t moved, uint64_t *steps)
+/* Relieves node `from` by a detour: it gives one cell to a third node, which gives a cell in
+ * another row to node `to`. At least `min_moved` (0 to 2) of the two cells must have moved already,
+ * because moving those again is free. *steps is the remaining search budget. Returns false if it
+ * finds no such pair of cells. */
+static bool try_detour(struct placement *p, uint32_t from, uint32_t to, uint32_t min_moved,
+                       uint64_t *steps)
 {
+    KHO_ASSERT(min_moved <= 2);
     for (uint32_t i = 0; i < p->partitions; i++) {
-        uint16_t *give = row_of(p, p->order[i]);
+        uint16_t *first_row = row_of(p, p->order[i]);
         uint32_t k = 0;
-        while (k < p->width && give[k] != from)
+        while (k < p->width && first_row[k] != from)
             k++;
         if (k == p->width)
             continue;
-        uint32_t first = cell_moved(p, &give[k]);
-        for (uint32_t j = 0; j < p->partitions && first + 1 >= moved && *steps > 0; j++) {
-            uint16_t *get = row_of(p, p->order[j]);
-            for (uint32_t c = 0; c<p->width && * steps> 0; c++) {
-                uint32_t third = get[c];
+        uint32_t first = cell_moved(p, &first_row[k]);
+        for (uint32_t j = 0; j < p->partitions && first + 1 >= min_moved && *steps > 0; j++) {
+            uint16_t *second_row = row_of(p, p->order[j]);
+            for (uint32_t c = 0; c < p->width && *steps != 0; c++) {
+                uint32_t third = second_row[c];
                 (*steps)--;
-                if (third == from || get == give || first + cell_moved(p, &get[c]) < moved ||
-                    !row_allows(p, get, c, to) || !row_allows(p, give, k, third))
+                if (third == from || second_row == first_row ||
+                    first + cell_moved(p, &second_row[c]) < min_moved ||
+                    !row_allows(p, second_row, c, to) || !row_allows(p, first_row, k, third))
                     continue;
-                cell_set(p, &give[k], third);
-                cell_set(p, &get[c], to);
+                cell_set(p, &first_row[k], third);
+                cell_set(p, &second_row[c], to);
                 return true;
             }
         }
@@ -160,10 +164,11 @@ static bool detour(struct placement *p, uint32_t from, uint32_t to, uint32_t mov
 }
 
 /* A path from a node above its target to a node below it, on which each node gives one cell to the
- * next. For each node, `from` is its predecessor and `cell` is the cell that it receives. */
+ * next. For each node, `predecessor` is the node before it and `cell` is the cell that it receives.
+ */
 struct chain {
-    uint32_t *from, *cell, *queue;
-    const uint32_t *first, *list; /* the cells of each node, from cells_list() */
+    uint32_t *predecessor, *cell, *queue;
+    const uint32_t *first, *list; /* the cells of each node, from list_cells_by_node() */
 };
 
 /* Finds the shortest chain by breadth-first search. Returns false if it finds none. */
@@ -172,27 +177,27 @@ static bool chain_find(const struct placement *p, struct chain *chain, uint32_t 
 {
     uint32_t count = p->targets.node_count, head = 0, tail = 0;
     for (uint32_t n = 0; n < count; n++)
-        chain->from[n] = NO_INDEX;
-    chain->from[from] = from;
+        chain->predecessor[n] = NO_INDEX;
+    chain->predecessor[from] = from;
     chain->queue[tail++] = from;
-    while (head < tail && chain->from[to] == NO_INDEX && *steps > 0) {
+    while (head < tail && chain->predecessor[to] == NO_INDEX && *steps > 0) {
         uint32_t at = chain->queue[head++];
         for (uint32_t i = chain->first[at]; i < chain->first[at + 1] && *steps > 0; i++) {
             uint32_t k = chain->list[i] % p->width;
             const uint16_t *cells = p->table + (chain->list[i] - k);
             if (cells[k] != at)
                 continue;
-            for (uint32_t n = 0; n<count && * steps> 0; n++) {
+            for (uint32_t n = 0; n < count && *steps != 0; n++) {
                 (*steps)--;
-                if (chain->from[n] != NO_INDEX || !row_allows(p, cells, k, n))
+                if (chain->predecessor[n] != NO_INDEX || !row_allows(p, cells, k, n))
                     continue;
-                chain->from[n] = at;
+                chain->predecessor[n] = at;
                 chain->cell[n] = chain->list[i];
                 chain->queue[tail++] = n;
             }
         }
     }
-    return chain->from[to] != NO_INDEX;
+    return chain->predecessor[to] != NO_INDEX;
 }
 
 /* Moves the cells along the chain, last step first. Returns false if two steps conflict in one
@@ -202,18 +207,18 @@ static bool chain_move(struct placement *p, const struct chain *chain, uint32_t 
     while (to != from) {
         uint32_t k = chain->cell[to] % p->width;
         uint16_t *cells = p->table + (chain->cell[to] - k);
-        if (cells[k] != chain->from[to] || !row_allows(p, cells, k, to))
+        if (cells[k] != chain->predecessor[to] || !row_allows(p, cells, k, to))
             return false;
         cell_set(p, &cells[k], to);
-        to = chain->from[to];
+        to = chain->predecessor[to];
     }
     return true;
 }
 
-static int chains(struct placement *p)
+static int equalise_by_chains(struct placement *p)
 {
     uint32_t count = p->targets.node_count;
-    uint64_t steps = DETOUR_STEPS;
+    uint64_t steps = SEARCH_STEPS_MAX;
     uint32_t *memory =
         calloc(4 * (size_t)count + 1 + (size_t)p->partitions * p->width, sizeof *memory);
     if (memory == NULL)
@@ -225,11 +230,11 @@ static int chains(struct placement *p)
             from++;
             continue;
         }
-        while (to < count && (p->targets.zone[to] == NO_INDEX || !lacks(p, to)))
+        while (to < count && (p->targets.zone[to] == NO_INDEX || !below_target(p, to)))
             to++;
         if (to == count)
             break;
-        cells_list(p, first, list);
+        list_cells_by_node(p, first, list);
         if (!chain_find(p, &chain, from, to, &steps) || !chain_move(p, &chain, from, to))
             from++; /* this node cannot be relieved */
     }
@@ -238,18 +243,18 @@ static int chains(struct placement *p)
 }
 
 /* Uses detours to pair the nodes that direct moves have left above and below their targets. */
-static void detours(struct placement *p)
+static void equalise_by_detours(struct placement *p)
 {
-    uint64_t steps = DETOUR_STEPS;
+    uint64_t steps = SEARCH_STEPS_MAX;
     uint32_t from = 0, to = 0, count = p->targets.node_count;
     for (; from < count; from++) {
         while (p->targets.zone[from] != NO_INDEX && p->load[from] > p->target[from]) {
-            while (to < count && (p->targets.zone[to] == NO_INDEX || !lacks(p, to)))
+            while (to < count && (p->targets.zone[to] == NO_INDEX || !below_target(p, to)))
                 to++;
             if (to == count)
                 return;
-            if (!detour(p, from, to, 2, &steps) && !detour(p, from, to, 1, &steps) &&
-                !detour(p, from, to, 0, &steps))
+            if (!try_detour(p, from, to, 2, &steps) && !try_detour(p, from, to, 1, &steps) &&
+                !try_detour(p, from, to, 0, &steps))
                 to++; /* no detour reaches this node */
         }
     }
@@ -259,8 +264,8 @@ int placement_equalise(struct placement *p)
 {
     int rc = equalise_directly(p);
     if (rc == 0) {
-        detours(p);
-        rc = chains(p);
+        equalise_by_detours(p);
+        rc = equalise_by_chains(p);
     }
     return rc;
 }

@@ -4,7 +4,8 @@
 
 #include "client/placement/placement_table.h"
 
-/* Moves cells from nodes above their target to nodes below it. Returns 0 or -ENOMEM. */
+/* Moves cells (placement.h) from nodes above their target to nodes below it. Returns 0 or
+ * -ENOMEM. */
 int placement_equalise(struct placement *p);
 
 #endif

@@ -1,9 +1,9 @@
 /* placement.c: computes the assignment table from the nodes' targets (targets.h), in four stages:
  *
- * - keep() copies the current table. It leaves empty the cells of ineligible nodes, and those that
- *   break the zone rule.
- * - fill() gives each empty cell to the allowed zone that is furthest below its target, and within
- *   it to the node that is furthest below its target.
+ * - keep_valid_cells() copies the current table. It leaves empty the cells of ineligible nodes, and
+ * those that break the zone rule.
+ * - fill_empty_cells() gives each empty cell to the allowed zone that is furthest below its target,
+ * and within it to the node that is furthest below its target.
  * - placement_equalise() takes cells from nodes above their target. A cell goes to another zone if
  *   its whole zone is above its target, and otherwise stays within the zone. The data of each cell
  *   moves at most once.
@@ -28,7 +28,7 @@
 
 /* Copies the cells of the current table that may stay. If a row has too many nodes of one zone, the
  * most loaded of them are removed. */
-static void keep(struct placement *p, const uint16_t *current)
+static void keep_valid_cells(struct placement *p, const uint16_t *current)
 {
     size_t cells = (size_t)p->partitions * p->width;
     for (size_t i = 0; i < cells; i++)
@@ -55,54 +55,55 @@ static void keep(struct placement *p, const uint16_t *current)
 }
 
 /* Orders the cells of a new row, so that each node appears in the first columns in proportion to
- * its target. front[k * node_count + n] counts how often node n appears in columns 0 to k. */
-static void arrange(const struct placement *p, uint32_t row, uint32_t *front)
+ * its target. A collection with fewer replicas uses only those columns. prefix_counts[k *
+ * node_count + n] counts how often node n appears in columns 0 to k. */
+static void order_new_row(const struct placement *p, uint32_t row, uint32_t *prefix_counts)
 {
     uint16_t *cells = row_of(p, row);
     for (uint32_t k = 0; k < p->width; k++) {
-        uint32_t *counts = front + (size_t)k * p->targets.node_count;
+        uint32_t *counts = prefix_counts + (size_t)k * p->targets.node_count;
         uint32_t best = k;
         for (uint32_t i = k + 1; i < p->width; i++) {
             uint64_t left = (uint64_t)counts[cells[i]] * p->target[cells[best]];
             uint64_t right = (uint64_t)counts[cells[best]] * p->target[cells[i]];
             if (left < right ||
-                (left == right && placement_mix(row, cells[i]) < placement_mix(row, cells[best])))
+                (left == right && placement_hash(row, cells[i]) < placement_hash(row, cells[best])))
                 best = i;
         }
         uint16_t node = cells[best];
         cells[best] = cells[k];
         cells[k] = node;
         for (uint32_t i = k; i < p->width; i++)
-            front[(size_t)i * p->targets.node_count + node]++;
+            prefix_counts[(size_t)i * p->targets.node_count + node]++;
     }
 }
 
-static void fill(struct placement *p, uint32_t *front)
+static void fill_empty_cells(struct placement *p, uint32_t *prefix_counts)
 {
     for (uint32_t i = 0; i < p->partitions; i++) {
         uint16_t *cells = row_of(p, p->order[i]);
         for (uint32_t k = 0; k < p->width; k++) {
             if (cells[k] != PLACEMENT_NONE)
                 continue;
-            uint32_t zone = zone_best(p, cells, k);
+            uint32_t zone = neediest_zone(p, cells, k);
             KHO_ASSERT(zone != NO_INDEX);
-            uint32_t node = node_best(p, zone, cells, k);
+            uint32_t node = neediest_node(p, zone, cells, k);
             KHO_ASSERT(node != NO_INDEX);
             cell_set(p, &cells[k], node);
         }
-        if (front != NULL)
-            arrange(p, p->order[i], front);
+        if (prefix_counts != NULL)
+            order_new_row(p, p->order[i], prefix_counts);
     }
 }
 
 /* --- Running all stages ----------------------------------------------------------------------- */
 
-static void mix_order(struct placement *p)
+static void shuffle_rows(struct placement *p)
 {
     for (uint32_t i = 0; i < p->partitions; i++)
         p->order[i] = i;
     for (uint32_t i = p->partitions; i > 1; i--) {
-        uint32_t other = (uint32_t)(placement_mix(i, p->partitions) % i), row = p->order[i - 1];
+        uint32_t other = (uint32_t)(placement_hash(i, p->partitions) % i), row = p->order[i - 1];
         p->order[i - 1] = p->order[other];
         p->order[other] = row;
     }
@@ -112,14 +113,15 @@ static int placement_run(struct placement *p, const uint16_t *current)
 {
     const struct targets *targets = &p->targets;
     uint32_t n = targets->node_count, z = targets->zone_count;
-    size_t numbers = 2 * (size_t)n + 4 * (size_t)z + targets->eligible + n + p->partitions;
-    uint32_t *front = NULL;
+    size_t numbers = 2 * (size_t)n + 4 * (size_t)z + targets->eligible_count + n + p->partitions;
+    uint32_t *prefix_counts = NULL;
     p->memory = calloc(numbers, sizeof *p->memory);
     p->nodes = calloc(z, sizeof *p->nodes);
     if (current == NULL)
-        front = calloc((size_t)n * p->width, sizeof *front);
-    int rc =
-        p->memory == NULL || p->nodes == NULL || (current == NULL && front == NULL) ? -ENOMEM : 0;
+        prefix_counts = calloc((size_t)n * p->width, sizeof *prefix_counts);
+    int rc = p->memory == NULL || p->nodes == NULL || (current == NULL && prefix_counts == NULL)
+                 ? -ENOMEM
+                 : 0;
     if (rc == 0) {
         p->load = p->memory;
         p->target = p->load + n;
@@ -128,14 +130,14 @@ static int placement_run(struct placement *p, const uint16_t *current)
         p->zones.items = p->zone_target + z;
         p->zones.position = p->zones.items + z;
         uint32_t *items = p->zones.position + z;
-        p->order = items + targets->eligible + n;
+        p->order = items + targets->eligible_count + n;
         p->current = current;
-        mix_order(p);
-        keep(p, current);
+        shuffle_rows(p);
+        keep_valid_cells(p, current);
         rc = targets_round(targets, p->load, p->target, p->zone_target);
         if (rc == 0) {
-            heaps_make(p, items);
-            fill(p, front);
+            heaps_build(p, items);
+            fill_empty_cells(p, prefix_counts);
             rc = placement_equalise(p);
         }
         if (rc == 0)
@@ -143,7 +145,7 @@ static int placement_run(struct placement *p, const uint16_t *current)
     }
     free(p->memory);
     free(p->nodes);
-    free(front);
+    free(prefix_counts);
     return rc;
 }
 
@@ -178,7 +180,8 @@ uint32_t placement_fullest(const struct map_node *nodes, uint32_t node_count, ui
             load[table[i]]++;
         for (uint32_t i = 0; i < node_count; i++)
             if (targets.zone[i] != NO_INDEX && targets.node_parts[i] > 0)
-                fullest = kho_max(fullest, load[i] * TARGETS_ONE * 1000 / targets.node_parts[i]);
+                fullest = kho_max(fullest,
+                                  load[i] * TARGETS_PARTS_PER_CELL * 1000 / targets.node_parts[i]);
     }
     targets_fini(&targets);
     free(load);

@@ -6,20 +6,20 @@
 
 /* Returns a heap key. The high half is the deficit, and the low half is a tie-break that changes
  * with the load. */
-static uint64_t key_of(uint32_t item, uint32_t load, uint32_t cells)
+static uint64_t deficit_key(uint32_t item, uint32_t load, uint32_t cells)
 {
-    uint64_t need = (UINT64_C(1) << 31) + cells - load;
-    return need << 32 | (uint32_t)placement_mix(item, load);
+    uint64_t biased_deficit = (UINT64_C(1) << 31) + cells - load;
+    return biased_deficit << 32 | (uint32_t)placement_hash(item, load);
 }
 
 static uint64_t node_key(const struct placement *p, uint32_t node)
 {
-    return key_of(node, p->load[node], p->target[node]);
+    return deficit_key(node, p->load[node], p->target[node]);
 }
 
 static uint64_t zone_key(const struct placement *p, uint32_t zone)
 {
-    return key_of(zone, p->zone_load[zone], p->zone_target[zone]);
+    return deficit_key(zone, p->zone_load[zone], p->zone_target[zone]);
 }
 
 static void heap_put(struct heap *heap, uint32_t at, uint32_t item)
@@ -29,7 +29,7 @@ static void heap_put(struct heap *heap, uint32_t at, uint32_t item)
 }
 
 /* Restores the heap order after the key of the item at `at` has changed. */
-static void heap_settle(const struct placement *p, struct heap *heap, uint32_t at)
+static void heap_sift(const struct placement *p, struct heap *heap, uint32_t at)
 {
     uint32_t item = heap->items[at];
     uint64_t key = heap->key(p, item);
@@ -49,21 +49,21 @@ static void heap_settle(const struct placement *p, struct heap *heap, uint32_t a
     heap_put(heap, at, item);
 }
 
-static void heap_make(const struct placement *p, struct heap *heap)
+static void heap_build(const struct placement *p, struct heap *heap)
 {
     for (uint32_t at = heap->count; at-- > 0;)
-        heap_settle(p, heap, at);
+        heap_sift(p, heap, at);
 }
 
-void heaps_make(struct placement *p, uint32_t *items)
+void heaps_build(struct placement *p, uint32_t *items)
 {
     const struct targets *targets = &p->targets;
-    uint32_t *position = items + targets->eligible;
+    uint32_t *position = items + targets->eligible_count;
     p->zones.count = targets->zone_count;
     p->zones.key = zone_key;
     for (uint32_t z = 0, first = 0; z < targets->zone_count; z++) {
         p->nodes[z] = (struct heap){.items = items + first, .position = position, .key = node_key};
-        first += targets->members[z];
+        first += targets->zone_node_counts[z];
         heap_put(&p->zones, z, z);
     }
     for (uint32_t i = 0; i < targets->node_count; i++)
@@ -72,8 +72,8 @@ void heaps_make(struct placement *p, uint32_t *items)
             heap_put(heap, heap->count++, i);
         }
     for (uint32_t z = 0; z < targets->zone_count; z++)
-        heap_make(p, &p->nodes[z]);
-    heap_make(p, &p->zones);
+        heap_build(p, &p->nodes[z]);
+    heap_build(p, &p->zones);
 }
 
 /* --- Rows ------------------------------------------------------------------------------------- */
@@ -87,44 +87,44 @@ static bool row_has(const struct placement *p, const uint16_t *cells, uint32_t n
 }
 
 /* Returns true if a node of the zone is allowed in the row in place of cell `except`. */
-static bool row_takes_zone(const struct placement *p, const uint16_t *cells, uint32_t except,
-                           uint32_t zone)
+static bool row_allows_zone(const struct placement *p, const uint16_t *cells, uint32_t except,
+                            uint32_t zone)
 {
     uint32_t count = 0;
     for (uint32_t k = 0; k < p->width; k++)
         count += k != except && cells[k] != PLACEMENT_NONE && p->targets.zone[cells[k]] == zone;
-    return count < kho_min(p->targets.per_row, p->targets.members[zone]);
+    return count < kho_min(p->targets.zone_limit_per_row, p->targets.zone_node_counts[zone]);
 }
 
 bool row_allows(const struct placement *p, const uint16_t *cells, uint32_t except, uint32_t node)
 {
     return p->targets.zone[node] != NO_INDEX && !row_has(p, cells, node) &&
-           row_takes_zone(p, cells, except, p->targets.zone[node]);
+           row_allows_zone(p, cells, except, p->targets.zone[node]);
 }
 
-static void count_node(struct placement *p, uint32_t node, bool more)
+static void adjust_load(struct placement *p, uint32_t node, bool increase)
 {
     uint32_t zone = p->targets.zone[node];
-    uint32_t one = more ? 1 : UINT32_MAX; /* + 1 or - 1 */
-    p->load[node] += one;
-    p->zone_load[zone] += one;
-    heap_settle(p, &p->nodes[zone], p->nodes[zone].position[node]);
-    heap_settle(p, &p->zones, p->zones.position[zone]);
+    uint32_t delta = increase ? 1 : UINT32_MAX; /* unsigned, so adding UINT32_MAX subtracts 1 */
+    p->load[node] += delta;
+    p->zone_load[zone] += delta;
+    heap_sift(p, &p->nodes[zone], p->nodes[zone].position[node]);
+    heap_sift(p, &p->zones, p->zones.position[zone]);
 }
 
 void cell_set(struct placement *p, uint16_t *cell, uint32_t node)
 {
     if (*cell != PLACEMENT_NONE)
-        count_node(p, *cell, false);
+        adjust_load(p, *cell, false);
     *cell = (uint16_t)node;
-    count_node(p, node, true);
+    adjust_load(p, node, true);
 }
 
-/* Returns the best item of the heap that is allowed in cell `k` of the row, or NO_INDEX. It
- * searches best-first from the root. Only the few items already in the row are skipped, so the
- * search is short. */
-static uint32_t heap_best(const struct placement *p, const struct heap *heap, const uint16_t *cells,
-                          uint32_t k, bool zones)
+/* Returns the item with the largest deficit among those allowed in cell `k` of the row `cells`, or
+ * NO_INDEX. The items are zones if `zones` is set, and otherwise nodes. The search is best-first
+ * from the root. Only the few items already in the row are skipped, so it is short. */
+static uint32_t heap_neediest(const struct placement *p, const struct heap *heap,
+                              const uint16_t *cells, uint32_t k, bool zones)
 {
     uint32_t frontier[2 * KHO_MAP_REPLICAS_MAX + 4], count = 0;
     if (heap->count > 0)
@@ -135,7 +135,7 @@ static uint32_t heap_best(const struct placement *p, const struct heap *heap, co
             if (heap->key(p, heap->items[frontier[i]]) > heap->key(p, heap->items[frontier[best]]))
                 best = i;
         uint32_t at = frontier[best], item = heap->items[at];
-        if (zones ? row_takes_zone(p, cells, k, item) : !row_has(p, cells, item))
+        if (zones ? row_allows_zone(p, cells, k, item) : !row_has(p, cells, item))
             return item;
         frontier[best] = frontier[--count];
         for (uint32_t child = 2 * at + 1; child <= 2 * at + 2; child++)
@@ -147,12 +147,13 @@ static uint32_t heap_best(const struct placement *p, const struct heap *heap, co
     return NO_INDEX;
 }
 
-uint32_t zone_best(const struct placement *p, const uint16_t *cells, uint32_t k)
+uint32_t neediest_zone(const struct placement *p, const uint16_t *cells, uint32_t k)
 {
-    return heap_best(p, &p->zones, cells, k, true);
+    return heap_neediest(p, &p->zones, cells, k, true);
 }
 
-uint32_t node_best(const struct placement *p, uint32_t zone, const uint16_t *cells, uint32_t k)
+uint32_t neediest_node(const struct placement *p, uint32_t zone, const uint16_t *cells, uint32_t k)
 {
-    return heap_best(p, &p->nodes[zone], cells, k, false);
+    KHO_ASSERT(zone < p->targets.zone_count);
+    return heap_neediest(p, &p->nodes[zone], cells, k, false);
 }

@@ -30,7 +30,7 @@ struct placement {
     uint32_t *order;    /* the row numbers, shuffled */
 };
 
-static inline uint64_t placement_mix(uint64_t a, uint64_t b)
+static inline uint64_t placement_hash(uint64_t a, uint64_t b)
 {
     uint64_t state = (a << 32) ^ b;
     return kho_splitmix(&state);
@@ -47,10 +47,10 @@ bool row_allows(const struct placement *p, const uint16_t *cells, uint32_t excep
 /* Assigns the cell to the node, and updates the loads and the heaps. */
 void cell_set(struct placement *p, uint16_t *cell, uint32_t node);
 /* Builds the heaps. `items` must have space for targets.eligible + targets.node_count entries. */
-void heaps_make(struct placement *p, uint32_t *items);
+void heaps_build(struct placement *p, uint32_t *items);
 /* These return the zone, or the node of `zone`, that has the largest deficit among those allowed in
  * cell `k` of the row. They return NO_INDEX if there is none. */
-uint32_t zone_best(const struct placement *p, const uint16_t *cells, uint32_t k);
-uint32_t node_best(const struct placement *p, uint32_t zone, const uint16_t *cells, uint32_t k);
+uint32_t neediest_zone(const struct placement *p, const uint16_t *cells, uint32_t k);
+uint32_t neediest_node(const struct placement *p, uint32_t zone, const uint16_t *cells, uint32_t k);
 
 #endif

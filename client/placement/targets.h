@@ -8,15 +8,16 @@ struct targets {
     uint32_t node_count, zone_count;
     /* Per node: its zone, below zone_count, or UINT32_MAX if it is ineligible. */
     uint32_t *zone;
-    uint32_t *members;    /* per zone: the number of eligible nodes */
-    uint64_t *node_parts; /* per node: its target, in units of 1 / TARGETS_ONE of a cell */
+    uint32_t *zone_node_counts; /* per zone: the number of eligible nodes */
+    /* Per node: its target in fixed point; TARGETS_PARTS_PER_CELL parts are one cell. */
+    uint64_t *node_parts;
     uint64_t *zone_parts;
-    uint32_t per_row; /* the most nodes of one zone in a row */
-    uint32_t eligible;
+    uint32_t zone_limit_per_row; /* the most nodes of one zone in a row */
+    uint32_t eligible_count;
     uint32_t partitions, width;
 };
 
-#define TARGETS_ONE (UINT64_C(1) << 20)
+#define TARGETS_PARTS_PER_CELL (UINT64_C(1) << 20)
 
 /* Computes the targets. Returns 0, -EINVAL if fewer than `width` nodes are eligible, or -ENOMEM.
  * The caller must call targets_fini() in every case. */

@@ -10,7 +10,7 @@
 struct digest_set;
 
 /* The request to one shard of one node. */
-struct digest_set_part {
+struct digest_set_query {
     struct digest_set *digest_set;
     struct request request;
     uint32_t node;
@@ -25,8 +25,8 @@ struct digest_set_node {
     struct wire_digest_entry *entries;
     size_t count, capacity;
     /* Per partition, the index of its first entry; one extra element marks the end. */
-    uint32_t *begins;
-    uint8_t *open; /* bitmap of the partitions that have a damage marker */
+    uint32_t *partition_starts;
+    uint8_t *damaged; /* bitmap of the partitions that have a damage marker */
 };
 
 /* Called once when all requests have ended, unless the digest set was stopped. `status` is 0 (each
@@ -48,8 +48,8 @@ struct digest_set {
     uint32_t partitions;
 
     /* Private state. */
-    struct digest_set_part *parts;
-    uint32_t part_count;
+    struct digest_set_query *shard_queries;
+    uint32_t shard_query_count;
     uint32_t waiting;
 };
 

@@ -53,7 +53,7 @@ int fetch_check(const struct client *client, uint32_t id, uint32_t partition,
         key_partition(record->collection, record->key, record->key_len, seed, collection.separator,
                       client->map.partitions, hash) != partition)
         return KHO_EDAMAGED;
-    if (record->value != NULL && !value_matches(record, client->chunk))
+    if (record->value != NULL && !value_matches(record, client->chunk_scratch))
         return KHO_EDAMAGED;
     return 0;
 }
@@ -65,11 +65,11 @@ static void fetch_deliver(struct client *client, struct fetch *fetch, uint32_t i
     const struct fetch_key *query = &fetch->keys[index];
     KHO_ASSERT(index < fetch->count);
     fetch->responded[index] = true;
-    fetch->left--;
+    fetch->unanswered--;
     if (status == 0 && record != NULL)
         status =
             fetch_check(client, fetch->collection, query->partition, query->fingerprint, record);
-    fetch->record(client, fetch, query->name, status, state, status == 0 ? record : NULL, now);
+    fetch->record(client, fetch, query->tag, status, state, status == 0 ? record : NULL, now);
 }
 
 /* Starts to assemble a large record from its header and key. The value follows in DATA frames. */
@@ -145,7 +145,7 @@ static int fetch_entry(struct client *client, struct fetch *fetch, const struct 
         return rc != 0 ? rc : (int)(WIRE_READ_RESPONSE + len);
     }
     struct record record;
-    bool header_only = fetch->keys[response.index].header;
+    bool header_only = fetch->keys[response.index].header_only;
     int used = header_only ? record_decode_header(at, response.record_len, &record)
                            : record_decode(at, response.record_len, &record);
     if (used < 0 || (uint32_t)used != response.record_len ||
@@ -160,7 +160,8 @@ static void fetch_frame(struct client *client, struct request *request,
                         struct kho_now now)
 {
     struct fetch *fetch = request->owner;
-    uint32_t serial = fetch->serial; /* a record callback may stop the fetch and start it again */
+    uint32_t serial =
+        fetch->start_count; /* a record callback may stop the fetch and start it again */
     int rc = 0;
     if (header->type == WIRE_DATA) {
         rc = fetch_large_data(client, fetch, header, body, len, now);
@@ -170,7 +171,7 @@ static void fetch_frame(struct client *client, struct request *request,
     }
     for (uint32_t i = 0; i < header->count; i++) {
         rc = fetch_entry(client, fetch, header, body, len, now);
-        if (!fetch->active || fetch->serial != serial)
+        if (!fetch->active || fetch->start_count != serial)
             return;
         if (rc < 0)
             break;
@@ -185,7 +186,7 @@ static void fetch_ended(struct client *client, struct request *request, int stat
                         struct kho_now now)
 {
     struct fetch *fetch = request->owner;
-    if (status == 0 && (fetch->left != 0 || fetch->large != NULL))
+    if (status == 0 && (fetch->unanswered != 0 || fetch->large != NULL))
         status = KHO_EMALFORMED;
     fetch_release(client, fetch);
     fetch->end(client, fetch, status, now);
@@ -202,7 +203,7 @@ int fetch_start(struct client *client, struct fetch *fetch, const struct fetch_k
     for (uint32_t i = 0; i < count; i++) {
         struct wire_read_request query = {
             .collection = fetch->collection,
-            .mode = keys[i].header ? KHO_READ_HEADER : KHO_READ_RECORD,
+            .mode = keys[i].header_only ? KHO_READ_HEADER : KHO_READ_RECORD,
             .partition = keys[i].partition,
             .hash = {.low = (uint64_t)keys[i].fingerprint.low << 56,
                      .high = keys[i].fingerprint.high},
@@ -213,7 +214,7 @@ int fetch_start(struct client *client, struct fetch *fetch, const struct fetch_k
         fetch->responded[i] = false;
     }
     fetch->count = count;
-    fetch->left = count;
+    fetch->unanswered = count;
     fetch->request = (struct request){
         .type = WIRE_READ,
         .count = (uint16_t)count,
@@ -232,6 +233,6 @@ int fetch_start(struct client *client, struct fetch *fetch, const struct fetch_k
         return rc;
     }
     fetch->active = true;
-    fetch->serial++;
+    fetch->start_count++;
     return 0;
 }

@@ -13,8 +13,8 @@ struct fetch;
 struct fetch_key {
     uint32_t partition;
     struct key_fingerprint fingerprint;
-    bool header;   /* read the record without its value */
-    uint32_t name; /* an identifier that the owner chooses, passed to the callback */
+    bool header_only; /* read the record without its value */
+    uint32_t tag;     /* chosen by the owner to identify the key, and passed to the callback */
 };
 
 /* Delivers the result for one key. If `status` is 0, `state` is ABSENT (`record` is then NULL),
@@ -22,7 +22,7 @@ struct fetch_key {
  * verified. The value is NULL if only the header was requested. Any other status means that the
  * replica cannot supply the record; a hash mismatch gives KHO_EDAMAGED. The record is borrowed for
  * the duration of the callback, which may call fetch_stop(). */
-typedef void (*fetch_record_fn)(struct client *client, struct fetch *fetch, uint32_t name,
+typedef void (*fetch_record_fn)(struct client *client, struct fetch *fetch, uint32_t tag,
                                 int status, uint8_t state, const struct record *record,
                                 struct kho_now now);
 /* Called once when the fetch ends, unless it was stopped. `status` is 0 if every key got a result,
@@ -34,20 +34,20 @@ struct fetch {
     uint32_t node; /* the owner sets the fields from here to `owner` */
     uint32_t collection;
     uint64_t deadline_ns;
-    uint64_t stall_ns; /* see struct request */
+    uint64_t stall_ns; /* how long the response may make no progress (struct request) */
     fetch_record_fn record;
     fetch_end_fn end;
     void *owner;
 
     /* Private state. */
     bool active;
-    uint32_t serial; /* incremented by every fetch_start() */
+    uint32_t start_count; /* incremented by every fetch_start() */
     struct request request;
     uint8_t *body;
     struct fetch_key keys[FETCH_MAX];
     bool responded[FETCH_MAX];
     uint32_t count;
-    uint32_t left;
+    uint32_t unanswered;
     /* The large record whose value is arriving in DATA frames. */
     uint8_t *large;
     size_t large_len, large_size;

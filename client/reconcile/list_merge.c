@@ -39,7 +39,7 @@ void merge_stop(struct client *client, struct merge *merge)
     merge_clear(client, merge);
 }
 
-static void merge_cancel_rest(struct client *client, struct merge *merge)
+static void merge_cancel_requests(struct client *client, struct merge *merge)
 {
     for (uint32_t k = 0; k < merge->replicas; k++) {
         struct merge_replica *replica = &merge->per_replica[k];
@@ -54,7 +54,7 @@ static void merge_cancel_rest(struct client *client, struct merge *merge)
 
 static void merge_end(struct client *client, struct merge *merge, int status, struct kho_now now)
 {
-    merge_cancel_rest(client, merge);
+    merge_cancel_requests(client, merge);
     merge->end(client, merge, status, now);
 }
 
@@ -76,27 +76,27 @@ static struct position merge_item_position(const struct merge_item *item)
 
 /* Returns true if the record is too large to be included in a listing. Either the node omitted it
  * (`bytes` is NULL), or the node ignored the size limit. */
-static bool record_large(const uint8_t *bytes, uint32_t len)
+static bool record_too_large_to_list(const uint8_t *bytes, uint32_t len)
 {
     struct record record;
     return bytes == NULL || record_decode_header(bytes, len, &record) < 0 ||
            record.raw_len > KHO_LIST_RECORD_MAX;
 }
 
-/* Merges the item of replica `k` into the entry. */
+/* Merges the item that replica `k` listed for a key into that key's entry. */
 static void merge_add(const struct merge *merge, struct merge_entry *entry, uint32_t k,
                       const struct merge_item *item)
 {
     const struct merge_replica *replica = &merge->per_replica[k];
     int order = version_compare(item->entry.version, entry->version);
     if (item->entry.state == WIRE_VALUE_UNKNOWN)
-        entry->valueless |= replica_bit(k);
+        entry->lost_value |= replica_bit(k);
     if (order < 0)
         return;
     if (order > 0) {
         entry->version = item->entry.version;
         entry->state = WIRE_VALUE_UNKNOWN;
-        entry->have = entry->whole = 0;
+        entry->have = entry->have_value = 0;
         entry->record = NULL;
         entry->record_len = 0;
         entry->large = false;
@@ -104,26 +104,26 @@ static void merge_add(const struct merge *merge, struct merge_entry *entry, uint
     entry->have |= replica_bit(k);
     if (item->entry.state == WIRE_VALUE_UNKNOWN)
         return;
-    entry->whole |= replica_bit(k);
+    entry->have_value |= replica_bit(k);
     entry->state = item->entry.state;
-    if (merge->records && k == merge->records_replica) {
+    if (merge->with_records && k == merge->records_replica) {
         entry->record_len = item->entry.record_len;
-        entry->record = entry->record_len > 0 ? replica->records + item->record_at : NULL;
-        entry->large =
-            entry->state == WIRE_PRESENT && record_large(entry->record, entry->record_len);
+        entry->record = entry->record_len > 0 ? replica->records + item->record_offset : NULL;
+        entry->large = entry->state == WIRE_PRESENT &&
+                       record_too_large_to_list(entry->record, entry->record_len);
     }
 }
 
 /* Finds the smallest position before `next` that has not been merged yet. Returns false if there is
  * none. */
-static bool merge_lowest(const struct merge *merge, struct position *ret_position)
+static bool merge_next_position(const struct merge *merge, struct position *ret_position)
 {
     bool found = false;
     for (uint32_t k = 0; k < merge->replicas; k++) {
         const struct merge_replica *replica = &merge->per_replica[k];
-        if ((merge->responded & (1u << k)) == 0 || replica->at == replica->count)
+        if ((merge->responded & (1u << k)) == 0 || replica->next_item == replica->count)
             continue;
-        struct position position = merge_item_position(&replica->items[replica->at]);
+        struct position position = merge_item_position(&replica->items[replica->next_item]);
         if (position_compare(position, merge->next) < 0 &&
             (!found || position_compare(position, *ret_position) < 0)) {
             *ret_position = position;
@@ -133,9 +133,9 @@ static bool merge_lowest(const struct merge *merge, struct position *ret_positio
     return found;
 }
 
-static int merge_all(struct client *client, struct merge *merge)
+static int merge_responses(struct client *client, struct merge *merge)
 {
-    uint32_t most = 0;
+    uint32_t max_entries = 0;
     merge->next = (struct position){merge->partition_to, {0}};
     merge->responded = merge->suspects = merge->damaged = 0;
     for (uint32_t k = 0; k < merge->replicas; k++) {
@@ -146,23 +146,24 @@ static int merge_all(struct client *client, struct merge *merge)
         merge->responded |= bit;
         merge->suspects |= replica->suspect ? bit : 0;
         merge->damaged |= replica->damaged ? bit : 0;
-        most += replica->count;
+        max_entries += replica->count;
         if (position_compare(replica->next, merge->next) < 0)
             merge->next = replica->next;
     }
-    if (!merge_reserve(client, merge, most))
+    if (!merge_reserve(client, merge, max_entries))
         return -ENOMEM;
     struct position position;
-    while (merge_lowest(merge, &position)) {
+    while (merge_next_position(merge, &position)) {
         KHO_ASSERT(merge->count < merge->capacity);
         struct merge_entry *entry = &merge->entries[merge->count++];
         *entry = (struct merge_entry){.position = position};
         for (uint32_t k = 0; k < merge->replicas; k++) {
             struct merge_replica *replica = &merge->per_replica[k];
-            if ((merge->responded & (1u << k)) == 0 || replica->at == replica->count ||
-                position_compare(merge_item_position(&replica->items[replica->at]), position) != 0)
+            if ((merge->responded & (1u << k)) == 0 || replica->next_item == replica->count ||
+                position_compare(merge_item_position(&replica->items[replica->next_item]),
+                                 position) != 0)
                 continue;
-            merge_add(merge, entry, k, &replica->items[replica->at++]);
+            merge_add(merge, entry, k, &replica->items[replica->next_item++]);
         }
     }
     return 0;
@@ -170,33 +171,35 @@ static int merge_all(struct client *client, struct merge *merge)
 
 /* --- Votes ------------------------------------------------------------------------------------ */
 
-static uint32_t merge_requested(const struct merge *merge, bool only_waiting)
+static uint32_t merge_count_requests(const struct merge *merge, bool only_in_flight)
 {
     uint32_t count = 0;
     for (uint32_t k = 0; k < merge->replicas; k++)
-        count += merge->per_replica[k].requested && !(only_waiting && merge->per_replica[k].ended);
+        count +=
+            merge->per_replica[k].requested && !(only_in_flight && merge->per_replica[k].ended);
     return count;
 }
 
-/* Returns true if there are enough votes. If `hoping` is set, requests in flight count as votes. */
-static bool merge_enough(const struct merge *merge, bool hoping)
+/* Returns true if there are enough votes. If `count_in_flight` is set, it assumes that every
+ * request in flight will succeed. */
+static bool merge_has_quorum(const struct merge *merge, bool count_in_flight)
 {
     replica_mask_t votes = 0, reported = 0;
     for (uint32_t k = 0; k < merge->replicas; k++) {
         const struct merge_replica *replica = &merge->per_replica[k];
-        if (!(hoping ? replica->requested : replica->ended) || replica->status != 0 ||
+        if (!(count_in_flight ? replica->requested : replica->ended) || replica->status != 0 ||
             replica->damaged)
             continue;
         reported |= replica_bit(k);
         if (!replica->suspect)
             votes |= replica_bit(k);
     }
-    return placements_voted(merge->placements, votes, reported, merge->votes);
+    return placements_voted(merge->placements, votes, reported, merge->votes_needed);
 }
 
 /* Returns the reason why there are too few votes. Damage takes priority over an unreachable
  * replica, because a retry with a smaller range may avoid the damage. */
-static int merge_cause(const struct merge *merge)
+static int merge_quorum_error(const struct merge *merge)
 {
     int status = KHO_EUNKNOWN;
     bool damaged = false;
@@ -212,7 +215,7 @@ static int merge_cause(const struct merge *merge)
     return damaged ? KHO_EUNKNOWN : status;
 }
 
-bool merge_silent(const struct merge *merge)
+bool merge_has_silent_replica(const struct merge *merge)
 {
     for (uint32_t k = 0; k < merge->replicas; k++) {
         const struct merge_replica *replica = &merge->per_replica[k];
@@ -222,7 +225,7 @@ bool merge_silent(const struct merge *merge)
     return false;
 }
 
-bool merge_late(const struct merge *merge)
+bool merge_failed_temporarily(const struct merge *merge)
 {
     for (uint32_t k = 0; k < merge->replicas; k++) {
         const struct merge_replica *replica = &merge->per_replica[k];
@@ -245,10 +248,10 @@ static bool merge_send_next(struct client *client, struct merge *merge, struct k
                 continue;
             uint32_t shard = routing_shard(client, merge->nodes[k], merge->from.partition);
             struct session *session = routing_session(client, merge->nodes[k], shard, now);
-            uint64_t since = session != NULL ? session_out_since(session) : 0;
+            uint64_t since = session != NULL ? session_not_serving_since(session) : 0;
             /* A replica that has been silent only briefly still counts as reachable. */
-            bool in_reach = since == CLIENT_NEVER || now.mono_ns < since + MERGE_SILENCE_NS;
-            if (!in_reach && pass == 0)
+            bool reachable = since == CLIENT_NEVER || now.mono_ns < since + MERGE_SILENCE_NS;
+            if (!reachable && pass == 0)
                 continue;
             if (merge_send(client, merge, k, now) == 0)
                 return true;
@@ -258,22 +261,22 @@ static bool merge_send_next(struct client *client, struct merge *merge, struct k
 
 /* Runs after a replica's response has completed or failed. Ends the merge if the page is complete
  * or cannot be completed. */
-static void merge_check(struct client *client, struct merge *merge, struct kho_now now)
+static void merge_advance(struct client *client, struct merge *merge, struct kho_now now)
 {
     int rc;
-    if (merge->votes > 0 && !merge_enough(merge, false)) {
-        uint32_t waiting = merge_requested(merge, true);
+    if (merge->votes_needed > 0 && !merge_has_quorum(merge, false)) {
+        uint32_t waiting = merge_count_requests(merge, true);
         /* If the requests in flight can supply enough votes, no further replica is queried. An
          * extra replica sends only index entries, so it would respond before the one that is
          * reading records. It would complete the quorum, and the page would have no records. */
-        if (merge_enough(merge, true) || merge_send_next(client, merge, now) || waiting > 0)
+        if (merge_has_quorum(merge, true) || merge_send_next(client, merge, now) || waiting > 0)
             return;
-        merge_end(client, merge, merge_cause(merge), now);
+        merge_end(client, merge, merge_quorum_error(merge), now);
         return;
     }
-    if (merge->votes == 0 && merge_requested(merge, true) > 0)
+    if (merge->votes_needed == 0 && merge_count_requests(merge, true) > 0)
         return;
-    rc = merge_all(client, merge);
+    rc = merge_responses(client, merge);
     merge_end(client, merge, rc, now);
 }
 
@@ -301,10 +304,10 @@ static bool merge_items_reserve(struct client *client, struct merge_replica *rep
     return true;
 }
 
-/* Stores a copy of the record. Above the memory limit the record is omitted, and must be fetched by
- * fingerprint. */
-static int merge_keep(struct client *client, struct merge_replica *replica, struct merge_item *item,
-                      const uint8_t *bytes)
+/* Stores a copy of the item's encoded record, which is at `bytes`. Above the memory limit the
+ * record is omitted, and must be fetched by fingerprint. Returns 0 or -ENOMEM. */
+static int merge_store_record(struct client *client, struct merge_replica *replica,
+                              struct merge_item *item, const uint8_t *bytes)
 {
     size_t len = item->entry.record_len;
     if (replica->records_len + len > MERGE_RECORD_BYTES_MAX) {
@@ -323,7 +326,7 @@ static int merge_keep(struct client *client, struct merge_replica *replica, stru
         replica->records_size = size;
     }
     memcpy(replica->records + replica->records_len, bytes, len);
-    item->record_at = replica->records_len;
+    item->record_offset = replica->records_len;
     replica->records_len += len;
     return 0;
 }
@@ -343,11 +346,11 @@ static bool merge_item_valid(const struct merge *merge, const struct merge_repli
            entry->state == WIRE_VALUE_UNKNOWN;
 }
 
-static int merge_entries(struct client *client, struct merge_replica *replica, uint32_t count,
-                         const uint8_t *body, size_t len)
+static int merge_decode_entries(struct client *client, struct merge_replica *replica,
+                                uint32_t count, const uint8_t *body, size_t len)
 {
     const struct merge *merge = replica->merge;
-    bool records = merge->records && replica == &merge->per_replica[merge->records_replica];
+    bool records = merge->with_records && replica == &merge->per_replica[merge->records_replica];
     /* Limit the memory used by a node that sends more entries than requested. */
     if (replica->count + count > merge->limit + KHO_FRAME_ENTRIES_MAX)
         return KHO_EMALFORMED;
@@ -365,7 +368,7 @@ static int merge_entries(struct client *client, struct merge_replica *replica, u
             !merge_item_valid(merge, replica, &item))
             return KHO_EMALFORMED;
         if (record_len > 0) {
-            int rc = merge_keep(client, replica, &item, body);
+            int rc = merge_store_record(client, replica, &item, body);
             if (rc != 0)
                 return rc;
         }
@@ -382,7 +385,7 @@ static void merge_fail(struct client *client, struct merge_replica *replica, int
     request_drop(client, &replica->request);
     replica->ended = true;
     replica->status = status;
-    merge_check(client, replica->merge, now);
+    merge_advance(client, replica->merge, now);
 }
 
 static void merge_frame(struct client *client, struct request *request,
@@ -402,8 +405,8 @@ static void merge_frame(struct client *client, struct request *request,
         replica->next = (struct position){replica->merge->partition_to, {0}};
     else
         replica->next = (struct position){page.next_partition, page.next_fingerprint};
-    int rc = merge_entries(client, replica, header->count, body + WIRE_LIST_HEADER,
-                           len - WIRE_LIST_HEADER);
+    int rc = merge_decode_entries(client, replica, header->count, body + WIRE_LIST_HEADER,
+                                  len - WIRE_LIST_HEADER);
     if (rc != 0)
         merge_fail(client, replica, rc, now);
 }
@@ -429,18 +432,19 @@ static void merge_ended(struct client *client, struct request *request, int stat
     replica->status = status;
     /* A newer map ends a listing's merge at once. Votes from two epochs do not form a quorum (R5),
      * and the replica indices refer to the older map. */
-    if (status == KHO_EEPOCHOLD && replica->merge->votes > 0)
+    if (status == KHO_EEPOCHOLD && replica->merge->votes_needed > 0)
         merge_end(client, replica->merge, status, now);
     else
-        merge_check(client, replica->merge, now);
+        merge_advance(client, replica->merge, now);
 }
 
 static int merge_send(struct client *client, struct merge *merge, uint32_t k, struct kho_now now)
 {
     struct merge_replica *replica = &merge->per_replica[k];
     KHO_ASSERT(k < merge->replicas && !replica->requested);
-    bool sends = merge->votes > 0 ? merge_requested(merge, false) == 0 : k == merge->source;
-    bool records = merge->records && sends;
+    bool is_record_source =
+        merge->votes_needed > 0 ? merge_count_requests(merge, false) == 0 : k == merge->source;
+    bool records = merge->with_records && is_record_source;
     struct wire_list_request query = {
         .collection = merge->collection,
         .partition_from = merge->from.partition,
@@ -477,10 +481,10 @@ int merge_start(struct client *client, struct merge *merge, struct kho_now now)
     KHO_ASSERT(!merge->active && merge->replicas <= REPLICA_INDEXES_MAX);
     merge_clear(client, merge);
     uint32_t all = merge->replicas - replica_mask_count(merge->skip);
-    bool some = merge->votes > 0 && !placements_joint(merge->placements);
-    uint32_t want = some ? (uint32_t)kho_min(merge->votes, all) : all;
-    KHO_ASSERT(want > 0);
-    for (uint32_t i = 0; i < want; i++)
+    bool quorum_only = merge->votes_needed > 0 && !placements_joint(merge->placements);
+    uint32_t request_count = quorum_only ? (uint32_t)kho_min(merge->votes_needed, all) : all;
+    KHO_ASSERT(request_count > 0);
+    for (uint32_t i = 0; i < request_count; i++)
         if (!merge_send_next(client, merge, now)) {
             merge_clear(client, merge);
             return -ENOMEM;

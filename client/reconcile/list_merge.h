@@ -31,9 +31,9 @@ struct merge_entry {
     struct version version; /* the highest version that any replica listed */
     uint8_t state;          /* TOMBSTONE, PRESENT, or VALUE_UNKNOWN if no replica has the value */
     replica_mask_t have;    /* replicas that have this version */
-    replica_mask_t whole;   /* replicas that have this version and its value */
+    replica_mask_t have_value; /* replicas that have this version and its value */
     /* Replicas that have lost the value of their version, which may be a lower one. */
-    replica_mask_t valueless;
+    replica_mask_t lost_value;
     bool large;            /* the replica that sends records omitted this one because of its size */
     const uint8_t *record; /* the encoded record, or NULL if it was not included */
     uint32_t record_len;
@@ -41,7 +41,7 @@ struct merge_entry {
 
 struct merge_item {
     struct wire_list_entry entry;
-    size_t record_at;
+    size_t record_offset;
 };
 
 struct merge_replica {
@@ -56,13 +56,13 @@ struct merge_replica {
     uint32_t count, capacity;
     uint8_t *records;
     size_t records_len, records_size;
-    uint32_t at; /* index of the next item to merge */
+    uint32_t next_item; /* index of the next item to merge */
 };
 
 struct merge;
 /* Called once when the merge ends, unless it was stopped. If `status` is 0, `entries`, `count` and
- * `next` are valid. The status can also be -ENOMEM. If `votes` is not 0, it can also be the status
- * of a failed request, or KHO_EUNKNOWN if damage markers leave too few votes. */
+ * `next` are valid. The status can also be -ENOMEM. If `votes_needed` is not 0, it can also be the
+ * status of a failed request, or KHO_EUNKNOWN if damage markers leave too few votes. */
 typedef void (*merge_end_fn)(struct client *client, struct merge *merge, int status,
                              struct kho_now now);
 
@@ -80,13 +80,15 @@ struct merge {
      * merge first queries this many replicas, or all of them during a rebalance, and queries
      * another when one fails. If it is 0, the merge queries all replicas, waits for all, and fails
      * only if memory runs out. */
-    uint8_t votes;
+    uint8_t votes_needed;
     /* If set, one replica sends its records along with its index entries. That is the first replica
-     * queried, or replica `source` if `votes` is 0. */
-    bool records;
-    uint8_t source; /* the replica index for `records`; used only if `votes` is 0 */
+     * queried, or replica `source` if `votes_needed` is 0. */
+    bool with_records;
+    uint8_t source; /* the replica index for `with_records`; used only if `votes_needed` is 0 */
     uint64_t deadline_ns;
-    uint64_t stall_ns; /* see struct request; if not 0, the owner enforces its own deadline */
+    /* How long a response may make no progress (struct request). If it is not 0, a response that
+     * keeps arriving can outlast deadline_ns, so the owner must enforce its own deadline. */
+    uint64_t stall_ns;
     merge_end_fn end;
     void *owner;
 
@@ -97,8 +99,9 @@ struct merge {
     /* Where the next page begins; its partition is partition_to if nothing is left. */
     struct position next;
     replica_mask_t responded; /* replicas whose responses were merged */
-    replica_mask_t suspects;  /* merged replicas that have a suspect tail */
-    replica_mask_t damaged;   /* merged replicas that have a damage marker in the range */
+    /* Merged replicas that are suspect: the end of their log is doubtful (R3). */
+    replica_mask_t suspects;
+    replica_mask_t damaged; /* merged replicas that have a damage marker in the range */
 
     /* Private state. */
     bool active;
@@ -112,9 +115,9 @@ int merge_start(struct client *client, struct merge *merge, struct kho_now now);
 /* Queries all remaining replicas. The owner calls this when a replica is slow. */
 void merge_hedge(struct client *client, struct merge *merge, struct kho_now now);
 /* Returns true if a replica with a request in flight has not sent any entry yet. */
-bool merge_silent(const struct merge *merge);
+bool merge_has_silent_replica(const struct merge *merge);
 /* Returns true if a replica failed with a temporary error, so that a retry may succeed. */
-bool merge_late(const struct merge *merge);
+bool merge_failed_temporarily(const struct merge *merge);
 /* Cancels the requests in flight and frees all memory. A zeroed struct is allowed. */
 void merge_stop(struct client *client, struct merge *merge);
 

@@ -14,15 +14,15 @@
  * PROBE and READ are skipped. Tombstones are still probed, because the watermarks decide whether
  * they are copied.
  *
- * For a listing (`votes` is not 0), a key is settled when two conditions hold. Q replicas that are
- * not suspect, or else all replicas, have reported its version (R3). And W replicas durably have
- * the highest version. A get follows the same rule, so reads stay monotonic.
+ * For a listing (`votes_needed` is not 0), a key is settled when two conditions hold. Q replicas
+ * that are not suspect, or else all replicas, have reported its version (R3). And W replicas
+ * durably have the highest version. A get follows the same rule, so reads stay monotonic.
  *
  * For a repair, every responding replica gets the newest version. A tombstone is not copied to a
  * replica that lacks the key and whose watermark is at or above the tombstone (R7). On such a
  * replica, the absence of the key already means that it is deleted.
  *
- * A replica whose request fails is excluded from then on (`gone`). A newer map ends the
+ * A replica whose request fails is excluded from then on (`failed`). A newer map ends the
  * reconciliation with KHO_EEPOCHOLD, because responses from an older epoch do not count (R5). */
 #include "client/reconcile/reconcile_copy.h"
 #include "client/reconcile/reconcile_internal.h"
@@ -54,9 +54,9 @@ static void reconcile_cancel_request(struct client *client, struct reconcile_rep
 void reconcile_release_record(struct client *client, struct reconcile *reconcile,
                               struct reconcile_slot *slot)
 {
-    reconcile->held_bytes -= slot->len;
-    client_release(client, slot->held);
-    slot->bytes = slot->held = NULL;
+    reconcile->buffered_bytes -= slot->len;
+    client_release(client, slot->owned_bytes);
+    slot->bytes = slot->owned_bytes = NULL;
     slot->len = 0;
 }
 
@@ -67,12 +67,12 @@ void reconcile_stop(struct client *client, struct reconcile *reconcile)
         fetch_stop(client, &reconcile->per_replica[k].fetch);
     }
     if (reconcile->slots != NULL)
-        for (uint32_t i = 0; i < reconcile->window; i++)
+        for (uint32_t i = 0; i < reconcile->window_size; i++)
             reconcile_release_record(client, reconcile, &reconcile->slots[i]);
     client_release(client, reconcile->slots);
     reconcile->slots = NULL;
     reconcile->phase = RECONCILE_IDLE;
-    reconcile->waits = false;
+    reconcile->paused = false;
 }
 
 void reconcile_renew_deadline(struct reconcile *reconcile, struct kho_now now)
@@ -95,7 +95,8 @@ bool reconcile_replica_failed(struct client *client, struct reconcile *reconcile
         reconcile_end(client, reconcile, status, now);
         return true;
     }
-    reconcile->gone |= replica_bit(k);
+    KHO_ASSERT(k < reconcile->replicas);
+    reconcile->failed |= replica_bit(k);
     reconcile->per_replica[k].status = status;
     return false;
 }
@@ -115,17 +116,18 @@ void reconcile_settle(struct client *client, struct reconcile *reconcile,
 /* Returns the status of a key whose value no responding replica can supply. The value counts as
  * lost (KHO_EDAMAGED) only if all replicas have responded. Otherwise a missing one may still have
  * it. */
-static int reconcile_without_source(const struct reconcile *reconcile,
-                                    const struct reconcile_slot *slot)
+static int reconcile_no_source_status(const struct reconcile *reconcile,
+                                      const struct reconcile_slot *slot)
 {
-    return (reconcile_all(reconcile) & (replica_mask_t)~slot->probed) != 0 || reconcile->gone != 0
+    return (reconcile_all(reconcile) & (replica_mask_t)~slot->probed) != 0 || reconcile->failed != 0
                ? KHO_EUNAVAILABLE
                : KHO_EDAMAGED;
 }
 
 /* Returns true if Q replicas that are not suspect, or all R replicas, have reported the key
  * (R3). */
-static bool reconcile_voted(const struct reconcile *reconcile, const struct reconcile_slot *slot)
+static bool reconcile_has_quorum(const struct reconcile *reconcile,
+                                 const struct reconcile_slot *slot)
 {
     replica_mask_t votes = 0, reported = 0;
     for (uint32_t k = 0; k < reconcile->replicas; k++) {
@@ -135,10 +137,11 @@ static bool reconcile_voted(const struct reconcile *reconcile, const struct reco
         if (!reconcile->per_replica[k].suspect)
             votes |= replica_bit(k);
     }
-    return placements_voted(reconcile->placements, votes, reported, reconcile->votes);
+    return placements_voted(reconcile->placements, votes, reported, reconcile->votes_needed);
 }
 
-static int reconcile_unvoted(const struct reconcile *reconcile, const struct reconcile_slot *slot)
+static int reconcile_no_quorum_status(const struct reconcile *reconcile,
+                                      const struct reconcile_slot *slot)
 {
     return slot->probed == reconcile_all(reconcile) ? KHO_EUNKNOWN : KHO_EUNAVAILABLE;
 }
@@ -159,9 +162,9 @@ static void reconcile_classify(const struct reconcile *reconcile, struct reconci
         if (same && reported->state != WIRE_VALUE_UNKNOWN) {
             entry->have |= replica_bit(k);
             slot->sources |= replica_bit(k);
-        } else if (same && reconcile->votes > 0) {
-            /* The replica has the version but has lost the value. That is enough for a listing's
-             * quorum, and a later repair restores the value. */
+        } else if (same && reconcile->votes_needed > 0) {
+            /* The replica has the version but has lost the value. It still votes with that version
+             * (R2), so it counts towards a listing's quorum. A later repair restores the value. */
             entry->have |= replica_bit(k);
         } else {
             slot->targets |= replica_bit(k);
@@ -186,7 +189,7 @@ void reconcile_skip_purged(const struct reconcile *reconcile, struct reconcile_s
  * may hold the only copy, so a repair uses the listed version instead. */
 static void reconcile_use_listed(const struct reconcile *reconcile, struct reconcile_slot *slot)
 {
-    for (uint32_t k = 0; reconcile->votes == 0 && k < reconcile->replicas; k++)
+    for (uint32_t k = 0; reconcile->votes_needed == 0 && k < reconcile->replicas; k++)
         if ((slot->probed & slot->listed & replica_bit(k)) != 0 &&
             slot->reported[k].state == WIRE_UNKNOWN) {
             slot->reported[k].version = slot->listed_version;
@@ -214,8 +217,8 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
             entry->state = reported->state;
         }
     }
-    if (reconcile->votes > 0 && !reconcile_voted(reconcile, slot)) {
-        reconcile_settle(client, reconcile, slot, reconcile_unvoted(reconcile, slot));
+    if (reconcile->votes_needed > 0 && !reconcile_has_quorum(reconcile, slot)) {
+        reconcile_settle(client, reconcile, slot, reconcile_no_quorum_status(reconcile, slot));
         return;
     }
     if (version_is_zero(entry->version)) {
@@ -223,13 +226,14 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
         return;
     }
     reconcile_classify(reconcile, slot);
-    bool dead = entry->state == WIRE_TOMBSTONE;
-    if (dead)
+    bool deleted = entry->state == WIRE_TOMBSTONE;
+    if (deleted)
         reconcile_skip_purged(reconcile, slot);
-    bool enough = reconcile->votes > 0
-                      ? placements_have(reconcile->placements, entry->have, reconcile->acks)
-                      : slot->targets == 0 || (dead && KHO_MUTATION(repair_skips_deletes));
-    if (enough && (dead || reconcile->votes == 0))
+    bool enough =
+        reconcile->votes_needed > 0
+            ? placements_have_quorum(reconcile->placements, entry->have, reconcile->acks_needed)
+            : slot->targets == 0 || (deleted && KHO_MUTATION(repair_skips_deletes));
+    if (enough && (deleted || reconcile->votes_needed == 0))
         reconcile_settle(client, reconcile, slot, 0);
     else if (enough)
         slot->targets = 0; /* the record must be read, but not copied */
@@ -242,10 +246,10 @@ static void reconcile_probe_done(struct client *client, struct reconcile *reconc
 {
     for (uint32_t k = 0; k < reconcile->replicas; k++)
         reconcile_cancel_request(client, &reconcile->per_replica[k]);
-    for (uint32_t i = 0; i < reconcile->window; i++) {
+    for (uint32_t i = 0; i < reconcile->window_size; i++) {
         struct reconcile_slot *slot = &reconcile->slots[i];
-        if (!slot->settled && slot->again) {
-            slot->again = false;
+        if (!slot->settled && slot->needs_probe) {
+            slot->needs_probe = false;
             reconcile_decide(client, reconcile, slot);
         }
     }
@@ -253,10 +257,11 @@ static void reconcile_probe_done(struct client *client, struct reconcile *reconc
 }
 
 /* Returns true if a probed replica has the value of the newest version, or if none has the key. */
-static bool reconcile_sourced(const struct reconcile *reconcile, const struct reconcile_slot *slot)
+static bool reconcile_has_source(const struct reconcile *reconcile,
+                                 const struct reconcile_slot *slot)
 {
     struct version newest = {0};
-    bool sourced = true;
+    bool has_source = true;
     for (uint32_t k = 0; k < reconcile->replicas; k++) {
         const struct wire_probe_response *reported = &slot->reported[k];
         if ((slot->probed & replica_bit(k)) == 0 || reported->state == WIRE_ABSENT ||
@@ -264,25 +269,25 @@ static bool reconcile_sourced(const struct reconcile *reconcile, const struct re
             continue;
         int order = version_compare(reported->version, newest);
         if (order > 0)
-            sourced = false;
+            has_source = false;
         newest = version_max(newest, reported->version);
-        sourced |= order >= 0 && reported->state != WIRE_VALUE_UNKNOWN;
+        has_source |= order >= 0 && reported->state != WIRE_VALUE_UNKNOWN;
     }
-    return sourced;
+    return has_source;
 }
 
 /* Ends the probe phase if all replicas have responded or failed. A listing ends it as soon as
  * enough have responded. */
-static void reconcile_probe_check(struct client *client, struct reconcile *reconcile,
-                                  struct kho_now now)
+static void reconcile_end_probe_if_done(struct client *client, struct reconcile *reconcile,
+                                        struct kho_now now)
 {
-    bool waiting = false, enough = reconcile->votes > 0 && !reconcile->thorough;
+    bool waiting = false, enough = reconcile->votes_needed > 0 && !reconcile->await_all_probes;
     for (uint32_t k = 0; k < reconcile->replicas; k++)
         waiting |= reconcile->per_replica[k].requested;
-    for (uint32_t i = 0; i < reconcile->window && enough; i++)
-        enough = reconcile->slots[i].settled || !reconcile->slots[i].again ||
-                 (reconcile_voted(reconcile, &reconcile->slots[i]) &&
-                  reconcile_sourced(reconcile, &reconcile->slots[i]));
+    for (uint32_t i = 0; i < reconcile->window_size && enough; i++)
+        enough = reconcile->slots[i].settled || !reconcile->slots[i].needs_probe ||
+                 (reconcile_has_quorum(reconcile, &reconcile->slots[i]) &&
+                  reconcile_has_source(reconcile, &reconcile->slots[i]));
     if (!waiting || enough)
         reconcile_probe_done(client, reconcile, now);
 }
@@ -299,10 +304,11 @@ static void reconcile_probe_frame(struct client *client, struct request *request
     replica->suspect |= (header->flags & KHO_FRAME_SUSPECT) != 0;
     /* The entries arrive in the order of the probed slots, in one or more frames. */
     for (uint32_t i = 0; i < header->count && len >= WIRE_PROBE_RESPONSE; i++) {
-        while (replica->next < reconcile->window &&
-               (reconcile->slots[replica->next].settled || !reconcile->slots[replica->next].again))
+        while (replica->next < reconcile->window_size &&
+               (reconcile->slots[replica->next].settled ||
+                !reconcile->slots[replica->next].needs_probe))
             replica->next++;
-        if (replica->next == reconcile->window)
+        if (replica->next == reconcile->window_size)
             return;
         struct reconcile_slot *slot = &reconcile->slots[replica->next++];
         wire_probe_response_decode(body, &slot->reported[k]);
@@ -328,10 +334,10 @@ static void reconcile_probe_ended(struct client *client, struct request *request
     if (status != 0 && reconcile_replica_failed(client, reconcile, k, status, now))
         return;
     if (status != 0)
-        for (uint32_t i = 0; i < reconcile->window; i++)
-            if (reconcile->slots[i].again)
+        for (uint32_t i = 0; i < reconcile->window_size; i++)
+            if (reconcile->slots[i].needs_probe)
                 reconcile->slots[i].probed &= (replica_mask_t)~replica_bit(k);
-    reconcile_probe_check(client, reconcile, now);
+    reconcile_end_probe_if_done(client, reconcile, now);
 }
 
 static int reconcile_probe_send(struct client *client, struct reconcile *reconcile, uint32_t k,
@@ -342,8 +348,8 @@ static int reconcile_probe_send(struct client *client, struct reconcile *reconci
     if (replica->body == NULL)
         return -ENOMEM;
     uint8_t *to = replica->body;
-    for (uint32_t i = 0; i < reconcile->window; i++) {
-        if (!reconcile->slots[i].again || reconcile->slots[i].settled)
+    for (uint32_t i = 0; i < reconcile->window_size; i++) {
+        if (!reconcile->slots[i].needs_probe || reconcile->slots[i].settled)
             continue;
         struct position position = reconcile->entries[reconcile->first + i].position;
         struct wire_probe_request query = {
@@ -374,19 +380,19 @@ static int reconcile_probe_send(struct client *client, struct reconcile *reconci
     return rc;
 }
 
-/* Probes the slots that have `again` set. Returns 0, or -ENOMEM, after which the caller must end
- * the reconciliation. */
+/* Probes the slots that have `needs_probe` set. Returns 0, or -ENOMEM, after which the caller must
+ * end the reconciliation. */
 static int reconcile_probe(struct client *client, struct reconcile *reconcile, struct kho_now now)
 {
     uint32_t count = 0;
     reconcile_set_phase(reconcile, RECONCILE_PROBE);
     reconcile_renew_deadline(reconcile, now);
-    for (uint32_t i = 0; i < reconcile->window; i++) {
+    for (uint32_t i = 0; i < reconcile->window_size; i++) {
         struct reconcile_slot *slot = &reconcile->slots[i];
-        if (!slot->settled && slot->again) {
+        if (!slot->settled && slot->needs_probe) {
             slot->probed = 0;
             slot->refusal = 0;
-            slot->tries++;
+            slot->probe_count++;
             count++;
         }
     }
@@ -406,42 +412,43 @@ static int reconcile_probe(struct client *client, struct reconcile *reconcile, s
 /* Handles a key whose value no source could supply. A listing may not have waited for every
  * replica's probe, and another replica may have the value. In that case the key is probed again, on
  * all replicas. Otherwise it fails. */
-static void reconcile_exhausted(struct client *client, struct reconcile *reconcile,
-                                struct reconcile_slot *slot)
+static void reconcile_sources_exhausted(struct client *client, struct reconcile *reconcile,
+                                        struct reconcile_slot *slot)
 {
     if ((reconcile_active(reconcile) & (replica_mask_t)~slot->probed) != 0 &&
-        slot->tries < RECONCILE_TRIES) {
-        reconcile->thorough = true;
-        slot->again = true;
+        slot->probe_count < RECONCILE_PROBES_MAX) {
+        reconcile->await_all_probes = true;
+        slot->needs_probe = true;
         return;
     }
-    reconcile_settle(client, reconcile, slot, reconcile_without_source(reconcile, slot));
+    reconcile_settle(client, reconcile, slot, reconcile_no_source_status(reconcile, slot));
 }
 
 /* Settles the keys that cannot make progress. Returns true if the window has unsettled keys, and
  * sets *ret_probe if some need a probe. */
-static bool reconcile_left(struct client *client, struct reconcile *reconcile, bool *ret_probe)
+static bool reconcile_settle_stuck_keys(struct client *client, struct reconcile *reconcile,
+                                        bool *ret_probe)
 {
-    bool left = false;
+    bool unsettled = false;
     *ret_probe = false;
-    for (uint32_t i = 0; i < reconcile->window; i++) {
+    for (uint32_t i = 0; i < reconcile->window_size; i++) {
         struct reconcile_slot *slot = &reconcile->slots[i];
         if (slot->settled)
             continue;
         if (reconcile_active(reconcile) == 0)
             reconcile_settle(client, reconcile, slot, KHO_EUNAVAILABLE);
-        else if (!slot->again && (slot->sources & reconcile_active(reconcile)) == 0)
-            reconcile_exhausted(client, reconcile, slot);
-        left |= !slot->settled;
-        *ret_probe |= !slot->settled && slot->again;
+        else if (!slot->needs_probe && (slot->sources & reconcile_active(reconcile)) == 0)
+            reconcile_sources_exhausted(client, reconcile, slot);
+        unsettled |= !slot->settled;
+        *ret_probe |= !slot->settled && slot->needs_probe;
     }
-    return left;
+    return unsettled;
 }
 
 /* Uses the owner's listing, and its record if there is one, instead of a probe. Returns false if
  * the key must be probed. */
-static bool reconcile_listed(struct client *client, struct reconcile *reconcile,
-                             struct reconcile_slot *slot)
+static bool reconcile_from_listing(struct client *client, struct reconcile *reconcile,
+                                   struct reconcile_slot *slot)
 {
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     const struct watermarks *watermarks = reconcile->watermarks;
@@ -467,27 +474,29 @@ static bool reconcile_listed(struct client *client, struct reconcile *reconcile,
                     entry->position.fingerprint, &record) == 0) {
         slot->bytes = entry->record;
         slot->len = entry->record_len;
-        reconcile->held_bytes += slot->len;
+        reconcile->buffered_bytes += slot->len;
     }
     return true;
 }
 
-static int reconcile_window(struct client *client, struct reconcile *reconcile, struct kho_now now)
+static int reconcile_start_window(struct client *client, struct reconcile *reconcile,
+                                  struct kho_now now)
 {
     bool probe = false;
-    reconcile->window = (uint32_t)kho_min(reconcile->count - reconcile->first, FETCH_MAX);
-    KHO_ASSERT(reconcile->window > 0);
+    reconcile->window_size = (uint32_t)kho_min(reconcile->count - reconcile->first, FETCH_MAX);
+    KHO_ASSERT(reconcile->window_size > 0);
     reconcile->slots =
-        client_allocate_zeroed(client, (size_t)reconcile->window * sizeof *reconcile->slots);
+        client_allocate_zeroed(client, (size_t)reconcile->window_size * sizeof *reconcile->slots);
     if (reconcile->slots == NULL)
         return -ENOMEM;
-    for (uint32_t i = 0; i < reconcile->window; i++) {
+    for (uint32_t i = 0; i < reconcile->window_size; i++) {
         const struct reconcile_entry *entry = &reconcile->entries[reconcile->first + i];
         reconcile->slots[i].listed = entry->have;
         reconcile->slots[i].listed_version = entry->version;
         reconcile->slots[i].listed_state = entry->state;
-        reconcile->slots[i].again = !reconcile_listed(client, reconcile, &reconcile->slots[i]);
-        probe |= reconcile->slots[i].again;
+        reconcile->slots[i].needs_probe =
+            !reconcile_from_listing(client, reconcile, &reconcile->slots[i]);
+        probe |= reconcile->slots[i].needs_probe;
     }
     if (probe)
         return reconcile_probe(client, reconcile, now);
@@ -499,7 +508,7 @@ void reconcile_next(struct client *client, struct reconcile *reconcile, struct k
 {
     bool probe;
     int rc = 0;
-    if (reconcile_left(client, reconcile, &probe)) {
+    if (reconcile_settle_stuck_keys(client, reconcile, &probe)) {
         if (!probe) {
             reconcile_read(client, reconcile, now);
             return;
@@ -508,8 +517,8 @@ void reconcile_next(struct client *client, struct reconcile *reconcile, struct k
     } else {
         client_release(client, reconcile->slots);
         reconcile->slots = NULL;
-        reconcile->first += reconcile->window;
-        reconcile->window = 0;
+        reconcile->first += reconcile->window_size;
+        reconcile->window_size = 0;
         reconcile_set_phase(reconcile, RECONCILE_IDLE);
         if (reconcile->first == reconcile->count || reconcile_active(reconcile) == 0) {
             for (uint32_t i = reconcile->first; i < reconcile->count; i++)
@@ -517,7 +526,7 @@ void reconcile_next(struct client *client, struct reconcile *reconcile, struct k
             reconcile_end(client, reconcile, 0, now);
             return;
         }
-        rc = reconcile_window(client, reconcile, now);
+        rc = reconcile_start_window(client, reconcile, now);
     }
     if (rc != 0)
         reconcile_end(client, reconcile, rc, now);
@@ -527,20 +536,20 @@ int reconcile_start(struct client *client, struct reconcile *reconcile, struct k
 {
     KHO_ASSERT(reconcile->phase == RECONCILE_IDLE && reconcile->count > 0 &&
                reconcile->skip != reconcile_all(reconcile));
-    reconcile->gone = 0;
+    reconcile->failed = 0;
     reconcile->copied = reconcile->copied_bytes = 0;
-    reconcile->first = reconcile->window = 0;
+    reconcile->first = reconcile->window_size = 0;
     /* The first run starts with 16 keys per read. Later runs keep the number that the previous run
      * derived from the record sizes. */
-    if (reconcile->reach == 0)
-        reconcile->reach = 16;
-    reconcile->held_bytes = 0;
-    reconcile->thorough = false;
+    if (reconcile->keys_per_read == 0)
+        reconcile->keys_per_read = 16;
+    reconcile->buffered_bytes = 0;
+    reconcile->await_all_probes = false;
     for (uint32_t k = 0; k < reconcile->replicas; k++) {
         reconcile->per_replica[k].reconcile = reconcile;
         reconcile->per_replica[k].status = reconcile->per_replica[k].refusal = 0;
     }
-    int rc = reconcile_window(client, reconcile, now);
+    int rc = reconcile_start_window(client, reconcile, now);
     if (rc != 0)
         reconcile_stop(client, reconcile);
     return rc;

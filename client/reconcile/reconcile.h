@@ -19,7 +19,7 @@
 #define RECONCILE_THROTTLED_BYTES (256u << 10)
 #define RECONCILE_THROTTLED_FRAME (32u << 10)
 /* Maximum attempts for a key whose purge generation or version keeps changing. */
-#define RECONCILE_TRIES 4u
+#define RECONCILE_PROBES_MAX 4u
 
 struct reconcile;
 struct reconcile_slot;
@@ -61,11 +61,12 @@ struct reconcile_replica {
     bool requested; /* a probe or write request is in flight */
     struct request request;
     uint8_t *body;
-    /* First slot of the write in flight, and its number of unconfirmed records. */
+    /* The first slot of the write in flight, and the number of its records that are not yet
+     * acknowledged. During a probe, `count` is the number of entries received. */
     uint32_t first, count;
     uint32_t next; /* the slot at which the next write begins */
     bool suspect;
-    int status;  /* why the replica failed, if its bit is set in reconcile.gone */
+    int status;  /* why the replica failed, if its bit is set in reconcile.failed */
     int refusal; /* the first error with which the replica refused a copy */
     struct fetch fetch;
 };
@@ -77,9 +78,9 @@ struct reconcile {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     replica_mask_t skip; /* replicas that are not contacted */
-    /* For a listing, `votes` is the read quorum Q and `acks` the write quorum W, in each placement.
-     * Both are 0 for a repair, which updates all responding replicas. */
-    uint8_t votes, acks;
+    /* For a listing, `votes_needed` is the read quorum Q and `acks_needed` the write quorum W, in
+     * each placement. Both are 0 for a repair, which updates all responding replicas. */
+    uint8_t votes_needed, acks_needed;
     bool headers_only; /* the owner does not need the values; only for a listing */
     /* NULL, or the replicas' purge watermarks and purge generations, which the owner queried before
      * it listed the entries. They allow the PROBE phase to be skipped. */
@@ -91,14 +92,14 @@ struct reconcile {
     uint64_t deadline_ns;
     /* Timeout of each request; if 0, deadline_ns applies to all requests. */
     uint64_t timeout_ns;
-    uint64_t stall_ns;          /* see struct request; it can postpone the deadline of a read */
+    uint64_t stall_ns;          /* how long a read may make no progress (struct request) */
     struct throttle *throttle;  /* NULL means no rate limit, and the larger buffer limit */
     reconcile_record_fn record; /* may be NULL */
     reconcile_end_fn end;
     void *owner;
 
     /* Results, in addition to those in the entries. */
-    replica_mask_t gone; /* replicas whose requests failed; each has its own `status` */
+    replica_mask_t failed; /* replicas whose requests failed; each has its own `status` */
     uint64_t copied;
     uint64_t copied_bytes;
 
@@ -106,12 +107,13 @@ struct reconcile {
     enum reconcile_phase phase;
     struct reconcile_replica per_replica[REPLICA_INDEXES_MAX];
     struct reconcile_slot *slots; /* one per entry of the window */
-    uint32_t first, window; /* the current window covers `window` entries from index `first` */
-    uint32_t reach;         /* maximum number of keys per read */
-    bool thorough;          /* probes wait for all replicas, not just for a quorum */
+    uint32_t first,
+        window_size;        /* the current window covers `window_size` entries from index `first` */
+    uint32_t keys_per_read; /* maximum number of keys per read */
+    bool await_all_probes;  /* probes wait for all replicas, not just for a quorum */
     /* Paused by the throttle; nothing is in flight until reconcile_resume(). */
-    bool waits;
-    uint64_t held_bytes;
+    bool paused;
+    uint64_t buffered_bytes;
     uint64_t read_bytes;
 };
 

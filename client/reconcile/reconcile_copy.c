@@ -20,15 +20,15 @@ static void reconcile_write(struct client *client, struct reconcile *reconcile, 
 /* Returns the limit on buffered record bytes. */
 static uint64_t reconcile_bytes_max(const struct reconcile *reconcile)
 {
-    return reconcile->throttle != NULL && reconcile->throttle->bound != 0
+    return reconcile->throttle != NULL && reconcile->throttle->max_rate != 0
                ? RECONCILE_THROTTLED_BYTES
                : RECONCILE_BYTES_MAX;
 }
 
 /* Handles a record that is newer than every probed version. Only replica `k` is known to have
  * it. */
-static void reconcile_newer(const struct reconcile *reconcile, struct reconcile_slot *slot,
-                            uint32_t k, const struct record *record)
+static void reconcile_adopt_newer(const struct reconcile *reconcile, struct reconcile_slot *slot,
+                                  uint32_t k, const struct record *record)
 {
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     entry->version = record->version;
@@ -36,14 +36,14 @@ static void reconcile_newer(const struct reconcile *reconcile, struct reconcile_
     slot->targets = reconcile_active(reconcile) & slot->probed & (replica_mask_t)~replica_bit(k);
     if (record_is_tombstone(record))
         reconcile_skip_purged(reconcile, slot);
-    if (reconcile->votes > 0 &&
-        placements_have(reconcile->placements, entry->have, reconcile->acks))
+    if (reconcile->votes_needed > 0 &&
+        placements_have_quorum(reconcile->placements, entry->have, reconcile->acks_needed))
         slot->targets = 0;
 }
 
 /* Buffers a record until it has been copied. Returns false if memory runs out. */
-static bool reconcile_hold(struct client *client, struct reconcile *reconcile,
-                           struct reconcile_slot *slot, const struct record *record)
+static bool reconcile_buffer_record(struct client *client, struct reconcile *reconcile,
+                                    struct reconcile_slot *slot, const struct record *record)
 {
     size_t size = record_size(record);
     KHO_ASSERT(record->value != NULL || record->stored_len == 0);
@@ -53,14 +53,14 @@ static bool reconcile_hold(struct client *client, struct reconcile *reconcile,
     struct record copy = *record;
     copy.version.counter += KHO_MUTATION(repair_raises_version);
     record_encode(&copy, bytes);
-    slot->bytes = slot->held = bytes;
+    slot->bytes = slot->owned_bytes = bytes;
     slot->len = (uint32_t)size;
-    reconcile->held_bytes += size;
+    reconcile->buffered_bytes += size;
     return true;
 }
 
-static void reconcile_read_check(struct client *client, struct reconcile *reconcile,
-                                 struct kho_now now)
+static void reconcile_end_read_if_done(struct client *client, struct reconcile *reconcile,
+                                       struct kho_now now)
 {
     for (uint32_t k = 0; k < reconcile->replicas; k++)
         if (reconcile->per_replica[k].fetch.active)
@@ -68,13 +68,13 @@ static void reconcile_read_check(struct client *client, struct reconcile *reconc
     reconcile_write(client, reconcile, now);
 }
 
-static void reconcile_fetched(struct client *client, struct fetch *fetch, uint32_t name, int status,
+static void reconcile_fetched(struct client *client, struct fetch *fetch, uint32_t tag, int status,
                               uint8_t state, const struct record *record, struct kho_now now)
 {
     struct reconcile_replica *replica = fetch->owner;
     struct reconcile *reconcile = replica->reconcile;
     uint32_t k = (uint32_t)(replica - reconcile->per_replica);
-    struct reconcile_slot *slot = &reconcile->slots[name];
+    struct reconcile_slot *slot = &reconcile->slots[tag];
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     if (status != 0 || record == NULL || version_compare(record->version, entry->version) < 0) {
         /* This source is damaged, so the next one is tried. */
@@ -82,24 +82,25 @@ static void reconcile_fetched(struct client *client, struct fetch *fetch, uint32
         return;
     }
     if (version_compare(record->version, entry->version) > 0)
-        reconcile_newer(reconcile, slot, k, record);
+        reconcile_adopt_newer(reconcile, slot, k, record);
     entry->state = state;
-    bool whole = record->value != NULL || record_is_tombstone(record) || record->stored_len == 0;
-    if (slot->targets != 0 && !whole)
+    bool has_value =
+        record->value != NULL || record_is_tombstone(record) || record->stored_len == 0;
+    if (slot->targets != 0 && !has_value)
         return; /* only the header was read, but a copy needs the value, so read again */
     reconcile->read_bytes += record_size(record);
     if (reconcile->record != NULL)
-        reconcile->record(client, reconcile, reconcile->first + name, record, now);
+        reconcile->record(client, reconcile, reconcile->first + tag, record, now);
     if (slot->targets == 0) {
         reconcile_settle(client, reconcile, slot, 0);
         return;
     }
-    if (!reconcile_hold(client, reconcile, slot, record)) {
+    if (!reconcile_buffer_record(client, reconcile, slot, record)) {
         reconcile_end(client, reconcile, -ENOMEM, now);
-    } else if (reconcile->held_bytes > reconcile_bytes_max(reconcile)) {
+    } else if (reconcile->buffered_bytes > reconcile_bytes_max(reconcile)) {
         /* The remaining keys are read after these records have been copied. */
         fetch_stop(client, fetch);
-        reconcile_read_check(client, reconcile, now);
+        reconcile_end_read_if_done(client, reconcile, now);
     }
 }
 
@@ -111,25 +112,27 @@ static void reconcile_fetch_ended(struct client *client, struct fetch *fetch, in
     uint32_t k = (uint32_t)(replica - reconcile->per_replica);
     if (status != 0 && reconcile_replica_failed(client, reconcile, k, status, now))
         return;
-    reconcile_read_check(client, reconcile, now);
+    reconcile_end_read_if_done(client, reconcile, now);
 }
 
-/* Collects the keys for which replica `k` is the first source. Returns their number. */
+/* Fills `keys` with the keys to read from replica `k`: those for which it is the remaining source
+ * with the lowest index. Returns their number. */
 static uint32_t reconcile_read_keys(const struct reconcile *reconcile, uint32_t k,
                                     struct fetch_key *keys)
 {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < reconcile->window && count < reconcile->reach; i++) {
+    for (uint32_t i = 0; i < reconcile->window_size && count < reconcile->keys_per_read; i++) {
         const struct reconcile_slot *slot = &reconcile->slots[i];
         replica_mask_t sources = slot->sources & reconcile_active(reconcile);
         if (slot->settled || slot->bytes != NULL || sources == 0 ||
             (uint32_t)__builtin_ctz(sources) != k)
             continue;
         struct position position = reconcile->entries[reconcile->first + i].position;
-        keys[count++] = (struct fetch_key){.partition = position.partition,
-                                           .fingerprint = position.fingerprint,
-                                           .header = reconcile->headers_only && slot->targets == 0,
-                                           .name = i};
+        keys[count++] =
+            (struct fetch_key){.partition = position.partition,
+                               .fingerprint = position.fingerprint,
+                               .header_only = reconcile->headers_only && slot->targets == 0,
+                               .tag = i};
     }
     return count;
 }
@@ -137,8 +140,8 @@ static uint32_t reconcile_read_keys(const struct reconcile *reconcile, uint32_t 
 void reconcile_resume(struct client *client, struct reconcile *reconcile, uint64_t deadline_ns,
                       struct kho_now now)
 {
-    KHO_ASSERT(reconcile->waits);
-    reconcile->waits = false;
+    KHO_ASSERT(reconcile->paused);
+    reconcile->paused = false;
     reconcile->deadline_ns = deadline_ns;
     reconcile_read(client, reconcile, now);
 }
@@ -147,7 +150,7 @@ void reconcile_read(struct client *client, struct reconcile *reconcile, struct k
 {
     struct fetch_key keys[FETCH_MAX];
     if (reconcile->throttle != NULL && !throttle_allows(reconcile->throttle, now)) {
-        reconcile->waits = true;
+        reconcile->paused = true;
         return;
     }
     reconcile_set_phase(reconcile, RECONCILE_READ);
@@ -172,49 +175,52 @@ void reconcile_read(struct client *client, struct reconcile *reconcile, struct k
     }
     /* If no read was started, because the listing included all records, this begins WRITE at
      * once. */
-    reconcile_read_check(client, reconcile, now);
+    reconcile_end_read_if_done(client, reconcile, now);
 }
 
 /* --- Write ------------------------------------------------------------------------------------ */
 
-static bool reconcile_waits(const struct reconcile_slot *slot, uint32_t k)
+static bool reconcile_copy_pending(const struct reconcile_slot *slot, uint32_t k)
 {
     return slot->bytes != NULL && (slot->targets & replica_bit(k)) != 0;
 }
 
 /* Settles the copied keys after all writes of this round have ended, and starts the next phase. */
-static void reconcile_wrote(struct client *client, struct reconcile *reconcile, struct kho_now now)
+static void reconcile_writes_done(struct client *client, struct reconcile *reconcile,
+                                  struct kho_now now)
 {
-    for (uint32_t i = 0; i < reconcile->window; i++) {
+    for (uint32_t i = 0; i < reconcile->window_size; i++) {
         struct reconcile_slot *slot = &reconcile->slots[i];
         if (slot->settled || slot->bytes == NULL)
             continue;
         reconcile_release_record(client, reconcile, slot);
         const struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
-        bool enough = reconcile->votes > 0 &&
-                      placements_have(reconcile->placements, entry->have, reconcile->acks);
-        if (enough || (!slot->again && reconcile->votes == 0))
+        bool enough =
+            reconcile->votes_needed > 0 &&
+            placements_have_quorum(reconcile->placements, entry->have, reconcile->acks_needed);
+        if (enough || (!slot->needs_probe && reconcile->votes_needed == 0))
             reconcile_settle(client, reconcile, slot, enough ? 0 : slot->refusal);
-        else if (!slot->again || slot->tries >= RECONCILE_TRIES)
+        else if (!slot->needs_probe || slot->probe_count >= RECONCILE_PROBES_MAX)
             reconcile_settle(client, reconcile, slot,
                              slot->refusal != 0 ? slot->refusal : KHO_EUNAVAILABLE);
     }
     /* Adapt the number of keys per read: many if the records were small, few if they were large. */
-    uint64_t most = reconcile_bytes_max(reconcile);
-    if (reconcile->read_bytes > most)
-        reconcile->reach = (uint32_t)kho_max(reconcile->reach / 4, 1);
-    else if (reconcile->read_bytes < most / 4)
-        reconcile->reach = (uint32_t)kho_min((uint64_t)reconcile->reach * 2, FETCH_MAX);
+    uint64_t max_bytes = reconcile_bytes_max(reconcile);
+    if (reconcile->read_bytes > max_bytes)
+        reconcile->keys_per_read = (uint32_t)kho_max(reconcile->keys_per_read / 4, 1);
+    else if (reconcile->read_bytes < max_bytes / 4)
+        reconcile->keys_per_read =
+            (uint32_t)kho_min((uint64_t)reconcile->keys_per_read * 2, FETCH_MAX);
     reconcile_next(client, reconcile, now);
 }
 
-static void reconcile_write_check(struct client *client, struct reconcile *reconcile,
-                                  struct kho_now now)
+static void reconcile_end_write_if_done(struct client *client, struct reconcile *reconcile,
+                                        struct kho_now now)
 {
     for (uint32_t k = 0; k < reconcile->replicas; k++)
         if (reconcile->per_replica[k].requested)
             return;
-    reconcile_wrote(client, reconcile, now);
+    reconcile_writes_done(client, reconcile, now);
 }
 
 static int reconcile_write_replica(struct client *client, struct reconcile *reconcile, uint32_t k,
@@ -231,7 +237,7 @@ static void reconcile_write_frame(struct client *client, struct request *request
     (void)now;
     for (uint32_t i = 0; i < header->count && len >= WIRE_STATUS_RESPONSE; i++) {
         while (replica->first < replica->next &&
-               !reconcile_waits(&reconcile->slots[replica->first], k))
+               !reconcile_copy_pending(&reconcile->slots[replica->first], k))
             replica->first++;
         if (replica->first == replica->next)
             return;
@@ -246,7 +252,7 @@ static void reconcile_write_frame(struct client *client, struct request *request
             reconcile->copied++;
             reconcile->copied_bytes += slot->len;
         } else {
-            slot->again |= status == KHO_EPURGED;
+            slot->needs_probe |= status == KHO_EPURGED;
             slot->refusal = slot->refusal != 0 ? slot->refusal : status;
             if (status != KHO_EPURGED && replica->refusal == 0)
                 replica->refusal = status;
@@ -274,7 +280,7 @@ static void reconcile_write_ended(struct client *client, struct request *request
         reconcile_end(client, reconcile, -ENOMEM, now);
         return;
     }
-    reconcile_write_check(client, reconcile, now);
+    reconcile_end_write_if_done(client, reconcile, now);
 }
 
 /* Selects the records of the next write to replica `k`. These are either consecutive waiting slots
@@ -284,29 +290,31 @@ static uint32_t reconcile_write_plan(const struct reconcile *reconcile,
                                      struct reconcile_replica *replica, uint32_t k, bool *ret_large)
 {
     const uint32_t capacity = KHO_FRAME_MAX - KHO_FRAME_HEADER;
-    bool throttled = reconcile->throttle != NULL && reconcile->throttle->bound != 0;
-    uint32_t bytes = 0, values = 0, wanted = throttled ? RECONCILE_THROTTLED_FRAME : capacity;
+    bool throttled = reconcile->throttle != NULL && reconcile->throttle->max_rate != 0;
+    uint32_t bytes = 0, values = 0,
+             preferred_size = throttled ? RECONCILE_THROTTLED_FRAME : capacity;
     *ret_large = false;
     replica->first = replica->next;
     replica->count = 0;
-    for (; replica->next < reconcile->window; replica->next++) {
+    for (; replica->next < reconcile->window_size; replica->next++) {
         const struct reconcile_slot *slot = &reconcile->slots[replica->next];
-        if (!reconcile_waits(slot, k))
+        if (!reconcile_copy_pending(slot, k))
             continue;
         struct record record;
         int header = record_decode_header(slot->bytes, slot->len, &record);
         KHO_ASSERT(header > 0);
-        uint32_t more = WIRE_PURGE_GENERATION + slot->len;
-        bool fits = bytes + more <= capacity && record.raw_len <= KHO_FRAME_VALUES_MAX - values;
-        if ((!fits || bytes + more > wanted) && replica->count > 0)
+        uint32_t entry_size = WIRE_PURGE_GENERATION + slot->len;
+        bool fits =
+            bytes + entry_size <= capacity && record.raw_len <= KHO_FRAME_VALUES_MAX - values;
+        if ((!fits || bytes + entry_size > preferred_size) && replica->count > 0)
             break;
         replica->count++;
-        if (more > capacity) {
+        if (entry_size > capacity) {
             *ret_large = true;
             replica->next++;
             return WIRE_PURGE_GENERATION + (uint32_t)header;
         }
-        bytes += more;
+        bytes += entry_size;
         values += record.raw_len;
     }
     return bytes;
@@ -337,7 +345,7 @@ static int reconcile_write_replica(struct client *client, struct reconcile *reco
     };
     for (uint32_t i = replica->first; i < replica->next; i++) {
         const struct reconcile_slot *slot = &reconcile->slots[i];
-        if (!reconcile_waits(slot, k))
+        if (!reconcile_copy_pending(slot, k))
             continue;
         kho_store64(to, slot->reported[k].purge_generation);
         to += WIRE_PURGE_GENERATION;
@@ -362,7 +370,7 @@ static void reconcile_write(struct client *client, struct reconcile *reconcile, 
 {
     reconcile_set_phase(reconcile, RECONCILE_WRITE);
     reconcile_renew_deadline(reconcile, now);
-    for (uint32_t i = 0; i < reconcile->window; i++)
+    for (uint32_t i = 0; i < reconcile->window_size; i++)
         reconcile->slots[i].targets &= reconcile_active(reconcile);
     for (uint32_t k = 0; k < reconcile->replicas; k++) {
         reconcile->per_replica[k].next = 0;
@@ -373,5 +381,5 @@ static void reconcile_write(struct client *client, struct reconcile *reconcile, 
             return;
         }
     }
-    reconcile_write_check(client, reconcile, now);
+    reconcile_end_write_if_done(client, reconcile, now);
 }

@@ -8,7 +8,7 @@
 /* Reads unsettled records up to the memory limit, copies them, and then calls reconcile_next(). */
 void reconcile_read(struct client *client, struct reconcile *reconcile, struct kho_now now);
 /* Resumes a reconciliation that the throttle has paused, with a new deadline for its requests.
- * `waits` must be set. */
+ * `paused` must be set. */
 void reconcile_resume(struct client *client, struct reconcile *reconcile, uint64_t deadline_ns,
                       struct kho_now now);
 

@@ -8,8 +8,8 @@
 /* The state of one key of the current window. */
 struct reconcile_slot {
     bool settled;
-    bool again;            /* the key needs a probe, or another one */
-    uint8_t tries;         /* number of probes so far */
+    bool needs_probe;      /* the key needs a probe, or another one */
+    uint8_t probe_count;   /* number of probes so far */
     replica_mask_t probed; /* replicas that have responded to the probe */
     /* Replicas that have the newest version and its value, and have not failed to supply it. */
     replica_mask_t sources;
@@ -17,7 +17,7 @@ struct reconcile_slot {
     const uint8_t *bytes;   /* the encoded record, while it waits to be copied */
     uint32_t len;
     /* Equals `bytes` if the slot owns the record; NULL if it is borrowed from the owner. */
-    uint8_t *held;
+    uint8_t *owned_bytes;
     int refusal; /* the first error with which a copy was refused */
     /* What the owner listed: a version, its state, and the replicas that have it. */
     replica_mask_t listed;
@@ -33,7 +33,7 @@ static inline replica_mask_t reconcile_all(const struct reconcile *reconcile)
 /* Returns the replicas that are neither skipped nor failed. */
 static inline replica_mask_t reconcile_active(const struct reconcile *reconcile)
 {
-    return reconcile_all(reconcile) & (replica_mask_t) ~(reconcile->skip | reconcile->gone);
+    return reconcile_all(reconcile) & (replica_mask_t) ~(reconcile->skip | reconcile->failed);
 }
 static inline struct reconcile_entry *reconcile_entry_of(const struct reconcile *reconcile,
                                                          const struct reconcile_slot *slot)

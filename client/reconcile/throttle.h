@@ -18,21 +18,21 @@
 #include "client/base/op.h"
 
 struct throttle {
-    uint64_t bound;     /* maximum rate in bytes per second; 0 means unlimited */
-    double rate;        /* current rate in bytes per second */
-    double knee;        /* the rate that last caused overload; 0 if none is known */
-    double account;     /* balance in bytes; callers wait while it is negative */
-    uint64_t at_ns;     /* when the balance was last updated */
-    uint64_t probed_ns; /* when the last probe was sent */
-    uint64_t slow_ns;   /* when the rate was last reduced */
-    uint64_t work_ns;   /* when the repair last had work in flight */
-    uint64_t serve_ns;  /* when a node last reported application traffic */
+    uint64_t max_rate;    /* maximum rate in bytes per second; 0 means unlimited */
+    double rate;          /* current rate in bytes per second */
+    double overload_rate; /* the rate that last caused overload; 0 if none is known */
+    double balance;       /* balance in bytes; callers wait while it is negative */
+    uint64_t refilled_ns; /* when the balance was last updated */
+    uint64_t probed_ns;   /* when the last probe was sent */
+    uint64_t reduced_ns;  /* when the rate was last reduced */
+    uint64_t work_ns;     /* when the repair last had work in flight */
+    uint64_t traffic_ns;  /* when a node last reported application traffic */
 };
 
 #define THROTTLE_PROBE_NS (10000000ull) /* interval between probes */
 
-/* `bound` is the maximum rate in bytes per second, or 0 for no limit. */
-void throttle_init(struct throttle *throttle, uint64_t bound, struct kho_now now);
+/* `max_rate` is the maximum rate in bytes per second, or 0 for no limit. */
+void throttle_init(struct throttle *throttle, uint64_t max_rate, struct kho_now now);
 /* Updates the balance, and returns true if copying may continue. */
 bool throttle_allows(struct throttle *throttle, struct kho_now now);
 /* Subtracts copied bytes from the balance. */

@@ -7,7 +7,8 @@
 /* Makes the replicas purge the old tombstones on which they agree, and then ends the repair with
  * status 0. */
 void repair_purge(struct client *client, struct repair *repair, struct kho_now now);
-void repair_purge_found(struct client *client, struct repair *repair, struct kho_now now);
+void repair_purge_candidates_found(struct client *client, struct repair *repair,
+                                   struct kho_now now);
 void repair_purge_stop(struct client *client, struct repair *repair);
 
 #endif

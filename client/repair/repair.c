@@ -37,37 +37,38 @@
 #include "client/repair/repair_partition.h"
 #include "client/repair/repair_throttle.h"
 
-#define REPAIR_PASSES       3u
+#define REPAIR_PASSES_MAX   3u
 #define REPAIR_RATE_DEFAULT (64ull << 20)
-/* How often the pass is restarted because a node is busy storing a map. After that, busy nodes are
+/* The maximum number of restarts because a node is busy storing a map. After that, busy nodes are
  * skipped. */
-#define REPAIR_BUSY        8
-#define REPAIR_RESTARTS    64u
-#define REPAIR_PROGRESS_NS (500 * CLIENT_MS_NS)
-#define REPAIR_PUSH_NS     (5000 * CLIENT_MS_NS)
-#define REPAIR_RAISE_NS    (15000 * CLIENT_MS_NS)
-#define REPAIR_PAUSE_NS    (50 * CLIENT_MS_NS)
+#define REPAIR_BUSY_RESTARTS_MAX 8
+#define REPAIR_RESTARTS_MAX      64u
+#define REPAIR_PROGRESS_NS       (500 * CLIENT_MS_NS)
+#define REPAIR_PUSH_TIMEOUT_NS   (5000 * CLIENT_MS_NS)
+#define REPAIR_UPDATE_TIMEOUT_NS (15000 * CLIENT_MS_NS)
+#define REPAIR_PAUSE_NS          (50 * CLIENT_MS_NS)
 
 /* For each phase, a bit mask of the phases that may follow it. Every phase may end the repair or
  * restart the pass. */
-#define REPAIR_ANY (1u << REPAIR_WAIT | 1u << REPAIR_ENDED)
+#define REPAIR_RESTART_OR_END (1u << REPAIR_WAIT | 1u << REPAIR_ENDED)
 static const uint16_t repair_transitions[] = {
-    [REPAIR_WAIT] = 1u << REPAIR_PUSH | REPAIR_ANY,
-    [REPAIR_PUSH] = 1u << REPAIR_MARKERS | REPAIR_ANY,
-    [REPAIR_MARKERS] = 1u << REPAIR_DIGESTS | REPAIR_ANY,
-    [REPAIR_DIGESTS] = 1u << REPAIR_RAISE | 1u << REPAIR_WORK | 1u << REPAIR_NOTE | REPAIR_ANY,
-    [REPAIR_RAISE] = 1u << REPAIR_MARKERS | 1u << REPAIR_WORK | REPAIR_ANY,
-    [REPAIR_WORK] = 1u << REPAIR_BACKFILL | 1u << REPAIR_CLEAR | REPAIR_ANY,
-    [REPAIR_BACKFILL] = 1u << REPAIR_CLEAR | REPAIR_ANY,
-    [REPAIR_CLEAR] = 1u << REPAIR_PUSH | 1u << REPAIR_FINISH | REPAIR_ANY,
-    [REPAIR_FINISH] = 1u << REPAIR_PUSH | REPAIR_ANY,
-    [REPAIR_NOTE] = 1u << REPAIR_WATERMARK | REPAIR_ANY,
-    [REPAIR_WATERMARK] = 1u << REPAIR_PURGE | REPAIR_ANY,
-    [REPAIR_PURGE] = REPAIR_ANY,
+    [REPAIR_WAIT] = 1u << REPAIR_PUSH | REPAIR_RESTART_OR_END,
+    [REPAIR_PUSH] = 1u << REPAIR_MARKERS | REPAIR_RESTART_OR_END,
+    [REPAIR_MARKERS] = 1u << REPAIR_DIGESTS | REPAIR_RESTART_OR_END,
+    [REPAIR_DIGESTS] =
+        1u << REPAIR_RAISE | 1u << REPAIR_WORK | 1u << REPAIR_SURVEY | REPAIR_RESTART_OR_END,
+    [REPAIR_RAISE] = 1u << REPAIR_MARKERS | 1u << REPAIR_WORK | REPAIR_RESTART_OR_END,
+    [REPAIR_WORK] = 1u << REPAIR_BACKFILL | 1u << REPAIR_CLEAR | REPAIR_RESTART_OR_END,
+    [REPAIR_BACKFILL] = 1u << REPAIR_CLEAR | REPAIR_RESTART_OR_END,
+    [REPAIR_CLEAR] = 1u << REPAIR_PUSH | 1u << REPAIR_FINISH | REPAIR_RESTART_OR_END,
+    [REPAIR_FINISH] = 1u << REPAIR_PUSH | REPAIR_RESTART_OR_END,
+    [REPAIR_SURVEY] = 1u << REPAIR_WATERMARK | REPAIR_RESTART_OR_END,
+    [REPAIR_WATERMARK] = 1u << REPAIR_PURGE | REPAIR_RESTART_OR_END,
+    [REPAIR_PURGE] = REPAIR_RESTART_OR_END,
     [REPAIR_ENDED] = 0,
 };
 
-static void repair_pass(struct client *client, struct repair *repair, struct kho_now now);
+static void repair_start_pass(struct client *client, struct repair *repair, struct kho_now now);
 
 static struct repair *repair_of(struct call *call)
 {
@@ -101,23 +102,23 @@ static void repair_free_arrays(struct client *client, struct repair *repair)
 {
     for (uint32_t i = 0; i < repair->node_count; i++) {
         client_release(client, repair->nodes[i].markers);
-        client_release(client, repair->nodes[i].open);
+        client_release(client, repair->nodes[i].damaged);
         client_release(client, repair->nodes[i].proved);
-        client_release(client, repair->nodes[i].accepted);
+        client_release(client, repair->nodes[i].loss_accepted);
     }
     client_release(client, repair->nodes);
-    client_release(client, repair->unreached);
-    client_release(client, repair->work);
+    client_release(client, repair->skip_reasons);
+    client_release(client, repair->needs_work);
     client_release(client, repair->moved);
     client_release(client, repair->lost);
     client_release(client, repair->copies);
     client_release(client, repair->backfilling);
     client_release(client, repair->backfilled);
     repair->nodes = NULL;
-    repair->unreached = NULL;
-    repair->work = NULL;
+    repair->skip_reasons = NULL;
+    repair->needs_work = NULL;
     repair->moved = NULL;
-    repair->placement = 0;
+    repair->placement_hash = 0;
     repair->lost = NULL;
     repair->copies = NULL;
     repair->backfilling = NULL;
@@ -125,10 +126,10 @@ static void repair_free_arrays(struct client *client, struct repair *repair)
     repair->node_count = 0;
 }
 
-static int repair_reserve(struct client *client, struct repair *repair)
+static int repair_allocate_arrays(struct client *client, struct repair *repair)
 {
     const struct map *map = &client->map;
-    size_t bits = (map->partitions + 7) / 8;
+    size_t bitmap_bytes = (map->partitions + 7) / 8;
     if (repair->node_count == map->node_count && repair->partitions == map->partitions)
         return 0;
     repair_free_arrays(client, repair);
@@ -138,28 +139,29 @@ static int repair_reserve(struct client *client, struct repair *repair)
     repair->node_count = map->node_count;
     repair->partitions = map->partitions;
     for (uint32_t i = 0; i < map->node_count; i++) {
-        repair->nodes[i].open = client_allocate_zeroed(client, bits);
-        repair->nodes[i].proved = client_allocate_zeroed(client, bits);
-        repair->nodes[i].accepted = client_allocate_zeroed(client, bits);
-        if (repair->nodes[i].open == NULL || repair->nodes[i].proved == NULL ||
-            repair->nodes[i].accepted == NULL)
+        repair->nodes[i].damaged = client_allocate_zeroed(client, bitmap_bytes);
+        repair->nodes[i].proved = client_allocate_zeroed(client, bitmap_bytes);
+        repair->nodes[i].loss_accepted = client_allocate_zeroed(client, bitmap_bytes);
+        if (repair->nodes[i].damaged == NULL || repair->nodes[i].proved == NULL ||
+            repair->nodes[i].loss_accepted == NULL)
             return -ENOMEM;
     }
-    repair->unreached = client_allocate_zeroed(client, map->node_count * sizeof *repair->unreached);
-    repair->work = client_allocate_zeroed(client, bits);
-    repair->moved = client_allocate_zeroed(client, bits);
+    repair->skip_reasons =
+        client_allocate_zeroed(client, map->node_count * sizeof *repair->skip_reasons);
+    repair->needs_work = client_allocate_zeroed(client, bitmap_bytes);
+    repair->moved = client_allocate_zeroed(client, bitmap_bytes);
     repair->lost = client_allocate_zeroed(client, map->partitions * sizeof *repair->lost);
     repair->copies = client_allocate_zeroed(client, map->partitions);
-    repair->backfilling = client_allocate_zeroed(client, bits);
-    repair->backfilled = client_allocate_zeroed(client, bits);
+    repair->backfilling = client_allocate_zeroed(client, bitmap_bytes);
+    repair->backfilled = client_allocate_zeroed(client, bitmap_bytes);
     bool all = repair->backfilling != NULL && repair->backfilled != NULL &&
-               repair->unreached != NULL && repair->work != NULL && repair->moved != NULL &&
-               repair->lost != NULL && repair->copies != NULL;
+               repair->skip_reasons != NULL && repair->needs_work != NULL &&
+               repair->moved != NULL && repair->lost != NULL && repair->copies != NULL;
     return all ? 0 : -ENOMEM;
 }
 
 /* Recomputes the totals in the result from the per-node and per-partition state. */
-static void repair_count(const struct client *client, struct repair *repair)
+static void repair_update_totals(const struct client *client, struct repair *repair)
 {
     struct kho_repair_result *result = &repair->result;
     result->nodes_unreached = 0;
@@ -167,10 +169,10 @@ static void repair_count(const struct client *client, struct repair *repair)
     result->epoch = client_has_map(client) ? client->map.epoch : 0;
     result->partitions_rebalancing = client_has_map(client) ? client->map.previous_count : 0;
     result->partitions_rebalanced = 0;
-    if (repair->unreached == NULL || repair->lost == NULL || repair->moved == NULL)
+    if (repair->skip_reasons == NULL || repair->lost == NULL || repair->moved == NULL)
         return;
     for (uint32_t i = 0; i < repair->node_count; i++)
-        result->nodes_unreached += repair->unreached[i] != 0;
+        result->nodes_unreached += repair->skip_reasons[i] != 0;
     for (uint32_t p = 0; p < repair->partitions; p++) {
         result->records_lost += repair->lost[p];
         result->partitions_rebalanced += repair_bit(repair->moved, p);
@@ -183,7 +185,7 @@ void repair_end(struct client *client, struct repair *repair, int status)
         return;
     repair_stop(client, repair);
     repair_set_phase(repair, REPAIR_ENDED);
-    repair_count(client, repair);
+    repair_update_totals(client, repair);
     repair->result.losses = repair->losses;
     repair->result.loss_count = repair->loss_count;
     repair->call.done.repair = repair->result;
@@ -194,11 +196,11 @@ void repair_restart(struct client *client, struct repair *repair, struct kho_now
 {
     if (repair->phase == REPAIR_ENDED || repair->phase == REPAIR_WAIT)
         return;
-    if ((repair->phase >= REPAIR_RAISE || repair->raised) && repair->pass > 0)
-        repair->pass--; /* only completed passes count */
-    repair->raised = false;
+    if ((repair->phase >= REPAIR_RAISE || repair->epoch_raised) && repair->pass > 0)
+        repair->pass--; /* only completed passes count towards the limit */
+    repair->epoch_raised = false;
     repair->interrupted = true;
-    if (++repair->restarts > REPAIR_RESTARTS) {
+    if (++repair->restarts > REPAIR_RESTARTS_MAX) {
         repair_end(client, repair, KHO_EEPOCHOLD);
         return;
     }
@@ -209,16 +211,18 @@ void repair_restart(struct client *client, struct repair *repair, struct kho_now
 
 void repair_exclude_node(struct repair *repair, uint32_t node, int status)
 {
-    if (repair->unreached[node] == 0)
-        repair->unreached[node] = status;
+    KHO_ASSERT(status != 0);
+    if (repair->skip_reasons[node] == 0)
+        repair->skip_reasons[node] = status;
     if (repair->phase == REPAIR_WORK)
-        repair->left_out = status;
+        repair->work_error = status;
     /* A node with an outdated map is about to receive the current one, so another pass may reach
      * it. */
     repair->interrupted |= status == KHO_EBEHIND;
 }
 
-bool repair_failed(struct client *client, struct repair *repair, int status, struct kho_now now)
+bool repair_handle_interruption(struct client *client, struct repair *repair, int status,
+                                struct kho_now now)
 {
     if (status == -ENOMEM)
         repair_end(client, repair, status);
@@ -240,7 +244,7 @@ static uint64_t repair_placement_hash(const struct client *client)
 }
 
 /* Returns true if the repair has a map update in flight. */
-static bool repair_changes(const struct repair *repair)
+static bool repair_is_updating_map(const struct repair *repair)
 {
     return repair->phase == REPAIR_RAISE || repair->phase == REPAIR_FINISH ||
            repair->phase == REPAIR_WATERMARK;
@@ -250,23 +254,24 @@ static bool repair_changes(const struct repair *repair)
 
 /* Determines the final status when no further pass is useful. Then starts the purge, or ends the
  * repair. */
-static void repair_finish(struct client *client, struct repair *repair, struct kho_now now)
+static void repair_conclude(struct client *client, struct repair *repair, struct kho_now now)
 {
     int status = 0;
-    repair_count(client, repair);
+    repair_update_totals(client, repair);
     if (repair->result.records_lost > 0)
         status = KHO_EDAMAGED;
     else if (repair->refusal != 0)
         status = repair->refusal;
-    else if (repair->result.nodes_unreached > 0 || (repair->left_out != 0 && repair->needs > 0))
+    else if (repair->result.nodes_unreached > 0 ||
+             (repair->work_error != 0 && repair->work_count > 0))
         status = KHO_EUNAVAILABLE;
-    else if (repair->open_partitions > 0 && repair->overlap)
+    else if (repair->damaged_partitions > 0 && repair->too_many_damaged)
         status = KHO_EOVERLAP;
-    else if (repair->all && client->map.previous_count > 0)
+    else if (repair->all_collections && client->map.previous_count > 0)
         status = repair->finish_error != 0 ? repair->finish_error : KHO_EREBALANCING;
-    else if (repair->open_partitions > 0)
+    else if (repair->damaged_partitions > 0)
         status = repair->raise_error != 0 ? repair->raise_error : KHO_EDAMAGEMARKER;
-    if (status == 0 && repair->all)
+    if (status == 0 && repair->all_collections)
         repair_purge(client, repair, now);
     else
         repair_end(client, repair, status);
@@ -275,7 +280,7 @@ static void repair_finish(struct client *client, struct repair *repair, struct k
 /* Reports the progress to the caller. */
 static void repair_report_progress(struct client *client, struct repair *repair, struct kho_now now)
 {
-    repair_count(client, repair);
+    repair_update_totals(client, repair);
     repair->call.done.repair = repair->result;
     call_progress(client, &repair->call);
     repair->progress_ns = now.mono_ns + REPAIR_PROGRESS_NS;
@@ -283,7 +288,7 @@ static void repair_report_progress(struct client *client, struct repair *repair,
 
 /* Returns the number of discarded versions: those that were never acknowledged, plus those whose
  * loss an admin accepted. */
-static uint64_t repair_discarded(const struct repair *repair)
+static uint64_t repair_discarded_count(const struct repair *repair)
 {
     return repair->result.records_discarded + repair->result.records_accepted;
 }
@@ -297,24 +302,24 @@ static void repair_begin_work(struct client *client, struct repair *repair, stru
         repair_end(client, repair, -ENOMEM);
         return;
     }
-    repair->overlap = false;
+    repair->too_many_damaged = false;
     repair->loss_count = 0;
-    repair->refusal = repair->left_out = 0;
+    repair->refusal = repair->work_error = 0;
     repair->next_partition = repair->next_copies = 0;
-    repair->result.partitions = repair->result.partitions_done + repair->needs;
+    repair->result.partitions = repair->result.partitions_done + repair->work_count;
     repair->copied_before = repair->result.records_copied;
-    repair->discarded_before = repair_discarded(repair);
+    repair->discarded_before = repair_discarded_count(repair);
     repair->cleared_before = repair->result.markers_cleared;
-    if (repair->throttle.bound != 0)
+    if (repair->throttle.max_rate != 0)
         call_timer_set(client, &repair->call, now.mono_ns + THROTTLE_PROBE_NS);
-    if (repair->needs > 0)
+    if (repair->work_count > 0)
         repair_report_progress(client, repair, now);
     repair_backfill_plan(client, repair, now);
     repair_work(client, repair, now);
 }
 
-static void repair_raised(struct client *client, struct map_update *change, int status,
-                          struct kho_now now)
+static void repair_epoch_raised(struct client *client, struct map_update *change, int status,
+                                struct kho_now now)
 {
     struct repair *repair = change->owner;
     repair->raise_error = status;
@@ -327,7 +332,7 @@ static void repair_raised(struct client *client, struct map_update *change, int 
         /* Records can be copied even if markers cannot be cleared. */
         repair_begin_work(client, repair, now);
     else {
-        repair->raised = true;
+        repair->epoch_raised = true;
         repair_diff(client, repair, now);
     }
 }
@@ -338,52 +343,52 @@ static void repair_wake(struct client *client, struct map_update *change)
     call_timer_set(client, &repair->call, kho_min(change->wake_ns, repair->progress_ns));
 }
 
-void repair_change(struct client *client, struct repair *repair, map_update_edit_fn edit,
-                   map_update_end_fn end, struct kho_now now)
+void repair_update_map(struct client *client, struct repair *repair, map_update_edit_fn edit,
+                       map_update_end_fn end, struct kho_now now)
 {
     repair->change.edit = edit;
     repair->change.end = end;
     repair->change.wake = repair_wake;
     repair->change.owner = repair;
-    repair->change.deadline_ns = now.mono_ns + REPAIR_RAISE_NS;
+    repair->change.deadline_ns = now.mono_ns + REPAIR_UPDATE_TIMEOUT_NS;
     repair->change.lost_authority = -1;
     int rc = map_update_start(client, &repair->change, now);
     if (rc != 0)
         end(client, &repair->change, rc, now);
 }
 
-static void repair_raise(struct client *client, struct repair *repair, struct kho_now now)
+static void repair_raise_epoch(struct client *client, struct repair *repair, struct kho_now now)
 {
     repair_set_phase(repair, REPAIR_RAISE);
-    repair_change(client, repair, map_update_raise_epoch, repair_raised, now);
+    repair_update_map(client, repair, map_update_raise_epoch, repair_epoch_raised, now);
 }
 
 void repair_diff_done(struct client *client, struct repair *repair, struct kho_now now)
 {
-    if (repair->raised) {
-        repair->raised = false;
+    if (repair->epoch_raised) {
+        repair->epoch_raised = false;
         repair_begin_work(client, repair, now);
         return;
     }
-    bool changed = repair->pass == 0 || repair->interrupted || repair->finished ||
+    bool changed = repair->pass == 0 || repair->interrupted || repair->rebalance_finished ||
                    repair->result.records_copied > repair->copied_before ||
-                   repair_discarded(repair) > repair->discarded_before ||
+                   repair_discarded_count(repair) > repair->discarded_before ||
                    repair->result.markers_cleared > repair->cleared_before;
-    bool work = repair->needs > 0 || repair->open_partitions > 0 || repair->forked;
-    if (!work || !changed || repair->pass == REPAIR_PASSES + repair->backfill_count) {
-        repair_finish(client, repair, now);
+    bool work = repair->work_count > 0 || repair->damaged_partitions > 0 || repair->map_conflict;
+    if (!work || !changed || repair->pass == REPAIR_PASSES_MAX + repair->backfill_count) {
+        repair_conclude(client, repair, now);
         return;
     }
     repair->pass++;
-    repair->interrupted = repair->finished = false;
-    if (repair->forked ||
-        (repair->open_partitions > 0 && repair->marker_epoch >= client->map.epoch))
-        repair_raise(client, repair, now);
+    repair->interrupted = repair->rebalance_finished = false;
+    if (repair->map_conflict ||
+        (repair->damaged_partitions > 0 && repair->marker_epoch >= client->map.epoch))
+        repair_raise_epoch(client, repair, now);
     else
         repair_begin_work(client, repair, now);
 }
 
-void repair_worked(struct client *client, struct repair *repair, struct kho_now now)
+void repair_work_done(struct client *client, struct repair *repair, struct kho_now now)
 {
     repair_work_stop(client, repair);
     if (repair->backfill == NULL) {
@@ -402,7 +407,7 @@ static int repair_finish_edit(struct client *client, struct map_update *change,
                               struct map_update_parts *parts)
 {
     struct repair *repair = change->owner;
-    if (repair_placement_hash(client) != repair->placement)
+    if (repair_placement_hash(client) != repair->placement_hash)
         /* Another admin has changed the placement, so the proofs do not apply. */
         return KHO_EEPOCHOLD;
     parts->parts.previous = NULL;
@@ -418,26 +423,26 @@ static void repair_finish_ended(struct client *client, struct map_update *change
 {
     struct repair *repair = change->owner;
     repair->finish_error = status;
-    repair->finished = status == 0;
+    repair->rebalance_finished = status == 0;
     repair->result.rebalances_finished += status == 0;
     if (status == -ENOMEM)
         repair_end(client, repair, status);
     else if (status == KHO_EEPOCHOLD)
         repair_restart(client, repair, now);
     else
-        repair_pass(client, repair, now);
+        repair_start_pass(client, repair, now);
 }
 
-void repair_cleared(struct client *client, struct repair *repair, struct kho_now now)
+void repair_clear_done(struct client *client, struct repair *repair, struct kho_now now)
 {
-    repair_count(client, repair);
-    if (repair->all && client->map.previous_count > 0 &&
+    repair_update_totals(client, repair);
+    if (repair->all_collections && client->map.previous_count > 0 &&
         repair->result.partitions_rebalanced == client->map.previous_count) {
         repair_set_phase(repair, REPAIR_FINISH);
-        repair_change(client, repair, repair_finish_edit, repair_finish_ended, now);
+        repair_update_map(client, repair, repair_finish_edit, repair_finish_ended, now);
         return;
     }
-    repair_pass(client, repair, now);
+    repair_start_pass(client, repair, now);
 }
 
 static void repair_pushed(struct client *client, struct map_push *push, struct kho_now now)
@@ -452,51 +457,53 @@ static void repair_pushed(struct client *client, struct map_push *push, struct k
     for (uint32_t i = 0; i < push->node_count; i++) {
         struct map_node node;
         int status = push->nodes[i].status;
-        /* -ENOMEM here means that the node lacks memory or file handles. The node is skipped, and
-         * the repair continues. */
-        if (status != -ENOMEM && repair_failed(client, repair, status, now))
+        /* -ENOMEM here comes from the node, which lacks memory or file handles. Unlike a lack of
+         * memory in the client, it does not end the repair: the node is skipped. */
+        if (status != -ENOMEM && repair_handle_interruption(client, repair, status, now))
             return;
         /* The node is storing another admin's map, or its disk is stalled. */
-        if (status == KHO_EBUSY && repair->busy++ < REPAIR_BUSY) {
+        if (status == KHO_EBUSY && repair->busy_count++ < REPAIR_BUSY_RESTARTS_MAX) {
             repair_restart(client, repair, now);
             return;
         }
         map_node(&client->map, i, &node);
-        /* A node that was skipped in the last pass and is back may lack records. */
-        if (repair->unreached[i] != 0 && status == 0) {
+        /* A node that was skipped in the last pass and is back may lack records, so another pass is
+         * needed. */
+        if (repair->skip_reasons[i] != 0 && status == 0) {
             repair->interrupted = true;
-            repair->left_out = repair->unreached[i];
+            repair->work_error = repair->skip_reasons[i];
         }
-        repair->unreached[i] = 0;
+        repair->skip_reasons[i] = 0;
         if (status != 0 && node.state != MAP_NODE_OUT)
             repair_exclude_node(repair, i, status);
     }
-    repair->forked = map_push_conflict(push);
+    repair->map_conflict = map_push_conflict(push);
     map_push_stop(client, push);
-    if (repair->accept && !repair_may_accept(client, repair, now)) {
+    if (repair->accept_loss && !repair_nodes_support_accept_loss(client, repair, now)) {
         repair_end(client, repair, -EOPNOTSUPP);
         return;
     }
     repair_diff(client, repair, now);
 }
 
-static void repair_pass(struct client *client, struct repair *repair, struct kho_now now)
+static void repair_start_pass(struct client *client, struct repair *repair, struct kho_now now)
 {
-    int rc = repair_reserve(client, repair);
+    int rc = repair_allocate_arrays(client, repair);
     if (rc != 0) {
         repair_end(client, repair, rc);
         return;
     }
-    if (!repair->all && map_collection_by_name(&client->map, repair->name) < 0) {
+    if (!repair->all_collections &&
+        map_collection_by_name(&client->map, repair->collection_name) < 0) {
         repair_end(client, repair, KHO_ENOCOLLECTION);
         return;
     }
     repair_set_phase(repair, REPAIR_PUSH);
-    if (repair->placement != repair_placement_hash(client)) {
-        repair->placement = repair_placement_hash(client);
+    if (repair->placement_hash != repair_placement_hash(client)) {
+        repair->placement_hash = repair_placement_hash(client);
         memset(repair->moved, 0, (repair->partitions + 7) / 8);
     }
-    repair->push.deadline_ns = now.mono_ns + REPAIR_PUSH_NS;
+    repair->push.deadline_ns = now.mono_ns + REPAIR_PUSH_TIMEOUT_NS;
     repair->push.callback = repair_pushed;
     repair->push.owner = repair;
     if (map_push_start(client, &repair->push, &client->map, -1, -1, now) != 0)
@@ -508,22 +515,22 @@ static void repair_pass(struct client *client, struct repair *repair, struct kho
 static void repair_timer(struct client *client, struct call *call, struct kho_now now)
 {
     struct repair *repair = repair_of(call);
-    if (repair_changes(repair))
+    if (repair_is_updating_map(repair))
         map_update_tick(client, &repair->change, now);
     if (repair->phase == REPAIR_WAIT && client_has_map(client))
-        repair_pass(client, repair, now);
-    else if (repair->phase == REPAIR_WAIT && now.mono_ns >= repair->map_ns)
+        repair_start_pass(client, repair, now);
+    else if (repair->phase == REPAIR_WAIT && now.mono_ns >= repair->map_deadline_ns)
         repair_end(client, repair, client->map_error != 0 ? client->map_error : KHO_EUNAVAILABLE);
-    repair_diff_again(client, repair, now);
+    repair_diff_repeat_if_due(client, repair, now);
     uint64_t throttle_ns = repair_throttle(client, repair, now);
     if (repair->phase == REPAIR_ENDED)
         return;
     if (now.mono_ns >= repair->progress_ns && client_has_map(client))
         repair_report_progress(client, repair, now);
     uint64_t next = kho_max(repair->progress_ns, now.mono_ns + REPAIR_PAUSE_NS);
-    if (repair_changes(repair))
+    if (repair_is_updating_map(repair))
         next = kho_min(next, repair->change.wake_ns);
-    next = kho_min(next, kho_min(throttle_ns, repair->diff_ns));
+    next = kho_min(next, kho_min(throttle_ns, repair->next_diff_ns));
     call_timer_set(client, call, kho_min(next, now.mono_ns + REPAIR_PROGRESS_NS));
 }
 
@@ -538,7 +545,8 @@ static void repair_map_changed(struct client *client, struct call *call, struct 
     struct repair *repair = repair_of(call);
     if (repair->phase == REPAIR_WAIT)
         call_timer_set(client, call, now.mono_ns);
-    else if (!repair_changes(repair)) /* during a map update, the new map is most likely our own */
+    else if (!repair_is_updating_map(
+                 repair)) /* during a map update, the new map is most likely our own */
         repair_restart(client, repair, now);
 }
 
@@ -570,19 +578,19 @@ int client_repair(struct client *client, const struct kho_repair_options *option
     if (repair == NULL)
         return -ENOMEM;
     repair->phase = REPAIR_WAIT;
-    repair->all = collection == NULL;
-    repair->accept = options != NULL && options->accept_loss != 0;
+    repair->all_collections = collection == NULL;
+    repair->accept_loss = options != NULL && options->accept_loss != 0;
     throttle_init(&repair->throttle,
                   throttle == 0                    ? REPAIR_RATE_DEFAULT
                   : throttle == KHO_RATE_UNLIMITED ? 0
                                                    : throttle,
                   now);
-    repair->change.wake_ns = repair->diff_ns = CLIENT_NEVER;
+    repair->change.wake_ns = repair->next_diff_ns = CLIENT_NEVER;
     repair->settle_ns = options != NULL ? options->settle_ms * CLIENT_MS_NS : 0;
     repair->progress_ns = now.mono_ns + REPAIR_PROGRESS_NS;
-    repair->map_ns = now.mono_ns + client->default_deadline_ms * CLIENT_MS_NS;
+    repair->map_deadline_ns = now.mono_ns + client->default_deadline_ms * CLIENT_MS_NS;
     if (collection != NULL)
-        memcpy(repair->name, collection, strlen(collection));
+        memcpy(repair->collection_name, collection, strlen(collection));
     int rc = call_begin(client, &repair->call, &repair_kind, CLIENT_REPAIR, 0, context, now);
     if (rc != 0) {
         client_release(client, repair);

@@ -17,38 +17,39 @@
  * (BACKFILL_WANTED_DIVISOR). The partitions with the fewest complete copies have priority, and get
  * a backfill of their own if that is worthwhile. A partition that needs only a normal repair is
  * repaired before the backfill if it has no more copies than the backfill's partitions, and
- * otherwise after it (repair_next()). */
+ * otherwise after it (repair_next_partition()). */
 #include "client/repair/repair_backfill.h"
 
 #include "client/repair/repair_clear.h"
 
-#define BACKFILL_STREAMS        128u /* maximum number of streams */
-#define BACKFILL_ACTIVE         16u  /* maximum number of streams that run at once */
+#define BACKFILL_STREAMS_MAX    128u /* maximum number of streams */
+#define BACKFILL_ACTIVE_MAX     16u  /* maximum number of streams that run at once */
 #define BACKFILL_WANTED_DIVISOR 8u   /* the target must need at least 1/N of the source's bytes */
 /* A cluster with more nodes gets no backfill, because no node there holds enough of what another
  * lacks. */
-#define BACKFILL_NODES 64u
-/* A replica is backfilled only if it has at most 1/N of the records. The backfill sends it those
- * records again. */
-#define BACKFILL_LACKS 16u
+#define BACKFILL_NODES_MAX 64u
+/* A replica is backfilled only if it has at most 1/N of the partition's records, because the
+ * backfill also sends the records that it already has. */
+#define BACKFILL_NEARLY_EMPTY_DIVISOR 16u
 /* Limit on the average record size; larger records are copied as fast one by one. */
 #define BACKFILL_RECORD_MAX 4096u
 /* Used instead of a copy count for a partition that is not backfilled. */
-#define BACKFILL_NONE 255u
-#define BACKFILL_PAGE (4u << 20) /* log bytes that a source scans per request */
+#define BACKFILL_NONE       255u
+#define BACKFILL_PAGE_BYTES (4u << 20) /* log bytes that a source scans per request */
 /* Reading pauses while more bytes than this are in flight to the target. */
-#define BACKFILL_AHEAD (2u << 20)
+#define BACKFILL_IN_FLIGHT_BYTES (2u << 20)
 /* When throttled, pages and frames are smaller, so that other requests are not delayed for long.
- * The throttle is charged the bytes that the source scans, divided by BACKFILL_LOOKED. */
-#define BACKFILL_THROTTLED_PAGE  (64u << 10)
-#define BACKFILL_THROTTLED_FRAME (32u << 10)
-#define BACKFILL_LOOKED          4u
+ * The throttle is charged the bytes that the source scans, divided by
+ * BACKFILL_SCAN_COST_DIVISOR. */
+#define BACKFILL_THROTTLED_PAGE    (64u << 10)
+#define BACKFILL_THROTTLED_FRAME   (32u << 10)
+#define BACKFILL_SCAN_COST_DIVISOR 4u
 
 struct backfill_write {
     struct queue link; /* link in the stream's `writes` */
     struct backfill_stream *stream;
     struct request request;
-    uint32_t raw; /* uncompressed size in bytes */
+    uint32_t raw_len; /* uncompressed size in bytes */
     uint8_t body[];
 };
 
@@ -59,21 +60,21 @@ struct backfill_stream {
     uint64_t bytes; /* bytes that the target needs from this source */
     /* Body of the STREAM request: the fixed part, then one byte per partition. The byte is the
      * target's replica index, or KHO_STREAM_NOTHING if the partition is not wanted. */
-    uint8_t *query;
-    struct wire_stream_header at; /* where the last page ended */
+    uint8_t *request_body;
+    struct wire_stream_header last_page; /* where the last page ended */
     struct request read;
-    bool reading;        /* a request for a page is in flight */
-    bool begun, over;    /* once `over` is set, no more pages are requested */
-    struct queue writes; /* the struct backfill_write entries in flight */
-    uint64_t writing;    /* their total size in bytes */
+    bool reading;             /* a request for a page is in flight */
+    bool begun, exhausted;    /* once `exhausted` is set, no more pages are requested */
+    struct queue writes;      /* the struct backfill_write entries in flight */
+    uint64_t bytes_in_flight; /* their total size in bytes */
 };
 
 struct repair_backfill {
-    struct backfill_stream streams[BACKFILL_STREAMS];
+    struct backfill_stream streams[BACKFILL_STREAMS_MAX];
     uint32_t count;
     uint32_t partitions;
     /* Per node, the number of partitions for which it could be the source. */
-    uint32_t gives[BACKFILL_NODES];
+    uint32_t suppliable_partitions[BACKFILL_NODES_MAX];
 };
 
 /* --- Life cycle ------------------------------------------------------------------------------- */
@@ -87,8 +88,8 @@ static void stream_stop(struct client *client, struct backfill_stream *stream)
         client_release(client, write);
     }
     queue_init(&stream->writes);
-    client_release(client, stream->query);
-    stream->query = NULL;
+    client_release(client, stream->request_body);
+    stream->request_body = NULL;
 }
 
 void repair_backfill_stop(struct client *client, struct repair *repair)
@@ -111,11 +112,12 @@ struct backfill_view {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     uint64_t counts[REPLICA_INDEXES_MAX];
     /* The replica is complete and undamaged, so it can be a source. */
-    bool whole[REPLICA_INDEXES_MAX];
+    bool complete[REPLICA_INDEXES_MAX];
     uint32_t replica_count, replicas, sources;
-    /* Number of nearly complete replicas; the tolerance allows for writes in flight. */
+    /* Number of undamaged replicas that are nearly complete. They may lack a small share of the
+     * records, to allow for writes in flight. */
     uint32_t copies;
-    uint64_t most, bytes;
+    uint64_t max_records, bytes;
 };
 
 static void view_build(const struct client *client, const struct repair *repair, uint32_t partition,
@@ -136,9 +138,9 @@ static void view_build(const struct client *client, const struct repair *repair,
                     ? digest_set_find(&repair->digest_set, view.nodes[k], collection.id, partition)
                     : NULL;
             view.counts[k] = entry != NULL ? entry->count : 0;
-            if (view.counts[k] <= view.most)
+            if (view.counts[k] <= view.max_records)
                 continue;
-            view.most = view.counts[k];
+            view.max_records = view.counts[k];
             view.bytes = entry->bytes;
         }
         if (view.bytes > ret->bytes)
@@ -146,23 +148,27 @@ static void view_build(const struct client *client, const struct repair *repair,
     }
     for (uint32_t k = 0; k < ret->replica_count; k++) {
         const struct repair_node *node = &repair->nodes[ret->nodes[k]];
-        ret->whole[k] = ret->counts[k] == ret->most && !repair_bit(node->open, partition);
-        ret->sources += ret->whole[k];
-        ret->copies += ret->counts[k] >= ret->most - ret->most / BACKFILL_LACKS &&
-                       !repair_bit(node->open, partition);
+        ret->complete[k] =
+            ret->counts[k] == ret->max_records && !repair_bit(node->damaged, partition);
+        ret->sources += ret->complete[k];
+        ret->copies +=
+            ret->counts[k] >= ret->max_records - ret->max_records / BACKFILL_NEARLY_EMPTY_DIVISOR &&
+            !repair_bit(node->damaged, partition);
     }
 }
 
 /* Returns the complete replica that can supply the most partitions. */
-static uint32_t view_source(const struct repair_backfill *backfill,
-                            const struct backfill_view *view)
+static uint32_t view_choose_source(const struct repair_backfill *backfill,
+                                   const struct backfill_view *view)
 {
     uint32_t source = UINT32_MAX;
     for (uint32_t k = 0; k < view->replica_count; k++) {
         uint32_t node = view->nodes[k];
-        if (view->whole[k] &&
-            (source == UINT32_MAX || backfill->gives[node] > backfill->gives[source] ||
-             (backfill->gives[node] == backfill->gives[source] && node < source)))
+        if (view->complete[k] &&
+            (source == UINT32_MAX ||
+             backfill->suppliable_partitions[node] > backfill->suppliable_partitions[source] ||
+             (backfill->suppliable_partitions[node] == backfill->suppliable_partitions[source] &&
+              node < source)))
             source = node;
     }
     KHO_ASSERT(source != UINT32_MAX);
@@ -171,8 +177,9 @@ static uint32_t view_source(const struct repair_backfill *backfill,
 
 /* Finds or creates the stream between the partition's shards on the two nodes. Returns NULL if the
  * stream limit is reached or memory runs out. */
-static struct backfill_stream *stream_for(struct client *client, struct repair *repair,
-                                          uint32_t source, uint32_t target, uint32_t partition)
+static struct backfill_stream *stream_find_or_create(struct client *client, struct repair *repair,
+                                                     uint32_t source, uint32_t target,
+                                                     uint32_t partition)
 {
     struct repair_backfill *backfill = repair->backfill;
     uint32_t source_shard = routing_shard(client, source, partition);
@@ -183,7 +190,7 @@ static struct backfill_stream *stream_for(struct client *client, struct repair *
             stream->target == target && stream->target_shard == target_shard)
             return stream;
     }
-    if (backfill->count == BACKFILL_STREAMS)
+    if (backfill->count == BACKFILL_STREAMS_MAX)
         return NULL;
     uint8_t *query = client_allocate(client, WIRE_STREAM_REQUEST + (size_t)repair->partitions);
     if (query == NULL)
@@ -195,38 +202,40 @@ static struct backfill_stream *stream_for(struct client *client, struct repair *
                                        .source_shard = source_shard,
                                        .target = target,
                                        .target_shard = target_shard,
-                                       .query = query};
+                                       .request_body = query};
     queue_init(&stream->writes);
     return stream;
 }
 
 /* Returns true if replica `k` needs a backfill. Callers check only the replicas of the new
  * placement, which have the lowest indices. */
-static bool view_lacks(const struct repair *repair, const struct backfill_view *view, uint32_t k)
+static bool view_needs_backfill(const struct repair *repair, const struct backfill_view *view,
+                                uint32_t k)
 {
     return repair_has_digests(repair, view->nodes[k]) &&
-           view->counts[k] <= view->most / BACKFILL_LACKS;
+           view->counts[k] <= view->max_records / BACKFILL_NEARLY_EMPTY_DIVISOR;
 }
 
 /* Returns the number of nearly complete copies of a partition that needs a backfill. It also
- * increments `gives` for each node that could be its source. Returns BACKFILL_NONE if no replica
- * needs a backfill, if there is no source, or if the records are large. */
+ * increments `suppliable_partitions` for each node that could be its source. Returns BACKFILL_NONE
+ * if no replica needs a backfill, if there is no source, or if the records are large. */
 static uint8_t partition_copies(const struct client *client, struct repair *repair,
                                 uint32_t partition)
 {
     struct backfill_view view;
-    if (!repair_bit(repair->work, partition) || repair_bit(repair->backfilled, partition))
+    if (!repair_bit(repair->needs_work, partition) || repair_bit(repair->backfilled, partition))
         return BACKFILL_NONE;
     view_build(client, repair, partition, &view);
-    if (view.sources == 0 || view.most == 0 || view.bytes / view.most > BACKFILL_RECORD_MAX)
+    if (view.sources == 0 || view.max_records == 0 ||
+        view.bytes / view.max_records > BACKFILL_RECORD_MAX)
         return BACKFILL_NONE;
     uint32_t lacking = 0;
     for (uint32_t k = 0; k < view.replicas; k++)
-        lacking += view_lacks(repair, &view, k);
+        lacking += view_needs_backfill(repair, &view, k);
     if (lacking == 0)
         return BACKFILL_NONE;
     for (uint32_t k = 0; k < view.replica_count; k++)
-        repair->backfill->gives[view.nodes[k]] += view.whole[k];
+        repair->backfill->suppliable_partitions[view.nodes[k]] += view.complete[k];
     return (uint8_t)view.copies;
 }
 
@@ -236,13 +245,13 @@ static void plan_partition(struct client *client, struct repair *repair, uint32_
     view_build(client, repair, partition, &view);
     for (uint32_t k = 0; k < view.replicas; k++) {
         uint32_t target = view.nodes[k];
-        if (!view_lacks(repair, &view, k))
+        if (!view_needs_backfill(repair, &view, k))
             continue;
-        struct backfill_stream *stream =
-            stream_for(client, repair, view_source(repair->backfill, &view), target, partition);
+        struct backfill_stream *stream = stream_find_or_create(
+            client, repair, view_choose_source(repair->backfill, &view), target, partition);
         if (stream == NULL)
             continue;
-        stream->query[WIRE_STREAM_REQUEST + partition] = (uint8_t)k;
+        stream->request_body[WIRE_STREAM_REQUEST + partition] = (uint8_t)k;
         stream->bytes += view.bytes;
     }
 }
@@ -261,8 +270,8 @@ static uint32_t stream_target_count(const struct repair_backfill *backfill,
 /* Returns true if both nodes support streaming, and the target needs enough bytes to justify
  * reading the source's whole log. `targets` is the number of streams from this source shard. The
  * shard reads its log once for each of them. */
-static bool stream_pays(struct client *client, const struct backfill_stream *stream,
-                        uint32_t targets, struct kho_now now)
+static bool stream_is_worthwhile(struct client *client, const struct backfill_stream *stream,
+                                 uint32_t targets, struct kho_now now)
 {
     const struct digest_set_node *digests = &stream->repair->digest_set.nodes[stream->source];
     const uint32_t ends[2] = {stream->source, stream->target};
@@ -284,37 +293,37 @@ static void plan_reset(struct client *client, struct repair *repair)
 {
     struct repair_backfill *backfill = repair->backfill;
     for (uint32_t i = 0; i < backfill->count; i++)
-        client_release(client, backfill->streams[i].query);
+        client_release(client, backfill->streams[i].request_body);
     backfill->count = backfill->partitions = 0;
     memset(repair->backfilling, 0, (repair->partitions + 7) / 8);
 }
 
-/* Plans streams for the partitions that have `least` to `most` copies. Returns false if no stream
- * is worthwhile. If `least` equals `most`, it also returns false if the streams cover less than
- * half of those partitions. */
-static bool plan_copies(struct client *client, struct repair *repair, const uint8_t *copies,
-                        uint32_t least, uint32_t most, struct kho_now now)
+/* Plans streams for the partitions whose number of copies, copies[partition], is from `min_copies`
+ * to `max_copies`. Returns false if no stream is worthwhile. If the two bounds are equal, it also
+ * returns false if the streams cover less than half of those partitions. */
+static bool plan_streams(struct client *client, struct repair *repair, const uint8_t *copies,
+                         uint32_t min_copies, uint32_t max_copies, struct kho_now now)
 {
     struct repair_backfill *backfill = repair->backfill;
     uint32_t wanted = 0;
     for (uint32_t p = 0; p < repair->partitions; p++) {
-        if (copies[p] < least || copies[p] > most)
+        if (copies[p] < min_copies || copies[p] > max_copies)
             continue;
         plan_partition(client, repair, p);
         wanted++;
     }
-    uint32_t count = backfill->count, targets[BACKFILL_STREAMS];
+    uint32_t count = backfill->count, targets[BACKFILL_STREAMS_MAX];
     for (uint32_t i = 0; i < count; i++)
         targets[i] = stream_target_count(backfill, &backfill->streams[i]);
     backfill->count = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct backfill_stream *stream = &backfill->streams[i];
-        if (!stream_pays(client, stream, targets[i], now)) {
-            client_release(client, stream->query);
+        if (!stream_is_worthwhile(client, stream, targets[i], now)) {
+            client_release(client, stream->request_body);
             continue;
         }
         for (uint32_t p = 0; p < repair->partitions; p++)
-            if (stream->query[WIRE_STREAM_REQUEST + p] != KHO_STREAM_NOTHING &&
+            if (stream->request_body[WIRE_STREAM_REQUEST + p] != KHO_STREAM_NOTHING &&
                 !repair_bit(repair->backfilling, p)) {
                 repair_bit_set(repair->backfilling, p);
                 backfill->partitions++;
@@ -323,7 +332,7 @@ static bool plan_copies(struct client *client, struct repair *repair, const uint
         backfill->streams[backfill->count] = kept;
         queue_init(&backfill->streams[backfill->count++].writes);
     }
-    if (least == most && 2 * backfill->partitions < wanted)
+    if (min_copies == max_copies && 2 * backfill->partitions < wanted)
         plan_reset(client, repair);
     return backfill->count > 0;
 }
@@ -332,27 +341,28 @@ void repair_backfill_plan(struct client *client, struct repair *repair, struct k
 {
     repair_backfill_stop(client, repair);
     repair->backfill_copies = REPLICA_INDEXES_MAX;
-    if (!repair->all || repair->node_count > BACKFILL_NODES)
+    if (!repair->all_collections || repair->node_count > BACKFILL_NODES_MAX)
         return;
     uint8_t *copies = client_allocate(client, repair->partitions);
     repair->backfill = client_allocate_zeroed(client, sizeof *repair->backfill);
     if (copies != NULL && repair->backfill != NULL) {
-        uint32_t there = 0; /* bit n is set if a partition with n copies needs a backfill */
+        uint32_t copy_counts_seen =
+            0; /* bit n is set if a partition with n copies needs a backfill */
         for (uint32_t p = 0; p < repair->partitions; p++) {
             copies[p] = partition_copies(client, repair, p);
             if (copies[p] == BACKFILL_NONE)
                 continue;
-            there |= 1u << copies[p];
+            copy_counts_seen |= 1u << copies[p];
             repair->copies[p] =
                 copies[p]; /* if it is not backfilled, this sets its priority in the WORK phase */
         }
         uint32_t n = 0;
-        while (n <= REPLICA_INDEXES_MAX &&
-               ((there >> n & 1) == 0 || !plan_copies(client, repair, copies, n, n, now)))
+        while (n <= REPLICA_INDEXES_MAX && ((copy_counts_seen >> n & 1) == 0 ||
+                                            !plan_streams(client, repair, copies, n, n, now)))
             n++;
         repair->backfill_copies = (uint32_t)kho_min(n, (uint64_t)REPLICA_INDEXES_MAX);
-        if (n > REPLICA_INDEXES_MAX && there != 0)
-            (void)plan_copies(client, repair, copies, 0, REPLICA_INDEXES_MAX, now);
+        if (n > REPLICA_INDEXES_MAX && copy_counts_seen != 0)
+            (void)plan_streams(client, repair, copies, 0, REPLICA_INDEXES_MAX, now);
     }
     client_release(client, copies);
     if (repair->backfill != NULL && repair->backfill->count == 0)
@@ -369,22 +379,22 @@ static void write_frame(struct client *client, struct request *request,
 {
     struct backfill_write *write = request->owner;
     struct kho_repair_result *result = &write->stream->repair->result;
-    uint32_t taken = 0;
+    uint32_t stored = 0;
     (void)client;
     (void)now;
     for (uint32_t i = 0; i < header->count && len >= WIRE_STATUS_RESPONSE; i++) {
         int32_t status = (int32_t)kho_load32(body);
-        taken += status == 0;
+        stored += status == 0;
         /* These errors apply to all further records. The next pass encounters them again and
          * reports them. */
         if (status == KHO_ENOSPACE || status == KHO_EFULL || status == KHO_EREADONLY)
-            write->stream->over = true;
+            write->stream->exhausted = true;
         body += WIRE_STATUS_RESPONSE;
         len -= WIRE_STATUS_RESPONSE;
     }
-    result->records_copied += taken;
-    result->records_backfilled += taken;
-    result->bytes_copied += (uint64_t)write->raw * taken / request->count;
+    result->records_copied += stored;
+    result->records_backfilled += stored;
+    result->bytes_copied += (uint64_t)write->raw_len * stored / request->count;
 }
 
 static void write_ended(struct client *client, struct request *request, int status,
@@ -394,11 +404,11 @@ static void write_ended(struct client *client, struct request *request, int stat
     struct backfill_stream *stream = write->stream;
     struct repair *repair = stream->repair;
     queue_remove(&write->link);
-    stream->writing -= request->body_len;
+    stream->bytes_in_flight -= request->body_len;
     client_release(client, write);
-    if (repair_failed(client, repair, status, now))
+    if (repair_handle_interruption(client, repair, status, now))
         return;
-    stream->over |= status != 0;
+    stream->exhausted |= status != 0;
     backfill_continue(client, repair, now);
 }
 
@@ -428,7 +438,7 @@ static int stream_write(struct client *client, struct backfill_stream *stream, u
             client_release(client, write);
             return KHO_EMALFORMED;
         }
-        write->raw += header.raw_len;
+        write->raw_len += header.raw_len;
         at += (uint32_t)used;
     }
     if (request_send(client, &write->request, stream->target, stream->target_shard, now) != 0) {
@@ -436,8 +446,8 @@ static int stream_write(struct client *client, struct backfill_stream *stream, u
         return -ENOMEM;
     }
     queue_push(&stream->writes, &write->link);
-    stream->writing += len;
-    throttle_charge(&repair->throttle, write->raw);
+    stream->bytes_in_flight += len;
+    throttle_charge(&repair->throttle, write->raw_len);
     return 0;
 }
 
@@ -448,14 +458,14 @@ static void read_frame(struct client *client, struct request *request,
     struct backfill_stream *stream = request->owner;
     int error = len < WIRE_STREAM_HEADER ? KHO_EMALFORMED : 0;
     if (error == 0 && (header->flags & KHO_FRAME_MORE) == 0)
-        wire_stream_header_decode(body, &stream->at);
+        wire_stream_header_decode(body, &stream->last_page);
     if (error == 0 && header->count > 0)
         error = stream_write(client, stream, header->count, body + WIRE_STREAM_HEADER,
                              (uint32_t)len - WIRE_STREAM_HEADER, now);
     if (error == -ENOMEM)
         repair_end(client, stream->repair, error);
     else if (error != 0)
-        stream->over = true;
+        stream->exhausted = true;
 }
 
 static void read_ended(struct client *client, struct request *request, int status,
@@ -464,35 +474,36 @@ static void read_ended(struct client *client, struct request *request, int statu
     struct backfill_stream *stream = request->owner;
     struct repair *repair = stream->repair;
     stream->reading = false;
-    if (repair_failed(client, repair, status, now))
+    if (repair_handle_interruption(client, repair, status, now))
         return;
     struct wire_stream_request query;
-    wire_stream_request_decode(stream->query, &query);
-    const struct wire_stream_position *from = &query.from, *to = &stream->at.next;
-    bool further =
+    wire_stream_request_decode(stream->request_body, &query);
+    const struct wire_stream_position *from = &query.from, *to = &stream->last_page.next;
+    bool advanced =
         to->segment > from->segment || (to->segment == from->segment && to->offset > from->offset);
     /* The source may be serving too many streams, or lack memory. The next pass then copies the
      * records normally. */
-    stream->over |= status != 0 || stream->at.done || !further;
+    stream->exhausted |= status != 0 || stream->last_page.done || !advanced;
     throttle_charge(&repair->throttle,
-                    kho_min(stream->at.scanned, UINT64_C(2) * query.limit) / BACKFILL_LOOKED);
+                    kho_min(stream->last_page.scanned, UINT64_C(2) * query.limit) /
+                        BACKFILL_SCAN_COST_DIVISOR);
     backfill_continue(client, repair, now);
 }
 
 /* Requests the next page of the source's log. */
 static int stream_read(struct client *client, struct backfill_stream *stream, struct kho_now now)
 {
-    bool throttled = stream->repair->throttle.bound != 0;
+    bool throttled = stream->repair->throttle.max_rate != 0;
     const struct wire_stream_request query = {
-        .from = stream->at.next,
-        .limit = throttled ? BACKFILL_THROTTLED_PAGE : BACKFILL_PAGE,
+        .from = stream->last_page.next,
+        .limit = throttled ? BACKFILL_THROTTLED_PAGE : BACKFILL_PAGE_BYTES,
         .frame = throttled ? BACKFILL_THROTTLED_FRAME : KHO_FRAME_RAW_MAX};
-    wire_stream_request_encode(&query, stream->query);
-    stream->at.scanned = 0;
+    wire_stream_request_encode(&query, stream->request_body);
+    stream->last_page.scanned = 0;
     stream->begun = true;
     stream->read = (struct request){.type = WIRE_STREAM,
                                     .count = 1,
-                                    .body = stream->query,
+                                    .body = stream->request_body,
                                     .body_len = WIRE_STREAM_REQUEST + stream->repair->partitions,
                                     .deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS,
                                     .frame = read_frame,
@@ -505,12 +516,12 @@ static int stream_read(struct client *client, struct backfill_stream *stream, st
 
 static bool stream_ended(const struct backfill_stream *stream)
 {
-    return stream->over && !stream->reading && queue_empty(&stream->writes);
+    return stream->exhausted && !stream->reading && queue_empty(&stream->writes);
 }
 
 /* --- Scheduling the streams ------------------------------------------------------------------- */
 
-/* Returns true if the stream's source shard is idle and fewer than BACKFILL_ACTIVE streams are
+/* Returns true if the stream's source shard is idle and fewer than BACKFILL_ACTIVE_MAX streams are
  * running. */
 static bool stream_may_begin(const struct repair_backfill *backfill,
                              const struct backfill_stream *stream)
@@ -524,7 +535,7 @@ static bool stream_may_begin(const struct repair_backfill *backfill,
         if (other->source == stream->source && other->source_shard == stream->source_shard)
             return false;
     }
-    return active < BACKFILL_ACTIVE;
+    return active < BACKFILL_ACTIVE_MAX;
 }
 
 /* Ends the backfill after all streams have completed or failed. The next pass finds what is still
@@ -549,7 +560,8 @@ static void backfill_continue(struct client *client, struct repair *repair, stru
     for (uint32_t i = 0; i < backfill->count; i++) {
         struct backfill_stream *stream = &backfill->streams[i];
         ended = ended && stream_ended(stream);
-        if (stream->over || stream->reading || stream->writing > BACKFILL_AHEAD ||
+        if (stream->exhausted || stream->reading ||
+            stream->bytes_in_flight > BACKFILL_IN_FLIGHT_BYTES ||
             (!stream->begun && !stream_may_begin(backfill, stream)) ||
             !throttle_allows(&repair->throttle, now))
             continue;
@@ -562,13 +574,13 @@ static void backfill_continue(struct client *client, struct repair *repair, stru
         backfill_end(client, repair, now);
 }
 
-bool repair_backfill_works(const struct repair *repair)
+bool repair_backfill_in_flight(const struct repair *repair)
 {
-    bool works = false;
+    bool in_flight = false;
     for (uint32_t i = 0; repair->phase == REPAIR_BACKFILL && i < repair->backfill->count; i++)
-        works |= repair->backfill->streams[i].reading ||
-                 !queue_empty(&repair->backfill->streams[i].writes);
-    return works;
+        in_flight |= repair->backfill->streams[i].reading ||
+                     !queue_empty(&repair->backfill->streams[i].writes);
+    return in_flight;
 }
 
 void repair_backfill(struct client *client, struct repair *repair, struct kho_now now)

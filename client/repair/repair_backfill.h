@@ -11,7 +11,7 @@ void repair_backfill_plan(struct client *client, struct repair *repair, struct k
  * complete. */
 void repair_backfill(struct client *client, struct repair *repair, struct kho_now now);
 /* Returns true if the backfill has a request in flight. */
-bool repair_backfill_works(const struct repair *repair);
+bool repair_backfill_in_flight(const struct repair *repair);
 void repair_backfill_stop(struct client *client, struct repair *repair);
 
 #endif

@@ -8,7 +8,7 @@
  * cleared yet. The next pass raises the epoch and tries again. */
 #include "client/repair/repair_clear.h"
 
-#define CLEAR_MAX 1024u
+#define CLEAR_PARTITIONS_MAX 1024u
 
 void repair_clear_stop(struct client *client, struct repair *repair)
 {
@@ -48,10 +48,10 @@ static void clear_frame(struct client *client, struct request *request,
     }
 }
 
-static void clear_check(struct client *client, struct repair *repair, struct kho_now now)
+static void clear_end_if_done(struct client *client, struct repair *repair, struct kho_now now)
 {
     if (repair->phase == REPAIR_CLEAR && repair->waiting == 0)
-        repair_cleared(client, repair, now);
+        repair_clear_done(client, repair, now);
 }
 
 static void clear_ended(struct client *client, struct request *request, int status,
@@ -64,13 +64,13 @@ static void clear_ended(struct client *client, struct request *request, int stat
     repair->waiting--;
     client_release(client, node->body);
     node->body = NULL;
-    if (repair_failed(client, repair, status, now))
+    if (repair_handle_interruption(client, repair, status, now))
         return;
     if (status != 0)
         repair_exclude_node(repair, index, status);
     else
         clear_send(client, repair, index, now);
-    clear_check(client, repair, now);
+    clear_end_if_done(client, repair, now);
 }
 
 /* Encodes the node's next request, which goes to one shard. Returns the number of entries. */
@@ -84,7 +84,7 @@ static uint32_t clear_encode(const struct client *client, const struct repair *r
         if (count > 0)
             return count; /* one marker per request, because the next may belong to another shard */
         *ret_shard = marker->shard;
-        while (node->clear_partition < repair->partitions && count < CLEAR_MAX) {
+        while (node->clear_partition < repair->partitions && count < CLEAR_PARTITIONS_MAX) {
             uint32_t partition = node->clear_partition++;
             if (!repair_bit(node->proved, partition) ||
                 routing_shard(client, index, partition) != marker->shard)
@@ -92,9 +92,9 @@ static uint32_t clear_encode(const struct client *client, const struct repair *r
             uint8_t *to = node->body + (size_t)count++ * WIRE_MARKER_CLEAR_REQUEST;
             kho_store64(to, marker->reported.id);
             kho_store32(to + 8, partition);
-            kho_store32(to + 12, repair_bit(node->accepted, partition));
+            kho_store32(to + 12, repair_bit(node->loss_accepted, partition));
         }
-        if (count == CLEAR_MAX)
+        if (count == CLEAR_PARTITIONS_MAX)
             return count;
     }
     return count;
@@ -107,7 +107,7 @@ static void clear_send(struct client *client, struct repair *repair, uint32_t in
     KHO_ASSERT(index < repair->node_count);
     uint32_t shard = 0;
     node->repair = repair;
-    node->body = client_allocate(client, (size_t)CLEAR_MAX * WIRE_MARKER_CLEAR_REQUEST);
+    node->body = client_allocate(client, (size_t)CLEAR_PARTITIONS_MAX * WIRE_MARKER_CLEAR_REQUEST);
     if (node->body == NULL) {
         repair_end(client, repair, -ENOMEM);
         return;
@@ -142,8 +142,8 @@ void repair_clear(struct client *client, struct repair *repair, struct kho_now n
     repair->waiting = 0;
     for (uint32_t i = 0; i < repair->node_count && repair->phase == REPAIR_CLEAR; i++) {
         repair->nodes[i].clear_marker = repair->nodes[i].clear_partition = 0;
-        if (repair->unreached[i] == 0 && repair->nodes[i].marker_count > 0)
+        if (repair->skip_reasons[i] == 0 && repair->nodes[i].marker_count > 0)
             clear_send(client, repair, i, now);
     }
-    clear_check(client, repair, now);
+    clear_end_if_done(client, repair, now);
 }

@@ -5,7 +5,7 @@
 #include "client/repair/repair_internal.h"
 
 /* Clears the damage markers in all partitions that are proved complete, and then calls
- * repair_cleared(). */
+ * repair_clear_done(). */
 void repair_clear(struct client *client, struct repair *repair, struct kho_now now);
 void repair_clear_stop(struct client *client, struct repair *repair);
 

@@ -17,15 +17,15 @@
 
 void repair_diff_stop(struct client *client, struct repair *repair)
 {
-    for (uint32_t i = 0; i < repair->part_count; i++)
-        if (repair->parts[i].requested)
-            request_drop(client, &repair->parts[i].request);
-    client_release(client, repair->parts);
-    repair->parts = NULL;
-    repair->part_count = 0;
+    for (uint32_t i = 0; i < repair->marker_query_count; i++)
+        if (repair->marker_queries[i].requested)
+            request_drop(client, &repair->marker_queries[i].request);
+    client_release(client, repair->marker_queries);
+    repair->marker_queries = NULL;
+    repair->marker_query_count = 0;
     repair->waiting = 0;
     repair->diff_count = 0;
-    repair->diff_ns = CLIENT_NEVER;
+    repair->next_diff_ns = CLIENT_NEVER;
 }
 
 /* --- Querying damage markers ------------------------------------------------------------------ */
@@ -53,15 +53,15 @@ static void repair_markers_frame(struct client *client, struct request *request,
                                  const struct wire_header *header, const uint8_t *body, size_t len,
                                  struct kho_now now)
 {
-    struct repair_part *part = request->owner;
-    struct repair *repair = part->repair;
+    struct repair_marker_query *query = request->owner;
+    struct repair *repair = query->repair;
     for (uint32_t i = 0; i < header->count && len >= WIRE_MARKER_ENTRY; i++) {
         struct wire_marker reported;
-        if (repair->nodes[part->node].marker_count == DIFF_MARKERS_MAX)
+        if (repair->nodes[query->node].marker_count == DIFF_MARKERS_MAX)
             return; /* the next pass handles the remaining markers */
         wire_marker_decode(body, &reported);
-        if (!repair_marker_add(client, &repair->nodes[part->node], part->shard, &reported)) {
-            repair_failed(client, repair, -ENOMEM, now);
+        if (!repair_marker_add(client, &repair->nodes[query->node], query->shard, &reported)) {
+            repair_handle_interruption(client, repair, -ENOMEM, now);
             return;
         }
         body += WIRE_MARKER_ENTRY;
@@ -75,30 +75,30 @@ static void repair_collect_digests(struct client *client, struct repair *repair,
 static void repair_markers_ended(struct client *client, struct request *request, int status,
                                  struct kho_now now)
 {
-    struct repair_part *part = request->owner;
-    struct repair *repair = part->repair;
-    part->requested = false;
-    if (repair_failed(client, repair, status, now))
+    struct repair_marker_query *query = request->owner;
+    struct repair *repair = query->repair;
+    query->requested = false;
+    if (repair_handle_interruption(client, repair, status, now))
         return;
     if (status != 0)
-        repair_exclude_node(repair, part->node, status);
+        repair_exclude_node(repair, query->node, status);
     if (--repair->waiting == 0)
         repair_collect_digests(client, repair, now);
 }
 
 static int repair_markers_send(struct client *client, struct repair *repair,
-                               struct repair_part *part, struct kho_now now)
+                               struct repair_marker_query *query, struct kho_now now)
 {
-    part->repair = repair;
-    part->request = (struct request){
+    query->repair = repair;
+    query->request = (struct request){
         .type = WIRE_DAMAGE_MARKERS,
         .deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS,
         .frame = repair_markers_frame,
         .end = repair_markers_ended,
-        .owner = part,
+        .owner = query,
     };
-    int rc = request_send(client, &part->request, part->node, part->shard, now);
-    part->requested = rc == 0;
+    int rc = request_send(client, &query->request, query->node, query->shard, now);
+    query->requested = rc == 0;
     repair->waiting += rc == 0;
     return rc;
 }
@@ -113,27 +113,28 @@ void repair_diff(struct client *client, struct repair *repair, struct kho_now no
         struct map_node node;
         map_node(map, i, &node);
         repair->nodes[i].marker_count = 0;
-        count += repair->unreached[i] == 0 ? node.shards : 0;
+        count += repair->skip_reasons[i] == 0 ? node.shards : 0;
     }
     if (count == 0) {
         repair_collect_digests(client, repair, now);
         return;
     }
-    repair->parts = client_allocate_zeroed(client, (size_t)count * sizeof *repair->parts);
-    if (repair->parts == NULL) {
+    repair->marker_queries =
+        client_allocate_zeroed(client, (size_t)count * sizeof *repair->marker_queries);
+    if (repair->marker_queries == NULL) {
         repair_end(client, repair, -ENOMEM);
         return;
     }
-    repair->part_count = count;
+    repair->marker_query_count = count;
     uint32_t at = 0;
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct map_node node;
         map_node(map, i, &node);
-        for (uint32_t shard = 0; repair->unreached[i] == 0 && shard < node.shards; shard++) {
-            struct repair_part *part = &repair->parts[at++];
-            part->node = i;
-            part->shard = shard;
-            if (repair_markers_send(client, repair, part, now) != 0) {
+        for (uint32_t shard = 0; repair->skip_reasons[i] == 0 && shard < node.shards; shard++) {
+            struct repair_marker_query *query = &repair->marker_queries[at++];
+            query->node = i;
+            query->shard = shard;
+            if (repair_markers_send(client, repair, query, now) != 0) {
                 repair_end(client, repair, -ENOMEM);
                 return;
             }
@@ -145,8 +146,9 @@ void repair_diff(struct client *client, struct repair *repair, struct kho_now no
 
 /* Fills the bitmap `seen` with the partitions in which the digests name this marker. Returns their
  * number. */
-static uint32_t repair_marker_seen(const struct client *client, const struct repair *repair,
-                                   uint32_t node, const struct repair_marker *marker, uint8_t *seen)
+static uint32_t repair_marker_partitions(const struct client *client, const struct repair *repair,
+                                         uint32_t node, const struct repair_marker *marker,
+                                         uint8_t *seen)
 {
     const struct digest_set_node *digests = &repair->digest_set.nodes[node];
     uint32_t count = 0;
@@ -163,30 +165,31 @@ static uint32_t repair_marker_seen(const struct client *client, const struct rep
     return count;
 }
 
-static void repair_open(const struct client *client, struct repair *repair, uint32_t index,
-                        uint8_t *seen)
+static void repair_find_damaged_partitions(const struct client *client, struct repair *repair,
+                                           uint32_t index, uint8_t *seen)
 {
     struct repair_node *node = &repair->nodes[index];
     size_t bytes = (repair->partitions + 7) / 8;
-    memset(node->open, 0, bytes);
+    memset(node->damaged, 0, bytes);
     memset(node->proved, 0, bytes);
-    memset(node->accepted, 0, bytes);
+    memset(node->loss_accepted, 0, bytes);
     for (uint32_t i = 0; i < node->marker_count; i++) {
         const struct repair_marker *marker = &node->markers[i];
-        uint32_t count = repair_marker_seen(client, repair, index, marker, seen);
+        uint32_t count = repair_marker_partitions(client, repair, index, marker, seen);
         bool all_seen = count >= marker->reported.partitions;
         for (uint32_t p = 0; p < repair->partitions; p++)
             if (repair_bit(seen, p) ||
                 (!all_seen && routing_shard(client, index, p) == marker->shard))
-                repair_bit_set(node->open, p);
-        repair->open_partitions += marker->reported.partitions;
+                repair_bit_set(node->damaged, p);
+        repair->damaged_partitions += marker->reported.partitions;
         repair->marker_epoch = kho_max(repair->marker_epoch, marker->reported.epoch);
     }
     for (uint32_t p = 0; p < repair->partitions; p++) {
-        /* A marker may have been set after the node listed its markers. */
+        /* A marker may have been set after the node listed its markers, and then only the digests
+         * show it. */
         if (digest_set_damaged(&repair->digest_set, index, p))
-            repair_bit_set(node->open, p);
-        if (repair_bit(node->open, p) &&
+            repair_bit_set(node->damaged, p);
+        if (repair_bit(node->damaged, p) &&
             !map_is_replica_in_any_placement(&client->map, p, client->map.width, index))
             repair_bit_set(node->proved, p);
     }
@@ -194,8 +197,8 @@ static void repair_open(const struct client *client, struct repair *repair, uint
 
 /* --- Differences ------------------------------------------------------------------------------ */
 
-bool repair_empty(const struct client *client, const struct repair *repair, uint32_t collection,
-                  uint32_t partition)
+bool repair_digests_empty(const struct client *client, const struct repair *repair,
+                          uint32_t collection, uint32_t partition)
 {
     struct map_collection c;
     map_collection(&client->map, collection, &c);
@@ -214,11 +217,11 @@ bool repair_empty(const struct client *client, const struct repair *repair, uint
     return repair->digest_epoch == client->map.epoch;
 }
 
-bool repair_differs(const struct client *client, const struct repair *repair, uint32_t collection,
-                    uint32_t partition)
+bool repair_digests_differ(const struct client *client, const struct repair *repair,
+                           uint32_t collection, uint32_t partition)
 {
-    static const struct wire_digest_entry nothing;
-    const struct wire_digest_entry *one = NULL;
+    static const struct wire_digest_entry empty_digest;
+    const struct wire_digest_entry *previous = NULL;
     struct map_collection c;
     map_collection(&client->map, collection, &c);
     uint16_t nodes[REPLICA_INDEXES_MAX];
@@ -231,11 +234,12 @@ bool repair_differs(const struct client *client, const struct repair *repair, ui
             continue;
         const struct wire_digest_entry *entry =
             digest_set_find(&repair->digest_set, node, c.id, partition);
-        entry = entry != NULL ? entry : &nothing;
-        if (one != NULL && (one->count != entry->count || one->sum_low != entry->sum_low ||
-                            one->sum_high != entry->sum_high))
+        entry = entry != NULL ? entry : &empty_digest;
+        if (previous != NULL &&
+            (previous->count != entry->count || previous->sum_low != entry->sum_low ||
+             previous->sum_high != entry->sum_high))
             return true;
-        one = entry;
+        previous = entry;
     }
     return false;
 }
@@ -243,26 +247,27 @@ bool repair_differs(const struct client *client, const struct repair *repair, ui
 static bool repair_partition_differs(const struct client *client, const struct repair *repair,
                                      uint32_t partition)
 {
-    if (!repair->all) {
-        int only = map_collection_by_name(&client->map, repair->name);
-        return only >= 0 && repair_differs(client, repair, (uint32_t)only, partition);
+    if (!repair->all_collections) {
+        int collection = map_collection_by_name(&client->map, repair->collection_name);
+        return collection >= 0 &&
+               repair_digests_differ(client, repair, (uint32_t)collection, partition);
     }
     for (uint32_t i = 0; i < client->map.collection_count; i++)
-        if (repair_differs(client, repair, i, partition))
+        if (repair_digests_differ(client, repair, i, partition))
             return true;
     return false;
 }
 
 /* Returns true if a reachable replica may have a damage marker in the partition. */
-static bool repair_partition_open(const struct client *client, const struct repair *repair,
-                                  uint32_t partition)
+static bool repair_partition_damaged(const struct client *client, const struct repair *repair,
+                                     uint32_t partition)
 {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     uint32_t replica_count =
         placements_nodes(&client->map, partition, client->map.width, nodes, &placements);
     for (uint32_t k = 0; k < replica_count; k++)
-        if (repair_bit(repair->nodes[nodes[k]].open, partition))
+        if (repair_bit(repair->nodes[nodes[k]].damaged, partition))
             return true;
     return false;
 }
@@ -270,8 +275,8 @@ static bool repair_partition_open(const struct client *client, const struct repa
 /* Returns the number of complete copies of the partition, for the collection that has the fewest. A
  * replica is complete if it is reachable, has no damage marker, and has as many records as any
  * other such replica. The result is 0 if all replicas with records are damaged. */
-static uint8_t repair_copies(const struct client *client, const struct repair *repair,
-                             uint32_t partition)
+static uint8_t repair_count_copies(const struct client *client, const struct repair *repair,
+                                   uint32_t partition)
 {
     const struct digest_set *digest_set = &repair->digest_set;
     uint32_t fewest = REPLICA_INDEXES_MAX;
@@ -279,9 +284,9 @@ static uint8_t repair_copies(const struct client *client, const struct repair *r
         struct map_collection c;
         struct placements placements;
         uint16_t nodes[REPLICA_INDEXES_MAX];
-        uint64_t most = 0;
-        uint32_t whole = 0;
-        bool some = false;
+        uint64_t max_records = 0;
+        uint32_t complete = 0;
+        bool has_records = false;
         map_collection(&client->map, i, &c);
         uint32_t replica_count =
             placements_nodes(&client->map, partition, c.replicas, nodes, &placements);
@@ -289,34 +294,34 @@ static uint8_t repair_copies(const struct client *client, const struct repair *r
             const struct wire_digest_entry *entry =
                 digest_set_find(digest_set, nodes[k], c.id, partition);
             uint64_t count = entry != NULL ? entry->count : 0;
-            some |= count > 0 && repair->unreached[nodes[k]] == 0;
-            if (repair->unreached[nodes[k]] != 0 ||
-                repair_bit(repair->nodes[nodes[k]].open, partition) || count < most)
+            has_records |= count > 0 && repair->skip_reasons[nodes[k]] == 0;
+            if (repair->skip_reasons[nodes[k]] != 0 ||
+                repair_bit(repair->nodes[nodes[k]].damaged, partition) || count < max_records)
                 continue;
-            whole = count > most ? 1 : whole + 1;
-            most = count;
+            complete = count > max_records ? 1 : complete + 1;
+            max_records = count;
         }
-        fewest = some ? (uint32_t)kho_min(fewest, most > 0 ? whole : 0) : fewest;
+        fewest = has_records ? (uint32_t)kho_min(fewest, max_records > 0 ? complete : 0) : fewest;
     }
     return (uint8_t)fewest;
 }
 
 /* Marks the partitions that need work. Returns the number of partitions that differ. */
-static uint32_t repair_mark(const struct client *client, struct repair *repair)
+static uint32_t repair_mark_work(const struct client *client, struct repair *repair)
 {
     uint32_t differing = 0;
-    repair->needs = 0;
+    repair->work_count = 0;
     for (uint32_t p = 0; p < repair->partitions; p++) {
-        bool differs = (repair->diff_count == 0 || repair_bit(repair->work, p)) &&
+        bool differs = (repair->diff_count == 0 || repair_bit(repair->needs_work, p)) &&
                        repair_partition_differs(client, repair, p);
         differing += differs;
-        repair_bit_clear(repair->work, p);
-        if (!differs && !repair_partition_open(client, repair, p) &&
+        repair_bit_clear(repair->needs_work, p);
+        if (!differs && !repair_partition_damaged(client, repair, p) &&
             !repair_is_rebalancing(client, repair, p))
             continue;
-        repair_bit_set(repair->work, p);
-        repair->copies[p] = repair_copies(client, repair, p);
-        repair->needs++;
+        repair_bit_set(repair->needs_work, p);
+        repair->copies[p] = repair_count_copies(client, repair, p);
+        repair->work_count++;
     }
     return differing;
 }
@@ -325,34 +330,34 @@ static void repair_digests_ready(struct client *client, struct digest_set *diges
                                  struct kho_now now)
 {
     struct repair *repair = digest_set->owner;
-    if (repair_failed(client, repair, status, now))
+    if (repair_handle_interruption(client, repair, status, now))
         return;
     uint8_t *seen = client_allocate_zeroed(client, (repair->partitions + 7) / 8);
     if (seen == NULL) {
         repair_end(client, repair, -ENOMEM);
         return;
     }
-    repair->open_partitions = repair->marker_epoch = 0;
+    repair->damaged_partitions = repair->marker_epoch = 0;
     repair->digest_epoch = client->map.epoch;
     for (uint32_t i = 0; i < repair->node_count; i++) {
-        if (repair->unreached[i] == 0 && digest_set->nodes[i].status != 0)
+        if (repair->skip_reasons[i] == 0 && digest_set->nodes[i].status != 0)
             repair_exclude_node(repair, i, digest_set->nodes[i].status);
-        if (repair->unreached[i] != 0)
+        if (repair->skip_reasons[i] != 0)
             repair->nodes[i].marker_count = 0;
-        repair_open(client, repair, i, seen);
+        repair_find_damaged_partitions(client, repair, i, seen);
     }
     client_release(client, seen);
-    uint32_t differing = repair_mark(client, repair);
+    uint32_t differing = repair_mark_work(client, repair);
     if (differing > 0 && repair->settle_ns != 0 && ++repair->diff_count < REPAIR_DIFFS_MAX) {
-        repair->diff_ns = now.mono_ns + repair->settle_ns;
-        call_timer_set(client, &repair->call, repair->diff_ns);
+        repair->next_diff_ns = now.mono_ns + repair->settle_ns;
+        call_timer_set(client, &repair->call, repair->next_diff_ns);
         return;
     }
     if (repair->pass == 0) {
         /* Keep the maximum, in case a new map has restarted the first pass. */
         struct kho_repair_result *result = &repair->result;
         result->partitions_differing = (uint32_t)kho_max(result->partitions_differing, differing);
-        result->markers_found = kho_max(result->markers_found, repair->open_partitions);
+        result->markers_found = kho_max(result->markers_found, repair->damaged_partitions);
     }
     repair_diff_done(client, repair, now);
 }
@@ -360,7 +365,7 @@ static void repair_digests_ready(struct client *client, struct digest_set *diges
 static void repair_digests_start(struct client *client, struct repair *repair, struct kho_now now)
 {
     repair->digest_set.collection = KHO_ALL;
-    repair->digest_set.skip = repair->unreached;
+    repair->digest_set.skip = repair->skip_reasons;
     repair->digest_set.deadline_ns = now.mono_ns + REPAIR_TIMEOUT_NS;
     repair->digest_set.end = repair_digests_ready;
     repair->digest_set.owner = repair;
@@ -376,10 +381,10 @@ static void repair_collect_digests(struct client *client, struct repair *repair,
     repair_digests_start(client, repair, now);
 }
 
-void repair_diff_again(struct client *client, struct repair *repair, struct kho_now now)
+void repair_diff_repeat_if_due(struct client *client, struct repair *repair, struct kho_now now)
 {
-    if (repair->phase != REPAIR_DIGESTS || now.mono_ns < repair->diff_ns)
+    if (repair->phase != REPAIR_DIGESTS || now.mono_ns < repair->next_diff_ns)
         return;
-    repair->diff_ns = CLIENT_NEVER;
+    repair->next_diff_ns = CLIENT_NEVER;
     repair_digests_start(client, repair, now);
 }

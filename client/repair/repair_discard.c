@@ -35,14 +35,17 @@ void repair_discard_stop(struct client *client, struct repair_unit *unit)
     unit->discards_waiting = 0;
 }
 
-/* Returns true if the listing proves that the version was never acknowledged. */
-static bool discard_unacknowledged(const struct repair_unit *unit, const struct merge_entry *entry)
+/* Returns true if the listing proves that the version was never acknowledged: at least R - W + 1
+ * replicas lack it, and none of those that lack it is damaged or suspect, so none can have lost
+ * it. */
+static bool version_never_acknowledged(const struct repair_unit *unit,
+                                       const struct merge_entry *entry)
 {
     const struct merge *merge = &unit->merge;
     replica_mask_t lack = placements_all(merge->placements) & (replica_mask_t)~entry->have;
-    uint32_t unheard = replica_mask_count(lack & merge->placements.previous);
+    uint32_t lacking_count = replica_mask_count(lack & merge->placements.previous);
     return (lack & (merge->damaged | merge->suspects)) == 0 &&
-           unheard >= unit->replicas - unit->write_quorum + 1u;
+           lacking_count >= unit->replicas - unit->write_quorum + 1u;
 }
 
 /* Returns true if no replica has the value, and the version was never acknowledged or its loss is
@@ -51,7 +54,7 @@ static bool discard_allowed(const struct repair_unit *unit, const struct merge_e
 {
     return entry->state == WIRE_VALUE_UNKNOWN &&
            unit->merge.responded == placements_all(unit->merge.placements) &&
-           (unit->repair->accept || discard_unacknowledged(unit, entry));
+           (unit->repair->accept_loss || version_never_acknowledged(unit, entry));
 }
 
 static void discard_frame(struct client *client, struct request *request,
@@ -67,7 +70,7 @@ static void discard_frame(struct client *client, struct request *request,
         struct wire_discard_request query;
         int32_t refused = (int32_t)kho_load32(body);
         if (refused != 0 && refused != -ENOENT)
-            discard->unit->lack |= replica_bit((uint32_t)(discard - discard->unit->discards));
+            discard->unit->incomplete |= replica_bit((uint32_t)(discard - discard->unit->discards));
         wire_discard_request_decode(discard->body + (size_t)i * WIRE_DISCARD_REQUEST, &query);
         repair->result.records_discarded += kho_load32(body) == 0 && !query.accepted;
         repair->result.records_accepted += kho_load32(body) == 0 && query.accepted;
@@ -85,7 +88,7 @@ static void discard_ended(struct client *client, struct request *request, int st
     discard->requested = false;
     client_release(client, discard->body);
     discard->body = NULL;
-    if (repair_failed(client, repair, status, now))
+    if (repair_handle_interruption(client, repair, status, now))
         return;
     if (status != 0)
         repair_exclude_node(repair, unit->merge.nodes[discard - unit->discards], status);
@@ -120,7 +123,7 @@ static int discard_send(struct client *client, struct repair_unit *unit, uint32_
             .hash = {.low = (uint64_t)entry->position.fingerprint.low << 56,
                      .high = entry->position.fingerprint.high},
             .version = entry->version,
-            .accepted = !discard_unacknowledged(unit, entry)};
+            .accepted = !version_never_acknowledged(unit, entry)};
         wire_discard_request_encode(&query, to);
         to += WIRE_DISCARD_REQUEST;
     }
@@ -145,13 +148,13 @@ bool repair_discard(struct client *client, struct repair_unit *unit, struct kho_
 {
     KHO_ASSERT(unit->discards_waiting == 0);
     /* A replica that still has a version without its value after the discards is marked as
-     * incomplete (`lack`). That version may be lower than the discarded one, and may now become the
-     * newest. The next pass handles it, and needs the damage marker to remain set. */
+     * incomplete (`incomplete`). That version may be lower than the discarded one, and may now
+     * become the newest. The next pass handles it, and needs the damage marker to remain set. */
     for (uint32_t i = 0; i < unit->merge.count; i++) {
         const struct merge_entry *entry = &unit->merge.entries[i];
         replica_mask_t discards = discard_allowed(unit, entry) ? entry->have : 0;
         if (entry->state == WIRE_VALUE_UNKNOWN)
-            unit->lack |= entry->valueless & (replica_mask_t)~discards;
+            unit->incomplete |= entry->lost_value & (replica_mask_t)~discards;
     }
     for (uint32_t k = 0; k < unit->merge.replicas; k++)
         if (discard_send(client, unit, k, now) != 0) {

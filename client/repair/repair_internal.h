@@ -27,7 +27,7 @@ enum repair_phase {
     REPAIR_BACKFILL,
     REPAIR_CLEAR,
     REPAIR_FINISH,
-    REPAIR_NOTE,
+    REPAIR_SURVEY,
     REPAIR_WATERMARK,
     REPAIR_PURGE,
     REPAIR_ENDED
@@ -44,10 +44,12 @@ struct repair_marker {
 struct repair_node {
     struct repair_marker *markers;
     uint32_t marker_count, marker_capacity;
-    uint8_t *open;   /* bitmap of the partitions that may have a damage marker */
-    uint8_t *proved; /* bitmap of the partitions whose markers may be cleared */
-    /* Bitmap of the proved partitions that rely on an admin accepting data loss. */
-    uint8_t *accepted;
+    uint8_t *damaged; /* bitmap of the partitions that may have a damage marker */
+    /* Bitmap of the partitions in which the node is proved to have every acknowledged record, so
+     * that its markers there may be cleared. */
+    uint8_t *proved;
+    /* Bitmap of the proved partitions whose proof relies on an admin accepting data loss. */
+    uint8_t *loss_accepted;
     /* The request that clears damage markers, and the position at which the next one begins. */
     struct request request;
     struct repair *repair;
@@ -55,7 +57,7 @@ struct repair_node {
     uint8_t *body;
     uint32_t clear_marker, clear_partition;
     uint32_t responded;
-    uint64_t best_ns; /* the node's latency without load (throttle.h) */
+    uint64_t best_latency_ns; /* the node's latency without load (throttle.h) */
 };
 
 /* The discard request to one replica, for the current page. */
@@ -74,10 +76,12 @@ struct repair_unit {
     /* All replicas of the partition. The next three masks use the indices of this array. */
     uint16_t nodes[REPLICA_INDEXES_MAX];
     uint32_t replica_count;
-    replica_mask_t candidates; /* replicas that have a damage marker in the partition */
-    replica_mask_t proved;     /* candidates that are proved complete in all collections so far */
-    replica_mask_t accepted;   /* candidates whose proof relies on an admin accepting data loss */
-    bool rebalancing;          /* the partition is being rebalanced */
+    replica_mask_t marked; /* replicas that have a damage marker in the partition */
+    /* Marked replicas that are proved complete in all collections so far. */
+    replica_mask_t proved;
+    /* Marked replicas whose proof relies on an admin accepting data loss. */
+    replica_mask_t loss_accepted;
+    bool rebalancing; /* the partition is being rebalanced */
     /* The listings and digests so far show that the new placement has all records. */
     bool moved;
     /* The state of the current collection. These masks use the indices of merge.nodes. */
@@ -87,7 +91,7 @@ struct repair_unit {
     replica_mask_t listed;  /* replicas that have returned every page */
     replica_mask_t damaged; /* replicas that reported a damage marker in some page */
     replica_mask_t suspects;
-    replica_mask_t lack; /* replicas that still lack a record */
+    replica_mask_t incomplete; /* replicas that still lack a record */
     uint32_t lost;
     struct version lost_first, lost_last; /* lowest and highest lost version in the collection */
     uint32_t lost_before;                 /* the value of `lost` when the collection was started */
@@ -105,7 +109,7 @@ struct purge_find;
 struct repair_purge;
 struct repair_backfill;
 
-struct repair_part { /* the query for the damage markers of one shard */
+struct repair_marker_query { /* the query for the damage markers of one shard */
     struct repair *repair;
     struct request request;
     uint32_t node, shard;
@@ -115,46 +119,47 @@ struct repair_part { /* the query for the damage markers of one shard */
 struct repair {
     struct call call;
     enum repair_phase phase;
-    bool all;
-    char name[KHO_NAME_MAX + 1];
+    bool all_collections;
+    char collection_name[KHO_NAME_MAX + 1];
     uint64_t progress_ns;
-    uint64_t map_ns; /* the repair fails if it has no map by this time */
+    uint64_t map_deadline_ns; /* the repair fails if it has no map by this time */
     struct kho_repair_result result;
 
     /* The current pass. */
     uint32_t pass;
     uint32_t restarts;
-    bool forked; /* some node holds a different map with the same epoch */
+    bool map_conflict; /* some node holds a different map with the same epoch */
     /* This pass has raised the epoch, and is now repeating its comparison. */
-    bool raised;
+    bool epoch_raised;
     bool interrupted;       /* the previous pass was incomplete, so another one is needed */
     uint64_t copied_before; /* the number of copied records when the pass began */
     uint64_t discarded_before;
     uint64_t cleared_before;
-    bool accept;             /* the admin accepts data loss */
+    bool accept_loss;        /* the admin accepts data loss */
     struct kho_loss *losses; /* the losses found in this pass */
     uint32_t loss_count, loss_capacity;
-    /* A marker cannot be cleared, because too many replicas of its partition are damaged. */
-    bool overlap;
+    /* A marker cannot be cleared, because too few replicas of its partition are undamaged to rule
+     * out a loss (KHO_EOVERLAP). */
+    bool too_many_damaged;
     /* The first error with which a node refused a copy or the clearing of a marker. */
     int refusal;
-    int left_out;          /* why a node failed during the WORK phase of the latest pass */
-    int raise_error;       /* why the epoch could not be raised */
-    int finish_error;      /* why the rebalance could not be finished */
-    bool finished;         /* the previous pass finished a rebalance */
-    uint64_t marker_epoch; /* the highest epoch in which any current damage marker was set */
-    uint64_t open_partitions;
-    uint32_t needs;     /* number of partitions that need work */
-    uint64_t placement; /* hash of the placements for which `moved` is valid */
+    int work_error;              /* why a node failed during the WORK phase of the latest pass */
+    int raise_error;             /* why the epoch could not be raised, or 0 */
+    int finish_error;            /* why the rebalance could not be finished */
+    bool rebalance_finished;     /* the previous pass finished a rebalance */
+    uint64_t marker_epoch;       /* the highest epoch in which any current damage marker was set */
+    uint64_t damaged_partitions; /* partitions that the markers cover, summed over all markers */
+    uint32_t work_count;         /* number of partitions that need work */
+    uint64_t placement_hash;     /* hash of the placements for which `moved` is valid */
 
     uint32_t node_count, partitions; /* the sizes of the arrays below, taken from the map */
     struct repair_node *nodes;
-    int *unreached;     /* per node: 0, or the reason why this pass skips it */
-    uint8_t *work;      /* bitmap of the partitions that need work */
-    uint64_t settle_ns; /* pause between comparisons; 0 means a single comparison */
-    uint64_t diff_ns;   /* when the next comparison is due, or CLIENT_NEVER */
-    /* The number of comparisons so far in this pass. `work` keeps only the differences seen in all
-     * of them. */
+    int *skip_reasons;     /* per node: 0, or the reason why this pass skips it */
+    uint8_t *needs_work;   /* bitmap of the partitions that need work */
+    uint64_t settle_ns;    /* pause between comparisons; 0 means a single comparison */
+    uint64_t next_diff_ns; /* when the next comparison is due, or CLIENT_NEVER */
+    /* The number of comparisons so far in this pass. `needs_work` keeps only the differences seen
+     * in all of them. */
     uint32_t diff_count;
     uint8_t *moved; /* bitmap of the partitions whose new placement has all records (R5) */
     uint32_t *lost; /* per partition, the number of lost records */
@@ -172,23 +177,25 @@ struct repair {
     struct map_push push;
     struct digest_set digest_set;
     struct map_update change;
-    struct repair_part *parts;
-    uint32_t part_count;
+    struct repair_marker_query *marker_queries;
+    uint32_t marker_query_count;
     uint32_t waiting; /* requests in flight in the MARKERS or CLEAR phase */
     struct throttle throttle;
     struct request probe; /* the latency probe for the throttle */
-    bool worked;          /* work was in flight at the last check */
+    bool was_working;     /* work was in flight at the last check */
     uint64_t probe_ns;
-    uint32_t busy;        /* how often a node was busy storing another map */
+    uint32_t busy_count;  /* how often a node was too busy storing another map to accept ours */
     uint32_t probe_shard; /* the last probed shard, as an index over all reachable shards */
     uint32_t probe_node;  /* the node of that shard */
     bool probing;
     struct repair_unit *units;
     uint32_t next_partition;
-    uint32_t next_copies; /* partitions with this many copies are being started now */
-    bool scheduling;      /* repair_work() is running; prevents recursion */
-    bool small;           /* the most recently copied records were small */
-    struct purge_find *clean;
+    /* Partitions are started in order of their number of complete copies. This is the current
+     * number. */
+    uint32_t next_copies;
+    bool scheduling;    /* repair_work() is running; prevents recursion */
+    bool small_records; /* the most recently copied records were small */
+    struct purge_find *purge_find;
     struct repair_purge *purge;
     uint64_t purge_epoch; /* the epoch in which the purgeable tombstones were recorded */
 };
@@ -207,36 +214,37 @@ static inline void repair_bit_clear(uint8_t *bits, uint32_t i)
 }
 
 void repair_set_phase(struct repair *repair, enum repair_phase to);
-/* Ends the call. */
+/* Ends the call with `status`. Does nothing if it has already ended. */
 void repair_end(struct client *client, struct repair *repair, int status);
 /* Cancels everything in flight and restarts the pass after a pause, usually because the map has
  * changed. */
 void repair_restart(struct client *client, struct repair *repair, struct kho_now now);
-/* Skips the node for the rest of the pass. */
+/* Skips the node for the rest of the pass. `status` is the error with which it failed. */
 void repair_exclude_node(struct repair *repair, uint32_t node, int status);
 /* Ends the repair if `status` is -ENOMEM, and restarts the pass if it is KHO_EEPOCHOLD. Returns
  * true in both cases. */
-bool repair_failed(struct client *client, struct repair *repair, int status, struct kho_now now);
+bool repair_handle_interruption(struct client *client, struct repair *repair, int status,
+                                struct kho_now now);
 /* Starts a map update. `end` is called even if the update cannot start. */
-void repair_change(struct client *client, struct repair *repair, map_update_edit_fn edit,
-                   map_update_end_fn end, struct kho_now now);
+void repair_update_map(struct client *client, struct repair *repair, map_update_edit_fn edit,
+                       map_update_end_fn end, struct kho_now now);
 void repair_diff_done(struct client *client, struct repair *repair, struct kho_now now);
-void repair_worked(struct client *client, struct repair *repair, struct kho_now now);
-void repair_cleared(struct client *client, struct repair *repair, struct kho_now now);
+void repair_work_done(struct client *client, struct repair *repair, struct kho_now now);
+void repair_clear_done(struct client *client, struct repair *repair, struct kho_now now);
 
 /* Returns true if the partition is being rebalanced, and its new placement is not yet proved
  * complete. */
 static inline bool repair_is_rebalancing(const struct client *client, const struct repair *repair,
                                          uint32_t partition)
 {
-    return repair->all && client->map.previous_count > 0 &&
+    return repair->all_collections && client->map.previous_count > 0 &&
            map_previous(&client->map, partition) != NULL && !repair_bit(repair->moved, partition);
 }
 
 /* Returns true if the node has returned its digests and is still reachable. */
 static inline bool repair_has_digests(const struct repair *repair, uint32_t node)
 {
-    return repair->unreached[node] == 0 && repair->digest_set.nodes[node].status == 0;
+    return repair->skip_reasons[node] == 0 && repair->digest_set.nodes[node].status == 0;
 }
 
 #endif

@@ -10,11 +10,11 @@
  * any replica has. */
 #include "client/repair/repair_loss.h"
 
-bool repair_note_loss(struct client *client, struct repair_unit *unit, bool overlap)
+bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_many_damaged)
 {
     struct repair *repair = unit->repair;
     uint32_t lost = unit->lost - unit->lost_before;
-    if (!overlap && lost == 0)
+    if (!too_many_damaged && lost == 0)
         return true;
     if (repair->loss_count == repair->loss_capacity) {
         uint32_t capacity = repair->loss_capacity == 0 ? 16 : repair->loss_capacity * 2;
@@ -34,7 +34,7 @@ bool repair_note_loss(struct client *client, struct repair_unit *unit, bool over
     map_collection(&client->map, unit->collection, &collection);
     *loss = (struct kho_loss){.partition = unit->partition,
                               .replicas = unit->merge.replicas,
-                              .replicas_damaged = replica_mask_count(unit->candidates),
+                              .replicas_damaged = replica_mask_count(unit->marked),
                               .records = unit->records - lost,
                               .records_lost = lost,
                               .lost_first = {unit->lost_first.counter, unit->lost_first.writer},
@@ -43,11 +43,12 @@ bool repair_note_loss(struct client *client, struct repair_unit *unit, bool over
     return true;
 }
 
-bool repair_may_accept(struct client *client, const struct repair *repair, struct kho_now now)
+bool repair_nodes_support_accept_loss(struct client *client, const struct repair *repair,
+                                      struct kho_now now)
 {
     for (uint32_t i = 0; i < repair->node_count; i++) {
         const struct session *session =
-            repair->unreached[i] == 0 ? routing_session(client, i, 0, now) : NULL;
+            repair->skip_reasons[i] == 0 ? routing_session(client, i, 0, now) : NULL;
         if (session != NULL && session->hello_known &&
             (session->hello.features & KHO_FEATURE_ACCEPT) == 0)
             return false;

@@ -4,11 +4,12 @@
 
 #include "client/repair/repair_internal.h"
 
-/* Records any certain or possible loss in the collection that the unit has just finished. `overlap`
- * means that too many replicas of the partition are damaged to rule out a loss. If memory runs out,
- * it ends the repair and returns false. */
-bool repair_note_loss(struct client *client, struct repair_unit *unit, bool overlap);
+/* Records any certain or possible loss in the collection that the unit has just finished.
+ * `too_many_damaged` means that too few replicas of the partition are undamaged to rule out a loss.
+ * If memory runs out, it ends the repair and returns false. */
+bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_many_damaged);
 /* Returns true if all reachable nodes support accepting data loss. */
-bool repair_may_accept(struct client *client, const struct repair *repair, struct kho_now now);
+bool repair_nodes_support_accept_loss(struct client *client, const struct repair *repair,
+                                      struct kho_now now);
 
 #endif

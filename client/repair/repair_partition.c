@@ -45,10 +45,11 @@
 
 /* The throttle is charged this many bytes per replica for each listed page. If many partitions each
  * lack a few records, the listings affect applications more than the copies do. */
-enum { LISTING_BYTES = 4096 };
+enum { LISTING_COST_BYTES = 4096 };
 
-static void unit_collection(struct client *client, struct repair_unit *unit, struct kho_now now);
-static void unit_page(struct client *client, struct repair_unit *unit, struct kho_now now);
+static void unit_next_collection(struct client *client, struct repair_unit *unit,
+                                 struct kho_now now);
+static void unit_next_page(struct client *client, struct repair_unit *unit, struct kho_now now);
 
 /* Converts index `k` in merge.nodes to the bit of the same replica in unit->nodes. */
 static replica_mask_t unit_replica_bit(const struct repair_unit *unit, uint32_t k)
@@ -83,46 +84,46 @@ void repair_work_stop(struct client *client, struct repair *repair)
 
 /* --- The proof -------------------------------------------------------------------------------- */
 
-/* Returns true if at least `needed` undamaged replicas of `placement` were listed completely. `but`
- * is a mask of replicas to leave out: the damaged replica whose proof is being checked, which
- * cannot vouch for itself, or 0. A suspect replica counts only if every replica of `placement`
- * outside `but` was listed and is undamaged. */
-static bool unit_listed(const struct repair_unit *unit, replica_mask_t placement,
-                        replica_mask_t but, uint32_t needed)
+/* Returns true if at least `needed` undamaged replicas of `placement` were listed completely.
+ * `excluded` is a mask of replicas to leave out: the damaged replica whose proof is being checked,
+ * which cannot vouch for itself, or 0. A suspect replica counts only if every replica of
+ * `placement` outside `excluded` was listed and is undamaged. */
+static bool unit_enough_listed(const struct repair_unit *unit, replica_mask_t placement,
+                               replica_mask_t excluded, uint32_t needed)
 {
-    replica_mask_t rest = placement & (replica_mask_t)~but;
-    replica_mask_t others = rest & unit->listed & (replica_mask_t)~unit->damaged;
+    replica_mask_t eligible = placement & (replica_mask_t)~excluded;
+    replica_mask_t others = eligible & unit->listed & (replica_mask_t)~unit->damaged;
     return replica_mask_count(others & (replica_mask_t)~unit->suspects) >= needed ||
-           (replica_mask_count(others) >= needed && others == rest);
+           (replica_mask_count(others) >= needed && others == eligible);
 }
 
 /* Evaluates the proof for each damaged replica after a collection has been listed. Returns false if
  * memory ran out, which ends the repair. */
-static bool unit_prove(struct client *client, struct repair_unit *unit)
+static bool unit_prove_complete(struct client *client, struct repair_unit *unit)
 {
-    bool overlap = false;
+    bool too_many_damaged = false;
     struct placements placements = unit->merge.placements;
     replica_mask_t all = placements_all(placements);
     uint32_t needed = unit->replicas - unit->write_quorum + 1u;
     for (uint32_t k = 0; k < unit->merge.replicas; k++) {
         replica_mask_t bit = replica_bit(k);
-        if ((unit->candidates & unit_replica_bit(unit, k)) == 0)
+        if ((unit->marked & unit_replica_bit(unit, k)) == 0)
             continue;
-        bool enough = unit_listed(unit, placements.previous, bit, needed);
-        bool complete = (unit->listed & bit) != 0 && (unit->lack & bit) == 0;
+        bool enough = unit_enough_listed(unit, placements.previous, bit, needed);
+        bool complete = (unit->listed & bit) != 0 && (unit->incomplete & bit) == 0;
         if (enough && complete)
             continue;
         /* All replicas responded, but too many of them are damaged. */
-        bool stuck = !enough && unit->listed == all;
-        if (stuck && complete && unit->repair->accept) {
-            unit->accepted |= unit_replica_bit(unit, k);
+        bool unprovable = !enough && unit->listed == all;
+        if (unprovable && complete && unit->repair->accept_loss) {
+            unit->loss_accepted |= unit_replica_bit(unit, k);
             continue;
         }
         unit->proved &= (replica_mask_t)~unit_replica_bit(unit, k);
-        overlap |= stuck;
+        too_many_damaged |= unprovable;
     }
-    unit->repair->overlap |= overlap;
-    return repair_note_loss(client, unit, overlap);
+    unit->repair->too_many_damaged |= too_many_damaged;
+    return repair_note_loss(client, unit, too_many_damaged);
 }
 
 /* Clears unit->moved unless the listing proves that the collection has been moved completely (R5).
@@ -133,17 +134,17 @@ static bool unit_prove(struct client *client, struct repair_unit *unit)
 static void unit_prove_moved(struct repair_unit *unit)
 {
     struct placements placements = unit->merge.placements;
-    replica_mask_t whole = unit->listed & (replica_mask_t) ~(unit->damaged | unit->lack);
-    if (!unit_listed(unit, placements.previous, 0, unit->read_quorum) ||
-        replica_mask_count(whole & placements.current) < unit->write_quorum ||
-        (placements_joining(placements) & (replica_mask_t)~whole) != 0 ||
-        (unit->listed & placements.current & (replica_mask_t)~whole) != 0)
+    replica_mask_t complete = unit->listed & (replica_mask_t) ~(unit->damaged | unit->incomplete);
+    if (!unit_enough_listed(unit, placements.previous, 0, unit->read_quorum) ||
+        replica_mask_count(complete & placements.current) < unit->write_quorum ||
+        (placements_joining(placements) & (replica_mask_t)~complete) != 0 ||
+        (unit->listed & placements.current & (replica_mask_t)~complete) != 0)
         unit->moved = false;
 }
 
 /* --- Copying ---------------------------------------------------------------------------------- */
 
-static void unit_lose(struct repair_unit *unit, struct version version)
+static void unit_record_lost_version(struct repair_unit *unit, struct version version)
 {
     bool first = unit->lost++ == unit->lost_before;
     if (first || version_compare(version, unit->lost_first) < 0)
@@ -159,26 +160,26 @@ static void unit_reconciled(struct client *client, struct reconcile *reconcile, 
     struct repair *repair = unit->repair;
     repair->result.records_copied += reconcile->copied;
     repair->result.bytes_copied += reconcile->copied_bytes;
-    repair->small = reconcile->reach >= FETCH_MAX / 4;
-    if (repair_failed(client, repair, status, now))
+    repair->small_records = reconcile->keys_per_read >= FETCH_MAX / 4;
+    if (repair_handle_interruption(client, repair, status, now))
         return;
     for (uint32_t k = 0; k < reconcile->replicas; k++) {
-        if ((reconcile->gone & replica_bit(k)) != 0)
+        if ((reconcile->failed & replica_bit(k)) != 0)
             repair_exclude_node(repair, reconcile->nodes[k], reconcile->per_replica[k].status);
         if (reconcile->per_replica[k].refusal != 0 && repair->refusal == 0)
             repair->refusal = reconcile->per_replica[k].refusal;
     }
-    replica_mask_t here = unit->merge.responded;
+    replica_mask_t reachable = unit->merge.responded;
     for (uint32_t i = 0; i < reconcile->count; i++) {
         const struct reconcile_entry *entry = &unit->entries[i];
         if (entry->status != 0 || !version_is_zero(entry->version))
-            unit->lack |= here & (replica_mask_t)~entry->have;
+            unit->incomplete |= reachable & (replica_mask_t)~entry->have;
         if (entry->status == KHO_EDAMAGED)
-            unit_lose(unit, entry->version);
+            unit_record_lost_version(unit, entry->version);
     }
     client_release(client, unit->entries);
     unit->entries = NULL;
-    unit_page(client, unit, now);
+    unit_next_page(client, unit, now);
 }
 
 /* Starts to copy the records of the page that some replica lacks. Returns false if nothing is
@@ -189,7 +190,7 @@ static bool unit_reconcile(struct client *client, struct repair_unit *unit, stru
     struct reconcile *reconcile = &unit->reconcile;
     uint32_t count = 0;
     for (uint32_t i = 0; i < merge->count; i++)
-        count += merge->entries[i].whole != merge->responded;
+        count += merge->entries[i].have_value != merge->responded;
     if (count == 0)
         return false;
     unit->entries = client_allocate_zeroed(client, (size_t)count * sizeof *unit->entries);
@@ -200,12 +201,12 @@ static bool unit_reconcile(struct client *client, struct repair_unit *unit, stru
     count = 0;
     for (uint32_t i = 0; i < merge->count; i++) {
         const struct merge_entry *entry = &merge->entries[i];
-        if (entry->whole != merge->responded)
+        if (entry->have_value != merge->responded)
             unit->entries[count++] = (struct reconcile_entry){
                 .position = entry->position,
                 .version = entry->version,
                 .state = entry->state,
-                .have = entry->whole,
+                .have = entry->have_value,
                 .record = entry->record,
                 .record_len = entry->record_len,
             };
@@ -233,19 +234,19 @@ static void unit_merged(struct client *client, struct merge *merge, int status, 
 {
     struct repair_unit *unit = merge->owner;
     struct repair *repair = unit->repair;
-    if (repair_failed(client, repair, status, now))
+    if (repair_handle_interruption(client, repair, status, now))
         return;
     for (uint32_t k = 0; k < merge->replicas; k++) {
         const struct merge_replica *replica = &merge->per_replica[k];
         if (!replica->requested || replica->status == 0)
             continue;
-        if (repair_failed(client, repair, replica->status, now))
+        if (repair_handle_interruption(client, repair, replica->status, now))
             return;
         repair_exclude_node(repair, merge->nodes[k], replica->status);
     }
     repair->result.records_compared += merge->count;
     throttle_charge(&repair->throttle,
-                    (uint64_t)replica_mask_count(merge->responded) * LISTING_BYTES);
+                    (uint64_t)replica_mask_count(merge->responded) * LISTING_COST_BYTES);
     unit->records += merge->count;
     unit->listed &= merge->responded;
     unit->damaged |= merge->damaged;
@@ -260,7 +261,7 @@ static void unit_merged(struct client *client, struct merge *merge, int status, 
 void repair_page_continue(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
     if (!unit_reconcile(client, unit, now))
-        unit_page(client, unit, now);
+        unit_next_page(client, unit, now);
 }
 
 static void unit_list(struct client *client, struct repair_unit *unit, struct kho_now now)
@@ -274,11 +275,11 @@ static void unit_watermarks_ready(struct client *client, struct watermarks *wate
                                   struct kho_now now)
 {
     struct repair_unit *unit = watermarks->owner;
-    if (!repair_failed(client, unit->repair, status, now))
+    if (!repair_handle_interruption(client, unit->repair, status, now))
         unit_list(client, unit, now);
 }
 
-/* Queries the purge generations before a bulk listing. Such a listing includes the records, and the
+/* Queries the purge generations before a bulk listing, which is one that includes the records. The
  * generations must be known before the records are read (R7). */
 static void unit_query_watermarks(struct client *client, struct repair_unit *unit,
                                   struct kho_now now)
@@ -298,19 +299,20 @@ static void unit_query_watermarks(struct client *client, struct repair_unit *uni
 }
 
 /* Returns true if a listing would be useless: no reachable replica has records of the collection,
- * and too few are reachable for a proof. `here` is the mask of reachable replicas. A proof needs R
- * - W + 1 replicas, plus the damaged replica itself unless the partition is being rebalanced.
- * Damage markers are ignored here, because only the responses to a listing show which replicas are
- * damaged. If all replicas are reachable, the listing is still needed to report a loss. */
-static bool unit_futile(const struct client *client, const struct repair_unit *unit,
-                        replica_mask_t here)
+ * and too few are reachable for a proof. `reachable` is the mask of reachable replicas. A proof
+ * needs R - W + 1 replicas, plus the damaged replica itself unless the partition is being
+ * rebalanced. Damage markers are ignored here, because only the responses to a listing show which
+ * replicas are damaged. If all replicas are reachable, the listing is still needed to report a
+ * loss. */
+static bool unit_listing_is_useless(const struct client *client, const struct repair_unit *unit,
+                                    replica_mask_t reachable)
 {
     struct placements placements = unit->merge.placements;
-    bool fixed = !unit->rebalancing && !placements_joint(placements);
-    uint32_t needed = unit->replicas - unit->write_quorum + 1u + fixed;
-    return here != placements_all(placements) &&
-           !replica_mask_has(here & placements.previous, needed) &&
-           repair_empty(client, unit->repair, unit->collection, unit->partition);
+    bool not_rebalancing = !unit->rebalancing && !placements_joint(placements);
+    uint32_t needed = unit->replicas - unit->write_quorum + 1u + not_rebalancing;
+    return reachable != placements_all(placements) &&
+           !replica_mask_has_at_least(reachable & placements.previous, needed) &&
+           repair_digests_empty(client, unit->repair, unit->collection, unit->partition);
 }
 
 /* Requests the next page. Returns true if the collection is finished, so that the caller must start
@@ -321,18 +323,18 @@ static bool unit_page_request(struct client *client, struct repair_unit *unit, s
     replica_mask_t all = placements_all(merge->placements);
     merge->skip = 0;
     for (uint32_t k = 0; k < merge->replicas; k++)
-        if (unit->repair->unreached[merge->nodes[k]] != 0)
+        if (unit->repair->skip_reasons[merge->nodes[k]] != 0)
             merge->skip |= replica_bit(k);
     unit->listed &= (replica_mask_t)~merge->skip;
-    replica_mask_t here = all & (replica_mask_t)~merge->skip;
+    replica_mask_t reachable = all & (replica_mask_t)~merge->skip;
     /* If only one of several replicas is reachable, listing it proves nothing. A collection that
      * has only one replica is still listed, to show which records remain. */
-    bool alone = replica_mask_count(here) < 2 && here != all;
-    bool nothing = alone || unit_futile(client, unit, here);
-    if (nothing)
+    bool alone = replica_mask_count(reachable) < 2 && reachable != all;
+    bool skip_listing = alone || unit_listing_is_useless(client, unit, reachable);
+    if (skip_listing)
         unit->listed = 0;
-    if (nothing || merge->from.partition >= merge->partition_to) {
-        if (!unit_prove(client, unit))
+    if (skip_listing || merge->from.partition >= merge->partition_to) {
+        if (!unit_prove_complete(client, unit))
             return false;
         unit_prove_moved(unit);
         unit->collection++;
@@ -345,16 +347,16 @@ static bool unit_page_request(struct client *client, struct repair_unit *unit, s
     return false;
 }
 
-static void unit_page(struct client *client, struct repair_unit *unit, struct kho_now now)
+static void unit_next_page(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
     if (unit_page_request(client, unit, now))
-        unit_collection(client, unit, now);
+        unit_next_collection(client, unit, now);
 }
 
-#define BULK_LIMIT 2048u /* maximum entries per page, about 100 KiB per replica */
+#define PAGE_ENTRIES_MAX 2048u /* maximum entries per page, about 100 KiB per replica */
 /* Above this mean size, records are read by fingerprint, a few at a time. */
-#define BULK_MEAN_MAX 4096u
-#define BULK_BYTES    (1u << 20)
+#define BULK_MEAN_RECORD_BYTES_MAX 4096u
+#define BULK_BYTES                 (1u << 20)
 /* Bytes per page when throttled, so that other requests are not delayed for long. */
 #define BULK_THROTTLED_BYTES (64u << 10)
 
@@ -364,14 +366,14 @@ static void unit_page(struct client *client, struct repair_unit *unit, struct kh
  * are read by fingerprint. A replica may instead lack most records, because it is new, was
  * reinitialised or was down for long. Another replica then includes its small records in the
  * listing, and they are copied as they arrive. */
-static void repair_bulk_plan(struct repair_unit *unit)
+static void unit_choose_listing_mode(struct repair_unit *unit)
 {
-    static const struct wire_digest_entry nothing;
+    static const struct wire_digest_entry empty_digest;
     const struct repair *repair = unit->repair;
     struct merge *merge = &unit->merge;
-    const struct wire_digest_entry *most = &nothing;
-    uint64_t least = UINT64_MAX;
-    merge->limit = BULK_LIMIT;
+    const struct wire_digest_entry *fullest = &empty_digest;
+    uint64_t min_records = UINT64_MAX;
+    merge->limit = PAGE_ENTRIES_MAX;
     for (uint32_t i = 0; i < merge->replicas; i++) {
         /* Start at a different replica in each partition, to spread the load among equally complete
          * sources. */
@@ -381,21 +383,21 @@ static void repair_bulk_plan(struct repair_unit *unit)
             continue;
         const struct wire_digest_entry *entry =
             digest_set_find(&repair->digest_set, node, merge->collection, unit->partition);
-        entry = entry != NULL ? entry : &nothing;
-        least = kho_min(least, entry->count);
-        if (entry->count > most->count) {
-            most = entry;
+        entry = entry != NULL ? entry : &empty_digest;
+        min_records = kho_min(min_records, entry->count);
+        if (entry->count > fullest->count) {
+            fullest = entry;
             merge->source = (uint8_t)k;
         }
     }
-    uint64_t mean = most->count > 0 ? most->bytes / most->count : 0;
-    unit->bulk =
-        most->count > 0 && least < most->count / 2 + most->count % 2 && mean <= BULK_MEAN_MAX;
-    merge->records = unit->bulk;
+    uint64_t mean = fullest->count > 0 ? fullest->bytes / fullest->count : 0;
+    unit->bulk = fullest->count > 0 && min_records < fullest->count / 2 + fullest->count % 2 &&
+                 mean <= BULK_MEAN_RECORD_BYTES_MAX;
+    merge->with_records = unit->bulk;
     if (!unit->bulk)
         return;
-    uint64_t bytes = repair->throttle.bound != 0 ? BULK_THROTTLED_BYTES : BULK_BYTES;
-    merge->limit = (uint32_t)kho_min(kho_max(bytes / kho_max(mean, 1), 16), BULK_LIMIT);
+    uint64_t bytes = repair->throttle.max_rate != 0 ? BULK_THROTTLED_BYTES : BULK_BYTES;
+    merge->limit = (uint32_t)kho_min(kho_max(bytes / kho_max(mean, 1), 16), PAGE_ENTRIES_MAX);
 }
 
 static void unit_collection_begin(struct client *client, struct repair_unit *unit)
@@ -410,11 +412,11 @@ static void unit_collection_begin(struct client *client, struct repair_unit *uni
     merge->replicas = (uint8_t)placements_nodes(&client->map, unit->partition, collection.replicas,
                                                 merge->nodes, &merge->placements);
     unit->listed = placements_all(merge->placements);
-    unit->damaged = unit->suspects = unit->lack = 0;
+    unit->damaged = unit->suspects = unit->incomplete = 0;
     unit->lost_before = unit->lost;
     unit->lost_first = unit->lost_last = (struct version){0};
     unit->records = 0;
-    repair_bulk_plan(unit);
+    unit_choose_listing_mode(unit);
     merge->from = (struct position){unit->partition, {0}};
     merge->partition_to = unit->partition + 1;
     merge->end = unit_merged;
@@ -430,8 +432,8 @@ static void unit_done(struct client *client, struct repair_unit *unit)
         struct repair_node *node = &repair->nodes[unit->nodes[k]];
         if ((unit->proved & replica_bit(k)) != 0)
             repair_bit_set(node->proved, unit->partition);
-        if ((unit->accepted & replica_bit(k)) != 0)
-            repair_bit_set(node->accepted, unit->partition);
+        if ((unit->loss_accepted & replica_bit(k)) != 0)
+            repair_bit_set(node->loss_accepted, unit->partition);
     }
     if (unit->rebalancing && unit->moved)
         repair_bit_set(repair->moved, unit->partition);
@@ -443,24 +445,24 @@ static void unit_done(struct client *client, struct repair_unit *unit)
 /* Returns true if no reachable replica has records of the collection in this partition, and at
  * least R - W + 1 of them are undamaged. The damaged replicas then lack nothing. Equal digests that
  * are not empty would not prove this, because a digest also counts versions whose value is lost. */
-static bool unit_empty(const struct client *client, const struct repair_unit *unit,
-                       uint32_t collection)
+static bool unit_proved_empty(const struct client *client, const struct repair_unit *unit,
+                              uint32_t collection)
 {
     const struct repair *repair = unit->repair;
     struct map_collection c;
     struct placements placements;
     uint16_t nodes[REPLICA_INDEXES_MAX];
-    replica_mask_t sound = 0;
-    if (!repair_empty(client, repair, collection, unit->partition))
+    replica_mask_t undamaged = 0;
+    if (!repair_digests_empty(client, repair, collection, unit->partition))
         return false;
     map_collection(&client->map, collection, &c);
     uint32_t replica_count =
         placements_nodes(&client->map, unit->partition, c.replicas, nodes, &placements);
     for (uint32_t k = 0; k < replica_count; k++)
         if (repair_has_digests(repair, nodes[k]) &&
-            !repair_bit(repair->nodes[nodes[k]].open, unit->partition))
-            sound |= replica_bit(k);
-    return replica_mask_count(sound & placements.previous) >=
+            !repair_bit(repair->nodes[nodes[k]].damaged, unit->partition))
+            undamaged |= replica_bit(k);
+    return replica_mask_count(undamaged & placements.previous) >=
            c.replicas - quorum_write(&client->map, c.replicas) + 1u;
 }
 
@@ -487,28 +489,30 @@ static bool unit_digests_prove_moved(const struct client *client, const struct r
            replica_mask_count(reported & placements.current) >=
                quorum_write(&client->map, c.replicas) &&
            (placements_joining(placements) & (replica_mask_t)~reported) == 0 &&
-           !repair_differs(client, repair, collection, unit->partition);
+           !repair_digests_differ(client, repair, collection, unit->partition);
 }
 
 /* Returns true if the current collection must be listed. */
-static bool unit_needs(const struct client *client, const struct repair_unit *unit)
+static bool unit_must_list(const struct client *client, const struct repair_unit *unit)
 {
     const struct repair *repair = unit->repair;
-    if (unit->candidates != 0 && !unit_empty(client, unit, unit->collection))
+    if (unit->marked != 0 && !unit_proved_empty(client, unit, unit->collection))
         return true;
     if (unit->rebalancing)
         return !unit_digests_prove_moved(client, unit, unit->collection);
     bool wanted =
-        repair->all || (int)unit->collection == map_collection_by_name(&client->map, repair->name);
-    return wanted && repair_differs(client, repair, unit->collection, unit->partition);
+        repair->all_collections ||
+        (int)unit->collection == map_collection_by_name(&client->map, repair->collection_name);
+    return wanted && repair_digests_differ(client, repair, unit->collection, unit->partition);
 }
 
 /* Starts the next collection that needs work, or finishes the partition if there is none. */
-static void unit_collection(struct client *client, struct repair_unit *unit, struct kho_now now)
+static void unit_next_collection(struct client *client, struct repair_unit *unit,
+                                 struct kho_now now)
 {
     struct repair *repair = unit->repair;
     while (unit->collection < client->map.collection_count) {
-        if (!unit_needs(client, unit)) {
+        if (!unit_must_list(client, unit)) {
             unit->collection++;
             continue;
         }
@@ -528,26 +532,26 @@ static void unit_start(struct client *client, struct repair_unit *unit, uint32_t
     unit->partition = partition;
     unit->collection = 0;
     unit->lost = 0;
-    unit->candidates = 0;
+    unit->marked = 0;
     struct placements placements;
     unit->replica_count =
         placements_nodes(&client->map, partition, client->map.width, unit->nodes, &placements);
     for (uint32_t k = 0; k < unit->replica_count; k++)
-        if (repair_bit(repair->nodes[unit->nodes[k]].open, partition))
-            unit->candidates |= replica_bit(k);
-    unit->proved = unit->candidates;
-    unit->accepted = 0;
+        if (repair_bit(repair->nodes[unit->nodes[k]].damaged, partition))
+            unit->marked |= replica_bit(k);
+    unit->proved = unit->marked;
+    unit->loss_accepted = 0;
     unit->rebalancing = repair_is_rebalancing(client, repair, partition);
     unit->moved = true;
 }
 
-bool repair_next(struct repair *repair, uint32_t *ret_partition)
+bool repair_next_partition(struct repair *repair, uint32_t *ret_partition)
 {
-    uint32_t most = repair->backfill != NULL ? repair->backfill_copies : REPLICA_INDEXES_MAX;
-    for (; repair->next_copies <= most; repair->next_copies++, repair->next_partition = 0)
+    uint32_t max_copies = repair->backfill != NULL ? repair->backfill_copies : REPLICA_INDEXES_MAX;
+    for (; repair->next_copies <= max_copies; repair->next_copies++, repair->next_partition = 0)
         while (repair->next_partition < repair->partitions) {
             uint32_t partition = repair->next_partition++;
-            if (!repair_bit(repair->work, partition) ||
+            if (!repair_bit(repair->needs_work, partition) ||
                 repair_bit(repair->backfilling, partition) ||
                 repair->copies[partition] != repair->next_copies)
                 continue;
@@ -565,17 +569,17 @@ void repair_work(struct client *client, struct repair *repair, struct kho_now no
         return; /* called by a unit that had nothing to do; the outer call continues its loop */
     repair->scheduling = true;
     bool busy = false;
-    uint32_t units = repair->throttle.bound != 0 ? REPAIR_UNITS_THROTTLED
-                     : repair->small             ? REPAIR_UNITS
-                                                 : REPAIR_UNITS_LARGE;
+    uint32_t units = repair->throttle.max_rate != 0 ? REPAIR_UNITS_THROTTLED
+                     : repair->small_records        ? REPAIR_UNITS
+                                                    : REPAIR_UNITS_LARGE;
     for (uint32_t i = 0; i < REPAIR_UNITS && repair->phase == REPAIR_WORK; i++) {
         struct repair_unit *unit = &repair->units[i];
         unit->repair = repair;
         uint32_t partition;
         while (!unit->active && i < units && repair->phase == REPAIR_WORK &&
-               repair_next(repair, &partition)) {
+               repair_next_partition(repair, &partition)) {
             unit_start(client, unit, partition);
-            unit_collection(client, unit, now);
+            unit_next_collection(client, unit, now);
             if (repair->phase != REPAIR_WORK)
                 break;
         }
@@ -584,5 +588,5 @@ void repair_work(struct client *client, struct repair *repair, struct kho_now no
     }
     repair->scheduling = false;
     if (repair->phase == REPAIR_WORK && !busy)
-        repair_worked(client, repair, now);
+        repair_work_done(client, repair, now);
 }

@@ -4,12 +4,12 @@
 
 #include "client/repair/repair_internal.h"
 
-/* Assigns partitions to idle units. Calls repair_worked() when all partitions are done. */
+/* Assigns partitions to idle units. Calls repair_work_done() when all partitions are done. */
 void repair_work(struct client *client, struct repair *repair, struct kho_now now);
 /* Gets the next partition that needs work, starting with those that have the fewest copies. Returns
  * false if none is left, or if a backfill has priority over the remaining ones. The next pass then
  * handles those. */
-bool repair_next(struct repair *repair, uint32_t *ret_partition);
+bool repair_next_partition(struct repair *repair, uint32_t *ret_partition);
 void repair_work_stop(struct client *client, struct repair *repair);
 /* Continues with the current page, after any lost versions in it have been discarded. */
 void repair_page_continue(struct client *client, struct repair_unit *unit, struct kho_now now);

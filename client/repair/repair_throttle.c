@@ -19,12 +19,12 @@ void repair_throttle_stop(struct client *client, struct repair *repair)
  * check. */
 static void report_work(struct repair *repair, struct kho_now now)
 {
-    bool works = repair_backfill_works(repair);
+    bool working = repair_backfill_in_flight(repair);
     for (uint32_t i = 0; i < REPAIR_UNITS_THROTTLED; i++)
-        works |= repair->units[i].active && !repair->units[i].reconcile.waits;
-    if (works || repair->worked)
+        working |= repair->units[i].active && !repair->units[i].reconcile.paused;
+    if (working || repair->was_working)
         throttle_note_work(&repair->throttle, now);
-    repair->worked = works;
+    repair->was_working = working;
 }
 
 static void probe_frame(struct client *client, struct request *request,
@@ -47,27 +47,27 @@ static void probe_ended(struct client *client, struct request *request, int stat
     repair->probing = false;
     report_work(repair, now);
     if (status == 0 && repair->probe_node < repair->node_count)
-        throttle_note_latency(&repair->throttle, &repair->nodes[repair->probe_node].best_ns,
+        throttle_note_latency(&repair->throttle, &repair->nodes[repair->probe_node].best_latency_ns,
                               now.mono_ns - repair->probe_ns, now);
 }
 
-/* Selects the next shard to probe, round-robin. `parts` counts the shards of all reachable nodes,
- * and repair->probe_shard is an index among them. Returns false if no node is reachable. */
+/* Selects the next shard to probe, round-robin. repair->probe_shard is an index among the shards of
+ * all reachable nodes. Returns false if no node is reachable. */
 static bool probe_next(const struct client *client, struct repair *repair, uint32_t *ret_node,
                        uint32_t *ret_shard)
 {
-    uint32_t parts = 0, at = 0;
+    uint32_t shard_count = 0, at = 0;
     struct map_node node;
     for (uint32_t i = 0; i < repair->node_count; i++) {
         map_node(&client->map, i, &node);
-        parts += repair->unreached[i] == 0 ? node.shards : 0;
+        shard_count += repair->skip_reasons[i] == 0 ? node.shards : 0;
     }
-    if (parts == 0)
+    if (shard_count == 0)
         return false;
-    repair->probe_shard = (repair->probe_shard + 1) % parts;
+    repair->probe_shard = (repair->probe_shard + 1) % shard_count;
     for (uint32_t i = 0; i < repair->node_count; i++) {
         map_node(&client->map, i, &node);
-        uint32_t shards = repair->unreached[i] == 0 ? node.shards : 0;
+        uint32_t shards = repair->skip_reasons[i] == 0 ? node.shards : 0;
         if (repair->probe_shard < at + shards) {
             *ret_node = i;
             *ret_shard = repair->probe_shard - at;
@@ -97,7 +97,7 @@ static void probe_send(struct client *client, struct repair *repair, struct kho_
 uint64_t repair_throttle(struct client *client, struct repair *repair, struct kho_now now)
 {
     bool backfilling = repair->phase == REPAIR_BACKFILL;
-    if ((repair->phase != REPAIR_WORK && !backfilling) || repair->throttle.bound == 0)
+    if ((repair->phase != REPAIR_WORK && !backfilling) || repair->throttle.max_rate == 0)
         return CLIENT_NEVER;
     probe_send(client, repair, now);
     if (backfilling && throttle_allows(&repair->throttle, now))
@@ -105,9 +105,9 @@ uint64_t repair_throttle(struct client *client, struct repair *repair, struct kh
     bool waits = repair->phase == REPAIR_BACKFILL;
     for (uint32_t i = 0; i < REPAIR_UNITS_THROTTLED && repair->phase == REPAIR_WORK; i++) {
         struct repair_unit *unit = &repair->units[i];
-        if (unit->active && unit->reconcile.waits && throttle_allows(&repair->throttle, now))
+        if (unit->active && unit->reconcile.paused && throttle_allows(&repair->throttle, now))
             reconcile_resume(client, &unit->reconcile, now.mono_ns + REPAIR_TIMEOUT_NS, now);
-        waits |= unit->active && unit->reconcile.waits;
+        waits |= unit->active && unit->reconcile.paused;
     }
     report_work(repair, now);
     uint64_t wake = waits ? throttle_wake_ns(&repair->throttle) : CLIENT_NEVER;

@@ -12,14 +12,16 @@ static const uint64_t SKEW_SAMPLE_AGE_MAX_NS = 60000 * CLIENT_MS_NS;
 
 static bool has_sample(const struct session *session, struct kho_now now)
 {
-    return session != NULL && session->state == SESSION_UP && !session->foreign &&
-           session->wall_ms != 0 && now.mono_ns - session->wall_heard_ns <= SKEW_SAMPLE_AGE_MAX_NS;
+    return session != NULL && session->state == SESSION_UP && !session->incarnation_mismatch &&
+           session->wall_ms != 0 &&
+           now.mono_ns - session->wall_received_ns <= SKEW_SAMPLE_AGE_MAX_NS;
 }
 
 /* Returns the node's time minus the client's, modulo 2^64. */
 static uint64_t offset_ms(const struct session *session, struct kho_now now)
 {
-    return session->wall_ms + (now.mono_ns - session->wall_heard_ns) / CLIENT_MS_NS - now.wall_ms;
+    return session->wall_ms + (now.mono_ns - session->wall_received_ns) / CLIENT_MS_NS -
+           now.wall_ms;
 }
 
 static uint64_t distance_ms(uint64_t a, uint64_t b)
@@ -34,7 +36,7 @@ static const struct session *latest_sample(const struct endpoint *endpoint, stru
     for (uint32_t shard = 0; shard < endpoint->shards; shard++) {
         const struct session *session = endpoint->sessions[shard];
         if (has_sample(session, now) &&
-            (latest == NULL || session->wall_heard_ns > latest->wall_heard_ns))
+            (latest == NULL || session->wall_received_ns > latest->wall_received_ns))
             latest = session;
     }
     return latest;
@@ -84,7 +86,7 @@ static void report_ended(struct client *client, struct request *request, int sta
 void skew_report(struct client *client, struct session *session,
                  const struct wire_health_report *report, struct kho_now now)
 {
-    if (session == NULL || session->state != SESSION_UP || session->foreign ||
+    if (session == NULL || session->state != SESSION_UP || session->incarnation_mismatch ||
         (session->hello.features & KHO_FEATURE_HEALTH) == 0 ||
         session->report_request.session != NULL)
         return;

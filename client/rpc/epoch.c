@@ -14,12 +14,13 @@
 
 void epoch_clear_newer(struct client *client)
 {
-    client_release(client, client->newer.bytes);
-    client->newer = (struct newer_map){0};
+    client_release(client, client->newer_map.bytes);
+    client->newer_map = (struct newer_map){0};
 }
 
 struct epoch_view epoch_view(const struct client *client, uint32_t node, struct kho_now now)
 {
+    KHO_ASSERT(node < client->endpoint_count);
     const struct endpoint *endpoint = client->endpoints[node];
     struct epoch_view view = {0};
     for (uint32_t i = 0; i < endpoint->shards; i++) {
@@ -29,7 +30,7 @@ struct epoch_view epoch_view(const struct client *client, uint32_t node, struct 
         if (session->state == SESSION_UP)
             view.session = session;
         else
-            view.open |= !session->parked && !session_unavailable(client, session, now);
+            view.connecting |= !session->parked && !session_unavailable(client, session, now);
         view.behind |= session->state == SESSION_UP &&
                        (session->epoch_refused_since_ns != 0 || session->hello_behind);
         if (session->epoch > view.epoch) {
@@ -71,7 +72,7 @@ static uint32_t epoch_holders_of(const struct client *client, uint32_t first, ui
     for (uint32_t i = 0; i < count; i++) {
         struct epoch_view view = epoch_view(client, (first + i) % client->endpoint_count, now);
         if (view.session == NULL)
-            others += view.open;
+            others += view.connecting;
         else if (view.epoch > epoch || (view.epoch == epoch && view.hash == hash))
             holders++;
         else if (view.epoch != 0) /* a node without a map serves no requests */
@@ -89,11 +90,11 @@ static uint32_t epoch_holders(const struct client *client, uint64_t epoch, uint6
 
 /* Returns true if a map refresh is looking for an unknown collection, and most of the queried nodes
  * hold the saved map. */
-static bool epoch_refreshed(const struct client *client, struct kho_now now)
+static bool epoch_refresh_found_newer(const struct client *client, struct kho_now now)
 {
-    const struct newer_map *newer = &client->newer;
+    const struct newer_map *newer = &client->newer_map;
     uint32_t others;
-    if (client->refreshing == 0 || newer->reverted)
+    if (client->refreshes_pending == 0 || newer->reverted)
         return false;
     uint32_t queried = kho_min(ROUTING_REFRESH_NODES, client->endpoint_count);
     return epoch_holders_of(client, client->map.authority, queried, newer->epoch, newer->hash,
@@ -103,49 +104,51 @@ static bool epoch_refreshed(const struct client *client, struct kho_now now)
 /* Returns true if the saved map should become current. In a tie, the newer map wins. */
 static bool epoch_should_adopt(const struct client *client, struct kho_now now)
 {
-    const struct newer_map *newer = &client->newer;
+    const struct newer_map *newer = &client->newer_map;
     uint32_t others;
     uint32_t holders = epoch_holders(client, newer->epoch, newer->hash, &others, now);
-    return client->newest_wanted > 0 || (holders > 0 && holders >= others) ||
-           epoch_refreshed(client, now);
+    return client->newest_map_calls > 0 || (holders > 0 && holders >= others) ||
+           epoch_refresh_found_newer(client, now);
 }
 
-static int epoch_adopt_kept(struct client *client, struct kho_now now)
+static int epoch_adopt_saved(struct client *client, struct kho_now now)
 {
-    struct newer_map newer = client->newer;
-    client->newer = (struct newer_map){0};
+    struct newer_map newer = client->newer_map;
+    client->newer_map = (struct newer_map){0};
     int status = routing_map_install(client, newer.bytes, newer.len, now);
     if (status >= 0) {
         client_release(client, newer.bytes);
     } else { /* out of memory */
         newer.probe_ns = now.mono_ns + EPOCH_WAIT_MIN;
-        client->newer = newer;
+        client->newer_map = newer;
     }
     return status;
 }
 
-static int epoch_follow(struct client *client, struct kho_now now)
+/* Adopts the saved map if epoch_should_adopt() says so. Returns 1 if it did, 0, or an error. */
+static int epoch_maybe_adopt(struct client *client, struct kho_now now)
 {
-    bool adopt = client->newer.bytes != NULL && epoch_should_adopt(client, now);
-    return adopt ? epoch_adopt_kept(client, now) : 0;
+    bool adopt = client->newer_map.bytes != NULL && epoch_should_adopt(client, now);
+    return adopt ? epoch_adopt_saved(client, now) : 0;
 }
 
 static void epoch_probe_soon(struct client *client, struct kho_now now)
 {
-    client->newer.wait_ns = EPOCH_WAIT_MIN;
-    client->newer.probe_ns = now.mono_ns;
+    client->newer_map.wait_ns = EPOCH_WAIT_MIN;
+    client->newer_map.probe_ns = now.mono_ns;
 }
 
 /* Saves a copy of a newer map, unless the one already saved has more holders, or as many and at
  * least the same epoch. Returns 0 or -ENOMEM. */
-static int epoch_keep(struct client *client, const struct map *map, struct kho_now now)
+static int epoch_save_newer(struct client *client, const struct map *map, struct kho_now now)
 {
-    const struct newer_map *newer = &client->newer;
+    const struct newer_map *newer = &client->newer_map;
     if (newer->bytes != NULL) {
         uint32_t others;
-        uint32_t kept = epoch_holders(client, newer->epoch, newer->hash, &others, now);
-        uint32_t brought = epoch_holders(client, map->epoch, map->hash, &others, now);
-        if (brought < kept || (brought == kept && map->epoch <= newer->epoch))
+        uint32_t saved_holders = epoch_holders(client, newer->epoch, newer->hash, &others, now);
+        uint32_t offered_holders = epoch_holders(client, map->epoch, map->hash, &others, now);
+        if (offered_holders < saved_holders ||
+            (offered_holders == saved_holders && map->epoch <= newer->epoch))
             return 0;
     }
     uint8_t *copy = client_allocate(client, map->length);
@@ -153,22 +156,22 @@ static int epoch_keep(struct client *client, const struct map *map, struct kho_n
         return -ENOMEM;
     memcpy(copy, map->bytes, map->length);
     epoch_clear_newer(client);
-    client->newer = (struct newer_map){
+    client->newer_map = (struct newer_map){
         .bytes = copy, .len = map->length, .epoch = map->epoch, .hash = map->hash};
     epoch_probe_soon(client, now);
     client->hooks->epochs_differ(client, now);
     return 0;
 }
 
-int epoch_ahead_heard(struct client *client, struct session *session, struct kho_now now)
+int epoch_on_node_ahead(struct client *client, struct session *session, struct kho_now now)
 {
-    if (client->newer.bytes == NULL || client->newer.epoch < session->epoch) {
+    if (client->newer_map.bytes == NULL || client->newer_map.epoch < session->epoch) {
         session_fetch_map(client, session, now);
         return 0;
     }
     if (session->epoch_refused_since_ns == 0) /* the node has only just moved ahead */
         epoch_probe_soon(client, now);
-    return epoch_follow(client, now);
+    return epoch_maybe_adopt(client, now);
 }
 
 /* --- Returning to an older map ---------------------------------------------------------------- */
@@ -177,13 +180,13 @@ int epoch_ahead_heard(struct client *client, struct session *session, struct kho
  * outnumber the others, it returns the highest epoch among them, and *ret_from is a session that
  * reported that epoch. Otherwise, or if a call needs the newest map, it returns 0.
  *
- * *ret_sure is true if they outnumber the others whatever the nodes that have not responded will
- * report. A disconnected node that had reached our epoch counts among the others, because a node's
- * epoch never decreases. */
-static uint64_t epoch_older(const struct client *client, struct session **ret_from, bool *ret_sure,
-                            struct kho_now now)
+ * *ret_sure is true if the nodes that are behind outnumber the others even if all nodes that have
+ * not responded turn out to be among the others. A disconnected node that had reached our epoch
+ * counts among the others, because a node's epoch never decreases. */
+static uint64_t epoch_revert_target(const struct client *client, struct session **ret_from,
+                                    bool *ret_sure, struct kho_now now)
 {
-    uint32_t behind = 0, others = 0, unheard = 0;
+    uint32_t behind = 0, others = 0, unknown = 0;
     uint64_t older = 0;
     for (uint32_t i = 0; i < client->endpoint_count; i++) {
         struct epoch_view view = epoch_view(client, i, now);
@@ -196,19 +199,19 @@ static uint64_t epoch_older(const struct client *client, struct session **ret_fr
         } else if (view.epoch >= client->map.epoch) {
             others++;
         } else {
-            unheard += view.open || (view.session != NULL && view.epoch != 0);
+            unknown += view.connecting || (view.session != NULL && view.epoch != 0);
         }
     }
-    *ret_sure = behind > others + unheard;
-    return behind + unheard > others && client->newest_wanted == 0 ? older : 0;
+    *ret_sure = behind > others + unknown;
+    return behind + unknown > others && client->newest_map_calls == 0 ? older : 0;
 }
 
-void epoch_behind_heard(struct client *client, struct kho_now now)
+void epoch_on_node_behind(struct client *client, struct kho_now now)
 {
     struct session *from;
     bool sure;
     client->hooks->epochs_differ(client, now);
-    if (epoch_older(client, &from, &sure, now) == 0)
+    if (epoch_revert_target(client, &from, &sure, now) == 0)
         return;
     if (sure)
         session_fetch_map(client, from, now);
@@ -218,55 +221,56 @@ void epoch_behind_heard(struct client *client, struct kho_now now)
 
 /* Handles the map of a node that is behind, and returns to it if most nodes are certainly
  * behind. */
-static int epoch_return(struct client *client, const struct map *map, struct kho_now now)
+static int epoch_maybe_revert(struct client *client, const struct map *map, struct kho_now now)
 {
     struct session *from;
     bool sure;
-    if (epoch_older(client, &from, &sure, now) != map->epoch || !sure)
+    if (epoch_revert_target(client, &from, &sure, now) != map->epoch || !sure)
         return 0;
-    (void)epoch_keep(client, &client->map, now); /* if this fails, a node will send the map again */
-    client->newer.reverted = client->newer.epoch == client->map.epoch;
+    (void)epoch_save_newer(client, &client->map,
+                           now); /* if this fails, a node will send the map again */
+    client->newer_map.reverted = client->newer_map.epoch == client->map.epoch;
     return routing_map_adopt(client, map->bytes, map->length, now);
 }
 
 /* --- Events ----------------------------------------------------------------------------------- */
 
-int epoch_map_heard(struct client *client, struct session *session, const uint8_t *bytes,
-                    size_t len, struct kho_now now)
+int epoch_on_map(struct client *client, struct session *session, const uint8_t *bytes, size_t len,
+                 struct kho_now now)
 {
     struct map map;
-    bool chosen = client_has_map(client) && !session->endpoint->seed &&
-                  client->newest_wanted == 0 && map_decode(bytes, len, &map) == 0 &&
-                  map.epoch != client->map.epoch &&
-                  kho_id_equal(&map.cluster, &client->map.cluster);
-    if (!chosen)
+    bool subject_to_majority = client_has_map(client) && !session->endpoint->seed &&
+                               client->newest_map_calls == 0 && map_decode(bytes, len, &map) == 0 &&
+                               map.epoch != client->map.epoch &&
+                               kho_id_equal(&map.cluster, &client->map.cluster);
+    if (!subject_to_majority)
         return routing_map_install(client, bytes, len, now);
     if (map.epoch < client->map.epoch)
-        return epoch_return(client, &map, now);
-    int status = epoch_keep(client, &map, now);
+        return epoch_maybe_revert(client, &map, now);
+    int status = epoch_save_newer(client, &map, now);
     if (status < 0)
         return status;
     /* The sender has another incarnation than our map lists, so our map does not let us use it.
      * Calls would fail while the client waits for more nodes to get the newer map. Adopt that map
      * at once, unless the client has already adopted it and gone back. */
-    if (session->foreign && !client->newer.reverted)
-        return epoch_adopt_kept(client, now);
+    if (session->incarnation_mismatch && !client->newer_map.reverted)
+        return epoch_adopt_saved(client, now);
     if (session->epoch_refused_since_ns == 0)
         epoch_probe_soon(client, now);
-    return epoch_follow(client, now);
+    return epoch_maybe_adopt(client, now);
 }
 
 void epoch_tick(struct client *client, struct kho_now now)
 {
-    if (client->newer.bytes == NULL || epoch_follow(client, now) != 0 ||
-        now.mono_ns < client->newer.probe_ns)
+    if (client->newer_map.bytes == NULL || epoch_maybe_adopt(client, now) != 0 ||
+        now.mono_ns < client->newer_map.probe_ns)
         return;
     epoch_probe(client, true, now);
-    client->newer.probe_ns = now.mono_ns + client->newer.wait_ns;
-    client->newer.wait_ns = kho_min(2 * client->newer.wait_ns, EPOCH_WAIT_MAX);
+    client->newer_map.probe_ns = now.mono_ns + client->newer_map.wait_ns;
+    client->newer_map.wait_ns = kho_min(2 * client->newer_map.wait_ns, EPOCH_WAIT_MAX);
 }
 
 uint64_t epoch_deadline(const struct client *client)
 {
-    return client->newer.bytes != NULL ? client->newer.probe_ns : CLIENT_NEVER;
+    return client->newer_map.bytes != NULL ? client->newer_map.probe_ns : CLIENT_NEVER;
 }

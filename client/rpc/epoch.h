@@ -20,8 +20,8 @@ struct epoch_view {
     struct session *session; /* a session that is up, or NULL */
     /* The newest map that the node has reported, even if it is now disconnected; 0 if none. */
     uint64_t epoch, hash;
-    bool open;   /* a connection attempt is pending */
-    bool behind; /* the node serves an older epoch than the client's current one */
+    bool connecting; /* a connection attempt is pending */
+    bool behind;     /* the node serves an older epoch than the client's current one */
 };
 
 /* Combines what all sessions to a node of the current map have received. */
@@ -35,13 +35,13 @@ static inline bool epoch_ahead(const struct client *client, const struct session
 /* Handles a map that a node has sent. Returns 1 if this map or the saved one has become current, in
  * which case the session may have been retired. Returns 0 if the client stays in its epoch, or an
  * error of routing_map_install(). */
-int epoch_map_heard(struct client *client, struct session *session, const uint8_t *bytes,
-                    size_t len, struct kho_now now);
+int epoch_on_map(struct client *client, struct session *session, const uint8_t *bytes, size_t len,
+                 struct kho_now now);
 /* Handles a node that has reported a newer epoch without sending its map. Returns the same values
- * as epoch_map_heard(). */
-int epoch_ahead_heard(struct client *client, struct session *session, struct kho_now now);
+ * as epoch_on_map(). */
+int epoch_on_node_ahead(struct client *client, struct session *session, struct kho_now now);
 /* Handles a refusal or a HELLO that shows that a node is behind. */
-void epoch_behind_heard(struct client *client, struct kho_now now);
+void epoch_on_node_behind(struct client *client, struct kho_now now);
 /* Adopts the saved map once enough nodes have it. Until then, it probes the nodes for their
  * epoch. */
 void epoch_tick(struct client *client, struct kho_now now);

@@ -14,7 +14,8 @@ struct rpc_hooks {
      * queued again. */
     void (*session_broke)(struct client *client, struct session *session, struct kho_now now);
     /* The node has become unavailable (session_unavailable()). */
-    void (*session_given_up)(struct client *client, struct session *session, struct kho_now now);
+    void (*session_became_unavailable)(struct client *client, struct session *session,
+                                       struct kho_now now);
     /* Runs at the end of the session's tick. It does not run for seeds. */
     void (*session_tick)(struct client *client, struct session *session, struct kho_now now);
     /* Returns when `session_tick` is next due, or CLIENT_NEVER. */

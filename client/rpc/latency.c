@@ -43,16 +43,16 @@ bool latency_add(struct latency *latency, uint64_t took_ns, uint64_t now_ns)
     latency->last_ns = now_ns;
     latency->counts[latency_bucket(took_ns)]++;
     latency->total++;
-    if (++latency->fresh < LATENCY_UPDATE_INTERVAL)
+    if (++latency->samples_since_update < LATENCY_UPDATE_INTERVAL)
         return false;
-    latency->fresh = 0;
-    latency->high_ns = latency_percentile(latency);
+    latency->samples_since_update = 0;
+    latency->p99_ns = latency_percentile(latency);
     if (latency->total >= LATENCY_HALVED_AT)
         latency_halve(latency);
     return true;
 }
 
-uint64_t latency_high(const struct latency *latency)
+uint64_t latency_p99(const struct latency *latency)
 {
-    return latency->high_ns;
+    return latency->p99_ns;
 }

@@ -20,15 +20,15 @@
 struct latency {
     uint16_t counts[LATENCY_BUCKETS];
     uint32_t total;
-    uint32_t fresh; /* samples since the last update */
+    uint32_t samples_since_update; /* samples since the last update */
     uint64_t last_ns;
-    uint64_t high_ns; /* the 99th percentile at the last update */
+    uint64_t p99_ns; /* the 99th percentile at the last update */
 };
 
-/* Adds a sample. Returns true if latency_high() has been updated. */
+/* Adds a sample. Returns true if latency_p99() has been updated. */
 bool latency_add(struct latency *latency, uint64_t took_ns, uint64_t now_ns);
 /* Returns the upper bound of the bucket that contains the 99th percentile, or 0 if it is
  * unknown. */
-uint64_t latency_high(const struct latency *latency);
+uint64_t latency_p99(const struct latency *latency);
 
 #endif

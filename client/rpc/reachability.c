@@ -17,7 +17,7 @@
 
 static bool serving(const struct session *session)
 {
-    return session->state == SESSION_UP && !session->foreign;
+    return session->state == SESSION_UP && !session->incarnation_mismatch;
 }
 
 static bool attempting(const struct session *session)
@@ -25,7 +25,7 @@ static bool attempting(const struct session *session)
     return session->state == SESSION_CONNECTING || session->state == SESSION_HELLO;
 }
 
-uint64_t session_out_since(const struct session *session)
+uint64_t session_not_serving_since(const struct session *session)
 {
     if (!serving(session))
         return session->down_since_ns;
@@ -36,7 +36,7 @@ uint64_t session_out_since(const struct session *session)
 
 /* Returns true if the peer is not the node that the map names. Only an operator can fix that. It
  * returns false while the client is fetching a newer map from a peer with another incarnation
- * (session->foreign), because that map may list the new incarnation. */
+ * (session->incarnation_mismatch), because that map may list the new incarnation. */
 static bool wrong_node(const struct session *session)
 {
     int error = session->state == SESSION_UP ? 0 : session->error;
@@ -44,7 +44,7 @@ static bool wrong_node(const struct session *session)
            error == KHO_EVERSION || error == KHO_ESHARD;
 }
 
-int session_cause(const struct session *session)
+int session_unavailable_error(const struct session *session)
 {
     return wrong_node(session) ? session->error : KHO_EUNAVAILABLE;
 }
@@ -79,18 +79,18 @@ static uint64_t silence_ns(const struct client *client)
 static uint64_t timeout_at(const struct client *client, const struct session *session)
 {
     if (session->state == SESSION_UP && session->inflight_count > 0)
-        return kho_max(session->waiting_since_ns, session->heard_ns) + silence_ns(client);
+        return kho_max(session->waiting_since_ns, session->last_received_ns) + silence_ns(client);
     if (session->state == SESSION_BACKOFF && !session->parked)
         return session->retry_ns;
-    return attempting(session) ? session->since_ns + SESSION_HELLO_NS : CLIENT_NEVER;
+    return attempting(session) ? session->state_since_ns + SESSION_HELLO_NS : CLIENT_NEVER;
 }
 
 /* Returns when the current attempt makes the node unreachable if it stays unanswered. */
-static uint64_t verdict_at(const struct client *client, const struct session *session)
+static uint64_t unreachable_at(const struct client *client, const struct session *session)
 {
     if (!attempting(session) || session->unreachable)
         return CLIENT_NEVER;
-    return kho_max(session->since_ns + REACHABILITY_ATTEMPT_NS,
+    return kho_max(session->state_since_ns + REACHABILITY_ATTEMPT_NS,
                    session->down_since_ns + client->unavailable_after_ns);
 }
 
@@ -103,14 +103,14 @@ static uint64_t failing_at(const struct session *session)
 
 uint64_t reachability_deadline(const struct client *client, const struct session *session)
 {
-    return kho_min(kho_min(timeout_at(client, session), verdict_at(client, session)),
+    return kho_min(kho_min(timeout_at(client, session), unreachable_at(client, session)),
                    failing_at(session));
 }
 
 void reachability_reset(struct session *session, struct kho_now now)
 {
     session->down_since_ns = now.mono_ns;
-    session->failing = session->unreachable = session->given_up = false;
+    session->failing = session->unreachable = session->unavailable = false;
 }
 
 void reachability_broke(const struct client *client, struct session *session, struct kho_now now)
@@ -120,12 +120,13 @@ void reachability_broke(const struct client *client, struct session *session, st
     } else if (serving(session)) {
         bool silent = now.mono_ns >= timeout_at(client, session) && session->error == -ETIMEDOUT;
         session->down_since_ns = now.mono_ns - (silent ? silence_ns(client) : 0);
-    } else if (session->since_ns >= session->down_since_ns + client->unavailable_after_ns) {
+    } else if (session->state_since_ns >= session->down_since_ns + client->unavailable_after_ns) {
         session->unreachable = true;
     }
 }
 
-static void skip(struct session *session, uint64_t ns, struct kho_now now)
+/* Excludes `ns` from the time for which the node counts as down. */
+static void discount_downtime(struct session *session, uint64_t ns, struct kho_now now)
 {
     session->down_since_ns = kho_min(session->down_since_ns + ns, now.mono_ns);
 }
@@ -133,28 +134,29 @@ static void skip(struct session *session, uint64_t ns, struct kho_now now)
 void reachability_discount(const struct client *client, struct session *session, struct kho_now now)
 {
     uint64_t attempt_ns = kho_min(session->connect_op.attempt_ns, now.mono_ns);
-    if (session->state == SESSION_CONNECTING && attempt_ns > session->since_ns) {
-        skip(session, attempt_ns - session->since_ns, now);
-        session->since_ns = attempt_ns;
+    if (session->state == SESSION_CONNECTING && attempt_ns > session->state_since_ns) {
+        discount_downtime(session, attempt_ns - session->state_since_ns, now);
+        session->state_since_ns = attempt_ns;
     }
     /* A timer that is handled far too late means that this process was paused, so restart the wait.
      * Each wait is restarted only once. Otherwise a session on an event loop that is always late
      * would never time out. */
-    uint64_t due = kho_min(timeout_at(client, session), verdict_at(client, session));
-    if (session->extended || due == CLIENT_NEVER || now.mono_ns < due + REACHABILITY_PAUSE_NS)
+    uint64_t due = kho_min(timeout_at(client, session), unreachable_at(client, session));
+    if (session->timeout_extended || due == CLIENT_NEVER ||
+        now.mono_ns < due + REACHABILITY_PAUSE_NS)
         return;
-    session->extended = true;
-    skip(session, now.mono_ns - session->since_ns, now);
+    session->timeout_extended = true;
+    discount_downtime(session, now.mono_ns - session->state_since_ns, now);
     if (session->state == SESSION_UP)
-        session->heard_ns = now.mono_ns;
+        session->last_received_ns = now.mono_ns;
     else
-        session->since_ns = now.mono_ns;
+        session->state_since_ns = now.mono_ns;
 }
 
 bool reachability_tick(const struct client *client, struct session *session, struct kho_now now)
 {
     reachability_discount(client, session, now);
     session->failing |= now.mono_ns >= failing_at(session);
-    session->unreachable |= now.mono_ns >= verdict_at(client, session);
+    session->unreachable |= now.mono_ns >= unreachable_at(client, session);
     return now.mono_ns >= timeout_at(client, session);
 }

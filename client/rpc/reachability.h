@@ -21,16 +21,17 @@
  * has not responded to a request, or refuses our epoch. Returns CLIENT_NEVER if it serves them. A
  * node that is merely busy with a request also gets a time, so use the result only to choose among
  * replicas. */
-uint64_t session_out_since(const struct session *session);
-/* Returns true if the node is unreachable, or if it is not the node that the map names. */
+uint64_t session_not_serving_since(const struct session *session);
+/* Returns true if no request can be served: the node is unreachable, or the peer is not the node
+ * that the map names. */
 bool session_unusable(const struct session *session);
-/* Returns true if session_unusable() is true, or the node has refused our epoch for
- * `unavailable_after`. */
+/* Returns true if the node cannot count towards a quorum: session_unusable() is true, or the node
+ * has refused our epoch for `unavailable_after`. */
 bool session_unavailable(const struct client *client, const struct session *session,
                          struct kho_now now);
 /* Returns the error for an unavailable session: KHO_EUNAVAILABLE, or why the node at the address is
  * not the node that the map names. */
-int session_cause(const struct session *session);
+int session_unavailable_error(const struct session *session);
 /* Returns true if the node has closed or refused the last connection because it is overloaded.
  * `session->error` is then KHO_ECONNLIMIT or KHO_ENODEBUSY. */
 bool session_overloaded(const struct session *session);

@@ -64,8 +64,8 @@ void request_drop(struct client *client, struct request *request)
 
 /* --- In-flight entries ------------------------------------------------------------------------ */
 
-struct inflight *request_inflight_take(struct session *session, struct request *request,
-                                       uint32_t bytes, bool is_key_op_frame, struct kho_now now)
+struct inflight *request_inflight_assign(struct session *session, struct request *request,
+                                         uint32_t bytes, bool is_key_op_frame, struct kho_now now)
 {
     if (session->inflight_count == SESSION_INFLIGHT_MAX)
         return NULL;
@@ -134,6 +134,7 @@ void request_end_sent(struct client *client, struct session *session, int status
     }
 }
 
+/* Returns true if nodes serve this request in any epoch, so that it survives a map change. */
 static bool request_epoch_exempt(const struct request *request)
 {
     return request->type == WIRE_MAP || request->type == WIRE_MAP_PUSH ||
@@ -161,12 +162,12 @@ void request_end_pending(struct client *client, struct session *session, int sta
         request_end_all(client, &session->large_writes, status, now);
         return;
     }
-    struct queue rest, *link;
-    queue_init(&rest);
-    queue_append_all(&rest, &session->large_writes);
-    while ((link = queue_pop(&rest)) != NULL) {
+    struct queue unprocessed, *link;
+    queue_init(&unprocessed);
+    queue_append_all(&unprocessed, &session->large_writes);
+    while ((link = queue_pop(&unprocessed)) != NULL) {
         struct request *request = KHO_CONTAINER_OF(link, struct request, link);
-        if (request->key_ops)
+        if (request->carries_key_ops)
             queue_push(&session->large_writes, link);
         else
             request_finish(client, request, status, now);
@@ -194,8 +195,8 @@ void session_epoch_changed(struct client *client, struct session *session, struc
     }
     session->hello_behind = false;
     session->epoch_refused_since_ns = 0;
-    session->hold_until_ns = 0;
-    session->given_up = session->given_up && session_unavailable(client, session, now);
+    session->paused_until_ns = 0;
+    session->unavailable = session->unavailable && session_unavailable(client, session, now);
     while ((link = queue_pop(&old)) != NULL)
         request_finish(client, KHO_CONTAINER_OF(link, struct request, link), KHO_EEPOCHOLD, now);
 }
@@ -262,8 +263,8 @@ static int request_refused(struct client *client, struct session *session,
     case KHO_EEPOCHOLD: {
         /* A node that has a backlog of data to send omits the map from its refusal. */
         size_t len = header->length - KHO_FRAME_HEADER;
-        int status = len > 0 ? epoch_map_heard(client, session, body, len, now)
-                             : epoch_ahead_heard(client, session, now);
+        int status = len > 0 ? epoch_on_map(client, session, body, len, now)
+                             : epoch_on_node_ahead(client, session, now);
         if (status > 0)
             return 0;
         if (status < 0)
@@ -271,24 +272,24 @@ static int request_refused(struct client *client, struct session *session,
         bool ahead = epoch_ahead(client, session);
         if (ahead && session->epoch_refused_since_ns == 0)
             session->epoch_refused_since_ns = now.mono_ns;
-        if (ahead && client->newer.bytes != NULL)
-            session->hold_until_ns = now.mono_ns + SESSION_AHEAD_NS;
+        if (ahead && client->newer_map.bytes != NULL)
+            session->paused_until_ns = now.mono_ns + SESSION_AHEAD_NS;
         else if (ahead || status < 0 || len == 0)
-            session_hold(session, now);
+            session_pause_key_ops(session, now);
         return status;
     }
     case KHO_EBEHIND:
     case KHO_ENOMAP:
         if (session->epoch_refused_since_ns == 0)
             session->epoch_refused_since_ns = now.mono_ns;
-        session_hold(session, now);
-        epoch_behind_heard(client, now);
+        session_pause_key_ops(session, now);
+        epoch_on_node_behind(client, now);
         return 0;
     case KHO_ESTOPPING:
     case KHO_EBUSY:
     case -ENOMEM:
         if (header->type != WIRE_STREAM) /* a refused stream must not delay puts and gets */
-            session_hold(session, now);
+            session_pause_key_ops(session, now);
         return 0;
     case KHO_ECLUSTER:
     case KHO_EINCARNATION:
@@ -324,7 +325,8 @@ static void request_response_refusal(struct client *client, struct session *sess
     int status = header->status;
     if (broken == KHO_EMAP) /* same epoch as ours, but a different map */
         status = KHO_EMAP;
-    else if (status == KHO_EEPOCHOLD && client->newer.bytes != NULL && epoch_ahead(client, session))
+    else if (status == KHO_EEPOCHOLD && client->newer_map.bytes != NULL &&
+             epoch_ahead(client, session))
         status = KHO_EUNAVAILABLE; /* the client stays in its epoch, without this node */
     if (request != NULL)
         request_finish(client, request, status, now);
@@ -345,15 +347,15 @@ static void request_note_response(struct session *session, const struct wire_hea
                                   const struct inflight *inflight, struct kho_now now)
 {
     session->wall_ms = header->wall_ms;
-    session->wall_heard_ns = now.mono_ns;
-    session->durable = kho_max(session->durable, header->durable);
+    session->wall_received_ns = now.mono_ns;
+    session->durable_sequence = kho_max(session->durable_sequence, header->durable);
     if (header->epoch >= session->epoch) { /* a lower epoch is from an outdated response */
         session->epoch = header->epoch;
         session->map_hash = header->map_hash;
     }
     if (header->status == 0) {
         session->backoff_ns = SESSION_BACKOFF_MIN;
-        session->tries = 0;
+        session->connect_attempts = 0;
     }
     /* A successful MAP_PUSH also shows that the node is not behind, because a pushed map is at
      * least as new as ours. */
@@ -362,7 +364,7 @@ static void request_note_response(struct session *session, const struct wire_hea
         session->epoch_refused_since_ns = 0;
     }
     if (header->status == 0 && inflight->type == WIRE_MAP_PUSH)
-        session->hold_until_ns = 0;
+        session->paused_until_ns = 0;
 }
 
 void request_on_response(struct client *client, struct session *session, const uint8_t *frame,
@@ -384,11 +386,11 @@ void request_on_response(struct client *client, struct session *session, const u
         return;
     }
     const uint8_t *body = frame + KHO_FRAME_HEADER;
-    if (!session->endpoint->seed && !session->foreign) {
+    if (!session->endpoint->seed && !session->incarnation_mismatch) {
         request_note_response(session, &header, inflight, now);
         /* Clear the flag now, so that the next request does not wait for a tick to find the node
          * reachable. */
-        session->given_up = session->given_up && session_unavailable(client, session, now);
+        session->unavailable = session->unavailable && session_unavailable(client, session, now);
     }
     if (header.status != 0) {
         request_response_refusal(client, session, inflight, &header, body, now);
@@ -419,5 +421,5 @@ void request_on_response(struct client *client, struct session *session, const u
      * response, or a map that could not be installed would be requested again at once. */
     if (type != WIRE_MAP && session->state == SESSION_UP && session->endpoint != NULL &&
         client_has_map(client) && header.epoch > client->map.epoch)
-        (void)epoch_ahead_heard(client, session, now);
+        (void)epoch_on_node_ahead(client, session, now);
 }

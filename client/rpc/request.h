@@ -36,10 +36,10 @@ struct request {
     uint8_t type;   /* enum wire_type, except WIRE_DATA */
     uint8_t flags;  /* KHO_FRAME_COPY or 0; the session adds KHO_FRAME_MORE if data follows */
     uint16_t count; /* number of entries */
-    /* The request carries key ops, and is the first member of a block from client_allocate().
-     * session_destroy() frees that block. If the node is unreachable, such a request keeps waiting.
-     */
-    bool key_ops;
+    /* True if the request carries key ops. It is then the first member of a block from
+     * client_allocate(), which session_destroy() frees, and it keeps waiting if the node is
+     * unreachable. */
+    bool carries_key_ops;
     const uint8_t *body; /* borrowed; must fit into one frame with its header */
     uint32_t body_len;
     /* For WRITE_LARGE, the value, which follows the body as DATA frames; otherwise NULL. */
@@ -93,7 +93,7 @@ void request_end_pending(struct client *client, struct session *session, int sta
 /* Ends the requests whose deadline has passed. */
 void request_expire(struct client *client, struct session *session, struct kho_now now);
 /* Assigns a free in-flight entry to the request. Returns NULL if all entries are in use. */
-struct inflight *request_inflight_take(struct session *session, struct request *request,
-                                       uint32_t bytes, bool is_key_op_frame, struct kho_now now);
+struct inflight *request_inflight_assign(struct session *session, struct request *request,
+                                         uint32_t bytes, bool is_key_op_frame, struct kho_now now);
 
 #endif

@@ -128,7 +128,7 @@ bool routing_seeds_unusable(const struct client *client)
 }
 
 /* Returns true if more nodes of the map are failing than are known to respond. */
-static bool routing_lost(const struct client *client)
+static bool routing_most_nodes_failing(const struct client *client)
 {
     uint32_t failing = 0, responding = 0;
     for (uint32_t i = 0; i < client->endpoint_count; i++) {
@@ -152,7 +152,7 @@ void routing_tick(struct client *client, struct kho_now now)
 {
     if (!client_has_map(client) || client->seed_list == NULL)
         return;
-    bool lost = routing_lost(client);
+    bool lost = routing_most_nodes_failing(client);
     if (lost == (client->seeds != NULL))
         return;
     /* If memory runs out, a later tick tries again. There will be one, because the failing sessions
@@ -175,14 +175,14 @@ struct endpoint *routing_adhoc_open(struct client *client, const char *address, 
         client_release(client, adhoc);
         return NULL;
     }
-    adhoc->next_adhoc = client->adhocs;
-    client->adhocs = adhoc;
+    adhoc->next_adhoc = client->adhoc_endpoints;
+    client->adhoc_endpoints = adhoc;
     return adhoc;
 }
 
 void routing_adhoc_close(struct client *client, struct endpoint *adhoc, struct kho_now now)
 {
-    struct endpoint **at = &client->adhocs;
+    struct endpoint **at = &client->adhoc_endpoints;
     KHO_ASSERT(adhoc->adhoc);
     while (*at != adhoc)
         at = &(*at)->next_adhoc;
@@ -206,7 +206,7 @@ static int routing_map_check(const struct client *client, const struct map *map)
     return map->epoch > client->map.epoch;
 }
 
-static bool endpoint_is(const struct endpoint *endpoint, const struct map_node *node)
+static bool endpoint_matches(const struct endpoint *endpoint, const struct map_node *node)
 {
     return endpoint != NULL && kho_id_equal(&endpoint->incarnation, &node->incarnation) &&
            endpoint->port == node->port && endpoint->shards == node->shards &&
@@ -216,7 +216,7 @@ static bool endpoint_is(const struct endpoint *endpoint, const struct map_node *
 static int endpoint_index(const struct client *client, const struct map_node *node)
 {
     for (uint32_t i = 0; i < client->endpoint_count; i++)
-        if (endpoint_is(client->endpoints[i], node))
+        if (endpoint_matches(client->endpoints[i], node))
             return (int)i;
     return -1;
 }
@@ -273,7 +273,7 @@ static void routing_map_swap(struct client *client, const struct map *map, uint8
     client->endpoint_count = map->node_count;
     client->map_error = 0;
     client->cluster = map->cluster; /* a seed that is queried again must belong to this cluster */
-    if (client->newer.epoch <= map->epoch)
+    if (client->newer_map.epoch <= map->epoch)
         epoch_clear_newer(client);
     QUEUE_FOREACH (link, &client->sessions) {
         session_epoch_changed(client, KHO_CONTAINER_OF(link, struct session, link), now);
@@ -335,7 +335,7 @@ int routing_map_adopt(struct client *client, const uint8_t *bytes, size_t len, s
 
 bool routing_refresh(struct client *client, struct kho_now now)
 {
-    if (client->refreshing > 0)
+    if (client->refreshes_pending > 0)
         return true;
     if (client->refresh_ns != 0 && now.mono_ns - client->refresh_ns < ROUTING_REFRESH_NS)
         return false;
@@ -346,10 +346,10 @@ bool routing_refresh(struct client *client, struct kho_now now)
         if (session == NULL)
             continue;
         session_fetch_map(client, session, now);
-        session->refresh = true;
-        client->refreshing++;
+        session->counted_in_refresh = true;
+        client->refreshes_pending++;
     }
-    return client->refreshing > 0;
+    return client->refreshes_pending > 0;
 }
 
 /* --- Close ------------------------------------------------------------------------------------ */
@@ -363,8 +363,8 @@ void routing_close(struct client *client, struct kho_now now)
     routing_retire_all(client, endpoints, count, now);
     routing_seeds_close(client, now);
     epoch_clear_newer(client);
-    while (client->adhocs != NULL)
-        routing_adhoc_close(client, client->adhocs, now);
+    while (client->adhoc_endpoints != NULL)
+        routing_adhoc_close(client, client->adhoc_endpoints, now);
 }
 
 void routing_destroy(struct client *client)
@@ -377,9 +377,9 @@ void routing_destroy(struct client *client)
         client_release(client, client->endpoints[i]);
     for (uint32_t i = 0; i < client->seed_count; i++)
         client_release(client, client->seeds[i]);
-    while (client->adhocs != NULL) {
-        struct endpoint *adhoc = client->adhocs;
-        client->adhocs = adhoc->next_adhoc;
+    while (client->adhoc_endpoints != NULL) {
+        struct endpoint *adhoc = client->adhoc_endpoints;
+        client->adhoc_endpoints = adhoc->next_adhoc;
         client_release(client, adhoc);
     }
     client_release(client, client->endpoints);

@@ -3,9 +3,9 @@
 
 #define SEND_POOL_MAX 16u /* buffers kept for reuse: 4 MiB */
 
-struct send_buffer *send_buffer_take(struct client *client)
+struct send_buffer *send_buffer_get(struct client *client)
 {
-    struct block_pool *pool = &client->blocks;
+    struct send_buffer_pool *pool = &client->send_buffer_pool;
     struct send_buffer *block = pool->free_blocks;
     if (block != NULL) {
         pool->free_blocks = block->next;
@@ -19,13 +19,13 @@ struct send_buffer *send_buffer_take(struct client *client)
     block->next = NULL;
     block->len = 0;
     block->raw_bytes = 0;
-    block->streams = false;
+    block->has_large_value = false;
     return block;
 }
 
-void send_buffer_give(struct client *client, struct send_buffer *block)
+void send_buffer_put(struct client *client, struct send_buffer *block)
 {
-    struct block_pool *pool = &client->blocks;
+    struct send_buffer_pool *pool = &client->send_buffer_pool;
     KHO_ASSERT(pool->free_count <= SEND_POOL_MAX);
     if (pool->free_count == SEND_POOL_MAX) {
         client_release(client, block);
@@ -38,9 +38,9 @@ void send_buffer_give(struct client *client, struct send_buffer *block)
 
 void send_buffers_free(struct client *client)
 {
-    while (client->blocks.free_blocks != NULL) {
-        struct send_buffer *block = client->blocks.free_blocks;
-        client->blocks.free_blocks = block->next;
+    while (client->send_buffer_pool.free_blocks != NULL) {
+        struct send_buffer *block = client->send_buffer_pool.free_blocks;
+        client->send_buffer_pool.free_blocks = block->next;
         client_release(client, block);
     }
 }

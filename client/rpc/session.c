@@ -19,8 +19,8 @@
 static void session_state_set(struct session *session, enum session_state state, struct kho_now now)
 {
     session->state = (uint8_t)state;
-    session->since_ns = now.mono_ns;
-    session->extended = false;
+    session->state_since_ns = now.mono_ns;
+    session->timeout_extended = false;
 }
 
 /* --- Handles ---------------------------------------------------------------------------------- */
@@ -56,14 +56,14 @@ static void session_conn_free(struct client *client, struct session *session)
     session->conn = -1;
 }
 
-static void session_op(struct client *client, struct session *session, struct client_op *op,
-                       enum client_op_kind kind)
+static void session_submit_op(struct client *client, struct session *session, struct client_op *op,
+                              enum client_op_kind kind)
 {
     op->kind = (uint8_t)kind;
     op->conn = session->conn;
     op->result = 0;
     op->owner = session;
-    session->ops++;
+    session->driver_ops++;
     queue_push(&client->outbox, &op->link);
 }
 
@@ -103,7 +103,7 @@ static void session_free(struct client *client, struct session *session)
 /* Frees a request that carries key ops. Other requests belong to their owners. */
 static void session_request_free(struct client *client, struct request *request)
 {
-    if (request->key_ops)
+    if (request->carries_key_ops)
         client_release(client, request);
 }
 
@@ -117,9 +117,9 @@ void session_destroy(struct client *client, struct session *session)
         session_request_free(client, KHO_CONTAINER_OF(link, struct request, link));
     for (uint32_t i = 0; i < SESSION_SENDS_MAX; i++)
         if (session->send_buffers[i] != NULL)
-            send_buffer_give(client, session->send_buffers[i]);
-    if (session->partial != NULL)
-        send_buffer_give(client, session->partial);
+            send_buffer_put(client, session->send_buffers[i]);
+    if (session->partial_input != NULL)
+        send_buffer_put(client, session->partial_input);
     session_free(client, session);
 }
 
@@ -132,13 +132,13 @@ void session_retire(struct client *client, struct session *session, struct kho_n
         KHO_ASSERT(queue_empty(&session->waiting[kind]));
 }
 
-void session_sweep(struct client *client)
+void session_free_retired(struct client *client)
 {
     QUEUE_FOREACH_SAFE (link, &client->sessions) {
         struct session *session = KHO_CONTAINER_OF(link, struct session, link);
         if (session->endpoint != NULL || session->state != SESSION_BACKOFF)
             continue;
-        KHO_ASSERT(session->ops == 0);
+        KHO_ASSERT(session->driver_ops == 0);
         session_free(client, session);
     }
 }
@@ -147,12 +147,14 @@ static void session_backoff(struct client *client, struct session *session, stru
 {
     /* Retry often at first, so that the client reconnects to a node that has merely restarted
      * before it declares that node unreachable. */
-    uint64_t often = kho_max(client->unavailable_after_ns / SESSION_TRIES, SESSION_BACKOFF_MIN);
-    bool early = session->tries < 2 * SESSION_TRIES;
-    session->tries += early;
+    uint64_t early_backoff_max =
+        kho_max(client->unavailable_after_ns / SESSION_TRIES, SESSION_BACKOFF_MIN);
+    bool early = session->connect_attempts < 2 * SESSION_TRIES;
+    session->connect_attempts += early;
     /* Half of the delay is random, so that clients do not all reconnect to a recovered node at
      * once. */
-    uint64_t half = (early ? kho_min(session->backoff_ns, often) : session->backoff_ns) / 2;
+    uint64_t half =
+        (early ? kho_min(session->backoff_ns, early_backoff_max) : session->backoff_ns) / 2;
     session->retry_ns = now.mono_ns + half + kho_random_below(&client->random, half + 1);
     /* The first attempt after `unavailable_after` decides whether the node is unreachable, so the
      * backoff must not delay it. */
@@ -213,12 +215,12 @@ static void session_connect(struct client *client, struct session *session, stru
     session->connect_op.host = session->host;
     session->connect_op.port = session->endpoint->port;
     session->connect_op.attempt_ns = now.mono_ns;
-    session_op(client, session, &session->connect_op, CLIENT_OP_CONNECT);
+    session_submit_op(client, session, &session->connect_op, CLIENT_OP_CONNECT);
 }
 
 /* Shortens the backoff of all other sessions after a working session has broken. Quorums now depend
  * more on their nodes, which may have recovered in the meantime. */
-static void session_hurry_others(struct client *client, struct kho_now now)
+static void session_shorten_other_backoffs(struct client *client, struct kho_now now)
 {
     QUEUE_FOREACH (link, &client->sessions) {
         struct session *session = KHO_CONTAINER_OF(link, struct session, link);
@@ -236,21 +238,22 @@ void session_break(struct client *client, struct session *session, int error, st
     if (session->state == SESSION_BACKOFF || session->state == SESSION_CLOSING)
         return;
     bool seed = session->endpoint != NULL && session->endpoint->seed && !session->endpoint->adhoc;
-    if (session->state == SESSION_UP && !session->foreign && !seed && error != KHO_ECONNLIMIT)
-        session_hurry_others(client, now);
+    if (session->state == SESSION_UP && !session->incarnation_mismatch && !seed &&
+        error != KHO_ECONNLIMIT)
+        session_shorten_other_backoffs(client, now);
     session->error = error;
     reachability_broke(client, session, now);
     if (seed && error != 0 && !client_has_map(client))
         client->map_error = error;
-    session->foreign = false;
+    session->incarnation_mismatch = false;
     session->hello_behind = false;
     session->epoch_refused_since_ns = 0;
-    session->hold_until_ns = 0;
-    if (session->partial != NULL)
-        send_buffer_give(client, session->partial);
-    session->partial = NULL;
+    session->paused_until_ns = 0;
+    if (session->partial_input != NULL)
+        send_buffer_put(client, session->partial_input);
+    session->partial_input = NULL;
     session->streaming = false;
-    session_op(client, session, &session->close_op, CLIENT_OP_CLOSE);
+    session_submit_op(client, session, &session->close_op, CLIENT_OP_CLOSE);
     session_state_set(session, SESSION_CLOSING, now);
     request_end_sent(client, session, KHO_EUNAVAILABLE, now);
     client->hooks->session_broke(client, session, now);
@@ -258,8 +261,8 @@ void session_break(struct client *client, struct session *session, int error, st
 
 static void session_closed(struct client *client, struct session *session, struct kho_now now)
 {
-    KHO_ASSERT(session->ops == 0 && session->state == SESSION_CLOSING);
-    KHO_ASSERT(session->sends == 0);
+    KHO_ASSERT(session->driver_ops == 0 && session->state == SESSION_CLOSING);
+    KHO_ASSERT(session->sends_in_flight == 0);
     session_conn_free(client, session);
     session_backoff(client, session, now);
 }
@@ -281,7 +284,7 @@ static void session_hello_send(struct client *client, struct session *session, s
     wire_hello_client_encode(&hello, session->hello_bytes);
     session->hello_op.data = session->hello_bytes;
     session->hello_op.len = KHO_HELLO_CLIENT_SIZE;
-    session_op(client, session, &session->hello_op, CLIENT_OP_SEND);
+    session_submit_op(client, session, &session->hello_op, CLIENT_OP_SEND);
     session_state_set(session, SESSION_HELLO, now);
 }
 
@@ -296,12 +299,12 @@ static void session_sent(struct client *client, struct session *session, struct 
      * may have been long. Later sends do not restart the wait, unless they carry part of a large
      * value. The node responds only to the complete value, and until then each completed send shows
      * that it is alive. */
-    if (block->serial == session->first_send_serial || (block->streams && result >= 0))
+    if (block->serial == session->first_send_serial || (block->has_large_value && result >= 0))
         session->waiting_since_ns = kho_max(session->waiting_since_ns, now.mono_ns);
     client->hooks->session_sent(session, block->serial, now);
-    send_buffer_give(client, block);
-    KHO_ASSERT(session->sends > 0);
-    session->sends--;
+    send_buffer_put(client, block);
+    KHO_ASSERT(session->sends_in_flight > 0);
+    session->sends_in_flight--;
     if (result < 0)
         session_break(client, session, result, now);
 }
@@ -310,8 +313,8 @@ void session_completed(struct client *client, struct session *session, struct cl
                        struct kho_now now)
 {
     int result = op->result;
-    KHO_ASSERT(session->ops > 0);
-    session->ops--;
+    KHO_ASSERT(session->driver_ops > 0);
+    session->driver_ops--;
     if (op == &session->close_op) {
         session_closed(client, session, now);
     } else if (op == &session->connect_op) {
@@ -357,7 +360,7 @@ static int session_hello_check(const struct client *client, const struct session
         return KHO_EINCARNATION;
     if (hello->shard_count != endpoint->shards)
         return KHO_ESHARD;
-    if (hello->durable < session->durable && (hello->flags & KHO_HELLO_DAMAGED) == 0)
+    if (hello->durable < session->durable_sequence && (hello->flags & KHO_HELLO_DAMAGED) == 0)
         return KHO_EROLLEDBACK;
     return 0;
 }
@@ -366,7 +369,7 @@ static void session_up(struct client *client, struct session *session, struct kh
 {
     session_state_set(session, SESSION_UP, now);
     session->waiting_since_ns = now.mono_ns;
-    if (!session->foreign) {
+    if (!session->incarnation_mismatch) {
         reachability_reset(session, now);
         session->error = 0;
     }
@@ -378,19 +381,19 @@ static void session_up(struct client *client, struct session *session, struct kh
         session_break(client, session, 0, now); /* the seed has no newer map */
         return;
     }
-    if (session->endpoint->seed || session->foreign) {
+    if (session->endpoint->seed || session->incarnation_mismatch) {
         session_fetch_map(client, session, now);
         return;
     }
-    session->durable = session->hello.durable;
+    session->durable_sequence = session->hello.durable;
     session->wall_ms = session->hello.wall_ms;
-    session->wall_heard_ns = now.mono_ns;
+    session->wall_received_ns = now.mono_ns;
     skew_session_up(client, session, now);
     if (epoch_ahead(client, session)) {
-        (void)epoch_ahead_heard(client, session, now);
+        (void)epoch_on_node_ahead(client, session, now);
     } else if (session->epoch < client->map.epoch) {
         session->hello_behind = true;
-        epoch_behind_heard(client, now);
+        epoch_on_node_behind(client, now);
     }
 }
 
@@ -410,11 +413,11 @@ static void session_hello_received(struct client *client, struct session *sessio
     status = session_hello_check(client, session, &hello);
     /* A peer with another incarnation and a higher epoch may have been readmitted. Keep the
      * connection to fetch its map, which would show that. */
-    session->foreign = status == KHO_EINCARNATION && hello.epoch > client->map.epoch &&
-                       kho_id_equal(&hello.cluster, &client->map.cluster);
+    session->incarnation_mismatch = status == KHO_EINCARNATION && hello.epoch > client->map.epoch &&
+                                    kho_id_equal(&hello.cluster, &client->map.cluster);
     if (status != 0)
         session->error = status;
-    if (status == 0 || session->foreign)
+    if (status == 0 || session->incarnation_mismatch)
         session_up(client, session, now);
     else
         session_break(client, session, status, now);
@@ -427,7 +430,7 @@ static void session_map_frame(struct client *client, struct request *request,
                               struct kho_now now)
 {
     struct session *session = request->session;
-    int status = header->count == 0 ? KHO_ENOMAP : epoch_map_heard(client, session, body, len, now);
+    int status = header->count == 0 ? KHO_ENOMAP : epoch_on_map(client, session, body, len, now);
     if (status < 0 && !client_has_map(client))
         client->map_error = status;
     if (status < 0 && session->endpoint != NULL)
@@ -438,15 +441,15 @@ static void session_map_end(struct client *client, struct request *request, int 
                             struct kho_now now)
 {
     struct session *session = KHO_CONTAINER_OF(request, struct session, map_request);
-    client->refreshing -= session->refresh;
-    session->refresh = false;
+    client->refreshes_pending -= session->counted_in_refresh;
+    session->counted_in_refresh = false;
     if (session->endpoint == NULL)
         return;
     if (status != 0 && session->endpoint->seed && !client_has_map(client))
         client->map_error = status;
-    /* The connection is no longer needed: a seed has sent its map, or a foreign node's map did not
-     * name it. */
-    if (session->endpoint->seed || session->foreign)
+    /* The connection is no longer needed. Either a seed has sent its map, or the peer has an
+     * unexpected incarnation and its map did not resolve that. */
+    if (session->endpoint->seed || session->incarnation_mismatch)
         session_break(client, session, session->error, now);
 }
 
@@ -463,8 +466,8 @@ void session_fetch_map(struct client *client, struct session *session, struct kh
     request_send_on(client, request, session, now);
 }
 
-static void session_behind_end(struct client *client, struct request *request, int status,
-                               struct kho_now now)
+static void session_epoch_probe_end(struct client *client, struct request *request, int status,
+                                    struct kho_now now)
 {
     (void)client, (void)request, (void)status, (void)now;
 }
@@ -477,7 +480,7 @@ void session_query_epoch(struct client *client, struct session *session, struct 
     memset(request, 0, sizeof *request);
     request->type = WIRE_PROBE;
     request->deadline_ns = CLIENT_NEVER;
-    request->end = session_behind_end;
+    request->end = session_epoch_probe_end;
     request_send_on(client, request, session, now);
 }
 
@@ -486,19 +489,19 @@ void session_query_epoch(struct client *client, struct session *session, struct 
 static void session_probe_other_epoch(struct client *client, struct session *session,
                                       struct kho_now now)
 {
-    if (session->state == SESSION_UP && !session->foreign && session->epoch_refused_since_ns != 0 &&
-        now.mono_ns >= session->hold_until_ns)
+    if (session->state == SESSION_UP && !session->incarnation_mismatch &&
+        session->epoch_refused_since_ns != 0 && now.mono_ns >= session->paused_until_ns)
         session_query_epoch(client, session, now);
 }
 
-void session_hold(struct session *session, struct kho_now now)
+void session_pause_key_ops(struct session *session, struct kho_now now)
 {
     uint64_t wait = SESSION_BEHIND_NS;
     if (session->epoch_refused_since_ns != 0)
         wait = kho_max(
             SESSION_BEHIND_MIN,
             kho_min(SESSION_BEHIND_NS, (now.mono_ns - session->epoch_refused_since_ns) / 2));
-    session->hold_until_ns = now.mono_ns + wait;
+    session->paused_until_ns = now.mono_ns + wait;
 }
 
 /* --- Input ------------------------------------------------------------------------------------ */
@@ -524,10 +527,10 @@ static void session_message(struct client *client, struct session *session, cons
 
 /* Appends input to the partial buffer, and advances `*bytes` and `*len`. Returns true if the buffer
  * holds a complete message, and false if the input is used up or *ret_error was set. */
-static bool session_gather(struct session *session, const uint8_t **bytes, size_t *len,
-                           int *ret_error)
+static bool session_buffer_input(struct session *session, const uint8_t **bytes, size_t *len,
+                                 int *ret_error)
 {
-    struct send_buffer *block = session->partial;
+    struct send_buffer *block = session->partial_input;
     for (;;) {
         int need = session_message_length(session, block->bytes, block->len);
         if (need < 0) {
@@ -547,7 +550,7 @@ static bool session_gather(struct session *session, const uint8_t **bytes, size_
     }
 }
 
-static bool session_listens(const struct session *session)
+static bool session_accepts_input(const struct session *session)
 {
     return session->state == SESSION_HELLO || session->state == SESSION_UP;
 }
@@ -555,11 +558,11 @@ static bool session_listens(const struct session *session)
 void session_received(struct client *client, struct session *session, const uint8_t *bytes,
                       size_t len, struct kho_now now)
 {
-    session->heard_ns = now.mono_ns;
-    session->extended = false;
-    while (len > 0 && session_listens(session)) {
+    session->last_received_ns = now.mono_ns;
+    session->timeout_extended = false;
+    while (len > 0 && session_accepts_input(session)) {
         int error = 0;
-        if (session->partial == NULL) {
+        if (session->partial_input == NULL) {
             int need = session_message_length(session, bytes, len);
             if (need > 0 && (size_t)need <= len) {
                 session_message(client, session, bytes, now);
@@ -567,22 +570,22 @@ void session_received(struct client *client, struct session *session, const uint
                 len -= (size_t)need;
                 continue;
             }
-            session->partial = need < 0 ? NULL : send_buffer_take(client);
-            if (session->partial == NULL) {
+            session->partial_input = need < 0 ? NULL : send_buffer_get(client);
+            if (session->partial_input == NULL) {
                 session_break(client, session, need < 0 ? need : -ENOMEM, now);
                 return;
             }
         }
-        if (session_gather(session, &bytes, &len, &error)) {
-            struct send_buffer *block = session->partial;
-            session->partial = NULL;
+        if (session_buffer_input(session, &bytes, &len, &error)) {
+            struct send_buffer *block = session->partial_input;
+            session->partial_input = NULL;
             session_message(client, session, block->bytes, now);
-            send_buffer_give(client, block);
+            send_buffer_put(client, block);
         } else if (error != 0) {
             session_break(client, session, error, now);
         }
     }
-    if (session->partial != NULL) /* a response is arriving */
+    if (session->partial_input != NULL) /* a response is arriving */
         session->waiting_since_ns = now.mono_ns;
 }
 
@@ -602,13 +605,13 @@ void session_tick(struct client *client, struct session *session, struct kho_now
     if (now.mono_ns >= session->pending_deadline_ns)
         request_expire(client, session, now);
     bool unavailable = session_unavailable(client, session, now);
-    if (unavailable && !session->given_up) {
-        session->given_up = true;
-        client->hooks->session_given_up(client, session, now);
+    if (unavailable && !session->unavailable) {
+        session->unavailable = true;
+        client->hooks->session_became_unavailable(client, session, now);
     }
-    session->given_up = unavailable;
-    if (session_unusable(session) && !session->foreign)
-        request_end_pending(client, session, session_cause(session), now);
+    session->unavailable = unavailable;
+    if (session_unusable(session) && !session->incarnation_mismatch)
+        request_end_pending(client, session, session_unavailable_error(session), now);
     if (unavailable)
         session_probe_other_epoch(client, session, now);
     client->hooks->session_tick(client, session, now);
@@ -622,11 +625,11 @@ uint64_t session_deadline(const struct client *client, const struct session *ses
     if (session->endpoint->seed && !session->endpoint->adhoc)
         return at;
     at = kho_min(at, session->pending_deadline_ns);
-    if (session->hold_until_ns != 0)
-        at = kho_min(at, session->hold_until_ns);
-    if (!session->given_up && session->unreachable)
-        at = kho_min(at, session->since_ns);
-    if (!session->given_up && session->epoch_refused_since_ns != 0)
+    if (session->paused_until_ns != 0)
+        at = kho_min(at, session->paused_until_ns);
+    if (!session->unavailable && session->unreachable)
+        at = kho_min(at, session->state_since_ns);
+    if (!session->unavailable && session->epoch_refused_since_ns != 0)
         at = kho_min(at, session->epoch_refused_since_ns + client->unavailable_after_ns);
     return kho_min(at, client->hooks->session_deadline(client, session));
 }

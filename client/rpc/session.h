@@ -46,8 +46,9 @@ enum session_state {
 #define SESSION_HELLO_NS          (3000 * CLIENT_MS_NS) /* timeout to connect, then for HELLO */
 #define SESSION_BACKOFF_MIN       (50 * CLIENT_MS_NS)
 #define SESSION_BACKOFF_MAX       (2000 * CLIENT_MS_NS)
-/* The backoff is capped at first so that this many connection attempts fit into unavailable_after,
- * if each fails at once. */
+/* For the first attempts, the backoff is at most unavailable_after / SESSION_TRIES. A node
+ * therefore gets at least this many connection attempts before it is declared unreachable, if each
+ * fails at once. */
 #define SESSION_TRIES 8u
 /* After a node refuses our epoch, key ops pause before they try it again. The pause is half of the
  * time since its first refusal, within these limits. It starts short, because usually a new map is
@@ -76,44 +77,45 @@ struct session {
     uint32_t shard;
     uint8_t state;
     /* The session is up, but the peer has another incarnation than our map lists, and a newer
-     * epoch. The client only requests its map. */
-    bool foreign;
-    bool given_up; /* session_unavailable() was true at the last check, and key ops were notified */
-    bool parked;   /* evicted or refused while it had no work, so it does not connect */
-    int32_t conn;  /* connection handle, or -1 */
-    int error;     /* why the session is not up, or why it last broke; 0 if there is no error */
-    uint32_t ops;  /* driver ops that have not ended */
+     * epoch. The node may have been readmitted, so the client requests its map and sends nothing
+     * else. */
+    bool incarnation_mismatch;
+    bool unavailable; /* the last result of session_unavailable() */
+    bool parked;      /* evicted or refused while it had no work, so it does not connect */
+    int32_t conn;     /* connection handle, or -1 */
+    int error;        /* why the session is not up, or why it last broke; 0 if there is no error */
+    uint32_t driver_ops; /* connect, send and close ops that the driver has not completed */
 
     /* `hello` is the peer's last HELLO, even a refused one, and is valid if `hello_known` is set.
-     * `durable` is the highest durable sequence seen from this incarnation (R2). */
+     * `durable_sequence` is the highest durable sequence number seen from this incarnation (R2). */
     struct wire_hello_node hello;
     bool hello_known;
     bool hello_behind; /* the HELLO had an older epoch, and no request has succeeded since */
-    uint64_t durable;
+    uint64_t durable_sequence;
     uint64_t epoch, map_hash; /* the map that the node last reported; 0 if none */
-    /* The node's wall time, as received at `wall_heard_ns`. It is 0 until the node reports one. */
+    /* The node's wall time, as received at `wall_received_ns`, or 0 if it is unknown. */
     uint64_t wall_ms;
-    uint64_t wall_heard_ns;
+    uint64_t wall_received_ns;
 
     /* Reachability. `down_since_ns` is when the node stopped responding, and is kept until the next
      * accepted HELLO. `epoch_refused_since_ns` is when the node began to refuse our epoch, because
      * it is behind or ahead (epoch.h), or 0. */
     uint64_t down_since_ns;
-    bool failing;      /* down for long enough to query the seeds (reachability.h) */
-    bool unreachable;  /* the node is unreachable, as reachability.h defines it */
-    bool extended;     /* the current wait was restarted because this process had been paused */
-    uint64_t heard_ns; /* when the last byte arrived, including heartbeats */
+    bool failing;          /* down for 500 ms; if most nodes are, the seeds are queried again */
+    bool unreachable;      /* the node is unreachable, as reachability.h defines it */
+    bool timeout_extended; /* the current wait was restarted because this process had been paused */
+    uint64_t last_received_ns; /* when the last byte arrived, including heartbeats */
     /* Since when requests have been in flight without a byte of a response. */
     uint64_t waiting_since_ns;
     /* The value of `waiting_since_ns` when hedge.c last moved the queued reads to other replicas.
      * It ensures that they are moved only once per silence. */
-    uint64_t moved_ns;
+    uint64_t reads_moved_ns;
     uint64_t epoch_refused_since_ns;
-    uint64_t hold_until_ns; /* key ops are not sent before this time; 0 if they need not wait */
+    uint64_t paused_until_ns; /* key ops are not sent before this time; 0 if they need not wait */
     uint64_t retry_ns;
     uint64_t backoff_ns;
-    uint32_t tries;    /* connection attempts since the last successful response, capped */
-    uint64_t since_ns; /* when the current state began */
+    uint32_t connect_attempts; /* connection attempts since the last successful response, capped */
+    uint64_t state_since_ns;   /* when the current state began */
 
     /* Traffic. */
     struct queue pending;                   /* of struct request */
@@ -137,17 +139,17 @@ struct session {
     uint64_t pending_deadline_ns;
     bool streaming; /* DATA frames of inflights[stream_inflight] are being sent */
     uint32_t stream_inflight;
-    bool stream_last; /* in the next buffer, the large value goes after the waiting ops */
+    bool stream_goes_last; /* in the next buffer, the large value goes after the waiting ops */
     uint32_t stream_sent;
     uint32_t stream_len;
-    uint32_t sends;
+    uint32_t sends_in_flight;
     uint64_t send_serial; /* serial number of the latest send */
     /* Serial of the send that started the current wait for a response. */
     uint64_t first_send_serial;
     struct send_buffer *send_buffers[SESSION_SENDS_MAX]; /* the buffers of the sends in flight */
-    struct send_buffer *partial;                         /* a partly received frame or HELLO */
+    struct send_buffer *partial_input;                   /* a partly received frame or HELLO */
     struct request map_request;
-    bool refresh; /* `map_request` is counted in client->refreshing */
+    bool counted_in_refresh; /* `map_request` is counted in client->refreshes_pending */
     struct request epoch_probe;
     struct request report_request; /* a health report (clock_skew.h) */
     uint8_t report_body[WIRE_HEALTH_REPORT];
@@ -160,9 +162,10 @@ struct session {
     uint8_t hello_bytes[KHO_HELLO_CLIENT_SIZE];
 };
 
-/* Makes key ops wait briefly before they are sent to this node again. */
-void session_hold(struct session *session, struct kho_now now);
-/* Ends a session's parking, if any. It connects at the next tick. */
+/* Pauses the sending of key ops to this node for up to SESSION_BEHIND_NS, after a temporary
+ * refusal. */
+void session_pause_key_ops(struct session *session, struct kho_now now);
+/* Makes a parked session connect at the next tick. It does nothing to other sessions. */
 void session_wake(struct session *session, struct kho_now now);
 /* Returns true if a request or a key op waits to be sent. */
 bool session_has_work(const struct session *session);
@@ -179,12 +182,12 @@ void session_break(struct client *client, struct session *session, int error, st
 struct session *session_create(struct client *client, struct endpoint *endpoint, uint32_t shard,
                                struct kho_now now);
 /* Closes the connection and detaches the session from its endpoint. Its requests end with
- * KHO_EUNAVAILABLE. No replica op may be waiting on it. session_sweep() frees it when its driver
- * ops have ended. */
+ * KHO_EUNAVAILABLE. No replica op may be waiting on it. session_free_retired() frees it when its
+ * driver ops have ended. */
 void session_retire(struct client *client, struct session *session, struct kho_now now);
 /* Frees the retired sessions whose driver ops have ended. It must not be called while iterating
  * over client->sessions. */
-void session_sweep(struct client *client);
+void session_free_retired(struct client *client);
 /* Frees the session at once, without running callbacks. It is for client_destroy(), when the driver
  * no longer uses its ops. */
 void session_destroy(struct client *client, struct session *session);

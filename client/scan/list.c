@@ -14,7 +14,7 @@
  *   8 bytes  high part of the fingerprint
  *   1 byte   low part of the fingerprint
  *   1 byte   always 1, because a zeroed cursor means the start
- *   2 bytes  mark of the collection, to detect that another one has taken its name
+ *   2 bytes  tag of the collection, to detect that another one has taken its name
  *
  * If damage markers leave a range with too few votes, the listing retries with one partition, and
  * then doubles the range after each success. It also retries if the map changes or a node
@@ -32,19 +32,19 @@
 #include <proto/value_codec.h>
 
 #define LIST_LIMIT_MAX   65536u
-#define LIST_BATCH       64u         /* maximum number of entries reconciled at once */
+#define LIST_BATCH_MAX   64u         /* maximum number of entries reconciled at once */
 #define LIST_PAGE_BYTES  (4u << 20)  /* a page ends after the record that reaches this size */
-#define LIST_ROUND_BYTES (1u << 20)  /* approximate record bytes requested per range */
-#define LIST_CHUNK       (64u << 10) /* allocation unit for the keys and values of results */
+#define LIST_RANGE_BYTES (1u << 20)  /* approximate record bytes requested per range */
+#define LIST_CHUNK_BYTES (64u << 10) /* allocation unit for the keys and values of results */
 /* If the page's results have reached this many bytes during a batch, the range is retried with one
  * entry per batch. */
-#define LIST_HELD_BYTES  (8u << 20)
-#define LIST_SKIPPED_MAX 65536u /* a page ends after this many entries have been skipped */
-#define LIST_PART_LIMIT  4096u
-#define LIST_PAUSE_NS    (100 * CLIENT_MS_NS)
-#define LIST_HEDGE_NS    (500 * CLIENT_MS_NS)
-#define LIST_LATE_MAX    10u
-#define LIST_TIMEOUT_NS  (3000 * CLIENT_MS_NS)
+#define LIST_BUFFERED_BYTES_MAX    (8u << 20)
+#define LIST_SKIPPED_MAX           65536u /* a page ends after this many skipped entries */
+#define LIST_PART_LIMIT            4096u  /* maximum number of results in a page for a scan */
+#define LIST_PAUSE_NS              (100 * CLIENT_MS_NS)
+#define LIST_HEDGE_NS              (500 * CLIENT_MS_NS)
+#define LIST_TIMEOUT_DOUBLINGS_MAX 10u
+#define LIST_TIMEOUT_NS            (3000 * CLIENT_MS_NS)
 
 enum list_phase { LIST_WAIT, LIST_MERGE, LIST_RECONCILE, LIST_ENDED };
 
@@ -66,16 +66,16 @@ struct list {
     struct call call;
     enum list_phase phase;
     char name[KHO_NAME_MAX + 1];
-    bool values;
+    bool with_values;
     uint32_t limit;
     /* Number of ranges that timed out; each doubles the timeout, to allow for slow nodes. */
-    uint32_t late;
+    uint32_t timeouts;
     struct list_part *part; /* the partitions that a scan wants, or NULL for the whole collection */
 
     struct position from; /* where the page began */
     /* All entries before this position are complete. */
-    struct position at;
-    uint32_t complete; /* number of results before `at` */
+    struct position cursor;
+    uint32_t complete_count; /* number of results before `cursor` */
     struct kho_result *results;
     uint32_t count, capacity;
     uint32_t skipped; /* number of entries that produced no result */
@@ -85,25 +85,27 @@ struct list {
 
     /* The current range. */
     uint32_t collection;
-    uint16_t mark; /* list_mark() of the collection; 0 until a range has been listed */
+    uint16_t collection_tag; /* list_collection_tag() of the collection; 0 until a range has been
+                                listed */
     uint8_t replicas, write_quorum, read_quorum;
-    /* `width` is the maximum number of partitions in the next range. It is set to 1 after damage,
-     * and then doubled. `reach` is the number of entries to request per replica. */
-    uint32_t width;
-    uint32_t reach;
+    /* `range_partitions` is the maximum number of partitions in the next range. It is set to 1
+     * after damage, and then doubled. `range_entries` is the number of entries to request per
+     * replica. */
+    uint32_t range_partitions;
+    uint32_t range_entries;
     /* When to query the other replicas even if the queried ones are responding. */
     uint64_t hedge_ns;
     struct merge merge;
-    uint32_t merge_at; /* index of the next merged entry to process */
+    uint32_t next_entry; /* index of the next merged entry to process */
     struct reconcile reconcile;
-    struct reconcile_entry batch[LIST_BATCH];
-    uint32_t batch_results[LIST_BATCH]; /* the index in `results` of each batch entry */
+    struct reconcile_entry batch[LIST_BATCH_MAX];
+    uint32_t batch_results[LIST_BATCH_MAX]; /* the index in `results` of each batch entry */
     uint32_t batch_count, batch_max;
-    bool overflows; /* the values of the batch are too large to buffer together */
+    bool batch_too_large; /* the values of the batch are too large to buffer together */
     bool out_of_memory;
 };
 
-static void list_round(struct client *client, struct list *list, struct kho_now now);
+static void list_start_range(struct client *client, struct list *list, struct kho_now now);
 
 static struct list *list_of(struct call *call)
 {
@@ -118,24 +120,25 @@ static void list_set_phase(struct list *list, enum list_phase to)
 
 /* --- Cursor ----------------------------------------------------------------------------------- */
 
-/* Returns a 16-bit mark that distinguishes the collection from almost all others. It is never 0. */
-static uint16_t list_mark(uint32_t collection)
+/* Returns a 16-bit tag for cursors, which distinguishes the collection from almost all others. It
+ * is never 0. */
+static uint16_t list_collection_tag(uint32_t collection)
 {
     return (uint16_t)(1 + collection % UINT16_MAX);
 }
 
-static void list_cursor_encode(struct position position, uint16_t mark, struct kho_cursor *ret)
+static void list_cursor_encode(struct position position, uint16_t tag, struct kho_cursor *ret)
 {
     memset(ret, 0, sizeof *ret);
     kho_store32(ret->bytes, position.partition);
     kho_store64(ret->bytes + 4, position.fingerprint.high);
     ret->bytes[12] = position.fingerprint.low;
     ret->bytes[13] = 1;
-    kho_store16(ret->bytes + 14, mark);
+    kho_store16(ret->bytes + 14, tag);
 }
 
 static int list_cursor_decode(const struct kho_cursor *cursor, struct position *ret,
-                              uint16_t *ret_mark)
+                              uint16_t *ret_tag)
 {
     static const struct kho_cursor zero;
     struct position position = {0};
@@ -147,17 +150,17 @@ static int list_cursor_decode(const struct kho_cursor *cursor, struct position *
             return -EINVAL;
     }
     *ret = position;
-    *ret_mark = cursor != NULL ? kho_load16(cursor->bytes + 14) : 0;
+    *ret_tag = cursor != NULL ? kho_load16(cursor->bytes + 14) : 0;
     return 0;
 }
 
 /* --- Results ---------------------------------------------------------------------------------- */
 
-static uint8_t *list_bytes(struct client *client, struct list *list, size_t len)
+static uint8_t *list_allocate_bytes(struct client *client, struct list *list, size_t len)
 {
     struct list_chunk *chunk = list->chunks;
     if (chunk == NULL || len > chunk->size - chunk->used) {
-        size_t size = kho_max(len, LIST_CHUNK);
+        size_t size = kho_max(len, LIST_CHUNK_BYTES);
         chunk = client_allocate(client, sizeof *chunk + size);
         if (chunk == NULL)
             return NULL;
@@ -176,12 +179,12 @@ static uint8_t *list_bytes(struct client *client, struct list *list, size_t len)
  * page. */
 static void list_rewind(struct client *client, struct list *list)
 {
-    list->count = list->complete;
+    list->count = list->complete_count;
     while (list->bytes > list->complete_bytes) {
         struct list_chunk *chunk = list->chunks;
-        size_t back = (size_t)kho_min(chunk->used, list->bytes - list->complete_bytes);
-        chunk->used -= back;
-        list->bytes -= back;
+        size_t removed = (size_t)kho_min(chunk->used, list->bytes - list->complete_bytes);
+        chunk->used -= removed;
+        list->bytes -= removed;
         if (chunk->used == 0) {
             list->chunks = chunk->next;
             client_release(client, chunk);
@@ -190,7 +193,7 @@ static void list_rewind(struct client *client, struct list *list)
 }
 
 /* Appends a zeroed result, and stores its index. Returns false if memory runs out. */
-static bool list_result(struct client *client, struct list *list, uint32_t *ret_index)
+static bool list_append_result(struct client *client, struct list *list, uint32_t *ret_index)
 {
     if (list->count == list->capacity) {
         uint32_t capacity = list->capacity == 0 ? 64 : list->capacity * 2;
@@ -208,13 +211,13 @@ static bool list_result(struct client *client, struct list *list, uint32_t *ret_
     return true;
 }
 
-static bool list_fill(struct client *client, struct list *list, uint32_t index,
-                      const struct record *record)
+static bool list_fill_result(struct client *client, struct list *list, uint32_t index,
+                             const struct record *record)
 {
     struct kho_result *result = &list->results[index];
     KHO_ASSERT(record->key != NULL);
-    size_t value_len = list->values ? record->raw_len : 0;
-    uint8_t *bytes = list_bytes(client, list, record->key_len + value_len);
+    size_t value_len = list->with_values ? record->raw_len : 0;
+    uint8_t *bytes = list_allocate_bytes(client, list, record->key_len + value_len);
     if (bytes == NULL)
         return false;
     memcpy(bytes, record->key, record->key_len);
@@ -225,7 +228,7 @@ static bool list_fill(struct client *client, struct list *list, uint32_t index,
         .version = {record->version.counter, record->version.writer},
         .key = bytes,
         .key_len = record->key_len,
-        .value = list->values ? bytes + record->key_len : NULL,
+        .value = list->with_values ? bytes + record->key_len : NULL,
         .value_len = record->raw_len,
     };
     memcpy(result->hash, record->hash.bytes, sizeof result->hash);
@@ -243,7 +246,7 @@ static void list_stop(struct client *client, struct list *list)
 static void list_part_end(struct list *list, int status)
 {
     if (status == 0)
-        list->part->at = list->at;
+        list->part->cursor = list->cursor;
     else
         list->call.done.records.count = 0; /* the next page returns these records again */
     list->part->ended(list->part);
@@ -255,15 +258,15 @@ static void list_end(struct client *client, struct list *list, int status)
     list_set_phase(list, LIST_ENDED);
     /* Remove the results that were reserved for records that turned out not to exist. */
     uint32_t kept = 0;
-    for (uint32_t i = 0; i < list->complete; i++)
+    for (uint32_t i = 0; i < list->complete_count; i++)
         if (list->results[i].status != KHO_ENOTFOUND)
             list->results[kept++] = list->results[i];
     list->call.done.records.results = list->results;
     list->call.done.records.count = kept;
-    list_cursor_encode(list->at, list->mark, &list->call.done.records.next);
+    list_cursor_encode(list->cursor, list->collection_tag, &list->call.done.records.next);
     if (list->part == NULL)
         list->call.done.records.done =
-            client_has_map(client) && list->at.partition >= client->map.partitions;
+            client_has_map(client) && list->cursor.partition >= client->map.partitions;
     else
         list_part_end(list, status);
     call_end(client, &list->call, status);
@@ -273,43 +276,45 @@ static void list_end(struct client *client, struct list *list, int status)
  * timeout is not an error if the cursor has advanced over skipped entries. */
 static void list_give_up(struct client *client, struct list *list, int status)
 {
-    bool went_on =
-        status == KHO_EDEADLINE && list->skipped > 0 && position_compare(list->at, list->from) > 0;
-    list_end(client, list, list->complete > 0 || went_on ? 0 : status);
+    bool cursor_advanced = status == KHO_EDEADLINE && list->skipped > 0 &&
+                           position_compare(list->cursor, list->from) > 0;
+    list_end(client, list, list->complete_count > 0 || cursor_advanced ? 0 : status);
 }
 
 /* Returns true if Q replicas of the current partition are reachable, or are not yet known to be
  * unreachable. */
-static bool list_in_reach(struct client *client, const struct list *list, struct kho_now now)
+static bool list_quorum_reachable(struct client *client, const struct list *list,
+                                  struct kho_now now)
 {
     replica_mask_t reachable = 0;
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     uint32_t count =
-        placements_nodes(&client->map, list->at.partition, list->replicas, nodes, &placements);
+        placements_nodes(&client->map, list->cursor.partition, list->replicas, nodes, &placements);
     for (uint32_t k = 0; k < count; k++) {
-        uint32_t shard = routing_shard(client, nodes[k], list->at.partition);
+        uint32_t shard = routing_shard(client, nodes[k], list->cursor.partition);
         struct session *session = routing_session(client, nodes[k], shard, now);
         if (session != NULL && !session_unavailable(client, session, now))
             reachable |= replica_bit(k);
     }
-    return placements_have(placements, reachable, list->read_quorum);
+    return placements_have_quorum(placements, reachable, list->read_quorum);
 }
 
 /* Returns true if a replica of the current partition is disconnected or has an outdated map, but
  * not yet for long enough to count as unavailable. It may be able to vote soon. */
-static bool list_awaits(struct client *client, const struct list *list, struct kho_now now)
+static bool list_replica_may_return(struct client *client, const struct list *list,
+                                    struct kho_now now)
 {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     uint32_t count =
-        placements_nodes(&client->map, list->at.partition, list->replicas, nodes, &placements);
+        placements_nodes(&client->map, list->cursor.partition, list->replicas, nodes, &placements);
     for (uint32_t k = 0; k < count; k++) {
-        uint32_t shard = routing_shard(client, nodes[k], list->at.partition);
+        uint32_t shard = routing_shard(client, nodes[k], list->cursor.partition);
         struct session *session = routing_session(client, nodes[k], shard, now);
-        bool away = session != NULL &&
-                    (session->state != SESSION_UP || session->epoch_refused_since_ns != 0);
-        if (away && !session_unavailable(client, session, now))
+        bool not_ready = session != NULL &&
+                         (session->state != SESSION_UP || session->epoch_refused_since_ns != 0);
+        if (not_ready && !session_unavailable(client, session, now))
             return true;
     }
     return false;
@@ -318,8 +323,9 @@ static bool list_awaits(struct client *client, const struct list *list, struct k
 /* Handles a failed range. Schedules a retry if that can help, and otherwise ends the page. */
 static void list_retry(struct client *client, struct list *list, int status, struct kho_now now)
 {
-    bool late = merge_late(&list->merge);
-    list->late += (late || status == KHO_EDEADLINE) && list->late < LIST_LATE_MAX;
+    bool late = merge_failed_temporarily(&list->merge);
+    list->timeouts +=
+        (late || status == KHO_EDEADLINE) && list->timeouts < LIST_TIMEOUT_DOUBLINGS_MAX;
     list_stop(client, list);
     list_rewind(client, list);
     bool refused = status == KHO_EFULL || status == KHO_ENOSPACE || status == KHO_EREADONLY;
@@ -327,14 +333,14 @@ static void list_retry(struct client *client, struct list *list, int status, str
     bool fresh_map = status == KHO_EEPOCHOLD;
     if (status == -ENOMEM) {
         list_end(client, list, status);
-    } else if (!fresh_map && !list_in_reach(client, list, now)) {
+    } else if (!fresh_map && !list_quorum_reachable(client, list, now)) {
         list_give_up(client, list, KHO_EUNAVAILABLE);
-    } else if (status == KHO_EUNKNOWN && list->width == 1 && !late &&
-               !list_awaits(client, list, now)) {
+    } else if (status == KHO_EUNKNOWN && list->range_partitions == 1 && !late &&
+               !list_replica_may_return(client, list, now)) {
         list_give_up(client, list, status);
     } else {
-        bool narrower = status == KHO_EUNKNOWN && list->width > 1;
-        list->width = narrower ? 1 : list->width;
+        bool narrower = status == KHO_EUNKNOWN && list->range_partitions > 1;
+        list->range_partitions = narrower ? 1 : list->range_partitions;
         list_set_phase(list, LIST_WAIT);
         uint64_t pause = fresh_map || narrower ? 0 : LIST_PAUSE_NS;
         call_timer_set(client, &list->call, kho_min(now.mono_ns + pause, list->call.deadline_ns));
@@ -343,20 +349,21 @@ static void list_retry(struct client *client, struct list *list, int status, str
 
 /* --- Entries ---------------------------------------------------------------------------------- */
 
-static void list_take(struct client *client, struct list *list, struct kho_now now);
+static void list_process_entries(struct client *client, struct list *list, struct kho_now now);
 
 static void list_reconciled_record(struct client *client, struct reconcile *reconcile,
                                    uint32_t index, const struct record *record, struct kho_now now)
 {
     struct list *list = reconcile->owner;
-    if (list->batch_count > 1 && list->bytes >= LIST_HELD_BYTES) {
-        list->overflows = true;
+    if (list->batch_count > 1 && list->bytes >= LIST_BUFFERED_BYTES_MAX) {
+        list->batch_too_large = true;
         if (list->part != NULL)
             list->part->modes[list->batch[index].position.partition] = LIST_MODE_RECORDS;
-        /* This callback must not stop the reconciliation, so the timer does. */
+        /* The reconciliation must not be stopped from within its own callback, so the timer stops
+         * it. */
         call_timer_set(client, &list->call, now.mono_ns);
     } else if (!record_is_tombstone(record) &&
-               !list_fill(client, list, list->batch_results[index], record)) {
+               !list_fill_result(client, list, list->batch_results[index], record)) {
         list->out_of_memory = true;
     }
 }
@@ -364,20 +371,20 @@ static void list_reconciled_record(struct client *client, struct reconcile *reco
 /* Retries the range, reconciling one entry at a time, after the values of a batch were too large to
  * buffer together. That can happen if the listing included no records, because only a read then
  * shows which values are large. */
-static void list_one_by_one(struct client *client, struct list *list, struct kho_now now)
+static void list_retry_one_by_one(struct client *client, struct list *list, struct kho_now now)
 {
     list_stop(client, list);
     list_rewind(client, list);
-    list->overflows = false;
+    list->batch_too_large = false;
     list->batch_max = 1;
-    list_round(client, list, now);
+    list_start_range(client, list, now);
 }
 
 static void list_reconciled(struct client *client, struct reconcile *reconcile, int status,
                             struct kho_now now)
 {
     struct list *list = reconcile->owner;
-    if (list->overflows)
+    if (list->batch_too_large)
         return; /* the timer has been set, and will retry */
     if (list->out_of_memory)
         status = -ENOMEM;
@@ -397,7 +404,7 @@ static void list_reconciled(struct client *client, struct reconcile *reconcile, 
     if (status != 0)
         list_retry(client, list, status, now);
     else
-        list_take(client, list, now);
+        list_process_entries(client, list, now);
 }
 
 static void list_reconcile(struct client *client, struct list *list, struct kho_now now)
@@ -408,14 +415,14 @@ static void list_reconcile(struct client *client, struct list *list, struct kho_
     reconcile->replicas = list->merge.replicas;
     reconcile->placements = list->merge.placements;
     memcpy(reconcile->nodes, list->merge.nodes, sizeof reconcile->nodes);
-    reconcile->votes = list->read_quorum;
-    reconcile->acks = list->write_quorum;
-    reconcile->headers_only = !list->values;
+    reconcile->votes_needed = list->read_quorum;
+    reconcile->acks_needed = list->write_quorum;
+    reconcile->headers_only = !list->with_values;
     reconcile->entries = list->batch;
     reconcile->count = list->batch_count;
     reconcile->deadline_ns =
-        kho_min(list->call.deadline_ns, now.mono_ns + (LIST_TIMEOUT_NS << list->late));
-    reconcile->stall_ns = LIST_TIMEOUT_NS << list->late;
+        kho_min(list->call.deadline_ns, now.mono_ns + (LIST_TIMEOUT_NS << list->timeouts));
+    reconcile->stall_ns = LIST_TIMEOUT_NS << list->timeouts;
     reconcile->record = list_reconciled_record;
     reconcile->end = list_reconciled;
     reconcile->owner = list;
@@ -425,8 +432,8 @@ static void list_reconcile(struct client *client, struct list *list, struct kho_
 
 /* Decodes and verifies the record that the listing included. Returns false if it is missing or
  * invalid, so that it must be read from the replicas. */
-static bool list_record(const struct client *client, const struct list *list,
-                        const struct merge_entry *entry, struct record *ret)
+static bool list_decode_record(const struct client *client, const struct list *list,
+                               const struct merge_entry *entry, struct record *ret)
 {
     return entry->record != NULL &&
            record_decode(entry->record, entry->record_len, ret) == (int)entry->record_len &&
@@ -435,24 +442,24 @@ static bool list_record(const struct client *client, const struct list *list,
                        entry->position.fingerprint, ret) == 0;
 }
 
-enum list_verdict { LIST_TAKEN, LIST_SKIPPED, LIST_UNSETTLED, LIST_NO_MEMORY };
+enum list_verdict { LIST_RETURNED, LIST_SKIPPED, LIST_UNSETTLED, LIST_NO_MEMORY };
 
-static enum list_verdict list_entry(struct client *client, struct list *list,
-                                    const struct merge_entry *entry)
+static enum list_verdict list_process_entry(struct client *client, struct list *list,
+                                            const struct merge_entry *entry)
 {
     struct record record = {0};
     uint32_t index;
-    bool enough = placements_have(list->merge.placements, entry->have, list->write_quorum);
+    bool enough = placements_have_quorum(list->merge.placements, entry->have, list->write_quorum);
     bool settled = enough && entry->state == WIRE_PRESENT;
     if ((enough && entry->state == WIRE_TOMBSTONE) ||
-        (list->part != NULL && list->part->skips(client, list->part, entry, settled))) {
+        (list->part != NULL && list->part->should_skip(client, list->part, entry, settled))) {
         list->skipped++;
         return LIST_SKIPPED;
     }
-    if (!list_result(client, list, &index))
+    if (!list_append_result(client, list, &index))
         return LIST_NO_MEMORY;
-    if (settled && list_record(client, list, entry, &record))
-        return list_fill(client, list, index, &record) ? LIST_TAKEN : LIST_NO_MEMORY;
+    if (settled && list_decode_record(client, list, entry, &record))
+        return list_fill_result(client, list, index, &record) ? LIST_RETURNED : LIST_NO_MEMORY;
     list->batch[list->batch_count] = (struct reconcile_entry){.position = entry->position};
     list->batch_results[list->batch_count++] = index;
     return LIST_UNSETTLED;
@@ -464,35 +471,35 @@ static bool list_full(const struct list *list)
     return list->count >= list->limit || list->bytes >= LIST_PAGE_BYTES;
 }
 
-/* Marks all entries before merge_at as complete, so that a retry starts after them. */
-static void list_settled(struct list *list)
+/* Marks all entries before next_entry as complete, so that a retry starts after them. */
+static void list_mark_complete(struct list *list)
 {
     const struct merge *merge = &list->merge;
-    KHO_ASSERT(list->merge_at <= merge->count);
-    list->complete = list->count;
+    KHO_ASSERT(list->next_entry <= merge->count);
+    list->complete_count = list->count;
     list->complete_bytes = list->bytes;
-    list->at =
-        list->merge_at == merge->count ? merge->next : merge->entries[list->merge_at].position;
+    list->cursor =
+        list->next_entry == merge->count ? merge->next : merge->entries[list->next_entry].position;
 }
 
 /* Turns the merged entries into results, in order. Stops to reconcile a batch, or when the page is
  * full. */
-static void list_take(struct client *client, struct list *list, struct kho_now now)
+static void list_process_entries(struct client *client, struct list *list, struct kho_now now)
 {
     struct merge *merge = &list->merge;
     list->batch_count = 0;
-    list_settled(list);
-    while (list->merge_at < merge->count && list->batch_count < list->batch_max) {
-        const struct merge_entry *entry = &merge->entries[list->merge_at];
+    list_mark_complete(list);
+    while (list->next_entry < merge->count && list->batch_count < list->batch_max) {
+        const struct merge_entry *entry = &merge->entries[list->next_entry];
         if (list_full(list))
             break;
         if (entry->large && list->batch_count > 0)
             break; /* a large value is reconciled on its own, to limit memory use */
-        if (list_entry(client, list, entry) == LIST_NO_MEMORY) {
+        if (list_process_entry(client, list, entry) == LIST_NO_MEMORY) {
             list_end(client, list, -ENOMEM);
             return;
         }
-        list->merge_at++;
+        list->next_entry++;
         if (entry->large && list->batch_count > 0)
             break;
     }
@@ -500,14 +507,15 @@ static void list_take(struct client *client, struct list *list, struct kho_now n
         list_reconcile(client, list, now);
         return;
     }
-    list_settled(list);
+    list_mark_complete(list);
     list->refusal = 0;
-    if (list->merge_at == merge->count)
-        list->width = (uint32_t)kho_min((uint64_t)list->width * 2, KHO_PARTITIONS_MAX);
+    if (list->next_entry == merge->count)
+        list->range_partitions =
+            (uint32_t)kho_min((uint64_t)list->range_partitions * 2, KHO_PARTITIONS_MAX);
     if (list_full(list) || list->skipped >= LIST_SKIPPED_MAX)
         list_end(client, list, 0);
     else
-        list_round(client, list, now);
+        list_start_range(client, list, now);
 }
 
 static void list_merged(struct client *client, struct merge *merge, int status, struct kho_now now)
@@ -520,10 +528,10 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
     }
     /* The listing is bound to this collection only now that a quorum has responded. Until then, the
      * name may have been looked up in an outdated map, in which it meant another collection. */
-    list->mark = list_mark(list->collection);
+    list->collection_tag = list_collection_tag(list->collection);
     if (list->part != NULL) {
         list->part->collection = list->collection;
-        list->part->bound = true;
+        list->part->collection_fixed = true;
     }
     /* Derive the entry limit of the next range from the mean record size of this one. */
     uint64_t bytes = 0;
@@ -531,10 +539,11 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
         bytes += merge->entries[i].record_len;
     if (merge->count > 0) {
         uint64_t mean = kho_max(bytes / merge->count, 64);
-        list->reach = (uint32_t)kho_max(kho_min(LIST_ROUND_BYTES / mean, MERGE_LIMIT_MAX), 16);
+        list->range_entries =
+            (uint32_t)kho_max(kho_min(LIST_RANGE_BYTES / mean, MERGE_LIMIT_MAX), 16);
     }
-    list->merge_at = 0;
-    list_take(client, list, now);
+    list->next_entry = 0;
+    list_process_entries(client, list, now);
 }
 
 /* --- Ranges ----------------------------------------------------------------------------------- */
@@ -564,29 +573,29 @@ static bool list_same_replicas(const struct list *list, const struct map *map, u
     return true;
 }
 
-/* Sets the replicas and the end of the range that begins at list->at. */
-static void list_range(struct list *list, const struct map *map)
+/* Sets the replicas and the end of the range that begins at list->cursor. */
+static void list_choose_range(struct list *list, const struct map *map)
 {
     struct merge *merge = &list->merge;
-    bool wide = true;
-    merge->replicas = (uint8_t)placements_nodes(map, list->at.partition, list->replicas,
+    bool single_shard = true;
+    merge->replicas = (uint8_t)placements_nodes(map, list->cursor.partition, list->replicas,
                                                 merge->nodes, &merge->placements);
     for (uint32_t k = 0; k < merge->replicas; k++) {
         struct map_node node;
         map_node(map, merge->nodes[k], &node);
         /* On a node with several shards, adjacent partitions belong to different shards, so one
          * request cannot list them together. */
-        wide &= node.shards == 1;
+        single_shard &= node.shards == 1;
     }
-    merge->partition_to = list->at.partition + 1;
-    while (wide && merge->partition_to < map->partitions &&
-           merge->partition_to - list->at.partition < list->width &&
-           list_mode(list, merge->partition_to) == list_mode(list, list->at.partition) &&
+    merge->partition_to = list->cursor.partition + 1;
+    while (single_shard && merge->partition_to < map->partitions &&
+           merge->partition_to - list->cursor.partition < list->range_partitions &&
+           list_mode(list, merge->partition_to) == list_mode(list, list->cursor.partition) &&
            list_same_replicas(list, map, merge->partition_to))
         merge->partition_to++;
 }
 
-static void list_round(struct client *client, struct list *list, struct kho_now now)
+static void list_start_range(struct client *client, struct list *list, struct kho_now now)
 {
     const struct map *map = &client->map;
     KHO_ASSERT(client_has_map(client));
@@ -595,17 +604,17 @@ static void list_round(struct client *client, struct list *list, struct kho_now 
         list_give_up(client, list, KHO_ENOCOLLECTION);
         return;
     }
-    while (list->at.partition < map->partitions &&
-           list_mode(list, list->at.partition) == LIST_MODE_SKIP)
-        list->at = (struct position){list->at.partition + 1, {0}};
-    if (list->at.partition >= map->partitions) {
-        list->at = (struct position){map->partitions, {0}};
+    while (list->cursor.partition < map->partitions &&
+           list_mode(list, list->cursor.partition) == LIST_MODE_SKIP)
+        list->cursor = (struct position){list->cursor.partition + 1, {0}};
+    if (list->cursor.partition >= map->partitions) {
+        list->cursor = (struct position){map->partitions, {0}};
         list_end(client, list, 0);
         return;
     }
     struct map_collection collection;
     map_collection(map, (uint32_t)index, &collection);
-    if (list->mark != 0 && list->mark != list_mark(collection.id)) {
+    if (list->collection_tag != 0 && list->collection_tag != list_collection_tag(collection.id)) {
         list_give_up(client, list, KHO_ECOLLECTIONGONE);
         return;
     }
@@ -616,15 +625,15 @@ static void list_round(struct client *client, struct list *list, struct kho_now 
     list_set_phase(list, LIST_MERGE);
     struct merge *merge = &list->merge;
     merge_stop(client, merge);
-    list_range(list, map);
+    list_choose_range(list, map);
     merge->collection = collection.id;
-    merge->from = list->at;
-    merge->limit = (uint32_t)kho_min(list->reach, list->limit - list->count);
-    merge->votes = list->read_quorum;
-    merge->records = list_mode(list, list->at.partition) == LIST_MODE_RECORDS;
+    merge->from = list->cursor;
+    merge->limit = (uint32_t)kho_min(list->range_entries, list->limit - list->count);
+    merge->votes_needed = list->read_quorum;
+    merge->with_records = list_mode(list, list->cursor.partition) == LIST_MODE_RECORDS;
     merge->deadline_ns =
-        kho_min(list->call.deadline_ns, now.mono_ns + (LIST_TIMEOUT_NS << list->late));
-    merge->stall_ns = LIST_TIMEOUT_NS << list->late;
+        kho_min(list->call.deadline_ns, now.mono_ns + (LIST_TIMEOUT_NS << list->timeouts));
+    merge->stall_ns = LIST_TIMEOUT_NS << list->timeouts;
     merge->end = list_merged;
     merge->owner = list;
     if (merge_start(client, merge, now) != 0) {
@@ -642,7 +651,7 @@ static void list_round(struct client *client, struct list *list, struct kho_now 
 static void list_hedge(struct client *client, struct list *list, struct kho_now now)
 {
     bool late = now.mono_ns >= list->hedge_ns;
-    if (late || merge_silent(&list->merge))
+    if (late || merge_has_silent_replica(&list->merge))
         merge_hedge(client, &list->merge, now);
     call_timer_set(client, &list->call, late ? list->call.deadline_ns : list->hedge_ns);
 }
@@ -656,10 +665,10 @@ static void list_timer(struct client *client, struct call *call, struct kho_now 
         int cause =
             !client_has_map(client) && client->map_error != 0 ? client->map_error : KHO_EDEADLINE;
         list_give_up(client, list, list->refusal != 0 ? list->refusal : cause);
-    } else if (list->overflows) {
-        list_one_by_one(client, list, now);
+    } else if (list->batch_too_large) {
+        list_retry_one_by_one(client, list, now);
     } else if (list->phase == LIST_WAIT) {
-        list_round(client, list, now);
+        list_start_range(client, list, now);
     } else {
         list_hedge(client, list, now);
     }
@@ -670,8 +679,8 @@ static void list_cancel(struct client *client, struct call *call, struct kho_now
     struct list *list = list_of(call);
     (void)now;
     /* No results are returned, so the cursor goes back to the start of the page. */
-    list->complete = 0;
-    list->at = list->from;
+    list->complete_count = 0;
+    list->cursor = list->from;
     list_end(client, list, KHO_ECANCELED);
 }
 
@@ -712,10 +721,10 @@ static int list_begin(struct client *client, enum client_verb verb, const char *
         return -ENOMEM;
     list->phase = LIST_WAIT;
     memcpy(list->name, collection, strlen(collection) + 1);
-    list->from = list->at = at;
-    list->reach = 256;
-    list->width = KHO_PARTITIONS_MAX;
-    list->batch_max = LIST_BATCH;
+    list->from = list->cursor = at;
+    list->range_entries = 256;
+    list->range_partitions = KHO_PARTITIONS_MAX;
+    list->batch_max = LIST_BATCH_MAX;
     int rc = call_begin(client, &list->call, &list_kind, verb, deadline_ms, context, now);
     if (rc != 0) {
         client_release(client, list);
@@ -732,8 +741,8 @@ int client_list(struct client *client, const char *collection, const struct kho_
                 struct kho_now now, kho_call_id *ret_call)
 {
     struct position at;
-    uint16_t mark;
-    int rc = list_cursor_decode(from, &at, &mark);
+    uint16_t tag;
+    int rc = list_cursor_decode(from, &at, &tag);
     if (rc != 0 || limit < 1 || limit > LIST_LIMIT_MAX ||
         (flags & ~(unsigned)KHO_LIST_WITH_VALUES) != 0)
         return -EINVAL;
@@ -743,9 +752,9 @@ int client_list(struct client *client, const char *collection, const struct kho_
     rc = list_begin(client, CLIENT_LIST, collection, at, deadline_ms, context, now, &list);
     if (rc != 0)
         return rc;
-    list->values = (flags & KHO_LIST_WITH_VALUES) != 0;
+    list->with_values = (flags & KHO_LIST_WITH_VALUES) != 0;
     list->limit = (uint32_t)limit;
-    list->mark = mark;
+    list->collection_tag = tag;
     if (ret_call != NULL)
         *ret_call = list->call.done.call;
     return 0;
@@ -756,13 +765,13 @@ int list_part_page(struct client *client, struct list_part *part, uint32_t deadl
 {
     struct list *list;
     int rc =
-        list_begin(client, CLIENT_SCAN, part->name, part->at, deadline_ms, context, now, &list);
+        list_begin(client, CLIENT_SCAN, part->name, part->cursor, deadline_ms, context, now, &list);
     if (rc != 0)
         return rc;
     list->part = part;
-    list->values = true;
+    list->with_values = true;
     list->limit = LIST_PART_LIMIT;
-    list->mark = part->bound ? list_mark(part->collection) : 0;
+    list->collection_tag = part->collection_fixed ? list_collection_tag(part->collection) : 0;
     *ret_call = &list->call;
     return 0;
 }

@@ -4,7 +4,8 @@
  * crafted to collide are rejected instead of slowing down the table. */
 #include "client/scan/pending_set.h"
 
-/* With a fifth of the slots free, sorted insertion probes two slots on average. */
+/* The limit on the probe length. It is generous: with a fifth of the slots free, sorted insertion
+ * probes two slots on average. */
 enum { PENDING_SET_PROBES_MAX = 64 };
 
 static uint32_t slots_for(uint32_t records)

@@ -3,20 +3,20 @@
  * A listing is ordered by key hash, so the node reads and decompresses one block per record. A scan
  * lists only the indexes, and gets the records from one sequential read of a log. It runs in
  * passes. Each pass covers partitions of one shard, called the source, and has four phases:
- *   PLAN    Choose the source, and as many partitions as the memory for pending sets allows.
- *   INDEX   List their indexes from a majority. A version that W replicas have is added to the
- *           partition's pending set. Any other entry is reconciled and returned at once, as in
- *           a listing.
- *   STREAM  Read the source's log. A record is returned if exactly that version is pending.
- *   REST    List again the partitions that have pending records, and return only those records.
- *           They were overwritten in the meantime, are large, or did not arrive.
+ *   PLAN       Choose the source, and as many partitions as the memory for pending sets allows.
+ *   INDEX      List their indexes from a majority. A version that W replicas have is added to the
+ *              partition's pending set. Any other entry is reconciled and returned at once, as in
+ *              a listing.
+ *   STREAM     Read the source's log. A record is returned if exactly that version is pending.
+ *   REMAINDER  List again the partitions that have pending records, and return only those records.
+ *              They were overwritten in the meantime, are large, or did not arrive.
  *
  * A majority therefore decides once about every key, in INDEX, and the key is returned in exactly
  * one phase. Correctness does not depend on the source. Missing, duplicate or outdated records from
  * it only cost time.
  *
- * Pages of INDEX and REST can fail like those of a listing. Other pages fail only if memory runs
- * out or there is no map. A failed page returns no records, and does not advance the scan. */
+ * Pages of INDEX and REMAINDER can fail like those of a listing. Other pages fail only if memory
+ * runs out or there is no map. A failed page returns no records, and does not advance the scan. */
 #include "client/scan/scan.h"
 
 #include "client/scan/scan_internal.h"
@@ -29,8 +29,8 @@
 static const uint8_t scan_transitions[] = {
     [SCAN_PLAN] = 1u << SCAN_INDEX | 1u << SCAN_DONE,
     [SCAN_INDEX] = 1u << SCAN_STREAM,
-    [SCAN_STREAM] = 1u << SCAN_REST,
-    [SCAN_REST] = 1u << SCAN_PLAN,
+    [SCAN_STREAM] = 1u << SCAN_REMAINDER,
+    [SCAN_REMAINDER] = 1u << SCAN_PLAN,
     [SCAN_DONE] = 0,
 };
 
@@ -38,27 +38,27 @@ void scan_set_phase(struct kho_scan *scan, enum scan_phase to)
 {
     KHO_ASSERT((scan_transitions[scan->phase] & (1u << to)) != 0);
     scan->phase = to;
-    scan->part.at = (struct position){0};
+    scan->part.cursor = (struct position){0};
 }
 
-/* --- The listings of INDEX and REST ----------------------------------------------------------- */
+/* --- The listings of INDEX and REMAINDER ------------------------------------------------------ */
 
-static bool scan_lists(const struct kho_scan *scan)
+static bool scan_is_listing(const struct kho_scan *scan)
 {
-    return scan->phase == SCAN_INDEX || scan->phase == SCAN_REST;
+    return scan->phase == SCAN_INDEX || scan->phase == SCAN_REMAINDER;
 }
 
-static bool scan_skips(struct client *client, struct list_part *part,
-                       const struct merge_entry *entry, bool settled)
+static bool scan_should_skip(struct client *client, struct list_part *part,
+                             const struct merge_entry *entry, bool settled)
 {
     struct kho_scan *scan = KHO_CONTAINER_OF(part, struct kho_scan, part);
     struct scan_partition *partition = &scan->partitions[entry->position.partition];
     struct pending_set *pending_set = &partition->pending_set;
-    if (scan->phase == SCAN_REST)
+    if (scan->phase == SCAN_REMAINDER)
         return !pending_set_contains(pending_set, entry->position.fingerprint);
     if (!settled)
-        /* The listing returns such an entry itself, unless an earlier attempt has made the key
-         * pending. */
+        /* The listing reconciles and returns an unsettled entry itself. It must skip the entry if
+         * an earlier attempt has made the key pending, or the key would be returned twice. */
         return pending_set_contains(pending_set, entry->position.fingerprint);
     /* Each set is allocated on first use, because allocating all at once would stall the caller's
      * event loop. */
@@ -68,15 +68,15 @@ static bool scan_skips(struct client *client, struct list_part *part,
     return pending_set_add(pending_set, entry->position.fingerprint, entry->version);
 }
 
-static void scan_listed(struct list_part *part)
+static void scan_list_page_ended(struct list_part *part)
 {
     KHO_CONTAINER_OF(part, struct kho_scan, part)->call = NULL;
 }
 
-static void scan_rest_begin(struct client *client, struct kho_scan *scan)
+static void scan_begin_remainder(struct client *client, struct kho_scan *scan)
 {
     scan_stream_stop(client, scan);
-    scan_set_phase(scan, SCAN_REST);
+    scan_set_phase(scan, SCAN_REMAINDER);
     for (uint32_t p = 0; p < scan->partition_count; p++) {
         const struct pending_set *pending_set = &scan->partitions[p].pending_set;
         if (pending_set->pending == 0)
@@ -92,10 +92,10 @@ static void scan_pending_free(struct client *client, struct kho_scan *scan)
         pending_set_fini(client, &scan->partitions[p].pending_set);
 }
 
-/* Advances to the next phase after the listing of INDEX or REST has finished. */
+/* Advances to the next phase after the listing of INDEX or REMAINDER has finished. */
 static void scan_list_end(struct client *client, struct kho_scan *scan)
 {
-    KHO_ASSERT(scan_lists(scan));
+    KHO_ASSERT(scan_is_listing(scan));
     if (scan->phase == SCAN_INDEX) {
         scan_set_phase(scan, SCAN_STREAM);
         scan_stream_begin(scan);
@@ -109,7 +109,7 @@ static void scan_list_end(struct client *client, struct kho_scan *scan)
 
 /* Checks that the collection exists, and allocates the per-partition state. It runs on the first
  * page that has a map. */
-static int scan_find(struct client *client, struct kho_scan *scan)
+static int scan_init_partitions(struct client *client, struct kho_scan *scan)
 {
     uint32_t count = client->map.partitions;
     if (map_collection_by_name(&client->map, scan->part.name) < 0)
@@ -119,7 +119,7 @@ static int scan_find(struct client *client, struct kho_scan *scan)
     if (scan->partitions == NULL)
         return -ENOMEM;
     scan->part.modes = (uint8_t *)(scan->partitions + count);
-    scan->query = scan->part.modes + count;
+    scan->request_body = scan->part.modes + count;
     scan->partition_count = count;
     return 0;
 }
@@ -134,7 +134,7 @@ static void scan_follow_name(const struct client *client, struct kho_scan *scan)
     if (index < 0)
         return;
     map_collection(&client->map, (uint32_t)index, &collection);
-    if (scan->part.bound && collection.id != scan->part.collection)
+    if (scan->part.collection_fixed && collection.id != scan->part.collection)
         return;
     scan->part.collection = collection.id;
     scan->separator = collection.separator;
@@ -169,7 +169,7 @@ static void page_end(struct client *client, struct scan_page *page, int status)
 static int page_fill(struct client *client, struct scan_page *page, struct kho_now now)
 {
     struct kho_scan *scan = page->scan;
-    int rc = scan->partition_count == 0 ? scan_find(client, scan) : 0;
+    int rc = scan->partition_count == 0 ? scan_init_partitions(client, scan) : 0;
     scan_follow_name(client, scan);
     if (rc == 0 && scan->phase == SCAN_PLAN && !scan_in_flight(scan))
         rc = scan_plan(client, scan, now);
@@ -178,7 +178,7 @@ static int page_fill(struct client *client, struct scan_page *page, struct kho_n
     if (rc != 0 || scan_in_flight(scan))
         return rc;
     if (scan->phase == SCAN_STREAM)
-        scan_rest_begin(client, scan);
+        scan_begin_remainder(client, scan);
     return 1;
 }
 
@@ -264,8 +264,8 @@ int client_scan_open(struct client *client, const char *collection, size_t memor
     scan->phase = SCAN_PLAN;
     scan->memory_max = memory_max != 0 ? memory_max : SCAN_MEMORY_DEFAULT;
     memcpy(scan->part.name, collection, strlen(collection) + 1);
-    scan->part.skips = scan_skips;
-    scan->part.ended = scan_listed;
+    scan->part.should_skip = scan_should_skip;
+    scan->part.ended = scan_list_page_ended;
     queue_init(&scan->stream.frames);
     queue_push(&client->scans, &scan->link);
     *ret_scan = scan;
@@ -275,15 +275,15 @@ int client_scan_open(struct client *client, const char *collection, size_t memor
 int client_scan_next(struct client *client, struct kho_scan *scan, uint32_t deadline_ms,
                      void *context, struct kho_now now, kho_call_id *ret_call)
 {
-    if (scan->call != NULL || call_undelivered(client, scan->last) != NULL)
+    if (scan->call != NULL || call_undelivered(client, scan->last_call) != NULL)
         return -EALREADY;
-    if (scan_lists(scan) && scan->part.at.partition >= scan->partition_count)
+    if (scan_is_listing(scan) && scan->part.cursor.partition >= scan->partition_count)
         scan_list_end(client, scan);
-    int rc = scan_lists(scan)
+    int rc = scan_is_listing(scan)
                  ? list_part_page(client, &scan->part, deadline_ms, context, now, &scan->call)
                  : page_begin(client, scan, deadline_ms, context, now);
     if (rc == 0)
-        *ret_call = scan->last = scan->call->done.call;
+        *ret_call = scan->last_call = scan->call->done.call;
     return rc;
 }
 
@@ -298,10 +298,10 @@ static void scan_free(struct client *client, struct kho_scan *scan)
 
 void client_scan_close(struct client *client, struct kho_scan *scan, struct kho_now now)
 {
-    call_cancel(client, scan->last, now);
+    call_cancel(client, scan->last_call, now);
     /* Cancel a finished page that has not been delivered yet. If it succeeded, its callback would
      * request the next page of the closed scan. */
-    struct client_done *done = call_undelivered(client, scan->last);
+    struct client_done *done = call_undelivered(client, scan->last_call);
     if (done != NULL) {
         done->status = KHO_ECANCELED;
         done->records.count = 0;

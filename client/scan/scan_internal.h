@@ -8,7 +8,7 @@
 
 #define SCAN_TIMEOUT_NS (3000 * CLIENT_MS_NS) /* timeout of one request to the source */
 
-enum scan_phase { SCAN_PLAN, SCAN_INDEX, SCAN_STREAM, SCAN_REST, SCAN_DONE };
+enum scan_phase { SCAN_PLAN, SCAN_INDEX, SCAN_STREAM, SCAN_REMAINDER, SCAN_DONE };
 
 struct scan_partition {
     struct pending_set pending_set;
@@ -26,10 +26,12 @@ struct scan_source {
 };
 
 struct scan_stream {
-    struct wire_stream_position at; /* where the next page of the log begins */
-    uint64_t budget;                /* log bytes still worth scanning; the stream ends at 0 */
-    uint32_t trouble;    /* failure score since the last complete page (STREAM_TROUBLE_MAX) */
-    struct queue frames; /* received frames, still compressed */
+    struct wire_stream_position position; /* where the next page of the log begins */
+    /* Log bytes that are still cheaper to scan than reading the pending records one by one. The
+     * stream ends when this reaches 0. */
+    uint64_t budget_bytes;
+    uint32_t failure_score; /* grows with each failure since the last complete page of the log */
+    struct queue frames;    /* received frames, still compressed */
     size_t frame_bytes;
 };
 
@@ -37,8 +39,8 @@ struct kho_scan {
     struct queue link; /* link in client->scans */
     enum scan_phase phase;
     size_t memory_max;
-    struct call *call; /* the page in flight, or NULL */
-    kho_call_id last;  /* the most recently requested page */
+    struct call *call;     /* the page in flight, or NULL */
+    kho_call_id last_call; /* the most recently requested page */
     struct list_part part;
     uint16_t separator;
     uint8_t replicas;
@@ -48,13 +50,13 @@ struct kho_scan {
     bool excluded[KHO_MAP_NODES_MAX];
     /* A source that reported no records has been excluded. This is done only once per scan, because
      * the collection may really be empty. */
-    bool met_empty;
+    bool empty_source_excluded;
 
     /* The current pass. */
     struct scan_source source;
     uint64_t pending;       /* number of pending records in all sets */
     struct request request; /* the request to the source, which can stay in flight between pages */
-    uint8_t *query;         /* the body of that request, of scan_query_bytes() bytes */
+    uint8_t *request_body;  /* the body of that request, of scan_query_bytes() bytes */
     struct scan_stream stream;
 };
 

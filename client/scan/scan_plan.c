@@ -14,7 +14,7 @@
 #define SCAN_WANTED_DIVISOR 32u /* a pass must cover at least 1/N of the shard's records */
 
 /* Returns the first partition that no pass has covered, or the partition count if there is none. */
-static uint32_t plan_first(const struct kho_scan *scan)
+static uint32_t plan_first_unplanned(const struct kho_scan *scan)
 {
     uint32_t p = 0;
     while (p < scan->partition_count && scan->partitions[p].planned)
@@ -38,8 +38,8 @@ static void plan_plain_listing(struct kho_scan *scan)
 }
 
 /* Returns true if the node is a replica of the partition, and is not still joining it. */
-static bool plan_has(const struct client *client, const struct kho_scan *scan, uint32_t node,
-                     uint32_t partition)
+static bool plan_node_holds(const struct client *client, const struct kho_scan *scan, uint32_t node,
+                            uint32_t partition)
 {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
@@ -52,14 +52,14 @@ static bool plan_has(const struct client *client, const struct kho_scan *scan, u
 
 /* Adds at least one partition of the source to the pass. Returns true if reading the log is
  * worthwhile for them. */
-static bool plan_partitions(const struct client *client, struct kho_scan *scan, uint32_t node)
+static bool plan_add_partitions(const struct client *client, struct kho_scan *scan, uint32_t node)
 {
     const struct scan_source *source = &scan->source;
     uint64_t memory = 0, records = 0;
     for (uint32_t p = 0; p < scan->partition_count; p++) {
         const struct scan_partition *partition = &scan->partitions[p];
         if (partition->planned || routing_shard(client, node, p) != source->shard ||
-            !plan_has(client, scan, node, p))
+            !plan_node_holds(client, scan, node, p))
             continue;
         if (records > 0 && memory + pending_set_bytes(partition->records) > scan->memory_max)
             break;
@@ -102,15 +102,15 @@ static void plan_responded(struct client *client, struct request *request, int s
     scan_wake(client, scan, now);
     if (client->map.epoch != scan->source.epoch)
         return;
-    if (status != 0 || (scan->source.records == 0 && !scan->met_empty)) {
+    if (status != 0 || (scan->source.records == 0 && !scan->empty_source_excluded)) {
         /* A source without records may have a new disk, so another one is tried. */
-        scan->met_empty |= status == 0;
+        scan->empty_source_excluded |= status == 0;
         scan->excluded[node] = true;
         return;
     }
     const struct session *session = routing_session(client, node, scan->source.shard, now);
-    bool able = session != NULL && (session->hello.features & KHO_FEATURE_SCAN) != 0;
-    if (!plan_partitions(client, scan, node) || !able)
+    bool supports_scan = session != NULL && (session->hello.features & KHO_FEATURE_SCAN) != 0;
+    if (!plan_add_partitions(client, scan, node) || !supports_scan)
         plan_plain_listing(scan);
     scan_set_phase(scan, SCAN_INDEX);
 }
@@ -119,7 +119,8 @@ static void plan_responded(struct client *client, struct request *request, int s
 
 /* Chooses a replica that already holds the partition, preferably in the client's zone. The choice
  * is otherwise random, to spread concurrent scans. Returns -1 if all replicas are excluded. */
-static int plan_source(struct client *client, const struct kho_scan *scan, uint32_t partition)
+static int plan_choose_source(struct client *client, const struct kho_scan *scan,
+                              uint32_t partition)
 {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
@@ -141,12 +142,12 @@ static int plan_request(struct client *client, struct kho_scan *scan, uint32_t n
     scan->source = (struct scan_source){.incarnation = client->endpoints[node]->incarnation,
                                         .shard = shard,
                                         .epoch = client->map.epoch};
-    memset(scan->query, 0, WIRE_DIGEST_REQUEST);
-    kho_store32(scan->query, scan->part.collection);
-    kho_store32(scan->query + 8, scan->partition_count);
+    memset(scan->request_body, 0, WIRE_DIGEST_REQUEST);
+    kho_store32(scan->request_body, scan->part.collection);
+    kho_store32(scan->request_body + 8, scan->partition_count);
     scan->request = (struct request){.type = WIRE_DIGEST,
                                      .count = 1,
-                                     .body = scan->query,
+                                     .body = scan->request_body,
                                      .body_len = WIRE_DIGEST_REQUEST,
                                      .deadline_ns = now.mono_ns + SCAN_TIMEOUT_NS,
                                      .frame = plan_frame,
@@ -159,7 +160,7 @@ static int plan_request(struct client *client, struct kho_scan *scan, uint32_t n
 int scan_plan(struct client *client, struct kho_scan *scan, struct kho_now now)
 {
     KHO_ASSERT(scan->phase == SCAN_PLAN && !scan_in_flight(scan));
-    uint32_t first = plan_first(scan);
+    uint32_t first = plan_first_unplanned(scan);
     if (first == scan->partition_count) {
         scan_set_phase(scan, SCAN_DONE);
         return 0;
@@ -168,7 +169,7 @@ int scan_plan(struct client *client, struct kho_scan *scan, struct kho_now now)
         scan->partitions[p].records = 0;
         scan->part.modes[p] = LIST_MODE_SKIP;
     }
-    int node = plan_source(client, scan, first);
+    int node = plan_choose_source(client, scan, first);
     if (node >= 0)
         return plan_request(client, scan, (uint32_t)node,
                             routing_shard(client, (uint32_t)node, first), now);

@@ -13,16 +13,16 @@
 #include <lz4.h>
 
 enum {
-    STREAM_PAGE = 1 << 20, /* log bytes that the source scans per request */
+    STREAM_PAGE_BYTES = 1 << 20, /* log bytes that the source scans per request */
     /* The next page is requested while fewer bytes than this are buffered. */
-    STREAM_AHEAD = 2 << 20,
-    STREAM_FRAMES_MAX = 16 << 20, /* limit on buffered bytes; larger than any valid page */
+    STREAM_READ_AHEAD_BYTES = 2 << 20,
+    STREAM_BUFFERED_BYTES_MAX = 16 << 20, /* limit on buffered bytes; larger than any valid page */
     /* Scanning this many log bytes costs as much as reading one record. */
-    STREAM_RECORD_WORTH = 8 << 10,
+    STREAM_RECORD_COST_BYTES = 8 << 10,
     /* The source is abandoned when its failure score reaches this. A temporary refusal adds 1, and
      * any other failure adds half of this limit. */
-    STREAM_TROUBLE_MAX = 64,
-    STREAM_GROUP = 32 /* number of records whose lookups are prefetched together */
+    STREAM_FAILURE_SCORE_MAX = 64,
+    STREAM_PREFETCH_BATCH = 32 /* number of records whose lookups are prefetched together */
 };
 
 struct stream_frame {
@@ -34,7 +34,7 @@ struct stream_frame {
 
 void scan_stream_begin(struct kho_scan *scan)
 {
-    uint8_t *wanted = scan->query + WIRE_STREAM_REQUEST;
+    uint8_t *wanted = scan->request_body + WIRE_STREAM_REQUEST;
     scan->pending = 0;
     for (uint32_t p = 0; p < scan->partition_count; p++) {
         scan->pending += scan->partitions[p].pending_set.pending;
@@ -46,9 +46,9 @@ void scan_stream_begin(struct kho_scan *scan)
     if (scan->pending >= scan->source.records / 2)
         memset(wanted, 0, scan->partition_count);
     kho_store32(wanted + scan->partition_count, scan->part.collection);
-    scan->stream.at = (struct wire_stream_position){0};
-    scan->stream.budget = scan->pending * STREAM_RECORD_WORTH;
-    scan->stream.trouble = 0;
+    scan->stream.position = (struct wire_stream_position){0};
+    scan->stream.budget_bytes = scan->pending * STREAM_RECORD_COST_BYTES;
+    scan->stream.failure_score = 0;
 }
 
 static void frame_free(struct client *client, struct scan_stream *stream,
@@ -62,7 +62,7 @@ static void frame_free(struct client *client, struct scan_stream *stream,
 void scan_stream_stop(struct client *client, struct kho_scan *scan)
 {
     request_drop(client, &scan->request);
-    scan->stream.budget = 0;
+    scan->stream.budget_bytes = 0;
     QUEUE_FOREACH_SAFE (link, &scan->stream.frames)
         frame_free(client, &scan->stream, KHO_CONTAINER_OF(link, struct stream_frame, link));
 }
@@ -71,8 +71,8 @@ void scan_stream_stop(struct client *client, struct kho_scan *scan)
 
 /* Validates the block headers of a frame, and buffers the blocks. Later code relies on this
  * validation. Returns false if the frame is malformed or cannot be buffered. */
-static bool frame_keep(struct client *client, struct scan_stream *stream, const uint8_t *blocks,
-                       uint32_t len)
+static bool frame_buffer(struct client *client, struct scan_stream *stream, const uint8_t *blocks,
+                         uint32_t len)
 {
     uint32_t raw_len = 0, records = 0;
     for (uint32_t at = 0; at < len;) {
@@ -86,7 +86,7 @@ static bool frame_keep(struct client *client, struct scan_stream *stream, const 
     }
     if (len == 0)
         return true;
-    if (stream->frame_bytes + len > STREAM_FRAMES_MAX)
+    if (stream->frame_bytes + len > STREAM_BUFFERED_BYTES_MAX)
         return false;
     struct stream_frame *frame = client_allocate(client, sizeof *frame + len);
     if (frame == NULL)
@@ -106,19 +106,19 @@ static void stream_frame(struct client *client, struct request *request,
     struct scan_stream *stream = &scan->stream;
     struct wire_stream_header page;
     scan_wake(client, scan, now);
-    if (len < WIRE_STREAM_HEADER || !frame_keep(client, stream, body + WIRE_STREAM_HEADER,
-                                                (uint32_t)len - WIRE_STREAM_HEADER)) {
+    if (len < WIRE_STREAM_HEADER || !frame_buffer(client, stream, body + WIRE_STREAM_HEADER,
+                                                  (uint32_t)len - WIRE_STREAM_HEADER)) {
         scan_stream_stop(client, scan);
         return;
     }
     if ((header->flags & KHO_FRAME_MORE) != 0)
         return;
     wire_stream_header_decode(body, &page);
-    stream->at = page.next;
+    stream->position = page.next;
     /* Read to the end of the log, to find records that compaction moves meanwhile. */
-    stream->at.until = UINT64_MAX;
-    uint64_t looked = page.done ? UINT64_MAX : kho_max(page.scanned, STREAM_PAGE);
-    stream->budget -= kho_min(stream->budget, looked);
+    stream->position.until = UINT64_MAX;
+    uint64_t scanned = page.done ? UINT64_MAX : kho_max(page.scanned, STREAM_PAGE_BYTES);
+    stream->budget_bytes -= kho_min(stream->budget_bytes, scanned);
 }
 
 static void stream_request(struct client *client, struct kho_scan *scan, struct kho_now now);
@@ -130,10 +130,10 @@ static void stream_ended(struct client *client, struct request *request, int sta
     scan_wake(client, scan, now);
     if (status != 0) {
         bool transient = status == KHO_EBUSY || status == KHO_EEPOCHOLD;
-        scan->stream.trouble += transient ? 1 : STREAM_TROUBLE_MAX / 2;
+        scan->stream.failure_score += transient ? 1 : STREAM_FAILURE_SCORE_MAX / 2;
         return;
     }
-    scan->stream.trouble = 0;
+    scan->stream.failure_score = 0;
     stream_request(client, scan, now);
 }
 
@@ -141,18 +141,19 @@ static void stream_ended(struct client *client, struct request *request, int sta
 static void stream_request(struct client *client, struct kho_scan *scan, struct kho_now now)
 {
     const struct scan_stream *stream = &scan->stream;
-    if (scan_in_flight(scan) || stream->budget == 0 || stream->trouble >= STREAM_TROUBLE_MAX ||
-        stream->frame_bytes >= STREAM_AHEAD)
+    if (scan_in_flight(scan) || stream->budget_bytes == 0 ||
+        stream->failure_score >= STREAM_FAILURE_SCORE_MAX ||
+        stream->frame_bytes >= STREAM_READ_AHEAD_BYTES)
         return;
     int node = map_node_by_incarnation(&client->map, &scan->source.incarnation);
     if (node < 0 || scan->source.shard >= client->endpoints[node]->shards)
         return;
     struct wire_stream_request query = {
-        .from = stream->at, .limit = STREAM_PAGE, .frame = KHO_FRAME_RAW_MAX};
-    wire_stream_request_encode(&query, scan->query);
+        .from = stream->position, .limit = STREAM_PAGE_BYTES, .frame = KHO_FRAME_RAW_MAX};
+    wire_stream_request_encode(&query, scan->request_body);
     scan->request = (struct request){.type = WIRE_STREAM,
                                      .count = 1,
-                                     .body = scan->query,
+                                     .body = scan->request_body,
                                      .body_len = scan_query_bytes(scan->partition_count),
                                      .deadline_ns = now.mono_ns + SCAN_TIMEOUT_NS,
                                      .stall_ns = SCAN_TIMEOUT_NS,
@@ -170,8 +171,8 @@ struct streamed {
     struct key_fingerprint fingerprint;
 };
 
-static void streamed_locate(const struct client *client, struct kho_scan *scan,
-                            struct streamed *streamed)
+static void streamed_find_pending_set(const struct client *client, struct kho_scan *scan,
+                                      struct streamed *streamed)
 {
     const struct record *r = &streamed->record;
     uint64_t seed = client->map.seed;
@@ -183,8 +184,8 @@ static void streamed_locate(const struct client *client, struct kho_scan *scan,
     kho_prefetch_write(streamed->pending_set);
 }
 
-static void streamed_take(struct kho_scan *scan, const struct streamed *streamed,
-                          struct scan_records *records)
+static void streamed_return_if_pending(struct kho_scan *scan, const struct streamed *streamed,
+                                       struct scan_records *records)
 {
     static const struct kho_result blank;
     const struct record *r = &streamed->record;
@@ -206,34 +207,34 @@ static void streamed_take(struct kho_scan *scan, const struct streamed *streamed
 /* Appends to `records` those records of one decompressed block (`raw`) that are pending, and marks
  * them as returned. It decodes at most as many records as the header declares.
  *
- * The records are processed in batches of STREAM_GROUP, so that their lookups in the pending sets
- * can be prefetched together. A malformed record ends the block, and its whole batch is dropped.
- * The dropped records stay pending, and the REST phase returns them. */
+ * The records are processed in batches of STREAM_PREFETCH_BATCH, so that their lookups in the
+ * pending sets can be prefetched together. A malformed record ends the block, and its whole batch
+ * is dropped. The dropped records stay pending, and the REMAINDER phase returns them. */
 static void block_collect_pending(const struct client *client, struct kho_scan *scan,
                                   const struct wire_block_header *header, const uint8_t *raw,
                                   struct scan_records *records)
 {
-    struct streamed group[STREAM_GROUP];
+    struct streamed group[STREAM_PREFETCH_BATCH];
     uint32_t at = 0;
-    for (uint32_t first = 0; first < header->records; first += STREAM_GROUP) {
-        uint32_t count = (uint32_t)kho_min(STREAM_GROUP, header->records - first);
+    for (uint32_t first = 0; first < header->records; first += STREAM_PREFETCH_BATCH) {
+        uint32_t count = (uint32_t)kho_min(STREAM_PREFETCH_BATCH, header->records - first);
         for (uint32_t i = 0; i < count; i++) {
             int used = record_decode(raw + at, header->raw_len - at, &group[i].record);
             if (used < 0)
                 return;
             at += (uint32_t)used;
-            streamed_locate(client, scan, &group[i]);
+            streamed_find_pending_set(client, scan, &group[i]);
         }
         /* Prefetch in a separate loop: the shorter the loop, the more cache misses overlap. */
         for (uint32_t i = 0; i < count; i++)
             pending_set_prefetch(group[i].pending_set, group[i].fingerprint);
         for (uint32_t i = 0; i < count; i++)
-            streamed_take(scan, &group[i], records);
+            streamed_return_if_pending(scan, &group[i], records);
     }
 }
 
-static int frame_take(struct client *client, struct kho_scan *scan,
-                      const struct stream_frame *frame, struct scan_records *ret_records)
+static int frame_collect_pending(struct client *client, struct kho_scan *scan,
+                                 const struct stream_frame *frame, struct scan_records *ret_records)
 {
     struct kho_result *results =
         client_allocate(client, frame->records * sizeof *results + frame->raw_len);
@@ -266,7 +267,7 @@ int scan_stream_next(struct client *client, struct kho_scan *scan, struct kho_no
         return 0;
     struct stream_frame *frame =
         KHO_CONTAINER_OF(scan->stream.frames.next, struct stream_frame, link);
-    int rc = frame_take(client, scan, frame, ret_records);
+    int rc = frame_collect_pending(client, scan, frame, ret_records);
     if (rc != 0)
         return rc;
     frame_free(client, &scan->stream, frame);

@@ -24,7 +24,7 @@ struct address_text {
     char text[KHO_ADDRESS_SIZE];
 };
 
-/* Which machines can connect to a host, judging by its spelling alone. */
+/* The scope of a host: which machines can connect to it, judging by its text alone, without DNS. */
 enum address_scope {
     ADDRESS_NAME, /* a DNS name, whose scope depends on what it resolves to */
     ADDRESS_ROUTABLE,
@@ -88,7 +88,8 @@ static inline enum address_scope address_scope_socket(const struct sockaddr *add
 
 static inline enum address_scope address_scope(const char *host)
 {
-    /* RFC 6761 reserves the first name and its subdomains. Distributions define the others. */
+    /* RFC 6761 reserves "localhost" and its subdomains for loopback. Linux distributions define the
+     * other names in /etc/hosts. */
     static const char *const loopback[] = {"localhost",     "localhost.localdomain",
                                            "ip6-localhost", "ip6-loopback",
                                            "localhost4",    "localhost6"};
@@ -137,7 +138,9 @@ static inline bool address_consists_of(const char *text, size_t len, const char 
 #define ADDRESS_NAME_CHARACTERS                                                                    \
     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ" ADDRESS_DIGITS "-_."
 
-/* Checks an IPv6 address, which may end in %INTERFACE, and rewrites it in canonical form. */
+/* Checks an IPv6 address, which may end in %INTERFACE, and rewrites it in canonical form.
+ * `brackets` is true if the user wrote it in brackets, which have been removed. Returns NULL, or a
+ * static sentence that says what is wrong. */
 static inline const char *address_check_ipv6(char host[KHO_HOST_MAX + 1], bool brackets)
 {
     char copy[KHO_HOST_MAX + 1];
@@ -169,7 +172,8 @@ static inline const char *address_check_ipv6(char host[KHO_HOST_MAX + 1], bool b
     return NULL;
 }
 
-/* Checks a DNS name or an IPv4 address. */
+/* Checks a DNS name or an IPv4 address. Returns NULL, or a static sentence that says what is
+ * wrong. */
 static inline const char *address_check_name(const char *host)
 {
     uint8_t ip[4];
@@ -182,7 +186,9 @@ static inline const char *address_check_name(const char *host)
     size_t start = end;
     while (start > 0 && host[start - 1] != '.')
         start--;
-    /* The resolver reads "7700", "127.1" and "0x7f000001" as IPv4 addresses that nobody meant. */
+    /* getaddrinfo() would read "7700", "127.1" and "0x7f000001" as short forms of IPv4 addresses,
+     * which is rarely intended. A host that ends in a number must therefore be a full IPv4
+     * address. */
     const char *label = host + start;
     size_t len = end - start;
     bool number = address_consists_of(label, len, ADDRESS_DIGITS) ||
@@ -224,7 +230,8 @@ static inline const char *address_parse_with(const char *text, size_t len, uint1
     struct address address = {.port = default_port};
     size_t host_len = (size_t)(host_end - host);
     if (host_len == KHO_HOST_MAX + 1 && host[KHO_HOST_MAX] == '.')
-        host_len--; /* The dot of the DNS root does not count. */
+        /* The trailing dot of a fully qualified name does not count towards the limit. */
+        host_len--;
     if (host_len == 0 || memchr(host, '\0', host_len) != NULL)
         return "the host is missing; write HOST:PORT";
     if (host_len > KHO_HOST_MAX)

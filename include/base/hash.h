@@ -19,7 +19,7 @@
 /* Clears the upper halves of the vector registers, which the dispatcher of xxHash 0.8.1 leaves in
  * use. Otherwise the next SSE instruction and the next hash both stall: on a Zen 3, hashing 300
  * bytes takes 155 ns instead of 36. XXH3 uses no vectors for up to 240 bytes. */
-static inline void hash_vectors_leave(size_t len)
+static inline void hash_clear_upper_vectors(size_t len)
 {
     if (len > 240 && __builtin_cpu_supports("avx"))
         __asm__ volatile("vzeroupper" ::
@@ -31,32 +31,33 @@ static inline void hash_vectors_leave(size_t len)
 static inline XXH64_hash_t hash_wide64(const void *bytes, size_t len)
 {
     XXH64_hash_t hash = XXH3_64bits_dispatch(bytes, len);
-    hash_vectors_leave(len);
+    hash_clear_upper_vectors(len);
     return hash;
 }
 static inline XXH64_hash_t hash_wide64_seeded(const void *bytes, size_t len, XXH64_hash_t seed)
 {
     XXH64_hash_t hash = XXH3_64bits_withSeed_dispatch(bytes, len, seed);
-    hash_vectors_leave(len);
+    hash_clear_upper_vectors(len);
     return hash;
 }
 static inline XXH128_hash_t hash_wide128(const void *bytes, size_t len)
 {
     XXH128_hash_t hash = XXH3_128bits_dispatch(bytes, len);
-    hash_vectors_leave(len);
+    hash_clear_upper_vectors(len);
     return hash;
 }
 static inline XXH128_hash_t hash_wide128_seeded(const void *bytes, size_t len, XXH64_hash_t seed)
 {
     XXH128_hash_t hash = XXH3_128bits_withSeed_dispatch(bytes, len, seed);
-    hash_vectors_leave(len);
+    hash_clear_upper_vectors(len);
     return hash;
 }
 static inline void hash_wide128_update(XXH3_state_t *state, const void *bytes, size_t len)
 {
     XXH3_128bits_update_dispatch(state, bytes, len);
-    /* Buffered input may have made the data long enough for vectors. */
-    hash_vectors_leave(SIZE_MAX);
+    /* The state may hash earlier, buffered input too, so even a short update may have used the
+     * vector registers. */
+    hash_clear_upper_vectors(SIZE_MAX);
 }
 
 #define XXH3_64bits           hash_wide64

@@ -242,9 +242,10 @@ typedef void (*kho_repair_cb)(struct kho *client, int status,
 struct kho_repair_options {
     size_t struct_size;
     const char *collection; /* NULL for all collections */
-    /* The maximum copy rate; 0 selects 64 MiB per second. The repair slows down while services are
-     * reading or writing and the nodes respond more slowly than at their best, down to 1/64 of this
-     * rate or to 1 MiB per second. KHO_RATE_UNLIMITED turns all throttling off. */
+    /* The maximum copy rate; 0 selects 64 MiB per second. The repair slows down if services are
+     * reading or writing and the nodes' latency rises above the lowest that was measured. It slows
+     * to no less than 1/64 of this rate or 1 MiB per second. KHO_RATE_UNLIMITED turns all
+     * throttling off. */
     uint64_t bytes_per_second;
     /* For continuous repair under load. A write that is still in flight to its last replica causes
      * a brief difference that needs no repair. If settle_ms is not 0, a partition is repaired only
@@ -353,7 +354,8 @@ enum kho_node_verb {
     KHO_NODE_ADD = 1, /* add the running node at `address`, which is in no cluster, as `name` */
     KHO_NODE_DRAIN,   /* move all partitions off `name`, which keeps serving meanwhile */
     KHO_NODE_UNDRAIN, /* assign partitions to `name` again */
-    /* Replace `name`, which may be permanently lost, with a new node named `by` at `address`. */
+    /* Replace `name`, which may be permanently lost, with the new node `replacement` at
+     * `address`. */
     KHO_NODE_REPLACE,
     KHO_NODE_REMOVE,        /* remove `name`, which holds no partitions, from the map */
     KHO_NODE_SET,           /* set the `weight` and `zone` of `name` */
@@ -365,9 +367,9 @@ enum kho_node_verb {
 struct kho_node_change {
     size_t struct_size;
     enum kho_node_verb verb;
-    const char *name; /* up to 32 of a-z, 0-9 and '-' */
-    const char *by;
-    const char *address; /* "HOST:PORT" */
+    const char *name;        /* up to 32 of a-z, 0-9 and '-' */
+    const char *replacement; /* for REPLACE: the name of the new node */
+    const char *address;     /* "HOST:PORT" */
     /* If NULL, ADD puts the node in a zone of its own, and REPLACE and SET keep the zone. */
     const char *zone;
     unsigned weight; /* if 0, ADD uses 100, and REPLACE and SET keep the weight */
@@ -392,8 +394,9 @@ struct kho_node_change_result {
     uint64_t partitions_at_risk;
     uint64_t records, bytes; /* with `plan`: the uncompressed data that the new replicas need */
     /* The highest load of any node, before and after the change. The load is the number of replicas
-     * that a node holds, in thousandths of the number that it should hold given its weight. */
-    uint32_t fullest, fullest_after;
+     * that a node holds, in thousandths of the number that it should hold given its weight, so
+     * 1,000 is a perfect balance. */
+    uint32_t max_load, max_load_after;
     int unchanged; /* 1: the map already contained the result, so no new map was committed */
 };
 /* `result` is valid during the callback. */

@@ -10,10 +10,10 @@
 #define KHO_ERRORS(X)                                                                              \
     X(ENOTFOUND, -1001, "no record has this key")                                                  \
     X(EUNAVAILABLE, -1002,                                                                         \
-      "a majority of the record's replicas is out of reach; check 'kho status'")                   \
+      "a majority of the record's replicas is unreachable; check 'kho status'")                    \
     X(EDEADLINE, -1003, "the deadline passed before a majority of the replicas responded")         \
     X(EINDOUBT, -1004,                                                                             \
-      "the write may or may not be stored; retry it with its token to be certain")                 \
+      "the write may or may not be stored; retry it with its token, which applies it only once")   \
     X(EDAMAGED, -1005,                                                                             \
       "the record is damaged on every replica that could be read; run 'kho repair'")               \
     X(EUNKNOWN, -1006, "the replica is damaged and may have lost the record; run 'kho repair'")    \
@@ -30,14 +30,16 @@
     X(EINCARNATION, -1016,                                                                         \
       "the node's data directory is not the one that the cluster map names; if it was "            \
       "reinitialised, run 'kho node readmit'")                                                     \
-    X(ESHARD, -1017, "the node has no such shard")                                                 \
+    X(ESHARD, -1017,                                                                               \
+      "shard mismatch: the node lacks the requested shard, or a file belongs to another shard")    \
     X(EEPOCHOLD, -1018,                                                                            \
       "the request used an outdated cluster map; the response contains the current one")           \
     X(EBEHIND, -1019,                                                                              \
-      "the node has an older cluster map than the request; retry, as clients send it the new map") \
+      "the node has an older cluster map than the request; retry, because clients send it the "    \
+      "new map")                                                                                   \
     X(ENOMAP, -1020, "the node has no cluster map yet; run 'kho cluster init'")                    \
     X(EMAP, -1021, "the cluster map is invalid, or differs from another map with the same epoch")  \
-    X(ENOTREPLICA, -1022, "the node is not a replica of the record's partition")                   \
+    X(ENOTREPLICA, -1022, "the cluster map does not assign the record's partition to this node")   \
     X(ESTALE, -1023,                                                                               \
       "the write is too old: its key is absent and its version is at or below the purge "          \
       "watermark; read the key, then write again")                                                 \
@@ -48,7 +50,8 @@
       "copy); check the clocks of the nodes")                                                      \
     X(EFULL, -1027,                                                                                \
       "the node has reached its memory limit and refuses new keys; raise --memory or add nodes")   \
-    X(ENOSPACE, -1028, "the node's disk is full to its reserve; free disk space or add nodes")     \
+    X(ENOSPACE, -1028,                                                                             \
+      "the node's disk has only its reserved space left; free disk space or add nodes")            \
     X(EREADONLY, -1029,                                                                            \
       "the shard is read-only because a disk write failed; check the disk and restart the node")   \
     X(EBUSY, -1030,                                                                                \
@@ -64,9 +67,10 @@
     X(ECLOCK, -1034,                                                                               \
       "the write's time is too far behind the replica's purge watermark; check the clocks of "     \
       "the nodes")                                                                                 \
-    X(ETOKEN, -1035, "the token belongs to a write with a different key or value")                 \
+    X(ETOKEN, -1035,                                                                               \
+      "the retry token belongs to another write; use the same collection, key and value")          \
     X(EDAMAGEMARKER, -1036,                                                                        \
-      "the partition's damage marker cannot be cleared by this request; run 'kho repair' again")   \
+      "the node refused to clear the partition's damage marker; run 'kho repair' again")           \
     X(EOVERLAP, -1037,                                                                             \
       "too many replicas of one partition are damaged; an admin must accept the possible data "    \
       "loss with 'kho repair --accept-loss'")                                                      \
@@ -75,7 +79,7 @@
       "access denied; if etcd is the map authority, check the etcd user, password, permissions "   \
       "and certificate")                                                                           \
     X(ECOLLISION, -1040, "two keys have the same hash, so the record's value is unknown")          \
-    X(ESTOPPING, -1041, "the node is stopping")                                                    \
+    X(ESTOPPING, -1041, "the node is stopping; retry later")                                       \
     X(EMAPLIMIT, -1068,                                                                            \
       "the node refused a cluster map that breaks a protocol limit; the node's log names the "     \
       "field")                                                                                     \

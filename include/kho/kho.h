@@ -142,17 +142,18 @@ struct kho_options {
      * that are read do not count, so a batch of gets needs memory for all values that it finds. */
     uint64_t inflight_bytes_max;
     /* The limit on the bytes of acknowledged writes that the client retains for lagging replicas.
-     * The writes of one call are retained even if they exceed it. Default 64 MiB. */
-    uint64_t holdback_bytes_max;
+     * Beyond it, the client stops sending the oldest writes, and kho_repair copies them later. The
+     * newest call is retained even if it alone exceeds the limit. Default 64 MiB. */
+    uint64_t retained_bytes_max;
     struct kho_heap heap;
     /* The expected cluster id (16 bytes, copied), as kho_cluster reports it. The client rejects a
      * seed of another cluster with KHO_ECLUSTER, so a reassigned address cannot make a service use
      * the wrong cluster. If NULL, the client uses the cluster of the first seed that responds. */
     const uint8_t *cluster_id;
     /* A put compresses each value of at least this many bytes, once for all replicas, if that saves
-     * an eighth. This takes about 1 ms per MiB on the calling thread. Readers receive the original
-     * bytes. Default 8,000; UINT32_MAX turns it off. Independently, values below 8,000 bytes are
-     * compressed together if several are waiting to be sent. */
+     * at least an eighth of its size. This takes about 1 ms per MiB on the calling thread. Readers
+     * receive the original bytes. Default 8,000; UINT32_MAX turns it off. Independently, values
+     * below 8,000 bytes are compressed together if several are waiting to be sent. */
     uint32_t compress_min;
     uint32_t reserved; /* must be 0 */
     /* The addresses of the etcd members, "http://HOST:PORT,https://HOST:PORT", or NULL. One
@@ -266,7 +267,7 @@ KHO_API void kho_on_capacity(struct kho *client, kho_done_cb cb, void *arg);
 /* Waits until all writes submitted earlier are on all R replicas. The callback then receives 0.
  *
  * It receives KHO_EUNAVAILABLE if the client gave up sending a write to some replica, because the
- * replica was unreachable for too long or options.holdback_bytes_max was reached. kho_repair copies
+ * replica was unreachable for too long or options.retained_bytes_max was reached. kho_repair copies
  * such writes. A flush does not report a write again if another flush reported it before this one
  * began. */
 KHO_API int kho_flush(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg);

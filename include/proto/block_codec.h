@@ -8,10 +8,10 @@
 /* Compresses `raw_len` bytes into one LZ4 block at `to`. Returns the block's length, or 0 if it
  * needs more than `capacity` bytes.
  *
- * This uses LZ4's streaming interface, which looks for matches of five bytes, whereas the one-shot
- * interface uses four for short inputs. The format is the same and the length differs by less than
- * 1 %, but there are fewer matches. Compression takes 7 % less time and decompression 12 % less
- * (measured on 16 KiB blocks of citizen records and of Debian package records). */
+ * This uses LZ4's streaming interface, which looks for matches of at least five bytes. The one-shot
+ * interface looks for four bytes in short inputs. The format is the same and the length differs by
+ * less than 1 %, but fewer matches are faster to process. Compression takes 7 % less time and
+ * decompression 12 % less (measured on 16 KiB blocks of small records). */
 static inline uint32_t compress_block(const uint8_t *raw, uint32_t raw_len, uint8_t *to,
                                       uint32_t capacity)
 {

@@ -191,9 +191,9 @@ static inline bool map_is_forced(const struct map *m)
 {
     return m->term == m->epoch;
 }
-/* Returns true if the map's own fields prove that it is committed. That holds if its term is known
- * and it is not a forced map, because a node gets such a map only after the authority has committed
- * it. */
+/* Returns true if the map's own fields prove that it is committed. A node receives an ordinary map
+ * only after the authority has committed it, so every map but a forced one is committed. A term of
+ * 0 means that it is unknown whether the map is forced, so the result is then false. */
 static inline bool map_is_marked_committed(const struct map *m)
 {
     return m->term != 0 && m->term < m->epoch;
@@ -218,8 +218,9 @@ static inline size_t map_row_size(uint32_t width)
 {
     return 4 + (size_t)width * 6;
 }
-/* Returns a partition's previous row, for map_row_replica() and map_row_since(). Returns NULL if
- * the partition is not rebalancing. */
+/* Returns a partition's row in the previous placement, which lists its replicas before the
+ * rebalance. Read it with map_row_replica() and map_row_since(). Returns NULL if the partition is
+ * not rebalancing. */
 static inline const uint8_t *map_previous(const struct map *m, uint32_t partition)
 {
     size_t size = map_row_size(m->width);
@@ -245,7 +246,7 @@ static inline uint32_t map_row_since(const struct map *m, const uint8_t *row, ui
 {
     return kho_load32(row + 4 + (size_t)m->width * 2 + (size_t)k * 4);
 }
-static inline void map_text(char *to, const uint8_t *from, size_t len)
+static inline void map_get_text(char *to, const uint8_t *from, size_t len)
 {
     memcpy(to, from, len);
     to[len] = '\0';
@@ -263,16 +264,16 @@ static inline void map_node(const struct map *m, uint32_t index, struct map_node
 {
     KHO_ASSERT(index < m->node_count);
     const uint8_t *p = m->nodes + (size_t)index * KHO_MAP_NODE;
-    map_text(ret->name, p, 32);
+    map_get_text(ret->name, p, 32);
     memcpy(ret->incarnation.bytes, p + 32, 16);
-    map_text(ret->address, p + 48, KHO_MAP_HOST_INLINE);
+    map_get_text(ret->address, p + 48, KHO_MAP_HOST_INLINE);
     if (m->host_tails != NULL && p[153] > 0)
-        map_text(ret->address + KHO_MAP_HOST_INLINE, m->host_tails + map_host_tails_size(m, index),
-                 p[153]);
+        map_get_text(ret->address + KHO_MAP_HOST_INLINE,
+                     m->host_tails + map_host_tails_size(m, index), p[153]);
     ret->port = kho_load16(p + 112);
     ret->shards = kho_load16(p + 114);
     ret->weight = kho_load32(p + 116);
-    map_text(ret->zone, p + 120, 32);
+    map_get_text(ret->zone, p + 120, 32);
     ret->state = p[152];
     ret->since = kho_load64(p + 160);
     ret->readmitted = kho_load64(p + 168);
@@ -289,7 +290,7 @@ static inline int map_node_by_name(const struct map *m, const char *name)
 {
     for (uint32_t i = 0; i < m->node_count; i++) {
         char text[33];
-        map_text(text, m->nodes + (size_t)i * KHO_MAP_NODE, 32);
+        map_get_text(text, m->nodes + (size_t)i * KHO_MAP_NODE, 32);
         if (strcmp(text, name) == 0)
             return (int)i;
     }
@@ -299,13 +300,13 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
 {
     KHO_ASSERT(index < m->collection_count);
     const uint8_t *p = m->collections + (size_t)index * KHO_MAP_COLLECTION;
-    map_text(ret->name, p, 64);
+    map_get_text(ret->name, p, 64);
     ret->id = kho_load32(p + 64);
     ret->replicas = p[68] != 0 ? p[68] : m->replicas;
     ret->mode = p[69];
     ret->separator = kho_load16(p + 70);
     ret->since = kho_load64(p + 72);
-    map_text(ret->agency, p + 104, 24);
+    map_get_text(ret->agency, p + 104, 24);
 }
 /* These return the index of the collection with this id or name, or -1. */
 static inline int map_collection_by_id(const struct map *m, uint32_t id)
@@ -340,8 +341,8 @@ static inline bool map_is_replica(const struct map *m, uint32_t partition, uint3
                                   uint32_t node)
 {
     bool found = false;
-    /* The node's position is effectively random, so comparing all entries costs less than a
-     * mispredicted branch. */
+    /* The loop does not stop at a match. The node's position is effectively random, so comparing
+     * all entries costs less than a mispredicted branch. */
     for (uint32_t k = 0; k < replicas; k++)
         found |= map_replica(m, partition, k) == node;
     return found;
@@ -361,7 +362,8 @@ static inline bool map_is_replica_in_any_placement(const struct map *m, uint32_t
 }
 /* Returns the epoch since which the node is a replica of the partition in either placement, or 0 if
  * it is not one. */
-static inline uint64_t map_listed_since(const struct map *m, uint32_t partition, uint32_t node)
+static inline uint64_t map_node_replica_since(const struct map *m, uint32_t partition,
+                                              uint32_t node)
 {
     for (uint32_t k = 0; k < m->width; k++)
         if (map_replica(m, partition, k) == node)
@@ -468,8 +470,8 @@ static inline uint16_t map_least_reader(uint16_t flags)
     return (flags & KHO_MAP_FLAG_ETCD) != 0 ? 3 : (flags & KHO_MAP_FLAG_REBALANCING) != 0 ? 2 : 1;
 }
 /* Validates `length` bytes and creates a view of them. Returns 0, KHO_EMALFORMED (not a map, or
- * truncated), KHO_ECHECKSUM, KHO_EVERSION (a newer format) or KHO_EMAP (a field breaks its rule
- * above). */
+ * truncated), KHO_ECHECKSUM, KHO_EVERSION (a newer format) or KHO_EMAP (a field breaks a rule given
+ * at the top of this file). */
 static inline int map_decode(const uint8_t *bytes, size_t length, struct map *ret)
 {
     if (length < KHO_MAP_HEADER || kho_load32(bytes) != KHO_MAP_MAGIC ||

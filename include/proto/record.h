@@ -79,11 +79,12 @@ static inline size_t record_encode_header(const struct record *r, uint8_t *to)
     return (size_t)KHO_RECORD_HEADER + r->key_len;
 }
 /* Returns the size of an encoded record, given its first KHO_RECORD_HEADER bytes. If the value is
- * compressed, its stored length is added to *packed. */
-static inline uint64_t record_span(const uint8_t *from, uint32_t *packed)
+ * compressed, its stored length is also added to *compressed_bytes, so that a caller can total the
+ * compressed values of several records. */
+static inline uint64_t record_size_from_header(const uint8_t *from, uint32_t *compressed_bytes)
 {
     uint32_t stored_len = kho_load32(from + 24);
-    *packed += from[7] != KHO_CODEC_NONE ? stored_len : 0;
+    *compressed_bytes += from[7] != KHO_CODEC_NONE ? stored_len : 0;
     return (uint64_t)KHO_RECORD_HEADER + kho_load16(from + 4) + stored_len;
 }
 /* Writes the whole record and returns its size, which is record_size(). */

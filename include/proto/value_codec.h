@@ -71,20 +71,23 @@ static inline int value_chunk_unpack(const struct value_chunk *chunk, uint8_t *t
 
 /* --- Whole values ----------------------------------------------------------------------------- */
 
-/* Returns the largest compressed size that still saves an eighth. */
+/* Returns the largest compressed size at which compression is worthwhile: 7/8 of `raw_len`. */
 static inline uint32_t value_packed_max(uint32_t raw_len)
 {
     return raw_len - raw_len / 8;
 }
 
-/* Encodes one chunk into `capacity` bytes. Returns its size, or 0 if it does not fit. */
+/* Encodes one chunk into the `capacity` bytes at `to`. Returns its size, or 0 if it does not fit.
+ * If the data compresses poorly, it is stored uncompressed if `may_be_plain` is set; otherwise the
+ * result is 0. */
 static inline uint32_t value_chunk_pack(const uint8_t *raw, uint32_t raw_len, uint8_t *to,
                                         uint32_t capacity, bool may_be_plain)
 {
     if (capacity <= KHO_CHUNK_HEADER)
         return 0;
     uint32_t limit = (uint32_t)kho_min(value_packed_max(raw_len), capacity - KHO_CHUNK_HEADER);
-    /* Full chunks use LZ4's acceleration, which is 40 % faster and yields 5 % more bytes. */
+    /* Full chunks use LZ4's acceleration factor 4, which is 40 % faster and makes the output 5 %
+     * larger. */
     int speed = raw_len == KHO_CHUNK_MAX ? 4 : 1;
     int n = LZ4_compress_fast((const char *)raw, (char *)to + KHO_CHUNK_HEADER, (int)raw_len,
                               (int)limit, speed);
@@ -142,35 +145,35 @@ static inline int value_unpack(const struct record *r, uint8_t *to)
 struct value_check {
     XXH3_state_t hash;
     uint32_t stored, raw; /* bytes processed so far */
-    bool broken;
+    bool malformed;
 };
 
 static inline void value_check_begin(struct value_check *check)
 {
     XXH3_128bits_reset(&check->hash);
     check->stored = check->raw = 0;
-    check->broken = false;
+    check->malformed = false;
 }
 
-/* Processes the new complete chunks among the first `have` bytes of r->value. `scratch` has
- * KHO_CHUNK_MAX bytes. */
+/* Adds the newly received, complete chunks to the hash. `received_len` is the number of bytes of
+ * r->value that have arrived so far. `scratch` has KHO_CHUNK_MAX bytes. */
 static inline void value_check_update(struct value_check *check, const struct record *r,
-                                      uint32_t have, uint8_t *scratch)
+                                      uint32_t received_len, uint8_t *scratch)
 {
-    KHO_ASSERT(have >= check->stored && have <= r->stored_len);
+    KHO_ASSERT(received_len >= check->stored && received_len <= r->stored_len);
     if (r->codec == KHO_CODEC_NONE) {
-        XXH3_128bits_update(&check->hash, r->value + check->stored, have - check->stored);
-        check->raw = check->stored = have;
+        XXH3_128bits_update(&check->hash, r->value + check->stored, received_len - check->stored);
+        check->raw = check->stored = received_len;
         return;
     }
-    while (!check->broken && check->raw < r->raw_len) {
+    while (!check->malformed && check->raw < r->raw_len) {
         struct value_chunk chunk;
-        int size = value_chunk_decode(r->value + check->stored, have - check->stored,
+        int size = value_chunk_decode(r->value + check->stored, received_len - check->stored,
                                       r->raw_len - check->raw, &chunk);
         if (size == 0)
             return;
-        check->broken = size < 0 || value_chunk_unpack(&chunk, scratch) != 0;
-        if (check->broken)
+        check->malformed = size < 0 || value_chunk_unpack(&chunk, scratch) != 0;
+        if (check->malformed)
             return;
         XXH3_128bits_update(&check->hash, scratch, chunk.raw_len);
         check->stored += (uint32_t)size;
@@ -181,7 +184,7 @@ static inline void value_check_update(struct value_check *check, const struct re
 /* Returns true if the value was complete and matches the record's content hash. */
 static inline bool value_check_end(const struct value_check *check, const struct record *r)
 {
-    if (check->broken || check->stored != r->stored_len || check->raw != r->raw_len)
+    if (check->malformed || check->stored != r->stored_len || check->raw != r->raw_len)
         return false;
     XXH128_canonical_t canonical;
     XXH128_canonicalFromHash(&canonical, XXH3_128bits_digest(&check->hash));

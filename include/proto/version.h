@@ -67,19 +67,21 @@ static inline uint64_t version_counter_limit(uint64_t wall_ms, uint64_t known)
     return kho_min(kho_max(by_clock, by_key), KHO_COUNTER_CEILING);
 }
 
-/* Converts a counter that was read from disk to the counter that the node uses. Earlier releases
- * stored counters up to KHO_COUNTER_MAX, and no later write could exceed such a counter. Every
- * replica therefore subtracts 140 years from a counter above KHO_COUNTER_CEILING. That keeps the
- * order of those counters, and puts them below version_counter_limit(). */
+/* Converts a counter that was read from disk to the counter that the node uses. Normally they are
+ * equal. However, earlier releases accepted counters up to KHO_COUNTER_MAX, and a key with such a
+ * counter could never be overwritten. Every replica therefore subtracts 140 years from a counter
+ * above KHO_COUNTER_CEILING. That keeps the order of those counters, and puts them below
+ * version_counter_limit(). */
 static inline uint64_t version_counter_stored(uint64_t counter)
 {
     return counter > KHO_COUNTER_CEILING ? counter - version_counter_at(140 * KHO_YEAR_MS)
                                          : counter;
 }
 
-/* Returns the counter for a new write. It is above `highest`, the highest counter in the quorum,
- * above the purge watermark, and not below the lowest time that a node reported. `random` supplies
- * the low 20 bits. Returns 0 if no higher counter exists, which no realistic clock can cause. */
+/* Returns the counter for a new write. It is above `highest`, the key's highest counter in the
+ * quorum, and above the purge watermark. Otherwise it follows `lowest_wall_ms`, the lowest time
+ * that a node reported, and `random` supplies its low 20 bits. Returns 0 if no higher counter
+ * exists, which no realistic clock can cause. */
 static inline uint64_t version_next_counter(uint64_t highest, uint64_t watermark,
                                             uint64_t lowest_wall_ms, uint64_t random)
 {

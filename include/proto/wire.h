@@ -250,8 +250,9 @@
 #define KHO_LIST_RECORD_MAX        (64u << 10)
 #define KHO_ALL                    0xFFFFFFFFu
 #define WIRE_LEASE_MS_MAX          60000u
-#define WIRE_DURABLE_MAX           (UINT64_C(1) << 56) /* no log reaches this sequence */
-#define KHO_STREAM_NOTHING         255u                /* in `wanted`: skip this partition */
+/* The highest valid durable sequence; no real log reaches it. */
+#define WIRE_DURABLE_MAX   (UINT64_C(1) << 56)
+#define KHO_STREAM_NOTHING 255u /* in `wanted`: skip this partition */
 
 /* HELLO flags of a client. A node ignores the flags that it does not know. */
 #define KHO_CLIENT_NOTICES 1u /* the client accepts NOTICE frames */
@@ -260,7 +261,8 @@
 /* HELLO flags of a node. */
 #define KHO_HELLO_SUSPECT  1u /* a damage marker covers the whole shard (R3) */
 #define KHO_HELLO_READONLY 2u /* a disk write failed (R4) */
-/* A damage marker is set, so the client tolerates a durable sequence that has decreased (R2). */
+/* The shard has a damage marker, so it admits that it may have lost commits. The client then
+ * accepts a durable sequence below the one that it saw earlier (R2). */
 #define KHO_HELLO_DAMAGED 4u
 
 /* Features that older nodes lack. A client uses only those that the node announces. */
@@ -334,8 +336,8 @@ enum wire_marker_kind {
 /* The thresholds of the health statistics; see node/doc/health.md.
  *
  * "The cluster's time" is the clock of the node with which the most other clocks agree. Clients
- * find it by comparing the `wall_ms` that the nodes send, and report a node's skew to it in a
- * STATUS request (client/rpc/clock_skew.h). */
+ * find it by comparing the `wall_ms` that the nodes send. In a STATUS request, they tell each node
+ * how far its clock is from that time (client/rpc/clock_skew.h). */
 #define KHO_STALL_MS           10000u
 #define KHO_CLOCK_SKEW_MAX_MS  60000u
 #define KHO_MAP_LAG_MS         2000u
@@ -363,7 +365,8 @@ enum wire_marker_kind {
     X(damaged_values, "index entries whose value is damaged")                                      \
     X(damage_markers, "damage markers that repair has not cleared yet")                            \
     X(damaged_partitions, "partitions that have a damage marker")                                  \
-    X(suspect, "1 if the end of the shard's log is in doubt, so that its responses are not votes") \
+    X(suspect,                                                                                     \
+      "1 if the end of the shard's log may be damaged, so that it counts towards no read quorum")  \
     X(readonly, "1 if a disk write failed and the shard refuses writes")                           \
     X(durable_sequence, "sequence number of the last durable commit")                              \
     X(epoch, "epoch of the cluster map")                                                           \

@@ -93,7 +93,7 @@ static inline int wire_hello_node_decode(const uint8_t *from, struct wire_hello_
 
 /* --- Frames ----------------------------------------------------------------------------------- */
 
-static inline uint64_t wire_checksum_apart(const uint8_t *frame, const uint8_t *body,
+static inline uint64_t wire_checksum_split(const uint8_t *frame, const uint8_t *body,
                                            size_t body_len)
 {
     /* The hash of the header without its checksum field (56 bytes) seeds the hash of the body. */
@@ -105,11 +105,12 @@ static inline uint64_t wire_checksum_apart(const uint8_t *frame, const uint8_t *
 }
 static inline uint64_t wire_checksum(const uint8_t *frame, size_t length)
 {
-    return wire_checksum_apart(frame, frame + KHO_FRAME_HEADER, length - KHO_FRAME_HEADER);
+    return wire_checksum_split(frame, frame + KHO_FRAME_HEADER, length - KHO_FRAME_HEADER);
 }
 /* Writes a 64-byte frame header, including the checksum, for a body that is stored separately. The
- * body has header->length - 64 bytes. `response` selects the meaning of bytes 40 to 55. */
-static inline void wire_frame_seal_apart(uint8_t *frame, const struct wire_header *header,
+ * body has header->length - 64 bytes. Bytes 40 to 55 hold `wall_ms` and `durable` if `response` is
+ * true, else the cluster id. */
+static inline void wire_frame_seal_split(uint8_t *frame, const struct wire_header *header,
                                          bool response, const uint8_t *body)
 {
     KHO_ASSERT(header->length >= KHO_FRAME_HEADER && header->length <= KHO_FRAME_MAX);
@@ -128,12 +129,12 @@ static inline void wire_frame_seal_apart(uint8_t *frame, const struct wire_heade
     }
     kho_store32(frame + 56, (uint32_t)header->status);
     kho_store32(frame + 60, 0);
-    kho_store64(frame + 8, wire_checksum_apart(frame, body, header->length - KHO_FRAME_HEADER));
+    kho_store64(frame + 8, wire_checksum_split(frame, body, header->length - KHO_FRAME_HEADER));
 }
 /* Writes the header of a frame whose body is already in place after it. */
 static inline void wire_frame_seal(uint8_t *frame, const struct wire_header *header, bool response)
 {
-    wire_frame_seal_apart(frame, header, response, frame + KHO_FRAME_HEADER);
+    wire_frame_seal_split(frame, header, response, frame + KHO_FRAME_HEADER);
 }
 /* Returns the length of the frame that starts at `bytes`, or 0 if fewer than 4 bytes are available.
  * Returns KHO_EMALFORMED if the length is invalid; the connection is then unusable. */

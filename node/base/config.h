@@ -19,7 +19,8 @@ struct shard_options {
     uint32_t alignment;       /* the alignment for direct I/O: a power of two, 512 to 65,536 */
     uint64_t memory_max;      /* bytes, including index and buffers; at least 64 MiB */
     uint32_t connections_max; /* the size of the connection table */
-    /* The limit on connections that are not admins. 0 means 7/8 of connections_max, rounded up. */
+    /* The limit on connections of ordinary clients; the rest of the table is reserved for admins. 0
+     * means 7/8 of connections_max, rounded up. */
     uint32_t clients_max;
     uint32_t commits_max; /* the limit on commits in flight, 1 to 16 */
     /* A footer is written after this many records, at most 16,384 (footer.h). */
@@ -41,7 +42,8 @@ struct shard_options {
     uint64_t scrub_ms;
     /* The minimum age of a tombstone before it is purged: the longest deadline of a call (R7). */
     uint64_t tombstone_ms;
-    /* Compaction starts when this percentage of the sealed segments is dead: 10 to 90. */
+    /* Compaction starts when this percentage of the bytes in sealed segments is dead, that is, no
+     * longer referenced by the index: 10 to 90. */
     uint32_t compact_dead_percent;
 };
 

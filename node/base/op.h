@@ -39,10 +39,11 @@ enum op_kind {
     OP_SYNC_DIR,
     OP_UNLINK,     /* Removes the file `name`. */
     OP_CLOSE_FILE, /* Closes `file`, after all its other ops have completed. */
-    OP_SPACE,      /* Stores the free bytes of the file system in `offset`. The result is 0. */
-    OP_SEND,       /* Sends all `len` bytes of `data` to `conn`, or fails. */
-    /* Starts (len 1) or stops (len 0) the delivery of bytes from `conn`. It completes
-     * immediately. */
+    /* Queries the file system's free bytes, and returns them in `offset`. The result is 0. */
+    OP_SPACE,
+    OP_SEND, /* Sends all `len` bytes of `data` to `conn`, or fails. */
+    /* Starts (len 1) or stops (len 0) reading from `conn`. The op completes immediately and carries
+     * no data; the driver delivers the bytes through shard_received(). */
     OP_RECEIVE,
     OP_CLOSE /* Closes `conn`. Its ops in flight complete first, with -ECANCELED if cancelled. */
 };
@@ -89,7 +90,8 @@ struct op {
     uint64_t started_ns;
 };
 
-/* A buffer that file ops reuse for the whole lifetime of the core. */
+/* A buffer that file ops reuse for the whole lifetime of the core. The driver can therefore
+ * register it with io_uring once. */
 struct io_area {
     uint8_t *memory;
     size_t bytes;

@@ -74,7 +74,8 @@ static void hierarchy_read(const char *mount, const char *root, const char *cgro
             break;
         *slash = '\0';
     }
-    /* Version 1 also reports the limit of ancestors that a container cannot see. */
+    /* A container cannot see the cgroups above its mount point. In cgroup v1, memory.stat reports
+     * their limit too. */
     limit_read(directory, "memory.stat", "hierarchical_memory_limit ", limit);
 }
 

@@ -10,8 +10,9 @@
 enum { CAPACITY_TEXT_MAX = 800 };
 
 struct capacity_limit {
-    uint64_t bytes;   /* UINT64_MAX if there is no limit */
-    char source[400]; /* the file that sets it */
+    uint64_t bytes; /* UINT64_MAX if there is no limit */
+    /* The file that sets the limit, or a description of the limit, for log lines. */
+    char source[400];
 };
 
 /* Returns the lowest memory limit of this process's cgroup and its ancestors, for cgroup v1 and v2.
@@ -22,7 +23,8 @@ void capacity_check_memory(uint64_t memory_bytes);
 
 /* Returns the free space of the volume that holds `path`, or UINT64_MAX if it is unknown. */
 uint64_t capacity_free_bytes(const char *path);
-/* Returns the largest default segment size (256, 128, 64 or 32 MiB) that fits, else 32 MiB. */
+/* Returns the largest of the segment sizes 256, 128, 64 and 32 MiB with which `shards` shards and
+ * the disk reserve (--reserve) fit into `available_bytes`. Returns 32 MiB if none fits. */
 uint64_t capacity_segment_bytes(uint64_t available_bytes, uint32_t shards, uint64_t reserve_bytes);
 /* Returns true if `available_bytes` suffice for the shards. Otherwise it writes the cause and the
  * remedy to `ret_text`, which has CAPACITY_TEXT_MAX bytes. */

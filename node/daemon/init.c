@@ -31,9 +31,9 @@ static void volume_report(const struct options *options, const struct identity *
                 (unsigned long long)(identity->segment_bytes >> 20));
 }
 
-int init_run(const struct options *options)
+int init_run(const struct options *options, char *error)
 {
-    char error[DATADIR_ERROR_MAX], incarnation[33], size[UNITS_TEXT_SIZE];
+    char incarnation[33], size[UNITS_TEXT_SIZE];
     struct identity identity = {.shard_count = (uint32_t)options->shards,
                                 .segment_bytes = options->segment_bytes};
     struct shard_options defaults;
@@ -45,16 +45,18 @@ int init_run(const struct options *options)
     struct timespec now;
     clock_gettime(CLOCK_REALTIME, &now);
     identity.created_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-    ssize_t drawn = getrandom(identity.incarnation.bytes, sizeof identity.incarnation.bytes, 0);
-    if (drawn != (ssize_t)sizeof identity.incarnation.bytes ||
+    ssize_t random_len =
+        getrandom(identity.incarnation.bytes, sizeof identity.incarnation.bytes, 0);
+    if (random_len != (ssize_t)sizeof identity.incarnation.bytes ||
         kho_id_is_zero(&identity.incarnation)) {
-        fprintf(stderr, "kho-node: cannot generate a random incarnation: %s\n", strerror(errno));
-        return 1;
+        int code = random_len < 0 ? errno : EIO;
+        snprintf(error, DATADIR_ERROR_MAX, "cannot generate a random id for the data directory: %s",
+                 strerror(code));
+        return -code;
     }
-    if (datadir_init(options->data, &identity, error) != 0) {
-        fprintf(stderr, "kho-node: %s\n", error);
-        return 1;
-    }
+    int status = datadir_init(options->data, &identity, error);
+    if (status != 0)
+        return status;
     volume_report(options, &identity, free_bytes, &defaults);
     datadir_id_text(&identity.incarnation, incarnation);
     units_format_size(identity.segment_bytes, size);
@@ -68,5 +70,5 @@ int init_run(const struct options *options)
                "%s\n",
                options->data, incarnation, identity.shard_count,
                identity.shard_count == 1 ? "" : "s", size, options->data);
-    return fflush(stdout) == 0 ? 0 : 1;
+    return 0;
 }

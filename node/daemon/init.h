@@ -4,7 +4,8 @@
 
 #include "node/daemon/options.h"
 
-/* Runs the command and returns its exit code. */
-int init_run(const struct options *options);
+/* Creates the directory and prints the result. Returns 0, or -errno with the cause and the remedy
+ * in `error`, which has DATADIR_ERROR_MAX bytes. */
+int init_run(const struct options *options, char *error);
 
 #endif

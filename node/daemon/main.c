@@ -4,6 +4,7 @@
  * generates a boot id, and calls threads_run() until a signal arrives. It binds the socket first
  * because that changes nothing on disk. The help text below lists the exit codes. */
 #include <errno.h>
+#include <jansson.h>
 #include <sys/prctl.h>
 #include <sys/random.h>
 #include <sys/resource.h>
@@ -45,7 +46,8 @@ static const char help_text[] =
     "  kho-node run ./data --listen 127.0.0.1:7700 --memory 4G\n"
     "\n"
     "INIT\n"
-    "  Create the data directory DIR (mode 0700) with a new random incarnation.\n"
+    "  Create the data directory DIR (mode 0700) with a new incarnation, the random\n"
+    "  id by which the cluster recognises this directory.\n"
     "  DIR must be empty or not exist, so that no records are overwritten.\n"
     "\n"
     "  --segment-size SIZE  Size of a segment file: 32M to 256M, a multiple of 1M.\n"
@@ -53,7 +55,8 @@ static const char help_text[] =
     "  --shards N           Number of shards, 1 to 256. It cannot be changed later.\n"
     "                       Each shard has its own thread and log, so use one per\n"
     "                       CPU core that the node may use. Default: 1.\n"
-    "  --json               Print the result as one JSON object.\n"
+    "  --json               Print the result or the error as one JSON object, with\n"
+    "                       a stable \"code\" such as OK, EUSAGE or EEXIST.\n"
     "\n"
     "RUN\n"
     "  Serve the data directory DIR. On SIGTERM or SIGINT, complete the requests in\n"
@@ -70,28 +73,29 @@ static const char help_text[] =
     "  --memory SIZE        Memory limit for index, cache and buffers, divided among\n"
     "                       the shards; at least 72M per shard. At the limit, new\n"
     "                       keys are refused. Default: 1G.\n"
-    "  --connections N      Client processes served at once, 1 to 16384, plus 64 for\n"
-    "                       admins. At the limit, idle clients are evicted and\n"
+    "  --connections N      Clients served at once, 1 to 16384, plus 64 more for\n"
+    "                       admins. At the limit, idle clients are disconnected and\n"
     "                       active ones are served in rotation. Default: 4096, or\n"
     "                       down to 256 with less than 105M of memory per shard.\n"
     "  --reserve SIZE       Refuse user writes if less disk space is free. Deletes\n"
     "                       and repairs continue down to half of it. Default: 1G.\n"
     "  --compact-rate SIZE  Bytes per second that compaction reads to reclaim disk\n"
-    "                       space, once half of the sealed data is dead. The rate\n"
-    "                       rises if space is short or writes outpace it, and falls\n"
-    "                       to 1/16 while active clients write little. 0 disables\n"
-    "                       compaction. Default: 64M.\n"
+    "                       space. It starts once half of the data in full segments\n"
+    "                       is obsolete. The rate rises if space is short or writes\n"
+    "                       outpace it. It falls to 1/16 while clients are active\n"
+    "                       but write little. 0 disables compaction. Default: 64M.\n"
     "  --recluster-rate SIZE\n"
-    "                       Bytes per second that are sorted by partition while the\n"
-    "                       node is idle, or a quarter of that under light load.\n"
+    "                       Bytes per second that are rewritten in partition order\n"
+    "                       while the node is idle; a quarter under light load.\n"
     "                       Listings, repairs and rebalancing of small records then\n"
     "                       read much less, but each record is written once more.\n"
     "                       0 disables reclustering. Default: 8M.\n"
     "  --scrub-days N       Read all data and verify its checksums every N days,\n"
     "                       0 to 3650. 0 disables the scrub. Default: 14.\n"
-    "  --empty-commit-ms N  After N ms without a write, append an empty commit that\n"
-    "                       proves the log's end durable, 1 to 60000. Default: 50.\n"
-    "  --commits N          Commits in flight per shard, 1 to 16. Default: 4.\n"
+    "  --empty-commit-ms N  After N ms without a write, append an empty commit to\n"
+    "                       the log. It lets recovery tell corruption of the last\n"
+    "                       write from a torn write. 1 to 60000. Default: 50.\n"
+    "  --commits N          Concurrent log writes per shard, 1 to 16. Default: 4.\n"
     "  --busy-poll-us N     Poll for up to N microseconds before sleeping, 0 to\n"
     "                       1000. This lowers the latency of single requests and\n"
     "                       uses more CPU. Default: 50.\n"
@@ -108,7 +112,8 @@ static const char help_text[] =
     "\n"
     "ENVIRONMENT\n"
     "  NOTIFY_SOCKET   Set by systemd. The node reports its readiness there.\n"
-    "  JOURNAL_STREAM  Set by systemd. Log lines have a priority and no time.\n"
+    "  JOURNAL_STREAM  Set by systemd. Log lines then have a syslog priority\n"
+    "                  instead of a timestamp.\n"
     "  NO_COLOR        Disables colours on a terminal.\n"
     "\n"
     "EXIT STATUS\n"
@@ -129,8 +134,9 @@ static int help_print(void)
     return fflush(stdout) == 0 ? EXIT_DONE : EXIT_FAILED;
 }
 
-/* Returns --connections, or its default. The connection table is part of a shard's memory, so the
- * default is lower if a shard has little more than the 64 MiB that it needs in any case. */
+/* Returns --connections, or its default. The connection table is part of a shard's memory, of which
+ * the shard needs 64 MiB for other things. The default is one client per 8 KiB of the remainder,
+ * but at least 256 and at most 4,096. */
 static uint64_t clients_wanted(const struct options *options, uint32_t shards)
 {
     if (options->connections != 0)
@@ -143,7 +149,7 @@ static uint64_t clients_wanted(const struct options *options, uint32_t shards)
 /* Raises the limit of open files to the hard limit, and returns how many of the `wanted` clients
  * fit into it. Each client needs one socket per shard, and sockets must leave enough descriptors
  * for the segment files. */
-static uint32_t clients_fit(uint64_t wanted, uint32_t shards)
+static uint32_t clients_within_file_limit(uint64_t wanted, uint32_t shards)
 {
     struct rlimit limit;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
@@ -159,7 +165,7 @@ static uint32_t clients_fit(uint64_t wanted, uint32_t shards)
     uint64_t clients = kho_min(wanted, sockets - kho_min(ADMIN_CONNECTIONS, sockets / 2));
     clients = kho_max(clients, 1);
     logger_write(EVENT_WARNING,
-                 "the limit of open files is %llu, but --connections %llu needs %llu: serving "
+                 "the limit of open files is %llu, but --connections %llu needs %llu: serving only "
                  "%llu clients at once; raise the limit (LimitNOFILE, ulimit -n)",
                  (unsigned long long)limit.rlim_max, (unsigned long long)wanted,
                  (unsigned long long)needed, (unsigned long long)clients);
@@ -174,13 +180,13 @@ static int serve_datadir(const struct options *options, const struct datadir *da
                                      .busy_poll_ns = options->busy_poll_us * 1000,
                                      .listen_fd = listen_fd,
                                      .address = address,
-                                     .serving = serving};
+                                     .description = serving};
     struct shard_options *shard = &shards.shard;
     uint32_t count = datadir->identity.shard_count;
     shard_options_init(shard);
     shard->incarnation = datadir->identity.incarnation;
     shard->segment_bytes = datadir->identity.segment_bytes;
-    shard->clients_max = clients_fit(clients_wanted(options, count), count);
+    shard->clients_max = clients_within_file_limit(clients_wanted(options, count), count);
     shard->connections_max = shard->clients_max + ADMIN_CONNECTIONS;
     shard->memory_max = options_shard_memory(options, count);
     shard->commits_max = (uint32_t)options->commits;
@@ -233,7 +239,8 @@ static int run(int argc, char **argv)
     if (options.help)
         return help_print();
     logger_open((enum event_level)options.log_level);
-    /* The signals to ignore stay pending until threads_run() logs them. */
+    /* Block the signals that the node ignores. If one arrives now, it stays pending until
+     * threads_run() logs it. */
     sigset_t ignored;
     kho_signals_init();
     kho_signals_ignored(&ignored);
@@ -260,16 +267,54 @@ static int run(int argc, char **argv)
     return result;
 }
 
+/* Returns true if the arguments include --json, or an abbreviation that getopt_long() accepts. The
+ * parsed options cannot tell, because parsing stops at the first invalid argument. */
+static bool json_requested(int argc, char **argv)
+{
+    for (int i = 1; i < argc && strcmp(argv[i], "--") != 0; i++)
+        if (strlen(argv[i]) > 2 && strncmp(argv[i], "--json", strlen(argv[i])) == 0)
+            return true;
+    return false;
+}
+
+/* Prints an error to standard output as a JSON object, in the same form as the kho command does. */
+static void print_json_error(const char *code, const char *message)
+{
+    char ascii[OPTIONS_ERROR_MAX];
+    json_t *json = json_pack("{s:s, s:s}", "code", code, "message", message);
+    if (json == NULL) {
+        /* JSON must be valid UTF-8, but the message may quote a path that is not. */
+        snprintf(ascii, sizeof ascii, "%s", message);
+        for (char *at = ascii; *at != '\0'; at++)
+            if ((unsigned char)*at >= 0x80)
+                *at = '?';
+        json = json_pack("{s:s, s:s}", "code", code, "message", ascii);
+    }
+    json_dumpf(json, stdout, JSON_COMPACT);
+    putchar('\n');
+    json_decref(json);
+}
+
 static int init(int argc, char **argv)
 {
     static struct options options;
     char error[OPTIONS_ERROR_MAX];
-    if (options_read_init(argc, argv, &options, error) != 0)
+    if (options_read_init(argc, argv, &options, error) != 0) {
+        if (json_requested(argc, argv))
+            print_json_error("EUSAGE", error);
         return usage_refuse(error);
+    }
     if (options.help)
         return help_print();
     logger_open((enum event_level)options.log_level);
-    return init_run(&options);
+    int status = init_run(&options, error);
+    if (status == 0)
+        return fflush(stdout) == 0 ? EXIT_DONE : EXIT_FAILED;
+    const char *code = strerrorname_np(-status);
+    if (options.json)
+        print_json_error(code != NULL ? code : "EFAILED", error);
+    fprintf(stderr, "kho-node: %s\n", error);
+    return EXIT_FAILED;
 }
 
 int main(int argc, char **argv)

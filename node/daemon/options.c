@@ -28,41 +28,42 @@ struct spec {
     enum kind kind;
     bool in_file;
     size_t offset;
-    uint64_t min, max; /* for text, `max` is the buffer size */
+    /* The range of a number or size; for text, the minimum length and the buffer size. */
+    uint64_t min, max;
 };
 
 #define MIB    ((uint64_t)1 << 20)
 #define GIB    ((uint64_t)1 << 30)
 #define DAY_MS ((uint64_t)24 * 3600 * 1000)
-/* The memory that the driver needs per shard, for its receive buffer and its ring. */
-#define DRIVER_BYTES ((uint64_t)2 << 20)
-#define AT(member)   offsetof(struct options, member)
+/* The memory that the driver needs per shard, for its receive buffer and its io_uring. */
+#define DRIVER_BYTES  ((uint64_t)2 << 20)
+#define FIELD(member) offsetof(struct options, member)
 
 static const struct spec run_specs[] = {
-    {"data", KIND_TEXT, true, AT(data), 1, OPTIONS_PATH_MAX},
-    {"config", KIND_TEXT, false, AT(config), 1, OPTIONS_PATH_MAX},
-    {"listen", KIND_ADDRESS, true, AT(listen), 1, KHO_ADDRESS_SIZE},
-    {"insecure", KIND_SWITCH, true, AT(insecure), 0, 1},
-    {"shards", KIND_NUMBER, true, AT(shards), 1, DATADIR_SHARDS_MAX},
-    {"memory", KIND_SIZE, true, AT(memory_bytes), 64 * MIB, 16384 * GIB},
-    {"connections", KIND_NUMBER, true, AT(connections), 1, 16384},
-    {"reserve", KIND_SIZE, true, AT(reserve_bytes), 0, 16384 * GIB},
-    {"compact-rate", KIND_SIZE, true, AT(compact_rate), 0, 16 * GIB},
-    {"recluster-rate", KIND_SIZE, true, AT(recluster_rate), 0, 16 * GIB},
-    {"scrub-days", KIND_NUMBER, true, AT(scrub_days), 0, 3650},
-    {"empty-commit-ms", KIND_NUMBER, true, AT(empty_commit_ms), 1, 60000},
-    {"commits", KIND_NUMBER, true, AT(commits), 1, 16},
-    {"busy-poll-us", KIND_NUMBER, true, AT(busy_poll_us), 0, 1000},
-    {"log-level", KIND_LEVEL, true, AT(log_level), 0, 0},
-    {"help", KIND_SWITCH, false, AT(help), 0, 1},
+    {"data", KIND_TEXT, true, FIELD(data), 1, OPTIONS_PATH_MAX},
+    {"config", KIND_TEXT, false, FIELD(config), 1, OPTIONS_PATH_MAX},
+    {"listen", KIND_ADDRESS, true, FIELD(listen), 1, KHO_ADDRESS_SIZE},
+    {"insecure", KIND_SWITCH, true, FIELD(insecure), 0, 1},
+    {"shards", KIND_NUMBER, true, FIELD(shards), 1, DATADIR_SHARDS_MAX},
+    {"memory", KIND_SIZE, true, FIELD(memory_bytes), 64 * MIB, 16384 * GIB},
+    {"connections", KIND_NUMBER, true, FIELD(connections), 1, 16384},
+    {"reserve", KIND_SIZE, true, FIELD(reserve_bytes), 0, 16384 * GIB},
+    {"compact-rate", KIND_SIZE, true, FIELD(compact_rate), 0, 16 * GIB},
+    {"recluster-rate", KIND_SIZE, true, FIELD(recluster_rate), 0, 16 * GIB},
+    {"scrub-days", KIND_NUMBER, true, FIELD(scrub_days), 0, 3650},
+    {"empty-commit-ms", KIND_NUMBER, true, FIELD(empty_commit_ms), 1, 60000},
+    {"commits", KIND_NUMBER, true, FIELD(commits), 1, 16},
+    {"busy-poll-us", KIND_NUMBER, true, FIELD(busy_poll_us), 0, 1000},
+    {"log-level", KIND_LEVEL, true, FIELD(log_level), 0, 0},
+    {"help", KIND_SWITCH, false, FIELD(help), 0, 1},
 };
 
 static const struct spec init_specs[] = {
-    {"data", KIND_TEXT, false, AT(data), 1, OPTIONS_PATH_MAX},
-    {"shards", KIND_NUMBER, false, AT(shards), 1, DATADIR_SHARDS_MAX},
-    {"segment-size", KIND_SIZE, false, AT(segment_bytes), 32 * MIB, 256 * MIB},
-    {"json", KIND_SWITCH, false, AT(json), 0, 1},
-    {"help", KIND_SWITCH, false, AT(help), 0, 1},
+    {"data", KIND_TEXT, false, FIELD(data), 1, OPTIONS_PATH_MAX},
+    {"shards", KIND_NUMBER, false, FIELD(shards), 1, DATADIR_SHARDS_MAX},
+    {"segment-size", KIND_SIZE, false, FIELD(segment_bytes), 32 * MIB, 256 * MIB},
+    {"json", KIND_SWITCH, false, FIELD(json), 0, 1},
+    {"help", KIND_SWITCH, false, FIELD(help), 0, 1},
 };
 
 enum { SPECS_MAX = 16 };
@@ -206,9 +207,9 @@ static bool flags_read(struct reader *reader, int argc, char **argv)
     struct option table[SPECS_MAX + 1];
     memset(table, 0, sizeof table);
     for (size_t i = 0; i < reader->count; i++) {
-        bool alone = reader->specs[i].kind == KIND_SWITCH;
+        bool is_switch = reader->specs[i].kind == KIND_SWITCH;
         table[i].name = reader->specs[i].name;
-        table[i].has_arg = alone ? no_argument : required_argument;
+        table[i].has_arg = is_switch ? no_argument : required_argument;
         table[i].val = 256 + (int)i;
     }
     /* argv[0] is the command name, which getopt skips as if it were the program name. */
@@ -272,8 +273,8 @@ static int file_entry(void *argument, const char *section, const char *name, con
         return reader->given[i] || option_set(reader, spec, value);
     }
     if (reader->error[0] == '\0')
-        snprintf(reader->error, OPTIONS_ERROR_MAX, "\"%.100s\" is not an option; see kho-node help",
-                 name);
+        snprintf(reader->error, OPTIONS_ERROR_MAX,
+                 "\"%.100s\" is not an option; see 'kho-node help'", name);
     return 0;
 }
 
@@ -287,13 +288,13 @@ static bool file_read(struct reader *reader)
     }
     reader->in_file = true;
     int line = ini_parse_stream(line_read, file, file_entry, reader);
-    bool unread = ferror(file) != 0;
+    bool read_failed = ferror(file) != 0;
     fclose(file);
-    if (line == 0 && !unread)
+    if (line == 0 && !read_failed)
         return true;
     char cause[OPTIONS_ERROR_MAX];
     snprintf(cause, sizeof cause, "%s",
-             unread                     ? "the file cannot be read"
+             read_failed                ? "the file cannot be read"
              : reader->error[0] != '\0' ? reader->error
                                         : "expected \"name = value\"");
     snprintf(reader->error, OPTIONS_ERROR_MAX, "--config %.400s, line %d: %.500s", path, line,
@@ -312,9 +313,9 @@ int options_shards_check(const struct options *options, uint32_t shards, char *e
     char memory[UNITS_TEXT_SIZE];
     if (options->shards != 0 && options->shards != shards) {
         snprintf(error, OPTIONS_ERROR_MAX,
-                 "--shards %llu: %.700s was created with %u, which cannot be changed; omit "
-                 "--shards, or create a new directory with 'kho-node init --shards %llu' and admit "
-                 "it with 'kho node readmit'",
+                 "--shards %llu: %.700s was created with a shard count of %u, which cannot be "
+                 "changed; omit --shards, or create a new directory with 'kho-node init --shards "
+                 "%llu' and add it to the cluster with 'kho node readmit'",
                  (unsigned long long)options->shards, options->data, shards,
                  (unsigned long long)options->shards);
         return -1;
@@ -322,7 +323,8 @@ int options_shards_check(const struct options *options, uint32_t shards, char *e
     const uint64_t need = (uint64_t)shards * 72 * MIB;
     if (options->memory_bytes >= need)
         return 0;
-    /* The minimum is printed in MiB, because a rounded value could be too small. */
+    /* The minimum is printed as an exact number of MiB. units_format_size() could round it down to
+     * a value that is still too small. */
     snprintf(error, OPTIONS_ERROR_MAX,
              "--memory %s is too little for %u shard%s (72 MiB each); use at least %llu MiB",
              units_format_size(options->memory_bytes, memory), shards, shards == 1 ? "" : "s",
@@ -335,7 +337,7 @@ static bool run_check(struct options *options, char *error)
 {
     if (options->data[0] == '\0') {
         snprintf(error, OPTIONS_ERROR_MAX,
-                 "no data directory given; use 'kho-node run DIR', or set data in the "
+                 "no data directory given; use 'kho-node run DIR', or set \"data = DIR\" in the "
                  "configuration file");
         return false;
     }

@@ -51,7 +51,7 @@ void datadir_file_name(const struct file_name *name, char *ret)
 bool datadir_file_parse(const char *text, struct file_name *ret_name)
 {
     struct file_name name = {.kind = 0};
-    char again[DATADIR_NAME_MAX];
+    char formatted[DATADIR_NAME_MAX];
     if (strncmp(text, "segment-", 8) == 0) {
         name.kind = FILE_SEGMENT;
         name.id = strtoull(text + 8, NULL, 16);
@@ -65,8 +65,8 @@ bool datadir_file_parse(const char *text, struct file_name *ret_name)
     size_t len = strlen(text);
     name.temporary = len > 4 && strcmp(text + len - 4, ".new") == 0;
     /* Accept the name only if formatting it again gives the same text. */
-    datadir_file_name(&name, again);
-    if (strcmp(again, text) != 0)
+    datadir_file_name(&name, formatted);
+    if (strcmp(formatted, text) != 0)
         return false;
     *ret_name = name;
     return true;
@@ -99,9 +99,9 @@ static size_t identity_format(const struct identity *identity, char *to)
                                   (unsigned long long)XXH3_64bits(to, len));
 }
 
-/* Parses "name <number>\n" at *at and advances *at. The parsing can be lenient because the caller
- * compares the whole text afterwards. */
-static bool number_take(const char **at, const char *name, uint64_t *ret)
+/* Parses "name <number>\n" at *at and advances *at. This may accept malformed numbers, because the
+ * caller formats the parsed identity again and compares it with the file. */
+static bool number_parse(const char **at, const char *name, uint64_t *ret)
 {
     size_t len = strlen(name);
     if (strncmp(*at, name, len) != 0)
@@ -114,7 +114,7 @@ static bool number_take(const char **at, const char *name, uint64_t *ret)
     return true;
 }
 
-static bool incarnation_take(const char **at, struct kho_id *ret)
+static bool incarnation_parse(const char **at, struct kho_id *ret)
 {
     const char *name = "incarnation ";
     size_t len = strlen(name);
@@ -134,21 +134,21 @@ static const char *identity_parse(const char *text, struct identity *ret_identit
     struct identity identity = {.shard_count = 0};
     uint64_t format, shards;
     const char *at = text;
-    char again[IDENTITY_MAX];
-    if (!number_take(&at, "kho-node ", &format))
+    char formatted[IDENTITY_MAX];
+    if (!number_parse(&at, "kho-node ", &format))
         return "it is not a kho-node identity file";
     if (format != IDENTITY_FORMAT)
         return "its format version is unknown; use the kho-node release that created it, or a "
                "newer one";
-    if (!incarnation_take(&at, &identity.incarnation) || !number_take(&at, "shards ", &shards) ||
-        !number_take(&at, "segment-bytes ", &identity.segment_bytes) ||
-        !number_take(&at, "created-ms ", &identity.created_ms))
+    if (!incarnation_parse(&at, &identity.incarnation) || !number_parse(&at, "shards ", &shards) ||
+        !number_parse(&at, "segment-bytes ", &identity.segment_bytes) ||
+        !number_parse(&at, "created-ms ", &identity.created_ms))
         return "it is damaged: a line is missing or invalid";
     identity.shard_count = (uint32_t)kho_min(shards, UINT32_MAX);
     /* An identity has only one valid text, so this comparison also verifies the checksum and
      * detects trailing bytes. */
-    identity_format(&identity, again);
-    if (strcmp(again, text) != 0)
+    identity_format(&identity, formatted);
+    if (strcmp(formatted, text) != 0)
         return "it is damaged: its checksum does not match";
     if (kho_id_is_zero(&identity.incarnation) || shards == 0 || shards > DATADIR_SHARDS_MAX ||
         identity.segment_bytes < 32 * MIB || identity.segment_bytes > 256 * MIB ||
@@ -172,18 +172,18 @@ static int identity_read(const char *path, int dir_fd, struct identity *ret, cha
     int code = errno;
     close(fd);
     if (len < 0) {
-        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: %s", path, IDENTITY_NAME, strerror(code));
+        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot read the file: %s", path, IDENTITY_NAME,
+                 strerror(code));
         return -1;
     }
     text[len] = '\0';
-    const char *wrong = identity_parse(text, ret);
-    if (wrong == NULL)
+    const char *problem = identity_parse(text, ret);
+    if (problem == NULL)
         return 0;
     snprintf(error, DATADIR_ERROR_MAX,
-             "%s/%s: %s. Restore the file from a backup, or reinitialise the directory and admit "
-             "it with "
-             "'kho node readmit'",
-             path, IDENTITY_NAME, wrong);
+             "%s/%s: %s. Restore the file from a backup, or create a new data directory with "
+             "'kho-node init' and add it to the cluster with 'kho node readmit'",
+             path, IDENTITY_NAME, problem);
     return -1;
 }
 
@@ -209,18 +209,20 @@ static const struct file_system file_systems[] = {
      "XFS"},
 };
 
-/* Identifies the file system. Returns 0, or -1 with the reason in `error` if it is not
- * supported. */
-static int system_check(const char *path, int fd, const struct file_system **ret_system,
-                        char *error)
+/* Identifies the file system. Returns 0, or -errno with the reason in `error`; -EOPNOTSUPP means
+ * that the file system is not supported. */
+static int file_system_check(const char *path, int fd, const struct file_system **ret_system,
+                             char *error)
 {
-    static const struct file_system other = {0, "another file system", NULL, NULL};
+    static const struct file_system other = {0, "an unrecognised file system", NULL, NULL};
     struct statfs fs;
-    if (fstatfs(fd, &fs) != 0) {
-        snprintf(error, DATADIR_ERROR_MAX, "%s: %s", path, strerror(errno));
-        return -1;
-    }
     *ret_system = &other;
+    if (fstatfs(fd, &fs) != 0) {
+        int code = errno;
+        snprintf(error, DATADIR_ERROR_MAX, "%s: cannot identify the file system: %s", path,
+                 strerror(code));
+        return -code;
+    }
     for (size_t i = 0; i < KHO_COUNT_OF(file_systems); i++) {
         if ((uint32_t)fs.f_type == file_systems[i].magic)
             *ret_system = &file_systems[i];
@@ -229,10 +231,10 @@ static int system_check(const char *path, int fd, const struct file_system **ret
         return 0;
     snprintf(error, DATADIR_ERROR_MAX, "%s is on %s: %s", path, (*ret_system)->name,
              (*ret_system)->refusal);
-    return -1;
+    return -EOPNOTSUPP;
 }
 
-static void system_warn(const char *path, const struct file_system *system)
+static void file_system_warn(const char *path, const struct file_system *system)
 {
     if (system->warning != NULL)
         logger_write(EVENT_WARNING, "%s is on %s: %s", path, system->name, system->warning);
@@ -274,12 +276,12 @@ static int datadir_probe(const char *path, struct shard_dir *shard, char *error)
             logger_write(EVENT_WARNING,
                          "%s/%s is on %s, which does not support O_DIRECT: writes use the page "
                          "cache, which is slower, but are still synced before each acknowledgement",
-                         path, shard->name, shard->system);
+                         path, shard->name, shard->file_system_name);
     }
     if (fd < 0) {
         snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot create a file: %s%s", path, shard->name,
                  strerror(errno),
-                 errno == EROFS    ? "; mount it writable"
+                 errno == EROFS    ? "; mount the file system read-write"
                  : errno == EACCES ? "; make the user that runs kho-node the directory's owner"
                                    : "");
         return -1;
@@ -301,17 +303,20 @@ static bool remove_init_leftover(int fd, const char *name)
     return strncmp(name, "shard-", 6) == 0 && unlinkat(fd, name, AT_REMOVEDIR) == 0;
 }
 
-/* Returns true if the directory is empty, apart from lost+found. Otherwise `error` names the first
- * entry. */
-static bool datadir_empty(const char *path, int fd, char *error)
+/* Returns 0 if the directory is empty, apart from lost+found and the leftovers of an interrupted
+ * init, which it removes. Otherwise it returns -ENOTEMPTY or another -errno, with the reason in
+ * `error`. */
+static int datadir_check_empty(const char *path, int fd, char *error)
 {
-    int listed = openat(fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *dir = listed < 0 ? NULL : fdopendir(listed);
+    int list_fd = openat(fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    DIR *dir = list_fd < 0 ? NULL : fdopendir(list_fd);
     if (dir == NULL) {
-        snprintf(error, DATADIR_ERROR_MAX, "%s: %s", path, strerror(errno));
-        if (listed >= 0)
-            close(listed);
-        return false;
+        int code = errno;
+        snprintf(error, DATADIR_ERROR_MAX, "%s: cannot list the directory: %s", path,
+                 strerror(code));
+        if (list_fd >= 0)
+            close(list_fd);
+        return -code;
     }
     struct dirent *entry;
     bool empty = true;
@@ -325,7 +330,7 @@ static bool datadir_empty(const char *path, int fd, char *error)
                  entry->d_name);
     }
     closedir(dir);
-    return empty;
+    return empty ? 0 : -ENOTEMPTY;
 }
 
 static int identity_write(int dir_fd, const struct identity *identity)
@@ -347,7 +352,7 @@ static int identity_write(int dir_fd, const struct identity *identity)
     return code;
 }
 
-static int datadir_fill(int fd, const struct identity *identity)
+static int datadir_create_contents(int fd, const struct identity *identity)
 {
     for (uint32_t shard = 0; shard < identity->shard_count; shard++) {
         char name[16];
@@ -367,7 +372,8 @@ static int datadir_fill(int fd, const struct identity *identity)
     if (fsync(fd) != 0)
         return -errno;
     int parent = openat(fd, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    /* An unreadable parent cannot be synced. The admin must then make the new entry durable. */
+    /* Syncing the parent makes the new directory's name durable. That is skipped if this user may
+     * not read the parent; the admin must then run sync(1). */
     if (parent >= 0) {
         code = fsync(parent) != 0 ? -errno : 0;
         close(parent);
@@ -375,48 +381,51 @@ static int datadir_fill(int fd, const struct identity *identity)
     return code;
 }
 
-/* Fails if root is about to write into another user's directory, because that user's service could
- * not open the new files. It checks the owner of the file `name`, or of the directory itself if
- * `name` is "". */
+/* Returns -EPERM if root is about to write into another user's directory, because that user's
+ * service could not open the new files. Otherwise it returns 0. It checks the owner of the file
+ * `name`, or of the directory itself if `name` is "". */
 static int owner_check(const char *path, int fd, const char *name, char *error)
 {
-    struct stat there;
-    if (geteuid() != 0 || fstatat(fd, name, &there, AT_EMPTY_PATH) != 0 || there.st_uid == 0)
+    struct stat status;
+    if (geteuid() != 0 || fstatat(fd, name, &status, AT_EMPTY_PATH) != 0 || status.st_uid == 0)
         return 0;
     snprintf(error, DATADIR_ERROR_MAX,
              "%s belongs to another user, who could not access files that root creates there; run "
              "the command as that user (sudo -u '#%u' kho-node ...)",
-             path, (unsigned)there.st_uid);
-    return -1;
+             path, (unsigned)status.st_uid);
+    return -EPERM;
 }
 
 /* Warns if root creates the data directory inside another user's directory. That is usually a
  * mistake, because the service could not access it. */
 static void parent_owner_warn(const char *path, int fd)
 {
-    struct stat above;
-    if (geteuid() == 0 && fstatat(fd, "..", &above, 0) == 0 && above.st_uid != 0)
+    struct stat parent;
+    if (geteuid() == 0 && fstatat(fd, "..", &parent, 0) == 0 && parent.st_uid != 0)
         logger_write(EVENT_WARNING,
                      "%s belongs to root, but its parent directory does not; to run the node as "
                      "the parent's owner, remove %s and create it as that user (sudo -u '#%u' "
                      "kho-node init ...)",
-                     path, path, (unsigned)above.st_uid);
+                     path, path, (unsigned)parent.st_uid);
 }
 
 int datadir_init(const char *path, const struct identity *identity, char *error)
 {
-    const struct file_system *system;
+    const struct file_system *system = NULL;
     if (mkdir(path, 0700) != 0 && errno != EEXIST) {
-        snprintf(error, DATADIR_ERROR_MAX, "%s: %s%s", path, strerror(errno),
-                 errno == ENOENT ? "; create the parent directory first" : "");
-        return -1;
+        int code = errno;
+        snprintf(error, DATADIR_ERROR_MAX, "%s: cannot create the directory: %s%s", path,
+                 strerror(code), code == ENOENT ? "; create the parent directory first" : "");
+        return -code;
     }
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
-        snprintf(error, DATADIR_ERROR_MAX, "%s: %s", path, strerror(errno));
-        return -1;
+        int code = errno;
+        snprintf(error, DATADIR_ERROR_MAX, "%s: cannot open the directory: %s", path,
+                 strerror(code));
+        return -code;
     }
-    int result = -1;
+    int result = -EEXIST;
     if (faccessat(fd, IDENTITY_NAME, F_OK, 0) == 0) {
         snprintf(error, DATADIR_ERROR_MAX,
                  "%s is already a data directory and was not changed; choose another one, or "
@@ -424,22 +433,25 @@ int datadir_init(const char *path, const struct identity *identity, char *error)
                  path);
         goto out;
     }
-    if (owner_check(path, fd, "", error) != 0 || !datadir_empty(path, fd, error) ||
-        system_check(path, fd, &system, error) != 0)
+    result = owner_check(path, fd, "", error);
+    if (result == 0)
+        result = datadir_check_empty(path, fd, error);
+    if (result == 0)
+        result = file_system_check(path, fd, &system, error);
+    if (result != 0)
         goto out;
-    system_warn(path, system);
+    file_system_warn(path, system);
     parent_owner_warn(path, fd);
     if (fchmod(fd, 0700) != 0) {
+        result = -errno;
         snprintf(error, DATADIR_ERROR_MAX, "%s: cannot set the mode to 0700: %s", path,
-                 strerror(errno));
+                 strerror(-result));
         goto out;
     }
-    int code = datadir_fill(fd, identity);
-    if (code != 0)
+    result = datadir_create_contents(fd, identity);
+    if (result != 0)
         snprintf(error, DATADIR_ERROR_MAX, "%s: cannot create the data directory: %s", path,
-                 strerror(-code));
-    else
-        result = 0;
+                 strerror(-result));
 out:
     close(fd);
     return result;
@@ -462,7 +474,7 @@ static int datadir_lock(const char *path, struct datadir *datadir, char *error)
     int fd = openat(datadir->fd, LOCK_NAME, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (fd < 0) {
         snprintf(error, DATADIR_ERROR_MAX, "%s/%s: %s%s", path, LOCK_NAME, strerror(errno),
-                 errno == EROFS    ? "; mount it writable"
+                 errno == EROFS    ? "; mount the file system read-write"
                  : errno == EACCES ? "; make the user that runs kho-node the directory's owner"
                                    : "");
         return -1;
@@ -474,12 +486,14 @@ static int datadir_lock(const char *path, struct datadir *datadir, char *error)
                      "%s is served by another process (pid %ld); stop that process first", path,
                      lock_holder(fd));
         else
-            snprintf(error, DATADIR_ERROR_MAX, "%s/%s: %s", path, LOCK_NAME, strerror(errno));
+            snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot lock the file: %s", path, LOCK_NAME,
+                     strerror(errno));
         return -1;
     }
     int len = snprintf(text, sizeof text, "%d\n", (int)getpid());
     if (ftruncate(fd, 0) != 0 || pwrite(fd, text, (size_t)len, 0) != len) {
-        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: %s", path, LOCK_NAME, strerror(errno));
+        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot write the pid to the file: %s", path,
+                 LOCK_NAME, strerror(errno));
         return -1;
     }
     return 0;
@@ -523,14 +537,15 @@ static int file_compare(const void *a, const void *b)
 
 static int datadir_list(const char *path, struct shard_dir *shard, char *error)
 {
-    int listed = openat(shard->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    DIR *dir = listed < 0 ? NULL : fdopendir(listed);
+    int list_fd = openat(shard->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    DIR *dir = list_fd < 0 ? NULL : fdopendir(list_fd);
     struct dirent *entry;
     int result = 0;
     if (dir == NULL) {
-        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: %s", path, shard->name, strerror(errno));
-        if (listed >= 0)
-            close(listed);
+        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot list the directory: %s", path,
+                 shard->name, strerror(errno));
+        if (list_fd >= 0)
+            close(list_fd);
         return -1;
     }
     while (result == 0 && (errno = 0, entry = readdir(dir)) != NULL) {
@@ -552,21 +567,21 @@ static int datadir_list(const char *path, struct shard_dir *shard, char *error)
 static int shard_open(const char *path, struct datadir *datadir, uint32_t number, char *error)
 {
     struct shard_dir *shard = &datadir->shards[number];
-    const struct file_system *system;
+    const struct file_system *system = NULL;
     shard_name(number, shard->name);
     shard->fd = openat(datadir->fd, shard->name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (shard->fd < 0) {
         snprintf(error, DATADIR_ERROR_MAX,
-                 "%s/%s: %s. The shard's records are missing; mount its disk, or reinitialise the "
-                 "data directory and admit it with 'kho node readmit'",
+                 "%s/%s: %s. The shard's records are missing; mount its disk, or create a new data "
+                 "directory with 'kho-node init' and add it to the cluster with 'kho node readmit'",
                  path, shard->name, strerror(errno));
         return -1;
     }
-    if (system_check(path, shard->fd, &system, error) != 0)
+    if (file_system_check(path, shard->fd, &system, error) != 0)
         return -1;
-    shard->system = system->name;
-    if (number == 0 || strcmp(datadir->shards[0].system, system->name) != 0)
-        system_warn(path, system);
+    shard->file_system_name = system->name;
+    if (number == 0 || strcmp(datadir->shards[0].file_system_name, system->name) != 0)
+        file_system_warn(path, system);
     if (datadir_probe(path, shard, error) != 0)
         return -1;
     return datadir_list(path, shard, error);

@@ -21,9 +21,9 @@ struct identity {
 struct shard_dir {
     char name[16]; /* "shard-000" */
     int fd;
-    uint32_t alignment; /* the alignment for direct I/O */
-    bool direct;        /* the file system supports O_DIRECT */
-    const char *system; /* the name of the file system, for log lines */
+    uint32_t alignment;           /* the alignment for direct I/O */
+    bool direct;                  /* the file system supports O_DIRECT */
+    const char *file_system_name; /* the name of the file system, for log lines */
     struct file_found *files;
     size_t file_count;
 };
@@ -35,11 +35,14 @@ struct datadir {
     struct shard_dir *shards; /* an array of identity.shard_count entries */
 };
 
-/* Creates a data directory. Returns 0, or -1 with the cause and the remedy in `error`. A failure
- * leaves the files created so far; the next attempt removes or reports them. */
+/* Creates a data directory. Returns 0, or -errno with the cause and the remedy in `error`. -EEXIST
+ * means that `path` is already a data directory, -ENOTEMPTY that it holds other files, -EPERM that
+ * root runs this in another user's directory, and -EOPNOTSUPP that its file system is not
+ * supported. A failure leaves the files created so far; the next attempt removes or reports
+ * them. */
 int datadir_init(const char *path, const struct identity *identity, char *error);
 /* Opens, locks and checks a data directory, then finds the alignment and lists the files of each
- * shard. Returns as datadir_init(). Warnings are logged. */
+ * shard. Returns 0, or -1 with the cause and the remedy in `error`. Warnings are logged. */
 int datadir_open(const char *path, struct datadir *ret_datadir, char *error);
 void datadir_close(struct datadir *datadir);
 /* Writes the file's name within the shard's directory to `ret`, which has DATADIR_NAME_MAX

@@ -25,10 +25,10 @@ struct job {
     struct queue link; /* in disk->waiting or disk->pool */
     uint64_t retry_ns; /* the time of the next attempt, while waiting */
     /* READ, WRITE: where the ring request in flight starts, relative to op->data. */
-    uint32_t base;
-    uint32_t reached; /* READ, WRITE: the bytes transferred so far */
+    uint32_t request_offset;
+    uint32_t transferred; /* READ, WRITE: the bytes transferred so far */
     uint32_t tries;
-    bool unlinked; /* OPEN: an old file of the same name has been removed */
+    bool old_file_removed; /* OPEN: an old file of the same name has been removed */
     char name[DATADIR_NAME_MAX];
     char target[DATADIR_NAME_MAX];
 };
@@ -181,7 +181,7 @@ static void job_submit(struct job *job)
     int fd = op_has_file(op) ? file_of(job->disk, op->file)->fd : -1;
     switch (op->kind) {
     case OP_OPEN:
-        if ((op->flags & OP_OPEN_CREATE) != 0 && !job->unlinked)
+        if ((op->flags & OP_OPEN_CREATE) != 0 && !job->old_file_removed)
             uring_unlink(uring, &job->task, dir_fd, job->name);
         else
             uring_open(uring, &job->task, dir_fd, job->name, open_flags(job));
@@ -190,12 +190,13 @@ static void job_submit(struct job *job)
         uring_allocate(uring, &job->task, fd, op->len, (op->flags & OP_ALLOCATE_ZEROS) != 0);
         break;
     case OP_READ:
-        uring_read(uring, &job->task, fd, op->data + job->base, op->len - job->base,
-                   op->offset + job->base);
+        uring_read(uring, &job->task, fd, op->data + job->request_offset,
+                   op->len - job->request_offset, op->offset + job->request_offset);
         break;
     case OP_WRITE:
-        uring_write(uring, &job->task, fd, op->data + job->base, op->len - job->base,
-                    op->offset + job->base, (op->flags & OP_WRITE_DURABLE) != 0);
+        uring_write(uring, &job->task, fd, op->data + job->request_offset,
+                    op->len - job->request_offset, op->offset + job->request_offset,
+                    (op->flags & OP_WRITE_DURABLE) != 0);
         break;
     case OP_SYNC:
         uring_sync(uring, &job->task, fd);
@@ -212,9 +213,9 @@ static void job_submit(struct job *job)
     }
 }
 
-/* Schedules a retry if the error is transient, and returns true if it did. -ECANCELED means that
- * the kernel had no worker thread and did nothing, so it is the only error after which a sync is
- * retried. */
+/* Schedules a retry if the error is transient, and returns true if it did. A sync is retried only
+ * after -ECANCELED. That error means that the kernel had no worker thread and never started the
+ * sync, so no write error can have been lost. */
 static bool job_retry(struct job *job, int result)
 {
     bool sync = job->op->kind == OP_SYNC || job->op->kind == OP_SYNC_DIR;
@@ -232,32 +233,32 @@ static bool job_retry(struct job *job, int result)
 static void transfer_ended(struct job *job, uint32_t result)
 {
     const struct op *op = job->op;
-    uint32_t end = job->base + result;
+    uint32_t end = job->request_offset + result;
     KHO_ASSERT(end <= op->len);
-    bool progress = end > job->reached;
-    job->reached = progress ? end : job->reached;
-    if (job->reached == op->len) {
+    bool progress = end > job->transferred;
+    job->transferred = progress ? end : job->transferred;
+    if (job->transferred == op->len) {
         job_end(job, (int)op->len);
         return;
     }
     if (!progress) {
         /* A read that makes no progress has reached the end of the file. */
-        job_end(job, op->kind == OP_READ ? (int)job->reached : -EIO);
+        job_end(job, op->kind == OP_READ ? (int)job->transferred : -EIO);
         return;
     }
-    job->base = job->reached & ~(job->disk->dir->alignment - 1);
+    job->request_offset = job->transferred & ~(job->disk->dir->alignment - 1);
     job_submit(job);
 }
 
 static void open_ended(struct job *job, int result)
 {
     struct op *op = job->op;
-    if ((op->flags & OP_OPEN_CREATE) != 0 && !job->unlinked) {
+    if ((op->flags & OP_OPEN_CREATE) != 0 && !job->old_file_removed) {
         if (result < 0 && result != -ENOENT) {
             job_end(job, result);
             return;
         }
-        job->unlinked = true;
+        job->old_file_removed = true;
         job_submit(job);
         return;
     }
@@ -283,8 +284,8 @@ static void job_ended(struct task *task, int result)
         transfer_ended(job, (uint32_t)result);
     } else if (op->kind == OP_ALLOCATE && result == -EOPNOTSUPP &&
                (op->flags & OP_ALLOCATE_ZEROS) == 0) {
-        /* The file system lacks fallocate(). The core zeroes the file before use, which also
-         * allocates its blocks. */
+        /* The file system lacks fallocate(), so only set the file's size. The core writes zeros to
+         * the file before it uses it, which allocates the blocks. */
         int fd = file_of(job->disk, op->file)->fd;
         job_end(job, ftruncate(fd, (off_t)op->len) == 0 ? 0 : -errno);
     } else {
@@ -316,6 +317,7 @@ static void close_start(struct disk *disk, struct op *op)
 
 void disk_start(struct disk *disk, struct op *op, struct kho_now now)
 {
+    KHO_ASSERT(op->kind >= OP_OPEN && op->kind <= OP_SPACE);
     disk->now = now;
     if (op->kind == OP_SPACE) {
         space_query(disk, op);
@@ -365,15 +367,15 @@ void disk_tick(struct disk *disk, struct kho_now now)
     }
 }
 
-void disk_ended(struct queue *done, struct queue *ret_ops)
+void disk_take_completed(struct queue *done, struct queue *ret_ops)
 {
     uint32_t reads = 0;
-    bool left = false; /* some reads are left for the next step */
+    bool reads_deferred = false; /* some reads are left for the next step */
     queue_init(ret_ops);
     QUEUE_FOREACH_SAFE (link, done) {
         const struct op *op = KHO_CONTAINER_OF(link, struct op, link);
-        left = left || (op->kind == OP_READ && reads == DISK_READS_PER_STEP);
-        if (left && (op->kind == OP_READ || op->kind == OP_CLOSE_FILE))
+        reads_deferred = reads_deferred || (op->kind == OP_READ && reads == DISK_READS_PER_STEP);
+        if (reads_deferred && (op->kind == OP_READ || op->kind == OP_CLOSE_FILE))
             continue;
         reads += op->kind == OP_READ;
         queue_remove(link);

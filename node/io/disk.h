@@ -25,7 +25,8 @@ void disk_start(struct disk *disk, struct op *op, struct kho_now now);
 uint64_t disk_deadline(const struct disk *disk);
 void disk_tick(struct disk *disk, struct kho_now now);
 /* Moves the completed ops for this step from `done` to `ret_ops`. Reads beyond DISK_READS_PER_STEP
- * stay in `done`, and so does any OP_CLOSE_FILE that follows them. */
-void disk_ended(struct queue *done, struct queue *ret_ops);
+ * stay in `done`. So does any OP_CLOSE_FILE that follows them, because a file's close must complete
+ * after its reads. */
+void disk_take_completed(struct queue *done, struct queue *ret_ops);
 
 #endif

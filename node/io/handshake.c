@@ -26,17 +26,19 @@ enum {
     HANDSHAKES_MAX = 1024,
     ACCEPTS_PER_STEP = 48,
     HANDSHAKE_SLOTS = 2 * HANDSHAKES_MAX, /* includes the sockets that are being closed */
-    HANDSHAKE_SECONDS = 10,
-    FAILURES_SECONDS = 10 /* the minimum interval between log lines about a failed accept */
+    HANDSHAKE_TIMEOUT_S = 10,
+    FAILURE_LOG_INTERVAL_S = 10 /* the minimum interval between log lines about a failed accept */
 };
 
 struct handshake {
     struct task task;
     struct acceptor *acceptor;
-    struct queue link; /* in the acceptor's free, waiting (oldest first) or dropped queue */
+    /* In one of the acceptor's queues: `free` (unused), `waiting` (for the HELLO, oldest first) or
+     * `dropped` (shut down, but its receive is still in flight). */
+    struct queue link;
     int fd;
     uint64_t deadline_ns;
-    uint32_t got;
+    uint32_t received_len;
     bool is_dropped;
     uint8_t hello[KHO_HELLO_CLIENT_SIZE];
 };
@@ -141,8 +143,8 @@ static struct handshake *hello_oldest(const struct acceptor *acceptor)
 static void hello_receive(struct handshake *handshake)
 {
     uring_receive(handshake->acceptor->uring, &handshake->task, handshake->fd,
-                  handshake->hello + handshake->got,
-                  (uint32_t)(sizeof handshake->hello - handshake->got));
+                  handshake->hello + handshake->received_len,
+                  (uint32_t)(sizeof handshake->hello - handshake->received_len));
 }
 
 /* Disables Nagle's algorithm, and enables keepalive so that a vanished client frees its connection
@@ -165,8 +167,9 @@ static void hello_begin(struct acceptor *acceptor, int fd)
 {
     socket_tune(fd);
     if (acceptor->waiting_count >= HANDSHAKES_MAX) {
-        sockets_log_refusal(acceptor->sockets, hello_oldest(acceptor)->fd,
-                            "it was the oldest of too many connections without a HELLO");
+        sockets_log_refusal(
+            acceptor->sockets, hello_oldest(acceptor)->fd,
+            "too many connections have not sent their HELLO yet, and this was the oldest");
         hello_drop(hello_oldest(acceptor));
     }
     struct queue *link = queue_pop(&acceptor->free);
@@ -176,9 +179,9 @@ static void hello_begin(struct acceptor *acceptor, int fd)
     }
     struct handshake *handshake = KHO_CONTAINER_OF(link, struct handshake, link);
     handshake->fd = fd;
-    handshake->got = 0;
+    handshake->received_len = 0;
     handshake->is_dropped = false;
-    handshake->deadline_ns = acceptor->now.mono_ns + HANDSHAKE_SECONDS * SECOND_NS;
+    handshake->deadline_ns = acceptor->now.mono_ns + HANDSHAKE_TIMEOUT_S * SECOND_NS;
     queue_push(&acceptor->waiting, &handshake->link);
     acceptor->waiting_count++;
     hello_receive(handshake);
@@ -209,14 +212,14 @@ static void hello_finish(struct handshake *handshake)
 static void hello_ended(struct task *task, int result)
 {
     struct handshake *handshake = KHO_CONTAINER_OF(task, struct handshake, task);
-    bool again = result == -EINTR || result == -EAGAIN;
-    if (handshake->is_dropped || (result <= 0 && !again)) {
+    bool retry = result == -EINTR || result == -EAGAIN;
+    if (handshake->is_dropped || (result <= 0 && !retry)) {
         close(handshake->fd);
         hello_release(handshake);
         return;
     }
-    handshake->got += again ? 0 : (uint32_t)result;
-    if (handshake->got < sizeof handshake->hello)
+    handshake->received_len += retry ? 0 : (uint32_t)result;
+    if (handshake->received_len < sizeof handshake->hello)
         hello_receive(handshake); /* the deadline bounds these retries */
     else
         hello_finish(handshake);
@@ -238,9 +241,9 @@ void handshake_accept(struct acceptor *acceptor)
         accept_arm(acceptor);
 }
 
-/* Accepts further connections from the listen queue. With one accept per step, a loaded shard would
- * leave a burst of clients waiting until they considered it dead. Only this thread accepts, so the
- * call does not block if the socket is readable. */
+/* Accepts further connections from the listen queue. With only one accept per step, a busy shard
+ * would leave a burst of clients waiting until they timed out. Only this thread accepts, so
+ * accept4() does not block if the socket is readable. */
 static void accept_queued(struct acceptor *acceptor)
 {
     struct pollfd listener = {.fd = acceptor->listen_fd, .events = POLLIN};
@@ -272,7 +275,7 @@ static void accept_ended(struct task *task, int result)
      * CPU. */
     acceptor->accept_retry_ns = acceptor->now.mono_ns + SECOND_NS / 10;
     if (acceptor->now.mono_ns >= acceptor->failure_log_ns) {
-        acceptor->failure_log_ns = acceptor->now.mono_ns + FAILURES_SECONDS * SECOND_NS;
+        acceptor->failure_log_ns = acceptor->now.mono_ns + FAILURE_LOG_INTERVAL_S * SECOND_NS;
         logger_write(EVENT_WARNING, "cannot accept a connection: %s%s", strerror(-result),
                      result == -EMFILE ? "; raise the limit of open files (LimitNOFILE)" : "");
     }

@@ -80,7 +80,7 @@ static size_t line_prefix(enum event_level level, char *to, size_t size)
 }
 
 /* Writes a line. Returns false if that would block, as with a full pipe or a paused terminal. */
-static bool line_out(const char *line, size_t len)
+static bool line_write(const char *line, size_t len)
 {
     struct pollfd out = {.fd = logger.out, .events = POLLOUT};
     if (logger.out == STDERR_FILENO && poll(&out, 1, 0) == 0)
@@ -88,7 +88,7 @@ static bool line_out(const char *line, size_t len)
     return write(logger.out, line, len) >= 0 || errno != EAGAIN;
 }
 
-static void lines_lost(uint32_t count)
+static void count_lost_lines(uint32_t count)
 {
     atomic_fetch_add_explicit(&logger.lost, count, memory_order_relaxed);
 }
@@ -104,8 +104,8 @@ static void report_lost_lines(void)
     int text =
         snprintf(line + start, sizeof line - start,
                  "%u log lines were dropped because standard error was not being read\n", lost);
-    if (!line_out(line, start + (size_t)text))
-        lines_lost(lost);
+    if (!line_write(line, start + (size_t)text))
+        count_lost_lines(lost);
 }
 
 void logger_write(enum event_level level, const char *format, ...)
@@ -129,8 +129,8 @@ void logger_write(enum event_level level, const char *format, ...)
             line[i] = '?';
     }
     line[len++] = '\n';
-    if (!line_out(line, len))
-        lines_lost(1);
+    if (!line_write(line, len))
+        count_lost_lines(1);
 }
 
 void logger_notify(const char *state)
@@ -150,6 +150,7 @@ void logger_notify(const char *state)
     socklen_t size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len);
     if (sendto(fd, state, strlen(state), MSG_NOSIGNAL | MSG_DONTWAIT, (struct sockaddr *)&address,
                size) < 0)
-        logger_write(EVENT_WARNING, "NOTIFY_SOCKET %s: cannot notify the service manager", path);
+        logger_write(EVENT_WARNING, "NOTIFY_SOCKET %s: cannot notify the service manager: %s", path,
+                     strerror(errno));
     close(fd);
 }

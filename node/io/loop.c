@@ -24,9 +24,14 @@
 
 #define SECOND_NS ((uint64_t)1000000000)
 
-/* TASKS_MORE is the ring capacity for file ops, handshakes and all else that is not a
- * connection. */
-enum { TASKS_MORE = 4096, PROGRESS_SECONDS = 5, MAP_RETRY_MS = 100, MAP_PROPAGATION_MS = 1000 };
+/* NON_CONNECTION_TASKS is the io_uring capacity for file ops, handshakes and everything else that
+ * is not a connection. */
+enum {
+    NON_CONNECTION_TASKS = 4096,
+    PROGRESS_LOG_INTERVAL_S = 5,
+    MAP_RETRY_MS = 100,
+    MAP_PROPAGATION_MS = 1000
+};
 
 struct driver {
     const struct loop_options *options;
@@ -38,15 +43,15 @@ struct driver {
     struct queue done;      /* completed ops that the shard has not received yet */
     uint64_t ops_in_flight; /* ops taken from the shard and not yet returned */
     struct kho_now now;
-    uint64_t progress_ns;             /* when to log the progress of recovery */
+    uint64_t progress_log_ns;         /* when to log the progress of recovery */
     uint64_t published_epoch;         /* the epoch of the last map that this shard published */
     uint64_t propagated_epoch;        /* the last epoch passed to shard_map_propagated() */
     uint64_t propagation_deadline_ns; /* when to stop waiting for the other shards */
     uint64_t map_retry_ns; /* the earliest time to try again to adopt another shard's map */
     struct task wakeup;
-    bool serving;  /* MAILBOX_SERVING has been reported */
-    bool stop;     /* the stop command has arrived */
-    bool stopping; /* shard_stop() has been called */
+    bool serving;        /* MAILBOX_SERVING has been reported */
+    bool stop_requested; /* the stop command has arrived */
+    bool stopping;       /* shard_stop() has been called */
 };
 
 static struct kho_now time_read(void)
@@ -74,7 +79,7 @@ static void mailbox_read(struct driver *driver)
         handshake_accept(driver->acceptor);
     while (mailbox_next_socket(mailboxes, shard, &fd, &hello))
         sockets_adopt(driver->sockets, fd, &hello);
-    driver->stop = driver->stop || commands.stop;
+    driver->stop_requested = driver->stop_requested || commands.stop;
 }
 
 static void mailbox_readable(struct task *task, int result)
@@ -91,16 +96,18 @@ static void mailbox_readable(struct task *task, int result)
     uring_readable(driver->uring, &driver->wakeup, wakeup);
 }
 
-/* Returns true if another shard has a newer map and this shard is able to adopt it. */
-static bool map_wanted(const struct driver *driver)
+/* Returns true if another shard has a newer map, and this shard is serving and can therefore adopt
+ * it. */
+static bool newer_map_available(const struct driver *driver)
 {
-    return mailbox_epoch(driver->options->mailboxes) > shard_epoch(driver->shard) &&
+    return mailbox_epoch_newest(driver->options->mailboxes) > shard_epoch(driver->shard) &&
            shard_phase(driver->shard) == SHARD_SERVING;
 }
 
-/* Keeps the shards' maps in sync: publishes this shard's map, and adopts a newer one. It waits at
- * most MAP_PROPAGATION_MS for the other shards to store a published map. */
-static void map_follow(struct driver *driver)
+/* Keeps the maps of the node's shards equal. It publishes this shard's map if that is new. It tells
+ * the core when all other shards have stored that map, or when MAP_PROPAGATION_MS has passed.
+ * Finally, it adopts a newer map that another shard has published. */
+static void maps_synchronise(struct driver *driver)
 {
     struct mailboxes *mailboxes = driver->options->mailboxes;
     uint64_t own = shard_epoch(driver->shard), now_ns = driver->now.mono_ns;
@@ -115,7 +122,7 @@ static void map_follow(struct driver *driver)
         driver->propagated_epoch = driver->published_epoch;
         shard_map_propagated(driver->shard, driver->propagated_epoch, driver->now);
     }
-    if (!map_wanted(driver) || now_ns < driver->map_retry_ns)
+    if (!newer_map_available(driver) || now_ns < driver->map_retry_ns)
         return;
     driver->map_retry_ns = now_ns + MAP_RETRY_MS * (SECOND_NS / 1000);
     size_t length;
@@ -128,7 +135,7 @@ static void map_follow(struct driver *driver)
 static uint64_t map_deadline(const struct driver *driver)
 {
     uint64_t first = UINT64_MAX;
-    if (map_wanted(driver))
+    if (newer_map_available(driver))
         first = driver->map_retry_ns;
     if (driver->published_epoch > driver->propagated_epoch)
         first = kho_min(first, driver->propagation_deadline_ns);
@@ -147,18 +154,18 @@ static void serving_begin(struct driver *driver)
 static void progress_log(struct driver *driver)
 {
     uint64_t done, total;
-    if (driver->now.mono_ns < driver->progress_ns)
+    if (driver->now.mono_ns < driver->progress_log_ns)
         return;
-    driver->progress_ns = driver->now.mono_ns + PROGRESS_SECONDS * SECOND_NS;
+    driver->progress_log_ns = driver->now.mono_ns + PROGRESS_LOG_INTERVAL_S * SECOND_NS;
     shard_progress(driver->shard, &done, &total);
-    logger_write(EVENT_INFO, "shard %u: recovery: %llu of %llu MiB read",
+    logger_write(EVENT_INFO, "shard %u: recovering from the log: %llu of %llu MiB read",
                  driver->options->shard.shard, (unsigned long long)(done >> 20),
                  (unsigned long long)(total >> 20));
     logger_notify("EXTEND_TIMEOUT_USEC=60000000\nSTATUS=recovering");
 }
 
 /* Reacts to the shard's phase. Returns false if the loop must exit with *ret_exit. */
-static bool phase_follow(struct driver *driver, enum loop_exit *ret_exit)
+static bool phase_handle(struct driver *driver, enum loop_exit *ret_exit)
 {
     enum shard_phase phase = shard_phase(driver->shard);
     *ret_exit = LOOP_FAILED;
@@ -167,7 +174,7 @@ static bool phase_follow(struct driver *driver, enum loop_exit *ret_exit)
     if (phase == SHARD_STARTING) {
         progress_log(driver);
         *ret_exit = LOOP_DONE;
-        return !driver->stop;
+        return !driver->stop_requested;
     }
     if (phase == SHARD_SERVING && !driver->serving)
         serving_begin(driver);
@@ -190,7 +197,7 @@ static void inputs_feed(struct driver *driver)
 {
     struct queue ended, *link;
     uring_reap(driver->uring);
-    disk_ended(&driver->done, &ended);
+    disk_take_completed(&driver->done, &ended);
     while ((link = queue_pop(&ended)) != NULL) {
         KHO_ASSERT(driver->ops_in_flight > 0);
         driver->ops_in_flight--;
@@ -199,8 +206,8 @@ static void inputs_feed(struct driver *driver)
     sockets_recycle(driver->sockets);
     handshake_tick(driver->acceptor);
     disk_tick(driver->disk, driver->now);
-    map_follow(driver);
-    if (driver->stop && !driver->stopping && shard_phase(driver->shard) == SHARD_SERVING)
+    maps_synchronise(driver);
+    if (driver->stop_requested && !driver->stopping && shard_phase(driver->shard) == SHARD_SERVING)
         stop_begin(driver);
     if (shard_deadline(driver->shard) <= driver->now.mono_ns)
         shard_tick(driver->shard, driver->now);
@@ -211,8 +218,8 @@ static void inputs_feed(struct driver *driver)
 static void event_write(const struct driver *driver, const struct event *event)
 {
     const struct shard_options *shard = &driver->options->shard;
-    bool alone = shard->shard_count == 1 || strncmp(event->text, "shard ", 6) == 0;
-    if (alone)
+    bool omit_shard_index = shard->shard_count == 1 || strncmp(event->text, "shard ", 6) == 0;
+    if (omit_shard_index)
         logger_write((enum event_level)event->level, "%s", event->text);
     else
         logger_write((enum event_level)event->level, "shard %u: %s", shard->shard, event->text);
@@ -242,7 +249,7 @@ static uint64_t wait_ns(const struct driver *driver)
         kho_min(shard_deadline(driver->shard), handshake_deadline(driver->acceptor));
     deadline = kho_min(deadline, disk_deadline(driver->disk));
     if (!driver->serving)
-        deadline = kho_min(deadline, driver->progress_ns);
+        deadline = kho_min(deadline, driver->progress_log_ns);
     deadline = kho_min(deadline, map_deadline(driver));
     if (deadline == UINT64_MAX)
         return UINT64_MAX;
@@ -261,7 +268,7 @@ static enum loop_exit loop(struct driver *driver)
         inputs_feed(driver);
         shard_step_end(driver->shard, driver->now);
         outputs_execute(driver);
-        if (!phase_follow(driver, &result))
+        if (!phase_handle(driver, &result))
             return result;
         uint64_t wait = wait_ns(driver);
         atomic_store_explicit(due_ns, wait == UINT64_MAX ? wait : driver->now.mono_ns + wait,
@@ -289,9 +296,9 @@ static void await_pending_ops(struct driver *driver)
         if (driver->ops_in_flight == 0)
             return;
         /* An op that waits for a retry produces no completion, so the wait needs a timeout. */
-        uint64_t again = disk_deadline(driver->disk), now = time_read().mono_ns;
-        if (uring_wait(driver->uring, again == UINT64_MAX ? again : again - kho_min(again, now)) !=
-            0)
+        uint64_t retry_ns = disk_deadline(driver->disk), now = time_read().mono_ns;
+        if (uring_wait(driver->uring,
+                       retry_ns == UINT64_MAX ? retry_ns : retry_ns - kho_min(retry_ns, now)) != 0)
             _exit(LOOP_FAILED);
         driver->now = time_read();
         disk_tick(driver->disk, driver->now);
@@ -324,7 +331,8 @@ static enum loop_exit driver_open(struct driver *driver)
     const struct loop_options *options = driver->options;
     char error[URING_ERROR_MAX];
     bool refused = false;
-    driver->uring = uring_create(TASKS_MORE + 3 * options->shard.connections_max, error, &refused);
+    driver->uring =
+        uring_create(NON_CONNECTION_TASKS + 3 * options->shard.connections_max, error, &refused);
     if (driver->uring == NULL) {
         logger_write(EVENT_ERROR, "%s", error);
         return refused ? LOOP_NO_URING : LOOP_FAILED;
@@ -356,13 +364,14 @@ enum loop_exit loop_run(const struct loop_options *options)
     enum loop_exit result = driver_open(&driver);
     if (result == LOOP_DONE) {
         if (options->shard.shard == 0)
-            logger_write(EVENT_INFO, "io_uring: %s; direct I/O %s, alignment %u on %s",
-                         uring_mode(driver.uring), dir->direct ? "yes" : "no", dir->alignment,
-                         dir->system);
+            logger_write(EVENT_INFO,
+                         "io_uring: %s; direct I/O %s, with an alignment of %u bytes, on %s",
+                         uring_mode(driver.uring), dir->direct ? "enabled" : "not supported",
+                         dir->alignment, dir->file_system_name);
         uring_readable(driver.uring, &driver.wakeup,
                        mailbox_eventfd(options->mailboxes, options->shard.shard));
         driver.now = time_read();
-        driver.progress_ns = driver.now.mono_ns + PROGRESS_SECONDS * SECOND_NS;
+        driver.progress_log_ns = driver.now.mono_ns + PROGRESS_LOG_INTERVAL_S * SECOND_NS;
         shard_start(driver.shard, dir->files, dir->file_count, driver.now);
         result = loop(&driver);
         await_pending_ops(&driver);

@@ -29,10 +29,10 @@ struct mailboxes {
     pthread_mutex_t lock; /* protects the fields below, except the descriptors */
     uint32_t shards;
     int state_fd;
-    struct mailbox_summary count;
+    struct mailbox_summary summary;
     uint8_t *map;
     size_t map_len;
-    _Atomic uint64_t newest, lowest; /* epochs; written under the lock */
+    _Atomic uint64_t newest_epoch, lowest_epoch; /* epochs; written under the lock */
     struct mailbox boxes[];
 };
 
@@ -154,7 +154,7 @@ bool mailbox_hand_over(struct mailboxes *mailboxes, uint32_t shard, int fd,
     return taken;
 }
 
-void mailbox_accept(struct mailboxes *mailboxes, uint32_t shard)
+void mailbox_send_accept(struct mailboxes *mailboxes, uint32_t shard)
 {
     struct mailbox *box = mailbox_of(mailboxes, shard);
     pthread_mutex_lock(&mailboxes->lock);
@@ -163,7 +163,7 @@ void mailbox_accept(struct mailboxes *mailboxes, uint32_t shard)
     wake(box->event_fd);
 }
 
-void mailbox_stop(struct mailboxes *mailboxes)
+void mailbox_send_stop(struct mailboxes *mailboxes)
 {
     pthread_mutex_lock(&mailboxes->lock);
     for (uint32_t i = 0; i < mailboxes->shards; i++)
@@ -175,14 +175,14 @@ void mailbox_stop(struct mailboxes *mailboxes)
 
 /* --- The cluster map -------------------------------------------------------------------------- */
 
-uint64_t mailbox_epoch(const struct mailboxes *mailboxes)
+uint64_t mailbox_epoch_newest(const struct mailboxes *mailboxes)
 {
-    return atomic_load_explicit(&mailboxes->newest, memory_order_relaxed);
+    return atomic_load_explicit(&mailboxes->newest_epoch, memory_order_relaxed);
 }
 
 uint64_t mailbox_epoch_lowest(const struct mailboxes *mailboxes)
 {
-    return atomic_load_explicit(&mailboxes->lowest, memory_order_relaxed);
+    return atomic_load_explicit(&mailboxes->lowest_epoch, memory_order_relaxed);
 }
 
 /* Recomputes the lowest epoch, and returns true if it rose. The caller holds the lock. */
@@ -192,7 +192,7 @@ static bool lowest_update(struct mailboxes *mailboxes)
     for (uint32_t i = 0; i < mailboxes->shards; i++)
         lowest = kho_min(lowest, mailboxes->boxes[i].epoch);
     bool risen = lowest > mailbox_epoch_lowest(mailboxes);
-    atomic_store_explicit(&mailboxes->lowest, lowest, memory_order_relaxed);
+    atomic_store_explicit(&mailboxes->lowest_epoch, lowest, memory_order_relaxed);
     return risen;
 }
 
@@ -203,12 +203,12 @@ bool mailbox_publish_map(struct mailboxes *mailboxes, uint32_t shard, const stru
         return false;
     memcpy(copy, map->bytes, map->length);
     pthread_mutex_lock(&mailboxes->lock);
-    bool newer = map->epoch > mailbox_epoch(mailboxes);
+    bool newer = map->epoch > mailbox_epoch_newest(mailboxes);
     if (newer) {
         uint8_t *old = mailboxes->map;
         mailboxes->map = copy;
         mailboxes->map_len = map->length;
-        atomic_store_explicit(&mailboxes->newest, map->epoch, memory_order_relaxed);
+        atomic_store_explicit(&mailboxes->newest_epoch, map->epoch, memory_order_relaxed);
         copy = old;
     }
     mailbox_of(mailboxes, shard)->epoch = map->epoch;
@@ -246,24 +246,24 @@ void mailbox_report_state(struct mailboxes *mailboxes, uint32_t shard, enum mail
     KHO_ASSERT(state == MAILBOX_SERVING || state == MAILBOX_ENDED);
     pthread_mutex_lock(&mailboxes->lock);
     if (state == MAILBOX_SERVING) {
-        mailboxes->count.serving++;
-        mailboxes->count.records += records;
+        mailboxes->summary.serving++;
+        mailboxes->summary.records += records;
     } else {
         KHO_ASSERT(!box->closed);
         box->closed = true;
         box->epoch = UINT64_MAX; /* other shards must not wait for this one to store a map */
         lowest_update(mailboxes);
-        mailboxes->count.ended++;
-        if (mailboxes->count.result == 0)
-            mailboxes->count.result = result;
+        mailboxes->summary.ended++;
+        if (mailboxes->summary.result == 0)
+            mailboxes->summary.result = result;
     }
     pthread_mutex_unlock(&mailboxes->lock);
     wake(mailboxes->state_fd);
 }
 
-void mailbox_summary(struct mailboxes *mailboxes, struct mailbox_summary *ret_count)
+void mailbox_summary(struct mailboxes *mailboxes, struct mailbox_summary *ret_summary)
 {
     pthread_mutex_lock(&mailboxes->lock);
-    *ret_count = mailboxes->count;
+    *ret_summary = mailboxes->summary;
     pthread_mutex_unlock(&mailboxes->lock);
 }

@@ -30,7 +30,8 @@ uint32_t mailbox_shards(const struct mailboxes *mailboxes);
 
 /* Returns the shard's eventfd. It is readable if a message is waiting; an 8-byte read resets it. */
 int mailbox_eventfd(const struct mailboxes *mailboxes, uint32_t shard);
-/* Returns the pending commands in *ret_commands, and clears the accept command. */
+/* Copies the pending commands to *ret_commands. The accept command is delivered only once; the stop
+ * command stays set. */
 void mailbox_collect(struct mailboxes *mailboxes, uint32_t shard,
                      struct mailbox_commands *ret_commands);
 /* Takes the next socket that was handed to this shard. The caller then owns it. Returns false if
@@ -41,15 +42,15 @@ bool mailbox_next_socket(struct mailboxes *mailboxes, uint32_t shard, int *ret_f
  * then still owns `fd`. */
 bool mailbox_hand_over(struct mailboxes *mailboxes, uint32_t shard, int fd,
                        const struct wire_hello_client *hello);
-void mailbox_accept(struct mailboxes *mailboxes, uint32_t shard);
+void mailbox_send_accept(struct mailboxes *mailboxes, uint32_t shard);
 /* Sends the stop command to all shards. */
-void mailbox_stop(struct mailboxes *mailboxes);
+void mailbox_send_stop(struct mailboxes *mailboxes);
 
 /* --- The cluster map -------------------------------------------------------------------------- */
 
 /* These return the highest and the lowest epoch of the shards' durable maps; 0 means no map. They
  * take no lock. A stale value is harmless, because each change also signals the eventfds. */
-uint64_t mailbox_epoch(const struct mailboxes *mailboxes);
+uint64_t mailbox_epoch_newest(const struct mailboxes *mailboxes);
 uint64_t mailbox_epoch_lowest(const struct mailboxes *mailboxes);
 /* Publishes the shard's current map to the other shards. Returns false if there is no memory; the
  * caller must then try again. */
@@ -73,6 +74,6 @@ struct mailbox_summary {
     uint64_t records;
     int result; /* the first result that was not 0, else 0 */
 };
-void mailbox_summary(struct mailboxes *mailboxes, struct mailbox_summary *ret_count);
+void mailbox_summary(struct mailboxes *mailboxes, struct mailbox_summary *ret_summary);
 
 #endif

@@ -26,20 +26,20 @@
 
 #define SECOND_NS ((uint64_t)1000000000)
 
-enum { BUFFER_BYTES = KHO_FRAME_MAX, REFUSALS_SECONDS = 10, RETRIES_MAX = 16 };
+enum { BUFFER_BYTES = KHO_FRAME_MAX, REFUSAL_LOG_INTERVAL_S = 10, RETRIES_MAX = 16 };
 
 struct sock {
     struct task task; /* completes when the socket is readable */
     struct sockets *sockets;
     struct queue link; /* in sockets->free or sockets->closed */
     int32_t conn;
-    int fd;         /* -1 if this entry is free */
-    uint32_t sends; /* sends in flight */
+    int fd;                   /* -1 if this entry is free */
+    uint32_t sends_in_flight; /* sends in flight */
     uint32_t tries;
-    bool receiving; /* the core wants bytes */
-    bool armed;     /* `task` is in flight */
-    bool broken;    /* shard_disconnected() has been called */
-    struct op *closing;
+    bool receiving;      /* the core wants bytes */
+    bool poll_in_flight; /* `task` is in flight */
+    bool disconnected;   /* shard_disconnected() has been called */
+    struct op *close_op;
 };
 
 struct send {
@@ -61,7 +61,7 @@ struct sockets {
     uint32_t connections_max;
     uint32_t open;
     struct queue free;   /* unused entries of `table` */
-    struct queue closed; /* entries whose OP_CLOSE is still in `done` */
+    struct queue closed; /* entries whose OP_CLOSE completion the shard has not received yet */
     uint8_t *buffer;     /* the shared receive buffer, BUFFER_BYTES long */
     struct queue send_pool;
     uint64_t refused;        /* refusals since the last log line */
@@ -140,12 +140,12 @@ void sockets_log_refusal(struct sockets *sockets, int fd, const char *why)
     if (getpeername(fd, (struct sockaddr *)&address, &len) == 0)
         getnameinfo((struct sockaddr *)&address, len, host, sizeof host, port, sizeof port,
                     NI_NUMERICHOST | NI_NUMERICSERV);
-    logger_write(
-        EVENT_WARNING,
-        "refused the connection from %s port %s: %s (%llu refused since the last such line)", host,
-        port, why, (unsigned long long)sockets->refused);
+    logger_write(EVENT_WARNING,
+                 "refused the connection from %s port %s: %s (%llu refused since the last warning "
+                 "of this kind)",
+                 host, port, why, (unsigned long long)sockets->refused);
     sockets->refused = 0;
-    sockets->refused_log_ns = sockets->now.mono_ns + REFUSALS_SECONDS * SECOND_NS;
+    sockets->refused_log_ns = sockets->now.mono_ns + REFUSAL_LOG_INTERVAL_S * SECOND_NS;
 }
 
 void sockets_refuse(struct sockets *sockets, int fd, int status)
@@ -205,9 +205,9 @@ static void op_end(struct sockets *sockets, struct op *op, int result)
 
 static void socket_arm(struct sock *sock)
 {
-    if (!sock->receiving || sock->armed || sock->broken || sock->closing != NULL)
+    if (!sock->receiving || sock->poll_in_flight || sock->disconnected || sock->close_op != NULL)
         return;
-    sock->armed = true;
+    sock->poll_in_flight = true;
     uring_readable(sock->sockets->uring, &sock->task, sock->fd);
 }
 
@@ -215,12 +215,12 @@ static void socket_arm(struct sock *sock)
 static void socket_close_if_done(struct sock *sock)
 {
     struct sockets *sockets = sock->sockets;
-    struct op *op = sock->closing;
-    if (op == NULL || sock->armed || sock->sends > 0)
+    struct op *op = sock->close_op;
+    if (op == NULL || sock->poll_in_flight || sock->sends_in_flight > 0)
         return;
     close(sock->fd);
     sock->fd = -1;
-    sock->closing = NULL;
+    sock->close_op = NULL;
     sockets->open--;
     queue_push(&sockets->closed, &sock->link);
     op_end(sockets, op, 0);
@@ -228,19 +228,19 @@ static void socket_close_if_done(struct sock *sock)
 
 static void socket_failed(struct sock *sock)
 {
-    sock->broken = true;
+    sock->disconnected = true;
     shard_disconnected(sock->sockets->shard, sock->conn, sock->sockets->now);
 }
 
 static void socket_receive(struct sock *sock)
 {
     struct sockets *sockets = sock->sockets;
-    size_t most = kho_min(shard_receive_max(sockets->shard, sock->conn), BUFFER_BYTES);
-    ssize_t len = recv(sock->fd, sockets->buffer, most, MSG_DONTWAIT);
+    size_t receive_max = kho_min(shard_receive_max(sockets->shard, sock->conn), BUFFER_BYTES);
+    ssize_t len = recv(sock->fd, sockets->buffer, receive_max, MSG_DONTWAIT);
     int error = len < 0 ? -errno : 0;
-    bool again =
+    bool retry =
         error == -EAGAIN || error == -EINTR || (error == -ENOMEM && sock->tries++ < RETRIES_MAX);
-    if (len <= 0 && !again) {
+    if (len <= 0 && !retry) {
         socket_failed(sock);
         return;
     }
@@ -254,8 +254,8 @@ static void socket_receive(struct sock *sock)
 static void readable_ended(struct task *task, int result)
 {
     struct sock *sock = KHO_CONTAINER_OF(task, struct sock, task);
-    sock->armed = false;
-    if (sock->closing != NULL) {
+    sock->poll_in_flight = false;
+    if (sock->close_op != NULL) {
         socket_close_if_done(sock);
     } else if ((result == -EINTR || result == -EAGAIN || result == -ENOMEM) &&
                sock->tries++ < RETRIES_MAX) {
@@ -284,7 +284,7 @@ static void send_submit(struct send *send)
 
 static void send_start(struct sockets *sockets, struct sock *sock, struct op *op)
 {
-    if (sock->closing != NULL) {
+    if (sock->close_op != NULL) {
         op_end(sockets, op, -ECANCELED);
         return;
     }
@@ -297,7 +297,7 @@ static void send_start(struct sockets *sockets, struct sock *sock, struct op *op
     }
     *send = (struct send){.task = {.ended = send_ended}, .sock = sock, .op = op};
     queue_init(&send->link);
-    sock->sends++;
+    sock->sends_in_flight++;
     send_submit(send);
 }
 
@@ -309,35 +309,37 @@ static void send_ended(struct task *task, int result)
     if (result > 0)
         send->sent += (uint32_t)result;
     KHO_ASSERT(send->sent <= op->len);
-    bool whole = send->sent == op->len;
-    bool again = result > 0 || ((result == -EINTR || result == -EAGAIN || result == -ENOMEM) &&
+    bool all_sent = send->sent == op->len;
+    bool retry = result > 0 || ((result == -EINTR || result == -EAGAIN || result == -ENOMEM) &&
                                 send->tries++ < RETRIES_MAX);
-    if (!whole && again && sock->closing == NULL) {
+    if (!all_sent && retry && sock->close_op == NULL) {
         send_submit(send);
         return;
     }
-    int code = whole                   ? (int)op->len
-               : sock->closing != NULL ? -ECANCELED
-               : result < 0            ? result
-                                       : -EPIPE;
+    int code = all_sent                 ? (int)op->len
+               : sock->close_op != NULL ? -ECANCELED
+               : result < 0             ? result
+                                        : -EPIPE;
     queue_push_front(&sock->sockets->send_pool, &send->link);
-    sock->sends--;
+    sock->sends_in_flight--;
     op_end(sock->sockets, op, code);
     socket_close_if_done(sock);
 }
 
 static void close_start(struct sock *sock, struct op *op)
 {
-    KHO_ASSERT(sock->closing == NULL);
-    sock->closing = op;
-    /* The kernel still sends the bytes that it has accepted. Requests in flight end now. */
-    if (sock->armed || sock->sends > 0)
+    KHO_ASSERT(sock->close_op == NULL);
+    sock->close_op = op;
+    /* shutdown() makes the io_uring requests in flight complete now. The kernel still sends the
+     * bytes that it has already accepted. */
+    if (sock->poll_in_flight || sock->sends_in_flight > 0)
         shutdown(sock->fd, SHUT_RDWR);
     socket_close_if_done(sock);
 }
 
 void sockets_start(struct sockets *sockets, struct op *op)
 {
+    KHO_ASSERT(op->kind == OP_SEND || op->kind == OP_RECEIVE || op->kind == OP_CLOSE);
     struct sock *sock = socket_of(sockets, op->conn);
     if (op->kind == OP_SEND)
         send_start(sockets, sock, op);

@@ -28,10 +28,10 @@ enum { CHECK_INTERVAL_MS = 1000 };
 
 struct worker {
     pthread_t thread;
-    struct loop_options driver;
+    struct loop_options loop_options;
     _Atomic uint64_t due_ns; /* see loop_options; 0 until the loop runs */
     uint64_t checked_due_ns; /* its value at the previous check */
-    bool blocked;            /* the stall has been logged */
+    bool stall_logged;       /* the stall has been logged */
 };
 
 struct node {
@@ -39,10 +39,10 @@ struct node {
     struct mailboxes *mailboxes;
     int signal_fd;
     uint64_t started_ns;
-    uint32_t signals; /* the number of stop signals received */
+    uint32_t stop_signals; /* the number of stop signals received */
     bool listening, stopping;
     bool failed; /* a thread could not be started, or listening failed */
-    uint32_t count;
+    uint32_t shard_count;
     struct worker *workers;
 };
 
@@ -58,7 +58,7 @@ static uint64_t mono_ns(void)
 static void *worker_run(void *argument)
 {
     struct worker *worker = argument;
-    const struct loop_options *driver = &worker->driver;
+    const struct loop_options *driver = &worker->loop_options;
     char name[16]; /* the kernel's limit for a thread name, which top and perf show */
     snprintf(name, sizeof name, "kho shard %u", driver->shard.shard % 1000);
     pthread_setname_np(pthread_self(), name);
@@ -74,15 +74,15 @@ static bool worker_start(struct node *node, uint32_t number)
     const struct threads_options *options = node->options;
     struct worker *worker = &node->workers[number];
     const struct shard_dir *dir = &options->datadir->shards[number];
-    worker->driver = (struct loop_options){.shard = options->shard,
-                                           .dir = dir,
-                                           .mailboxes = node->mailboxes,
-                                           .busy_poll_ns = options->busy_poll_ns,
-                                           .due_ns = &worker->due_ns,
-                                           .listen_fd = options->listen_fd};
-    struct shard_options *shard = &worker->driver.shard;
+    worker->loop_options = (struct loop_options){.shard = options->shard,
+                                                 .dir = dir,
+                                                 .mailboxes = node->mailboxes,
+                                                 .busy_poll_ns = options->busy_poll_ns,
+                                                 .due_ns = &worker->due_ns,
+                                                 .listen_fd = options->listen_fd};
+    struct shard_options *shard = &worker->loop_options.shard;
     shard->shard = number;
-    shard->shard_count = node->count;
+    shard->shard_count = node->shard_count;
     shard->alignment = dir->alignment;
     int code = 0;
     if (getrandom(&shard->seed, sizeof shard->seed, 0) != (ssize_t)sizeof shard->seed)
@@ -103,7 +103,7 @@ static void stop_begin(struct node *node)
         return;
     node->stopping = true;
     logger_notify("STOPPING=1\nSTATUS=stopping");
-    mailbox_stop(node->mailboxes);
+    mailbox_send_stop(node->mailboxes);
 }
 
 static void signals_read(struct node *node)
@@ -116,7 +116,7 @@ static void signals_read(struct node *node)
             logger_write(EVENT_WARNING, KHO_SIGNAL_IGNORED_FORMAT, name);
             continue;
         }
-        if (++node->signals > 1) {
+        if (++node->stop_signals > 1) {
             logger_write(EVENT_WARNING,
                          "received a second signal (%s): exiting immediately; acknowledged writes "
                          "are safe, and the next start will recover as after a crash",
@@ -128,22 +128,24 @@ static void signals_read(struct node *node)
     }
 }
 
-static void listen_begin(struct node *node, const struct mailbox_summary *count)
+static void listen_begin(struct node *node, const struct mailbox_summary *summary)
 {
     const struct threads_options *options = node->options;
     int code = listen_start(options->listen_fd);
     node->listening = true;
     if (code != 0) {
         logger_write(EVENT_ERROR, "cannot listen on %s: %s%s", options->address, strerror(-code),
-                     code == -EADDRINUSE ? "; another process took the port meanwhile" : "");
+                     code == -EADDRINUSE ? "; another process took the port during startup; stop "
+                                           "it, or choose another port with --listen"
+                                         : "");
         node->failed = true;
         stop_begin(node);
         return;
     }
-    mailbox_accept(node->mailboxes, 0);
+    mailbox_send_accept(node->mailboxes, 0);
     logger_write(EVENT_INFO, "serving on %s: %s, %u shard%s, %llu records, started in %llu ms",
-                 options->address, options->serving, node->count, node->count == 1 ? "" : "s",
-                 (unsigned long long)count->records,
+                 options->address, options->description, node->shard_count,
+                 node->shard_count == 1 ? "" : "s", (unsigned long long)summary->records,
                  (unsigned long long)(mono_ns() - node->started_ns) / 1000000);
     logger_notify("READY=1\nSTATUS=serving");
 }
@@ -159,14 +161,14 @@ static void workers_check(struct node *node, uint32_t started)
         uint64_t due_ns = atomic_load_explicit(&worker->due_ns, memory_order_relaxed);
         uint64_t late_ms = (now_ns - kho_min(due_ns, now_ns)) / 1000000;
         bool blocked = due_ns != 0 && due_ns == worker->checked_due_ns && late_ms >= KHO_STALL_MS;
-        if (blocked && !worker->blocked)
+        if (blocked && !worker->stall_logged)
             logger_write(EVENT_WARNING,
                          "shard %u is stalled: its thread has been blocked for %llu s and serves "
                          "no requests; check the device, the file system and the kernel log",
                          i, (unsigned long long)late_ms / 1000);
-        else if (!blocked && worker->blocked)
+        else if (!blocked && worker->stall_logged)
             logger_write(EVENT_INFO, "shard %u is no longer stalled", i);
-        worker->blocked = blocked;
+        worker->stall_logged = blocked;
         worker->checked_due_ns = due_ns;
     }
 }
@@ -174,25 +176,25 @@ static void workers_check(struct node *node, uint32_t started)
 /* Handles signals and state changes until all `started` threads have ended. */
 static void supervise(struct node *node, uint32_t started)
 {
-    struct mailbox_summary count = {.ended = 0};
-    while (count.ended < started) {
+    struct mailbox_summary summary = {.ended = 0};
+    while (summary.ended < started) {
         struct pollfd watched[] = {
             {.fd = node->signal_fd, .events = POLLIN},
             {.fd = mailbox_state_eventfd(node->mailboxes), .events = POLLIN}};
-        uint64_t state_fd;
+        uint64_t wakeups;
         int ready = poll(watched, KHO_COUNT_OF(watched), CHECK_INTERVAL_MS);
         if (ready == 0)
             workers_check(node, started);
         if (ready <= 0)
             continue; /* a timeout, or EINTR */
-        ssize_t len = read(mailbox_state_eventfd(node->mailboxes), &state_fd, sizeof state_fd);
+        ssize_t len = read(mailbox_state_eventfd(node->mailboxes), &wakeups, sizeof wakeups);
         (void)len; /* the read fails harmlessly if only a signal arrived */
         signals_read(node);
-        mailbox_summary(node->mailboxes, &count);
-        if (count.ended > 0)
+        mailbox_summary(node->mailboxes, &summary);
+        if (summary.ended > 0)
             stop_begin(node);
-        else if (count.serving == node->count && !node->listening && !node->stopping)
-            listen_begin(node, &count);
+        else if (summary.serving == node->shard_count && !node->listening && !node->stopping)
+            listen_begin(node, &summary);
     }
 }
 
@@ -215,26 +217,26 @@ static int signals_open(void)
 static enum loop_exit node_run(struct node *node)
 {
     uint32_t started = 0;
-    struct mailbox_summary count;
-    while (started < node->count && worker_start(node, started))
+    struct mailbox_summary summary;
+    while (started < node->shard_count && worker_start(node, started))
         started++;
-    if (started < node->count) {
+    if (started < node->shard_count) {
         node->failed = true;
         stop_begin(node);
     }
     supervise(node, started);
     for (uint32_t i = 0; i < started; i++)
         pthread_join(node->workers[i].thread, NULL);
-    mailbox_summary(node->mailboxes, &count);
-    if (count.result != 0)
-        return (enum loop_exit)count.result;
+    mailbox_summary(node->mailboxes, &summary);
+    if (summary.result != 0)
+        return (enum loop_exit)summary.result;
     return node->failed ? LOOP_FAILED : LOOP_DONE;
 }
 
 enum loop_exit threads_run(const struct threads_options *options)
 {
     struct node node = {.options = options,
-                        .count = options->datadir->identity.shard_count,
+                        .shard_count = options->datadir->identity.shard_count,
                         .started_ns = mono_ns()};
     enum loop_exit result = LOOP_FAILED;
     int code;
@@ -243,8 +245,8 @@ enum loop_exit threads_run(const struct threads_options *options)
         logger_write(EVENT_ERROR, "cannot set up signal handling: %s", strerror(-node.signal_fd));
         return LOOP_FAILED;
     }
-    node.workers = calloc(node.count, sizeof *node.workers);
-    code = node.workers == NULL ? -ENOMEM : mailbox_create(node.count, &node.mailboxes);
+    node.workers = calloc(node.shard_count, sizeof *node.workers);
+    code = node.workers == NULL ? -ENOMEM : mailbox_create(node.shard_count, &node.mailboxes);
     if (code != 0)
         logger_write(EVENT_ERROR, "cannot create the shards: %s", strerror(-code));
     else

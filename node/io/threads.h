@@ -11,7 +11,7 @@ struct threads_options {
     uint64_t busy_poll_ns;         /* see uring_set_busy_poll() */
     int listen_fd;                 /* bound, not listening yet; borrowed */
     const char *address;           /* the address of listen_fd */
-    const char *serving;           /* a description of the node for the "serving on" log line */
+    const char *description;       /* a description of the node for the "serving on" log line */
 };
 
 /* Recovers the shards and serves until SIGTERM or SIGINT arrives. */

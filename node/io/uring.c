@@ -23,12 +23,13 @@
 
 struct uring {
     struct io_uring ring;
-    char mode[96];
+    char mode[128];
     struct io_area areas[IO_AREAS_MAX]; /* the registered buffers, sorted by address */
     uint32_t area_count;
     uint64_t busy_poll_ns; /* how long uring_wait() polls before it sleeps; 0 disables polling */
-    /* Rises with each short wait and falls with each long one, within 0 to POLL_SCORE_MAX.
-     * uring_wait() polls only if it is at least POLL_SCORE_MIN. */
+    /* Predicts whether polling is worthwhile. It rises by one after a wait shorter than
+     * busy_poll_ns and falls by one after a longer wait, within 0 to POLL_SCORE_MAX. uring_wait()
+     * polls only if it is at least POLL_SCORE_MIN. */
     uint32_t poll_score;
 };
 
@@ -64,7 +65,8 @@ static bool refusal_explain(int code, char *error)
                                : "set it to 0 with sysctl -w kernel.io_uring_disabled=0");
     } else if (code == -EPERM || code == -EACCES) {
         snprintf(error, URING_ERROR_MAX,
-                 "io_uring is refused (%s) though the sysctl allows it: a seccomp or security "
+                 "io_uring is refused (%s) although kernel.io_uring_disabled allows it: a seccomp "
+                 "or security "
                  "policy filters it, as containers do by default; allow io_uring_setup, "
                  "io_uring_enter and io_uring_register",
                  strerror(-code));
@@ -121,7 +123,7 @@ struct uring *uring_create(uint32_t tasks_max, char *error, bool *ret_refused)
         {IORING_SETUP_SINGLE_ISSUER | IORING_SETUP_COOP_TASKRUN | IORING_SETUP_TASKRUN_FLAG,
          "single issuer, cooperative task work"},
         {IORING_SETUP_COOP_TASKRUN | IORING_SETUP_TASKRUN_FLAG, "cooperative task work"},
-        {0, "plain"},
+        {0, "no optional features"},
     };
     struct uring *uring = calloc(1, sizeof *uring);
     int code = uring == NULL ? -ENOMEM : -EINVAL;
@@ -134,15 +136,15 @@ struct uring *uring_create(uint32_t tasks_max, char *error, bool *ret_refused)
         code = io_uring_queue_init_params(SUBMISSIONS, &uring->ring, &params);
         if (code != 0)
             continue;
-        snprintf(uring->mode, sizeof uring->mode, "%s, %u/%u entries", attempts[i].text,
-                 params.sq_entries, params.cq_entries);
+        snprintf(uring->mode, sizeof uring->mode, "%s, %u submission and %u completion entries",
+                 attempts[i].text, params.sq_entries, params.cq_entries);
         /* In a multithreaded process, each lookup of the ring's descriptor costs atomic operations.
          * Registering it avoids them. Before Linux 5.18 the call fails, which is harmless. */
         io_uring_register_ring_fd(&uring->ring);
         /* Kernels before 5.11 cannot wait with a timeout. */
-        bool old = (params.features & IORING_FEAT_EXT_ARG) == 0 ||
-                   (params.features & IORING_FEAT_NODROP) == 0;
-        code = old ? -ENOSYS : ring_enable(&uring->ring);
+        bool kernel_too_old = (params.features & IORING_FEAT_EXT_ARG) == 0 ||
+                              (params.features & IORING_FEAT_NODROP) == 0;
+        code = kernel_too_old ? -ENOSYS : ring_enable(&uring->ring);
         if (code == 0)
             return uring;
         io_uring_queue_exit(&uring->ring);
@@ -230,9 +232,9 @@ static bool has_completions(const struct uring *uring)
 }
 
 /* Raises the score if the last wait was short enough for polling, and lowers it otherwise. */
-static void busy_poll_record(struct uring *uring, bool soon)
+static void busy_poll_record(struct uring *uring, bool short_wait)
 {
-    if (soon)
+    if (short_wait)
         uring->poll_score = (uint32_t)kho_min(uring->poll_score + 1, POLL_SCORE_MAX);
     else if (uring->poll_score > 0)
         uring->poll_score--;
@@ -249,27 +251,27 @@ static bool busy_poll(struct uring *uring, uint64_t timeout_ns, int *ret_code)
     if (*ret_code < 0)
         return true;
     uint64_t end = mono_ns() + kho_min(timeout_ns, uring->busy_poll_ns);
-    bool soon = has_completions(uring);
-    while (!soon && mono_ns() < end) {
+    bool short_wait = has_completions(uring);
+    while (!short_wait && mono_ns() < end) {
         sched_yield();
-        soon = has_completions(uring);
+        short_wait = has_completions(uring);
     }
-    busy_poll_record(uring, soon);
-    if (soon)
+    busy_poll_record(uring, short_wait);
+    if (short_wait)
         *ret_code = io_uring_get_events(&uring->ring);
-    return soon;
+    return short_wait;
 }
 
-static int sleep_until_ended(struct uring *uring, uint64_t timeout_ns)
+static int sleep_until_completion(struct uring *uring, uint64_t timeout_ns)
 {
     struct io_uring_cqe *cqe;
     struct __kernel_timespec timeout = {.tv_sec = (long long)(timeout_ns / 1000000000u),
                                         .tv_nsec = (long long)(timeout_ns % 1000000000u)};
-    bool learning = uring->busy_poll_ns > 0 && uring->poll_score < POLL_SCORE_MIN;
-    uint64_t begun = learning ? mono_ns() : 0;
+    bool measure_wait = uring->busy_poll_ns > 0 && uring->poll_score < POLL_SCORE_MIN;
+    uint64_t begun = measure_wait ? mono_ns() : 0;
     int code = io_uring_submit_and_wait_timeout(&uring->ring, &cqe, 1,
                                                 timeout_ns == UINT64_MAX ? NULL : &timeout, NULL);
-    if (learning)
+    if (measure_wait)
         busy_poll_record(uring, mono_ns() - begun < uring->busy_poll_ns);
     return code;
 }
@@ -278,10 +280,11 @@ int uring_wait(struct uring *uring, uint64_t timeout_ns)
 {
     int code;
     if (timeout_ns == 0) {
-        /* Deferred task work runs only on entering the kernel with GETEVENTS. */
+        /* With IORING_SETUP_DEFER_TASKRUN, the kernel posts completions only when it is entered
+         * with IORING_ENTER_GETEVENTS, so submitting alone is not enough. */
         code = io_uring_submit_and_get_events(&uring->ring);
     } else if (!busy_poll(uring, timeout_ns, &code)) {
-        code = sleep_until_ended(uring, timeout_ns);
+        code = sleep_until_completion(uring, timeout_ns);
     }
     /* EAGAIN and EBUSY mean that the kernel is temporarily short of resources. The remaining
      * requests stay queued and are submitted in the next step. */
@@ -309,7 +312,7 @@ uint32_t uring_reap(struct uring *uring)
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
-static struct io_uring_sqe *request(struct uring *uring)
+static struct io_uring_sqe *sqe_take(struct uring *uring)
 {
     struct io_uring_sqe *sqe = io_uring_get_sqe(&uring->ring);
     /* Submitting empties a full queue, unless the kernel is short of memory. */
@@ -323,14 +326,14 @@ static struct io_uring_sqe *request(struct uring *uring)
 
 void uring_open(struct uring *uring, struct task *task, int dir_fd, const char *name, int flags)
 {
-    struct io_uring_sqe *sqe = request(uring);
+    struct io_uring_sqe *sqe = sqe_take(uring);
     io_uring_prep_openat(sqe, dir_fd, name, flags, 0600);
     io_uring_sqe_set_data(sqe, task);
 }
 
 void uring_unlink(struct uring *uring, struct task *task, int dir_fd, const char *name)
 {
-    struct io_uring_sqe *sqe = request(uring);
+    struct io_uring_sqe *sqe = sqe_take(uring);
     io_uring_prep_unlinkat(sqe, dir_fd, name, 0);
     io_uring_sqe_set_data(sqe, task);
 }
@@ -338,21 +341,21 @@ void uring_unlink(struct uring *uring, struct task *task, int dir_fd, const char
 void uring_rename(struct uring *uring, struct task *task, int dir_fd, const char *from,
                   const char *to)
 {
-    struct io_uring_sqe *sqe = request(uring);
+    struct io_uring_sqe *sqe = sqe_take(uring);
     io_uring_prep_renameat(sqe, dir_fd, from, dir_fd, to, 0);
     io_uring_sqe_set_data(sqe, task);
 }
 
 void uring_sync(struct uring *uring, struct task *task, int fd)
 {
-    struct io_uring_sqe *sqe = request(uring);
+    struct io_uring_sqe *sqe = sqe_take(uring);
     io_uring_prep_fsync(sqe, fd, 0);
     io_uring_sqe_set_data(sqe, task);
 }
 
 void uring_allocate(struct uring *uring, struct task *task, int fd, uint64_t len, bool zeros)
 {
-    struct io_uring_sqe *sqe = request(uring);
+    struct io_uring_sqe *sqe = sqe_take(uring);
     io_uring_prep_fallocate(sqe, fd, zeros ? FALLOC_FL_ZERO_RANGE : 0, 0, (off_t)len);
     io_uring_sqe_set_data(sqe, task);
 }
@@ -360,7 +363,7 @@ void uring_allocate(struct uring *uring, struct task *task, int fd, uint64_t len
 void uring_read(struct uring *uring, struct task *task, int fd, uint8_t *to, uint32_t len,
                 uint64_t offset)
 {
-    struct io_uring_sqe *sqe = request(uring);
+    struct io_uring_sqe *sqe = sqe_take(uring);
     int area = area_of(uring, to, len);
     if (area >= 0)
         io_uring_prep_read_fixed(sqe, fd, to, len, offset, area);
@@ -372,7 +375,7 @@ void uring_read(struct uring *uring, struct task *task, int fd, uint8_t *to, uin
 void uring_write(struct uring *uring, struct task *task, int fd, const uint8_t *from, uint32_t len,
                  uint64_t offset, bool durable)
 {
-    struct io_uring_sqe *sqe = request(uring);
+    struct io_uring_sqe *sqe = sqe_take(uring);
     int area = area_of(uring, from, len);
     if (area >= 0)
         io_uring_prep_write_fixed(sqe, fd, from, len, offset, area);
@@ -384,28 +387,28 @@ void uring_write(struct uring *uring, struct task *task, int fd, const uint8_t *
 
 void uring_accept(struct uring *uring, struct task *task, int fd)
 {
-    struct io_uring_sqe *sqe = request(uring);
+    struct io_uring_sqe *sqe = sqe_take(uring);
     io_uring_prep_accept(sqe, fd, NULL, NULL, SOCK_CLOEXEC);
     io_uring_sqe_set_data(sqe, task);
 }
 
 void uring_receive(struct uring *uring, struct task *task, int fd, uint8_t *to, uint32_t len)
 {
-    struct io_uring_sqe *sqe = request(uring);
+    struct io_uring_sqe *sqe = sqe_take(uring);
     io_uring_prep_recv(sqe, fd, to, len, 0);
     io_uring_sqe_set_data(sqe, task);
 }
 
 void uring_send(struct uring *uring, struct task *task, int fd, const uint8_t *from, uint32_t len)
 {
-    struct io_uring_sqe *sqe = request(uring);
+    struct io_uring_sqe *sqe = sqe_take(uring);
     io_uring_prep_send(sqe, fd, from, len, MSG_NOSIGNAL | MSG_WAITALL);
     io_uring_sqe_set_data(sqe, task);
 }
 
 void uring_readable(struct uring *uring, struct task *task, int fd)
 {
-    struct io_uring_sqe *sqe = request(uring);
+    struct io_uring_sqe *sqe = sqe_take(uring);
     io_uring_prep_poll_add(sqe, fd, POLLIN);
     io_uring_sqe_set_data(sqe, task);
 }

@@ -30,8 +30,8 @@ const char *uring_mode(const struct uring *uring);
  * at most once. It sorts `areas`, whose memory must stay valid until uring_destroy(). Returns 0 or
  * -errno (-ENOMEM if RLIMIT_MEMLOCK is too low). After a failure, requests still work. */
 int uring_register(struct uring *uring, struct io_area *areas, uint32_t count);
-/* Makes uring_wait() poll for up to `busy_poll_ns` before it sleeps, as long as polling usually
- * succeeds. The default is 0, which disables polling. */
+/* Makes uring_wait() poll for up to `busy_poll_ns` before it sleeps. Polling is suspended while
+ * most waits last longer than that. The default is 0, which disables polling. */
 void uring_set_busy_poll(struct uring *uring, uint64_t busy_poll_ns);
 /* Submits the queued requests, and waits for a completion, a signal or the timeout. A timeout of 0
  * does not wait, and UINT64_MAX waits indefinitely. Returns 0, or -errno if the ring has become

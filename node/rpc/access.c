@@ -1,24 +1,24 @@
 /* access.c: access checks and key placement, both based on the current cluster map. */
 #include "node/rpc/access.h"
 
-bool access_allowed(const struct conn *conn, uint32_t collection, enum access_verb verb)
+bool access_allowed(const struct conn *conn, uint32_t collection, enum access_kind kind)
 {
     (void)conn;
     (void)collection;
-    (void)verb;
+    (void)kind;
     return true;
 }
 
 int access_policy(const struct conn *conn, struct access_policy *policy, uint32_t collection,
-                  enum access_verb verb)
+                  enum access_kind kind)
 {
     if (policy->collection == collection && collection != 0)
         return 0;
-    const struct map *map = store_map(conn->host->store);
+    const struct map *map = store_map(conn->shared->store);
     int index = map_collection_by_id(map, collection);
     if (index < 0)
         return KHO_ENOCOLLECTION;
-    if (!access_allowed(conn, collection, verb))
+    if (!access_allowed(conn, collection, kind))
         return KHO_EDENIED;
     const uint8_t *at = map->collections + (size_t)index * KHO_MAP_COLLECTION;
     policy->collection = collection;

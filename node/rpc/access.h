@@ -6,15 +6,16 @@
 #include "node/rpc/context.h"
 
 /* The kind of access that access_allowed() checks. */
-enum access_verb { ACCESS_READ, ACCESS_WRITE, ACCESS_LIST, ACCESS_ADMIN };
+enum access_kind { ACCESS_READ, ACCESS_WRITE, ACCESS_LIST, ACCESS_ADMIN };
 
 /* Returns true if the client may access `collection` (KHO_ALL for requests that concern no single
  * collection). Handlers call this before they reveal or change anything, so it is the only place
  * for authorisation. It currently allows everything; checks of the client's certificate belong
  * here. */
-bool access_allowed(const struct conn *conn, uint32_t collection, enum access_verb verb);
+bool access_allowed(const struct conn *conn, uint32_t collection, enum access_kind kind);
 
-/* Caches a collection's settings between the entries of a frame. */
+/* Caches one collection's settings, so that consecutive entries of a frame need only one lookup in
+ * the map. Zero it before the first use. */
 struct access_policy {
     uint32_t collection; /* 0 if nothing is cached */
     uint32_t replicas;
@@ -23,7 +24,7 @@ struct access_policy {
 /* Checks the access and loads the collection's settings into `policy`. Returns 0, KHO_ENOCOLLECTION
  * or KHO_EDENIED. */
 int access_policy(const struct conn *conn, struct access_policy *policy, uint32_t collection,
-                  enum access_verb verb);
+                  enum access_kind kind);
 /* Returns the key's partition, and stores its hash in *ret_hash. */
 uint32_t access_locate(const struct server *server, const struct access_policy *policy,
                        const uint8_t *key, size_t key_len, struct key_hash *ret_hash);

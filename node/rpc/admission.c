@@ -2,7 +2,7 @@
  *
  * A shard serves up to `clients_max` connections. The rest of its table is a reserve for admins. At
  * the limit, a new client replaces the least recently used connection that has nothing in flight. A
- * new connection is safe from eviction for ADMIT_TENURE_NS, so if more clients are active than the
+ * new connection is safe from eviction for EVICT_MIN_AGE_NS, so if more clients are active than the
  * limit allows, they are served in rotation. An admin is admitted at once, and server_tick() later
  * evicts other connections until the reserve is free again.
  *
@@ -12,15 +12,15 @@
 
 #define SECOND_NS UINT64_C(1000000000)
 
-/* How long a connection that is not an admin's must have been open before it may be evicted. */
-static const uint64_t ADMIT_TENURE_NS = SECOND_NS;
+/* How long an ordinary client's connection must have been open before it may be evicted. */
+static const uint64_t EVICT_MIN_AGE_NS = SECOND_NS;
 /* The idle time after which an admin may be evicted. */
-static const uint64_t ADMIT_ADMIN_IDLE_NS = 5 * SECOND_NS;
+static const uint64_t EVICT_ADMIN_IDLE_NS = 5 * SECOND_NS;
 /* The minimum interval between log lines. */
-static const uint64_t ADMIT_LOG_NS = 10 * SECOND_NS;
+static const uint64_t LOG_INTERVAL_NS = 10 * SECOND_NS;
 
 /* One search for a connection to evict examines at most this many. */
-enum { ADMIT_SEARCH_MAX = 64 };
+enum { EVICT_SEARCH_MAX = 64 };
 
 static uint32_t clients_max(const struct server *server)
 {
@@ -30,32 +30,32 @@ static uint32_t clients_max(const struct server *server)
 
 static void log_limit(struct server *server)
 {
-    if (server->host.now.mono_ns < server->limit_log_ns)
+    if (server->shared.now.mono_ns < server->limit_log_ns)
         return;
     env_log(server->env, EVENT_WARNING,
-            "all %u connections are in use (%llu evicted and %llu refused since the last such "
-            "line); raise --connections",
+            "all %u connections are in use (%llu evicted and %llu refused since the last warning "
+            "of this kind); raise --connections",
             clients_max(server), (unsigned long long)server->evictions,
             (unsigned long long)server->refusals);
     server->evictions = server->refusals = 0;
-    server->limit_log_ns = server->host.now.mono_ns + ADMIT_LOG_NS;
+    server->limit_log_ns = server->shared.now.mono_ns + LOG_INTERVAL_NS;
 }
 
 static bool may_evict(const struct conn *conn, uint64_t now_ns)
 {
-    return conn_idle(conn) && (conn->admin ? now_ns - conn->progress_ns >= ADMIT_ADMIN_IDLE_NS
-                                           : now_ns - conn->opened_ns >= ADMIT_TENURE_NS);
+    return conn_idle(conn) && (conn->admin ? now_ns - conn->last_progress_ns >= EVICT_ADMIN_IDLE_NS
+                                           : now_ns - conn->opened_ns >= EVICT_MIN_AGE_NS);
 }
 
 /* Returns true if a connection was evicted. The next search continues where this one ends. */
 static bool evict_one(struct server *server)
 {
-    struct conn_host *host = &server->host;
-    KHO_ASSERT(host->admitted <= host->open);
-    for (uint32_t i = 0; i < kho_min(host->open, ADMIT_SEARCH_MAX); i++) {
-        struct conn *conn = KHO_CONTAINER_OF(queue_pop(&host->in_use), struct conn, use);
-        queue_push(&host->in_use, &conn->use);
-        if (may_evict(conn, host->now.mono_ns)) {
+    struct conn_shared *shared = &server->shared;
+    KHO_ASSERT(shared->admitted_count <= shared->open_count);
+    for (uint32_t i = 0; i < kho_min(shared->open_count, EVICT_SEARCH_MAX); i++) {
+        struct conn *conn = KHO_CONTAINER_OF(queue_pop(&shared->lru), struct conn, lru_link);
+        queue_push(&shared->lru, &conn->lru_link);
+        if (may_evict(conn, shared->now.mono_ns)) {
             conn_evict(conn);
             server->evictions++;
             log_limit(server);
@@ -67,10 +67,10 @@ static bool evict_one(struct server *server)
 
 int admission_check(struct server *server, bool admin)
 {
-    struct conn_host *host = &server->host;
-    if (!buffers_available(&host->budget, RESPONSE_BUFFER_SMALL, admin))
+    struct conn_shared *shared = &server->shared;
+    if (!buffers_available(&shared->budget, RESPONSE_BUFFER_SMALL, admin))
         return KHO_ENODEBUSY;
-    if (host->admitted < clients_max(server) || admin || evict_one(server))
+    if (shared->admitted_count < clients_max(server) || admin || evict_one(server))
         return 0;
     server->refusals++;
     log_limit(server);
@@ -79,7 +79,7 @@ int admission_check(struct server *server, bool admin)
 
 bool admission_restore_reserve(struct server *server)
 {
-    while (server->host.admitted > clients_max(server))
+    while (server->shared.admitted_count > clients_max(server))
         if (!evict_one(server))
             return true;
     return false;

@@ -10,81 +10,84 @@ enum { STORE_CAPACITY_RESERVE_BYTES = 256 << 10, STORE_CAPACITY_RESERVE_RECORDS 
 enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why)
 {
     KHO_ASSERT(why != CONN_WAIT_NOTHING);
-    conn->waiting = (uint8_t)why;
+    conn->wait_reason = (uint8_t)why;
     if (why == CONN_WAIT_STORE)
         server_of(conn)->store_waiters++;
     return FRAME_WAIT;
 }
 
-/* Returns true if the write need not wait. A user write must leave the reserve free, unless the
- * store has no commit in flight, in which case waiting would not help. */
+/* Returns true if the write need not wait. A failed store refuses it at once. A user write must
+ * leave the reserve free, unless the store has no commit in flight: capacity grows only when a
+ * commit completes, so waiting would not help. */
 static bool store_accepts_now(const struct server *server, uint64_t bytes, uint32_t records,
-                              bool copy)
+                              bool is_repair)
 {
     const struct store *store = server->store;
     if (store_failed(store) != 0)
         return true;
     bool idle = store_durable(store) == store_sequence_accepted(store);
-    if (!copy && !idle) {
+    if (!is_repair && !idle) {
         bytes += STORE_CAPACITY_RESERVE_BYTES;
         records += STORE_CAPACITY_RESERVE_RECORDS;
     }
     return store_has_capacity(store, bytes, records);
 }
 
-bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t records, bool copy)
+bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t records, bool is_repair)
 {
     struct server *server = server_of(conn);
-    bool behind_others = !copy && !server->resuming && server->store_waiters > 0;
-    if (!behind_others && store_accepts_now(server, bytes, records, copy))
+    bool behind_others = !is_repair && !server->resuming && server->store_waiters > 0;
+    if (!behind_others && store_accepts_now(server, bytes, records, is_repair))
         return true;
     conn->wait_bytes = bytes;
     conn->wait_records = records;
-    conn->wait_reserved = copy;
-    store_capacity_awaited(server->store, server->host.now);
+    conn->wait_may_use_reserve = is_repair;
+    store_capacity_awaited(server->store, server->shared.now);
     backpressure_wait(conn, CONN_WAIT_STORE);
     return false;
 }
 
-static bool conn_over_limit(const struct conn *conn, uint32_t part)
+static bool conn_over_limit(const struct conn *conn, uint32_t limit_divisor)
 {
-    return conn->frames >= CONN_FRAMES_MAX / part || conn->frame_bytes >= CONN_BYTES_MAX / part ||
-           conn->unsent >= CONN_UNSENT_MAX / part;
+    return conn->requests_in_flight >= CONN_REQUESTS_MAX / limit_divisor ||
+           conn->request_bytes >= CONN_BYTES_MAX / limit_divisor ||
+           conn->unsent_bytes >= CONN_UNSENT_MAX / limit_divisor;
 }
 
 bool backpressure_may_resume(struct server *server, const struct conn *conn, bool *store_full)
 {
-    const struct buffer_budget *budget = &server->host.budget;
-    bool may = true;
-    switch ((enum conn_wait)conn->waiting) {
+    const struct buffer_budget *budget = &server->shared.budget;
+    bool may_resume = true;
+    switch ((enum conn_wait)conn->wait_reason) {
     case CONN_WAIT_NOTHING:
         break;
     case CONN_WAIT_OWN_LIMIT:
-        may = !conn_over_limit(conn, 2);
+        may_resume = !conn_over_limit(conn, 2);
         break;
     case CONN_WAIT_STORE:
-        may = (conn->wait_reserved || !*store_full) &&
-              store_accepts_now(server, conn->wait_bytes, conn->wait_records, conn->wait_reserved);
-        *store_full = *store_full || !may;
+        may_resume = (conn->wait_may_use_reserve || !*store_full) &&
+                     store_accepts_now(server, conn->wait_bytes, conn->wait_records,
+                                       conn->wait_may_use_reserve);
+        *store_full = *store_full || !may_resume;
         break;
     case CONN_WAIT_BUDGET:
-        may = buffers_available(budget, conn->wait_bytes, conn->wait_reserved);
+        may_resume = buffers_available(budget, conn->wait_bytes, conn->wait_may_use_reserve);
         break;
     case CONN_WAIT_LARGE:
-        may = budget->large_used + conn->wait_bytes <= budget->large_max &&
-              buffers_available(budget, conn->wait_bytes, true);
+        may_resume = budget->large_used + conn->wait_bytes <= budget->large_max &&
+                     buffers_available(budget, conn->wait_bytes, true);
         break;
     case CONN_WAIT_POOL:
-        may = !queue_empty(&server->free_requests) ||
-              server->requests_allocated < SERVER_REQUESTS_MAX;
+        may_resume = !queue_empty(&server->free_requests) ||
+                     server->requests_allocated < SERVER_REQUESTS_MAX;
         break;
     }
-    return may;
+    return may_resume;
 }
 
 /* Write-backs, repairs and the request types after WIRE_READ (listings, streams and admin requests)
- * may use the reserved eighth of the buffer budget. The check includes the memory for the
- * response. */
+ * may use the eighth of the buffer budget that user requests must leave free. The check includes
+ * the memory for the response. */
 bool backpressure_check(struct server *server, struct conn *conn, const struct wire_header *header)
 {
     if (conn_over_limit(conn, 1)) {
@@ -96,10 +99,10 @@ bool backpressure_check(struct server *server, struct conn *conn, const struct w
         bytes += (uint64_t)header->count * WIRE_PROBE_RESPONSE;
     else if (header->type == WIRE_READ)
         bytes += header->length;
-    bool reserved = header->type > WIRE_READ || (header->flags & KHO_FRAME_COPY) != 0;
-    if (!buffers_available(&server->host.budget, bytes, reserved)) {
+    bool may_use_reserve = header->type > WIRE_READ || (header->flags & KHO_FRAME_COPY) != 0;
+    if (!buffers_available(&server->shared.budget, bytes, may_use_reserve)) {
         conn->wait_bytes = bytes;
-        conn->wait_reserved = reserved;
+        conn->wait_may_use_reserve = may_use_reserve;
         backpressure_wait(conn, CONN_WAIT_BUDGET);
         return false;
     }

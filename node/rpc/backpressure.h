@@ -7,16 +7,16 @@
 /* The result of handling a frame. */
 enum frame_result {
     FRAME_DONE,     /* the frame was consumed */
-    FRAME_WAIT,     /* the frame must be retried; conn->waiting gives the reason */
+    FRAME_WAIT,     /* the frame must be retried; conn->wait_reason gives the reason */
     FRAME_MALFORMED /* the frame is invalid, and the connection will be closed */
 };
 
 /* Records why the connection waits, and returns FRAME_WAIT. */
 enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why);
 /* Returns true if the store can accept `records` records of `bytes` in total now. Otherwise the
- * connection waits. `copy` is set for write-backs and repairs, which may use the store capacity
- * that user writes must leave free. */
-bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t records, bool copy);
+ * connection waits. `is_repair` is set for the writes of read repair and of repair
+ * (KHO_FRAME_COPY), which may use the store capacity that user writes must leave free. */
+bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t records, bool is_repair);
 /* Returns true if the connection is within its limits and the buffer budget has memory for the
  * response. Otherwise the connection waits. */
 bool backpressure_check(struct server *server, struct conn *conn, const struct wire_header *header);

@@ -42,9 +42,9 @@ void buffers_fini(struct buffer_budget *budget)
     budget->env = NULL;
 }
 
-bool buffers_available(const struct buffer_budget *budget, uint64_t bytes, bool reserved)
+bool buffers_available(const struct buffer_budget *budget, uint64_t bytes, bool may_use_reserve)
 {
-    uint64_t max = reserved ? budget->max : budget->max - budget->max / 8;
+    uint64_t max = may_use_reserve ? budget->max : budget->max - budget->max / 8;
     return budget->used + bytes <= max;
 }
 
@@ -70,10 +70,12 @@ void buffers_release(struct buffer_budget *budget, void *memory, size_t size)
     free(memory);
 }
 
-struct response_buffer *buffers_get(struct buffer_budget *budget, uint32_t bytes, bool stream)
+struct response_buffer *buffers_get(struct buffer_budget *budget, uint32_t bytes, bool more_follow)
 {
     KHO_ASSERT(bytes <= RESPONSE_BUFFER_LARGE);
-    int kind = bytes > RESPONSE_BUFFER_MIDDLE ? 2 : bytes > RESPONSE_BUFFER_SMALL || stream ? 1 : 0;
+    int kind = bytes > RESPONSE_BUFFER_MIDDLE                 ? 2
+               : bytes > RESPONSE_BUFFER_SMALL || more_follow ? 1
+                                                              : 0;
     struct queue *link = queue_pop(&budget->cached[kind]);
     struct response_buffer *buffer;
     if (link != NULL) {
@@ -88,9 +90,9 @@ struct response_buffer *buffers_get(struct buffer_budget *budget, uint32_t bytes
     queue_init(&buffer->link);
     buffer->size = BUFFER_SIZES[kind];
     buffer->len = 0;
-    buffer->rest = NULL;
-    buffer->rest_len = 0;
-    buffer->kept = NULL;
+    buffer->zero_copy_body = NULL;
+    buffer->zero_copy_len = 0;
+    buffer->zero_copy_pin = NULL;
     budget->used += buffer->size;
     return buffer;
 }

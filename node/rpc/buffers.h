@@ -23,12 +23,12 @@ struct response_buffer {
     struct queue link;
     uint32_t size;
     uint32_t len;
-    /* If `rest` is not NULL, it is the body of the last frame, which is sent after `data` without
-     * copying. That body is in the store's memory, and `kept` is the handle that pins it
-     * (store_read_keep()). */
-    const uint8_t *rest;
-    uint32_t rest_len;
-    void *kept;
+    /* If `zero_copy_body` is not NULL, it is the body of the buffer's last frame, and is sent after
+     * `data` without being copied. That body is in the store's memory, and `zero_copy_pin` is the
+     * handle that keeps it there (store_read_keep()). */
+    const uint8_t *zero_copy_body;
+    uint32_t zero_copy_len;
+    void *zero_copy_pin;
     uint8_t data[];
 };
 
@@ -45,9 +45,9 @@ struct buffer_budget {
 /* Returns 0, or -ENOMEM if the shard's memory cannot hold the buffer budget. */
 int buffers_init(struct buffer_budget *budget, struct shard_env *env);
 void buffers_fini(struct buffer_budget *budget);
-/* Returns true if `bytes` more fit into the budget. Unless `reserved` is set, one eighth stays free
- * for write-backs, repairs and admin requests. */
-bool buffers_available(const struct buffer_budget *budget, uint64_t bytes, bool reserved);
+/* Returns true if `bytes` more fit into the budget. One eighth of the budget is a reserve for
+ * write-backs, repairs and admin requests, and counts only if `may_use_reserve` is set. */
+bool buffers_available(const struct buffer_budget *budget, uint64_t bytes, bool may_use_reserve);
 /* Returns NULL if the budget would be exceeded or the heap is exhausted. */
 void *buffers_allocate(struct buffer_budget *budget, size_t size);
 /* Allocates memory for work that has already been admitted, even if that exceeds the budget.
@@ -56,9 +56,9 @@ void *buffers_allocate_admitted(struct buffer_budget *budget, size_t size);
 void buffers_release(struct buffer_budget *budget, void *memory, size_t size);
 
 /* Returns a buffer for at least `bytes` (at most RESPONSE_BUFFER_LARGE), or NULL if the heap is
- * exhausted. Set `stream` if more responses will follow; the buffer then has at least
+ * exhausted. Set `more_follow` if more responses will follow; the buffer then has at least
  * RESPONSE_BUFFER_MIDDLE bytes. */
-struct response_buffer *buffers_get(struct buffer_budget *budget, uint32_t bytes, bool stream);
+struct response_buffer *buffers_get(struct buffer_budget *budget, uint32_t bytes, bool more_follow);
 void buffers_put(struct buffer_budget *budget, struct response_buffer *buffer);
 
 #endif

@@ -1,16 +1,17 @@
 /* conn.h: one client connection: its buffered input, its unsent responses, flow control and
  * closing. This module does not interpret frames.
  *
- * Responses are written in place. conn_frame() reserves space for an entry, and opens a frame if
- * necessary. conn_frame_added() appends the entry. conn_frame_end() seals the last frame of a
- * response. A frame is sealed with KHO_FRAME_MORE if it is full, if another response needs the
- * buffer, or at the end of a step. The frames in one buffer leave in one send. Only one send is in
- * flight at a time, while the next buffer fills. Large values are sent without copying, from the
- * memory that they were read into.
+ * Responses are written directly into send buffers. conn_frame_reserve() reserves space for an
+ * entry, and opens a frame if necessary. The caller writes the entry and then calls
+ * conn_frame_added(). conn_frame_end() seals the last frame of a response; to seal a frame is to
+ * write its header and checksum. A frame is sealed early, with KHO_FRAME_MORE, if it is full, if
+ * another response needs the buffer, or at the end of a step. The frames in one buffer leave in one
+ * send. Only one send is in flight at a time, while the next buffer fills. Large values are sent
+ * without copying, from the memory that they were read into.
  *
  * A connection closes in phases. In CONN_DRAINING it sends the remaining responses. In CONN_CLOSING
- * it waits for its requests to end, and discards their responses. After OP_CLOSE, its slot is free
- * again. */
+ * it waits for its requests to end, and discards their responses. After OP_CLOSE, its entry in the
+ * connection table is free again. */
 #ifndef KHO_NODE_RPC_CONN_H
 #define KHO_NODE_RPC_CONN_H
 
@@ -19,7 +20,7 @@
 #include <proto/wire_codec.h>
 
 enum {
-    CONN_FRAMES_MAX = 256,     /* the limit on requests in flight */
+    CONN_REQUESTS_MAX = 256,   /* the limit on requests in flight */
     CONN_BYTES_MAX = 8 << 20,  /* the limit on the total size of those requests */
     CONN_UNSENT_MAX = 1 << 20, /* reading pauses at this many unsent response bytes */
     /* The limit on buffered input, which may still arrive after reading pauses. */
@@ -39,17 +40,17 @@ enum conn_wait {
 };
 
 /* The state that all connections of a shard share. */
-struct conn_host {
+struct conn_shared {
     struct shard_env *env;
     struct store *store;
     struct buffer_budget budget;
-    struct kho_now now;   /* the time of the current step */
-    struct queue dirty;   /* connections that may have something to send */
-    struct queue closed;  /* closed connections whose unfinished requests must be ended */
-    struct queue in_use;  /* all connections, least recently used first; linked by conn.use */
-    uint32_t open;        /* the number of connections in `in_use` */
-    uint32_t admitted;    /* of those, the connections that were neither refused nor evicted */
-    uint64_t served_ns;   /* the time of the last user put or get (for KHO_FRAME_QUIET) */
+    struct kho_now now;  /* the time of the current step */
+    struct queue dirty;  /* connections that may have something to send */
+    struct queue closed; /* closed connections whose unfinished requests must be ended */
+    struct queue lru;    /* all connections, least recently used first; linked by conn.lru_link */
+    uint32_t open_count; /* the number of connections in `lru` */
+    uint32_t admitted_count; /* of those, the connections that were neither refused nor evicted */
+    uint64_t last_user_request_ns; /* the time of the last user put or get (for KHO_FRAME_QUIET) */
     uint64_t sweep_at_ns; /* when conn_sweep() is due; UINT64_MAX: no connection needs it */
 };
 
@@ -57,36 +58,36 @@ struct request;
 struct read_slot;
 
 struct conn {
-    struct conn_host *host;
+    struct conn_shared *shared;
     int32_t handle;
-    uint8_t phase;   /* enum conn_phase */
-    uint8_t ops;     /* the number of ops in flight */
-    uint8_t waiting; /* enum conn_wait */
-    bool receiving;  /* the state that was last requested from the driver */
+    uint8_t phase;         /* enum conn_phase */
+    uint8_t ops_in_flight; /* the number of ops in flight */
+    uint8_t wait_reason;   /* enum conn_wait */
+    bool receiving;        /* whether the last OP_RECEIVE told the driver to read from the socket */
     bool want_receiving;
-    bool receive_busy;
-    bool send_busy;
-    bool close_pushed;
-    bool admitted; /* counted in host->admitted */
-    bool notices;  /* the client accepts NOTICE frames */
-    bool admin;    /* it connected as an admin, and has sent no user put or get since */
-    /* Its jobs wait for a read slot or for memory; `work` is in server->starved. */
+    bool receive_op_in_flight;
+    bool send_in_flight;
+    bool close_issued;
+    bool admitted;        /* counted in shared->admitted_count */
+    bool accepts_notices; /* the client accepts NOTICE frames */
+    bool admin;           /* it connected as an admin, and has sent no user put or get since */
+    /* Its jobs wait for a read slot or for memory, so `work_link` is in server->starved. */
     bool starved;
     /* The waiting frame is a repair, write-back or admin request, so it may use the capacity that
      * user requests must leave free. */
-    bool wait_reserved;
-    struct queue use;    /* in host->in_use */
-    struct queue dirty;  /* in host->dirty */
-    struct queue closed; /* in host->closed */
-    struct queue paused; /* in server->paused */
-    struct queue work;   /* in server->work or server->starved */
-    uint64_t wait_bytes; /* the capacity that the waiting frame needs */
+    bool wait_may_use_reserve;
+    struct queue lru_link;    /* in shared->lru */
+    struct queue dirty_link;  /* in shared->dirty */
+    struct queue closed_link; /* in shared->closed */
+    struct queue paused_link; /* in server->paused */
+    struct queue work_link;   /* in server->runnable or server->starved */
+    uint64_t wait_bytes;      /* the memory or store capacity that the waiting frame needs */
     uint32_t wait_records;
     uint64_t opened_ns;
     /* When the client last sent or read bytes that the node was waiting for. */
-    uint64_t progress_ns;
-    uint64_t received;    /* the total bytes received */
-    uint64_t value_bytes; /* the total size of the incoming large values */
+    uint64_t last_progress_ns;
+    uint64_t received_bytes;       /* the total bytes received */
+    uint64_t incoming_value_bytes; /* the total size of the incoming large values */
     /* The start of the current measurement of how fast the client sends its large values: the time,
      * and the value of `received` at that time. rate_start_ns is 0 unless other connections wait
      * for large-value memory. */
@@ -95,22 +96,23 @@ struct conn {
     /* Bytes that were received but not consumed: a partial frame, or whole frames while reading is
      * paused. */
     uint8_t *input;
-    uint32_t input_from, input_len, input_size;
+    uint32_t input_offset, input_len, input_size;
 
     /* The number of requests in flight, and their total size. */
-    uint32_t frames;
-    uint64_t frame_bytes;
+    uint32_t requests_in_flight;
+    uint64_t request_bytes;
 
-    /* Responses. `out` holds the buffers that wait to be sent, and new frames go into its last
-     * one. */
-    struct queue out;
+    /* Responses. `send_queue` holds the buffers that wait to be sent, and new frames go into its
+     * last one. `sending` is the buffer that is being sent, and `frame` is the frame that is being
+     * written. */
+    struct queue send_queue;
     struct response_buffer *sending;
-    uint64_t unsent;
+    uint64_t unsent_bytes;
     struct {
         const void *owner;
         struct response_buffer *buffer; /* NULL if no frame is open */
         uint64_t request;
-        uint32_t at;
+        uint32_t offset; /* where the frame starts in buffer->data */
         uint32_t len;
         uint16_t count;
         uint8_t type, flags;
@@ -118,23 +120,24 @@ struct conn {
 
     /* State of the handlers: requests that take several steps, and values that span several
      * frames. */
-    struct queue jobs;       /* jobs, linked by request.link */
-    struct queue assemblies; /* incomplete WRITE_LARGE requests, linked by request.link */
-    struct queue large_wait; /* large values that wait to be sent, linked by read_slot.link */
-    struct read_slot *large; /* the read whose large value is being sent */
-    uint32_t large_sent;
-    uint64_t expected; /* the response bytes that the reads in flight will produce */
+    struct queue jobs;             /* jobs, linked by request.link */
+    struct queue incoming_values;  /* incomplete WRITE_LARGE requests, linked by request.link */
+    struct queue large_send_queue; /* large values that wait to be sent, linked by read_slot.link */
+    struct read_slot *large_slot;  /* the read whose large value is being sent */
+    uint32_t large_sent_bytes;
+    uint64_t expected_bytes; /* the response bytes that the reads in flight will produce */
 
     struct op send_op, receive_op, close_op;
-    /* A NOTICE frame. It is being sent if `send_busy` is set and `sending` is NULL. */
+    /* The buffer for a NOTICE frame. It is being sent if `send_in_flight` is set and `sending` is
+     * NULL. */
     uint8_t notice[KHO_FRAME_HEADER];
 };
 
-void conn_host_init(struct conn_host *host, struct shard_env *env, struct store *store);
+void conn_shared_init(struct conn_shared *shared, struct shard_env *env, struct store *store);
 
 /* Initialises the connection and responds to its HELLO. If hello->status is not 0, the connection
  * closes after the response. */
-void conn_open(struct conn *conn, struct conn_host *host, int32_t handle, uint32_t client_flags,
+void conn_open(struct conn *conn, struct conn_shared *shared, int32_t handle, uint32_t client_flags,
                const struct wire_hello_node *hello);
 /* Sends the remaining responses, then closes the connection. */
 void conn_drain(struct conn *conn);
@@ -158,7 +161,7 @@ bool conn_buffer_input(struct conn *conn, const uint8_t *bytes, size_t len);
 /* Returns the buffered input, or NULL if there is none. */
 static inline const uint8_t *conn_input(const struct conn *conn)
 {
-    return conn->input_len == 0 ? NULL : conn->input + conn->input_from;
+    return conn->input_len == 0 ? NULL : conn->input + conn->input_offset;
 }
 void conn_input_consume(struct conn *conn, size_t len);
 
@@ -169,21 +172,21 @@ void conn_input_consume(struct conn *conn, size_t len);
  * same owner share a frame. If `owner` is NULL, the entry gets its own frame. The body of a new
  * frame starts with `header_bytes` zeros, which the caller can fill in later through
  * conn_frame_body(). */
-uint8_t *conn_frame(struct conn *conn, const void *owner, uint8_t type, uint64_t request,
-                    uint32_t header_bytes, uint32_t bytes);
+uint8_t *conn_frame_reserve(struct conn *conn, const void *owner, uint8_t type, uint64_t request,
+                            uint32_t header_bytes, uint32_t bytes);
 void conn_frame_added(struct conn *conn, uint32_t bytes, uint32_t entries);
-/* Queues a frame whose body is sent without copying. `kept` pins the body in the store's memory
+/* Queues a frame whose body is sent without copying. `pin` keeps the body in the store's memory
  * (store_read_keep()), and is released after the send. */
 void conn_frame_zero_copy(struct conn *conn, uint8_t type, uint64_t request, uint8_t flags,
-                          const uint8_t *body, uint32_t len, void *kept);
+                          const uint8_t *body, uint32_t len, void *pin);
 /* Adds flags to the open frame and to the frames that continue it. */
-void conn_frame_flags(struct conn *conn, uint8_t flags);
+void conn_frame_add_flags(struct conn *conn, uint8_t flags);
 /* Returns the body of the open frame if it belongs to `owner`, else NULL. */
 uint8_t *conn_frame_body(struct conn *conn, const void *owner);
 /* Seals the open frame as the last one of its response. */
 void conn_frame_end(struct conn *conn, uint8_t flags, int32_t status);
 /* Seals the open frame, if any, with KHO_FRAME_MORE. */
-void conn_frame_close(struct conn *conn);
+void conn_frame_seal_partial(struct conn *conn);
 
 /* Records that `len` bytes have arrived from the client. */
 void conn_received(struct conn *conn, size_t len);
@@ -196,17 +199,17 @@ static const uint64_t CONN_STALL_LOW_MEMORY_NS = 4ull * 1000 * 1000 * 1000;
  * its incomplete large values per CONN_STALL_LOW_MEMORY_NS. A value may therefore take about a
  * minute. */
 enum { CONN_MIN_PROGRESS_DIVISOR = 16 };
-/* The interval between sweeps. A sweep calls conn_sweep() for every connection, so this is also the
- * interval between heartbeats. A client waits at least four times as long before it treats a silent
- * connection as failed. */
+/* The interval between sweeps. A sweep calls conn_sweep() for every connection, to find stalled
+ * clients and to send heartbeats. A client waits at least four times as long before it treats a
+ * silent connection as failed. */
 static const uint64_t CONN_SWEEP_NS = 500ull * 1000 * 1000;
 /* Schedules a sweep, unless one is scheduled. Call it when the node or the client starts to wait
  * for the other. */
 void conn_arm_sweep(struct conn *conn);
 /* Closes the connection if its client has stalled, and sends a heartbeat if the client waits for
- * the node. Returns true if the connection needs another sweep. `large_wanted` is set if some
- * connection waits for large-value memory. */
-bool conn_sweep(struct conn *conn, bool large_wanted);
+ * the node. Returns true if the connection needs another sweep. `large_memory_awaited` is set if
+ * some connection waits for memory to receive a large value. */
+bool conn_sweep(struct conn *conn, bool large_memory_awaited);
 /* Returns true if the connection is open and has no request, response or partial frame. */
 bool conn_idle(const struct conn *conn);
 /* Closes an idle connection, and notifies the client not to reconnect until it has a request. */

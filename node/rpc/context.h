@@ -5,20 +5,22 @@
 #include "node/rpc/conn.h"
 
 enum {
-    SERVER_READS_MAX = 512,          /* reads in flight per shard */
-    SERVER_READS_PER_REQUEST = 128,  /* reads in flight per READ request */
-    SERVER_LIST_WINDOW = 128,        /* reads that one LIST may issue ahead */
+    SERVER_READS_MAX = 512,         /* reads in flight per shard */
+    SERVER_READS_PER_REQUEST = 128, /* reads in flight per READ request */
+    /* The read-ahead of one LIST: reads that are in flight or not yet written to the response. */
+    SERVER_LIST_WINDOW = 128,
     SERVER_LIST_BYTES_MAX = 1 << 20, /* record bytes per LIST page */
     SERVER_REQUESTS_MAX = 16384,     /* requests in flight per shard */
     /* Stream requests per shard: one runs, and the others wait. */
     SERVER_STREAMS_MAX = 8,
-    /* Work units per step, which limit how long jobs can delay other requests. Processing one entry
-     * costs about one unit. */
+    /* The budget of work per step, which limits how long jobs (job.h) can delay other requests.
+     * Processing one entry of a request costs about one unit. */
     SERVER_WORK_UNITS = 4096,
-    SERVER_MALFORMED_EVENTS = 4 /* log lines about malformed frames per second */
+    SERVER_MALFORMED_LOGS_PER_SECOND = 4 /* log lines about malformed frames per second */
 };
 
-/* The stream requests in order of arrival. The store serves one page at a time. */
+/* The STREAM requests in order of arrival. Each asks for one page, and the store serves one page at
+ * a time. */
 struct stream_queue {
     struct stream_page {
         struct request *request;
@@ -37,31 +39,34 @@ struct lease {
 
 /* What the health checks remember from one check to the next (health.h). */
 struct health {
-    uint64_t check_ns; /* when the next periodic check is due; 0 before the first one */
-    uint32_t active;   /* one bit per condition whose start was logged */
+    uint64_t next_check_ns; /* when the next periodic check is due; 0 before the first one */
+    uint32_t
+        active_conditions; /* bit i is set while conditions[i] (health.c) is logged as started */
 
     struct queue disk_ops; /* disk ops in flight, oldest first; linked by op.in_flight */
     /* The start time of the oldest of those ops at the previous check. */
     uint64_t disk_checked_op_ns;
 
-    uint64_t writes_since_ns; /* since when writes have waited without progress; 0: none wait */
-    uint64_t writes_durable;  /* the durable sequence at that time */
+    uint64_t
+        writes_waiting_since_ns; /* since when writes have waited without progress; 0: none wait */
+    uint64_t writes_durable_sequence; /* the durable sequence at that time */
 
-    /* The first refusal in the latest series of refused clients (REFUSAL_GAP_NS in health.c). */
+    /* When the current series of refused clients began. A series ends after REFUSAL_GAP_NS
+     * (health.c) without a refusal. */
     uint64_t refusing_since_ns;
-    uint64_t refused_ns; /* the last refusal; 0 if no client was ever refused */
+    uint64_t last_refusal_ns; /* the last refusal; 0 if no client was ever refused */
 
     /* The cluster's time (wire.h) minus this node's monotonic time, in ms and modulo 2^64. Adding
      * the monotonic time gives the cluster's current time. */
     uint64_t cluster_clock_offset_ms;
 
-    uint64_t cluster_epoch; /* the epoch that clients use, if it is above this shard's; else 0 */
-    uint64_t epoch_refused_since_ns; /* when the shard first saw an epoch above `behind_epoch` */
-    uint64_t behind_epoch;           /* this shard's epoch at that time */
+    uint64_t cluster_epoch;   /* the epoch that clients use, if it is above this shard's; else 0 */
+    uint64_t behind_since_ns; /* when the shard first saw an epoch above `behind_epoch` */
+    uint64_t behind_epoch;    /* this shard's own epoch when it noticed that it was behind */
 };
 
 struct server {
-    struct conn_host host; /* must be first, because server_of() casts conn->host */
+    struct conn_shared shared; /* must be first, because server_of() casts conn->shared */
     const struct shard_options *options;
     struct shard_env *env;
     struct store *store;
@@ -69,28 +74,30 @@ struct server {
     size_t conns_bytes;
 
     struct queue free_requests;
-    struct queue chunks; /* the allocations that make up the request pool */
-    uint32_t requests;   /* the number of requests in flight */
+    struct queue request_chunks; /* the allocations that make up the request pool */
+    uint32_t requests_in_flight; /* the number of requests in flight */
     uint32_t requests_allocated;
 
-    struct queue waiting; /* writes and flushes that wait for a commit, sorted by sequence */
-    struct queue paused;  /* connections whose next frame waits, in order of arrival */
-    uint32_t store_waiters;
-    bool resuming; /* the current frame is being retried after a wait */
+    struct queue
+        awaiting_commit;    /* writes and flushes that wait for a commit, sorted by sequence */
+    struct queue paused;    /* connections whose next frame waits, in order of arrival */
+    uint32_t store_waiters; /* how many of those wait for capacity in the store */
+    bool resuming;          /* the current frame is being retried after a wait */
 
     struct queue map_pushes;   /* MAP_PUSH requests that wait for the node's other shards */
     uint64_t propagated_epoch; /* the highest epoch that all shards have stored */
 
-    struct queue work;    /* connections whose jobs can run */
+    struct queue runnable; /* connections whose jobs can run */
     struct queue starved; /* connections whose jobs wait for a read slot or for the buffer budget */
     struct read_slot *slots;
     struct queue free_slots;
-    uint32_t slots_free;
-    uint64_t pinned, pinned_max;
-    uint64_t charged; /* the buffer budget that all read slots have reserved */
-    uint32_t units;   /* work units left in this step */
-    bool more_work;   /* jobs need another step immediately */
-    bool slot_ended;  /* a slot was freed since the starved connections last ran */
+    uint32_t free_slot_count;
+    uint64_t pinned_bytes, pinned_max; /* the store memory that reads pin, and its limit */
+    uint64_t
+        slot_reserved_bytes;  /* the bytes of the buffer budget that all read slots have reserved */
+    uint32_t work_units_left; /* work units left in this step */
+    bool more_work;           /* jobs need another step immediately */
+    bool slot_freed;          /* a slot was freed since the starved connections last ran */
 
     struct lease lease;
     struct health health;
@@ -99,21 +106,22 @@ struct server {
     uint64_t evictions, refusals, limit_log_ns;
 
     bool stopping;
-    uint64_t refused;
-    uint64_t malformed_second; /* the monotonic second that malformed_events refers to */
-    uint32_t malformed_events;
-    uint64_t malformed_silent; /* malformed frames that were not logged since the last line */
+    uint64_t refused_count; /* requests and connections refused since the start */
+    /* The monotonic second in which `malformed_logged` lines were written. */
+    uint64_t malformed_second;
+    uint32_t malformed_logged;
+    uint64_t malformed_unlogged; /* malformed frames that were not logged since the last line */
     int32_t statuses[KHO_FRAME_ENTRIES_MAX];
     struct store_entry *entries; /* the current frame's entries, up to KHO_FRAME_ENTRIES_MAX */
     /* The current frame's decompressed blocks, KHO_FRAME_RAW_MAX bytes. */
-    uint8_t *raw;
+    uint8_t *raw_blocks;
     uint8_t *chunk_buffer; /* scratch space for one decompressed chunk of a value */
     struct stream_queue streams;
 };
 
 static inline struct server *server_of(const struct conn *conn)
 {
-    return (struct server *)(void *)conn->host;
+    return (struct server *)(void *)conn->shared;
 }
 
 static inline uint64_t server_epoch(const struct server *server)

@@ -30,7 +30,7 @@ int job_slots_init(struct server *server)
         queue_init(&server->slots[i].link);
         queue_push(&server->free_slots, &server->slots[i].link);
     }
-    server->slots_free = SERVER_READS_MAX;
+    server->free_slot_count = SERVER_READS_MAX;
     server->pinned_max = kho_max(server->env->memory_max / 8, PINNED_MIN);
     return 0;
 }
@@ -43,84 +43,87 @@ void job_slots_fini(struct server *server)
 
 /* --- Slots ------------------------------------------------------------------------------------ */
 
-/* Returns the budget that a response of `expected` bytes needs, allowing for whole buffers. */
-static uint32_t slot_charge(uint32_t expected)
+/* Returns the budget that a response of `expected_bytes` needs, allowing for whole buffers. */
+static uint32_t slot_budget_needed(uint32_t expected_bytes)
 {
-    uint32_t bytes = expected + 2 * KHO_FRAME_HEADER;
+    uint32_t bytes = expected_bytes + 2 * KHO_FRAME_HEADER;
     if (bytes > RESPONSE_BUFFER_MIDDLE)
         return RESPONSE_BUFFER_LARGE;
     return bytes > RESPONSE_BUFFER_MIDDLE / 2 ? RESPONSE_BUFFER_MIDDLE : bytes;
 }
 
-struct read_slot *slot_begin(struct request *request, uint32_t record_bytes, uint32_t expected,
-                             enum job_result *ret_why)
+struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
+                             uint32_t expected_bytes, enum job_result *ret_why)
 {
     struct conn *conn = request->conn;
     struct server *server = server_of(conn);
     uint32_t pinned = record_bytes + SLOT_BLOCK_BYTES;
-    uint64_t coming = conn->unsent + conn->expected;
+    uint64_t outstanding_bytes = conn->unsent_bytes + conn->expected_bytes;
     /* A LIST responds in order, so completed reads that wait for an earlier one count too. */
-    bool full = request->type == WIRE_LIST ? request->slots >= SERVER_LIST_WINDOW
-                                           : request->reads >= SERVER_READS_PER_REQUEST;
-    if (full || (coming > 0 && coming + expected + WIRE_READ_RESPONSE > CONN_UNSENT_MAX)) {
+    bool full = request->type == WIRE_LIST ? request->slots_held >= SERVER_LIST_WINDOW
+                                           : request->reads_in_flight >= SERVER_READS_PER_REQUEST;
+    if (full || (outstanding_bytes > 0 &&
+                 outstanding_bytes + expected_bytes + WIRE_READ_RESPONSE > CONN_UNSENT_MAX)) {
         *ret_why = JOB_BLOCKED;
         return NULL;
     }
-    uint32_t charged = slot_charge(expected + WIRE_READ_RESPONSE);
-    if (server->slots_free == 0 || !job_may_write(server, charged) ||
-        (server->pinned > 0 && server->pinned + pinned > server->pinned_max)) {
+    uint32_t reserved_bytes = slot_budget_needed(expected_bytes + WIRE_READ_RESPONSE);
+    if (server->free_slot_count == 0 || !job_may_write(server, reserved_bytes) ||
+        (server->pinned_bytes > 0 && server->pinned_bytes + pinned > server->pinned_max)) {
         *ret_why = JOB_STARVED;
         return NULL;
     }
     struct queue *link = queue_pop(&server->free_slots);
     KHO_ASSERT(link != NULL);
     struct read_slot *slot = KHO_CONTAINER_OF(link, struct read_slot, link);
-    server->slots_free--;
+    server->free_slot_count--;
     static const struct read_slot blank;
     *slot = blank;
     queue_init(&slot->link);
     slot->request = request;
-    slot->pinned = pinned;
-    slot->expected = expected + WIRE_READ_RESPONSE;
-    slot->charged = charged;
+    slot->pinned_bytes = pinned;
+    slot->expected_bytes = expected_bytes + WIRE_READ_RESPONSE;
+    slot->reserved_bytes = reserved_bytes;
     slot->read.owner = slot;
-    server->pinned += pinned;
-    server->charged += charged;
-    conn->expected += slot->expected;
-    request->reads++;
-    request->slots++;
+    server->pinned_bytes += pinned;
+    server->slot_reserved_bytes += reserved_bytes;
+    conn->expected_bytes += slot->expected_bytes;
+    request->reads_in_flight++;
+    request->slots_held++;
     return slot;
 }
 
-void slot_arrived(struct read_slot *slot)
+void slot_completed(struct read_slot *slot)
 {
     struct request *request = slot->request;
-    if (slot->arrived)
+    if (slot->completed)
         return;
-    KHO_ASSERT(request->reads > 0 && request->conn->expected >= slot->expected);
-    slot->arrived = true;
-    request->reads--;
-    request->conn->expected -= slot->expected;
+    KHO_ASSERT(request->reads_in_flight > 0 &&
+               request->conn->expected_bytes >= slot->expected_bytes);
+    slot->completed = true;
+    request->reads_in_flight--;
+    request->conn->expected_bytes -= slot->expected_bytes;
     job_schedule(request->conn);
 }
 
 void slot_end(struct read_slot *slot)
 {
     struct server *server = server_of(slot->request->conn);
-    slot_arrived(slot);
-    if (slot->reading)
+    slot_completed(slot);
+    if (slot->read_started)
         store_read_end(server->store, &slot->read);
-    slot->reading = false;
-    KHO_ASSERT(server->pinned >= slot->pinned && server->charged >= slot->charged);
-    server->pinned -= slot->pinned;
-    server->charged -= slot->charged;
+    slot->read_started = false;
+    KHO_ASSERT(server->pinned_bytes >= slot->pinned_bytes &&
+               server->slot_reserved_bytes >= slot->reserved_bytes);
+    server->pinned_bytes -= slot->pinned_bytes;
+    server->slot_reserved_bytes -= slot->reserved_bytes;
     queue_remove(&slot->link);
     queue_push_front(&server->free_slots, &slot->link);
-    KHO_ASSERT(server->slots_free < SERVER_READS_MAX);
-    server->slots_free++;
-    KHO_ASSERT(slot->request->slots > 0);
-    slot->request->slots--;
-    server->slot_ended = true;
+    KHO_ASSERT(server->free_slot_count < SERVER_READS_MAX);
+    server->free_slot_count++;
+    KHO_ASSERT(slot->request->slots_held > 0);
+    slot->request->slots_held--;
+    server->slot_freed = true;
     job_schedule(slot->request->conn);
     slot->request = NULL;
 }
@@ -129,14 +132,14 @@ void slot_end(struct read_slot *slot)
 
 void job_schedule(struct conn *conn)
 {
-    bool work = !queue_empty(&conn->jobs) || conn->large != NULL;
+    bool work = !queue_empty(&conn->jobs) || conn->large_slot != NULL;
     /* A starved connection (JOB_STARVED) is scheduled too. It may already hold slots, so the
      * completion of its own reads or sends may be all that it needs to continue. */
     if (work && conn->starved)
-        queue_remove(&conn->work);
+        queue_remove(&conn->work_link);
     conn->starved = false;
-    if (work && queue_empty(&conn->work))
-        queue_push(&server_of(conn)->work, &conn->work);
+    if (work && queue_empty(&conn->work_link))
+        queue_push(&server_of(conn)->runnable, &conn->work_link);
 }
 
 void job_begin(struct request *request)
@@ -147,24 +150,24 @@ void job_begin(struct request *request)
 
 bool job_finish_if_stopped(struct request *request)
 {
-    if (request->refused == 0 || request->reads > 0 || request->large != NULL)
+    if (request->error == 0 || request->reads_in_flight > 0 || request->large_slot != NULL)
         return false;
-    request_respond(request, request->refused);
+    request_respond(request, request->error);
     request_end(request);
     return true;
 }
 
 void job_stop(struct request *request, int32_t status)
 {
-    struct queue *link = request->window.next;
+    struct queue *link = request->queued_slots.next;
     KHO_ASSERT(status < 0);
     queue_remove(&request->link);
-    if (request->refused == 0)
-        request->refused = status;
-    while (link != &request->window) {
+    if (request->error == 0)
+        request->error = status;
+    while (link != &request->queued_slots) {
         struct queue *next = link->next;
         struct read_slot *slot = KHO_CONTAINER_OF(link, struct read_slot, link);
-        if (slot->arrived)
+        if (slot->completed)
             slot_end(slot);
         else
             queue_remove(link);

@@ -8,18 +8,18 @@
 /* The state of one read of a job. */
 struct read_slot {
     struct store_read read;
-    struct queue link; /* in server->free_slots, request->window or conn->large_wait */
+    struct queue link; /* in server->free_slots, request->queued_slots or conn->large_send_queue */
     struct request *request;
     struct wire_list_entry entry; /* LIST: the entry that is being read */
     uint32_t index;               /* READ: the entry's position in the request */
     uint32_t mode;
-    uint32_t pinned;   /* the store memory that the read may pin, in bytes */
-    uint32_t expected; /* the expected size of its response */
-    /* `expected`, rounded up to the size of a response buffer if it is large. This much of the
-     * buffer budget stays reserved until the response is written. */
-    uint32_t charged;
-    bool reading; /* `read` was passed to the store, so store_read_end() must be called */
-    bool arrived;
+    uint32_t pinned_bytes;   /* the store memory that the read may pin, in bytes */
+    uint32_t expected_bytes; /* the expected size of its response */
+    /* The bytes of the buffer budget that stay reserved until the response is written:
+     * `expected_bytes`, rounded up to the size of a response buffer if it is large. */
+    uint32_t reserved_bytes;
+    bool read_started; /* `read` was passed to the store, so store_read_end() must be called */
+    bool completed;
 };
 
 enum job_result {
@@ -41,21 +41,21 @@ void job_stop(struct request *request, int32_t status);
 /* Ends the job if it was stopped and has nothing in flight. Returns true if it ended. */
 bool job_finish_if_stopped(struct request *request);
 /* Takes a slot for reading one record. `record_bytes` is the record's size, which the read pins in
- * the store's memory. `expected` is how much of it will be written to the response when the read
- * completes; that is less for a header-only read or a large value. If the job must wait, it returns
- * NULL and sets *ret_why. */
-struct read_slot *slot_begin(struct request *request, uint32_t record_bytes, uint32_t expected,
-                             enum job_result *ret_why);
-/* Returns true if the buffer budget has `bytes` free beyond what the slots have reserved.
- * CONN_UNSENT_MAX limits the unsent bytes of one connection. Only this check limits their sum if
- * many clients do not read their responses. */
+ * the store's memory. `expected_bytes` is how much of it will be written to the response when the
+ * read completes; that is less for a header-only read or a large value. If the job must wait, it
+ * returns NULL and stores the reason in *ret_why. */
+struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
+                             uint32_t expected_bytes, enum job_result *ret_why);
+/* Returns true if the buffer budget has `bytes` free beyond what the slots have reserved. Jobs must
+ * check this in addition to CONN_UNSENT_MAX, which limits only one connection. Otherwise many
+ * clients that do not read their responses could together exceed the budget. */
 static inline bool job_may_write(const struct server *server, uint32_t bytes)
 {
-    return buffers_available(&server->host.budget, server->charged + bytes, false);
+    return buffers_available(&server->shared.budget, server->slot_reserved_bytes + bytes, false);
 }
 
 /* Records that the slot's read has completed. */
-void slot_arrived(struct read_slot *slot);
+void slot_completed(struct read_slot *slot);
 /* Releases the slot and the record that it holds. */
 void slot_end(struct read_slot *slot);
 

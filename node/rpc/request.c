@@ -17,11 +17,11 @@ static bool request_chunk_add(struct server *server)
 {
     if (server->requests_allocated + REQUESTS_PER_CHUNK > SERVER_REQUESTS_MAX)
         return false;
-    struct request_chunk *chunk = buffers_allocate_admitted(&server->host.budget, sizeof *chunk);
+    struct request_chunk *chunk = buffers_allocate_admitted(&server->shared.budget, sizeof *chunk);
     if (chunk == NULL)
         return false;
     memset(chunk, 0, sizeof *chunk);
-    queue_push(&server->chunks, &chunk->link);
+    queue_push(&server->request_chunks, &chunk->link);
     for (int i = 0; i < REQUESTS_PER_CHUNK; i++)
         queue_push(&server->free_requests, &chunk->requests[i].link);
     server->requests_allocated += REQUESTS_PER_CHUNK;
@@ -31,7 +31,7 @@ static bool request_chunk_add(struct server *server)
 void request_pool_fini(struct server *server)
 {
     struct queue *link;
-    while ((link = queue_pop(&server->chunks)) != NULL) {
+    while ((link = queue_pop(&server->request_chunks)) != NULL) {
         struct request_chunk *chunk = KHO_CONTAINER_OF(link, struct request_chunk, link);
         for (int i = 0; i < REQUESTS_PER_CHUNK; i++) {
             free(chunk->requests[i].statuses);
@@ -51,16 +51,16 @@ struct request *request_begin(struct conn *conn, const struct wire_header *heade
     struct request *request = KHO_CONTAINER_OF(link, struct request, link);
     memset(request, 0, sizeof *request);
     queue_init(&request->link);
-    queue_init(&request->window);
+    queue_init(&request->queued_slots);
     request->conn = conn;
     request->id = header->request;
     request->epoch = header->epoch;
-    request->charged = header->length;
+    request->frame_bytes = header->length;
     request->count = header->count;
     request->type = header->type;
     request->flags = header->flags;
-    server->requests++;
-    conn_request_began(conn, request->charged);
+    server->requests_in_flight++;
+    conn_request_began(conn, request->frame_bytes);
     return request;
 }
 
@@ -68,39 +68,39 @@ void request_end(struct request *request)
 {
     struct conn *conn = request->conn;
     struct server *server = server_of(conn);
-    KHO_ASSERT(request->reads == 0 && queue_empty(&request->window));
+    KHO_ASSERT(request->reads_in_flight == 0 && queue_empty(&request->queued_slots));
     if (request->release != NULL)
         request->release(request);
     if (conn->frame.owner == request)
-        conn_frame_close(conn);
+        conn_frame_seal_partial(conn);
     request_body_release(request);
-    buffers_release(&server->host.budget, request->statuses,
+    buffers_release(&server->shared.budget, request->statuses,
                     sizeof *request->statuses * request->count);
     request->statuses = NULL;
     queue_remove(&request->link);
     queue_push_front(&server->free_requests, &request->link);
-    KHO_ASSERT(server->requests > 0);
-    server->requests--;
-    conn_request_ended(conn, request->charged);
+    KHO_ASSERT(server->requests_in_flight > 0);
+    server->requests_in_flight--;
+    conn_request_ended(conn, request->frame_bytes);
 }
 
-bool request_body_admitted(struct request *request, uint32_t size)
+bool request_body_allocate_admitted(struct request *request, uint32_t size)
 {
     KHO_ASSERT(request->body == NULL);
-    request->body = buffers_allocate_admitted(&request->conn->host->budget, size);
+    request->body = buffers_allocate_admitted(&request->conn->shared->budget, size);
     request->body_size = size;
     return request->body != NULL;
 }
 
-bool request_body(struct request *request, uint32_t size, bool large)
+bool request_body_allocate(struct request *request, uint32_t size, bool large)
 {
-    struct buffer_budget *budget = &request->conn->host->budget;
+    struct buffer_budget *budget = &request->conn->shared->budget;
     KHO_ASSERT(request->body == NULL);
     request->body = buffers_allocate(budget, size);
     if (request->body == NULL)
         return false;
     request->body_size = size;
-    request->body_large = large;
+    request->body_is_large = large;
     if (large)
         budget->large_used += size;
     return true;
@@ -108,8 +108,8 @@ bool request_body(struct request *request, uint32_t size, bool large)
 
 void request_body_release(struct request *request)
 {
-    struct buffer_budget *budget = &request->conn->host->budget;
-    if (request->body != NULL && request->body_large) {
+    struct buffer_budget *budget = &request->conn->shared->budget;
+    if (request->body != NULL && request->body_is_large) {
         KHO_ASSERT(budget->large_used >= request->body_size);
         budget->large_used -= request->body_size;
     }
@@ -117,12 +117,14 @@ void request_body_release(struct request *request)
     request->body = NULL;
 }
 
-/* The search starts at the tail, because sequences normally rise from frame to frame. The exception
- * is a frame whose records are already in older commits. */
+/* The queue is sorted by sequence. The search for the position starts at the tail, because
+ * sequences normally rise from frame to frame. The exception is a frame whose records are already
+ * in older commits. */
 void request_await_commit(struct server *server, struct request *request)
 {
-    struct queue *before = server->waiting.prev;
-    while (before != &server->waiting &&
+    KHO_ASSERT(server == server_of(request->conn));
+    struct queue *before = server->awaiting_commit.prev;
+    while (before != &server->awaiting_commit &&
            KHO_CONTAINER_OF(before, struct request, link)->sequence > request->sequence)
         before = before->prev;
     queue_push_front(before, &request->link);
@@ -135,13 +137,13 @@ void request_send_status(struct conn *conn, uint8_t type, uint64_t id, int32_t s
     struct server *server = server_of(conn);
     const struct map *map = store_map(server->store);
     if (status < 0)
-        server->refused++;
+        server->refused_count++;
     /* Omit the map if the client is not reading its responses, so that copies of it do not pile
      * up. */
-    bool with_map =
-        status == KHO_EEPOCHOLD && map != NULL && conn->unsent + map->length <= CONN_UNSENT_MAX;
+    bool with_map = status == KHO_EEPOCHOLD && map != NULL &&
+                    conn->unsent_bytes + map->length <= CONN_UNSENT_MAX;
     uint32_t bytes = with_map ? map->length : 0;
-    uint8_t *to = conn_frame(conn, NULL, type, id, 0, bytes);
+    uint8_t *to = conn_frame_reserve(conn, NULL, type, id, 0, bytes);
     if (to == NULL)
         return;
     if (with_map)
@@ -154,7 +156,7 @@ void request_send_statuses(struct conn *conn, uint8_t type, uint64_t id, uint32_
                            const int32_t *statuses)
 {
     uint32_t bytes = count * WIRE_STATUS_RESPONSE;
-    uint8_t *to = conn_frame(conn, NULL, type, id, 0, bytes);
+    uint8_t *to = conn_frame_reserve(conn, NULL, type, id, 0, bytes);
     if (to == NULL)
         return;
     if (statuses == NULL) {

@@ -6,32 +6,33 @@
 #include "node/rpc/context.h"
 
 struct request {
-    /* In server->free_requests, server->waiting, conn->jobs or conn->assemblies. */
+    /* In server->free_requests, server->awaiting_commit, conn->jobs or conn->incoming_values. */
     struct queue link;
     struct conn *conn;
     uint64_t id;
     uint64_t epoch;
-    uint32_t charged; /* the bytes charged to the connection */
+    uint32_t frame_bytes; /* the size of the request's frame, which counts towards CONN_BYTES_MAX */
     uint16_t count;
     uint8_t type;
     uint8_t flags;
-    uint64_t sequence; /* WRITE, FLUSH: the commit that must be durable before the response */
-    int32_t *statuses; /* one per entry; NULL if all are 0 */
-    int32_t refused;   /* the error for the whole request, or 0 */
-    uint32_t left;     /* entries (READ) or changes (admin requests) that are still pending */
-    uint32_t reads;    /* reads in flight */
-    uint32_t slots;    /* slots held: reads in flight, and results not yet written */
-    uint8_t *body;     /* a copy of the request body, or a large value being assembled */
+    uint64_t sequence;      /* WRITE, FLUSH: the commit that must be durable before the response */
+    int32_t *statuses;      /* one per entry; NULL if all are 0 */
+    int32_t error;          /* the error for the whole request, or 0 */
+    uint32_t pending_count; /* entries (READ) or changes (admin requests) that are still pending */
+    uint32_t reads_in_flight; /* reads in flight */
+    uint32_t slots_held;      /* slots held: reads in flight, and results not yet written */
+    uint8_t *body;            /* a copy of the request body, or a large value being assembled */
     uint32_t body_len;
     uint32_t body_size; /* the allocated size of `body` */
-    bool body_large;    /* `body` is counted in budget.large_used */
+    bool body_is_large; /* `body` is counted in budget.large_used */
     /* READ: the offset of the next entry; WRITE_LARGE: the bytes received. */
-    uint32_t offset;
-    /* LIST: the slots in order; READ: the slots that wait for a large value to be sent. */
-    struct queue window;
-    struct read_slot *large; /* READ: the large value that is being sent or waits to be sent */
-    bool reading_large;      /* READ: the read in flight is for a large value */
-    bool done;               /* LIST: all reads have been issued */
+    uint32_t body_offset;
+    /* LIST: all of its slots, in the order of the listing. READ: the slots whose results wait until
+     * a large value has been sent. */
+    struct queue queued_slots;
+    struct read_slot *large_slot; /* READ: the large value that is being sent or waits to be sent */
+    bool reading_large;           /* READ: the read in flight is for a large value */
+    bool done;                    /* LIST: all reads have been issued */
     /* LIST, DIGEST: the range. partition_from and the fingerprint are the cursor. */
     struct wire_list_request query;
     uint32_t page_bytes, page_entries;
@@ -42,17 +43,19 @@ struct request {
     void (*release)(struct request *request);
 };
 
-/* Takes a request from the pool and charges it to the connection. The request is zeroed, except for
- * the connection and the fields from the header. Returns NULL if the pool is exhausted. */
+/* Takes a request from the pool and counts it towards the connection's limits. The request is
+ * zeroed, except for the connection and the fields from the header. Returns NULL if the pool is
+ * exhausted. */
 struct request *request_begin(struct conn *conn, const struct wire_header *header);
-/* Releases the request's memory and its charge, and returns it to the pool. */
+/* Releases the request's memory, stops counting it towards the connection's limits, and returns it
+ * to the pool. */
 void request_end(struct request *request);
 /* Allocates the request's body from the buffer budget. `large` is set for a WRITE_LARGE value,
  * which also counts in budget.large_used. Returns false if there is no memory now. */
-bool request_body(struct request *request, uint32_t size, bool large);
+bool request_body_allocate(struct request *request, uint32_t size, bool large);
 /* Allocates the body even if that exceeds the budget. Use it only if backpressure_check() has
  * already allowed for this memory. Returns false if the heap is exhausted. */
-bool request_body_admitted(struct request *request, uint32_t size);
+bool request_body_allocate_admitted(struct request *request, uint32_t size);
 void request_body_release(struct request *request);
 
 /* Sends a response that has no entries, with `status` for the whole request. KHO_EEPOCHOLD is sent

@@ -37,17 +37,17 @@ void dispatch_resume(struct server *server)
     server->store_waiters = 0;
     server->resuming = true;
     while ((link = queue_pop(&waiting)) != NULL) {
-        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, paused);
+        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, paused_link);
         if (!backpressure_may_resume(server, conn, &store_full)) {
-            queue_push(&server->paused, &conn->paused);
-            server->store_waiters += conn->waiting == CONN_WAIT_STORE;
+            queue_push(&server->paused, &conn->paused_link);
+            server->store_waiters += conn->wait_reason == CONN_WAIT_STORE;
             continue;
         }
-        conn->waiting = CONN_WAIT_NOTHING;
-        conn->progress_ns = server->host.now.mono_ns;
+        conn->wait_reason = CONN_WAIT_NOTHING;
+        conn->last_progress_ns = server->shared.now.mono_ns;
         dispatch_bytes(server, conn, NULL, 0);
-        store_full = store_full || conn->waiting == CONN_WAIT_STORE;
-        if (conn->phase == CONN_OPEN && conn->waiting == CONN_WAIT_NOTHING && !server->stopping)
+        store_full = store_full || conn->wait_reason == CONN_WAIT_STORE;
+        if (conn->phase == CONN_OPEN && conn->wait_reason == CONN_WAIT_NOTHING && !server->stopping)
             conn_want_receive(conn, true);
     }
     server->resuming = false;
@@ -58,27 +58,27 @@ void dispatch_resume(struct server *server)
 static void reject_malformed(struct server *server, struct conn *conn, const uint8_t *bytes,
                              size_t len, int code)
 {
-    uint64_t second = server->host.now.mono_ns / 1000000000u;
+    uint64_t second = server->shared.now.mono_ns / 1000000000u;
     if (second != server->malformed_second) {
         server->malformed_second = second;
-        server->malformed_events = 0;
+        server->malformed_logged = 0;
     }
-    if (server->malformed_events < SERVER_MALFORMED_EVENTS) {
-        server->malformed_events++;
+    if (server->malformed_logged < SERVER_MALFORMED_LOGS_PER_SECOND) {
+        server->malformed_logged++;
         env_log(server->env, EVENT_WARNING,
-                "connection %d: closed after a malformed frame: %s (%s); %llu "
-                "others since the last such line",
+                "connection %d: closed after a malformed frame: %s (%s); %llu more malformed "
+                "frames were not logged since the last warning of this kind",
                 (int)conn->handle, kho_error_sentence(code), kho_error_name(code),
-                (unsigned long long)server->malformed_silent);
-        server->malformed_silent = 0;
+                (unsigned long long)server->malformed_unlogged);
+        server->malformed_unlogged = 0;
     } else {
-        server->malformed_silent++;
+        server->malformed_unlogged++;
     }
     if (len >= KHO_FRAME_HEADER) {
         uint8_t type = bytes[4] >= WIRE_PROBE && bytes[4] < WIRE_TYPE_END ? bytes[4] : WIRE_STATUS;
         request_send_status(conn, type, kho_load64(bytes + 16), code);
     } else {
-        server->refused++;
+        server->refused_count++;
     }
     conn_drain(conn);
 }
@@ -202,7 +202,7 @@ static enum frame_result dispatch_frame(struct server *server, struct conn *conn
     const uint8_t *body = frame + KHO_FRAME_HEADER;
     uint32_t len = header.length - KHO_FRAME_HEADER;
     if (is_user_request(&header, body, len)) {
-        server->host.served_ns = server->host.now.mono_ns;
+        server->shared.last_user_request_ns = server->shared.now.mono_ns;
         conn->admin = false;
     }
     return call_handler(conn, &header, body, len);
@@ -223,7 +223,7 @@ static size_t dispatch_frames(struct server *server, struct conn *conn, const ui
         if (code > 0)
             verdict = dispatch_frame(server, conn, bytes + used, &code);
         if (verdict == FRAME_WAIT) {
-            queue_push(&server->paused, &conn->paused);
+            queue_push(&server->paused, &conn->paused_link);
             conn_want_receive(conn, false);
             break;
         }
@@ -240,7 +240,7 @@ static void buffer_input(struct conn *conn, const uint8_t *bytes, size_t len)
 {
     if (len == 0 || conn->phase != CONN_OPEN || conn_buffer_input(conn, bytes, len))
         return;
-    env_log(conn->host->env, EVENT_WARNING,
+    env_log(conn->shared->env, EVENT_WARNING,
             "connection %d: closed because there is no memory to buffer %zu bytes of an incomplete "
             "frame; raise --memory or reduce the number of clients",
             (int)conn->handle, len + conn->input_len);
@@ -250,7 +250,8 @@ static void buffer_input(struct conn *conn, const uint8_t *bytes, size_t len)
 /* A buffered partial frame is completed first. The remaining bytes are handled without copying. */
 void dispatch_bytes(struct server *server, struct conn *conn, const uint8_t *bytes, size_t len)
 {
-    while (conn->input_len > 0 && conn->phase == CONN_OPEN && conn->waiting == CONN_WAIT_NOTHING) {
+    while (conn->input_len > 0 && conn->phase == CONN_OPEN &&
+           conn->wait_reason == CONN_WAIT_NOTHING) {
         int frame = wire_frame_length(conn_input(conn), conn->input_len);
         size_t wanted = frame > 0 ? (size_t)frame : KHO_FRAME_HEADER;
         if (frame >= 0 && wanted > conn->input_len) {
@@ -268,7 +269,7 @@ void dispatch_bytes(struct server *server, struct conn *conn, const uint8_t *byt
         conn_input_consume(conn, used);
     }
     size_t used = 0;
-    if (len > 0 && conn->phase == CONN_OPEN && conn->waiting == CONN_WAIT_NOTHING)
+    if (len > 0 && conn->phase == CONN_OPEN && conn->wait_reason == CONN_WAIT_NOTHING)
         used = dispatch_frames(server, conn, bytes, len);
     if (len > used)
         buffer_input(conn, bytes + used, len - used);
@@ -292,7 +293,7 @@ static enum job_result job_run(struct request *request)
 }
 
 /* Runs each of the connection's jobs once, as far as it can go. */
-static enum job_result conn_work(struct conn *conn)
+static enum job_result conn_run_jobs(struct conn *conn)
 {
     struct queue round, *link;
     enum job_result result = handle_read_send_large(conn) ? JOB_DONE : JOB_STARVED;
@@ -301,9 +302,9 @@ static enum job_result conn_work(struct conn *conn)
     while (result != JOB_YIELD && (link = queue_pop(&round)) != NULL) {
         struct request *request = KHO_CONTAINER_OF(link, struct request, link);
         queue_push(&conn->jobs, link);
-        enum job_result one = job_run(request);
-        if (one == JOB_STARVED || one == JOB_YIELD)
-            result = one;
+        enum job_result outcome = job_run(request);
+        if (outcome == JOB_STARVED || outcome == JOB_YIELD)
+            result = outcome;
     }
     /* The jobs that did not run come first next time. */
     queue_append_all(&round, &conn->jobs);
@@ -314,31 +315,31 @@ static enum job_result conn_work(struct conn *conn)
 void dispatch_jobs(struct server *server)
 {
     struct queue *link;
-    server->slot_ended = false;
+    server->slot_freed = false;
     /* Starved connections go first. Otherwise the connections that hold slots would take every slot
      * that becomes free. */
-    if (server->slots_free > 0 || job_may_write(server, RESPONSE_BUFFER_LARGE)) {
-        queue_append_all(&server->starved, &server->work);
-        queue_append_all(&server->work, &server->starved);
+    if (server->free_slot_count > 0 || job_may_write(server, RESPONSE_BUFFER_LARGE)) {
+        queue_append_all(&server->starved, &server->runnable);
+        queue_append_all(&server->runnable, &server->starved);
     }
     /* A connection that becomes starved or runnable during this loop runs in the next step. */
     struct queue round;
     queue_init(&round);
-    queue_append_all(&round, &server->work);
-    while (server->units > 0 && (link = queue_pop(&round)) != NULL) {
-        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, work);
+    queue_append_all(&round, &server->runnable);
+    while (server->work_units_left > 0 && (link = queue_pop(&round)) != NULL) {
+        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, work_link);
         conn->starved = false;
-        enum job_result result = conn_work(conn);
+        enum job_result result = conn_run_jobs(conn);
         if (result == JOB_STARVED) {
-            queue_remove(&conn->work);
-            queue_push(&server->starved, &conn->work);
+            queue_remove(&conn->work_link);
+            queue_push(&server->starved, &conn->work_link);
             conn->starved = true;
         } else if (result == JOB_YIELD) {
             job_schedule(conn);
         }
     }
     if (!queue_empty(&round)) {
-        queue_append_all(&round, &server->work);
-        queue_append_all(&server->work, &round);
+        queue_append_all(&round, &server->runnable);
+        queue_append_all(&server->runnable, &round);
     }
 }

@@ -36,15 +36,16 @@ int server_init(struct server *server, const struct shard_options *options, stru
     memset(server, 0, sizeof *server);
     server->options = options;
     server->env = env;
-    struct queue *queues[] = {&server->free_requests, &server->chunks,    &server->waiting,
-                              &server->paused,        &server->work,      &server->starved,
-                              &server->free_slots,    &server->map_pushes};
+    struct queue *queues[] = {&server->free_requests,   &server->request_chunks,
+                              &server->awaiting_commit, &server->paused,
+                              &server->runnable,        &server->starved,
+                              &server->free_slots,      &server->map_pushes};
     for (size_t i = 0; i < KHO_COUNT_OF(queues); i++)
         queue_init(queues[i]);
     queue_init(&server->health.disk_ops);
     server->propagated_epoch = options->shard_count > 1 ? 0 : UINT64_MAX;
-    conn_host_init(&server->host, env, NULL);
-    int status = buffers_init(&server->host.budget, env);
+    conn_shared_init(&server->shared, env, NULL);
+    int status = buffers_init(&server->shared.budget, env);
     if (status < 0)
         return status;
     server->conns_bytes = sizeof *server->conns * options->connections_max;
@@ -53,9 +54,9 @@ int server_init(struct server *server, const struct shard_options *options, stru
         return -ENOMEM;
     memset(server->conns, 0, server->conns_bytes);
     server->entries = env_allocate(env, SERVER_ENTRIES_BYTES, 0);
-    server->raw = env_allocate(env, KHO_FRAME_RAW_MAX, 0);
+    server->raw_blocks = env_allocate(env, KHO_FRAME_RAW_MAX, 0);
     server->chunk_buffer = env_allocate(env, KHO_CHUNK_MAX, 0);
-    if (server->entries == NULL || server->raw == NULL || server->chunk_buffer == NULL)
+    if (server->entries == NULL || server->raw_blocks == NULL || server->chunk_buffer == NULL)
         return -ENOMEM;
     return job_slots_init(server);
 }
@@ -64,7 +65,7 @@ void server_attach(struct server *server, struct store *store)
 {
     KHO_ASSERT(server->store == NULL && store != NULL);
     server->store = store;
-    server->host.store = store;
+    server->shared.store = store;
 }
 
 void server_fini(struct server *server)
@@ -72,16 +73,16 @@ void server_fini(struct server *server)
     if (server->env == NULL)
         return;
     /* The store is already destroyed, including the memory that it pinned for unsent responses. */
-    server->host.store = NULL;
+    server->shared.store = NULL;
     for (uint32_t i = 0; server->conns != NULL && i < server->options->connections_max; i++)
         conn_fini(&server->conns[i]);
     job_slots_fini(server);
     env_release(server->env, server->conns, server->conns_bytes);
     env_release(server->env, server->entries, SERVER_ENTRIES_BYTES);
-    env_release(server->env, server->raw, KHO_FRAME_RAW_MAX);
+    env_release(server->env, server->raw_blocks, KHO_FRAME_RAW_MAX);
     env_release(server->env, server->chunk_buffer, KHO_CHUNK_MAX);
     request_pool_fini(server);
-    buffers_fini(&server->host.budget);
+    buffers_fini(&server->shared.budget);
     server->env = NULL;
 }
 
@@ -104,7 +105,7 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
         .incarnation = options->incarnation,
         .boot = options->boot,
         .durable = store_durable(store),
-        .wall_ms = server->host.now.wall_ms,
+        .wall_ms = server->shared.now.wall_ms,
         .features = KHO_FEATURES,
     };
     if (map != NULL) {
@@ -136,17 +137,17 @@ void server_accepted(struct server *server, int32_t handle, const struct wire_he
     if (response.status == 0)
         response.status = admission_check(server, (hello->flags & KHO_CLIENT_ADMIN) != 0);
     if (response.status == KHO_ECONNLIMIT)
-        health_client_refused(&server->health, server->host.now);
+        health_client_refused(&server->health, server->shared.now);
     if (response.status != 0)
-        server->refused++;
+        server->refused_count++;
     else
         health_epoch_seen(server, hello->epoch);
-    conn_open(conn, &server->host, handle, hello->flags, &response);
+    conn_open(conn, &server->shared, handle, hello->flags, &response);
 }
 
 size_t server_receive_max(struct server *server, int32_t handle)
 {
-    const struct buffer_budget *budget = &server->host.budget;
+    const struct buffer_budget *budget = &server->shared.budget;
     if (budget->large_used + KHO_VALUE_MAX + KHO_FRAME_MAX <= budget->large_max)
         return KHO_FRAME_MAX;
     /* Memory for large values is short, so this connection may have to wait at its next large
@@ -154,8 +155,8 @@ size_t server_receive_max(struct server *server, int32_t handle)
      * waiting connections would exhaust the very budget that they wait for. */
     const struct conn *conn = server_conn(server, handle);
     int frame = conn->input_len > 0 ? wire_frame_length(conn_input(conn), conn->input_len) : 0;
-    size_t rest = frame > (int)conn->input_len ? (size_t)frame - conn->input_len : 0;
-    return kho_min(rest + SERVER_READ_AHEAD_BYTES, KHO_FRAME_MAX);
+    size_t remaining = frame > (int)conn->input_len ? (size_t)frame - conn->input_len : 0;
+    return kho_min(remaining + SERVER_READ_AHEAD_BYTES, KHO_FRAME_MAX);
 }
 
 void server_received(struct server *server, int32_t handle, const uint8_t *bytes, size_t len)
@@ -190,10 +191,10 @@ void server_completed(struct op *op)
 static void end_closed_requests(struct server *server)
 {
     struct queue *link;
-    while ((link = queue_pop(&server->host.closed)) != NULL) {
-        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, closed);
-        while (!queue_empty(&conn->assemblies))
-            request_end(KHO_CONTAINER_OF(conn->assemblies.next, struct request, link));
+    while ((link = queue_pop(&server->shared.closed)) != NULL) {
+        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, closed_link);
+        while (!queue_empty(&conn->incoming_values))
+            request_end(KHO_CONTAINER_OF(conn->incoming_values.next, struct request, link));
         if (conn->phase != CONN_CLOSING)
             continue;
         handle_read_cancel_large(conn);
@@ -224,17 +225,17 @@ static void server_store_done(struct server *server)
 
 void server_step(struct server *server)
 {
-    server->units = SERVER_WORK_UNITS;
+    server->work_units_left = SERVER_WORK_UNITS;
     server->more_work = false;
     end_closed_requests(server);
     server_store_done(server);
-    handle_write_progress(server);
+    handle_write_acknowledge(server);
     dispatch_resume(server);
     dispatch_jobs(server);
     /* Collect what the store has just completed without disk I/O. */
     server_store_done(server);
-    bool starved_may_go_on = server->slot_ended && !queue_empty(&server->starved);
-    if (!queue_empty(&server->work) || starved_may_go_on)
+    bool starved_may_resume = server->slot_freed && !queue_empty(&server->starved);
+    if (!queue_empty(&server->runnable) || starved_may_resume)
         server->more_work = true;
 }
 
@@ -243,22 +244,23 @@ void server_flush(struct server *server)
     struct queue dirty, *link;
     end_closed_requests(server);
     queue_init(&dirty);
-    queue_append_all(&dirty, &server->host.dirty);
+    queue_append_all(&dirty, &server->shared.dirty);
     while ((link = queue_pop(&dirty)) != NULL)
-        conn_flush(KHO_CONTAINER_OF(link, struct conn, dirty));
+        conn_flush(KHO_CONTAINER_OF(link, struct conn, dirty_link));
     end_closed_requests(server);
 }
 
-/* Reverses the order in which connections wait for the memory of a large value. It is called after
- * one sender has stalled. Senders often stall together, for example behind a failed switch, and the
- * node notices a stall only after it has given the sender the memory. In the old order, each dead
- * sender would cost another timeout. The newest sender is the most likely to be alive. */
+/* Reverses the order in which connections wait for the memory to receive a large value. It is
+ * called after one sender has stalled. Senders often stall together, for example behind a failed
+ * switch, and the node notices a stall only after it has given the sender the memory. In the order
+ * of arrival, each dead sender would cost another timeout. The newest sender is the most likely to
+ * be alive. */
 static void server_reverse_large_waiters(struct server *server)
 {
     struct queue reversed;
     queue_init(&reversed);
     QUEUE_FOREACH_SAFE (link, &server->paused) {
-        if (KHO_CONTAINER_OF(link, struct conn, paused)->waiting != CONN_WAIT_LARGE)
+        if (KHO_CONTAINER_OF(link, struct conn, paused_link)->wait_reason != CONN_WAIT_LARGE)
             continue;
         queue_remove(link);
         queue_push_front(&reversed, link);
@@ -268,30 +270,32 @@ static void server_reverse_large_waiters(struct server *server)
 
 void server_tick(struct server *server)
 {
-    if (server->host.now.mono_ns < server->host.sweep_at_ns)
+    if (server->shared.now.mono_ns < server->shared.sweep_at_ns)
         return;
-    bool sweep_again = false, large_wanted = false, sender_stalled = false;
+    bool sweep_again = false, large_memory_awaited = false, sender_stalled = false;
     QUEUE_FOREACH (link, &server->paused)
-        large_wanted |= KHO_CONTAINER_OF(link, struct conn, paused)->waiting == CONN_WAIT_LARGE;
-    QUEUE_FOREACH (link, &server->host.in_use) {
-        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, use);
-        bool sending_value = conn->phase == CONN_OPEN && !queue_empty(&conn->assemblies);
-        sweep_again |= conn_sweep(conn, large_wanted);
+        large_memory_awaited |=
+            KHO_CONTAINER_OF(link, struct conn, paused_link)->wait_reason == CONN_WAIT_LARGE;
+    QUEUE_FOREACH (link, &server->shared.lru) {
+        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);
+        bool sending_value = conn->phase == CONN_OPEN && !queue_empty(&conn->incoming_values);
+        sweep_again |= conn_sweep(conn, large_memory_awaited);
         sender_stalled |= sending_value && conn->phase == CONN_CLOSING;
     }
     if (sender_stalled)
         server_reverse_large_waiters(server);
     sweep_again |= admission_restore_reserve(server);
-    server->host.sweep_at_ns = sweep_again ? server->host.now.mono_ns + CONN_SWEEP_NS : UINT64_MAX;
+    server->shared.sweep_at_ns =
+        sweep_again ? server->shared.now.mono_ns + CONN_SWEEP_NS : UINT64_MAX;
 }
 
 uint64_t server_deadline(const struct server *server)
 {
-    uint64_t deadline = server->host.sweep_at_ns;
+    uint64_t deadline = server->shared.sweep_at_ns;
     if (server->more_work)
-        return server->host.now.mono_ns;
+        return server->shared.now.mono_ns;
     if (server->store_waiters > 0)
-        deadline = kho_min(deadline, server->host.now.mono_ns + STORE_CAPACITY_POLL_NS);
+        deadline = kho_min(deadline, server->shared.now.mono_ns + STORE_CAPACITY_POLL_NS);
     return deadline;
 }
 
@@ -306,8 +310,8 @@ void server_stop(struct server *server)
             continue;
         /* Refuse the buffered requests explicitly, so that the client knows that they were not
          * applied. */
-        queue_remove(&conn->paused);
-        conn->waiting = CONN_WAIT_NOTHING;
+        queue_remove(&conn->paused_link);
+        conn->wait_reason = CONN_WAIT_NOTHING;
         dispatch_bytes(server, conn, NULL, 0);
         conn_drain(conn);
     }
@@ -317,7 +321,7 @@ void server_stop(struct server *server)
 
 bool server_stopped(struct server *server)
 {
-    return server->requests == 0 && server->host.open == 0;
+    return server->requests_in_flight == 0 && server->shared.open_count == 0;
 }
 
 void server_abort(struct server *server)

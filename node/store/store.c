@@ -52,7 +52,7 @@ int store_create(const struct shard_options *options, struct shard_env *env,
     shared->manifest.shard_count = options->shard_count;
     store->checkpoint_due_ns = UINT64_MAX;
     queue_init(&store->waiters);
-    queue_init(&store->ended);
+    queue_init(&store->completed_waiters);
     queue_init(&store->reads);
     prealloc_init(&store->prealloc, shared);
     map_install_init(&store->map_install, shared);
@@ -60,7 +60,7 @@ int store_create(const struct shard_options *options, struct shard_env *env,
     scrub_init(&store->scrub, shared, &store->log, &store->reader.cache);
     stream_init(&store->stream, shared);
     atomic_file_init(&store->manifest_file, shared, FILE_MANIFEST, STORE_FILE_MANIFEST);
-    int error = footer_builder_init(&shared->tail, env, options->footer_entries);
+    int error = footer_builder_init(&shared->pending_footer, env, options->footer_entries);
     if (error == 0)
         error = recovery_init(&store->recovery, shared);
     if (error == 0)
@@ -99,7 +99,7 @@ void store_destroy(struct store *store)
     struct store_state *shared = &store->shared;
     struct shard_env *env = shared->env;
     waiters_free(store, &store->waiters);
-    waiters_free(store, &store->ended);
+    waiters_free(store, &store->completed_waiters);
     recovery_fini(&store->recovery);
     prealloc_fini(&store->prealloc);
     map_install_fini(&store->map_install);
@@ -111,7 +111,7 @@ void store_destroy(struct store *store)
     log_fini(&store->log);
     index_destroy(shared->index);
     state_map_release(shared, &shared->map);
-    footer_builder_fini(&shared->tail);
+    footer_builder_fini(&shared->pending_footer);
     manifest_fini(&shared->manifest);
     env_release(env, store->close_ops, store->close_count * sizeof *store->close_ops);
     env_release(env, store, sizeof *store);
@@ -142,30 +142,30 @@ static uint32_t segments_seal_unusable(struct store *store)
 {
     struct manifest *manifest = &store->shared.manifest;
     const struct replay *replay = &store->recovery.replay;
-    uint32_t tail = LOG_NO_SEGMENT, fitting = 0;
+    uint32_t last_written = LOG_NO_SEGMENT, usable_count = 0;
     for (uint32_t i = 0; i < manifest->segments.count; i++) {
         const struct segment *s = manifest_segment(manifest, i);
-        if (s->sealed || s->touched) {
-            tail = i;
-            fitting = 0;
+        if (s->sealed || s->has_data) {
+            last_written = i;
+            usable_count = 0;
         }
-        fitting += !s->sealed && s->alignment == store->shared.options.alignment;
+        usable_count += !s->sealed && s->alignment == store->shared.options.alignment;
     }
     for (uint32_t i = 0; i < manifest->segments.count; i++) {
         struct segment *s = manifest_segment(manifest, i);
-        bool before = tail != LOG_NO_SEGMENT && i < tail;
+        bool before = last_written != LOG_NO_SEGMENT && i < last_written;
         bool fits = !before && s->alignment == store->shared.options.alignment;
-        if (s->sealed || (fits && fitting <= 2))
+        if (s->sealed || (fits && usable_count <= 2))
             continue;
-        fitting -= fits;
+        usable_count -= fits;
         if (!before)
-            s->last = replay->highest;
+            s->last_sequence = replay->highest_sequence;
         s->sealed = true;
         store->shared.manifest_dirty = true;
     }
-    if (tail == LOG_NO_SEGMENT || manifest_segment(manifest, tail)->sealed)
+    if (last_written == LOG_NO_SEGMENT || manifest_segment(manifest, last_written)->sealed)
         return LOG_NO_SEGMENT;
-    return tail;
+    return last_written;
 }
 
 static void log_resume(struct store *store)
@@ -173,41 +173,45 @@ static void log_resume(struct store *store)
     struct log *log = &store->log;
     struct store_state *shared = &store->shared;
     const struct replay *replay = &store->recovery.replay;
-    uint32_t tail = segments_seal_unusable(store);
-    log->sequence = KHO_MUTATION(sequence_reused) ? replay->expected - 1 : replay->highest;
+    uint32_t last_written = segments_seal_unusable(store);
+    log->sequence =
+        KHO_MUTATION(sequence_reused) ? replay->expected_sequence - 1 : replay->highest_sequence;
     log->durable = log->sequence;
     log->predecessor = replay->predecessor;
     /* No empty commit is needed if the log already ends with one, or with a sealed segment. Either
      * proves that all commits are durable. */
-    log->empty_sequence = tail == LOG_NO_SEGMENT || replay->last_empty ? log->durable : UINT64_MAX;
+    log->empty_sequence = last_written == LOG_NO_SEGMENT || replay->ends_with_empty_commit
+                              ? log->durable
+                              : UINT64_MAX;
     log->idle_since_ns = replay->now.mono_ns;
-    if (tail == LOG_NO_SEGMENT || tail != replay->tail)
-        footer_builder_reset(&shared->tail);
-    if (tail != LOG_NO_SEGMENT) {
-        log->current = tail;
-        log->position = manifest_segment(&shared->manifest, tail)->end;
-        manifest_segment(&shared->manifest, tail)->written_end = log->position;
+    if (last_written == LOG_NO_SEGMENT || last_written != replay->pending_footer_slot)
+        footer_builder_reset(&shared->pending_footer);
+    if (last_written != LOG_NO_SEGMENT) {
+        log->current = last_written;
+        log->position = manifest_segment(&shared->manifest, last_written)->end;
+        manifest_segment(&shared->manifest, last_written)->written_end = log->position;
     }
-    for (uint32_t i = tail == LOG_NO_SEGMENT ? 0 : tail; i < shared->manifest.segments.count; i++) {
+    for (uint32_t i = last_written == LOG_NO_SEGMENT ? 0 : last_written;
+         i < shared->manifest.segments.count; i++) {
         const struct segment *s = manifest_segment(&shared->manifest, i);
-        if (!s->sealed && !s->touched && log->next == LOG_NO_SEGMENT)
-            log_give_segment(log, i);
+        if (!s->sealed && !s->has_data && log->next == LOG_NO_SEGMENT)
+            log_add_segment(log, i);
     }
 }
 
-void store_index_ready(struct store *store)
+void store_share_index(struct store *store)
 {
     store->log.index = store->shared.index;
     store->reader.index = store->shared.index;
     store->reader.seed = store->shared.map.seed;
 }
 
-static void ready(struct store *store, struct kho_now now)
+static void become_ready(struct store *store, struct kho_now now)
 {
     struct index_digest totals = {0};
     store->phase = STORE_READY;
     store->recovery_ms = (now.mono_ns - store->started_ns) / NS_PER_MS;
-    store->space_ns = now.mono_ns;
+    store->space_check_ns = now.mono_ns;
     if (store->shared.index != NULL)
         index_totals(store->shared.index, &totals);
     env_log(store->shared.env, EVENT_INFO,
@@ -226,16 +230,16 @@ static size_t manifest_file_length(const struct manifest *manifest)
     return manifest_checkpoint_offset(manifest) + MANIFEST_CHECKPOINT;
 }
 
-/* Allocates the manifest's buffer while recovery's higher memory limit still applies. Afterwards
- * the memory might never become available. */
-static bool manifest_prepared(struct store *store)
+/* Allocates the manifest's buffer while recovery's higher memory limit still applies, because
+ * afterwards the memory might never become available. Returns false if there is no memory. */
+static bool allocate_manifest_buffer(struct store *store)
 {
     struct store_state *shared = &store->shared;
     if (!shared->manifest_dirty ||
         atomic_file_prepare(&store->manifest_file, manifest_file_length(&shared->manifest)) != NULL)
         return true;
     env_log(shared->env, EVENT_ERROR,
-            "no memory for the file 'manifest': raise the node's memory limit");
+            "cannot start: no memory to write the file 'manifest'; raise --memory");
     return false;
 }
 
@@ -243,7 +247,7 @@ static bool manifest_prepared(struct store *store)
  * next segment, compaction, the manifest, and a new map with its file. New keys are refused when a
  * sixteenth of the memory is left (store_write.c). The result is capped at half of that, so that a
  * shard that was full before a restart can start again. */
-static uint64_t memory_to_work(const struct store *store)
+static uint64_t working_memory_bytes(const struct store *store)
 {
     const struct store_state *shared = &store->shared;
     uint64_t files = manifest_file_length(&shared->manifest) + 2 * (uint64_t)shared->map.length;
@@ -256,7 +260,7 @@ static uint64_t memory_to_work(const struct store *store)
 static bool memory_suffices(const struct store *store)
 {
     const uint64_t mib = 1 << 20;
-    uint64_t needed = store->shared.env->memory_bytes + memory_to_work(store);
+    uint64_t needed = store->shared.env->memory_bytes + working_memory_bytes(store);
     if (needed <= store->memory_max)
         return true;
     env_log(store->shared.env, EVENT_ERROR,
@@ -266,7 +270,9 @@ static bool memory_suffices(const struct store *store)
     return false;
 }
 
-static void recovered(struct store *store, int state, struct kho_now now)
+/* `state` is the result of recovery_start() or recovery_completed(). Once recovery is complete,
+ * this function prepares the store to serve requests. */
+static void handle_recovery_result(struct store *store, int state, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
     int error = 0;
@@ -281,10 +287,12 @@ static void recovered(struct store *store, int state, struct kho_now now)
         store_purge_after_recovery(store);
         usage_recount(shared);
         log_resume(store);
-        store_index_ready(store);
-        if (store->recovery.replay.damages > 0)
-            env_log(shared->env, EVENT_ERROR, "%u damaged ranges were found in the log",
-                    store->recovery.replay.damages);
+        store_share_index(store);
+        if (store->recovery.replay.new_losses > 0)
+            env_log(shared->env, EVENT_ERROR,
+                    "%u damaged ranges were found in the log; run 'kho repair' to restore their "
+                    "records from the other replicas",
+                    store->recovery.replay.new_losses);
         state_handle_readmission(shared, &shared->map, now, &error);
         if (error == 0)
             error = damage_ensure_markers(shared, now);
@@ -293,7 +301,7 @@ static void recovered(struct store *store, int state, struct kho_now now)
             return;
         }
     }
-    if (!manifest_prepared(store)) {
+    if (!allocate_manifest_buffer(store)) {
         store->phase = STORE_FAILED;
         return;
     }
@@ -315,7 +323,7 @@ static void recovered(struct store *store, int state, struct kho_now now)
         checkpoint_write(store, now);
     }
     if (!atomic_file_busy(&store->manifest_file))
-        ready(store, now);
+        become_ready(store, now);
 }
 
 void store_start(struct store *store, const struct file_found *files, size_t count,
@@ -327,7 +335,7 @@ void store_start(struct store *store, const struct file_found *files, size_t cou
      * buffers. */
     store->memory_max = store->shared.env->memory_max;
     store->shared.env->memory_max += store->memory_max / 8 + 2 * (uint64_t)COMMIT_BYTES_MAX;
-    recovered(store, recovery_start(&store->recovery, files, count, now), now);
+    handle_recovery_result(store, recovery_start(&store->recovery, files, count, now), now);
 }
 
 /* --- The checkpoint --------------------------------------------------------------------------- */
@@ -335,15 +343,16 @@ void store_start(struct store *store, const struct file_found *files, size_t cou
 static struct checkpoint checkpoint_of_log(const struct store *store)
 {
     const struct log *log = &store->log;
-    uint64_t footers = log->footer.in_flight ? log->footer.last : log->durable;
-    /* Keep the old value, because the write that failed may have been that of a footer. */
+    uint64_t footers = log->footer.in_flight ? log->footer.after_sequence : log->durable;
+    /* A read-only shard keeps the old value, because the write that failed may have been that of a
+     * footer, which must not be recorded as durable. */
     if (store->shared.read_only)
         footers = store->shared.manifest.checkpoint.footers;
     return (struct checkpoint){.durable = log->durable, .footers = kho_min(footers, log->durable)};
 }
 
 /* Encodes the log's current position for a write that starts now. */
-static void checkpoint_take(struct store *store, uint8_t *to)
+static void checkpoint_encode_current(struct store *store, uint8_t *to)
 {
     store->shared.manifest.checkpoint = checkpoint_of_log(store);
     store->checkpoint_due_ns = UINT64_MAX;
@@ -375,7 +384,7 @@ static void checkpoint_write(struct store *store, struct kho_now now)
     uint8_t *to = atomic_file_prepare(&store->manifest_file, MANIFEST_CHECKPOINT);
     if (to == NULL)
         return;
-    checkpoint_take(store, to);
+    checkpoint_encode_current(store, to);
     atomic_file_overwrite(&store->manifest_file, shared->manifest.checkpoint_offset,
                           MANIFEST_CHECKPOINT);
 }
@@ -397,12 +406,13 @@ static void checkpoint_written(struct store *store, int status, struct kho_now n
                     status == -ENOSPC ? state_error_text(status, text, sizeof text)
                                       : "no file handle or memory is available");
     } else if (status != 0) {
-        state_fail(shared, "updating the file 'manifest'", 0, store->manifest_file.offset, status);
+        state_fail_read_only(shared, "updating the file 'manifest'", 0, store->manifest_file.offset,
+                             status);
         shared->metadata_failed = true;
     }
     store->checkpoint_failing = status != 0;
     if (store->phase == STORE_STARTING)
-        ready(store, now);
+        become_ready(store, now);
 }
 
 /* Schedules the last checkpoint, once a stopping shard has finished all writes to its log. The
@@ -443,8 +453,8 @@ static void manifest_write(struct store *store, struct kho_now now)
     store->manifest_checkpoint_offset = manifest_checkpoint_offset(manifest);
     memset(to, 0, store->manifest_checkpoint_offset);
     manifest_encode(manifest, to);
-    checkpoint_take(store, to + store->manifest_checkpoint_offset);
-    store->manifest_writing = manifest->generation;
+    checkpoint_encode_current(store, to + store->manifest_checkpoint_offset);
+    store->writing_generation = manifest->generation;
     shared->manifest_dirty = false;
     atomic_file_start(&store->manifest_file);
 }
@@ -457,11 +467,11 @@ static void manifest_notify(struct store *store, uint64_t generation, int status
         struct waiter *waiter = KHO_CONTAINER_OF(link, struct waiter, link);
         if (waiter->done.kind != STORE_DONE_MAP && waiter->generation <= generation) {
             queue_remove(&waiter->link);
-            store_finish(store, waiter, response);
+            store_complete_waiter(store, waiter, response);
         }
     }
     if (map_install_manifest_written(&store->map_install, generation, status, &map_status))
-        store_map_ended(store, map_status);
+        store_finish_map_install(store, map_status);
 }
 
 /* Handles a full disk when writing the manifest. A new segment is usable only once it is listed, so
@@ -481,15 +491,15 @@ static void manifest_no_space(struct store *store)
     shared->no_space_logged = true;
 }
 
-/* Handles the result of writing generation `manifest_writing`. */
+/* Handles the result of writing generation `writing_generation`. */
 static void manifest_written(struct store *store, int status, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
     if (status == 0) {
-        shared->manifest_stable = store->manifest_writing;
+        shared->durable_generation = store->writing_generation;
         shared->manifest.checkpoint_offset = store->manifest_checkpoint_offset;
     } else {
-        if (store->manifest_file.renaming)
+        if (store->manifest_file.rename_started)
             shared->manifest.checkpoint_offset = 0;
         if (store->log.durable > 0)
             store->checkpoint_due_ns = now.mono_ns;
@@ -498,25 +508,25 @@ static void manifest_written(struct store *store, int status, struct kho_now now
         if (status == -ENOSPC) {
             manifest_no_space(store);
         } else if (status != -ENOMEM) {
-            state_fail(shared, "replacing the file 'manifest'", 0, 0, status);
+            state_fail_read_only(shared, "replacing the file 'manifest'", 0, 0, status);
             shared->metadata_failed = true;
         }
     }
     if (store->phase == STORE_STARTING) {
         if (status == 0)
-            ready(store, now);
+            become_ready(store, now);
         else
             store->phase = STORE_FAILED;
         return;
     }
-    manifest_notify(store, store->manifest_writing, status);
+    manifest_notify(store, store->writing_generation, status);
     if (status == 0)
-        reclaim_manifest_durable(&store->compaction.reclaim, store->manifest_writing);
+        reclaim_manifest_durable(&store->compaction.reclaim, store->writing_generation);
     if (status == 0 && store->prealloc.awaiting_manifest &&
-        store->prealloc.generation <= store->manifest_writing) {
+        store->prealloc.generation <= store->writing_generation) {
         store->prealloc.awaiting_manifest = false;
         shared->no_space_logged = false;
-        log_give_segment(&store->log, store->prealloc.slot);
+        log_add_segment(&store->log, store->prealloc.slot);
     }
 }
 
@@ -526,19 +536,19 @@ static void manifest_written(struct store *store, int status, struct kho_now now
 static bool segment_affordable(const struct store *store)
 {
     const struct store_state *shared = &store->shared;
-    uint64_t left = store->compaction.starved ? 0 : shared->options.reserve_bytes / 4;
+    uint64_t reserve = store->compaction.out_of_space ? 0 : shared->options.reserve_bytes / 4;
     /* A reused file needs no more space. */
-    bool kept = shared->kept != 0 && !shared->recycling_fails;
-    return kept || shared->disk_free == UINT64_MAX ||
-           shared->disk_free >= shared->options.segment_bytes + left;
+    bool has_spare_file = shared->spare_segment_id != 0 && !shared->recycling_fails;
+    return has_spare_file || shared->disk_free == UINT64_MAX ||
+           shared->disk_free >= shared->options.segment_bytes + reserve;
 }
 
 static void segment_preallocate(struct store *store, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
     /* This also runs before there is a map, so that a joining node has a zeroed segment ready. */
-    bool left = shared->map.bytes != NULL && shared->self < 0;
-    if (left || prealloc_busy(&store->prealloc) || store->prealloc.awaiting_manifest ||
+    bool removed_from_map = shared->map.bytes != NULL && shared->self < 0;
+    if (removed_from_map || prealloc_busy(&store->prealloc) || store->prealloc.awaiting_manifest ||
         store->phase != STORE_READY || now.mono_ns < store->prealloc.retry_ns ||
         !log_wants_segment(&store->log))
         return;
@@ -560,7 +570,8 @@ static void segment_throttle(struct store *store, struct kho_now now)
 {
     if (!prealloc_busy(&store->prealloc))
         return;
-    uint64_t wanted = log_zeros_wanted(&store->log, store->shared.options.segment_bytes, now);
+    uint64_t wanted =
+        log_prealloc_zero_target(&store->log, store->shared.options.segment_bytes, now);
     prealloc_throttle(&store->prealloc, wanted, wanted == LOG_SEGMENT_AT_ONCE, now);
 }
 
@@ -568,8 +579,8 @@ static void segment_created(struct store *store, const struct segment *segment, 
 {
     KHO_ASSERT(!store->prealloc.awaiting_manifest);
     struct store_state *shared = &store->shared;
-    store->space_ns = now.mono_ns;
-    manifest_list(&shared->manifest, store->prealloc.slot, segment);
+    store->space_check_ns = now.mono_ns;
+    manifest_list_segment(&shared->manifest, store->prealloc.slot, segment);
     store->prealloc.awaiting_manifest = true;
     store->prealloc.generation = shared->manifest.generation + 1;
     shared->manifest_dirty = true;
@@ -577,18 +588,19 @@ static void segment_created(struct store *store, const struct segment *segment, 
 
 static void space_check(struct store *store, struct kho_now now)
 {
-    if (store->space_busy || store->shared.map.bytes == NULL || now.mono_ns < store->space_ns)
+    if (store->space_check_in_flight || store->shared.map.bytes == NULL ||
+        now.mono_ns < store->space_check_ns)
         return;
-    store->space_busy = true;
-    store->space_ns = now.mono_ns + SPACE_CHECK_NS;
+    store->space_check_in_flight = true;
+    store->space_check_ns = now.mono_ns + SPACE_CHECK_NS;
     store->space_op = (struct op){.file = -1, .conn = -1};
-    state_push(&store->shared, &store->space_op, OP_SPACE, PURPOSE_SPACE, store);
+    state_push_op(&store->shared, &store->space_op, OP_SPACE, PURPOSE_SPACE, store);
 }
 
 static void space_checked(struct store *store, const struct op *op, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
-    store->space_busy = false;
+    store->space_check_in_flight = false;
     if (op->result < 0)
         return;
     shared->disk_free = op->offset;
@@ -601,17 +613,17 @@ static void space_checked(struct store *store, const struct op *op, struct kho_n
 
 /* --- Steps ------------------------------------------------------------------------------------ */
 
-static bool quiet(const struct store *store)
+static bool all_io_finished(const struct store *store)
 {
     return log_idle(&store->log) && !prealloc_busy(&store->prealloc) && !store->map_install.busy &&
            !atomic_file_busy(&store->manifest_file) && store->reader.pending == 0 &&
-           store->shared.ops == 0;
+           store->shared.ops_in_flight == 0;
 }
 
 /* Closes all open segment files. The store has stopped when that completes. */
 static void files_close(struct store *store)
 {
-    KHO_ASSERT(store->phase == STORE_STOPPING && store->shared.ops == 0);
+    KHO_ASSERT(store->phase == STORE_STOPPING && store->shared.ops_in_flight == 0);
     struct store_state *shared = &store->shared;
     uint32_t count = shared->manifest.segments.count;
     store->closing = true;
@@ -627,17 +639,17 @@ static void files_close(struct store *store)
         if (!s->open)
             continue;
         *op = (struct op){.file = s->file, .conn = -1};
-        state_push(shared, op, OP_CLOSE_FILE, PURPOSE_CLOSE, store);
+        state_push_op(shared, op, OP_CLOSE_FILE, PURPOSE_CLOSE, store);
     }
 }
 
-static void stop_progress(struct store *store, struct kho_now now)
+static void continue_shutdown(struct store *store, struct kho_now now)
 {
     if (store->phase != STORE_STOPPING)
         return;
     if (store->recovered && !store->closing) {
         log_apply_retry(&store->log, true, now);
-        log_pump(&store->log, true, now);
+        log_start_writes(&store->log, true, now);
         if (log_wants_empty_commit(&store->log))
             log_write_empty_commit(&store->log, now);
         if (log_idle(&store->log)) {
@@ -646,11 +658,11 @@ static void stop_progress(struct store *store, struct kho_now now)
             checkpoint_write(store, now);
         }
     }
-    if (!quiet(store))
+    if (!all_io_finished(store))
         return;
     if (!store->closing)
         files_close(store);
-    if (store->shared.ops == 0)
+    if (store->shared.ops_in_flight == 0)
         store->phase = STORE_STOPPED;
 }
 
@@ -677,7 +689,7 @@ static void housekeeping(struct store *store, struct kho_now now)
     /* After a metadata failure the manifest is never written again, so fail all waiters. */
     if (store->shared.metadata_failed && !atomic_file_busy(&store->manifest_file))
         manifest_notify(store, UINT64_MAX, KHO_EREADONLY);
-    stop_progress(store, now);
+    continue_shutdown(store, now);
 }
 
 void store_tick(struct store *store, struct kho_now now)
@@ -693,7 +705,7 @@ void store_step_end(struct store *store, struct kho_now now)
         compaction_step(&store->compaction, now);
         scrub_step(&store->scrub, now);
         stream_step(&store->stream, now);
-        log_pump(&store->log, true, now);
+        log_start_writes(&store->log, true, now);
     }
     reader_step_end(&store->reader);
     housekeeping(store, now);
@@ -706,7 +718,7 @@ void store_stop(struct store *store, struct kho_now now)
         return;
     store->phase = STORE_STOPPING;
     prealloc_stop(&store->prealloc);
-    stop_progress(store, now);
+    continue_shutdown(store, now);
 }
 
 void store_stop_timeout(struct store *store, struct kho_now now)
@@ -725,11 +737,11 @@ uint64_t store_deadline(const struct store *store)
         deadline = kho_min(deadline, scrub_deadline(&store->scrub));
         deadline = kho_min(deadline, stream_deadline(&store->stream));
         if (store->prealloc.waiting && store->shared.map.bytes != NULL)
-            deadline = kho_min(deadline, log_quiet_from(&store->log));
+            deadline = kho_min(deadline, log_idle_from_ns(&store->log));
         if (store->log.apply_retry_ns != 0)
             deadline = kho_min(deadline, store->log.apply_retry_ns);
-        if (store->shared.map.bytes != NULL && !store->space_busy)
-            deadline = kho_min(deadline, store->space_ns);
+        if (store->shared.map.bytes != NULL && !store->space_check_in_flight)
+            deadline = kho_min(deadline, store->space_check_ns);
     }
     if (store->phase == STORE_READY && !store->shared.metadata_failed &&
         !atomic_file_busy(&store->manifest_file)) {
@@ -744,8 +756,8 @@ void store_completed(struct store *store, struct op *op, struct kho_now now)
 {
     struct segment segment;
     int state, status;
-    KHO_ASSERT(store->shared.ops > 0);
-    store->shared.ops--;
+    KHO_ASSERT(store->shared.ops_in_flight > 0);
+    store->shared.ops_in_flight--;
     switch (op->purpose) {
     case PURPOSE_COMMIT:
         log_completed(&store->log, op, now);
@@ -758,7 +770,7 @@ void store_completed(struct store *store, struct op *op, struct kho_now now)
         break;
     case PURPOSE_RECLAIM:
         if (reclaim_completed(&store->compaction.reclaim, op))
-            store->space_ns = now.mono_ns;
+            store->space_check_ns = now.mono_ns;
         break;
     case PURPOSE_WINDOW:
         if (op->context == &store->compaction.block_iter.read_window)
@@ -772,7 +784,7 @@ void store_completed(struct store *store, struct op *op, struct kho_now now)
     case PURPOSE_READAHEAD:
     case PURPOSE_FOOTER_LOAD:
         if (store->phase == STORE_STARTING)
-            recovered(store, recovery_completed(&store->recovery, op, now), now);
+            handle_recovery_result(store, recovery_completed(&store->recovery, op, now), now);
         break;
     case PURPOSE_PREALLOC:
         if (prealloc_completed(&store->prealloc, op, now, &segment))
@@ -781,7 +793,7 @@ void store_completed(struct store *store, struct op *op, struct kho_now now)
     case PURPOSE_ATOMIC_FILE:
         if (op->context == &store->map_install.file) {
             if (map_install_completed(&store->map_install, op, &status))
-                store_map_ended(store, status);
+                store_finish_map_install(store, status);
         } else {
             state = atomic_file_completed(&store->manifest_file, op);
             if (state <= 0 && store->manifest_file.in_place)
@@ -796,7 +808,7 @@ void store_completed(struct store *store, struct op *op, struct kho_now now)
     default:
         KHO_ASSERT(op->purpose == PURPOSE_CLOSE);
     }
-    stop_progress(store, now);
+    continue_shutdown(store, now);
 }
 
 /* --- Asynchronous results --------------------------------------------------------------------- */
@@ -815,7 +827,7 @@ bool store_next_done(struct store *store, struct store_done *ret_done)
         *ret_done = (struct store_done){.kind = STORE_DONE_STREAM, .owner = stream_owner};
         return true;
     }
-    link = queue_pop(&store->ended);
+    link = queue_pop(&store->completed_waiters);
     if (link == NULL)
         return false;
     struct waiter *waiter = KHO_CONTAINER_OF(link, struct waiter, link);

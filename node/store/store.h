@@ -132,10 +132,10 @@ void store_lookup(struct store *store, struct store_read *reads, uint32_t count)
 uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32_t count);
 void store_read_end(struct store *store, struct store_read *read);
 /* Keeps the bytes of a large record (one with its own block) valid after store_read_end(). Returns
- * a handle to pass to store_kept_end() when they are no longer needed. Returns NULL if the bytes
- * cannot be kept, because they are in the reserved buffer that other reads depend on. */
-void *store_read_keep(struct store *store, const struct store_read *read);
-void store_kept_end(struct store *store, void *kept);
+ * a handle to pass to store_release_retained() when they are no longer needed. Returns NULL if the
+ * bytes cannot be kept, because they are in the reserved buffer that other reads depend on. */
+void *store_read_retain(struct store *store, const struct store_read *read);
+void store_release_retained(struct store *store, void *kept);
 /* Returns the number of reads that wait for a buffer or the disk. Used by tests. */
 uint32_t store_reads_pending(const struct store *store);
 
@@ -160,9 +160,9 @@ uint32_t store_collections(const struct store *store, uint32_t partition, uint32
  * Returns 0, KHO_EBUSY if another stream is running, or -ENOMEM. */
 int store_stream_begin(struct store *store, void *owner, const struct wire_stream_request *request,
                        const uint8_t *wanted);
-/* Produces the next block. *units is the number of records that may still be examined in this
- * step. */
-enum store_stream_result store_stream_next(struct store *store, uint32_t *units,
+/* Produces the next block. `*record_budget` is the number of records that may still be examined in
+ * this step; the work done is subtracted from it. */
+enum store_stream_result store_stream_next(struct store *store, uint32_t *record_budget,
                                            struct store_stream_block *ret_block);
 /* Returns the position that the current page (one response of the stream) has reached. */
 void store_stream_position(const struct store *store, struct wire_stream_header *ret_header);

@@ -20,7 +20,8 @@
 #include <errno.h>
 
 /* Finds the newest epoch of the partition's open markers. Returns false if it has none. */
-static bool newest_marker(const struct manifest *manifest, uint32_t partition, uint64_t *ret_epoch)
+static bool newest_marker_epoch(const struct manifest *manifest, uint32_t partition,
+                                uint64_t *ret_epoch)
 {
     bool found = false;
     *ret_epoch = 0;
@@ -51,13 +52,13 @@ static int partition_mark_unknown(struct store_state *shared, uint32_t partition
 
 /* Flags all damaged segments for compaction. The discarded version is in one of them, but the index
  * no longer knows which. */
-static void damaged_rewrite(struct manifest *manifest)
+static void flag_damaged_segments(struct manifest *manifest)
 {
     struct segment *s;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        for (uint32_t d = 0; d < manifest->damages.count && !s->rewrite; d++)
-            s->rewrite = manifest_damage(manifest, d)->segment == s->id;
+        for (uint32_t d = 0; d < manifest->damages.count && !s->needs_rewrite; d++)
+            s->needs_rewrite = manifest_damage(manifest, d)->segment == s->id;
     }
 }
 
@@ -77,9 +78,9 @@ int store_discard(struct store *store, uint32_t collection, uint32_t partition,
         entry.location != LOCATION_UNKNOWN || version_compare(entry.version, version) != 0)
         return -ENOENT;
     log_lookup(&store->log, collection, partition, fingerprint, &record, &lookup);
-    if (lookup.found || lookup.same)
+    if (lookup.found || lookup.same_version)
         return KHO_EBUSY;
-    if (!newest_marker(&shared->manifest, partition, &epoch) || epoch >= shared->epoch)
+    if (!newest_marker_epoch(&shared->manifest, partition, &epoch) || epoch >= shared->epoch)
         return KHO_EDAMAGEMARKER;
     if (shared->metadata_failed)
         return KHO_EREADONLY;
@@ -89,7 +90,7 @@ int store_discard(struct store *store, uint32_t collection, uint32_t partition,
     bool removed = index_remove(shared->index, collection, partition, fingerprint);
     KHO_ASSERT(removed);
     shared->damaged_values -= shared->damaged_values > 0;
-    damaged_rewrite(&shared->manifest);
+    flag_damaged_segments(&shared->manifest);
     env_log(shared->env, EVENT_WARNING,
             "partition %u: discarded version %llu.%u of a record in collection %u (key hash "
             "%016llx), because no replica has its value",

@@ -30,7 +30,7 @@ struct store {
     struct stream stream;
     struct map_install map_install;
     struct atomic_file manifest_file;
-    uint64_t manifest_writing; /* generation of the manifest write in flight */
+    uint64_t writing_generation; /* generation of the manifest write in flight */
     uint64_t manifest_retry_ns;
     uint64_t manifest_checkpoint_offset; /* in the file that is being written */
     uint64_t checkpoint_due_ns;          /* UINT64_MAX if no write of the checkpoint is scheduled */
@@ -38,12 +38,12 @@ struct store {
     bool checkpoint_failing;             /* the last update in place failed, and that was logged */
     enum store_phase phase;
     bool recovered, closing;
-    struct queue waiters; /* struct waiter, still waiting */
-    struct queue ended;   /* struct waiter, ready for store_next_done() */
-    struct queue reads;   /* struct store_read, ready for store_next_done() */
+    struct queue waiters;           /* struct waiter, still waiting */
+    struct queue completed_waiters; /* struct waiter, ready for store_next_done() */
+    struct queue reads;             /* struct store_read, ready for store_next_done() */
     struct op space_op;
-    bool space_busy;
-    uint64_t space_ns; /* time of the next disk space check */
+    bool space_check_in_flight;
+    uint64_t space_check_ns; /* time of the next disk space check */
     uint64_t started_ns, recovery_ms;
     /* The normal memory limit; the environment's limit is higher during recovery. */
     uint64_t memory_max;
@@ -52,21 +52,21 @@ struct store {
 };
 
 /* Queues a result for store_next_done(). */
-static inline void store_finish(struct store *store, struct waiter *waiter, int status)
+static inline void store_complete_waiter(struct store *store, struct waiter *waiter, int status)
 {
     waiter->done.status = status;
-    queue_push(&store->ended, &waiter->link);
+    queue_push(&store->completed_waiters, &waiter->link);
 }
 /* Returns the error with which a repair or write-back of a new key would be refused now, or 0. */
-int store_copies_refused(const struct store *store);
+int store_copy_refusal_error(const struct store *store);
 /* Clears the memory_full statistic if new keys fit again and none has been refused for a minute. */
 void store_memory_check(struct store *store, struct kho_now now);
 /* Passes the index to the log and the reader, once it exists. */
-void store_index_ready(struct store *store);
+void store_share_index(struct store *store);
 /* Recovery loads tombstones from the log even if they were purged before the restart. This function
  * removes them from the index again. The index must be complete. */
 void store_purge_after_recovery(struct store *store);
 /* Ends a map installation. If `status` is 0, the new map becomes current. */
-void store_map_ended(struct store *store, int status);
+void store_finish_map_install(struct store *store, int status);
 
 #endif

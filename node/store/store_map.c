@@ -63,7 +63,8 @@ int store_map_set(struct store *store, const uint8_t *bytes, size_t length, void
         env_release(store->shared.env, waiter, sizeof *waiter);
         return error;
     }
-    /* No manifest generation completes this waiter. store_map_ended() finds it by its kind. */
+    /* No manifest generation completes this waiter. store_finish_map_install() finds it by its
+     * kind. */
     *waiter = (struct waiter){.done = {.kind = STORE_DONE_MAP, .owner = owner, .context = context},
                               .generation = UINT64_MAX};
     queue_push(&store->waiters, &waiter->link);
@@ -75,7 +76,7 @@ int store_map_set(struct store *store, const uint8_t *bytes, size_t length, void
 static bool partitions_discard(struct store *store, const struct map *map)
 {
     struct store_state *shared = &store->shared;
-    bool some = false;
+    bool discarded_any = false;
     for (uint32_t p = 0; shared->map.bytes != NULL && p < map->partitions; p++) {
         uint64_t since = state_replica_since(shared, map, p);
         if (since <= shared->epoch ||
@@ -85,9 +86,9 @@ static bool partitions_discard(struct store *store, const struct map *map)
         log_discard_partition(&store->log, p);
         usage_drop(shared, KHO_ALL, p);
         index_drop_partition(shared->index, p);
-        some = true;
+        discarded_any = true;
     }
-    return some;
+    return discarded_any;
 }
 
 /* Removes the records of the collections that the new map no longer has. Compaction later frees
@@ -106,30 +107,31 @@ static void collections_discard(struct store *store, const struct map *map)
     }
 }
 
-void store_map_ended(struct store *store, int status)
+void store_finish_map_install(struct store *store, int status)
 {
     struct store_state *shared = &store->shared;
     struct map_install *map_install = &store->map_install;
+    KHO_ASSERT(!map_install->busy);
     if (status == 0) {
         /* Records that are already accepted must be committed under the old epoch. */
-        log_cut(&store->log);
+        log_close_commit(&store->log);
         if (partitions_discard(store, &map_install->map))
             compaction_restart(&store->compaction);
         collections_discard(store, &map_install->map);
         state_map_adopt(shared, &map_install->map);
         map_install->map = (struct map){0};
-        store_index_ready(store);
+        store_share_index(store);
         env_log(shared->env, EVENT_INFO, "cluster map updated to epoch %llu",
                 (unsigned long long)shared->epoch);
     } else if (status != KHO_ENOSPACE && status != -ENOMEM && !shared->metadata_failed) {
-        state_fail(shared, "replacing the file 'map'", 0, 0, status);
+        state_fail_read_only(shared, "replacing the file 'map'", 0, 0, status);
         shared->metadata_failed = true;
     }
     QUEUE_FOREACH_SAFE (link, &store->waiters) {
         struct waiter *waiter = KHO_CONTAINER_OF(link, struct waiter, link);
         if (waiter->done.kind == STORE_DONE_MAP) {
             queue_remove(&waiter->link);
-            store_finish(store, waiter, status);
+            store_complete_waiter(store, waiter, status);
         }
     }
 }

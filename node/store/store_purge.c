@@ -20,18 +20,19 @@
 
 /* --- Summarising tombstones ------------------------------------------------------------------- */
 
-struct tally {
+struct tombstone_summary {
     struct wire_tombstones_response *response;
     uint32_t collection;
     bool unknown; /* one of the tombstones is damaged */
 };
 
 /* Adds a hash of each tombstone to the sum. Replicas with the same tombstones have equal sums. */
-static void tally_add(struct tally *tally, const struct index_entry *entries, uint32_t count)
+static void summary_add(struct tombstone_summary *summary, const struct index_entry *entries,
+                        uint32_t count)
 {
-    struct wire_tombstones_response *response = tally->response;
+    struct wire_tombstones_response *response = summary->response;
     uint8_t bytes[28];
-    kho_store32(bytes, tally->collection);
+    kho_store32(bytes, summary->collection);
     for (uint32_t i = 0; i < count; i++) {
         const struct index_entry *e = &entries[i];
         kho_store64(bytes + 4, e->fingerprint.high);
@@ -42,7 +43,7 @@ static void tally_add(struct tally *tally, const struct index_entry *entries, ui
         response->sum_low += hash.low64;
         response->sum_high += hash.high64 + (response->sum_low < hash.low64);
         response->count++;
-        tally->unknown |= e->location == LOCATION_UNKNOWN;
+        summary->unknown |= e->location == LOCATION_UNKNOWN;
     }
 }
 
@@ -74,7 +75,7 @@ void store_tombstones(const struct store *store, uint32_t collection, uint32_t p
                       struct wire_tombstones_response *ret_response)
 {
     const struct store_state *shared = &store->shared;
-    struct tally tally = {.response = ret_response, .collection = collection};
+    struct tombstone_summary summary = {.response = ret_response, .collection = collection};
     struct index_entry entries[INDEX_TOMBSTONES];
     struct key_fingerprint from = {0};
     uint32_t count;
@@ -85,20 +86,20 @@ void store_tombstones(const struct store *store, uint32_t collection, uint32_t p
     while (more) {
         more =
             index_tombstones(shared->index, collection, partition, counter, &from, entries, &count);
-        tally_add(&tally, entries, count);
+        summary_add(&summary, entries, count);
     }
     ret_response->watermark = shared->manifest.watermarks[partition].counter;
-    ret_response->purgeable = tally.unknown ? 0 : purgeable_up_to(shared, partition, now);
+    ret_response->purgeable = summary.unknown ? 0 : purgeable_up_to(shared, partition, now);
     if (collection == KHO_ALL && !has_tombstones(shared->index, partition))
         ret_response->purgeable = kho_min(ret_response->purgeable, ret_response->watermark);
 }
 
 /* --- Purging ---------------------------------------------------------------------------------- */
 
-/* Purges the tombstones at or below `counter` in one table. `counted` is true if the segments'
+/* Purges the tombstones at or below `counter` in one table. `update_usage` is true if the segments'
  * counts of live records (usage.h) exist and must be updated. It is false during startup. */
 static void table_purge(struct store *store, uint32_t collection, uint32_t partition,
-                        uint64_t counter, bool counted)
+                        uint64_t counter, bool update_usage)
 {
     struct store_state *shared = &store->shared;
     struct index_entry entries[INDEX_TOMBSTONES];
@@ -112,24 +113,25 @@ static void table_purge(struct store *store, uint32_t collection, uint32_t parti
             const struct index_entry *e = &entries[i];
             struct record record = {.collection = collection, .version = e->version};
             struct log_lookup lookup = {0};
-            if (counted)
+            if (update_usage)
                 log_lookup(&store->log, collection, partition, e->fingerprint, &record, &lookup);
-            if (lookup.found || lookup.same)
+            if (lookup.found || lookup.same_version)
                 continue; /* a newer version is in flight and will replace the tombstone */
             index_remove(shared->index, collection, partition, e->fingerprint);
-            if (counted)
+            if (update_usage)
                 usage_remove(&shared->manifest, e->location, e->value_bytes);
             shared->damaged_values -= e->location == LOCATION_UNKNOWN && shared->damaged_values > 0;
         }
     }
 }
 
-static void partition_purge(struct store *store, uint32_t partition, uint64_t counter, bool counted)
+static void partition_purge(struct store *store, uint32_t partition, uint64_t counter,
+                            bool update_usage)
 {
     uint32_t ids[KHO_MAP_COLLECTIONS_MAX];
     uint32_t count = index_collections(store->shared.index, KHO_ALL, ids, KHO_MAP_COLLECTIONS_MAX);
     for (uint32_t i = 0; i < count; i++)
-        table_purge(store, ids[i], partition, counter, counted);
+        table_purge(store, ids[i], partition, counter, update_usage);
 }
 
 /* Returns true if the shard may raise the partition's purge watermark to `counter`. A replica that

@@ -97,15 +97,15 @@ uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32
 
 void store_read_end(struct store *store, struct store_read *read)
 {
-    reader_end(&store->reader, read);
+    reader_release_read(&store->reader, read);
 }
 
-void *store_read_keep(struct store *store, const struct store_read *read)
+void *store_read_retain(struct store *store, const struct store_read *read)
 {
     return reader_retain_page(&store->reader, read);
 }
 
-void store_kept_end(struct store *store, void *kept)
+void store_release_retained(struct store *store, void *kept)
 {
     page_release(&store->reader, kept);
 }
@@ -171,10 +171,10 @@ int store_stream_begin(struct store *store, void *owner, const struct wire_strea
     return stream_begin(&store->stream, owner, wanted, &page);
 }
 
-enum store_stream_result store_stream_next(struct store *store, uint32_t *units,
+enum store_stream_result store_stream_next(struct store *store, uint32_t *record_budget,
                                            struct store_stream_block *ret_block)
 {
-    return stream_next(&store->stream, units, ret_block);
+    return stream_next(&store->stream, record_budget, ret_block);
 }
 
 void store_stream_position(const struct store *store, struct wire_stream_header *ret_header)
@@ -209,7 +209,7 @@ uint32_t store_markers(const struct store *store, struct wire_marker *ret, uint3
             first++;
         ret[i] = (struct wire_marker){.id = e->id,
                                       .kind = e->kind,
-                                      .partitions = e->open,
+                                      .partitions = e->partition_count,
                                       .epoch = e->epoch,
                                       .opened_ms = e->opened_ms,
                                       .first_partition = first};
@@ -249,7 +249,7 @@ void store_stats(const struct store *store, uint64_t *stats)
     stats[STAT_damaged_blocks] += manifest_damage_count(manifest);
     stats[STAT_damaged_values] += shared->damaged_values;
     for (uint32_t i = 0; i < manifest->markers.count; i++)
-        stats[STAT_damaged_partitions] += manifest_marker(manifest, i)->open;
+        stats[STAT_damaged_partitions] += manifest_marker(manifest, i)->partition_count;
     stats[STAT_durable_sequence] += store->log.durable;
     stats[STAT_epoch] += shared->epoch;
     stats[STAT_recovery_ms] += store->recovery_ms;
@@ -272,7 +272,7 @@ void store_stats(const struct store *store, uint64_t *stats)
 void store_health_stats(const struct store *store, uint64_t *stats)
 {
     const struct store_state *shared = &store->shared;
-    int refused = store_copies_refused(store);
+    int refused = store_copy_refusal_error(store);
     stats[STAT_damage_markers] += shared->manifest.markers.count;
     stats[STAT_suspect] += manifest_suspect(&shared->manifest);
     stats[STAT_readonly] += shared->read_only;

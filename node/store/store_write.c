@@ -21,7 +21,7 @@
 /* How long memory_full is still reported after the last refusal. */
 static const uint64_t MEMORY_FULL_NS = 60000000000ull;
 
-static bool space_refuses(const struct store_state *shared, enum store_class class)
+static bool disk_too_full_for(const struct store_state *shared, enum store_class class)
 {
     uint64_t reserve = shared->options.reserve_bytes;
     if (shared->disk_free == UINT64_MAX)
@@ -41,14 +41,14 @@ bool store_has_capacity(const struct store *store, uint64_t bytes, uint32_t reco
 void store_capacity_awaited(struct store *store, struct kho_now now)
 {
     struct log *log = &store->log;
-    if (log->current == LOG_NO_SEGMENT && log->awaited_ns == 0)
-        log->awaited_ns = now.mono_ns;
+    if (log->current == LOG_NO_SEGMENT && log->first_segment_wait_ns == 0)
+        log->first_segment_wait_ns = now.mono_ns;
 }
 
 /* Checks a record against the durable record with the same version (R6). Content hashes are
  * compared only if that record is cached. */
-static int same_check(struct store *store, struct key_fingerprint fingerprint,
-                      const struct record *record, const struct index_entry *entry)
+static int check_same_version(struct store *store, struct key_fingerprint fingerprint,
+                              const struct record *record, const struct index_entry *entry)
 {
     struct kho_id hash;
     uint32_t length = record->raw_len < KHO_VALUE_MAX ? record->raw_len : KHO_VALUE_MAX - 1;
@@ -61,21 +61,22 @@ static int same_check(struct store *store, struct key_fingerprint fingerprint,
     return 0;
 }
 
-/* Returns true if a version counter is too far in the future (R6). `known` is the key's highest
- * counter on this replica, or 0. No write may exceed version_counter_limit(). An original write
- * (not a copy) also must not be more than a day above the highest of the clock, `known` and the
- * purge `watermark`. */
-static bool too_far(uint64_t counter, bool copy, uint64_t known, uint64_t watermark,
-                    struct kho_now now)
+/* Returns true if a version counter is too far in the future (R6). `known_counter` is the key's
+ * highest counter on this replica, or 0. No write may exceed version_counter_limit(). An original
+ * write (not a copy) also must not be more than a day above the highest of the clock,
+ * `known_counter` and the purge `watermark`. */
+static bool counter_too_far_ahead(uint64_t counter, bool copy, uint64_t known_counter,
+                                  uint64_t watermark, struct kho_now now)
 {
     uint64_t clock = version_counter_at(now.wall_ms);
     uint64_t day = version_counter_at(KHO_COUNTER_AHEAD_MS);
     if (counter <= kho_min(clock + day, KHO_COUNTER_CEILING))
         return false;
     if (copy)
-        return counter > version_counter_limit(now.wall_ms, known) && !KHO_MUTATION(copy_unbounded);
-    return counter > kho_max(clock, kho_max(known, watermark)) + day ||
-           counter > version_counter_limit(now.wall_ms, known);
+        return counter > version_counter_limit(now.wall_ms, known_counter) &&
+               !KHO_MUTATION(copy_unbounded);
+    return counter > kho_max(clock, kho_max(known_counter, watermark)) + day ||
+           counter > version_counter_limit(now.wall_ms, known_counter);
 }
 
 /* Rejects writes that could undo a purged delete (R7). `absent` means that the key is neither in
@@ -96,7 +97,7 @@ static int watermark_check(const struct store_state *shared, uint32_t partition,
     uint64_t counter = record->version.counter;
     if (!copy) {
         bool late = counter <= shared->map.watermark ||
-                    (shared->watermark_regressed && counter <= watermark->counter);
+                    (shared->watermark_above_map && counter <= watermark->counter);
         return late && (absent || record_is_tombstone(record)) ? KHO_ESTALE : 0;
     }
     return absent && counter <= watermark->counter &&
@@ -122,13 +123,13 @@ static uint64_t memory_for_keys(const struct shard_env *env)
     return env->memory_max - env->memory_max / 16;
 }
 
-static bool memory_left(const struct store *store)
+static bool has_memory_for_keys(const struct store *store)
 {
     const struct shard_env *env = store->shared.env;
-    uint64_t most = memory_for_keys(env);
-    while (env->memory_bytes >= most && cache_shrink(store->reader.cache))
+    uint64_t limit = memory_for_keys(env);
+    while (env->memory_bytes >= limit && cache_shrink(store->reader.cache))
         ;
-    return env->memory_bytes < most;
+    return env->memory_bytes < limit;
 }
 
 /* The results of check_write() other than a negative error. */
@@ -150,16 +151,17 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     bool exists = durable != NULL;
     KHO_ASSERT(partition < shared->map.partitions);
     log_lookup(&store->log, record->collection, partition, fingerprint, record, &lookup);
-    uint64_t known =
+    uint64_t known_counter =
         kho_max(exists ? durable->version.counter : 0, lookup.found ? lookup.version.counter : 0);
-    if (too_far(record->version.counter, copy, known, shared->map.watermark, now))
+    if (counter_too_far_ahead(record->version.counter, copy, known_counter, shared->map.watermark,
+                              now))
         return KHO_ETOOFAR;
-    if (lookup.same) {
+    if (lookup.same_version) {
         *ret_sequence = KHO_MUTATION(retry_acked_early) ? store->log.durable : lookup.same_sequence;
         return lookup.same_conflict ? KHO_ECONFLICT : VERDICT_COVERED;
     }
     int order = exists ? version_compare(record->version, durable->version) : 1;
-    if (order == 0 && same_check(store, fingerprint, record, durable) != 0)
+    if (order == 0 && check_same_version(store, fingerprint, record, durable) != 0)
         return KHO_ECONFLICT;
     /* A version that is not newer than the durable one is normally not stored. If the durable value
      * is damaged, it is stored anyway, even if it is older. The damaged value may exist on no other
@@ -181,13 +183,13 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     if (error != 0)
         return error;
     bool privileged = copy || record_is_tombstone(record);
-    if (space_refuses(shared, privileged ? STORE_DELETE_OR_REPAIR : STORE_USER))
+    if (disk_too_full_for(shared, privileged ? STORE_DELETE_OR_REPAIR : STORE_USER))
         return KHO_ENOSPACE;
     return VERDICT_APPEND;
 }
 
 /* Returns the reason why the store accepts no writes at all, or 0. */
-static int closed(const struct store *store)
+static int write_refusal_error(const struct store *store)
 {
     const struct store_state *shared = &store->shared;
     if (store->phase != STORE_READY)
@@ -198,21 +200,23 @@ static int closed(const struct store *store)
 }
 
 /* Returns true if the record's counter is higher than all counters in its table. */
-static bool above_table(const struct store *store, uint32_t partition, const struct record *record)
+static bool counter_above_table(const struct store *store, uint32_t partition,
+                                const struct record *record)
 {
     return record->version.counter >
-           index_ceiling(store->shared.index, record->collection, partition);
+           index_counter_bound(store->shared.index, record->collection, partition);
 }
 
 /* Reserves index memory for `count` new keys. Returns false if there is not enough. */
 static bool keys_reserve(const struct store *store, uint32_t count)
 {
-    return count == 0 || (memory_left(store) && index_reserve(store->shared.index, count) == 0);
+    return count == 0 ||
+           (has_memory_for_keys(store) && index_reserve(store->shared.index, count) == 0);
 }
 
 /* Returns the status for a record that does not fit in memory: KHO_EBUSY if large values in flight
  * are the cause, so that the client tries again, else KHO_EFULL. */
-static int memory_refusal(struct store *store, struct kho_now now)
+static int out_of_memory_error(struct store *store, struct kho_now now)
 {
     const struct shard_env *env = store->shared.env;
     if (env->transient_bytes > 0 && env->memory_bytes - env->transient_bytes < memory_for_keys(env))
@@ -229,29 +233,30 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     struct key_fingerprint fingerprint = key_fingerprint(hash);
     struct index_entry entry;
     bool new_key = false;
-    int error = closed(store);
+    int error = write_refusal_error(store);
     if (error != 0)
         return error;
     /* Record the damage found in this step first. Otherwise the write could be acknowledged without
      * being stored, because of an existing version whose value is in fact damaged. */
     damage_record_list(shared, &store->reader.damaged);
-    bool taken = above_table(store, partition, record) &&
-                 check_write(store, partition, fingerprint, NULL, record, copy, purge_generation,
-                             now, &new_key, ret_sequence) == VERDICT_APPEND &&
-                 keys_reserve(store, new_key);
-    if (!taken) {
+    bool accepted_without_lookup =
+        counter_above_table(store, partition, record) &&
+        check_write(store, partition, fingerprint, NULL, record, copy, purge_generation, now,
+                    &new_key, ret_sequence) == VERDICT_APPEND &&
+        keys_reserve(store, new_key);
+    if (!accepted_without_lookup) {
         bool exists = index_get(shared->index, record->collection, partition, fingerprint, &entry);
         int verdict = check_write(store, partition, fingerprint, exists ? &entry : NULL, record,
                                   copy, purge_generation, now, &new_key, ret_sequence);
         if (verdict != VERDICT_APPEND)
             return verdict;
         if (!keys_reserve(store, new_key))
-            return memory_refusal(store, now);
+            return out_of_memory_error(store, now);
     }
     error = log_append(&store->log, partition, fingerprint, record, new_key, now, ret_sequence);
     if (error != 0 && new_key)
         index_unreserve(shared->index, 1);
-    return error == KHO_EFULL ? memory_refusal(store, now) : error;
+    return error == KHO_EFULL ? out_of_memory_error(store, now) : error;
 }
 
 void store_prefetch_partition(const struct store *store, uint32_t collection, uint32_t partition)
@@ -268,21 +273,22 @@ void store_prefetch_partition(const struct store *store, uint32_t collection, ui
 static uint32_t keys_to_look_up(const struct store *store, const struct store_entry *entries,
                                 uint32_t count, bool all, struct index_key *ret_keys)
 {
-    uint32_t which = 0, wanted = 0;
+    uint32_t lookup_mask = 0, key_count = 0;
     KHO_ASSERT(count <= STORE_LOOKUP_BATCH);
     for (uint32_t i = 0; i < count; i++) {
         const struct store_entry *e = &entries[i];
         if (e->status != 0)
             continue;
         log_prefetch(&store->log, e->record.collection, e->partition, key_fingerprint(e->hash));
-        which |= (uint32_t)(all || !above_table(store, e->partition, &e->record)) << i;
+        lookup_mask |= (uint32_t)(all || !counter_above_table(store, e->partition, &e->record))
+                       << i;
     }
-    for (uint32_t rest = which; rest != 0; rest &= rest - 1) {
+    for (uint32_t rest = lookup_mask; rest != 0; rest &= rest - 1) {
         const struct store_entry *e = &entries[__builtin_ctz(rest)];
-        ret_keys[wanted++] =
+        ret_keys[key_count++] =
             (struct index_key){e->record.collection, e->partition, key_fingerprint(e->hash)};
     }
-    return which;
+    return lookup_mask;
 }
 
 void store_prefetch_writes(const struct store *store, const struct store_entry *entries,
@@ -291,15 +297,15 @@ void store_prefetch_writes(const struct store *store, const struct store_entry *
     struct index_key keys[STORE_LOOKUP_BATCH];
     if (store->shared.index == NULL)
         return;
-    uint32_t which = keys_to_look_up(store, entries, count, false, keys);
-    index_prefetch(store->shared.index, keys, (uint32_t)__builtin_popcount(which));
+    uint32_t lookup_mask = keys_to_look_up(store, entries, count, false, keys);
+    index_prefetch(store->shared.index, keys, (uint32_t)__builtin_popcount(lookup_mask));
 }
 
-int store_copies_refused(const struct store *store)
+int store_copy_refusal_error(const struct store *store)
 {
     const struct store_state *shared = &store->shared;
-    int error = closed(store);
-    if (error == 0 && (shared->no_space || space_refuses(shared, STORE_DELETE_OR_REPAIR)))
+    int error = write_refusal_error(store);
+    if (error == 0 && (shared->no_space || disk_too_full_for(shared, STORE_DELETE_OR_REPAIR)))
         error = KHO_ENOSPACE;
     if (error == 0 && !keys_reserve(store, 1))
         return KHO_EFULL;
@@ -315,7 +321,7 @@ void store_memory_check(struct store *store, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
     if (shared->memory_full_ns == 0 || now.mono_ns - shared->memory_full_ns < MEMORY_FULL_NS ||
-        store_copies_refused(store) != 0)
+        store_copy_refusal_error(store) != 0)
         return;
     shared->memory_full_ns = 0;
 }
@@ -324,7 +330,7 @@ void store_memory_check(struct store *store, struct kho_now now)
 
 /* Returns true if a key occurs twice in the block. Its records would then have to be compared with
  * each other. */
-static bool key_twice(const struct store_entry *entries, uint32_t count)
+static bool has_duplicate_key(const struct store_entry *entries, uint32_t count)
 {
     enum { SLOTS = 1024 };
     static_assert((int)STORE_BLOCK_RECORDS * 2 < (int)SLOTS, "the table stays under half full");
@@ -351,14 +357,14 @@ static bool check_group(struct store *store, struct store_entry *entries, uint32
     struct index_key keys[STORE_LOOKUP_BATCH];
     struct index_entry durable[STORE_LOOKUP_BATCH];
     uint64_t sequence;
-    uint32_t which = keys_to_look_up(store, entries, count, look_up_all, keys);
-    uint32_t found =
-        index_get_group(store->shared.index, keys, (uint32_t)__builtin_popcount(which), durable);
+    uint32_t lookup_mask = keys_to_look_up(store, entries, count, look_up_all, keys);
+    uint32_t found = index_get_group(store->shared.index, keys,
+                                     (uint32_t)__builtin_popcount(lookup_mask), durable);
     for (uint32_t i = 0, k = 0; i < count; i++) {
         struct store_entry *e = &entries[i];
         const struct index_entry *entry = NULL;
         KHO_ASSERT(e->status == 0);
-        if ((which >> i & 1) != 0) {
+        if ((lookup_mask >> i & 1) != 0) {
             entry = (found >> k & 1) != 0 ? &durable[k] : NULL;
             k++;
         }
@@ -392,7 +398,7 @@ bool store_write_block(struct store *store, struct store_entry *entries, uint32_
     struct store_state *shared = &store->shared;
     uint32_t new_keys = 0;
     KHO_ASSERT(count >= 1 && count <= STORE_BLOCK_RECORDS);
-    if (closed(store) != 0 || key_twice(entries, count))
+    if (write_refusal_error(store) != 0 || has_duplicate_key(entries, count))
         return false;
     damage_record_list(shared, &store->reader.damaged); /* as in store_write() */
     if (!block_admit(store, entries, count, copies, false, now, &new_keys) &&

@@ -150,7 +150,7 @@ static bool file_used(const struct disk *disk, uint16_t file)
 }
 
 /* Drops a file that no name can refer to any more. Its bytes cannot be part of a crash state. */
-static void file_forget(struct disk *disk, uint16_t file)
+static void file_release(struct disk *disk, uint16_t file)
 {
     uint32_t kept = 0;
     for (uint32_t i = 0; i < disk->count; i++) {
@@ -168,7 +168,7 @@ static uint16_t file_new(struct disk *disk)
 {
     for (uint16_t i = 0; i < IMAGE_FILES; i++)
         if (disk->seen.files[i] != NULL && !file_used(disk, i))
-            file_forget(disk, i);
+            file_release(disk, i);
     uint16_t file = 0;
     while (file < IMAGE_FILES && disk->seen.files[file] != NULL)
         file++;

@@ -65,7 +65,7 @@ void runner_start(struct runner *runner, const struct shard_options *options,
     runner_start_on(runner, options, &disk, seed);
 }
 
-static void drop(struct runner *runner)
+static void destroy_store(struct runner *runner)
 {
     store_destroy(runner->store);
     runner->store = NULL;
@@ -75,7 +75,7 @@ static void drop(struct runner *runner)
 
 void runner_fini(struct runner *runner)
 {
-    drop(runner);
+    destroy_store(runner);
     disk_fini(&runner->disk);
 }
 
@@ -166,7 +166,7 @@ void runner_restart(struct runner *runner)
     if (runner->over)
         return;
     KHO_ASSERT(store_phase(runner->store) == STORE_STOPPED);
-    drop(runner);
+    destroy_store(runner);
     begin(runner, &runner->options);
     runner_run(runner);
     KHO_ASSERT(runner->over || store_phase(runner->store) == STORE_READY);

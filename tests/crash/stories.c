@@ -184,9 +184,9 @@ static void recycle(struct hunt *hunt, struct runner *runner, struct kho_random 
 {
     overwrite(hunt, runner, rng);
     compaction_on(runner);
-    for (uint32_t i = 0; i < 200 && runner->store->shared.kept == 0; i++)
+    for (uint32_t i = 0; i < 200 && runner->store->shared.spare_segment_id == 0; i++)
         runner_advance(runner, 20);
-    KHO_ASSERT(runner->over || runner->store->shared.kept != 0);
+    KHO_ASSERT(runner->over || runner->store->shared.spare_segment_id != 0);
     hunt->open = true;
     uint64_t recycled = stat_of(runner, STAT_recycled_segments);
     for (uint32_t i = 0; !runner->over && stat_of(runner, STAT_recycled_segments) == recycled;

@@ -43,11 +43,11 @@ target_link_libraries(kho-failures PRIVATE kho_flags kho_static_failing kho_node
   kho_cli_formats_failing PkgConfig::CURL PkgConfig::JANSSON PkgConfig::UV PkgConfig::URING PkgConfig::INIH
   PkgConfig::LZ4 PkgConfig::XXHASH Threads::Threads)
 
-# The stride limits the run time; the default, --stride 1, tries every N. failure.places makes every
+# The stride limits the run time; the default, --stride 1, tries every N. failure.sites makes every
 # allocation site fail. It runs in the release build, where processes start faster.
 add_test(NAME failure.stories COMMAND kho-failures --stride 331)
 # COST starts the longest tests first, so that none runs alone at the end.
 set_tests_properties(failure.stories PROPERTIES LABELS failure TIMEOUT 900 COST 200)
 # Runs with real nodes mostly wait, so use more jobs than there are cores.
-add_test(NAME failure.places COMMAND kho-failures --places --stride 67 --jobs 4)
-set_tests_properties(failure.places PROPERTIES LABELS places PROCESSORS 2 TIMEOUT 1800)
+add_test(NAME failure.sites COMMAND kho-failures --sites --stride 67 --jobs 4)
+set_tests_properties(failure.sites PROPERTIES LABELS sites PROCESSORS 2 TIMEOUT 1800)

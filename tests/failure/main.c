@@ -5,7 +5,7 @@
  *   kho-failures                        all stories, all classes, every N, once and forever
  *   kho-failures --story S --class C    only this story or class
  *   kho-failures --stride K             only every K-th N, starting at 1 or at --first F
- *   kho-failures --places               for allocations, one N per distinct call stack
+ *   kho-failures --sites                for allocations, one N per distinct call stack
  *   kho-failures --jobs N               N runs in parallel
  *   kho-failures --story S --class C --at N [--for-ever]
  *                                       one run, with its full output
@@ -36,7 +36,7 @@ static struct {
     const char *story, *class, *json;
     uint64_t at, stride, first;
     uint32_t jobs;
-    bool forever, list, places;
+    bool forever, list, per_site;
 } options = {.stride = 1, .first = 1, .jobs = 1};
 
 static struct failure_sites *sites;          /* merged from all runs */
@@ -162,9 +162,9 @@ static void numbers_begin(struct numbers *numbers, const struct story *story,
     uint64_t chances = baseline_sites->chances[class->point][class->kind];
     numbers->at = 0;
     numbers->count =
-        options.places && heap ? site_chances(class, forever, numbers->site_numbers) : 0;
+        options.per_site && heap ? site_chances(class, forever, numbers->site_numbers) : 0;
     numbers->last = story->threads && chances > 0 ? UINT64_MAX : chances;
-    if (options.places && heap && numbers->count == 0)
+    if (options.per_site && heap && numbers->count == 0)
         numbers->last = 0;
     /* If there are fewer chances than --first, still pick one of them. */
     numbers->next = numbers->last > 0 ? 1 + (options.first - 1) % numbers->last : 1;
@@ -351,7 +351,7 @@ static void parse(int argc, char **argv)
                                           {"json", required_argument, NULL, 'o'},
                                           {"for-ever", no_argument, NULL, 'e'},
                                           {"list", no_argument, NULL, 'l'},
-                                          {"places", no_argument, NULL, 'p'},
+                                          {"sites", no_argument, NULL, 'p'},
                                           {"first", required_argument, NULL, 'f'},
                                           {NULL, 0, NULL, 0}};
     for (int c; (c = getopt_long(argc, argv, "", known, NULL)) != -1;) {
@@ -374,7 +374,7 @@ static void parse(int argc, char **argv)
         else if (c == 'l')
             options.list = true;
         else if (c == 'p')
-            options.places = true;
+            options.per_site = true;
         else
             exit(2);
     }

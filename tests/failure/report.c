@@ -3,7 +3,7 @@
 #include "tests/failure/report.h"
 #include "tests/failure/sites.h"
 
-enum { ROWS_MAX = 1024, SORTS_MAX = 12, TEXT = 200 };
+enum { ROWS_MAX = 1024, KINDS_MAX = 12, TEXT = 200 };
 
 struct row {
     const char *story, *class;
@@ -16,8 +16,8 @@ struct row {
         bool forever;
         uint32_t crash_depth;
         void *crash[FAILURE_DEPTH * 2];
-    } sorts[SORTS_MAX];
-    uint32_t sort_count;
+    } kinds[KINDS_MAX];
+    uint32_t kind_count;
 };
 
 static struct row rows[ROWS_MAX];
@@ -35,11 +35,11 @@ static struct row *row_of(const char *story, const char *class)
 
 /* Two violations are of the same kind if their messages match apart from numbers and they aborted
  * with the same call stack. */
-static bool alike(const struct row *row, uint32_t sort, const struct failure_report *report)
+static bool same_kind(const struct row *row, uint32_t kind, const struct failure_report *report)
 {
-    const char *a = row->sorts[sort].text, *b = report->violation;
-    if (row->sorts[sort].crash_depth != report->crash_depth ||
-        memcmp(row->sorts[sort].crash, report->crash,
+    const char *a = row->kinds[kind].text, *b = report->violation;
+    if (row->kinds[kind].crash_depth != report->crash_depth ||
+        memcmp(row->kinds[kind].crash, report->crash,
                report->crash_depth * sizeof report->crash[0]) != 0)
         return false;
     for (size_t i = 0; *a != '\0' && *b != '\0' && i < 40; i++) {
@@ -64,20 +64,20 @@ void report_run(const char *story, const char *class, uint64_t n, bool forever,
     if (report->violation[0] == '\0')
         return;
     row->violations++;
-    for (uint32_t i = 0; i < row->sort_count; i++)
-        if (alike(row, i, report)) {
-            row->sorts[i].count++;
+    for (uint32_t i = 0; i < row->kind_count; i++)
+        if (same_kind(row, i, report)) {
+            row->kinds[i].count++;
             return;
         }
-    if (row->sort_count == SORTS_MAX)
+    if (row->kind_count == KINDS_MAX)
         return;
-    uint32_t at = row->sort_count++;
-    snprintf(row->sorts[at].text, TEXT, "%.199s", report->violation);
-    row->sorts[at].n = n;
-    row->sorts[at].forever = forever;
-    row->sorts[at].count = 1;
-    row->sorts[at].crash_depth = report->crash_depth;
-    memcpy(row->sorts[at].crash, report->crash, sizeof report->crash);
+    uint32_t at = row->kind_count++;
+    snprintf(row->kinds[at].text, TEXT, "%.199s", report->violation);
+    row->kinds[at].n = n;
+    row->kinds[at].forever = forever;
+    row->kinds[at].count = 1;
+    row->kinds[at].crash_depth = report->crash_depth;
+    memcpy(row->kinds[at].crash, report->crash, sizeof report->crash);
 }
 
 void report_row(const char *story, const char *class)
@@ -89,11 +89,11 @@ void report_row(const char *story, const char *class)
     header = true;
     printf("%-10s %-24s %9llu %9llu %10llu\n", story, class, (unsigned long long)row->runs[0],
            (unsigned long long)row->runs[1], (unsigned long long)row->violations);
-    for (uint32_t i = 0; i < row->sort_count; i++) {
-        printf("    %llu times: %s\n", (unsigned long long)row->sorts[i].count, row->sorts[i].text);
-        sites_print_stack(row->sorts[i].crash, row->sorts[i].crash_depth);
+    for (uint32_t i = 0; i < row->kind_count; i++) {
+        printf("    %llu times: %s\n", (unsigned long long)row->kinds[i].count, row->kinds[i].text);
+        sites_print_stack(row->kinds[i].crash, row->kinds[i].crash_depth);
         printf("    replay: kho-failures --story %s --class %s --at %llu%s\n", story, class,
-               (unsigned long long)row->sorts[i].n, row->sorts[i].forever ? " --for-ever" : "");
+               (unsigned long long)row->kinds[i].n, row->kinds[i].forever ? " --for-ever" : "");
     }
 }
 
@@ -107,15 +107,15 @@ static void json_write(FILE *to, const struct sites_summary *sum)
                 rows[i].story, rows[i].class, (unsigned long long)rows[i].runs[0],
                 (unsigned long long)rows[i].runs[1], (unsigned long long)rows[i].violations);
     fprintf(to, "  {\"calls\": %u, \"reached\": %u, \"failed\": %u, \"places\": %u}\n]\n",
-            sum->calls, sum->reached, sum->failed, sum->places);
+            sum->calls, sum->reached, sum->failed, sum->stacks);
 }
 
 bool report_end(const struct failure_sites *sites, const char *json)
 {
-    uint64_t once = 0, ever = 0, violations = 0, silent = 0;
+    uint64_t once = 0, forever = 0, violations = 0, never_injected = 0;
     for (uint32_t i = 0; i < row_count; i++) {
         once += rows[i].runs[0];
-        ever += rows[i].runs[1];
+        forever += rows[i].runs[1];
         violations += rows[i].violations;
         bool fired = false;
         bool first = true; /* this is the first row of its class */
@@ -126,13 +126,13 @@ bool report_end(const struct failure_sites *sites, const char *json)
         }
         if (!fired && first)
             printf("%s was never injected\n", rows[i].class);
-        silent += !fired;
+        never_injected += !fired;
     }
     struct sites_summary sum = sites_print(sites);
     printf("%u allocating calls: %u reached, %u made to fail, through %u distinct call stacks\n",
-           sum.calls, sum.reached, sum.failed, sum.places);
+           sum.calls, sum.reached, sum.failed, sum.stacks);
     printf("%llu runs failed once, %llu failed forever; %llu violations\n",
-           (unsigned long long)once, (unsigned long long)ever, (unsigned long long)violations);
+           (unsigned long long)once, (unsigned long long)forever, (unsigned long long)violations);
     FILE *to = json != NULL ? fopen(json, "w") : NULL;
     if (to != NULL) {
         json_write(to, &sum);
@@ -141,5 +141,5 @@ bool report_end(const struct failure_sites *sites, const char *json)
         printf("cannot write %s\n", json);
         return false;
     }
-    return violations == 0 && silent == 0;
+    return violations == 0 && never_injected == 0;
 }

@@ -24,7 +24,7 @@ static const char *const pattern =
     "|buffers_allocate_admitted|buffers_get|client_allocate|client_allocate_zeroed) *\\(";
 
 /* Returns true if the line is a declaration, a definition or a comment. */
-static bool no_call(const char *text)
+static bool is_not_a_call(const char *text)
 {
     while (*text == ' ')
         text++;
@@ -46,7 +46,7 @@ static void calls_find(void)
     while (call_count < CALLS_MAX && fgets(line, sizeof line, grep) != NULL) {
         struct call *call = &calls[call_count];
         char *colon = strchr(line, ':'), *second = colon != NULL ? strchr(colon + 1, ':') : NULL;
-        if (second == NULL || second[1] != ' ' || no_call(second + 1))
+        if (second == NULL || second[1] != ' ' || is_not_a_call(second + 1))
             continue;
         line[strcspn(line, "\n")] = '\0';
         *colon = '\0';
@@ -150,7 +150,7 @@ struct sites_summary sites_print(const struct failure_sites *sites)
     stacks_match(sites, false);
     stacks_match(sites, true);
     for (uint32_t i = 0; i < FAILURE_SITES; i++)
-        sum.places += sites->sites[i].depth > 0 && sites->sites[i].failed;
+        sum.stacks += sites->sites[i].depth > 0 && sites->sites[i].failed;
     for (uint32_t i = 0; i < call_count; i++) {
         sum.calls++;
         sum.reached += calls[i].reached;

@@ -8,7 +8,7 @@ struct sites_summary {
     uint32_t calls;   /* allocating calls in node/ and client/ */
     uint32_t reached; /* calls that a story reached */
     uint32_t failed;
-    uint32_t places; /* distinct call stacks that ended in a failed allocation */
+    uint32_t stacks; /* distinct call stacks that ended in a failed allocation */
 };
 
 /* Prints the calls that no story reached. */

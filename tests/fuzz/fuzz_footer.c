@@ -23,9 +23,9 @@ static void check_input(const uint8_t *bytes, size_t len)
     for (uint32_t i = 0; i < header.footers; i++)
         g_sink += footer_ref_at(&footer, i).length;
     footer_begin(&cursor, &footer);
-    while (footer_run(&cursor))
+    while (footer_next_run(&cursor))
         for (; cursor.left > 0; entries++) {
-            footer_take(&cursor, &entry);
+            footer_next_entry(&cursor, &entry);
             KHO_ASSERT(entry.version.counter <= KHO_COUNTER_MAX);
             KHO_ASSERT(entry.partition < KHO_PARTITIONS_MAX);
         }
@@ -62,8 +62,8 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     int error = footer_builder_init(&builder, &env, FOOTER_ENTRIES);
     KHO_ASSERT(error == 0);
     if (n == 1)
-        footer_builder_ref(&builder, &before);
-    footer_builder_commit(&builder, 16384, 7, 3);
+        footer_builder_add_ref(&builder, &before);
+    footer_builder_add_commit(&builder, 16384, 7, 3);
     for (uint32_t i = 0; i < SEED_ENTRIES; i++) {
         struct footer_entry entry = {
             .collection = 1 + i % (n + 1),

@@ -67,10 +67,10 @@ static void reclaim_segments(struct manifest *manifest)
         struct segment *s = manifest_segment(manifest, i);
         if (!s->sealed) {
             s->sealed = true;
-            s->last = last;
+            s->last_sequence = last;
             s->end = segment_start(s->alignment);
         }
-        last = s->last;
+        last = s->last_sequence;
         i = s->newer;
     }
     for (uint32_t i = manifest->segments.count; i-- > 0 && work++ < WORK_MAX;) {
@@ -135,7 +135,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
             struct segment segment = {
                 .id = i, .size = 4 << 20, .alignment = 4096, .sealed = i < 7, .file = -1};
             segment.end = i < 7 ? 1 << 20 : 0;
-            segment.last = i < 7 ? (uint64_t)i * 10 : 0;
+            segment.last_sequence = i < 7 ? (uint64_t)i * 10 : 0;
             segment.footer = i < 7 ? 65536 : 0;
             segment.footer_bytes = i < 7 ? 4096 : 0;
             KHO_ASSERT(manifest_add_segment(&manifest, &segment) == 0);

@@ -85,7 +85,7 @@ static void hold(const struct map *map)
     uint32_t held = 0;
     shared.options.incarnation = g_nodes[0].incarnation;
     for (uint32_t p = 0; p < map->partitions; p++) {
-        bool holds = state_holds(&shared, map, p);
+        bool holds = state_holds_partition(&shared, map, p);
         held += holds;
         g_sink += state_replica_since(&shared, map, p);
         KHO_ASSERT(!holds || map_is_replica(map, p, map->width, 0));

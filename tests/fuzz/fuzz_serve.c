@@ -351,7 +351,7 @@ static size_t seed_map(uint8_t *to, bool commit)
     return seed_frame(to, &f, WIRE_MAP_PUSH, 0);
 }
 
-static size_t seed_held(uint8_t *to)
+static size_t seed_delayed_reads(uint8_t *to)
 {
     size_t len = 0;
     to[len++] = STEP_HOLD;
@@ -398,7 +398,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     case 13:
         return seed_zeros(to, WIRE_DISCARD, 2 * WIRE_DISCARD_REQUEST, 2);
     case 14:
-        return seed_held(to);
+        return seed_delayed_reads(to);
     case 15:
     case 16:
     case 17:

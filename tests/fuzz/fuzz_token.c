@@ -44,7 +44,7 @@ static void check_cursor(const uint8_t *bytes)
 /* Checks the token directly, and checks that a put or delete with it reaches the same verdict. */
 static void check_token(const struct kho_item *given, bool tombstone)
 {
-    struct kv_call call = {.name = "people"};
+    struct kv_call call = {.collection_name = "people"};
     struct key_op key_op = {.call = &call,
                             .key = given->key,
                             .key_len = (uint16_t)given->key_len,
@@ -53,7 +53,7 @@ static void check_token(const struct kho_item *given, bool tombstone)
     struct kho_token again;
     kho_call_id id;
     if (!tombstone)
-        key_op.content = content_hash(given->value, given->value_len);
+        key_op.content_hash = content_hash(given->value, given->value_len);
     bool good = token_check(given->token, &key_op) == 0;
     if (good) {
         token_make(&key_op, &again);

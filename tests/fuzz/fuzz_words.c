@@ -17,7 +17,7 @@ static volatile uint64_t g_sink;
 static bool g_said;
 
 /* Replaces the function that prints error messages. */
-void say(const char *sentence, ...)
+void report_message(const char *sentence, ...)
 {
     char text[1024];
     va_list arguments;
@@ -29,7 +29,7 @@ void say(const char *sentence, ...)
 }
 
 /* The option parser and its suggestions need these two functions of print.h as well. */
-void *must(void *memory)
+void *exit_if_null(void *memory)
 {
     if (memory == NULL)
         abort();
@@ -119,7 +119,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         int status = engine_options_read(argc, argv, &options, error);
         KHO_ASSERT((status == 0) == (error[0] == '\0'));
         if (status == 0)
-            g_sink += engine_options_want(&options, "append.small");
+            g_sink += engine_row_selected(&options, "append.small");
     } else {
         check_cli(argc, argv);
     }

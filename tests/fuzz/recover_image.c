@@ -108,7 +108,7 @@ static void manifest_read_durable(struct image *image, uint32_t file)
     image->durable = kho_max(manifest.durable, manifest.base);
     for (uint32_t i = 0; i < manifest.segments.count; i++)
         if (manifest_segment(&manifest, i)->sealed)
-            image->durable = kho_max(image->durable, manifest_segment(&manifest, i)->last);
+            image->durable = kho_max(image->durable, manifest_segment(&manifest, i)->last_sequence);
     manifest_fini(&manifest);
 }
 

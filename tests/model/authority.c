@@ -33,31 +33,35 @@
 
 #include <base/base.h>
 
-enum { NODES_MAX = 5, OLD_AUTHORITY = 0, NOBODY = 0xFF };
-enum { FIRST, NEXT, LATER, FORCED_A, FORCED_B, SEALED_A, SEALED_B, MAPS };
+enum { NODES_MAX = 5, OLD_AUTHORITY = 0, NO_NODE = 0xFF };
+enum { FIRST_MAP, SECOND_MAP, THIRD_MAP, FORCED_A, FORCED_B, SEALED_A, SEALED_B, MAPS };
 
 static const struct {
     const char *name;
     uint8_t epoch, term, authority, parent;
 } maps[MAPS] = {
-    [FIRST] = {"first", 2, 1, OLD_AUTHORITY, NOBODY}, [NEXT] = {"next", 3, 1, OLD_AUTHORITY, FIRST},
-    [LATER] = {"later", 4, 1, OLD_AUTHORITY, NEXT},   [FORCED_A] = {"forced A", 3, 3, 1, NOBODY},
-    [FORCED_B] = {"forced B", 3, 3, 2, NOBODY},       [SEALED_A] = {"sealed A", 4, 3, 1, FORCED_A},
+    [FIRST_MAP] = {"first", 2, 1, OLD_AUTHORITY, NO_NODE},
+    [SECOND_MAP] = {"next", 3, 1, OLD_AUTHORITY, FIRST_MAP},
+    [THIRD_MAP] = {"later", 4, 1, OLD_AUTHORITY, SECOND_MAP},
+    [FORCED_A] = {"forced A", 3, 3, 1, NO_NODE},
+    [FORCED_B] = {"forced B", 3, 3, 2, NO_NODE},
+    [SEALED_A] = {"sealed A", 4, 3, 1, FORCED_A},
     [SEALED_B] = {"sealed B", 4, 3, 2, FORCED_B},
 };
 
-enum authority_clause { RELAY, MARKED, AUTHORITY_LAST, FINISH, TERM };
+enum authority_clause { RELAY, MARKED_IS_EVIDENCE, AUTHORITY_LAST, FINISH_FORCED, REFUSE_OLD_TERM };
 
 static const struct clause authority_clauses[] = {
     [RELAY] = {"relay", "clients relay a committed map", "missed", NULL},
-    [MARKED] = {"marked", "one copy of a map that is marked as committed is evidence", "missed",
-                NULL},
+    [MARKED_IS_EVIDENCE] = {"marked", "one copy of a map that is marked as committed is evidence",
+                            "missed", NULL},
     [AUTHORITY_LAST] =
         {"authority-last",
          "without evidence, a map's authority gets it last, when that completes a majority",
          "admins", NULL},
-    [FINISH] = {"finish", "clients finish a forced change that blocks a quorum", "lost", NULL},
-    [TERM] = {"term", "a node refuses a relayed map of an earlier term", "lost", NULL},
+    [FINISH_FORCED] = {"finish", "clients finish a forced change that blocks a quorum", "lost",
+                       NULL},
+    [REFUSE_OLD_TERM] = {"term", "a node refuses a relayed map of an earlier term", "lost", NULL},
 };
 
 struct authority_bounds {
@@ -73,13 +77,14 @@ static const struct scenario authority_scenarios[] = {
     {"admins", "5 nodes: two admins each replace the authority", &(struct authority_bounds){5, 2}},
 };
 
-enum { NO_VIOLATION, TWO_AUTHORITIES, REINSTATED, NO_QUORUM };
+enum { NO_VIOLATION, TWO_AUTHORITIES, REPLACED_AUTHORITY_FOLLOWED, NO_QUORUM };
 
 struct state {
-    uint8_t holds[NODES_MAX];
+    uint8_t held_map[NODES_MAX];
     uint8_t nodes;
-    uint8_t installed; /* bit per node: it has held a forced map that names it as the authority */
-    uint8_t dead;      /* the node that died, after which admins do nothing, or NOBODY */
+    uint8_t was_forced_authority; /* bit per node: it has held a forced map that names it as the
+                                     authority */
+    uint8_t dead_node; /* the node that died, after which admins do nothing, or NO_NODE */
     uint8_t violation;
 };
 
@@ -88,38 +93,38 @@ static bool is_forced(uint32_t map)
     return maps[map].term == maps[map].epoch;
 }
 
-static uint32_t holders(const struct state *s, uint32_t map)
+static uint32_t count_holders(const struct state *s, uint32_t map)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < s->nodes; i++)
-        count += s->holds[i] == map;
+        count += s->held_map[i] == map;
     return count;
 }
 
 static bool may_store(const struct state *s, uint32_t node, uint32_t map)
 {
-    return node != s->dead && maps[map].epoch > maps[s->holds[node]].epoch;
+    return node != s->dead_node && maps[map].epoch > maps[s->held_map[node]].epoch;
 }
 
 static void store_step(struct search *search, const struct state *s, uint32_t node, uint32_t map,
-                       const char *how)
+                       const char *reason)
 {
     struct state next = *s;
-    next.holds[node] = (uint8_t)map;
+    next.held_map[node] = (uint8_t)map;
     if (node == maps[map].authority && node != OLD_AUTHORITY)
-        next.installed |= (uint8_t)(1u << node);
-    if (__builtin_popcount(next.installed) > 1)
+        next.was_forced_authority |= (uint8_t)(1u << node);
+    if (__builtin_popcount(next.was_forced_authority) > 1)
         next.violation = TWO_AUTHORITIES;
-    if (maps[map].term < maps[s->holds[node]].term)
-        next.violation = REINSTATED;
-    search_step(search, &next, "n%u stores the %s map: %s", node, maps[map].name, how);
+    if (maps[map].term < maps[s->held_map[node]].term)
+        next.violation = REPLACED_AUTHORITY_FOLLOWED;
+    search_step(search, &next, "n%u stores the %s map: %s", node, maps[map].name, reason);
 }
 
 /* --- Admins ----------------------------------------------------------------------------------- */
 
 static void force_steps(struct search *search, const struct state *s, uint32_t map)
 {
-    uint32_t votes = holders(s, map) - (s->holds[OLD_AUTHORITY] == map) + 1;
+    uint32_t votes = count_holders(s, map) - (s->held_map[OLD_AUTHORITY] == map) + 1;
     for (uint32_t i = OLD_AUTHORITY + 1; i < s->nodes; i++)
         if (may_store(s, i, map) && (i != maps[map].authority || 2 * votes > s->nodes - 1u))
             store_step(search, s, i, map, "an admin forces it");
@@ -129,13 +134,13 @@ static void admin_steps(struct search *search, const struct state *s)
 {
     const struct authority_bounds *bounds = search_bounds(search);
     for (uint32_t map = 0; map < MAPS; map++)
-        if (s->holds[maps[map].authority] == maps[map].parent)
+        if (s->held_map[maps[map].authority] == maps[map].parent)
             store_step(search, s, maps[map].authority, map, "it commits that map");
     for (uint32_t admin = 0; admin < bounds->admins; admin++)
         force_steps(search, s, FORCED_A + admin);
     for (uint32_t i = 0; i < s->nodes; i++) {
         struct state next = *s;
-        next.dead = (uint8_t)i;
+        next.dead_node = (uint8_t)i;
         search_step(search, &next, "n%u dies, and all admins stop", i);
     }
 }
@@ -146,42 +151,44 @@ static void admin_steps(struct search *search, const struct state *s)
 static bool may_relay(struct search *search, const struct state *s, uint32_t node, uint32_t map)
 {
     uint32_t authority = maps[map].authority;
-    uint32_t seen = holders(s, map) - (s->dead != NOBODY && s->holds[s->dead] == map);
-    if (seen == 0 || !may_store(s, node, map) || !search_enabled(search, RELAY))
+    uint32_t live_holders =
+        count_holders(s, map) - (s->dead_node != NO_NODE && s->held_map[s->dead_node] == map);
+    if (live_holders == 0 || !may_store(s, node, map) || !search_enabled(search, RELAY))
         return false;
-    if (maps[map].term < maps[s->holds[node]].term && search_enabled(search, TERM))
+    if (maps[map].term < maps[s->held_map[node]].term && search_enabled(search, REFUSE_OLD_TERM))
         return false;
-    if ((!is_forced(map) && search_enabled(search, MARKED)) ||
-        (authority != s->dead && s->holds[authority] == map) || 2 * seen > s->nodes)
+    if ((!is_forced(map) && search_enabled(search, MARKED_IS_EVIDENCE)) ||
+        (authority != s->dead_node && s->held_map[authority] == map) || 2 * live_holders > s->nodes)
         return true;
     /* The real client relays a forced map only when a quorum is blocked. The model relays it at any
      * time, to show that safety does not depend on that condition. */
-    return is_forced(map) && search_enabled(search, FINISH) &&
-           (node != authority || 2 * (seen + 1) > s->nodes ||
+    return is_forced(map) && search_enabled(search, FINISH_FORCED) &&
+           (node != authority || 2 * (live_holders + 1) > s->nodes ||
             !search_enabled(search, AUTHORITY_LAST));
 }
 
 /* Returns true if the newest maps of the live nodes are in a conflict that needs `kho repair`. */
 static bool has_conflict(const struct state *s)
 {
-    uint32_t newest = FIRST;
+    uint32_t newest_version = FIRST_MAP;
     bool conflict = false;
     for (uint32_t i = 0; i < s->nodes; i++)
-        if (i != s->dead && maps[s->holds[i]].epoch > maps[newest].epoch)
-            newest = s->holds[i];
+        if (i != s->dead_node && maps[s->held_map[i]].epoch > maps[newest_version].epoch)
+            newest_version = s->held_map[i];
     for (uint32_t i = 0; i < s->nodes; i++)
-        conflict |= i != s->dead && s->holds[i] != newest &&
-                    (maps[s->holds[i]].epoch == maps[newest].epoch ||
-                     maps[s->holds[i]].term > maps[newest].term);
+        conflict |= i != s->dead_node && s->held_map[i] != newest_version &&
+                    (maps[s->held_map[i]].epoch == maps[newest_version].epoch ||
+                     maps[s->held_map[i]].term > maps[newest_version].term);
     return conflict;
 }
 
-/* Returns true if all live nodes hold the same map. That is required because any two of them may
- * share a partition with the dead node, and must then form its quorum. */
+/* Returns true if all live nodes hold the same map. Any two live nodes may be the two surviving
+ * replicas of one of the dead node's partitions, and they form a quorum only if they are in the
+ * same epoch. */
 static bool has_quorums(const struct state *s)
 {
-    uint32_t map = s->holds[s->dead == 0 ? 1 : 0];
-    return holders(s, map) - (s->holds[s->dead] == map) == s->nodes - 1u;
+    uint32_t map = s->held_map[s->dead_node == 0 ? 1 : 0];
+    return count_holders(s, map) - (s->held_map[s->dead_node] == map) == s->nodes - 1u;
 }
 
 static void authority_expand(struct search *search, const void *state)
@@ -194,7 +201,7 @@ static void authority_expand(struct search *search, const void *state)
         relayed = true;
         store_step(search, s, pair / MAPS, pair % MAPS, "a client relays it");
     }
-    if (s->dead == NOBODY) {
+    if (s->dead_node == NO_NODE) {
         admin_steps(search, s);
     } else if (!relayed && !has_quorums(s) && !has_conflict(s)) {
         struct state next = *s;
@@ -208,7 +215,7 @@ static void authority_expand(struct search *search, const void *state)
 static void authority_begin(void *state, const void *arg)
 {
     const struct authority_bounds *bounds = arg;
-    *(struct state *)state = (struct state){.nodes = bounds->nodes, .dead = NOBODY};
+    *(struct state *)state = (struct state){.nodes = bounds->nodes, .dead_node = NO_NODE};
 }
 
 /* Does nothing, because the scenarios are small enough without symmetry reduction. */
@@ -221,7 +228,7 @@ static const char *authority_violation(const void *state)
 {
     static const char *const descriptions[] = {
         [TWO_AUTHORITIES] = "two new authorities may commit changes",
-        [REINSTATED] = "a node follows a replaced authority again",
+        [REPLACED_AUTHORITY_FOLLOWED] = "a node follows a replaced authority again",
         [NO_QUORUM] = "one node is lost, and the others stay in different epochs"};
     return descriptions[((const struct state *)state)->violation];
 }
@@ -234,9 +241,9 @@ const struct model model_authority = {
     .clauses = authority_clauses,
     .clause_count = KHO_COUNT_OF(authority_clauses),
     .state_size = sizeof(struct state),
-    .state_hashed = sizeof(struct state),
-    .begin = authority_begin,
+    .hashed_bytes = sizeof(struct state),
+    .init_state = authority_begin,
     .expand = authority_expand,
-    .sort = authority_sort,
+    .canonicalize = authority_sort,
     .violation = authority_violation,
 };

@@ -42,7 +42,7 @@
 enum { NODES = 3, MAJORITY = 2, PUTS = 2, GETS = 2, OPS = PUTS + GETS, COUNTER_MAX = 3 };
 
 enum damage_clause {
-    DAMAGED_SILENT,
+    DAMAGED_REPORTS_UNKNOWN,
     DOMINATE_TWO,
     RAISED_EPOCH,
     LISTED_IN_EPOCH,
@@ -51,15 +51,15 @@ enum damage_clause {
     HIGHER_REFUSED,
     COUNT_IN_EPOCH,
     SUSPECT_NO_VOTE,
-    SUSPECT_NEVER,
-    SUSPECT_QUERY,
+    SUSPECT_WITH_KEY_NO_VOTE,
+    SUSPECT_NO_QUERY_VOTE,
     QUORUM_OF_ALL
 };
 
 static const struct clause damage_clauses[] = {
-    [DAMAGED_SILENT] = {"damaged-silent",
-                        "a damaged replica reports no version to a read or a version query",
-                        "damage", NULL},
+    [DAMAGED_REPORTS_UNKNOWN] =
+        {"damaged-silent", "a damaged replica reports no version to a read or a version query",
+         "damage", NULL},
     [DOMINATE_TWO] = {"dominate-two",
                       "a damage marker is cleared once the replica dominates R - W + 1 others",
                       "damage", NULL},
@@ -75,10 +75,12 @@ static const struct clause damage_clauses[] = {
                         NULL},
     [SUSPECT_NO_VOTE] = {"suspect-no-vote", "a suspect replica's response is not a vote", "tails",
                          NULL},
-    [SUSPECT_NEVER] = {"suspect-never", "a suspect replica does not vote even if it has the key",
-                       "older", NULL},
-    [SUSPECT_QUERY] = {"suspect-query", "a suspect replica does not vote in a version query",
-                       "versions", NULL},
+    [SUSPECT_WITH_KEY_NO_VOTE] = {"suspect-never",
+                                  "a suspect replica does not vote even if it has the key", "older",
+                                  NULL},
+    [SUSPECT_NO_QUERY_VOTE] = {"suspect-query",
+                               "a suspect replica does not vote in a version query", "versions",
+                               NULL},
     [QUORUM_OF_ALL] = {"quorum-of-all",
                        "a quorum is Q of all R replicas, not a majority of the unsuspected ones",
                        "site", NULL},
@@ -86,14 +88,14 @@ static const struct clause damage_clauses[] = {
 
 struct damage_bounds {
     uint8_t puts, gets;
-    uint8_t damages;     /* how often a replica loses the key and knows it */
-    uint8_t corruptions; /* how often a replica loses the key and is only suspect */
-    uint8_t tails;       /* how often a replica is suspect but has lost nothing */
+    uint8_t damages;       /* how often a replica loses the key and knows it */
+    uint8_t corruptions;   /* how often a replica loses the key and is only suspect */
+    uint8_t suspect_tails; /* how often a replica gets a suspect tail but loses nothing */
     /* How often all replicas lose power and become suspect; a key lost then counts in
      * `corruptions`. */
     uint8_t power_failures;
-    bool overlap; /* several replicas may have lost the key at once */
-    bool sent;    /* put X has already been sent to all replicas, and clocks stand still */
+    bool overlap;        /* several replicas may have lost the key at once */
+    bool first_put_sent; /* put X has already been sent to all replicas, and clocks stand still */
 };
 
 static const struct scenario damage_scenarios[] = {
@@ -104,11 +106,11 @@ static const struct scenario damage_scenarios[] = {
     {"overlap", "1 put, 1 get, two replicas lose the key at once",
      &(struct damage_bounds){.puts = 1, .gets = 1, .damages = 2, .overlap = true}},
     {"tails", "1 put, 1 get, a suspect that lost the key, and one that did not",
-     &(struct damage_bounds){.puts = 1, .gets = 1, .corruptions = 1, .tails = 1}},
+     &(struct damage_bounds){.puts = 1, .gets = 1, .corruptions = 1, .suspect_tails = 1}},
     {"versions", "2 puts, a suspect that lost the key",
      &(struct damage_bounds){.puts = 2, .corruptions = 1}},
     {"older", "2 puts, one of them sent already, 1 get, a suspect that lost the key",
-     &(struct damage_bounds){.puts = 2, .gets = 1, .corruptions = 1, .sent = true}},
+     &(struct damage_bounds){.puts = 2, .gets = 1, .corruptions = 1, .first_put_sent = true}},
     {"site", "1 put, 1 get, all lose power, and one loses the key",
      &(struct damage_bounds){.puts = 1, .gets = 1, .corruptions = 1, .power_failures = 1}},
 };
@@ -119,35 +121,37 @@ enum { IDLE, QUERYING, WRITING, DONE };
 
 struct node {
     uint8_t version;
-    uint8_t trust;
+    uint8_t health;
     uint8_t lost;         /* it has lost data that is not repaired yet; used only for the bounds */
     uint8_t epoch;        /* the epoch of its map */
     uint8_t marked_epoch; /* its epoch when its damage marker was set */
-    uint8_t listed;       /* the version that the repair pass listed, plus 1; 0 if not listed yet */
+    uint8_t
+        listed_version; /* the version that the repair pass listed, plus 1; 0 if not listed yet */
     uint8_t listed_damaged;
-    uint8_t reported[OPS];    /* the version that it reported, plus 1; 0 if it has not responded */
-    uint8_t was_suspect[OPS]; /* it was suspect when it responded */
-    uint8_t sent[OPS];
+    uint8_t
+        reported_version[OPS]; /* the version that it reported, plus 1; 0 if it has not responded */
+    uint8_t was_suspect[OPS];  /* it was suspect when it responded */
+    uint8_t write_state[OPS];
 };
 
 struct op {
-    uint8_t phase, version, needed, epoch;
+    uint8_t phase, version, required_version, epoch;
 };
 
 struct state {
     struct node nodes[NODES];
     struct op ops[OPS];
-    uint8_t newest; /* the newest version that was acknowledged or read */
-    uint8_t epoch;  /* the highest committed epoch */
-    uint8_t pass;   /* the epoch in which repair lists the replicas */
-    uint8_t damages, corruptions, tails, power_failures, violation;
-    uint8_t names[NODES];
+    uint8_t newest_version; /* the newest version that was acknowledged or read */
+    uint8_t epoch;          /* the highest committed epoch */
+    uint8_t repair_epoch;   /* the epoch in which repair lists the replicas */
+    uint8_t damages, corruptions, suspect_tails, power_failures, violation;
+    uint8_t node_names[NODES];
 };
 
 enum { NO_VIOLATION, STALE_READ, VERSION_TOO_LOW };
 
 static const char *const op_names[OPS] = {"put X", "put Y", "get 1", "get 2"};
-static const char *const trust_texts[] = {"", ", though damaged", ", as a suspect"};
+static const char *const health_texts[] = {"", ", though damaged", ", as a suspect"};
 
 static bool is_put(uint32_t op)
 {
@@ -159,13 +163,13 @@ static bool is_put(uint32_t op)
 static void responses_reset(struct state *s, uint32_t op)
 {
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].reported[op] = s->nodes[i].was_suspect[op] = 0;
+        s->nodes[i].reported_version[op] = s->nodes[i].was_suspect[op] = 0;
 }
 
 static void send_to_all(struct state *s, uint32_t op)
 {
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].sent[op] = IN_TRANSIT;
+        s->nodes[i].write_state[op] = IN_TRANSIT;
 }
 
 /* Returns true if the node serves a request of this epoch (node/server/dispatch.c). */
@@ -180,15 +184,16 @@ static bool serves(struct search *search, const struct node *node, uint8_t epoch
 static bool is_quorum(struct search *search, const struct state *s, uint32_t op, uint32_t voters)
 {
     uint32_t votes = 0, unsuspected = 0;
-    bool plain = !search_enabled(search, SUSPECT_NO_VOTE) ||
-                 (is_put(op) && !search_enabled(search, SUSPECT_QUERY));
+    bool suspects_vote = !search_enabled(search, SUSPECT_NO_VOTE) ||
+                         (is_put(op) && !search_enabled(search, SUSPECT_NO_QUERY_VOTE));
     for (uint32_t i = 0; i < NODES; i++) {
         const struct node *node = &s->nodes[i];
-        unsuspected += node->trust == INTACT;
+        unsuspected += node->health == INTACT;
         if ((voters >> i & 1) == 0)
             continue;
-        bool has = node->reported[op] > 1 && !search_enabled(search, SUSPECT_NEVER);
-        votes += !node->was_suspect[op] || plain || has;
+        bool has_version =
+            node->reported_version[op] > 1 && !search_enabled(search, SUSPECT_WITH_KEY_NO_VOTE);
+        votes += !node->was_suspect[op] || suspects_vote || has_version;
     }
     if (!search_enabled(search, QUORUM_OF_ALL) && unsuspected > 0 && votes * 2 > unsuspected)
         return true;
@@ -198,9 +203,9 @@ static bool is_quorum(struct search *search, const struct state *s, uint32_t op,
 static void op_complete(struct state *s, uint32_t op, uint8_t version)
 {
     s->ops[op].phase = DONE;
-    if (!is_put(op) && version < s->ops[op].needed)
+    if (!is_put(op) && version < s->ops[op].required_version)
         s->violation = STALE_READ;
-    s->newest = (uint8_t)kho_max(s->newest, version);
+    s->newest_version = (uint8_t)kho_max(s->newest_version, version);
     responses_reset(s, op);
 }
 
@@ -208,16 +213,19 @@ static void put_chooses_version(struct search *search, const struct state *s, ui
                                 uint8_t highest)
 {
     const struct damage_bounds *bounds = search_bounds(search);
-    /* A clock may yield any higher counter. That matters only if there is a second put. */
-    uint32_t choices = bounds->sent ? 1 : bounds->puts;
-    for (uint32_t up = 1; up <= choices && highest / PUTS + up <= COUNTER_MAX; up++) {
+    /* The new counter follows the clock, so it may be any value above the highest reported one.
+     * More than one value is tried only if there is a second put, because only their order
+     * matters. */
+    uint32_t choices = bounds->first_put_sent ? 1 : bounds->puts;
+    for (uint32_t increment = 1; increment <= choices && highest / PUTS + increment <= COUNTER_MAX;
+         increment++) {
         struct state next = *s;
         struct op *put = &next.ops[op];
         put->phase = WRITING;
-        put->version = (uint8_t)((highest / PUTS + up) * PUTS + op);
-        if (put->version <= put->needed)
+        put->version = (uint8_t)((highest / PUTS + increment) * PUTS + op);
+        if (put->version <= put->required_version)
             next.violation = VERSION_TOO_LOW;
-        put->needed = 0;
+        put->required_version = 0;
         responses_reset(&next, op);
         send_to_all(&next, op);
         search_step(search, &next, "%s chooses version %d", op_names[op], put->version);
@@ -231,16 +239,17 @@ static void get_chooses_version(struct search *search, const struct state *s, ui
     uint32_t agree = 0;
     next.ops[op].version = highest;
     for (uint32_t i = 0; i < NODES; i++) {
-        bool has = (voters >> i & 1) != 0 && s->nodes[i].reported[op] == highest + 1;
-        next.nodes[i].sent[op] = has ? ACKED : IN_TRANSIT;
-        agree += has;
+        bool has_version =
+            (voters >> i & 1) != 0 && s->nodes[i].reported_version[op] == highest + 1;
+        next.nodes[i].write_state[op] = has_version ? ACKED : IN_TRANSIT;
+        agree += has_version;
     }
     if (agree >= MAJORITY || highest == 0) {
         for (uint32_t i = 0; i < NODES; i++)
-            next.nodes[i].sent[op] = NOT_SENT;
+            next.nodes[i].write_state[op] = NOT_SENT;
         op_complete(&next, op, highest);
         search_step(search, &next, "%s returns version %d; it must return %d or newer",
-                    op_names[op], highest, s->ops[op].needed);
+                    op_names[op], highest, s->ops[op].required_version);
         return;
     }
     next.ops[op].phase = WRITING;
@@ -253,24 +262,24 @@ static void query_steps(struct search *search, const struct state *s, uint32_t o
     for (uint32_t i = 0; i < NODES; i++) {
         struct state next = *s;
         struct node *node = &next.nodes[i];
-        if (node->reported[op] != 0 || !serves(search, node, s->ops[op].epoch) ||
-            (node->trust == DAMAGED && search_enabled(search, DAMAGED_SILENT)))
+        if (node->reported_version[op] != 0 || !serves(search, node, s->ops[op].epoch) ||
+            (node->health == DAMAGED && search_enabled(search, DAMAGED_REPORTS_UNKNOWN)))
             continue;
-        node->reported[op] = node->version + 1;
-        node->was_suspect[op] = node->trust == SUSPECT;
-        search_step(search, &next, "n%d responds to %s with version %d%s", s->names[i],
-                    op_names[op], node->version, trust_texts[node->trust]);
+        node->reported_version[op] = node->version + 1;
+        node->was_suspect[op] = node->health == SUSPECT;
+        search_step(search, &next, "n%d responds to %s with version %d%s", s->node_names[i],
+                    op_names[op], node->version, health_texts[node->health]);
     }
     for (uint32_t voters = 1; voters < 1u << NODES; voters++) {
-        bool heard = true;
+        bool all_responded = true;
         uint8_t highest = 0;
         for (uint32_t i = 0; i < NODES; i++) {
             if ((voters >> i & 1) == 0)
                 continue;
-            heard &= s->nodes[i].reported[op] != 0;
-            highest = (uint8_t)kho_max(highest, s->nodes[i].reported[op]);
+            all_responded &= s->nodes[i].reported_version[op] != 0;
+            highest = (uint8_t)kho_max(highest, s->nodes[i].reported_version[op]);
         }
-        if (!heard || !is_quorum(search, s, op, voters))
+        if (!all_responded || !is_quorum(search, s, op, voters))
             continue;
         if (is_put(op))
             put_chooses_version(search, s, op, highest - 1);
@@ -285,13 +294,13 @@ static void writing_steps(struct search *search, const struct state *s, uint32_t
     for (uint32_t i = 0; i < NODES; i++) {
         struct state next = *s;
         struct node *node = &next.nodes[i];
-        acks += s->nodes[i].sent[op] == ACKED;
-        if (node->sent[op] != IN_TRANSIT || !serves(search, node, s->ops[op].epoch))
+        acks += s->nodes[i].write_state[op] == ACKED;
+        if (node->write_state[op] != IN_TRANSIT || !serves(search, node, s->ops[op].epoch))
             continue;
-        node->sent[op] = ACKED;
+        node->write_state[op] = ACKED;
         node->version = (uint8_t)kho_max(node->version, s->ops[op].version);
-        search_step(search, &next, "n%d stores version %d of %s and acknowledges it%s", s->names[i],
-                    s->ops[op].version, op_names[op], trust_texts[node->trust]);
+        search_step(search, &next, "n%d stores version %d of %s and acknowledges it%s",
+                    s->node_names[i], s->ops[op].version, op_names[op], health_texts[node->health]);
     }
     if (s->ops[op].phase == WRITING && acks >= MAJORITY) {
         struct state next = *s;
@@ -302,17 +311,17 @@ static void writing_steps(struct search *search, const struct state *s, uint32_t
 
 /* The client learns of a newer map and restarts the operation. Responses from the older epoch no
  * longer count, but a put keeps its version. */
-static void op_restarts(struct search *search, const struct state *s, uint32_t op)
+static void op_restart_steps(struct search *search, const struct state *s, uint32_t op)
 {
-    const struct op *now = &s->ops[op];
-    for (uint32_t epoch = now->epoch + 1u; epoch <= s->epoch; epoch++) {
+    const struct op *current = &s->ops[op];
+    for (uint32_t epoch = current->epoch + 1u; epoch <= s->epoch; epoch++) {
         struct state next = *s;
         next.ops[op].epoch = (uint8_t)epoch;
         if (search_enabled(search, COUNT_IN_EPOCH)) {
             responses_reset(&next, op);
             for (uint32_t i = 0; i < NODES; i++)
-                next.nodes[i].sent[op] = NOT_SENT;
-            if (is_put(op) && now->phase == WRITING)
+                next.nodes[i].write_state[op] = NOT_SENT;
+            if (is_put(op) && current->phase == WRITING)
                 send_to_all(&next, op);
             else
                 next.ops[op].phase = QUERYING;
@@ -327,7 +336,7 @@ static void op_begin_without_query(struct state *s, uint32_t op)
 {
     s->ops[op].phase = WRITING;
     s->ops[op].version = PUTS;
-    s->ops[op].needed = 0;
+    s->ops[op].required_version = 0;
     send_to_all(s, op);
 }
 
@@ -337,10 +346,11 @@ static void op_steps(struct search *search, const struct state *s, uint32_t op)
     uint8_t phase = s->ops[op].phase;
     if (is_put(op) ? op >= bounds->puts : op - PUTS >= bounds->gets)
         return;
-    bool waits = op == PUTS + 1 && s->ops[PUTS].phase != DONE;
-    for (uint32_t epoch = 0; phase == IDLE && !waits && epoch <= s->epoch; epoch++) {
+    bool waits_for_first_get = op == PUTS + 1 && s->ops[PUTS].phase != DONE;
+    for (uint32_t epoch = 0; phase == IDLE && !waits_for_first_get && epoch <= s->epoch; epoch++) {
         struct state next = *s;
-        next.ops[op] = (struct op){.phase = QUERYING, .needed = s->newest, .epoch = (uint8_t)epoch};
+        next.ops[op] = (struct op){
+            .phase = QUERYING, .required_version = s->newest_version, .epoch = (uint8_t)epoch};
         if (is_put(op) && bounds->puts == 1)
             op_begin_without_query(&next, op);
         search_step(search, &next, "%s begins in epoch %d", op_names[op], epoch);
@@ -350,14 +360,14 @@ static void op_steps(struct search *search, const struct state *s, uint32_t op)
     if (phase == WRITING || phase == DONE)
         writing_steps(search, s, op);
     if (phase == QUERYING || phase == WRITING)
-        op_restarts(search, s, op);
+        op_restart_steps(search, s, op);
 }
 
 /* --- Damage ----------------------------------------------------------------------------------- */
 
-static void marker_set(struct node *node, uint8_t trust, bool loses)
+static void marker_set(struct node *node, uint8_t health, bool loses)
 {
-    node->trust = trust;
+    node->health = health;
     node->marked_epoch = node->epoch;
     node->lost |= loses;
     if (loses)
@@ -375,38 +385,39 @@ static bool may_lose(const struct state *s, const struct damage_bounds *bounds)
 static void damage_steps(struct search *search, const struct state *s)
 {
     const struct damage_bounds *bounds = search_bounds(search);
-    bool lose = may_lose(s, bounds);
+    bool loss_allowed = may_lose(s, bounds);
     for (uint32_t i = 0; i < NODES; i++) {
-        bool intact = s->nodes[i].trust == INTACT;
-        if (intact && lose && s->nodes[i].version != 0 && s->damages < bounds->damages) {
+        bool intact = s->nodes[i].health == INTACT;
+        if (intact && loss_allowed && s->nodes[i].version != 0 && s->damages < bounds->damages) {
             struct state next = *s;
             next.damages++;
             marker_set(&next.nodes[i], DAMAGED, true);
             search_step(search, &next, "n%d loses version %d, and is marked as damaged",
-                        s->names[i], s->nodes[i].version);
+                        s->node_names[i], s->nodes[i].version);
         }
-        if (intact && lose && s->nodes[i].version != 0 && s->corruptions < bounds->corruptions) {
+        if (intact && loss_allowed && s->nodes[i].version != 0 &&
+            s->corruptions < bounds->corruptions) {
             struct state next = *s;
             next.corruptions++;
             marker_set(&next.nodes[i], SUSPECT, true);
             search_step(search, &next,
                         "n%d restarts as a suspect with a corrupt tail, and has lost version %d",
-                        s->names[i], s->nodes[i].version);
+                        s->node_names[i], s->nodes[i].version);
         }
-        if (intact && s->tails < bounds->tails) {
+        if (intact && s->suspect_tails < bounds->suspect_tails) {
             struct state next = *s;
-            next.tails++;
+            next.suspect_tails++;
             marker_set(&next.nodes[i], SUSPECT, false);
             search_step(search, &next,
                         "n%d restarts as a suspect with a doubtful tail, and has lost nothing",
-                        s->names[i]);
+                        s->node_names[i]);
         }
     }
     for (uint32_t lost = 0; lost <= NODES && s->power_failures < bounds->power_failures; lost++) {
         struct state next = *s;
         bool loses = lost < NODES;
         if (loses &&
-            (!lose || s->corruptions == bounds->corruptions || s->nodes[lost].version == 0))
+            (!loss_allowed || s->corruptions == bounds->corruptions || s->nodes[lost].version == 0))
             continue;
         next.power_failures++;
         next.corruptions += loses;
@@ -414,7 +425,7 @@ static void damage_steps(struct search *search, const struct state *s)
             marker_set(&next.nodes[i], SUSPECT, i == lost);
         if (loses)
             search_step(search, &next, "all lose power and are suspect; n%d has lost version %d",
-                        s->names[lost], s->nodes[lost].version);
+                        s->node_names[lost], s->nodes[lost].version);
         else
             search_step(search, &next, "all lose power and are suspect; nothing is lost");
     }
@@ -422,65 +433,69 @@ static void damage_steps(struct search *search, const struct state *s)
 
 /* --- Repair ----------------------------------------------------------------------------------- */
 
-static void pass_begins(struct search *search, const struct state *s)
+static void repair_begin_steps(struct search *search, const struct state *s)
 {
-    bool wanted = false;
+    bool raise_needed = false;
     for (uint32_t i = 0; i < NODES; i++)
-        wanted |= s->nodes[i].trust != INTACT && s->nodes[i].marked_epoch == s->epoch;
-    if (wanted && search_enabled(search, RAISED_EPOCH)) {
+        raise_needed |= s->nodes[i].health != INTACT && s->nodes[i].marked_epoch == s->epoch;
+    if (raise_needed && search_enabled(search, RAISED_EPOCH)) {
         struct state next = *s;
         next.epoch++;
-        next.pass = s->pass == 0 ? next.epoch : s->pass; /* a pass in epoch 0 could clear nothing */
+        next.repair_epoch = s->repair_epoch == 0
+                                ? next.epoch
+                                : s->repair_epoch; /* a pass in epoch 0 could clear nothing */
         search_step(search, &next, "repair raises the epoch to %d", next.epoch);
     }
-    for (uint32_t epoch = s->pass + 1u; epoch <= s->epoch; epoch++) {
+    for (uint32_t epoch = s->repair_epoch + 1u; epoch <= s->epoch; epoch++) {
         struct state next = *s;
-        next.pass = (uint8_t)epoch;
+        next.repair_epoch = (uint8_t)epoch;
         for (uint32_t i = 0; i < NODES; i++)
-            next.nodes[i].listed = next.nodes[i].listed_damaged = 0;
+            next.nodes[i].listed_version = next.nodes[i].listed_damaged = 0;
         search_step(search, &next, "repair begins a pass under epoch %d", epoch);
     }
 }
 
-static void pass_lists(struct search *search, const struct state *s, uint32_t i)
+static void repair_list_step(struct search *search, const struct state *s, uint32_t i)
 {
     struct state next = *s;
     struct node *node = &next.nodes[i];
     /* No marker can be cleared in the first epoch. */
-    if (node->listed != 0 || (s->pass == 0 && search_enabled(search, RAISED_EPOCH)) ||
-        (!serves(search, node, s->pass) && search_enabled(search, LISTED_IN_EPOCH)))
+    if (node->listed_version != 0 ||
+        (s->repair_epoch == 0 && search_enabled(search, RAISED_EPOCH)) ||
+        (!serves(search, node, s->repair_epoch) && search_enabled(search, LISTED_IN_EPOCH)))
         return;
-    node->listed = node->version + 1;
-    node->listed_damaged = node->trust == DAMAGED && search_enabled(search, LISTED_INTACT);
-    search_step(search, &next, "repair lists n%d: version %d%s", s->names[i], node->version,
-                trust_texts[node->trust]);
+    node->listed_version = node->version + 1;
+    node->listed_damaged = node->health == DAMAGED && search_enabled(search, LISTED_INTACT);
+    search_step(search, &next, "repair lists n%d: version %d%s", s->node_names[i], node->version,
+                health_texts[node->health]);
 }
 
 /* Copies the newest version that was listed on the other replicas to node i, and clears node i's
- * damage marker. */
-static void pass_clears(struct search *search, const struct state *s, uint32_t i)
+ * damage marker. Node i then *dominates* those replicas: its version is at least as new as
+ * theirs. */
+static void repair_clear_step(struct search *search, const struct state *s, uint32_t i)
 {
     struct state next = *s;
     struct node *node = &next.nodes[i];
     uint32_t dominated = 0;
     uint8_t highest = node->version;
-    if (node->trust == INTACT || node->epoch != s->pass ||
+    if (node->health == INTACT || node->epoch != s->repair_epoch ||
         (node->marked_epoch >= node->epoch && search_enabled(search, RAISED_EPOCH)))
         return;
     for (uint32_t k = 0; k < NODES; k++) {
         const struct node *other = &s->nodes[k];
-        if (k == i || other->listed == 0 || other->listed_damaged)
+        if (k == i || other->listed_version == 0 || other->listed_damaged)
             continue;
         dominated++;
-        highest = (uint8_t)kho_max(highest, other->listed - 1u);
+        highest = (uint8_t)kho_max(highest, other->listed_version - 1u);
     }
     if (dominated < (search_enabled(search, DOMINATE_TWO) ? 2 : 1))
         return;
     node->version = highest;
-    node->trust = INTACT;
+    node->health = INTACT;
     node->lost = node->marked_epoch = 0;
     search_step(search, &next, "repair clears the damage marker of n%d, which has version %d now",
-                s->names[i], highest);
+                s->node_names[i], highest);
 }
 
 /* --- The model -------------------------------------------------------------------------------- */
@@ -490,8 +505,8 @@ static void damage_begin(void *state, const void *arg)
     const struct damage_bounds *bounds = arg;
     struct state *s = state;
     for (uint32_t i = 0; i < NODES; i++)
-        s->names[i] = (uint8_t)i;
-    if (!bounds->sent)
+        s->node_names[i] = (uint8_t)i;
+    if (!bounds->first_put_sent)
         return;
     op_begin_without_query(s, 0);
 }
@@ -502,14 +517,14 @@ static void damage_expand(struct search *search, const void *state)
     for (uint32_t op = 0; op < OPS; op++)
         op_steps(search, s, op);
     damage_steps(search, s);
-    pass_begins(search, s);
+    repair_begin_steps(search, s);
     for (uint32_t i = 0; i < NODES; i++) {
-        pass_lists(search, s, i);
-        pass_clears(search, s, i);
+        repair_list_step(search, s, i);
+        repair_clear_step(search, s, i);
         for (uint32_t epoch = s->nodes[i].epoch + 1u; epoch <= s->epoch; epoch++) {
             struct state next = *s;
             next.nodes[i].epoch = (uint8_t)epoch;
-            search_step(search, &next, "n%d stores epoch %d", s->names[i], epoch);
+            search_step(search, &next, "n%d stores epoch %d", s->node_names[i], epoch);
         }
     }
 }
@@ -518,19 +533,19 @@ static void damage_expand(struct search *search, const void *state)
  * merge. */
 static void op_normalize(struct state *s, uint32_t op)
 {
-    struct op *now = &s->ops[op];
+    struct op *current = &s->ops[op];
     bool pending = false;
-    if (now->phase != DONE)
+    if (current->phase != DONE)
         return;
     for (uint32_t i = 0; i < NODES; i++) {
         struct node *node = &s->nodes[i];
-        if (node->sent[op] != IN_TRANSIT || node->epoch > now->epoch)
-            node->sent[op] = NOT_SENT;
-        pending |= node->sent[op] != NOT_SENT;
+        if (node->write_state[op] != IN_TRANSIT || node->epoch > current->epoch)
+            node->write_state[op] = NOT_SENT;
+        pending |= node->write_state[op] != NOT_SENT;
     }
-    now->needed = 0;
+    current->required_version = 0;
     if (!pending)
-        *now = (struct op){.phase = DONE};
+        *current = (struct op){.phase = DONE};
 }
 
 /* Resets the listings of a repair pass that can clear no marker, so that equivalent states
@@ -539,13 +554,14 @@ static void pass_normalize(struct state *s)
 {
     for (uint32_t i = 0; i < NODES; i++) {
         const struct node *node = &s->nodes[i];
-        bool later = node->epoch < s->pass;
-        if (s->pass == 0 || later ||
-            (node->trust != INTACT && node->marked_epoch < s->pass && node->epoch == s->pass))
+        bool behind_pass = node->epoch < s->repair_epoch;
+        if (s->repair_epoch == 0 || behind_pass ||
+            (node->health != INTACT && node->marked_epoch < s->repair_epoch &&
+             node->epoch == s->repair_epoch))
             return;
     }
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].listed = s->nodes[i].listed_damaged = 0;
+        s->nodes[i].listed_version = s->nodes[i].listed_damaged = 0;
 }
 
 static void damage_sort(void *state)
@@ -554,7 +570,7 @@ static void damage_sort(void *state)
     for (uint32_t op = 0; op < OPS; op++)
         op_normalize(s, op);
     pass_normalize(s);
-    nodes_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
+    nodes_sort(s->nodes, sizeof s->nodes[0], s->node_names, NODES);
 }
 
 static const char *damage_violation(const void *state)
@@ -574,9 +590,9 @@ const struct model model_damage = {
     .clauses = damage_clauses,
     .clause_count = KHO_COUNT_OF(damage_clauses),
     .state_size = sizeof(struct state),
-    .state_hashed = offsetof(struct state, names),
-    .begin = damage_begin,
+    .hashed_bytes = offsetof(struct state, node_names),
+    .init_state = damage_begin,
     .expand = damage_expand,
-    .sort = damage_sort,
+    .canonicalize = damage_sort,
     .violation = damage_violation,
 };

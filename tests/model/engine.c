@@ -34,12 +34,12 @@ enum { SUCCESSORS_MAX = 32 };
 struct search {
     const struct model *model;
     const struct scenario *scenario;
-    uint32_t without;
+    uint32_t disabled_clauses;
     uint64_t *seen; /* state hashes, with open addressing; 0 marks a free slot */
     uint64_t seen_mask;
     struct origin *origins;
     uint64_t count, origins_capacity, states_max;
-    struct level now, next;
+    struct level current, next;
     struct successor successors[SUCCESSORS_MAX];
     uint32_t successor_count;
     uint32_t from; /* the state that is being expanded */
@@ -49,10 +49,10 @@ struct search {
     bool stop;
     /* While a trace is replayed: the wanted step, its description, and the resulting state. */
     bool replaying;
-    uint32_t wanted;
+    uint32_t wanted_step;
     bool found;
-    char line[200];
-    uint8_t picked[SEARCH_STATE_MAX];
+    char step_text[200];
+    uint8_t replayed_state[SEARCH_STATE_MAX];
 };
 
 static void *checked_alloc(void *memory)
@@ -66,7 +66,7 @@ static void *checked_alloc(void *memory)
 
 /* --- Visited states --------------------------------------------------------------------------- */
 
-static void seen_put(struct search *search, uint64_t hash)
+static void seen_insert_unchecked(struct search *search, uint64_t hash)
 {
     uint64_t at = hash & search->seen_mask;
     while (search->seen[at] != 0)
@@ -81,7 +81,7 @@ static void seen_grow(struct search *search)
     search->seen = checked_alloc(calloc(slots * 2, sizeof *search->seen));
     for (uint64_t i = 0; i < slots; i++)
         if (old[i] != 0)
-            seen_put(search, old[i]);
+            seen_insert_unchecked(search, old[i]);
     free(old);
 }
 
@@ -139,7 +139,7 @@ static void successors_flush(struct search *search)
 static void successor_queue(struct search *search, const void *state, uint32_t step)
 {
     struct successor *successor = &search->successors[search->successor_count++];
-    uint64_t hash = XXH3_64bits(state, search->model->state_hashed);
+    uint64_t hash = XXH3_64bits(state, search->model->hashed_bytes);
     successor->hash = hash + (hash == 0);
     successor->origin = (struct origin){.from = search->from, .step = (uint16_t)step};
     memcpy(successor->state, state, search->model->state_size);
@@ -154,26 +154,26 @@ void search_step(struct search *search, void *next, const char *format, ...)
 {
     uint32_t step = search->step++;
     KHO_ASSERT(step <= UINT16_MAX);
-    if (search->stop || (search->replaying && step != search->wanted))
+    if (search->stop || (search->replaying && step != search->wanted_step))
         return;
     if (search->replaying) {
         va_list args;
         va_start(args, format);
-        vsnprintf(search->line, sizeof search->line, format, args);
+        vsnprintf(search->step_text, sizeof search->step_text, format, args);
         va_end(args);
     }
-    search->model->sort(next);
+    search->model->canonicalize(next);
     if (!search->replaying) {
         successor_queue(search, next, step);
         return;
     }
     search->found = true;
-    memcpy(search->picked, next, search->model->state_size);
+    memcpy(search->replayed_state, next, search->model->state_size);
 }
 
 bool search_enabled(const struct search *search, uint32_t clause)
 {
-    return (search->without >> clause & 1) == 0;
+    return (search->disabled_clauses >> clause & 1) == 0;
 }
 
 const void *search_bounds(const struct search *search)
@@ -183,7 +183,7 @@ const void *search_bounds(const struct search *search)
 
 /* Defines an arbitrary total order of node states. It compares their 8-byte words, and then their
  * last eight bytes. */
-static bool node_after(const uint8_t *a, const uint8_t *b, size_t size)
+static bool node_is_greater(const uint8_t *a, const uint8_t *b, size_t size)
 {
     uint64_t x, y;
     for (size_t at = 0; at + sizeof x <= size; at += sizeof x) {
@@ -197,39 +197,40 @@ static bool node_after(const uint8_t *a, const uint8_t *b, size_t size)
     return kho_load64(&x) > kho_load64(&y);
 }
 
-void nodes_sort(void *nodes, size_t size, uint8_t *names, uint32_t count)
+void nodes_sort(void *nodes, size_t size, uint8_t *node_names, uint32_t count)
 {
     uint8_t *bytes = nodes, saved[SEARCH_STATE_MAX];
     KHO_ASSERT(size >= 8 && size <= sizeof saved);
     for (uint32_t i = 1; i < count; i++) {
         uint32_t to = i;
-        uint8_t name = names[i];
-        if (!node_after(bytes + (i - 1) * size, bytes + i * size, size))
+        uint8_t name = node_names[i];
+        if (!node_is_greater(bytes + (i - 1) * size, bytes + i * size, size))
             continue;
         memcpy(saved, bytes + i * size, size);
-        while (to > 0 && node_after(bytes + (to - 1) * size, saved, size)) {
+        while (to > 0 && node_is_greater(bytes + (to - 1) * size, saved, size)) {
             memcpy(bytes + to * size, bytes + (to - 1) * size, size);
-            names[to] = names[to - 1];
+            node_names[to] = node_names[to - 1];
             to--;
         }
         memcpy(bytes + to * size, saved, size);
-        names[to] = name;
+        node_names[to] = name;
     }
 }
 
 /* --- The search ------------------------------------------------------------------------------- */
 
 static void search_begin(struct search *search, const struct model *model,
-                         const struct scenario *scenario, uint32_t without, uint8_t *state)
+                         const struct scenario *scenario, uint32_t disabled_clauses, uint8_t *state)
 {
     KHO_ASSERT(model->state_size <= SEARCH_STATE_MAX && model->clause_count <= CLAUSES_MAX);
-    *search = (struct search){.model = model, .scenario = scenario, .without = without};
+    *search =
+        (struct search){.model = model, .scenario = scenario, .disabled_clauses = disabled_clauses};
     memset(state, 0, model->state_size);
-    model->begin(state, scenario->bounds);
-    model->sort(state);
+    model->init_state(state, scenario->bounds);
+    model->canonicalize(state);
 }
 
-static void trace_find(const struct search *search, struct search_result *result)
+static void trace_reconstruct(const struct search *search, struct search_result *result)
 {
     uint32_t steps = 0;
     for (uint64_t at = search->violation_at; at != 0; at = search->origins[at].from)
@@ -239,12 +240,12 @@ static void trace_find(const struct search *search, struct search_result *result
         result->trace[--steps] = search->origins[at].step;
 }
 
-void search_run(const struct model *model, const struct scenario *scenario, uint32_t without,
-                uint64_t states_max, struct search_result *ret)
+void search_run(const struct model *model, const struct scenario *scenario,
+                uint32_t disabled_clauses, uint64_t states_max, struct search_result *ret)
 {
     struct search search;
     uint8_t first[SEARCH_STATE_MAX];
-    search_begin(&search, model, scenario, without, first);
+    search_begin(&search, model, scenario, disabled_clauses, first);
     search.states_max = states_max;
     search.seen_mask = (1u << 16) - 1;
     search.seen = checked_alloc(calloc(search.seen_mask + 1, sizeof *search.seen));
@@ -253,15 +254,15 @@ void search_run(const struct model *model, const struct scenario *scenario, uint
     KHO_ASSERT(search.violation == NULL);
     *ret = (struct search_result){0};
     while (search.next.count > 0 && !search.stop) {
-        struct level level = search.now;
+        struct level level = search.current;
         uint64_t base = search.count - search.next.count;
-        search.now = search.next;
+        search.current = search.next;
         search.next = level;
         search.next.count = 0;
-        for (uint64_t i = 0; i < search.now.count && !search.stop; i++) {
+        for (uint64_t i = 0; i < search.current.count && !search.stop; i++) {
             search.from = (uint32_t)(base + i);
             search.step = 0;
-            model->expand(&search, search.now.states + i * model->state_size);
+            model->expand(&search, search.current.states + i * model->state_size);
         }
         successors_flush(&search);
         ret->depth += search.next.count > 0;
@@ -270,28 +271,29 @@ void search_run(const struct model *model, const struct scenario *scenario, uint
     ret->complete = !search.stop;
     ret->states = search.count;
     if (search.violation != NULL)
-        trace_find(&search, ret);
+        trace_reconstruct(&search, ret);
     free(search.seen);
     free(search.origins);
-    free(search.now.states);
+    free(search.current.states);
     free(search.next.states);
 }
 
-void search_replay(const struct model *model, const struct scenario *scenario, uint32_t without,
-                   const struct search_result *result, search_step_fn on_step, void *arg)
+void search_replay(const struct model *model, const struct scenario *scenario,
+                   uint32_t disabled_clauses, const struct search_result *result,
+                   search_step_fn on_step, void *arg)
 {
     struct search search;
     uint8_t state[SEARCH_STATE_MAX];
-    search_begin(&search, model, scenario, without, state);
+    search_begin(&search, model, scenario, disabled_clauses, state);
     search.replaying = true;
     for (uint32_t i = 0; i < result->depth; i++) {
         search.step = 0;
-        search.wanted = result->trace[i];
+        search.wanted_step = result->trace[i];
         search.found = false;
         model->expand(&search, state);
         KHO_ASSERT(search.found);
-        memcpy(state, search.picked, model->state_size);
-        on_step(arg, i + 1, search.line);
+        memcpy(state, search.replayed_state, model->state_size);
+        on_step(arg, i + 1, search.step_text);
     }
     KHO_ASSERT(model->violation(state) == result->violation);
 }

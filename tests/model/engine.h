@@ -25,8 +25,9 @@ struct clause {
     const char *name;
     const char *text;     /* what the clause requires */
     const char *scenario; /* the scenario in which disabling it causes a violation */
-    /* NULL, or why the scenarios are too limited to show that the clause is needed. */
-    const char *gap;
+    /* NULL, or why no scenario is large enough to show that the clause is needed (a "known
+     * gap"). */
+    const char *known_gap;
 };
 
 /* The bounds of a search, such as the number of operations and faults. */
@@ -45,13 +46,13 @@ struct model {
     uint32_t clause_count;
     size_t state_size;
     /* How many leading bytes identify a state; the rest holds the node names for traces. */
-    size_t state_hashed;
-    void (*begin)(void *state, const void *bounds);
+    size_t hashed_bytes;
+    void (*init_state)(void *state, const void *bounds);
     /* Calls search_step() for each step from the state. */
     void (*expand)(struct search *search, const void *state);
     /* Brings interchangeable nodes into a canonical order, so that states that differ only in the
      * names of such nodes are equal (symmetry reduction). */
-    void (*sort)(void *state);
+    void (*canonicalize)(void *state);
     /* Returns a description of the guarantee that the state violates, or NULL. */
     const char *(*violation)(const void *state);
 };
@@ -67,9 +68,9 @@ bool search_enabled(const struct search *search, uint32_t clause);
 /* Returns the bounds of the current scenario. */
 const void *search_bounds(const struct search *search);
 
-/* Sorts `count` node states of `size` bytes each (at least 8), together with their names. The sort
- * is stable. */
-void nodes_sort(void *nodes, size_t size, uint8_t *names, uint32_t count);
+/* Sorts `count` node states of `size` bytes each (at least 8). `node_names` holds the number by
+ * which traces refer to each node, and is reordered in the same way. The sort is stable. */
+void nodes_sort(void *nodes, size_t size, uint8_t *node_names, uint32_t count);
 
 /* --- For the runner --------------------------------------------------------------------------- */
 
@@ -83,13 +84,14 @@ struct search_result {
 
 typedef void (*search_step_fn)(void *arg, uint32_t step, const char *line);
 
-/* Searches `scenario` with all clauses enabled except those in the mask `without`. Stops at the
- * first violation, or after `states_max` states. */
-void search_run(const struct model *model, const struct scenario *scenario, uint32_t without,
-                uint64_t states_max, struct search_result *ret);
+/* Searches `scenario` with all clauses enabled except those whose bit is set in `disabled_clauses`.
+ * Stops at the first violation, or after `states_max` states. */
+void search_run(const struct model *model, const struct scenario *scenario,
+                uint32_t disabled_clauses, uint64_t states_max, struct search_result *ret);
 /* Replays the trace of a violation, calls `on_step` for each step, and asserts that the trace ends
  * in that violation. */
-void search_replay(const struct model *model, const struct scenario *scenario, uint32_t without,
-                   const struct search_result *result, search_step_fn on_step, void *arg);
+void search_replay(const struct model *model, const struct scenario *scenario,
+                   uint32_t disabled_clauses, const struct search_result *result,
+                   search_step_fn on_step, void *arg);
 
 #endif

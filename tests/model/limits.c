@@ -20,7 +20,17 @@
 
 #include <base/base.h>
 
-enum { NODES = 3, DAY = 1, CENTURY = 4, STEP = 1, TICK = 6, PER_TICK = 5, TICKS = 1, TOP = 24 };
+/* DAY, CENTURY and STEP are the three limits. The clock advances by TICK_LENGTH per tick. */
+enum {
+    NODES = 3,
+    DAY = 1,
+    CENTURY = 4,
+    STEP = 1,
+    TICK_LENGTH = 6,
+    REQUESTS_PER_TICK = 5,
+    TICKS_MAX = 1,
+    COUNTER_MAX = 24
+};
 
 enum limits_clause { COPY_LIMIT, KEY_STEP, RESEND_AS_COPY, PURGE_AGE };
 
@@ -55,32 +65,34 @@ struct replica {
 struct state {
     struct replica nodes[NODES];
     uint8_t ticks, requests, violation;
-    uint8_t names[NODES];
+    uint8_t node_names[NODES];
 };
 
 enum { NO_VIOLATION, UNWRITABLE, UNWRITABLE_NOW, DELETED_IS_BACK };
 
 static uint32_t clock_at(uint32_t ticks)
 {
-    return 2 + ticks * TICK;
+    return 2 + ticks * TICK_LENGTH;
 }
 
-static bool accepts(struct search *search, uint32_t known, uint32_t counter, bool copy,
+static bool accepts(struct search *search, uint32_t stored_counter, uint32_t counter, bool copy,
                     uint32_t clock)
 {
     uint64_t limit =
-        kho_max(clock + CENTURY, known + (search_enabled(search, KEY_STEP) ? STEP : 0));
-    if (counter > TOP)
+        kho_max(clock + CENTURY, stored_counter + (search_enabled(search, KEY_STEP) ? STEP : 0));
+    if (counter > COUNTER_MAX)
         return false;
     if (copy)
         return counter <= limit || !search_enabled(search, COPY_LIMIT);
-    return counter <= limit && counter <= kho_max(clock, known) + DAY;
+    return counter <= limit && counter <= kho_max(clock, stored_counter) + DAY;
 }
 
 /* Returns true if a correct put succeeds on these two replicas while the third is down. */
-static bool put_succeeds(struct search *search, uint32_t one, uint32_t two, uint32_t clock)
+static bool put_succeeds(struct search *search, uint32_t counter_a, uint32_t counter_b,
+                         uint32_t clock)
 {
-    uint32_t highest = (uint32_t)kho_max(one, two), lowest = (uint32_t)kho_min(one, two);
+    uint32_t highest = (uint32_t)kho_max(counter_a, counter_b),
+             lowest = (uint32_t)kho_min(counter_a, counter_b);
     uint32_t counter = (uint32_t)kho_max(highest + 1, clock);
     bool resent = counter == highest + 1 && search_enabled(search, RESEND_AS_COPY);
     return accepts(search, highest, counter, false, clock) &&
@@ -91,24 +103,25 @@ static bool put_succeeds(struct search *search, uint32_t one, uint32_t two, uint
 static void counters_check(struct search *search, struct state *s)
 {
     for (uint32_t i = 0; i < NODES; i++) {
-        uint32_t one = s->nodes[i].counter, two = s->nodes[(i + 1) % NODES].counter;
-        if (!put_succeeds(search, one, two, clock_at(s->ticks + 1u)))
+        uint32_t counter_a = s->nodes[i].counter, counter_b = s->nodes[(i + 1) % NODES].counter;
+        if (!put_succeeds(search, counter_a, counter_b, clock_at(s->ticks + 1u)))
             s->violation = UNWRITABLE;
-        else if (one == two && !put_succeeds(search, one, two, clock_at(s->ticks)))
+        else if (counter_a == counter_b &&
+                 !put_succeeds(search, counter_a, counter_b, clock_at(s->ticks)))
             s->violation = UNWRITABLE_NOW;
     }
 }
 
 static void write_steps(struct search *search, const struct state *s, uint32_t i, bool copy)
 {
-    for (uint32_t counter = s->nodes[i].counter + 1u; counter <= TOP; counter++) {
+    for (uint32_t counter = s->nodes[i].counter + 1u; counter <= COUNTER_MAX; counter++) {
         if (!accepts(search, s->nodes[i].counter, counter, copy, clock_at(s->ticks)))
             continue;
         struct state next = *s;
         next.nodes[i].counter = (uint8_t)counter;
         next.requests++;
         counters_check(search, &next);
-        search_step(search, &next, "n%d accepts counter %u %s", s->names[i], counter,
+        search_step(search, &next, "n%d accepts counter %u %s", s->node_names[i], counter,
                     copy ? "as a copy" : "first-hand");
     }
 }
@@ -125,13 +138,13 @@ static void purge_step(struct search *search, const struct state *s, uint32_t i)
     for (uint32_t k = 0; k < NODES; k++)
         if (next.nodes[k].counter != 0 && !next.nodes[k].tombstone)
             next.violation = DELETED_IS_BACK;
-    search_step(search, &next, "n%d purges the tombstone", s->names[i]);
+    search_step(search, &next, "n%d purges the tombstone", s->node_names[i]);
 }
 
 static void limits_begin(void *state, const void *bounds)
 {
     struct state *s = state;
-    *s = (struct state){.names = {0, 1, 2}};
+    *s = (struct state){.node_names = {0, 1, 2}};
     if (!((const struct limits_bounds *)bounds)->purge)
         return;
     s->nodes[0] = (struct replica){.counter = 1};
@@ -146,12 +159,12 @@ static void limits_expand(struct search *search, const void *state)
     for (uint32_t i = 0; i < NODES; i++) {
         if (bounds->purge) {
             purge_step(search, s, i);
-        } else if (s->requests < PER_TICK) {
+        } else if (s->requests < REQUESTS_PER_TICK) {
             write_steps(search, s, i, false);
             write_steps(search, s, i, true);
         }
     }
-    if (!bounds->purge && s->ticks < TICKS) {
+    if (!bounds->purge && s->ticks < TICKS_MAX) {
         struct state next = *s;
         next.ticks++;
         next.requests = 0;
@@ -162,7 +175,7 @@ static void limits_expand(struct search *search, const void *state)
 static void limits_sort(void *state)
 {
     struct state *s = state;
-    nodes_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
+    nodes_sort(s->nodes, sizeof s->nodes[0], s->node_names, NODES);
 }
 
 static const char *limits_violation(const void *state)
@@ -182,9 +195,9 @@ const struct model model_limits = {
     .clauses = limits_clauses,
     .clause_count = KHO_COUNT_OF(limits_clauses),
     .state_size = sizeof(struct state),
-    .state_hashed = offsetof(struct state, names),
-    .begin = limits_begin,
+    .hashed_bytes = offsetof(struct state, node_names),
+    .init_state = limits_begin,
     .expand = limits_expand,
-    .sort = limits_sort,
+    .canonicalize = limits_sort,
     .violation = limits_violation,
 };

@@ -3,14 +3,14 @@
  *     kho-models                      check all models
  *     kho-models --model NAME         check one model
  *     kho-models --without CLAUSE     run only the search with that clause disabled
- *     kho-models --story              print the shortest trace of each violation
+ *     kho-models --trace              print the shortest trace of each violation
  *     kho-models --json FILE          also write the results as JSON lines
  *     kho-models --list               list models, scenarios and clauses
  *
  * With all clauses enabled, a model must hold in every reachable state of each scenario. With one
  * clause disabled, the search must find a violation. The exception is a "known gap": a clause whose
- * `gap` field explains why no scenario needs it. The exit code is 0 if all results are as expected,
- * 1 if not, and 2 for a usage error. */
+ * `known_gap` field explains why no scenario needs it. The exit code is 0 if all results are as
+ * expected, 1 if not, and 2 for a usage error. */
 #include "tests/model/models.h"
 
 #include <base/base.h>
@@ -25,43 +25,43 @@ static const struct model *const models[] = {&model_register,   &model_limits,  
                                              &model_watermarks, &model_mapchange, &model_authority};
 
 static struct {
-    const char *model, *without, *json;
-    bool story, list;
+    const char *model, *disabled, *json;
+    bool print_trace, list;
 } options;
 
-struct tally {
+struct totals {
     FILE *json;
-    uint32_t searches, wrong, gaps;
+    uint32_t searches, unexpected, gaps;
     uint64_t states;
 };
 
 static void usage(void)
 {
-    fprintf(stderr, "usage: kho-models [--model NAME] [--without CLAUSE] [--story] [--json FILE] "
+    fprintf(stderr, "usage: kho-models [--model NAME] [--without CLAUSE] [--trace] [--json FILE] "
                     "[--list]\n");
     exit(2);
 }
 
-static void arguments(int argc, char **argv)
+static void parse_arguments(int argc, char **argv)
 {
-    static const struct option known[] = {
+    static const struct option long_options[] = {
         {"model", required_argument, NULL, 'm'}, {"without", required_argument, NULL, 'w'},
-        {"json", required_argument, NULL, 'j'},  {"story", no_argument, NULL, 's'},
+        {"json", required_argument, NULL, 'j'},  {"trace", no_argument, NULL, 's'},
         {"list", no_argument, NULL, 'l'},        {0}};
     int c;
-    while ((c = getopt_long(argc, argv, "", known, NULL)) != -1) {
+    while ((c = getopt_long(argc, argv, "", long_options, NULL)) != -1) {
         switch (c) {
         case 'm':
             options.model = optarg;
             break;
         case 'w':
-            options.without = optarg;
+            options.disabled = optarg;
             break;
         case 'j':
             options.json = optarg;
             break;
         case 's':
-            options.story = true;
+            options.print_trace = true;
             break;
         case 'l':
             options.list = true;
@@ -89,42 +89,42 @@ static double cpu_seconds(void)
 
 /* Runs one search, prints its result, and counts whether it was as expected. `clause` is the clause
  * to disable, or NULL. */
-static void run_search(struct tally *tally, const struct model *model,
+static void run_search(struct totals *totals, const struct model *model,
                        const struct scenario *scenario, const struct clause *clause)
 {
     struct search_result result;
-    uint32_t without = clause != NULL ? 1u << (clause - model->clauses) : 0;
-    bool gap = clause != NULL && clause->gap != NULL;
-    bool expect_violation = clause != NULL && !gap;
-    double begun = cpu_seconds();
-    search_run(model, scenario, without, STATES_MAX, &result);
+    uint32_t disabled = clause != NULL ? 1u << (clause - model->clauses) : 0;
+    bool known_gap = clause != NULL && clause->known_gap != NULL;
+    bool expect_violation = clause != NULL && !known_gap;
+    double start_s = cpu_seconds();
+    search_run(model, scenario, disabled, STATES_MAX, &result);
     bool as_expected = expect_violation ? result.violation != NULL : result.complete;
     const char *verdict = result.violation != NULL ? "violated"
-                          : !result.complete       ? "too many states"
-                          : gap                    ? "holds: a known gap"
+                          : !result.complete       ? "gave up: too many states"
+                          : known_gap              ? "holds: a known gap"
                                                    : "holds";
     const char *name = clause != NULL ? clause->name : "none";
     printf("%-10s %-10s %-22s %9llu %5u  %s%s, %.1f s\n", model->name, scenario->name, name,
-           (unsigned long long)result.states, result.depth, verdict, as_expected ? "" : ": WRONG",
-           cpu_seconds() - begun);
-    if (gap)
-        printf("    %s\n", clause->gap);
-    if (result.violation != NULL && (options.story || !as_expected)) {
-        search_replay(model, scenario, without, &result, print_step, NULL);
+           (unsigned long long)result.states, result.depth, verdict,
+           as_expected ? "" : ": UNEXPECTED", cpu_seconds() - start_s);
+    if (known_gap)
+        printf("    %s\n", clause->known_gap);
+    if (result.violation != NULL && (options.print_trace || !as_expected)) {
+        search_replay(model, scenario, disabled, &result, print_step, NULL);
         printf("    %s\n", result.violation);
     }
     fflush(stdout);
-    if (tally->json != NULL)
-        fprintf(tally->json,
+    if (totals->json != NULL)
+        fprintf(totals->json,
                 "{\"name\": \"model.%s.%s.%s\", \"value\": %llu, \"depth\": %u, \"holds\": %s, "
                 "\"gap\": %s}\n",
                 model->name, scenario->name, clause != NULL ? clause->name : "all",
                 (unsigned long long)result.states, result.depth, result.complete ? "true" : "false",
-                gap ? "true" : "false");
-    tally->searches++;
-    tally->wrong += !as_expected;
-    tally->gaps += gap;
-    tally->states += result.states;
+                known_gap ? "true" : "false");
+    totals->searches++;
+    totals->unexpected += !as_expected;
+    totals->gaps += known_gap;
+    totals->states += result.states;
 }
 
 static const struct scenario *scenario_of(const struct model *model, const struct clause *clause)
@@ -132,7 +132,8 @@ static const struct scenario *scenario_of(const struct model *model, const struc
     for (uint32_t i = 0; i < model->scenario_count; i++)
         if (strcmp(model->scenarios[i].name, clause->scenario) == 0)
             return &model->scenarios[i];
-    fprintf(stderr, "kho-models: %s has no scenario '%s'\n", model->name, clause->scenario);
+    fprintf(stderr, "kho-models: a clause of model %s names the unknown scenario '%s'\n",
+            model->name, clause->scenario);
     abort();
 }
 
@@ -145,23 +146,23 @@ static void model_list(const struct model *model)
         printf("  clause %-22s %s\n", model->clauses[i].name, model->clauses[i].text);
 }
 
-static void model_check(struct tally *tally, const struct model *model)
+static void model_check(struct totals *totals, const struct model *model)
 {
-    for (uint32_t i = 0; options.without == NULL && i < model->scenario_count; i++)
-        run_search(tally, model, &model->scenarios[i], NULL);
+    for (uint32_t i = 0; options.disabled == NULL && i < model->scenario_count; i++)
+        run_search(totals, model, &model->scenarios[i], NULL);
     for (uint32_t i = 0; i < model->clause_count; i++) {
         const struct clause *clause = &model->clauses[i];
-        if (options.without == NULL || strcmp(options.without, clause->name) == 0)
-            run_search(tally, model, scenario_of(model, clause), clause);
+        if (options.disabled == NULL || strcmp(options.disabled, clause->name) == 0)
+            run_search(totals, model, scenario_of(model, clause), clause);
     }
 }
 
 int main(int argc, char **argv)
 {
-    struct tally tally = {0};
+    struct totals totals = {0};
     bool found = false;
-    arguments(argc, argv);
-    if (options.json != NULL && (tally.json = fopen(options.json, "w")) == NULL) {
+    parse_arguments(argc, argv);
+    if (options.json != NULL && (totals.json = fopen(options.json, "w")) == NULL) {
         perror(options.json);
         return 2;
     }
@@ -174,18 +175,18 @@ int main(int argc, char **argv)
         if (options.list)
             model_list(models[i]);
         else
-            model_check(&tally, models[i]);
+            model_check(&totals, models[i]);
     }
-    if (tally.json != NULL && fclose(tally.json) != 0) {
+    if (totals.json != NULL && fclose(totals.json) != 0) {
         perror(options.json);
         return 2;
     }
-    if (!found || (!options.list && tally.searches == 0)) {
+    if (!found || (!options.list && totals.searches == 0)) {
         fprintf(stderr, "kho-models: no such model or clause; see --list\n");
         return 2;
     }
     if (!options.list)
-        printf("%u searches, %llu states, %u known gaps, %u wrong\n", tally.searches,
-               (unsigned long long)tally.states, tally.gaps, tally.wrong);
-    return tally.wrong > 0 ? 1 : 0;
+        printf("%u searches, %llu states, %u known gaps, %u unexpected results\n", totals.searches,
+               (unsigned long long)totals.states, totals.gaps, totals.unexpected);
+    return totals.unexpected > 0 ? 1 : 0;
 }

@@ -124,27 +124,27 @@ static const struct clause mapchange_clauses[] = {
 };
 
 struct mapchange_bounds {
-    uint8_t puts, gets, admins, deaths, damages;
+    uint8_t puts, gets, admins, admin_deaths, damages;
     bool disjoint;  /* all three replicas are replaced, instead of one */
     bool preloaded; /* two old replicas acknowledged version 2 before the start */
     /* A node accepts a write in one step and makes it durable in a later one. At most one commit in
      * the cluster is between these steps. */
-    bool flight;
-    bool cancel;     /* the change may be cancelled */
-    bool damage_any; /* any replica may be damaged, not only a new one */
-    bool joint;      /* all nodes start with the joint map */
-    bool copied;     /* as `joint`, and all copying is already done */
-    bool other;      /* OTHER may replace the new placement, also after a cancellation */
-    bool back;       /* clients may return to an older map */
+    bool commit_in_flight;
+    bool cancel;          /* the change may be cancelled */
+    bool damage_any;      /* any replica may be damaged, not only a new one */
+    bool starts_joint;    /* all nodes start with the joint map */
+    bool starts_copied;   /* as `starts_joint`, and all copying is already done */
+    bool third_placement; /* OTHER may replace the new placement, also after a cancellation */
+    bool older_maps;      /* clients may return to an older map */
     /* The change was cancelled after all copying, and may restart with the same replicas. */
-    bool again;
+    bool rejoin;
 };
 
 static const struct scenario mapchange_scenarios[] = {
     {"replace", "one replica is replaced: 1 put, 1 get, an admin dies",
-     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .deaths = 1}},
+     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .admin_deaths = 1}},
     {"flight", "one replica is replaced: 1 put, 1 get, a commit in flight",
-     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .flight = true}},
+     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .commit_in_flight = true}},
     {"reads", "one replica is replaced: 1 put, 2 gets",
      &(struct mapchange_bounds){.puts = 1, .gets = 2, .admins = 1}},
     {"versions", "all are replaced: an acknowledged record, 1 put with a version query",
@@ -154,7 +154,7 @@ static const struct scenario mapchange_scenarios[] = {
     {"cancel",
      "two admins, of whom one may die, the change may be cancelled: 1 put with a version query",
      &(struct mapchange_bounds){
-         .puts = 1, .admins = 2, .deaths = 1, .preloaded = true, .cancel = true}},
+         .puts = 1, .admins = 2, .admin_deaths = 1, .preloaded = true, .cancel = true}},
     {"disjoint", "all are replaced: an acknowledged record, 1 get, 2 admins",
      &(struct mapchange_bounds){.gets = 1, .admins = 2, .disjoint = true, .preloaded = true}},
     {"damage", "all are replaced, and a new replica loses the record: 1 get",
@@ -165,17 +165,23 @@ static const struct scenario mapchange_scenarios[] = {
      &(struct mapchange_bounds){
          .gets = 2, .admins = 1, .damages = 1, .preloaded = true, .damage_any = true}},
     {"rivals", "all is copied; one admin finishes, another cancels: 1 put, 1 get",
-     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .cancel = true, .copied = true}},
+     &(struct mapchange_bounds){
+         .puts = 1, .gets = 1, .admins = 1, .cancel = true, .starts_copied = true}},
     {"other", "all is copied, and the joining node is replaced: 1 put, 1 get",
-     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .copied = true, .other = true}},
+     &(struct mapchange_bounds){
+         .puts = 1, .gets = 1, .admins = 1, .starts_copied = true, .third_placement = true}},
     {"stays",
      "the joining node is replaced, or the change is cancelled and restarted: a record, 1 get",
-     &(struct mapchange_bounds){
-         .gets = 1, .admins = 1, .preloaded = true, .joint = true, .cancel = true, .other = true}},
+     &(struct mapchange_bounds){.gets = 1,
+                                .admins = 1,
+                                .preloaded = true,
+                                .starts_joint = true,
+                                .cancel = true,
+                                .third_placement = true}},
     {"again", "all is copied, and the change is cancelled and repeated: 1 put, 1 get",
-     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .again = true}},
+     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .rejoin = true}},
     {"back", "one replica is replaced, clients go back to an older map, too: 1 put, 1 get",
-     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .back = true}},
+     &(struct mapchange_bounds){.puts = 1, .gets = 1, .admins = 1, .older_maps = true}},
 };
 
 enum { NOT_SENT, IN_TRANSIT, IN_FLIGHT, ACKED };
@@ -185,31 +191,31 @@ struct node {
     uint8_t member_of; /* bits of the placements that it is in; 0 if the scenario does not use it */
     uint8_t version;
     uint8_t map;
-    uint8_t damaged; /* it responds "unknown" */
-    uint8_t listed;  /* bit per admin that has listed it */
-    uint8_t has;     /* bit per admin that knows that it has at least the listed version */
-    uint8_t reported[OPS];
-    uint8_t sent[OPS];
+    uint8_t damaged;        /* it responds "unknown" */
+    uint8_t listed_by;      /* bit per admin that has listed it */
+    uint8_t known_complete; /* bit per admin that knows that it has at least the listed version */
+    uint8_t reported_version[OPS];
+    uint8_t write_state[OPS];
     /* Per put: a write that was sent before the put restarted and has not arrived yet. The value is
-     * the map that it was sent under, plus 1; or ORPHANED for a commit in flight that no client
-     * waits for; or 0 for none. */
-    uint8_t late[PUTS];
+     * the map that it was sent under, plus 1; or ABANDONED_COMMIT for a commit in flight that no
+     * client waits for; or 0 for none. */
+    uint8_t delayed_write[PUTS];
 };
-enum { ORPHANED = MAPS + 1 };
+enum { ABANDONED_COMMIT = MAPS + 1 };
 
 struct op {
-    uint8_t phase, version, needed, map;
+    uint8_t phase, version, required_version, map;
 };
 
 struct state {
     struct node nodes[NODES];
     struct op ops[OPS];
-    uint8_t copied[ADMINS]; /* the highest version that the admin listed */
-    uint8_t newest;         /* the newest version that was acknowledged or read */
-    uint8_t committed;      /* bit per committed map */
-    uint8_t deaths, damages, violation;
+    uint8_t highest_listed[ADMINS]; /* the highest version that the admin listed */
+    uint8_t newest_version;         /* the newest version that was acknowledged or read */
+    uint8_t committed;              /* bit per committed map */
+    uint8_t admin_deaths, damages, violation;
     uint8_t old_replaced; /* the joint map pairs OTHER with NEW instead of OLD */
-    uint8_t names[NODES];
+    uint8_t node_names[NODES];
     uint8_t admins[ADMINS];
 };
 
@@ -220,7 +226,7 @@ static const char *const map_names[MAPS] = {
     "old", "joint", "raised joint", "new", "cancelled", "other joint", "other", "other cancelled"};
 static const uint8_t epochs[MAPS] = {0, 1, 2, 3, 3, 4, 5, 5};
 static const struct {
-    uint8_t before, now;
+    uint8_t previous, current;
 } placements[MAPS] = {
     [OLD_ALONE] = {OLD, OLD},       [JOINT] = {OLD, NEW},          [JOINT_RAISED] = {OLD, NEW},
     [NEW_ALONE] = {NEW, NEW},       [CANCELLED] = {OLD, OLD},      [JOINT_OTHER] = {OLD, OTHER},
@@ -232,15 +238,15 @@ static bool is_put(uint32_t op)
 }
 static bool is_joint(uint32_t map)
 {
-    return placements[map].before != placements[map].now;
+    return placements[map].previous != placements[map].current;
 }
 static uint8_t placement_before(const struct state *s, uint32_t map)
 {
-    return map == JOINT_OTHER && s->old_replaced ? NEW : placements[map].before;
+    return map == JOINT_OTHER && s->old_replaced ? NEW : placements[map].previous;
 }
 static bool is_member(const struct state *s, const struct node *node, uint32_t map)
 {
-    return (node->member_of & (placement_before(s, map) | placements[map].now)) != 0;
+    return (node->member_of & (placement_before(s, map) | placements[map].current)) != 0;
 }
 static bool is_committed(const struct state *s, uint32_t map)
 {
@@ -251,14 +257,15 @@ static bool is_committed(const struct state *s, uint32_t map)
  * if `in_both` is false. */
 static bool is_quorum(const struct state *s, uint32_t set, uint32_t map, bool in_both)
 {
-    uint32_t before = 0, now = 0;
+    uint32_t previous = 0, current = 0;
     for (uint32_t i = 0; i < NODES; i++) {
         if ((set >> i & 1) == 0)
             continue;
-        before += (s->nodes[i].member_of & placement_before(s, map)) != 0;
-        now += (s->nodes[i].member_of & placements[map].now) != 0;
+        previous += (s->nodes[i].member_of & placement_before(s, map)) != 0;
+        current += (s->nodes[i].member_of & placements[map].current) != 0;
     }
-    return in_both ? before >= MAJORITY && now >= MAJORITY : before >= MAJORITY || now >= MAJORITY;
+    return in_both ? previous >= MAJORITY && current >= MAJORITY
+                   : previous >= MAJORITY || current >= MAJORITY;
 }
 
 /* Returns true if the node serves a request under this map (node/server/dispatch.c). */
@@ -276,21 +283,22 @@ static bool serves(struct search *search, const struct node *node, uint32_t map)
 static void responses_reset(struct state *s, uint32_t op)
 {
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].reported[op] = 0;
+        s->nodes[i].reported_version[op] = 0;
 }
 
 static void send_to_all(struct state *s, uint32_t op)
 {
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].sent[op] = is_member(s, &s->nodes[i], s->ops[op].map) ? IN_TRANSIT : NOT_SENT;
+        s->nodes[i].write_state[op] =
+            is_member(s, &s->nodes[i], s->ops[op].map) ? IN_TRANSIT : NOT_SENT;
 }
 
 static void op_complete(struct state *s, uint32_t op, uint8_t version)
 {
     s->ops[op].phase = DONE;
-    if (!is_put(op) && version < s->ops[op].needed)
+    if (!is_put(op) && version < s->ops[op].required_version)
         s->violation = STALE_READ;
-    s->newest = (uint8_t)kho_max(s->newest, version);
+    s->newest_version = (uint8_t)kho_max(s->newest_version, version);
     responses_reset(s, op);
 }
 
@@ -298,15 +306,18 @@ static void put_chooses_version(struct search *search, const struct state *s, ui
                                 uint8_t highest)
 {
     const struct mapchange_bounds *bounds = search_bounds(search);
-    /* A clock may yield any higher counter. That matters only if there is a second put. */
-    for (uint32_t up = 1; up <= bounds->puts && highest / PUTS + up <= COUNTER_MAX; up++) {
+    /* The new counter follows the clock, so it may be any value above the highest reported one.
+     * More than one value is tried only if there is a second put, because only their order
+     * matters. */
+    for (uint32_t increment = 1;
+         increment <= bounds->puts && highest / PUTS + increment <= COUNTER_MAX; increment++) {
         struct state next = *s;
         struct op *put = &next.ops[op];
         put->phase = WRITING;
-        put->version = (uint8_t)((highest / PUTS + up) * PUTS + op);
-        if (put->version <= put->needed)
+        put->version = (uint8_t)((highest / PUTS + increment) * PUTS + op);
+        if (put->version <= put->required_version)
             next.violation = VERSION_TOO_LOW;
-        put->needed = 0;
+        put->required_version = 0;
         responses_reset(&next, op);
         send_to_all(&next, op);
         search_step(search, &next, "%s chooses version %d under the %s map", op_names[op],
@@ -322,19 +333,19 @@ static void get_chooses_version(struct search *search, const struct state *s, ui
     next.ops[op].version = highest;
     send_to_all(&next, op);
     for (uint32_t i = 0; i < NODES; i++) {
-        if ((voters >> i & 1) == 0 || s->nodes[i].reported[op] != highest + 1)
+        if ((voters >> i & 1) == 0 || s->nodes[i].reported_version[op] != highest + 1)
             continue;
         agree |= 1u << i;
-        next.nodes[i].sent[op] = ACKED;
+        next.nodes[i].write_state[op] = ACKED;
     }
     if (highest == 0 ||
         is_quorum(s, agree, s->ops[op].map, search_enabled(search, JOINT_WRITE_BACK))) {
         for (uint32_t i = 0; i < NODES; i++)
-            next.nodes[i].sent[op] = NOT_SENT;
+            next.nodes[i].write_state[op] = NOT_SENT;
         op_complete(&next, op, highest);
         search_step(search, &next,
                     "%s returns version %d under the %s map; it must return %d or newer",
-                    op_names[op], highest, map_names[s->ops[op].map], s->ops[op].needed);
+                    op_names[op], highest, map_names[s->ops[op].map], s->ops[op].required_version);
         return;
     }
     next.ops[op].phase = WRITING;
@@ -347,10 +358,10 @@ static void get_chooses_version(struct search *search, const struct state *s, ui
 static void query_completes(struct search *search, const struct state *s, uint32_t op)
 {
     bool in_both = search_enabled(search, is_put(op) ? JOINT_QUERY : JOINT_READ);
-    uint32_t map = s->ops[op].map, heard = 0;
+    uint32_t map = s->ops[op].map, responders = 0;
     for (uint32_t i = 0; i < NODES; i++)
-        heard |= (uint32_t)(s->nodes[i].reported[op] != 0) << i;
-    for (uint32_t voters = heard; voters != 0; voters = (voters - 1) & heard) {
+        responders |= (uint32_t)(s->nodes[i].reported_version[op] != 0) << i;
+    for (uint32_t voters = responders; voters != 0; voters = (voters - 1) & responders) {
         bool minimal = true;
         uint8_t highest = 0;
         if (!is_quorum(s, voters, map, in_both))
@@ -359,9 +370,9 @@ static void query_completes(struct search *search, const struct state *s, uint32
             if ((voters >> i & 1) == 0)
                 continue;
             minimal &= !is_quorum(s, voters & ~(1u << i), map, in_both);
-            highest = (uint8_t)kho_max(highest, s->nodes[i].reported[op]);
+            highest = (uint8_t)kho_max(highest, s->nodes[i].reported_version[op]);
         }
-        if (!minimal && voters != heard)
+        if (!minimal && voters != responders)
             continue;
         if (is_put(op))
             put_chooses_version(search, s, op, highest - 1);
@@ -375,12 +386,12 @@ static void query_steps(struct search *search, const struct state *s, uint32_t o
     for (uint32_t i = 0; i < NODES; i++) {
         struct state next = *s;
         const struct node *node = &s->nodes[i];
-        if (node->reported[op] != 0 || node->damaged || !is_member(s, node, s->ops[op].map) ||
-            !serves(search, node, s->ops[op].map))
+        if (node->reported_version[op] != 0 || node->damaged ||
+            !is_member(s, node, s->ops[op].map) || !serves(search, node, s->ops[op].map))
             continue;
-        next.nodes[i].reported[op] = node->version + 1;
-        search_step(search, &next, "n%d responds to %s with version %d", s->names[i], op_names[op],
-                    node->version);
+        next.nodes[i].reported_version[op] = node->version + 1;
+        search_step(search, &next, "n%d responds to %s with version %d", s->node_names[i],
+                    op_names[op], node->version);
     }
     query_completes(search, s, op);
 }
@@ -394,8 +405,8 @@ static bool in_flight(const struct state *s)
 {
     for (uint32_t i = 0; i < NODES; i++)
         for (uint32_t op = 0; op < OPS; op++)
-            if (s->nodes[i].sent[op] == IN_FLIGHT ||
-                (is_put(op) && s->nodes[i].late[op] == ORPHANED))
+            if (s->nodes[i].write_state[op] == IN_FLIGHT ||
+                (is_put(op) && s->nodes[i].delayed_write[op] == ABANDONED_COMMIT))
                 return true;
     return false;
 }
@@ -404,55 +415,60 @@ static bool in_flight(const struct state *s)
 static void message_steps(struct search *search, const struct state *s, uint32_t op, uint32_t i)
 {
     const struct mapchange_bounds *bounds = search_bounds(search);
-    const struct op *now = &s->ops[op];
+    const struct op *current = &s->ops[op];
     struct state next = *s;
     struct node *node = &next.nodes[i];
-    if (node->sent[op] == IN_TRANSIT && serves(search, node, now->map)) {
-        bool deferred = bounds->flight && now->version > node->version && !in_flight(s);
-        node->sent[op] = deferred ? IN_FLIGHT : ACKED;
+    if (node->write_state[op] == IN_TRANSIT && serves(search, node, current->map)) {
+        bool deferred =
+            bounds->commit_in_flight && current->version > node->version && !in_flight(s);
+        node->write_state[op] = deferred ? IN_FLIGHT : ACKED;
         if (!deferred)
-            node_store(node, now->version);
-        search_step(search, &next, "n%d %s version %d of %s under the %s map", s->names[i],
-                    deferred ? "accepts" : "stores and acknowledges", now->version, op_names[op],
-                    map_names[now->map]);
-    } else if (node->sent[op] == IN_FLIGHT) {
-        bool late = epochs[node->map] > epochs[now->map] && search_enabled(search, LATE_NOT_ACKED);
-        node_store(node, now->version);
-        node->sent[op] = late ? NOT_SENT : ACKED;
-        search_step(search, &next, "n%d: version %d is durable, and %s", s->names[i], now->version,
-                    late ? "not acknowledged, because the map has changed" : "acknowledged");
+            node_store(node, current->version);
+        search_step(search, &next, "n%d %s version %d of %s under the %s map", s->node_names[i],
+                    deferred ? "accepts" : "stores and acknowledges", current->version,
+                    op_names[op], map_names[current->map]);
+    } else if (node->write_state[op] == IN_FLIGHT) {
+        bool map_changed =
+            epochs[node->map] > epochs[current->map] && search_enabled(search, LATE_NOT_ACKED);
+        node_store(node, current->version);
+        node->write_state[op] = map_changed ? NOT_SENT : ACKED;
+        search_step(search, &next, "n%d: version %d is durable, and %s", s->node_names[i],
+                    current->version,
+                    map_changed ? "not acknowledged, because the map has changed" : "acknowledged");
     }
 }
 
 /* A write that was sent before the operation restarted arrives late. */
-static void late_steps(struct search *search, const struct state *s, uint32_t op, uint32_t i)
+static void delayed_write_steps(struct search *search, const struct state *s, uint32_t op,
+                                uint32_t i)
 {
     struct state next = *s;
     struct node *node = &next.nodes[i];
-    uint8_t late = node->late[op];
-    if (late == 0 || (late != ORPHANED && !serves(search, node, late - 1u)))
+    uint8_t delayed_write = node->delayed_write[op];
+    if (delayed_write == 0 ||
+        (delayed_write != ABANDONED_COMMIT && !serves(search, node, delayed_write - 1u)))
         return;
-    node->late[op] = 0;
+    node->delayed_write[op] = 0;
     node_store(node, s->ops[op].version);
-    search_step(search, &next, "n%d stores version %d of %s from an older message", s->names[i],
-                s->ops[op].version, op_names[op]);
+    search_step(search, &next, "n%d stores version %d of %s from an older message",
+                s->node_names[i], s->ops[op].version, op_names[op]);
 }
 
 static void writing_steps(struct search *search, const struct state *s, uint32_t op)
 {
-    const struct op *now = &s->ops[op];
+    const struct op *current = &s->ops[op];
     uint32_t acks = 0;
     for (uint32_t i = 0; i < NODES; i++) {
         message_steps(search, s, op, i);
-        acks |= (uint32_t)(s->nodes[i].sent[op] == ACKED) << i;
+        acks |= (uint32_t)(s->nodes[i].write_state[op] == ACKED) << i;
     }
-    if (now->phase == WRITING &&
-        is_quorum(s, acks, now->map,
+    if (current->phase == WRITING &&
+        is_quorum(s, acks, current->map,
                   search_enabled(search, is_put(op) ? JOINT_WRITE : JOINT_WRITE_BACK))) {
         struct state next = *s;
-        op_complete(&next, op, now->version);
+        op_complete(&next, op, current->version);
         search_step(search, &next, "%s ends with version %d under the %s map", op_names[op],
-                    now->version, map_names[now->map]);
+                    current->version, map_names[current->map]);
     }
 }
 
@@ -460,41 +476,43 @@ static void writing_steps(struct search *search, const struct state *s, uint32_t
  * version. */
 static void op_reset(struct state *s, uint32_t op)
 {
-    bool again = is_put(op) && s->ops[op].phase == WRITING;
+    bool resend = is_put(op) && s->ops[op].phase == WRITING;
     responses_reset(s, op);
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].sent[op] = NOT_SENT;
-    if (again)
+        s->nodes[i].write_state[op] = NOT_SENT;
+    if (resend)
         send_to_all(s, op);
     else
         s->ops[op].phase = QUERYING;
 }
 
-static void op_restarts(struct search *search, const struct state *s, uint32_t op)
+static void op_restart_steps(struct search *search, const struct state *s, uint32_t op)
 {
-    const struct op *now = &s->ops[op];
+    const struct op *current = &s->ops[op];
     const struct mapchange_bounds *bounds = search_bounds(search);
     for (uint32_t map = OLD_ALONE; map < MAPS; map++) {
         struct state next = *s;
-        if (!is_committed(s, map) || epochs[map] == epochs[now->map] ||
-            (epochs[map] < epochs[now->map] && !bounds->back))
+        if (!is_committed(s, map) || epochs[map] == epochs[current->map] ||
+            (epochs[map] < epochs[current->map] && !bounds->older_maps))
             continue;
         for (uint32_t i = 0; is_put(op) && i < NODES; i++) {
             struct node *node = &next.nodes[i];
-            bool later = node->late[op] == 0 || node->late[op] == ORPHANED ||
-                         epochs[now->map] >= epochs[node->late[op] - 1];
-            if (node->sent[op] == IN_FLIGHT)
-                node->late[op] = ORPHANED;
-            else if (node->sent[op] == IN_TRANSIT && node->late[op] != ORPHANED && later)
-                node->late[op] = now->map + 1;
+            bool supersedes = node->delayed_write[op] == 0 ||
+                              node->delayed_write[op] == ABANDONED_COMMIT ||
+                              epochs[current->map] >= epochs[node->delayed_write[op] - 1];
+            if (node->write_state[op] == IN_FLIGHT)
+                node->delayed_write[op] = ABANDONED_COMMIT;
+            else if (node->write_state[op] == IN_TRANSIT &&
+                     node->delayed_write[op] != ABANDONED_COMMIT && supersedes)
+                node->delayed_write[op] = current->map + 1;
         }
         next.ops[op].map = (uint8_t)map;
         if (search_enabled(search, COUNT_IN_EPOCH))
             op_reset(&next, op);
         else
-            for (uint32_t i = 0; i < NODES && now->phase == WRITING; i++)
-                if (is_member(s, &s->nodes[i], map) && s->nodes[i].sent[op] == NOT_SENT)
-                    next.nodes[i].sent[op] = IN_TRANSIT;
+            for (uint32_t i = 0; i < NODES && current->phase == WRITING; i++)
+                if (is_member(s, &s->nodes[i], map) && s->nodes[i].write_state[op] == NOT_SENT)
+                    next.nodes[i].write_state[op] = IN_TRANSIT;
         search_step(search, &next, "%s restarts under the %s map", op_names[op], map_names[map]);
     }
 }
@@ -505,7 +523,7 @@ static void op_begin_without_query(struct state *s, uint32_t op)
 {
     s->ops[op].phase = WRITING;
     s->ops[op].version = PUTS;
-    s->ops[op].needed = 0;
+    s->ops[op].required_version = 0;
     send_to_all(s, op);
 }
 
@@ -515,12 +533,13 @@ static void op_steps(struct search *search, const struct state *s, uint32_t op)
     uint8_t phase = s->ops[op].phase;
     if (is_put(op) ? op >= bounds->puts : op - PUTS >= bounds->gets)
         return;
-    bool waits = op == PUTS + 1 && s->ops[PUTS].phase != DONE;
-    for (uint32_t map = 0; phase == IDLE && !waits && map < MAPS; map++) {
+    bool waits_for_first_get = op == PUTS + 1 && s->ops[PUTS].phase != DONE;
+    for (uint32_t map = 0; phase == IDLE && !waits_for_first_get && map < MAPS; map++) {
         struct state next = *s;
         if (!is_committed(s, map))
             continue;
-        next.ops[op] = (struct op){.phase = QUERYING, .needed = s->newest, .map = (uint8_t)map};
+        next.ops[op] = (struct op){
+            .phase = QUERYING, .required_version = s->newest_version, .map = (uint8_t)map};
         if (is_put(op) && bounds->puts == 1 && !bounds->preloaded)
             op_begin_without_query(&next, op);
         search_step(search, &next, "%s begins under the %s map", op_names[op], map_names[map]);
@@ -530,9 +549,9 @@ static void op_steps(struct search *search, const struct state *s, uint32_t op)
     if (phase == WRITING || phase == DONE)
         writing_steps(search, s, op);
     for (uint32_t i = 0; is_put(op) && i < NODES; i++)
-        late_steps(search, s, op, i);
+        delayed_write_steps(search, s, op, i);
     if (phase == QUERYING || phase == WRITING)
-        op_restarts(search, s, op);
+        op_restart_steps(search, s, op);
 }
 
 /* --- Nodes ------------------------------------------------------------------------------------ */
@@ -544,7 +563,7 @@ static void repair_steps(struct search *search, const struct state *s, uint32_t 
 {
     uint32_t holders = 0, map = s->nodes[i].map;
     uint8_t placement =
-        search_enabled(search, DOMINATE_OLD) ? placements[map].before : placements[map].now;
+        search_enabled(search, DOMINATE_OLD) ? placements[map].previous : placements[map].current;
     for (uint32_t k = 0; k < NODES; k++)
         holders |= (uint32_t)(k != i && s->nodes[k].map == map) << k;
     for (uint32_t set = holders; set != 0; set = (set - 1) & holders) {
@@ -562,7 +581,7 @@ static void repair_steps(struct search *search, const struct state *s, uint32_t 
         next.nodes[i].version = highest;
         next.nodes[i].damaged = 0;
         search_step(search, &next, "n%d is repaired, has version %d, and responds again",
-                    s->names[i], highest);
+                    s->node_names[i], highest);
     }
 }
 
@@ -581,7 +600,7 @@ static void node_steps(struct search *search, const struct state *s, uint32_t i)
         if (is_committed(s, CANCELLED) && (node->member_of & OLD) == 0 &&
             epochs[node->map] < epochs[JOINT_OTHER] && epochs[map] >= epochs[JOINT_OTHER])
             next.nodes[i].version = 0;
-        search_step(search, &next, "n%d stores the %s map", s->names[i], map_names[map]);
+        search_step(search, &next, "n%d stores the %s map", s->node_names[i], map_names[map]);
     }
     if ((node->member_of == NEW || bounds->damage_any) && node->version != 0 &&
         node->map == JOINT && s->damages < bounds->damages) {
@@ -589,8 +608,8 @@ static void node_steps(struct search *search, const struct state *s, uint32_t i)
         next.damages++;
         next.nodes[i].version = 0;
         next.nodes[i].damaged = true;
-        search_step(search, &next, "n%d loses version %d, and is marked as damaged", s->names[i],
-                    node->version);
+        search_step(search, &next, "n%d loses version %d, and is marked as damaged",
+                    s->node_names[i], node->version);
     }
     if (node->damaged && (node->map == JOINT_RAISED || node->map == NEW_ALONE))
         repair_steps(search, s, i);
@@ -604,7 +623,7 @@ static void node_steps(struct search *search, const struct state *s, uint32_t i)
 /* --- Admins ----------------------------------------------------------------------------------- */
 
 /* Returns the current joint map, or else the most recent one. */
-static uint32_t joint_now(const struct state *s)
+static uint32_t latest_joint_map(const struct state *s)
 {
     return is_committed(s, JOINT_OTHER) ? JOINT_OTHER : JOINT;
 }
@@ -626,14 +645,15 @@ static bool may_commit(struct search *search, const struct state *s, uint32_t ma
 /* Returns true if node i serves a request under the current joint map. */
 static bool serves_joint(struct search *search, const struct state *s, uint32_t i)
 {
-    return serves(search, &s->nodes[i], joint_now(s)) ||
-           (joint_now(s) == JOINT && is_committed(s, JOINT_RAISED) &&
+    return serves(search, &s->nodes[i], latest_joint_map(s)) ||
+           (latest_joint_map(s) == JOINT && is_committed(s, JOINT_RAISED) &&
             serves(search, &s->nodes[i], JOINT_RAISED));
 }
 
 static bool may_list(struct search *search, const struct state *s, uint32_t i)
 {
-    uint8_t placement = placement_before(s, joint_now(s)), epoch = epochs[joint_now(s)];
+    uint8_t placement = placement_before(s, latest_joint_map(s)),
+            epoch = epochs[latest_joint_map(s)];
     uint32_t fenced = 0;
     for (uint32_t k = 0; k < NODES; k++)
         fenced += (s->nodes[k].member_of & placement) != 0 && epochs[s->nodes[k].map] >= epoch;
@@ -647,40 +667,40 @@ static bool may_list(struct search *search, const struct state *s, uint32_t i)
            (fenced >= 2 && !search_enabled(search, LIST_FENCED));
 }
 
-static void admin_copies(struct search *search, const struct state *s, uint32_t admin)
+static void admin_copy_steps(struct search *search, const struct state *s, uint32_t admin)
 {
-    uint8_t bit = (uint8_t)(1u << admin), version = s->copied[admin];
-    uint8_t placement = placements[joint_now(s)].now;
-    uint32_t complete = 0, alone = placement == NEW ? NEW_ALONE : OTHER_ALONE;
+    uint8_t bit = (uint8_t)(1u << admin), version = s->highest_listed[admin];
+    uint8_t placement = placements[latest_joint_map(s)].current;
+    uint32_t complete = 0, final_map = placement == NEW ? NEW_ALONE : OTHER_ALONE;
     for (uint32_t i = 0; i < NODES; i++) {
         struct state next = *s;
         struct node *node = &next.nodes[i];
         if ((node->member_of & placement) == 0)
             continue;
-        complete += (node->has & bit) != 0;
-        if ((node->has & bit) != 0 || !serves_joint(search, s, i))
+        complete += (node->known_complete & bit) != 0;
+        if ((node->known_complete & bit) != 0 || !serves_joint(search, s, i))
             continue;
-        node->has |= bit;
+        node->known_complete |= bit;
         node_store(node, version);
         search_step(search, &next, "admin %d copies version %d to n%d", s->admins[admin], version,
-                    s->names[i]);
+                    s->node_names[i]);
     }
     if (complete >= (search_enabled(search, FINISH_MAJORITY) ? MAJORITY : 1) &&
-        may_commit(search, s, alone)) {
+        may_commit(search, s, final_map)) {
         struct state next = *s;
-        next.committed |= (uint8_t)(1u << alone);
+        next.committed |= (uint8_t)(1u << final_map);
         search_step(search, &next, "admin %d commits the %s placement alone", s->admins[admin],
-                    map_names[alone]);
+                    map_names[final_map]);
     }
 }
 
 static void admin_restart(struct state *s, uint32_t admin)
 {
     uint8_t others = (uint8_t) ~(1u << admin);
-    s->copied[admin] = 0;
+    s->highest_listed[admin] = 0;
     for (uint32_t i = 0; i < NODES; i++) {
-        s->nodes[i].listed &= others;
-        s->nodes[i].has &= others;
+        s->nodes[i].listed_by &= others;
+        s->nodes[i].known_complete &= others;
     }
 }
 
@@ -688,25 +708,26 @@ static void admin_steps(struct search *search, const struct state *s, uint32_t a
 {
     const struct mapchange_bounds *bounds = search_bounds(search);
     uint8_t bit = (uint8_t)(1u << admin);
-    uint32_t listed = 0, wanted = search_enabled(search, COPY_FROM_TWO) ? MAJORITY : 1;
-    if (!may_commit(search, s, joint_now(s) == JOINT ? NEW_ALONE : OTHER_ALONE))
+    uint32_t listed_by = 0, wanted = search_enabled(search, COPY_FROM_TWO) ? MAJORITY : 1;
+    if (!may_commit(search, s, latest_joint_map(s) == JOINT ? NEW_ALONE : OTHER_ALONE))
         return;
     for (uint32_t i = 0; i < NODES; i++)
-        listed += (s->nodes[i].listed & bit) != 0;
-    for (uint32_t i = 0; i < NODES && listed < wanted; i++) {
+        listed_by += (s->nodes[i].listed_by & bit) != 0;
+    for (uint32_t i = 0; i < NODES && listed_by < wanted; i++) {
         struct state next = *s;
-        if ((s->nodes[i].listed & bit) != 0 || !may_list(search, s, i))
+        if ((s->nodes[i].listed_by & bit) != 0 || !may_list(search, s, i))
             continue;
-        next.nodes[i].listed |= bit;
-        next.copied[admin] = (uint8_t)kho_max(s->copied[admin], s->nodes[i].version);
-        search_step(search, &next, "admin %d lists n%d: version %d", s->admins[admin], s->names[i],
-                    s->nodes[i].version);
+        next.nodes[i].listed_by |= bit;
+        next.highest_listed[admin] =
+            (uint8_t)kho_max(s->highest_listed[admin], s->nodes[i].version);
+        search_step(search, &next, "admin %d lists n%d: version %d", s->admins[admin],
+                    s->node_names[i], s->nodes[i].version);
     }
-    if (listed >= wanted)
-        admin_copies(search, s, admin);
-    if (listed > 0 && s->deaths < bounds->deaths) {
+    if (listed_by >= wanted)
+        admin_copy_steps(search, s, admin);
+    if (listed_by > 0 && s->admin_deaths < bounds->admin_deaths) {
         struct state next = *s;
-        next.deaths++;
+        next.admin_deaths++;
         admin_restart(&next, admin);
         search_step(search, &next, "admin %d dies, and another begins from the start",
                     s->admins[admin]);
@@ -716,21 +737,21 @@ static void admin_steps(struct search *search, const struct state *s, uint32_t a
 /* Commits JOINT_OTHER: either a dead joining node is replaced, or a cancelled change starts again.
  * In both cases the admins must discard their progress, because it was made for the earlier
  * change. */
-static void other_step(struct search *search, const struct state *s)
+static void third_placement_step(struct search *search, const struct state *s)
 {
     const struct mapchange_bounds *bounds = search_bounds(search);
     struct state next = *s;
-    bool after = is_committed(s, CANCELLED);
-    if (!(bounds->other || bounds->again) || !may_commit(search, s, JOINT_OTHER))
+    bool was_cancelled = is_committed(s, CANCELLED);
+    if (!(bounds->third_placement || bounds->rejoin) || !may_commit(search, s, JOINT_OTHER))
         return;
     next.committed |= 1u << JOINT_OTHER;
-    next.old_replaced = !after && !search_enabled(search, OLD_STAYS);
+    next.old_replaced = !was_cancelled && !search_enabled(search, OLD_STAYS);
     for (uint32_t admin = 0; admin < ADMINS; admin++)
-        if (search_enabled(search, bounds->again ? SAME_JOIN : SAME_PLACEMENT))
+        if (search_enabled(search, bounds->rejoin ? SAME_JOIN : SAME_PLACEMENT))
             admin_restart(&next, admin);
     search_step(search, &next,
-                after ? "the change restarts: the %s map is committed"
-                      : "the joining node is replaced: the %s map is committed",
+                was_cancelled ? "the change restarts: the %s map is committed"
+                              : "the joining node is replaced: the %s map is committed",
                 map_names[JOINT_OTHER]);
 }
 
@@ -745,10 +766,10 @@ static void change_steps(struct search *search, const struct state *s)
     }
     for (uint32_t admin = 0; admin < bounds->admins; admin++)
         admin_steps(search, s, admin);
-    other_step(search, s);
-    uint32_t back = joint_now(s) == JOINT ? CANCELLED : OTHER_CANCELLED;
-    if (bounds->cancel && may_commit(search, s, back)) {
-        next.committed |= (uint8_t)(1u << back);
+    third_placement_step(search, s);
+    uint32_t cancel_map = latest_joint_map(s) == JOINT ? CANCELLED : OTHER_CANCELLED;
+    if (bounds->cancel && may_commit(search, s, cancel_map)) {
+        next.committed |= (uint8_t)(1u << cancel_map);
         search_step(search, &next, "the change is cancelled: only the old placement remains");
     }
 }
@@ -759,31 +780,33 @@ static void mapchange_begin(void *state, const void *arg)
 {
     static const uint8_t replace[NODES] = {OLD | NEW, OLD | NEW, OLD, NEW};
     static const uint8_t disjoint[NODES] = {OLD, OLD, OLD, NEW, NEW, NEW};
-    static const uint8_t other[NODES] = {OLD | NEW | OTHER, OLD | NEW | OTHER, OLD, NEW, OTHER};
+    static const uint8_t third_placement[NODES] = {OLD | NEW | OTHER, OLD | NEW | OTHER, OLD, NEW,
+                                                   OTHER};
     static const uint8_t again[NODES] = {OLD | NEW | OTHER, OLD | NEW | OTHER, OLD, NEW | OTHER};
     const struct mapchange_bounds *bounds = arg;
-    const uint8_t *memberships = bounds->disjoint ? disjoint
-                                 : bounds->other  ? other
-                                 : bounds->again  ? again
-                                                  : replace;
+    const uint8_t *memberships = bounds->disjoint          ? disjoint
+                                 : bounds->third_placement ? third_placement
+                                 : bounds->rejoin          ? again
+                                                           : replace;
     struct state *s = state;
     for (uint32_t i = 0; i < NODES; i++) {
         s->nodes[i].member_of = memberships[i];
-        s->names[i] = (uint8_t)i;
+        s->node_names[i] = (uint8_t)i;
     }
     for (uint32_t admin = 0; admin < ADMINS; admin++)
         s->admins[admin] = (uint8_t)(admin + 1);
     s->committed = 1u << OLD_ALONE;
-    bool copied = bounds->copied || bounds->again;
-    for (uint32_t i = 0; i < NODES && (bounds->joint || copied); i++) {
+    bool all_copied = bounds->starts_copied || bounds->rejoin;
+    for (uint32_t i = 0; i < NODES && (bounds->starts_joint || all_copied); i++) {
         struct node *node = &s->nodes[i];
-        s->committed |= (uint8_t)(1u << JOINT | bounds->again << CANCELLED);
+        s->committed |= (uint8_t)(1u << JOINT | bounds->rejoin << CANCELLED);
         node->map = JOINT;
-        node->listed = copied && (node->member_of & OLD) != 0;
-        node->has = copied && (node->member_of & NEW) != 0;
+        node->listed_by = all_copied && (node->member_of & OLD) != 0;
+        node->known_complete = all_copied && (node->member_of & NEW) != 0;
     }
     if (bounds->preloaded)
-        s->newest = s->nodes[0].version = s->nodes[bounds->other ? 2 : 1].version = PUTS;
+        s->newest_version = s->nodes[0].version =
+            s->nodes[bounds->third_placement ? 2 : 1].version = PUTS;
 }
 
 static void mapchange_expand(struct search *search, const void *state)
@@ -800,21 +823,22 @@ static void mapchange_expand(struct search *search, const void *state)
  * merge. */
 static void op_normalize(struct state *s, uint32_t op)
 {
-    struct op *now = &s->ops[op];
+    struct op *current = &s->ops[op];
     bool pending = false;
     for (uint32_t i = 0; i < NODES; i++) {
         struct node *node = &s->nodes[i];
-        uint8_t late = is_put(op) ? node->late[op] : 0;
-        if (late != 0 && late != ORPHANED && epochs[late - 1] < epochs[node->map])
-            late = node->late[op] = 0;
-        if (now->phase == DONE &&
-            (node->sent[op] == ACKED ||
-             (node->sent[op] == IN_TRANSIT && epochs[node->map] > epochs[now->map])))
-            node->sent[op] = NOT_SENT;
-        pending |= late != 0 || node->sent[op] != NOT_SENT;
+        uint8_t delayed_write = is_put(op) ? node->delayed_write[op] : 0;
+        if (delayed_write != 0 && delayed_write != ABANDONED_COMMIT &&
+            epochs[delayed_write - 1] < epochs[node->map])
+            delayed_write = node->delayed_write[op] = 0;
+        if (current->phase == DONE &&
+            (node->write_state[op] == ACKED ||
+             (node->write_state[op] == IN_TRANSIT && epochs[node->map] > epochs[current->map])))
+            node->write_state[op] = NOT_SENT;
+        pending |= delayed_write != 0 || node->write_state[op] != NOT_SENT;
     }
-    if (now->phase == DONE && !pending)
-        *now = (struct op){.phase = DONE};
+    if (current->phase == DONE && !pending)
+        *current = (struct op){.phase = DONE};
 }
 
 /* Resets the admins' progress once the change is complete, so that equivalent states merge. */
@@ -822,18 +846,18 @@ static void admins_normalize(struct state *s)
 {
     if (!is_committed(s, NEW_ALONE) && !is_committed(s, OTHER_ALONE))
         return;
-    memset(s->copied, 0, sizeof s->copied);
+    memset(s->highest_listed, 0, sizeof s->highest_listed);
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].listed = s->nodes[i].has = 0;
+        s->nodes[i].listed_by = s->nodes[i].known_complete = 0;
 }
 
 /* Returns a rough measure of an admin's progress, for sorting. */
 static uint32_t admin_progress(const struct state *s, uint32_t admin)
 {
-    uint32_t progress = s->copied[admin];
+    uint32_t progress = s->highest_listed[admin];
     for (uint32_t i = 0; i < NODES; i++)
-        progress =
-            progress * 4 + (s->nodes[i].listed >> admin & 1) * 2u + (s->nodes[i].has >> admin & 1);
+        progress = progress * 4 + (s->nodes[i].listed_by >> admin & 1) * 2u +
+                   (s->nodes[i].known_complete >> admin & 1);
     return progress;
 }
 
@@ -846,16 +870,16 @@ static uint8_t bits_swapped(uint8_t bits)
  * they were swapped. */
 static bool admins_sort(struct state *s)
 {
-    uint8_t first = s->admins[0], copied = s->copied[0];
+    uint8_t first = s->admins[0], highest_listed = s->highest_listed[0];
     if (admin_progress(s, 0) >= admin_progress(s, 1))
         return false;
     s->admins[0] = s->admins[1];
     s->admins[1] = first;
-    s->copied[0] = s->copied[1];
-    s->copied[1] = copied;
+    s->highest_listed[0] = s->highest_listed[1];
+    s->highest_listed[1] = highest_listed;
     for (uint32_t i = 0; i < NODES; i++) {
-        s->nodes[i].listed = bits_swapped(s->nodes[i].listed);
-        s->nodes[i].has = bits_swapped(s->nodes[i].has);
+        s->nodes[i].listed_by = bits_swapped(s->nodes[i].listed_by);
+        s->nodes[i].known_complete = bits_swapped(s->nodes[i].known_complete);
     }
     return true;
 }
@@ -867,9 +891,9 @@ static void mapchange_sort(void *state)
         op_normalize(s, op);
     admins_normalize(s);
     /* A node's state includes `member_of`, so nodes of different placements are never confused. */
-    nodes_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
+    nodes_sort(s->nodes, sizeof s->nodes[0], s->node_names, NODES);
     if (admins_sort(s))
-        nodes_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
+        nodes_sort(s->nodes, sizeof s->nodes[0], s->node_names, NODES);
 }
 
 static const char *mapchange_violation(const void *state)
@@ -889,9 +913,9 @@ const struct model model_mapchange = {
     .clauses = mapchange_clauses,
     .clause_count = KHO_COUNT_OF(mapchange_clauses),
     .state_size = sizeof(struct state),
-    .state_hashed = offsetof(struct state, names),
-    .begin = mapchange_begin,
+    .hashed_bytes = offsetof(struct state, node_names),
+    .init_state = mapchange_begin,
     .expand = mapchange_expand,
-    .sort = mapchange_sort,
+    .canonicalize = mapchange_sort,
     .violation = mapchange_violation,
 };

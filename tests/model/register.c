@@ -40,8 +40,9 @@ enum {
     COMMITS_MAX = 2,
     COUNTER_MAX = 3
 };
-/* The owner of a duplicate message, whose acknowledgement no operation waits for. */
-enum { NOBODY = OPS };
+/* Stands in for the operation of a duplicate message, whose acknowledgement no operation waits
+ * for. */
+enum { NO_OPERATION = OPS };
 
 enum register_clause {
     DURABLE,
@@ -74,16 +75,20 @@ static const struct clause register_clauses[] = {
 };
 
 struct register_bounds {
-    uint8_t puts, gets, restarts, power_failures, deaths;
-    bool twice; /* messages of a put may be duplicated */
+    uint8_t puts, gets, restarts, power_failures, client_deaths;
+    bool duplicated; /* messages of a put may be duplicated */
 };
 
 static const struct scenario register_scenarios[] = {
     {"reads", "1 put, 2 gets, a client dies, messages are duplicated",
-     &(struct register_bounds){.puts = 1, .gets = 2, .deaths = 1, .twice = true}},
+     &(struct register_bounds){.puts = 1, .gets = 2, .client_deaths = 1, .duplicated = true}},
     {"crash", "1 put, 2 gets, 2 restarts, a power failure, a client dies, messages are duplicated",
-     &(struct register_bounds){
-         .puts = 1, .gets = 2, .restarts = 2, .power_failures = 1, .deaths = 1, .twice = true}},
+     &(struct register_bounds){.puts = 1,
+                               .gets = 2,
+                               .restarts = 2,
+                               .power_failures = 1,
+                               .client_deaths = 1,
+                               .duplicated = true}},
     {"puts", "2 puts, 1 get, a restart, a power failure",
      &(struct register_bounds){.puts = 2, .gets = 1, .restarts = 1, .power_failures = 1}},
     {"pairs", "2 puts, 2 gets", &(struct register_bounds){.puts = 2, .gets = 2}},
@@ -104,23 +109,25 @@ struct node {
     uint8_t visible, durable;
     uint8_t commit_count;
     struct commit commits[COMMITS_MAX];
-    uint8_t reported[OPS]; /* the version that it reported, plus 1; 0 if it has not responded */
-    uint8_t sent[OPS];
-    uint8_t twice; /* bit per put that has arrived twice */
+    uint8_t
+        reported_version[OPS]; /* the version that it reported, plus 1; 0 if it has not responded */
+    uint8_t write_state[OPS];
+    uint8_t duplicated; /* bit per put that has arrived twice */
 };
 
 struct op {
     uint8_t phase;
     uint8_t version;
-    uint8_t needed; /* the newest version that was acknowledged or read when the operation began */
+    uint8_t required_version; /* the newest version that was acknowledged or read when the operation
+                                 began */
 };
 
 struct state {
     struct node nodes[NODES];
     struct op ops[OPS];
-    uint8_t newest; /* the newest version that was acknowledged or read */
-    uint8_t restarts, power_failures, deaths, violation;
-    uint8_t names[NODES];
+    uint8_t newest_version; /* the newest version that was acknowledged or read */
+    uint8_t restarts, power_failures, client_deaths, violation;
+    uint8_t node_names[NODES];
 };
 
 enum { NO_VIOLATION, STALE_READ, VERSION_TOO_LOW };
@@ -136,8 +143,8 @@ static bool is_put(uint32_t op)
 
 static void acknowledge(struct node *node, uint8_t op)
 {
-    if (op != NOBODY && node->sent[op] == IN_FLIGHT)
-        node->sent[op] = ACKED;
+    if (op != NO_OPERATION && node->write_state[op] == IN_FLIGHT)
+        node->write_state[op] = ACKED;
 }
 
 static void apply_first_commit(struct node *node)
@@ -169,15 +176,15 @@ static bool write_accepted(struct search *search, struct node *node, uint8_t op,
     for (uint32_t k = 0; k < node->commit_count && !search_enabled(search, WAIT_HIGHER); k++)
         superseded |= node->commits[k].version >= version;
     if (superseded) {
-        if (op != NOBODY)
-            node->sent[op] = ACKED;
+        if (op != NO_OPERATION)
+            node->write_state[op] = ACKED;
         return true;
     }
     if (node->commit_count == COMMITS_MAX)
         return false;
     node->commits[node->commit_count++] = (struct commit){.version = version, .op = op};
-    if (op != NOBODY)
-        node->sent[op] = IN_FLIGHT;
+    if (op != NO_OPERATION)
+        node->write_state[op] = IN_FLIGHT;
     if (!search_enabled(search, DURABLE))
         node->visible = (uint8_t)kho_max(node->visible, version);
     return true;
@@ -192,8 +199,8 @@ static void node_restart(struct node *node, uint32_t kept, bool flushed)
         const struct commit *commit = &node->commits[k];
         if (k < kept)
             found = (uint8_t)kho_max(found, commit->version);
-        if (commit->op != NOBODY && node->sent[commit->op] == IN_FLIGHT)
-            node->sent[commit->op] = IN_TRANSIT;
+        if (commit->op != NO_OPERATION && node->write_state[commit->op] == IN_FLIGHT)
+            node->write_state[commit->op] = IN_TRANSIT;
     }
     memset(node->commits, 0, sizeof node->commits);
     node->commit_count = 0;
@@ -206,7 +213,7 @@ static void node_steps(struct search *search, const struct state *s, uint32_t i)
 {
     const struct register_bounds *bounds = search_bounds(search);
     const struct node *node = &s->nodes[i];
-    int name = s->names[i];
+    int name = s->node_names[i];
     for (uint32_t k = 0; k < node->commit_count; k++) {
         struct state next = *s;
         if (node->commits[k].written)
@@ -241,11 +248,11 @@ static void node_steps(struct search *search, const struct state *s, uint32_t i)
 static void op_complete(struct state *s, uint32_t op, uint8_t version)
 {
     s->ops[op].phase = DONE;
-    if (!is_put(op) && version < s->ops[op].needed)
+    if (!is_put(op) && version < s->ops[op].required_version)
         s->violation = STALE_READ;
-    s->newest = (uint8_t)kho_max(s->newest, version);
+    s->newest_version = (uint8_t)kho_max(s->newest_version, version);
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].reported[op] = 0;
+        s->nodes[i].reported_version[op] = 0;
 }
 
 static void put_chooses_version(struct search *search, const struct state *s, uint32_t op,
@@ -253,19 +260,21 @@ static void put_chooses_version(struct search *search, const struct state *s, ui
 {
     const struct register_bounds *bounds = search_bounds(search);
     bool above = search_enabled(search, VERSION_ABOVE);
-    /* A clock may yield any higher counter. That matters only if there is a second put. */
+    /* The new counter follows the clock, so it may be any value above the highest reported one.
+     * More than one value is tried only if there is a second put, because only their order matters.
+     * A version is encoded as counter * PUTS + op, so `op` serves as the writer id. */
     uint32_t last = (uint32_t)kho_min(highest / PUTS + bounds->puts, COUNTER_MAX);
     for (uint32_t counter = above ? highest / PUTS + 1 : 1; counter <= last; counter++) {
         struct state next = *s;
         struct op *put = &next.ops[op];
         put->phase = WRITING;
         put->version = (uint8_t)(counter * PUTS + op);
-        if (put->version <= put->needed)
+        if (put->version <= put->required_version)
             next.violation = VERSION_TOO_LOW;
-        put->needed = 0;
+        put->required_version = 0;
         for (uint32_t i = 0; i < NODES; i++) {
-            next.nodes[i].reported[op] = 0;
-            next.nodes[i].sent[op] = IN_TRANSIT;
+            next.nodes[i].reported_version[op] = 0;
+            next.nodes[i].write_state[op] = IN_TRANSIT;
         }
         search_step(search, &next, "%s chooses version %d", op_names[op], put->version);
     }
@@ -278,46 +287,47 @@ static void get_chooses_version(struct search *search, const struct state *s, ui
     uint32_t agree = 0;
     next.ops[op].version = highest;
     for (uint32_t i = 0; i < NODES; i++) {
-        bool has = (voters >> i & 1) != 0 && s->nodes[i].reported[op] == highest + 1;
-        next.nodes[i].sent[op] = has ? ACKED : IN_TRANSIT;
-        agree += has;
+        bool has_highest =
+            (voters >> i & 1) != 0 && s->nodes[i].reported_version[op] == highest + 1;
+        next.nodes[i].write_state[op] = has_highest ? ACKED : IN_TRANSIT;
+        agree += has_highest;
     }
     if (agree >= MAJORITY || highest == 0 || !search_enabled(search, WRITE_BACK)) {
         for (uint32_t i = 0; i < NODES; i++)
-            next.nodes[i].sent[op] = NOT_SENT;
+            next.nodes[i].write_state[op] = NOT_SENT;
         op_complete(&next, op, highest);
         search_step(search, &next, "%s returns version %d; it must return %d or newer",
-                    op_names[op], highest, s->ops[op].needed);
+                    op_names[op], highest, s->ops[op].required_version);
         return;
     }
     next.ops[op].phase = WRITING;
     for (uint32_t i = 0; i < NODES; i++)
-        next.nodes[i].reported[op] = 0;
+        next.nodes[i].reported_version[op] = 0;
     search_step(search, &next, "%s writes version %d back", op_names[op], highest);
 }
 
 /* Nodes respond to the query, and the client may proceed with any majority of the responses. */
 static void query_steps(struct search *search, const struct state *s, uint32_t op)
 {
-    bool all = search_enabled(search, is_put(op) ? QUERY_MAJORITY : READ_MAJORITY);
+    bool needs_majority = search_enabled(search, is_put(op) ? QUERY_MAJORITY : READ_MAJORITY);
     for (uint32_t i = 0; i < NODES; i++) {
         struct state next = *s;
-        if (s->nodes[i].reported[op] != 0)
+        if (s->nodes[i].reported_version[op] != 0)
             continue;
-        next.nodes[i].reported[op] = s->nodes[i].visible + 1;
-        search_step(search, &next, "n%d responds to %s with version %d", s->names[i], op_names[op],
-                    s->nodes[i].visible);
+        next.nodes[i].reported_version[op] = s->nodes[i].visible + 1;
+        search_step(search, &next, "n%d responds to %s with version %d", s->node_names[i],
+                    op_names[op], s->nodes[i].visible);
     }
     for (uint32_t voters = 1; voters < 1u << NODES; voters++) {
-        bool heard = true;
+        bool all_responded = true;
         uint8_t highest = 0;
         for (uint32_t i = 0; i < NODES; i++) {
             if ((voters >> i & 1) == 0)
                 continue;
-            heard &= s->nodes[i].reported[op] != 0;
-            highest = (uint8_t)kho_max(highest, s->nodes[i].reported[op]);
+            all_responded &= s->nodes[i].reported_version[op] != 0;
+            highest = (uint8_t)kho_max(highest, s->nodes[i].reported_version[op]);
         }
-        if (!heard || __builtin_popcount(voters) < (all ? MAJORITY : 1))
+        if (!all_responded || __builtin_popcount(voters) < (needs_majority ? MAJORITY : 1))
             continue;
         if (is_put(op))
             put_chooses_version(search, s, op, highest - 1);
@@ -333,18 +343,18 @@ static void message_steps(struct search *search, const struct state *s, uint32_t
     for (uint32_t i = 0; i < NODES; i++) {
         const struct node *node = &s->nodes[i];
         struct state next = *s;
-        if (node->sent[op] == IN_TRANSIT &&
+        if (node->write_state[op] == IN_TRANSIT &&
             write_accepted(search, &next.nodes[i], (uint8_t)op, s->ops[op].version))
-            search_step(search, &next, "n%d accepts version %d of %s", s->names[i],
+            search_step(search, &next, "n%d accepts version %d of %s", s->node_names[i],
                         s->ops[op].version, op_names[op]);
         next = *s;
-        if (!bounds->twice || !is_put(op) || (node->twice >> op & 1) != 0 ||
-            node->sent[op] < IN_FLIGHT)
+        if (!bounds->duplicated || !is_put(op) || (node->duplicated >> op & 1) != 0 ||
+            node->write_state[op] < IN_FLIGHT)
             continue;
-        next.nodes[i].twice |= (uint8_t)(1u << op);
-        if (write_accepted(search, &next.nodes[i], NOBODY, s->ops[op].version))
+        next.nodes[i].duplicated |= (uint8_t)(1u << op);
+        if (write_accepted(search, &next.nodes[i], NO_OPERATION, s->ops[op].version))
             search_step(search, &next, "n%d accepts version %d of %s from a duplicate message",
-                        s->names[i], s->ops[op].version, op_names[op]);
+                        s->node_names[i], s->ops[op].version, op_names[op]);
     }
 }
 
@@ -354,15 +364,15 @@ static void writing_steps(struct search *search, const struct state *s, uint32_t
     struct state next = *s;
     uint32_t acks = 0;
     for (uint32_t i = 0; i < NODES; i++)
-        acks += s->nodes[i].sent[op] == ACKED;
+        acks += s->nodes[i].write_state[op] == ACKED;
     if (acks >= (is_put(op) && !search_enabled(search, WRITE_MAJORITY) ? 1 : MAJORITY)) {
         op_complete(&next, op, s->ops[op].version);
         search_step(search, &next, "%s ends with version %d", op_names[op], s->ops[op].version);
     }
     next = *s;
-    if (s->deaths == bounds->deaths)
+    if (s->client_deaths == bounds->client_deaths)
         return;
-    next.deaths++;
+    next.client_deaths++;
     next.ops[op].phase = DEAD;
     search_step(search, &next, "the client of %s dies", op_names[op]);
 }
@@ -374,11 +384,11 @@ static void op_steps(struct search *search, const struct state *s, uint32_t op)
     if (is_put(op) ? op >= bounds->puts : op - PUTS >= bounds->gets)
         return;
     /* The second get starts after the first has ended, so it must see at least the same version. */
-    bool waits = op == PUTS + 1 && s->ops[PUTS].phase != DONE;
-    if (phase == IDLE && !waits) {
+    bool waits_for_first_get = op == PUTS + 1 && s->ops[PUTS].phase != DONE;
+    if (phase == IDLE && !waits_for_first_get) {
         struct state next = *s;
         next.ops[op].phase = QUERYING;
-        next.ops[op].needed = s->newest;
+        next.ops[op].required_version = s->newest_version;
         search_step(search, &next, "%s begins", op_names[op]);
     }
     if (phase == QUERYING)
@@ -396,7 +406,7 @@ static void register_begin(void *state, const void *bounds)
     struct state *s = state;
     (void)bounds;
     for (uint32_t i = 0; i < NODES; i++)
-        s->names[i] = (uint8_t)i;
+        s->node_names[i] = (uint8_t)i;
 }
 
 static void register_expand(struct search *search, const void *state)
@@ -411,7 +421,7 @@ static void register_expand(struct search *search, const void *state)
 static void register_sort(void *state)
 {
     struct state *s = state;
-    nodes_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
+    nodes_sort(s->nodes, sizeof s->nodes[0], s->node_names, NODES);
 }
 
 static const char *register_violation(const void *state)
@@ -431,9 +441,9 @@ const struct model model_register = {
     .clauses = register_clauses,
     .clause_count = KHO_COUNT_OF(register_clauses),
     .state_size = sizeof(struct state),
-    .state_hashed = offsetof(struct state, names),
-    .begin = register_begin,
+    .hashed_bytes = offsetof(struct state, node_names),
+    .init_state = register_begin,
     .expand = register_expand,
-    .sort = register_sort,
+    .canonicalize = register_sort,
     .violation = register_violation,
 };

@@ -36,7 +36,7 @@
 
 #include <base/base.h>
 
-enum { NODES = 3, MAJORITY = 2, OPS = 2, COUNTER_MAX = 5, OTHERS_WATERMARK = 3 };
+enum { NODES = 3, MAJORITY = 2, OPS = 2, COUNTER_MAX = 5, OTHER_KEY_WATERMARK = 3 };
 enum { PUT, DELETE };
 
 enum watermarks_clause {
@@ -107,14 +107,14 @@ static const struct clause watermarks_clauses[] = {
 };
 
 struct watermarks_bounds {
-    bool preloaded;   /* all replicas start with X */
-    bool copier;      /* a copier copies X */
-    bool no_delete;   /* the key is not deleted */
-    bool clocks;      /* clocks are arbitrary, so a counter may be higher than necessary */
-    bool late;        /* the watermark rose after the put chose its version (see begin_late()) */
+    bool preloaded;        /* all replicas start with X */
+    bool copier;           /* a copier copies X */
+    bool no_delete;        /* the key is not deleted */
+    bool arbitrary_clocks; /* clocks are arbitrary, so a counter may be higher than necessary */
+    bool late_put;    /* the watermark rose after the put chose its version (see init_late_put()) */
     bool retry_stale; /* a stale write may get a new version */
     bool resend;      /* all messages of the put may be resent */
-    uint8_t others;   /* the number of replicas that purge another key's tombstone */
+    uint8_t other_key_purges; /* the number of replicas that purge another key's tombstone */
     uint8_t damages;
     /* How often a replica is replaced; the second time, the former replica returns. */
     uint8_t joins;
@@ -122,70 +122,71 @@ struct watermarks_bounds {
 
 static const struct scenario watermarks_scenarios[] = {
     {"purge", "a put, a delete, a copier",
-     &(struct watermarks_bounds){.copier = true, .clocks = true}},
+     &(struct watermarks_bounds){.copier = true, .arbitrary_clocks = true}},
     {"resend", "a put that is sent again, a delete",
-     &(struct watermarks_bounds){.resend = true, .clocks = true}},
+     &(struct watermarks_bounds){.resend = true, .arbitrary_clocks = true}},
     {"others", "a put, a delete, a copier, a replica purges another key's tombstone",
-     &(struct watermarks_bounds){.copier = true, .others = 1}},
+     &(struct watermarks_bounds){.copier = true, .other_key_purges = 1}},
     {"damage", "X is stored; a delete, a copier, a replica loses its newest entry",
-     &(struct watermarks_bounds){.preloaded = true, .copier = true, .clocks = true, .damages = 1}},
+     &(struct watermarks_bounds){
+         .preloaded = true, .copier = true, .arbitrary_clocks = true, .damages = 1}},
     {"twice", "X is stored; a delete, a copier, two losses of a newest entry, exact clocks",
      &(struct watermarks_bounds){.preloaded = true, .copier = true, .damages = 2}},
     {"join", "a put, a delete, a replica is replaced by an empty one",
      &(struct watermarks_bounds){.joins = 1}},
     {"return", "X is stored; a delete, a replica is replaced, and comes back",
-     &(struct watermarks_bounds){.preloaded = true, .clocks = true, .joins = 2}},
+     &(struct watermarks_bounds){.preloaded = true, .arbitrary_clocks = true, .joins = 2}},
     {"stale",
      "one replica still has an old tombstone; a put that is stale on the others, a delete, a "
      "copier",
-     &(struct watermarks_bounds){.late = true, .copier = true, .retry_stale = true}},
+     &(struct watermarks_bounds){.late_put = true, .copier = true, .retry_stale = true}},
     {"retry", "a put that is sent again, refused as stale and given a new version; a delete",
-     &(struct watermarks_bounds){.retry_stale = true, .resend = true, .clocks = true}},
+     &(struct watermarks_bounds){.retry_stale = true, .resend = true, .arbitrary_clocks = true}},
 };
 
-enum { NOT_SENT, WAITING, IN_TRANSIT, ACKED, REFUSED };
+enum { NOT_SENT, WAITING_TO_SEND, IN_TRANSIT, ACKED, REFUSED };
 enum { IDLE, QUERYING, WRITING, DONE };
 
 struct node {
-    uint8_t current; /* the version in the index, or 0 */
-    uint8_t older;   /* an older version that remains in a segment, or 0 */
-    uint8_t purged;  /* each restart purges tombstones up to this counter */
+    uint8_t current;        /* the version in the index, or 0 */
+    uint8_t older;          /* an older version that remains in a segment, or 0 */
+    uint8_t purged_counter; /* each restart purges tombstones up to this counter */
     uint8_t damaged;
-    uint8_t joined;  /* it is a replacement, not the original replica */
-    uint8_t checked; /* the first check found the tombstone and nothing older */
-    uint8_t again;   /* the second check, after the watermark rose, found the same */
-    uint8_t others_purged;
+    uint8_t joined;    /* it is a replacement, not the original replica */
+    uint8_t checked;   /* the first check found the tombstone and nothing older */
+    uint8_t rechecked; /* the second check, after the watermark rose, found the same */
+    uint8_t purged_other_key;
     uint8_t listed;
-    uint8_t reported[OPS], sent[OPS];
+    uint8_t reported_version[OPS], write_state[OPS];
     uint8_t copied;             /* the copier is done with this node */
     uint8_t generation_changed; /* its purge generation has changed since the copier got it */
 };
 
 struct op {
     uint8_t phase, version;
-    uint8_t twice; /* the write was sent more than once */
-    uint8_t again; /* the write got a new version */
+    uint8_t was_resent;      /* the write was sent more than once */
+    uint8_t got_new_version; /* the write got a new version */
 };
 
 struct state {
     struct node nodes[NODES];
     struct op ops[OPS];
-    uint8_t watermark;        /* the purge watermark in the map */
-    uint8_t raised;           /* the watermark has risen since the first check */
-    uint8_t others_watermark; /* the watermark rose for another key's tombstone */
-    uint8_t copier_version;   /* the version that the copier read, or 0 */
+    uint8_t watermark;            /* the purge watermark in the map */
+    uint8_t watermark_raised;     /* the watermark has risen since the first check */
+    uint8_t raised_for_other_key; /* the watermark rose for another key's tombstone */
+    uint8_t copier_version;       /* the version that the copier read, or 0 */
     uint8_t listed_version;
-    uint8_t epoch_raised; /* the epoch has risen since the damage */
-    uint8_t newest;       /* the newest version that was acknowledged or read */
-    uint8_t purged;       /* the highest tombstone that was purged */
-    uint8_t seen;         /* X was acknowledged or read before it was deleted */
-    uint8_t read_history; /* what gets have returned so far: NOTHING_SEEN, X_SEEN or X_GONE */
+    uint8_t epoch_raised;     /* the epoch has risen since the damage */
+    uint8_t newest_version;   /* the newest version that was acknowledged or read */
+    uint8_t purged_tombstone; /* the highest tombstone that was purged */
+    uint8_t x_was_visible;    /* X was acknowledged or read before it was deleted */
+    uint8_t read_history;     /* what gets have returned so far: NOTHING_SEEN, X_SEEN or X_GONE */
     uint8_t damages, joins, violation;
     uint8_t former[2]; /* `current` and `older` of the replica that was replaced */
-    uint8_t names[NODES];
+    uint8_t node_names[NODES];
 };
 
-enum { NO_VIOLATION, DELETED_IS_BACK, LOST, TWICE };
+enum { NO_VIOLATION, DELETED_IS_BACK, LOST, APPLIED_TWICE };
 enum { NOTHING_SEEN, X_SEEN, X_GONE };
 
 static const char *const op_names[OPS] = {"the put of X", "the delete"};
@@ -227,9 +228,10 @@ static void node_store(struct node *node, uint8_t version)
     node->current = version;
 }
 
-/* Returns true if the node refuses a first-hand write as stale. */
-static bool stale(struct search *search, const struct state *s, const struct node *node,
-                  uint8_t version)
+/* Returns true if the node refuses a first-hand write as stale. A first-hand write is a new version
+ * from its writer, as opposed to a write-back or a repair copy. */
+static bool refuses_as_stale(struct search *search, const struct state *s, const struct node *node,
+                             uint8_t version)
 {
     bool has_watermark = !node->joined || search_enabled(search, JOINER_WATERMARK);
     if (version <= node->current || !has_watermark || counter_of(version) > s->watermark)
@@ -247,13 +249,13 @@ static void check_pair(struct state *s, uint32_t i, uint32_t k)
 {
     const struct node *high = &s->nodes[i], *low = &s->nodes[k];
     uint8_t found = high->current;
-    if (high->damaged || low->damaged || found < low->current || found >= s->newest)
+    if (high->damaged || low->damaged || found < low->current || found >= s->newest_version)
         return;
-    if (found == 0 && s->purged >= s->newest)
+    if (found == 0 && s->purged_tombstone >= s->newest_version)
         return; /* the record was deleted and its tombstone purged */
-    if (found != 0 && is_tombstone(s->newest) && is_value(found) && s->seen)
+    if (found != 0 && is_tombstone(s->newest_version) && is_value(found) && s->x_was_visible)
         s->violation = DELETED_IS_BACK;
-    else if (found == 0 || is_value(s->newest))
+    else if (found == 0 || is_value(s->newest_version))
         s->violation = LOST;
 }
 
@@ -281,15 +283,15 @@ static void get_steps(struct search *search, const struct state *s, uint32_t i, 
     if (found != s->nodes[k].current || s->nodes[i].damaged || s->nodes[k].damaged)
         return;
     if (is_value(found)) {
-        next.seen |= !is_tombstone(s->newest);
+        next.x_was_visible |= !is_tombstone(s->newest_version);
         if (s->read_history == X_GONE)
-            next.violation = TWICE;
+            next.violation = APPLIED_TWICE;
         next.read_history = X_SEEN;
     } else if (s->read_history == X_SEEN) {
         next.read_history = X_GONE;
     }
-    next.newest = (uint8_t)kho_max(s->newest, found);
-    STEP(search, &next, "a get of n%d and n%d returns %s", s->names[i], s->names[k],
+    next.newest_version = (uint8_t)kho_max(s->newest_version, found);
+    STEP(search, &next, "a get of n%d and n%d returns %s", s->node_names[i], s->node_names[k],
          version_text(found));
 }
 
@@ -300,7 +302,7 @@ static void op_begin_query(struct state *s, uint32_t op)
     s->ops[op].phase = QUERYING;
     s->ops[op].version = 0;
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].reported[op] = s->nodes[i].sent[op] = 0;
+        s->nodes[i].reported_version[op] = s->nodes[i].write_state[op] = 0;
 }
 
 static void version_steps(struct search *search, const struct state *s, uint32_t op, uint32_t i,
@@ -308,22 +310,24 @@ static void version_steps(struct search *search, const struct state *s, uint32_t
 {
     const struct watermarks_bounds *bounds = search_bounds(search);
     const struct node *one = &s->nodes[i], *two = &s->nodes[k];
-    if (one->reported[op] == 0 || two->reported[op] == 0)
+    if (one->reported_version[op] == 0 || two->reported_version[op] == 0)
         return;
-    uint32_t above = counter_of((uint8_t)(kho_max(one->reported[op], two->reported[op]) - 1));
+    uint32_t above =
+        counter_of((uint8_t)(kho_max(one->reported_version[op], two->reported_version[op]) - 1));
     if (search_enabled(search, ABOVE_WATERMARK))
         above = (uint32_t)kho_max(above, s->watermark);
     for (uint32_t counter = above + 1;
-         counter <= above + 1 + bounds->clocks && counter <= COUNTER_MAX; counter++) {
+         counter <= above + 1 + bounds->arbitrary_clocks && counter <= COUNTER_MAX; counter++) {
         struct state next = *s;
         next.ops[op].phase = WRITING;
         next.ops[op].version = (uint8_t)(counter * 2 + op);
         for (uint32_t to = 0; to < NODES; to++) {
-            next.nodes[to].reported[op] = 0;
-            next.nodes[to].sent[op] = bounds->retry_stale && op == PUT ? WAITING : IN_TRANSIT;
+            next.nodes[to].reported_version[op] = 0;
+            next.nodes[to].write_state[op] =
+                bounds->retry_stale && op == PUT ? WAITING_TO_SEND : IN_TRANSIT;
         }
-        STEP(search, &next, "%s hears n%d and n%d, and chooses counter %u", op_names[op],
-             s->names[i], s->names[k], counter);
+        STEP(search, &next, "%s has the responses of n%d and n%d, and chooses counter %u",
+             op_names[op], s->node_names[i], s->node_names[k], counter);
     }
 }
 
@@ -332,10 +336,10 @@ static void query_steps(struct search *search, const struct state *s, uint32_t o
     for (uint32_t i = 0; i < NODES; i++) {
         struct state next = *s;
         struct node *node = &next.nodes[i];
-        if (node->reported[op] != 0 || node->damaged)
+        if (node->reported_version[op] != 0 || node->damaged)
             continue;
-        node->reported[op] = node->current + 1;
-        STEP(search, &next, "n%d responds to %s with %s", s->names[i], op_names[op],
+        node->reported_version[op] = node->current + 1;
+        STEP(search, &next, "n%d responds to %s with %s", s->node_names[i], op_names[op],
              version_text(node->current));
     }
     for (uint32_t i = 0; i < NODES; i++)
@@ -348,54 +352,56 @@ static void message_steps(struct search *search, const struct state *s, uint32_t
     struct state next = *s;
     struct node *node = &next.nodes[i];
     uint8_t version = s->ops[op].version;
-    if (node->sent[op] == WAITING) {
-        node->sent[op] = IN_TRANSIT;
-        STEP(search, &next, "%s is sent to n%d", op_names[op], s->names[i]);
+    if (node->write_state[op] == WAITING_TO_SEND) {
+        node->write_state[op] = IN_TRANSIT;
+        STEP(search, &next, "%s is sent to n%d", op_names[op], s->node_names[i]);
         return;
     }
-    if (node->sent[op] != IN_TRANSIT)
+    if (node->write_state[op] != IN_TRANSIT)
         return;
-    if (stale(search, s, node, version)) {
-        node->sent[op] = REFUSED;
-        STEP(search, &next, "n%d refuses %s as stale (watermark %d)", s->names[i],
+    if (refuses_as_stale(search, s, node, version)) {
+        node->write_state[op] = REFUSED;
+        STEP(search, &next, "n%d refuses %s as stale (watermark %d)", s->node_names[i],
              version_text(version), s->watermark);
         return;
     }
     node_store(node, version);
-    node->sent[op] = ACKED;
-    STEP(search, &next, "n%d stores and acknowledges %s", s->names[i], version_text(version));
+    node->write_state[op] = ACKED;
+    STEP(search, &next, "n%d stores and acknowledges %s", s->node_names[i], version_text(version));
 }
 
 static void op_complete(struct state *s, uint32_t op)
 {
     s->ops[op].phase = DONE;
-    s->seen |= op == PUT && !is_tombstone(s->newest);
-    s->newest = (uint8_t)kho_max(s->newest, s->ops[op].version);
+    s->x_was_visible |= op == PUT && !is_tombstone(s->newest_version);
+    s->newest_version = (uint8_t)kho_max(s->newest_version, s->ops[op].version);
 }
 
 /* Discards the results of both checks, so the purge starts over. */
 static void checks_reset(struct state *s)
 {
-    s->raised = 0;
+    s->watermark_raised = 0;
     for (uint32_t i = 0; i < NODES; i++)
-        s->nodes[i].checked = s->nodes[i].again = 0;
+        s->nodes[i].checked = s->nodes[i].rechecked = 0;
 }
 
 static void stale_steps(struct search *search, const struct state *s, uint32_t op)
 {
     const struct watermarks_bounds *bounds = search_bounds(search);
     struct state next = *s;
-    uint32_t refused = 0, nowhere = 0;
+    uint32_t refused = 0, not_stored = 0;
     for (uint32_t i = 0; i < NODES; i++) {
-        refused += s->nodes[i].sent[op] == REFUSED;
-        nowhere += s->nodes[i].sent[op] == REFUSED || s->nodes[i].sent[op] == WAITING;
+        refused += s->nodes[i].write_state[op] == REFUSED;
+        not_stored += s->nodes[i].write_state[op] == REFUSED ||
+                      s->nodes[i].write_state[op] == WAITING_TO_SEND;
     }
-    bool all =
-        nowhere == NODES || (refused >= MAJORITY && !search_enabled(search, RETRY_ALL_REFUSED));
-    bool once = !s->ops[op].twice || !search_enabled(search, RETRY_SENT_ONCE);
-    if (!bounds->retry_stale || refused == 0 || !all || !once || s->ops[op].again)
+    bool all_replicas =
+        not_stored == NODES || (refused >= MAJORITY && !search_enabled(search, RETRY_ALL_REFUSED));
+    bool sent_once = !s->ops[op].was_resent || !search_enabled(search, RETRY_SENT_ONCE);
+    if (!bounds->retry_stale || refused == 0 || !all_replicas || !sent_once ||
+        s->ops[op].got_new_version)
         return;
-    next.ops[op].again = true;
+    next.ops[op].got_new_version = true;
     op_begin_query(&next, op);
     if (op == DELETE)
         checks_reset(&next);
@@ -406,20 +412,20 @@ static void stale_steps(struct search *search, const struct state *s, uint32_t o
  * count. */
 static void op_resend(struct state *s, uint32_t op)
 {
-    s->ops[op].twice = true;
+    s->ops[op].was_resent = true;
     for (uint32_t i = 0; i < NODES; i++)
-        if (s->nodes[i].sent[op] != NOT_SENT)
-            s->nodes[i].sent[op] = IN_TRANSIT;
+        if (s->nodes[i].write_state[op] != NOT_SENT)
+            s->nodes[i].write_state[op] = IN_TRANSIT;
 }
 
 static void writing_steps(struct search *search, const struct state *s, uint32_t op)
 {
     const struct watermarks_bounds *bounds = search_bounds(search);
     struct state next = *s;
-    uint32_t acks = 0, sent = 0;
+    uint32_t acks = 0, responses = 0;
     for (uint32_t i = 0; i < NODES; i++) {
-        acks += s->nodes[i].sent[op] == ACKED;
-        sent += s->nodes[i].sent[op] > IN_TRANSIT;
+        acks += s->nodes[i].write_state[op] == ACKED;
+        responses += s->nodes[i].write_state[op] > IN_TRANSIT;
     }
     if (acks >= MAJORITY) {
         op_complete(&next, op);
@@ -428,7 +434,7 @@ static void writing_steps(struct search *search, const struct state *s, uint32_t
     } else {
         stale_steps(search, s, op);
     }
-    if (!bounds->resend || op != PUT || s->ops[op].twice || sent == 0)
+    if (!bounds->resend || op != PUT || s->ops[op].was_resent || responses == 0)
         return;
     op_resend(&next, op);
     STEP(search, &next, "%s lost its connections, and is sent to all again", op_names[op]);
@@ -480,7 +486,7 @@ static void epoch_change(struct search *search, struct state *s)
 static bool copy_refused(struct search *search, const struct state *s, const struct node *node)
 {
     return s->copier_version != 0 && node->generation_changed && node->current == 0 &&
-           counter_of(s->copier_version) <= node->purged &&
+           counter_of(s->copier_version) <= node->purged_counter &&
            search_enabled(search, PURGE_GENERATION) && search_enabled(search, COPY_GUARDS);
 }
 
@@ -497,15 +503,15 @@ static void copier_steps(struct search *search, const struct state *s, uint32_t 
     if (copy_refused(search, s, node)) {
         copier_restart(&next);
         STEP(search, &next, "n%d refuses the copy of %s, since it has purged a tombstone",
-             s->names[i], version_text(s->copier_version));
+             s->node_names[i], version_text(s->copier_version));
     } else if (s->copier_version != 0) {
         node_store(&next.nodes[i], s->copier_version);
-        STEP(search, &next, "n%d accepts the copy of %s", s->names[i],
+        STEP(search, &next, "n%d accepts the copy of %s", s->node_names[i],
              version_text(s->copier_version));
     } else if (is_value(node->current) && !node->damaged) {
         next.copier_version = node->current;
         STEP(search, &next, "the copier reads %s from n%d", version_text(node->current),
-             s->names[i]);
+             s->node_names[i]);
     }
 }
 
@@ -517,11 +523,11 @@ static void reconcile_step(struct search *search, const struct state *s, uint32_
     const struct node *source = &s->nodes[from], *node = &s->nodes[to];
     uint8_t version = source->current;
     if (version <= node->current || !is_tombstone(version) || source->damaged ||
-        (node->current == 0 && counter_of(version) <= node->purged))
+        (node->current == 0 && counter_of(version) <= node->purged_counter))
         return;
     node_store(&next.nodes[to], version);
-    STEP(search, &next, "%s is copied from n%d to n%d", version_text(version), s->names[from],
-         s->names[to]);
+    STEP(search, &next, "%s is copied from n%d to n%d", version_text(version), s->node_names[from],
+         s->node_names[to]);
 }
 
 /* --- Purging ---------------------------------------------------------------------------------- */
@@ -538,20 +544,21 @@ static bool is_purgeable(struct search *search, const struct state *s, const str
 static void check_steps(struct search *search, const struct state *s, uint32_t i)
 {
     struct state next = *s;
-    bool first = !s->raised;
+    bool first = !s->watermark_raised;
     if (!search_enabled(search, first ? CHECKED_BEFORE : CHECKED_AGAIN) ||
-        (first ? s->nodes[i].checked : s->nodes[i].again))
+        (first ? s->nodes[i].checked : s->nodes[i].rechecked))
         return;
     if (is_purgeable(search, s, &s->nodes[i])) {
         if (first)
             next.nodes[i].checked = true;
         else
-            next.nodes[i].again = true;
+            next.nodes[i].rechecked = true;
         STEP(search, &next, "the purge confirms%s that n%d has the tombstone",
-             first ? "" : " again", s->names[i]);
+             first ? "" : " again", s->node_names[i]);
     } else if (!first) {
         checks_reset(&next);
-        STEP(search, &next, "n%d fails the second check, so all checks start over", s->names[i]);
+        STEP(search, &next, "n%d fails the second check, so all checks start over",
+             s->node_names[i]);
     }
 }
 
@@ -565,7 +572,7 @@ static void raise_step(struct search *search, const struct state *s)
     epoch_change(search, &next);
     for (uint32_t i = 0; i < NODES; i++)
         next.nodes[i].checked = checked[i];
-    next.raised = true;
+    next.watermark_raised = true;
     next.watermark = (uint8_t)kho_max(s->watermark, counter_of(s->ops[DELETE].version));
     STEP(search, &next, "the watermark rises to %d", next.watermark);
 }
@@ -573,9 +580,9 @@ static void raise_step(struct search *search, const struct state *s)
 /* Records a purge on the node, as node/store/store_purge.c does. */
 static void node_record_purge(const struct state *s, struct node *node, uint8_t counter)
 {
-    if (counter <= node->purged)
+    if (counter <= node->purged_counter)
         return;
-    node->purged = counter;
+    node->purged_counter = counter;
     node->generation_changed |= s->copier_version != 0;
 }
 
@@ -591,26 +598,29 @@ static void purge_step(struct search *search, const struct state *s, uint32_t i)
     node->current = node->older;
     node->older = 0;
     node_record_purge(&next, node, counter_of(tombstone));
-    next.purged = (uint8_t)kho_max(s->purged, tombstone);
-    STEP(search, &next, "n%d purges %s, and has %s now", s->names[i], version_text(tombstone),
+    next.purged_tombstone = (uint8_t)kho_max(s->purged_tombstone, tombstone);
+    STEP(search, &next, "n%d purges %s, and has %s now", s->node_names[i], version_text(tombstone),
          version_text(node->current));
 }
 
 static void tombstone_steps(struct search *search, const struct state *s)
 {
-    uint32_t checked = 0, again = 0, all = search_enabled(search, ALL_HAVE) ? NODES : MAJORITY;
+    uint32_t checked = 0, rechecked = 0,
+             all_replicas = search_enabled(search, ALL_HAVE) ? NODES : MAJORITY;
     if (s->ops[DELETE].phase < WRITING)
         return;
     for (uint32_t i = 0; i < NODES; i++) {
         checked += s->nodes[i].checked;
-        again += s->nodes[i].again;
+        rechecked += s->nodes[i].rechecked;
     }
-    if (!s->raised && (checked >= all || !search_enabled(search, CHECKED_BEFORE)))
+    if (!s->watermark_raised &&
+        (checked >= all_replicas || !search_enabled(search, CHECKED_BEFORE)))
         raise_step(search, s);
-    bool agreed = s->raised && (again >= all || !search_enabled(search, CHECKED_AGAIN));
+    bool agreed = s->watermark_raised &&
+                  (rechecked >= all_replicas || !search_enabled(search, CHECKED_AGAIN));
     for (uint32_t i = 0; i < NODES; i++) {
         check_steps(search, s, i);
-        if (agreed || s->purged == s->ops[DELETE].version)
+        if (agreed || s->purged_tombstone == s->ops[DELETE].version)
             purge_step(search, s, i);
     }
 }
@@ -621,11 +631,11 @@ static void restart_step(struct search *search, const struct state *s, uint32_t 
     struct state next = *s;
     struct node *node = &next.nodes[i];
     if (node->current == 0 || !is_tombstone(node->current) ||
-        counter_of(node->current) > node->purged)
+        counter_of(node->current) > node->purged_counter)
         return;
     node->current = node->older;
     node->older = 0;
-    STEP(search, &next, "n%d starts again without %s, and has %s", s->names[i],
+    STEP(search, &next, "n%d starts again without %s, and has %s", s->node_names[i],
          version_text(s->nodes[i].current), version_text(node->current));
 }
 
@@ -636,31 +646,33 @@ static void segment_steps(struct search *search, const struct state *s, uint32_t
     struct state next = *s;
     uint32_t purged = 0;
     for (uint32_t k = 0; k < NODES; k++)
-        purged += s->nodes[k].others_purged;
+        purged += s->nodes[k].purged_other_key;
     if (node->older != 0) {
         next.nodes[i].older = 0;
-        STEP(search, &next, "n%d compacts %s away", s->names[i], version_text(node->older));
+        STEP(search, &next, "n%d removes %s by compaction", s->node_names[i],
+             version_text(node->older));
     }
     next = *s;
-    if (node->others_purged || purged == bounds->others)
+    if (node->purged_other_key || purged == bounds->other_key_purges)
         return;
-    if (!s->others_watermark) {
+    if (!s->raised_for_other_key) {
         for (uint32_t k = 0; k < NODES; k++)
             if (s->nodes[k].damaged ||
                 (s->nodes[k].current != 0 && is_tombstone(s->nodes[k].current)))
                 /* All keys share the watermark. It cannot rise for another key while this key has a
                  * damaged replica or a tombstone, which would have to be checked first. */
                 return;
-        next.others_watermark = true;
+        next.raised_for_other_key = true;
         epoch_change(search, &next);
-        next.watermark = (uint8_t)kho_max(s->watermark, OTHERS_WATERMARK);
+        next.watermark = (uint8_t)kho_max(s->watermark, OTHER_KEY_WATERMARK);
         STEP(search, &next, "the watermark rises to %d for another key's tombstone",
              next.watermark);
         return;
     }
-    next.nodes[i].others_purged = true;
-    node_record_purge(&next, &next.nodes[i], OTHERS_WATERMARK);
-    STEP(search, &next, "n%d purges another key's tombstone@%d", s->names[i], OTHERS_WATERMARK);
+    next.nodes[i].purged_other_key = true;
+    node_record_purge(&next, &next.nodes[i], OTHER_KEY_WATERMARK);
+    STEP(search, &next, "n%d purges another key's tombstone@%d", s->node_names[i],
+         OTHER_KEY_WATERMARK);
 }
 
 /* --- Damage and joining replicas -------------------------------------------------------------- */
@@ -685,7 +697,7 @@ static void damage_steps(struct search *search, const struct state *s, uint32_t 
     node->current = node->older;
     node->older = 0;
     node->damaged = true;
-    STEP(search, &next, "n%d loses %s, has %s now, and is marked as damaged", s->names[i],
+    STEP(search, &next, "n%d loses %s, has %s now, and is marked as damaged", s->node_names[i],
          version_text(s->nodes[i].current), version_text(node->current));
 }
 
@@ -694,28 +706,28 @@ static void join_steps(struct search *search, const struct state *s, uint32_t i)
     const struct watermarks_bounds *bounds = search_bounds(search);
     struct state next = *s;
     struct node *node = &next.nodes[i];
-    bool back = s->joins == 1;
-    if (s->joins == bounds->joins || any_damaged(s) || (back && !node->joined))
+    bool former_returns = s->joins == 1;
+    if (s->joins == bounds->joins || any_damaged(s) || (former_returns && !node->joined))
         return;
-    if (!back) {
+    if (!former_returns) {
         next.former[0] = node->current;
         next.former[1] = node->older;
     }
-    bool keeps = back && !search_enabled(search, FORMER_DISCARDS);
+    bool keeps = former_returns && !search_enabled(search, FORMER_DISCARDS);
     next.joins++;
     next.epoch_raised = true;
     node->current = keeps ? s->former[0] : 0;
     node->older = keeps ? s->former[1] : 0;
-    node->purged = 0;
+    node->purged_counter = 0;
     node->joined = true;
     node->damaged = true;
     for (uint32_t op = 0; op < OPS; op++)
-        if (node->sent[op] > IN_TRANSIT)
-            node->sent[op] = NOT_SENT;
-    node->checked = node->again = 0;
+        if (node->write_state[op] > IN_TRANSIT)
+            node->write_state[op] = NOT_SENT;
+    node->checked = node->rechecked = 0;
     epoch_change(search, &next);
-    STEP(search, &next, "n%d is replaced by %s, which has %s", s->names[i],
-         back ? "the former replica" : "an empty one", version_text(node->current));
+    STEP(search, &next, "n%d is replaced by %s, which has %s", s->node_names[i],
+         former_returns ? "the former replica" : "an empty one", version_text(node->current));
 }
 
 /* Repairs node i: raises the epoch, lists the other replicas, and copies their newest version. */
@@ -739,20 +751,21 @@ static void repair_steps(struct search *search, const struct state *s, uint32_t 
         next = *s;
         next.nodes[k].listed = true;
         next.listed_version = (uint8_t)kho_max(s->listed_version, s->nodes[k].current);
-        STEP(search, &next, "repair lists n%d: %s", s->names[k], version_text(s->nodes[k].current));
+        STEP(search, &next, "repair lists n%d: %s", s->node_names[k],
+             version_text(s->nodes[k].current));
     }
     if (listed < NODES - 1)
         return;
     next = *s;
-    bool gone = is_tombstone(s->listed_version) && node->current == 0 &&
-                counter_of(s->listed_version) <= node->purged;
-    if (s->listed_version != 0 && !gone)
+    bool already_purged = is_tombstone(s->listed_version) && node->current == 0 &&
+                          counter_of(s->listed_version) <= node->purged_counter;
+    if (s->listed_version != 0 && !already_purged)
         node_store(node, s->listed_version);
     node->damaged = false;
     next.listed_version = next.epoch_raised = 0;
     for (uint32_t k = 0; k < NODES; k++)
         next.nodes[k].listed = false;
-    STEP(search, &next, "repair is done with n%d, which has %s now", s->names[i],
+    STEP(search, &next, "repair is done with n%d, which has %s now", s->node_names[i],
          version_text(node->current));
 }
 
@@ -760,13 +773,13 @@ static void repair_steps(struct search *search, const struct state *s, uint32_t 
 
 /* Sets up a state in which two replicas have purged an older tombstone of the key. The third will
  * purge it at its next restart. */
-static void begin_late(struct state *s)
+static void init_late_put(struct state *s)
 {
     s->ops[PUT] = (struct op){.phase = WRITING, .version = 4};
-    s->watermark = OTHERS_WATERMARK;
+    s->watermark = OTHER_KEY_WATERMARK;
     for (uint32_t i = 0; i < NODES; i++) {
-        s->nodes[i].sent[PUT] = WAITING;
-        s->nodes[i].purged = 1;
+        s->nodes[i].write_state[PUT] = WAITING_TO_SEND;
+        s->nodes[i].purged_counter = 1;
     }
     s->nodes[0].current = 2 + DELETE;
 }
@@ -776,16 +789,16 @@ static void watermarks_begin(void *state, const void *arg)
     const struct watermarks_bounds *bounds = arg;
     struct state *s = state;
     for (uint32_t i = 0; i < NODES; i++) {
-        s->names[i] = (uint8_t)i;
+        s->node_names[i] = (uint8_t)i;
         s->nodes[i].current = bounds->preloaded ? 2 : 0;
     }
-    if (bounds->late)
-        begin_late(s);
+    if (bounds->late_put)
+        init_late_put(s);
     if (!bounds->preloaded)
         return;
     s->ops[PUT] = (struct op){.phase = DONE, .version = 2};
-    s->newest = 2;
-    s->seen = true;
+    s->newest_version = 2;
+    s->x_was_visible = true;
 }
 
 static void watermarks_expand(struct search *search, const void *state)
@@ -820,15 +833,15 @@ static void watermarks_sort(void *state)
     for (uint32_t i = 0; i < NODES; i++) {
         struct node *node = &s->nodes[i];
         for (uint32_t op = 0; op < OPS; op++)
-            if (s->ops[op].phase == DONE && node->sent[op] > IN_TRANSIT)
-                node->sent[op] = NOT_SENT;
+            if (s->ops[op].phase == DONE && node->write_state[op] > IN_TRANSIT)
+                node->write_state[op] = NOT_SENT;
         copying |= !node->copied;
     }
     if (!copying)
         s->copier_version = 0;
     for (uint32_t i = 0; i < NODES; i++)
         s->nodes[i].generation_changed &= s->copier_version != 0 && !s->nodes[i].copied;
-    nodes_sort(s->nodes, sizeof s->nodes[0], s->names, NODES);
+    nodes_sort(s->nodes, sizeof s->nodes[0], s->node_names, NODES);
 }
 
 static const char *watermarks_violation(const void *state)
@@ -836,7 +849,7 @@ static const char *watermarks_violation(const void *state)
     static const char *const descriptions[] = {
         [DELETED_IS_BACK] = "a get returns X, although its delete was acknowledged",
         [LOST] = "a get misses X, which was acknowledged or read",
-        [TWICE] = "X was read, was gone, and is back, though it was put once"};
+        [APPLIED_TWICE] = "X was read, was gone, and is back, though it was put once"};
     return descriptions[((const struct state *)state)->violation];
 }
 
@@ -848,9 +861,9 @@ const struct model model_watermarks = {
     .clauses = watermarks_clauses,
     .clause_count = KHO_COUNT_OF(watermarks_clauses),
     .state_size = sizeof(struct state),
-    .state_hashed = offsetof(struct state, names),
-    .begin = watermarks_begin,
+    .hashed_bytes = offsetof(struct state, node_names),
+    .init_state = watermarks_begin,
     .expand = watermarks_expand,
-    .sort = watermarks_sort,
+    .canonicalize = watermarks_sort,
     .violation = watermarks_violation,
 };

@@ -4,11 +4,11 @@
 
 #include <stdarg.h>
 
-void sim_init(struct sim *sim, uint64_t seed, bool story)
+void sim_init(struct sim *sim, uint64_t seed, bool print_trace)
 {
     memset(sim, 0, sizeof *sim);
     sim->seed = seed;
-    sim->story = story;
+    sim->print_trace = print_trace;
     sim->now_ns = SIM_S;
     sim_rng(sim, "sim", 0, &sim->rng);
 }
@@ -21,19 +21,19 @@ void sim_fini(struct sim *sim)
 
 /* --- The queue -------------------------------------------------------------------------------- */
 
-static bool before(const struct sim_item *a, const struct sim_item *b)
+static bool event_precedes(const struct sim_event *a, const struct sim_event *b)
 {
     return a->at_ns != b->at_ns ? a->at_ns < b->at_ns : a->order < b->order;
 }
 
-static void swap(struct sim_item *a, struct sim_item *b)
+static void swap(struct sim_event *a, struct sim_event *b)
 {
-    struct sim_item c = *a;
+    struct sim_event c = *a;
     *a = *b;
     *b = c;
 }
 
-void sim_at(struct sim *sim, uint64_t at_ns, sim_call call, void *owner, uint64_t arg)
+void sim_at(struct sim *sim, uint64_t at_ns, sim_callback call, void *owner, uint64_t arg)
 {
     if (sim->heap_count == sim->heap_capacity) {
         sim->heap_capacity = sim->heap_capacity * 2 + 64;
@@ -41,24 +41,25 @@ void sim_at(struct sim *sim, uint64_t at_ns, sim_call call, void *owner, uint64_
         KHO_ASSERT(sim->heap != NULL);
     }
     size_t i = sim->heap_count++;
-    sim->heap[i] = (struct sim_item){kho_max(at_ns, sim->now_ns), sim->orders++, call, owner, arg};
-    for (; i > 0 && before(&sim->heap[i], &sim->heap[(i - 1) / 2]); i = (i - 1) / 2)
+    sim->heap[i] =
+        (struct sim_event){kho_max(at_ns, sim->now_ns), sim->next_order++, call, owner, arg};
+    for (; i > 0 && event_precedes(&sim->heap[i], &sim->heap[(i - 1) / 2]); i = (i - 1) / 2)
         swap(&sim->heap[i], &sim->heap[(i - 1) / 2]);
 }
 
-void sim_after(struct sim *sim, uint64_t delay_ns, sim_call call, void *owner, uint64_t arg)
+void sim_after(struct sim *sim, uint64_t delay_ns, sim_callback call, void *owner, uint64_t arg)
 {
     sim_at(sim, sim->now_ns + delay_ns, call, owner, arg);
 }
 
-static struct sim_item heap_pop(struct sim *sim)
+static struct sim_event heap_pop(struct sim *sim)
 {
-    struct sim_item first = sim->heap[0];
+    struct sim_event first = sim->heap[0];
     sim->heap[0] = sim->heap[--sim->heap_count];
     for (size_t i = 0;;) {
         size_t least = i;
         for (size_t child = 2 * i + 1; child <= 2 * i + 2 && child < sim->heap_count; child++)
-            if (before(&sim->heap[child], &sim->heap[least]))
+            if (event_precedes(&sim->heap[child], &sim->heap[least]))
                 least = child;
         if (least == i)
             return first;
@@ -71,10 +72,10 @@ bool sim_step(struct sim *sim)
 {
     if (sim->failed || sim->heap_count == 0)
         return false;
-    struct sim_item item = heap_pop(sim);
-    sim->now_ns = item.at_ns;
+    struct sim_event event = heap_pop(sim);
+    sim->now_ns = event.at_ns;
     sim->steps++;
-    item.call(item.owner, item.arg);
+    event.call(event.owner, event.arg);
     return true;
 }
 
@@ -94,20 +95,20 @@ bool sim_run(struct sim *sim, uint64_t until_ns, const bool *done)
 
 void sim_trace(struct sim *sim, const char *format, ...)
 {
-    if (sim->listen == NULL && !sim->story)
+    if (sim->on_trace == NULL && !sim->print_trace)
         return;
     char line[512];
     va_list arguments;
     va_start(arguments, format);
     vsnprintf(line, sizeof line, format, arguments);
     va_end(arguments);
-    if (sim->listen != NULL)
-        sim->listen(sim->listener, sim->now_ns, line);
-    if (sim->story)
+    if (sim->on_trace != NULL)
+        sim->on_trace(sim->on_trace_arg, sim->now_ns, line);
+    if (sim->print_trace)
         printf("%12.6f %s\n", (double)sim->now_ns / 1e9, line);
 }
 
-void sim_mix(struct sim *sim, uint64_t value)
+void sim_hash_add(struct sim *sim, uint64_t value)
 {
     uint64_t state = (sim->hash + sim->now_ns) ^ value;
     sim->hash = kho_splitmix(&state);

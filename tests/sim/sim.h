@@ -16,12 +16,12 @@
 #define SIM_MS (1000 * SIM_US)
 #define SIM_S  (1000 * SIM_MS)
 
-typedef void (*sim_call)(void *owner, uint64_t arg);
+typedef void (*sim_callback)(void *owner, uint64_t arg);
 
-struct sim_item {
+struct sim_event {
     uint64_t at_ns;
     uint64_t order;
-    sim_call call;
+    sim_callback call;
     void *owner;
     uint64_t arg;
 };
@@ -113,27 +113,28 @@ struct sim {
     uint64_t seed;
     uint64_t now_ns;
     struct kho_random rng; /* for code without its own generator, such as scenarios */
-    struct sim_item *heap;
+    struct sim_event *heap;
     size_t heap_count, heap_capacity;
-    uint64_t orders;
+    uint64_t next_order;
     uint64_t steps;
-    uint64_t hash; /* of everything that sim_mix() was given */
-    bool story;    /* print the trace to stdout */
-    /* Receives each trace line; NULL is allowed. Neither this nor `story` affects the hash. */
-    void (*listen)(void *listener, uint64_t now_ns, const char *line);
-    void *listener;
+    uint64_t hash;    /* of everything that sim_hash_add() was given */
+    bool print_trace; /* print the trace to stdout */
+    /* Receives each trace line; NULL is allowed. Neither this nor `print_trace` affects the
+     * hash. */
+    void (*on_trace)(void *on_trace_arg, uint64_t now_ns, const char *line);
+    void *on_trace_arg;
     bool failed;
     char failure[512];
     uint64_t faults[SIM_FAULT_COUNT];
 };
 
-void sim_init(struct sim *sim, uint64_t seed, bool story);
+void sim_init(struct sim *sim, uint64_t seed, bool print_trace);
 void sim_fini(struct sim *sim);
 /* These schedule `call`, after `delay_ns` or at the time `at_ns`. An event cannot be cancelled.
  * `owner` and `arg` must therefore still be valid when it runs, or `arg` must let the callback
  * detect that the event is stale. */
-void sim_after(struct sim *sim, uint64_t delay_ns, sim_call call, void *owner, uint64_t arg);
-void sim_at(struct sim *sim, uint64_t at_ns, sim_call call, void *owner, uint64_t arg);
+void sim_after(struct sim *sim, uint64_t delay_ns, sim_callback call, void *owner, uint64_t arg);
+void sim_at(struct sim *sim, uint64_t at_ns, sim_callback call, void *owner, uint64_t arg);
 /* Runs the next event. Returns false if there is none or the run has failed. */
 bool sim_step(struct sim *sim);
 /* Runs until `*done` is set or until the time `until_ns`, and returns `*done`. If `done` is NULL,
@@ -142,7 +143,7 @@ bool sim_run(struct sim *sim, uint64_t until_ns, const bool *done);
 
 void sim_trace(struct sim *sim, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Adds a number and the current time to the run's hash. */
-void sim_mix(struct sim *sim, uint64_t value);
+void sim_hash_add(struct sim *sim, uint64_t value);
 /* Overwrites and frees a buffer that a core borrowed for one call. A later read then gets wrong
  * data, even without a sanitizer. */
 void sim_free_poisoned(void *bytes, size_t len);

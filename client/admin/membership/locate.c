@@ -37,15 +37,15 @@ int locate_cause(const struct session *session)
 
 /* Returns the reason why a session of the endpoint has failed or is overdue, or 0 if all its
  * sessions are healthy. */
-static int endpoint_cause(const struct endpoint *endpoint, struct kho_now now)
+static int endpoint_error(const struct endpoint *endpoint, struct kho_now now)
 {
     for (uint32_t shard = 0; shard < endpoint->shards; shard++) {
         const struct session *session = endpoint->sessions[shard];
-        if (session == NULL || (session->state == SESSION_UP && !session->foreign))
+        if (session == NULL || (session->state == SESSION_UP && !session->incarnation_mismatch))
             continue;
         bool pending = session->state == SESSION_CONNECTING || session->state == SESSION_HELLO;
         if (session->error != 0 ||
-            (pending && now.mono_ns >= session->since_ns + LOCATE_OVERDUE_NS))
+            (pending && now.mono_ns >= session->state_since_ns + LOCATE_OVERDUE_NS))
             return locate_cause(session);
     }
     return 0;
@@ -65,7 +65,7 @@ size_t client_peer_errors(const struct client *client, struct kho_peer_error *re
     for (uint32_t i = 0; i < (seeds ? client->seed_count : client->endpoint_count); i++) {
         const struct endpoint *endpoint = seeds ? client->seeds[i] : client->endpoints[i];
         struct kho_peer_error error = {.kind = seeds ? KHO_PEER_SEED : KHO_PEER_NODE,
-                                       .cause = endpoint_cause(endpoint, now)};
+                                       .cause = endpoint_error(endpoint, now)};
         copy_address(error.address, endpoint->address, endpoint->port);
         if (!seeds) {
             struct map_node node;
@@ -138,8 +138,8 @@ static bool locate_complete(const struct client *client, const struct locate *lo
 
 /* Updates the client's list of relocated nodes for this node. It gets an entry if it responded at
  * another address and not at the one in the map. Returns 0 or -ENOMEM. */
-static int locate_record(struct client *client, const struct locate *locate,
-                         const struct map_node *node)
+static int locate_update_relocation(struct client *client, const struct locate *locate,
+                                    const struct map_node *node)
 {
     const struct endpoint *listed = locate_endpoint_at(locate, node->address, node->port);
     if (listed == NULL)
@@ -185,7 +185,7 @@ static void locate_timer(struct client *client, struct call *call, struct kho_no
     for (uint32_t i = 0; status == 0 && i < client->map.node_count; i++) {
         struct map_node node;
         map_node(&client->map, i, &node);
-        status = locate_record(client, locate, &node);
+        status = locate_update_relocation(client, locate, &node);
         relocation_read_node(client, &client->map, i, &node);
         changed |= !address_equal(node.address, node.port, client->endpoints[i]->address,
                                   client->endpoints[i]->port);

@@ -4,8 +4,8 @@
  * The call has up to three steps:
  * - For add, replace and set-address, it connects to the given address. The node's HELLO reports
  *   its incarnation and shard count.
- * - For a dry run (`plan`), it collects the digests of all nodes to estimate how many bytes would
- *   move.
+ * - For a dry run (`dry_run`), it collects the digests of all nodes to estimate how many bytes
+ * would move.
  * - It has the map authority commit the new map, and pushes the map to all nodes. A dry run only
  *   computes the map.
  *
@@ -56,7 +56,7 @@ static void member_finish(struct client *client, struct admin_call *base, int st
     member_disconnect(client, member, now);
     member->result.epoch = client_has_map(client) ? client->map.epoch : 0;
     member->result.unchanged =
-        member->change.found_epoch != 0 && member->change.proposed_epoch == 0;
+        member->change.already_applied_epoch != 0 && member->change.proposed_epoch == 0;
     base->call.done.member = member->result;
 }
 
@@ -68,8 +68,8 @@ static void member_end(struct client *client, struct member *member, int status,
 
 /* --- Updating the map ------------------------------------------------------------------------- */
 
-static void member_changed(struct client *client, struct map_update *change, int status,
-                           struct kho_now now)
+static void member_update_ended(struct client *client, struct map_update *change, int status,
+                                struct kho_now now)
 {
     member_end(client, change->owner, status, now);
 }
@@ -81,20 +81,20 @@ static void member_retry(struct client *client, struct member *member, struct kh
     admin_call_retry(client, &member->base, now.mono_ns + MEMBER_PAUSE_NS);
 }
 
-static void member_change(struct client *client, struct member *member, struct kho_now now)
+static void member_start_update(struct client *client, struct member *member, struct kho_now now)
 {
-    admin_call_prepare_change(&member->base, &member->change, member_edit, member_changed);
+    admin_call_prepare_change(&member->base, &member->change, member_edit, member_update_ended);
     member->change.adhoc = member->adhoc;
-    member->change.lost = member->lost[0] != '\0' ? member->lost : NULL;
-    int rc = member->plan ? map_update_preview(client, &member->change, now)
-                          : map_update_start(client, &member->change, now);
+    member->change.lost_names = member->lost_nodes[0] != '\0' ? member->lost_nodes : NULL;
+    int rc = member->dry_run ? map_update_preview(client, &member->change, now)
+                             : map_update_start(client, &member->change, now);
     /* KHO_EUNAVAILABLE may be temporary, so the call retries. For example, the map authority is
      * being drained, and no node that could succeed it has connected yet. */
-    member->base.cause = rc == KHO_EUNAVAILABLE ? rc : 0;
+    member->base.deadline_status = rc == KHO_EUNAVAILABLE ? rc : 0;
     if (rc == KHO_EUNAVAILABLE)
         member_retry(client, member, now);
-    else if (member->plan || rc != 0)
-        member_end(client, member, member->plan && rc == -EALREADY ? 0 : rc, now);
+    else if (member->dry_run || rc != 0)
+        member_end(client, member, member->dry_run && rc == -EALREADY ? 0 : rc, now);
     else
         admin_call_set_timer(client, &member->base);
 }
@@ -113,14 +113,14 @@ static void member_digests_ready(struct client *client, struct digest_set *diges
     if (status != 0)
         member_end(client, member, status, now);
     else
-        member_change(client, member, now);
+        member_start_update(client, member, now);
 }
 
 /* Continues the call once the node at the new address, if there is one, has been identified. */
 static void member_continue(struct client *client, struct member *member, struct kho_now now)
 {
-    if (!member->plan) {
-        member_change(client, member, now);
+    if (!member->dry_run) {
+        member_start_update(client, member, now);
         return;
     }
     uint64_t left = member->base.call.deadline_ns - now.mono_ns;
@@ -153,8 +153,8 @@ static void member_contacted(struct client *client, struct request *request, int
     const struct session *session = member->adhoc->sessions[0];
     member->requested = false;
     if (!session->hello_known) {
-        bool nobody = status == 0 || status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
-        member_end(client, member, nobody ? locate_cause(session) : status, now);
+        bool no_response = status == 0 || status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
+        member_end(client, member, no_response ? locate_cause(session) : status, now);
         return;
     }
     member->hello = session->hello;
@@ -167,7 +167,7 @@ static void member_contacted(struct client *client, struct request *request, int
                member->hello.shard_count > 256) {
         member_end(client, member, KHO_EMALFORMED, now);
     } else {
-        member->met = true;
+        member->identified = true;
         member->loopback = session->connect_op.loopback;
         if (!member_readdresses_authority(client, member))
             member_disconnect(client, member, now);
@@ -202,7 +202,7 @@ static void member_start(struct client *client, struct admin_call *base, struct 
         member_end(client, member, -ENOENT, now);
         return;
     }
-    if (member->address[0] != '\0' && !member->met)
+    if (member->address[0] != '\0' && !member->identified)
         member_contact(client, member, now);
     else
         member_continue(client, member, now);
@@ -215,7 +215,7 @@ static const struct admin_kind member_kind = {
 };
 
 /* Copies a node name. Returns false if the name is invalid. */
-static bool member_name(char to[33], const char *from)
+static bool member_copy_name(char to[33], const char *from)
 {
     size_t len = from != NULL ? strlen(from) : 0;
     if (len < 1 || len > 32)
@@ -229,7 +229,7 @@ static bool member_name(char to[33], const char *from)
     return true;
 }
 
-static bool member_zone(struct member *member, const char *zone)
+static bool member_copy_zone(struct member *member, const char *zone)
 {
     size_t len = zone != NULL ? strlen(zone) : 0;
     if (len > 32)
@@ -245,17 +245,18 @@ static bool member_zone(struct member *member, const char *zone)
 
 /* Validates and copies the arguments. Returns 0, -EINVAL, KHO_EADDRESS, or -ENOENT if the name
  * cannot belong to any node. */
-static int member_read(struct member *member, const struct kho_node_change *change)
+static int member_copy_arguments(struct member *member, const struct kho_node_change *change)
 {
-    bool comes = change->verb == KHO_NODE_ADD || change->verb == KHO_NODE_REPLACE ||
-                 change->verb == KHO_NODE_SET_ADDRESS;
+    bool needs_address = change->verb == KHO_NODE_ADD || change->verb == KHO_NODE_REPLACE ||
+                         change->verb == KHO_NODE_SET_ADDRESS;
     if (change->verb < KHO_NODE_ADD || change->verb > KHO_NODE_SET_ADDRESS)
         return -EINVAL;
-    if (change->verb != KHO_NODE_REBALANCE && !member_name(member->name, change->name))
+    if (change->verb != KHO_NODE_REBALANCE && !member_copy_name(member->name, change->name))
         return change->verb == KHO_NODE_ADD || change->name == NULL ? -EINVAL : -ENOENT;
-    if (change->verb == KHO_NODE_REPLACE && !member_name(member->by, change->by))
+    if (change->verb == KHO_NODE_REPLACE &&
+        !member_copy_name(member->replacement, change->replacement))
         return -EINVAL;
-    if (comes) {
+    if (needs_address) {
         struct address address;
         if (change->address == NULL ||
             address_parse(change->address, strlen(change->address), &address) != NULL)
@@ -268,19 +269,19 @@ static int member_read(struct member *member, const struct kho_node_change *chan
     member->verb = change->verb;
     member->weight = change->weight;
     member->force = change->force != 0;
-    member->plan = change->plan != 0;
-    member->rows_max = change->partitions_max;
+    member->dry_run = change->plan != 0;
+    member->partitions_max = change->partitions_max;
     if (change->lost != NULL) {
         if (change->verb != KHO_NODE_SET_AUTHORITY || !member->force ||
-            strlen(change->lost) >= sizeof member->lost)
+            strlen(change->lost) >= sizeof member->lost_nodes)
             return -EINVAL;
         for (struct address_list names = {.rest = change->lost}; address_list_next(&names);) {
-            if (member->lost[0] != '\0')
-                strcat(member->lost, ",");
-            strncat(member->lost, names.item, names.len);
+            if (member->lost_nodes[0] != '\0')
+                strcat(member->lost_nodes, ",");
+            strncat(member->lost_nodes, names.item, names.len);
         }
     }
-    return member_zone(member, change->zone) ? 0 : -EINVAL;
+    return member_copy_zone(member, change->zone) ? 0 : -EINVAL;
 }
 
 int client_change_membership(struct client *client, const struct kho_node_change *change,
@@ -290,7 +291,7 @@ int client_change_membership(struct client *client, const struct kho_node_change
     struct member *member = client_allocate_zeroed(client, sizeof *member);
     if (member == NULL)
         return -ENOMEM;
-    int rc = member_read(member, change);
+    int rc = member_copy_arguments(member, change);
     if (rc != 0) {
         client_release(client, member);
         return rc;

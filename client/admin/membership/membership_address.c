@@ -18,8 +18,8 @@
 
 /* Gets the session to the node at `index`. Returns 0 if its first connection attempt has succeeded
  * or failed, KHO_EUNAVAILABLE if that attempt is still pending, or -ENOMEM. */
-static int settled_session(struct client *client, uint32_t index, struct kho_now now,
-                           const struct session **ret_session)
+static int session_after_first_attempt(struct client *client, uint32_t index, struct kho_now now,
+                                       const struct session **ret_session)
 {
     const struct session *session = routing_session(client, index, 0, now);
     if (session == NULL)
@@ -29,30 +29,33 @@ static int settled_session(struct client *client, uint32_t index, struct kho_now
 }
 
 /* Checks that the new address and the address of the node at `index` do not mix loopback with other
- * addresses. Returns 0, KHO_EADDRESS, or an error of settled_session(). */
+ * addresses. Returns 0, KHO_EADDRESS, or an error of session_after_first_attempt(). */
 static int check_loopback(struct client *client, const struct member *member, uint32_t index,
                           struct kho_now now)
 {
     struct map_node other;
     const struct session *session = NULL;
     relocation_read_node(client, &client->map, index, &other);
-    enum address_scope ours = address_scope(member->address), theirs = address_scope(other.address);
-    if (ours != ADDRESS_LOOPBACK) {
-        bool leaves = member->verb == KHO_NODE_SET_ADDRESS;
-        return theirs == ADDRESS_LOOPBACK && !member->loopback && !leaves ? KHO_EADDRESS : 0;
+    enum address_scope new_scope = address_scope(member->address),
+                       other_scope = address_scope(other.address);
+    if (new_scope != ADDRESS_LOOPBACK) {
+        bool changes_address = member->verb == KHO_NODE_SET_ADDRESS;
+        return other_scope == ADDRESS_LOOPBACK && !member->loopback && !changes_address
+                   ? KHO_EADDRESS
+                   : 0;
     }
-    if (theirs != ADDRESS_NAME)
-        return theirs == ADDRESS_ROUTABLE ? KHO_EADDRESS : 0;
-    int status = settled_session(client, index, now, &session);
+    if (other_scope != ADDRESS_NAME)
+        return other_scope == ADDRESS_ROUTABLE ? KHO_EADDRESS : 0;
+    int status = session_after_first_attempt(client, index, now, &session);
     if (status != 0)
         return status;
     return session->connect_op.loopback ? 0 : KHO_EADDRESS;
 }
 
-static int check_format(struct client *client, uint32_t index, struct kho_now now)
+static int check_long_host_support(struct client *client, uint32_t index, struct kho_now now)
 {
     const struct session *session = NULL;
-    int status = settled_session(client, index, now, &session);
+    int status = session_after_first_attempt(client, index, now, &session);
     if (status != 0 || session->state != SESSION_UP)
         return status;
     return (session->hello.features & KHO_FEATURE_LONG_HOSTS) != 0 ? 0 : -EOPNOTSUPP;
@@ -83,7 +86,7 @@ int member_address_check(struct client *client, const struct member *member, str
             return -EADDRINUSE;
         int status = other && !was_loopback ? check_loopback(client, member, i, now) : 0;
         if (status == 0 && long_host)
-            status = check_format(client, i, now);
+            status = check_long_host_support(client, i, now);
         if (status != 0 && status != KHO_EUNAVAILABLE)
             return status;
         if (status != 0)

@@ -7,26 +7,27 @@
 
 struct member {
     struct admin_call base;
-    /* A copy of the caller's arguments (struct kho_node_change). `by` names the replacement node,
-     * `plan` means a dry run, and `rows_max` limits the partitions per round (0: no limit). */
+    /* A copy of the caller's arguments (struct kho_node_change). `partitions_max` limits the
+     * partitions that one round of rebalancing moves; 0 means no limit. */
     enum kho_node_verb verb;
-    char name[33], by[33], address[KHO_HOST_MAX + 1], zone[33];
+    char name[33], replacement[33], address[KHO_HOST_MAX + 1], zone[33];
     uint16_t port;
-    bool has_zone, force, plan;
-    uint32_t weight, rows_max;
+    bool has_zone, force, dry_run;
+    uint32_t weight, partitions_max;
     /* The ad hoc connection to the new address. If the node there is the map authority, the
-     * connection stays open until the call ends. `met` is set once that node's HELLO is in
+     * connection stays open until the call ends. `identified` is set once that node's HELLO is in
      * `hello`. */
     struct endpoint *adhoc;
     struct request request;
-    bool requested, met;
+    bool requested, identified;
     bool loopback; /* the address resolves to loopback */
     struct wire_hello_node hello;
 
     struct digest_set digest_set;
     bool has_digests;
-    struct kho_id passed; /* incarnation of the lost map authority to which `force` applies */
-    char lost[512];       /* comma-separated names of other nodes that are also lost */
+    struct kho_id
+        lost_authority_id; /* incarnation of the map authority that `force` declares lost */
+    char lost_nodes[512];  /* comma-separated names of other nodes that are also lost */
     struct map_update change;
     struct kho_node_change_result result;
 };

@@ -28,8 +28,8 @@ struct admin {
     char name[KHO_NAME_MAX + 1]; /* the node to readmit */
     struct map_update change;
     struct map_push push;
-    bool raised;    /* the epoch was raised to resolve conflicting maps */
-    bool committed; /* the map update is committed, and only the push remains */
+    bool epoch_raised; /* the epoch was raised to resolve conflicting maps */
+    bool committed;    /* the map update is committed, and only the push remains */
     /* Used only by a readmit. */
     struct request request;
     bool requested;
@@ -60,9 +60,9 @@ static void readmit_retry(struct client *client, struct admin *admin, struct kho
 
 /* --- Pushing the map -------------------------------------------------------------------------- */
 
-static void admin_change(struct client *client, struct admin *admin, struct kho_now now);
+static void admin_start_update(struct client *client, struct admin *admin, struct kho_now now);
 
-static void admin_pushed(struct client *client, struct map_push *push, struct kho_now now)
+static void admin_push_progress(struct client *client, struct map_push *push, struct kho_now now)
 {
     struct admin *admin = push->owner;
     if (push->waiting > 0)
@@ -81,10 +81,10 @@ static void admin_pushed(struct client *client, struct map_push *push, struct kh
         admin_call_retry(client, &admin->base, now.mono_ns);
         return;
     }
-    if (map_push_conflict(push) && !admin->raised) {
+    if (map_push_conflict(push) && !admin->epoch_raised) {
         map_push_stop(client, push);
-        admin->raised = true;
-        admin_change(client, admin, now);
+        admin->epoch_raised = true;
+        admin_start_update(client, admin, now);
         return;
     }
     if (status == KHO_EBUSY)
@@ -107,7 +107,7 @@ static void admin_push(struct client *client, struct admin *admin, struct kho_no
     }
     /* The push times out shortly before the call, so that the call can report its outcome. */
     admin->push.deadline_ns = now.mono_ns + (left - left / 8);
-    admin->push.callback = admin_pushed;
+    admin->push.callback = admin_push_progress;
     admin->push.owner = admin;
     if (map_push_start(client, &admin->push, &client->map, -1, -1, now) != 0)
         admin_call_end(client, &admin->base, -ENOMEM, now);
@@ -124,7 +124,7 @@ static int readmit_new_authority(struct client *client, uint32_t authority, stru
         struct session *session = routing_session(client, i, 0, now);
         map_node(&client->map, i, &node);
         if (i != authority && node.state == MAP_NODE_UP && session != NULL &&
-            session->state == SESSION_UP && session_out_since(session) == CLIENT_NEVER)
+            session->state == SESSION_UP && session_not_serving_since(session) == CLIENT_NEVER)
             return (int)i;
     }
     return client->map.node_count == 1 ? (int)authority : -1;
@@ -143,8 +143,9 @@ static int admin_edit_readmit(struct client *client, struct map_update *change,
         return -EALREADY;
     if (other >= 0)
         return -EEXIST; /* another node, or a copy of its data directory, responds there */
-    /* This is an outdated data directory. Its records may have been deleted since, and their
-     * tombstones purged. */
+    /* A directory that has belonged to the cluster and contains commits is an outdated one. Its
+     * records may have been deleted since, and their tombstones purged, so readmitting it could
+     * bring deleted records back. */
     if (!kho_id_is_zero(&admin->hello.cluster) && admin->hello.durable > 0)
         return KHO_EINCARNATION;
     struct map_node *node = &parts->nodes[index];
@@ -161,8 +162,8 @@ static int admin_edit_readmit(struct client *client, struct map_update *change,
     return 0;
 }
 
-static void admin_changed(struct client *client, struct map_update *change, int status,
-                          struct kho_now now)
+static void admin_update_ended(struct client *client, struct map_update *change, int status,
+                               struct kho_now now)
 {
     struct admin *admin = change->owner;
     admin->committed = status == 0;
@@ -173,11 +174,11 @@ static void admin_changed(struct client *client, struct map_update *change, int 
     admin_call_set_timer(client, &admin->base);
 }
 
-static void admin_change(struct client *client, struct admin *admin, struct kho_now now)
+static void admin_start_update(struct client *client, struct admin *admin, struct kho_now now)
 {
     admin_call_prepare_change(&admin->base, &admin->change,
-                              admin->raised ? map_update_raise_epoch : admin_edit_readmit,
-                              admin_changed);
+                              admin->epoch_raised ? map_update_raise_epoch : admin_edit_readmit,
+                              admin_update_ended);
     int rc = map_update_start(client, &admin->change, now);
     if (rc != 0)
         admin_call_end(client, &admin->base, rc, now);
@@ -192,7 +193,7 @@ static void admin_readmit(struct client *client, struct admin *admin, struct kho
     if (admin->node == client->map.authority && admin->new_authority < 0)
         readmit_retry(client, admin, now);
     else
-        admin_change(client, admin, now);
+        admin_start_update(client, admin, now);
 }
 
 /* --- Identifying the node at the address ------------------------------------------------------ */
@@ -200,7 +201,8 @@ static void admin_readmit(struct client *client, struct admin *admin, struct kho
 /* Returns true if every other reachable node has reported its epoch, and none is newer than the
  * client's. This check is needed because an outdated data directory comes with an outdated map, in
  * which it still looks valid. */
-static bool admin_is_newest(struct client *client, const struct admin *admin, struct kho_now now)
+static bool admin_has_newest_map(struct client *client, const struct admin *admin,
+                                 struct kho_now now)
 {
     for (uint32_t i = 0; i < client->map.node_count; i++) {
         const struct session *session =
@@ -213,15 +215,15 @@ static bool admin_is_newest(struct client *client, const struct admin *admin, st
     return true;
 }
 
-/* Decides how to continue from the node's latest HELLO, after the request that caused the
- * connection has ended. */
+/* Decides from the node's latest HELLO whether to readmit the node, to retry or to end the call.
+ * `status` is the result of the request that readmit_contact() sent to open the connection. */
 static void readmit_check_hello(struct client *client, struct admin *admin, struct session *session,
                                 int status, struct kho_now now)
 {
-    const struct kho_id *named = &session->endpoint->incarnation;
+    const struct kho_id *expected = &session->endpoint->incarnation;
     const struct wire_hello_node *hello = &session->hello;
-    if (kho_id_equal(&hello->incarnation, named)) {
-        bool newest = admin_is_newest(client, admin, now);
+    if (kho_id_equal(&hello->incarnation, expected)) {
+        bool newest = admin_has_newest_map(client, admin, now);
         /* If the map names this incarnation but the node has no map, an earlier readmit was
          * interrupted after its commit. Only the push remains. */
         admin->committed = newest && status == 0 && session->epoch == 0;

@@ -18,16 +18,16 @@
 #include "client/reconcile/digests.h"
 #include "client/reconcile/list_merge.h"
 
-#define REBALANCE_PAGE 2048u
+#define REBALANCE_PAGE_ENTRIES 2048u
 
 struct rebalance {
     struct admin_call base;
     struct digest_set digest_set;
     struct merge merge;
-    /* The partition being listed, and the map index of the collection. */
+    /* The partition being searched for lost values, and the map index of the collection. */
     uint32_t partition, collection;
     struct kho_rebalance_status result;
-    char name[33], of[KHO_NAME_MAX + 1];
+    char node_name[33], collection_name[KHO_NAME_MAX + 1];
 };
 
 static struct rebalance *rebalance_of(struct admin_call *base)
@@ -67,9 +67,9 @@ static void note_incomplete(const struct client *client, struct rebalance *rebal
     if (result->node != NULL)
         return;
     map_node(&client->map, node, &info);
-    memcpy(rebalance->name, info.name, sizeof rebalance->name);
+    memcpy(rebalance->node_name, info.name, sizeof rebalance->node_name);
     result->partition = partition;
-    result->node = rebalance->name;
+    result->node = rebalance->node_name;
 }
 
 /* Adds one collection's records in the partition to the result. Returns true if the new replicas
@@ -83,7 +83,7 @@ static bool collection_count(const struct client *client, struct rebalance *reba
     struct placements placements;
     uint16_t nodes[REPLICA_INDEXES_MAX];
     uint64_t records = 0, bytes = 0;
-    bool whole = true;
+    bool complete = true;
     map_collection(&client->map, collection, &c);
     uint32_t replica_count =
         placements_nodes(&client->map, partition, c.replicas, nodes, &placements);
@@ -106,11 +106,11 @@ static bool collection_count(const struct client *client, struct rebalance *reba
         result->records_left += records - have;
         result->bytes_left +=
             (uint64_t)((double)bytes * (double)(records - have) / (double)records);
-        whole &= have == records;
+        complete &= have == records;
         if (have < records)
             note_incomplete(client, rebalance, partition, nodes[k]);
     }
-    return whole;
+    return complete;
 }
 
 /* --- Blocked partitions ----------------------------------------------------------------------- */
@@ -124,44 +124,44 @@ static void note_blocked(const struct client *client, struct rebalance *rebalanc
     if (result->cause != KHO_REBALANCE_NOT_BLOCKED)
         return;
     map_node(&client->map, node, &info);
-    memcpy(rebalance->name, info.name, sizeof rebalance->name);
+    memcpy(rebalance->node_name, info.name, sizeof rebalance->node_name);
     result->cause = cause;
     result->partition = partition;
-    result->node = rebalance->name;
+    result->node = rebalance->node_name;
 }
 
 /* Checks whether the partition's rebalance is blocked for collections that have `replicas`
  * replicas. If so, records the cause and returns true. */
-static bool replicas_judge(const struct client *client, struct rebalance *rebalance,
-                           uint32_t partition, uint32_t replicas)
+static bool replicas_check_blocked(const struct client *client, struct rebalance *rebalance,
+                                   uint32_t partition, uint32_t replicas)
 {
     const struct digest_set *digest_set = &rebalance->digest_set;
     const struct map *map = &client->map;
     struct placements placements;
     uint16_t nodes[REPLICA_INDEXES_MAX];
     uint32_t sources = 0, targets = 0;
-    int away = -1, damaged = -1, missing = -1, joining = -1;
+    int unreachable = -1, damaged = -1, missing = -1, joining = -1;
     uint32_t replica_count = placements_nodes(map, partition, replicas, nodes, &placements);
     for (uint32_t k = 0; k < replica_count; k++) {
-        bool here = node_responded(digest_set, nodes[k]);
+        bool responded = node_responded(digest_set, nodes[k]);
         if ((placements.current & replica_bit(k)) != 0) {
-            targets += here;
-            missing = here ? missing : nodes[k];
+            targets += responded;
+            missing = responded ? missing : nodes[k];
         }
-        if ((placements_joining(placements) & replica_bit(k)) != 0 && !here)
+        if ((placements_joining(placements) & replica_bit(k)) != 0 && !responded)
             joining = nodes[k];
         if ((placements.previous & replica_bit(k)) == 0)
             continue;
-        bool open = here && digest_set_damaged(digest_set, nodes[k], partition);
-        sources += here && !open;
-        away = here ? away : nodes[k];
-        damaged = open ? nodes[k] : damaged;
+        bool has_marker = responded && digest_set_damaged(digest_set, nodes[k], partition);
+        sources += responded && !has_marker;
+        unreachable = responded ? unreachable : nodes[k];
+        damaged = has_marker ? nodes[k] : damaged;
     }
     if (sources < quorum_read(map, replicas) && damaged >= 0)
         note_blocked(client, rebalance, partition, KHO_REBALANCE_SOURCE_DAMAGED, (uint32_t)damaged);
-    else if (sources < quorum_read(map, replicas) && away >= 0)
+    else if (sources < quorum_read(map, replicas) && unreachable >= 0)
         note_blocked(client, rebalance, partition, KHO_REBALANCE_SOURCE_UNREACHABLE,
-                     (uint32_t)away);
+                     (uint32_t)unreachable);
     else if (joining >= 0)
         note_blocked(client, rebalance, partition, KHO_REBALANCE_TARGET_UNREACHABLE,
                      (uint32_t)joining);
@@ -173,43 +173,44 @@ static bool replicas_judge(const struct client *client, struct rebalance *rebala
     return true;
 }
 
-static void partition_judge(const struct client *client, struct rebalance *rebalance,
-                            uint32_t partition)
+static void partition_check_blocked(const struct client *client, struct rebalance *rebalance,
+                                    uint32_t partition)
 {
     const struct map *map = &client->map;
-    uint32_t judged = 0; /* bit n is set once collections with n replicas have been checked */
-    bool blocked =
-        map->collection_count == 0 && replicas_judge(client, rebalance, partition, map->replicas);
+    uint32_t checked = 0; /* bit n is set once collections with n replicas have been checked */
+    bool blocked = map->collection_count == 0 &&
+                   replicas_check_blocked(client, rebalance, partition, map->replicas);
     for (uint32_t c = 0; c < map->collection_count && !blocked; c++) {
         struct map_collection collection;
         map_collection(map, c, &collection);
-        if ((judged >> collection.replicas & 1) == 0)
-            blocked = replicas_judge(client, rebalance, partition, collection.replicas);
-        judged |= 1u << collection.replicas;
+        if ((checked >> collection.replicas & 1) == 0)
+            blocked = replicas_check_blocked(client, rebalance, partition, collection.replicas);
+        checked |= 1u << collection.replicas;
     }
 }
 
-static void rebalance_count(const struct client *client, struct rebalance *rebalance)
+static void rebalance_count_progress(const struct client *client, struct rebalance *rebalance)
 {
     const struct map *map = &client->map;
     for (uint32_t p = 0; p < map->partitions; p++) {
-        bool whole = true;
+        bool complete = true;
         if (map_previous(map, p) == NULL)
             continue;
         for (uint32_t c = 0; c < map->collection_count; c++)
-            whole &= collection_count(client, rebalance, c, p);
+            complete &= collection_count(client, rebalance, c, p);
         rebalance->result.partitions++;
-        rebalance->result.partitions_complete += whole;
-        partition_judge(client, rebalance, p);
+        rebalance->result.partitions_complete += complete;
+        partition_check_blocked(client, rebalance, p);
     }
 }
 
 /* --- Records whose value is lost -------------------------------------------------------------- */
 
-static void rebalance_list(struct client *client, struct rebalance *rebalance, struct kho_now now);
+static void rebalance_search_lost_values(struct client *client, struct rebalance *rebalance,
+                                         struct kho_now now);
 
-static void rebalance_listed(struct client *client, struct merge *merge, int status,
-                             struct kho_now now)
+static void rebalance_page_listed(struct client *client, struct merge *merge, int status,
+                                  struct kho_now now)
 {
     struct rebalance *rebalance = merge->owner;
     struct kho_rebalance_status *result = &rebalance->result;
@@ -226,10 +227,10 @@ static void rebalance_listed(struct client *client, struct merge *merge, int sta
         if (entry->state != WIRE_VALUE_UNKNOWN)
             continue;
         map_collection(&client->map, rebalance->collection, &collection);
-        memcpy(rebalance->of, collection.name, sizeof collection.name);
+        memcpy(rebalance->collection_name, collection.name, sizeof collection.name);
         result->cause = KHO_REBALANCE_RECORD_LOST;
         result->partitions_blocked = kho_max(result->partitions_blocked, 1u);
-        result->collection = rebalance->of;
+        result->collection = rebalance->collection_name;
         result->version = (struct kho_version){.counter = entry->version.counter,
                                                .writer = entry->version.writer};
         uint32_t replica = (uint32_t)__builtin_ctz(entry->have);
@@ -244,24 +245,26 @@ static void rebalance_listed(struct client *client, struct merge *merge, int sta
         merge->from = (struct position){0, {0}};
         merge->partition_to = 0;
     }
-    rebalance_list(client, rebalance, now);
+    rebalance_search_lost_values(client, rebalance, now);
 }
 
 /* Returns true if the partition is being rebalanced and one of its old replicas has a damage
  * marker. */
-static bool rebalance_damaged(const struct client *client, const struct rebalance *rebalance,
-                              uint32_t partition)
+static bool rebalance_source_damaged(const struct client *client, const struct rebalance *rebalance,
+                                     uint32_t partition)
 {
     const uint8_t *row = map_previous(&client->map, partition);
-    bool open = false;
+    bool has_marker = false;
     for (uint32_t k = 0; row != NULL && k < client->map.width; k++)
-        open |= digest_set_damaged(&rebalance->digest_set, map_row_replica(row, k), partition);
-    return open;
+        has_marker |=
+            digest_set_damaged(&rebalance->digest_set, map_row_replica(row, k), partition);
+    return has_marker;
 }
 
 /* Lists the next page, moving on to the next collection or damaged partition as needed. Ends the
  * call after the last page. */
-static void rebalance_list(struct client *client, struct rebalance *rebalance, struct kho_now now)
+static void rebalance_search_lost_values(struct client *client, struct rebalance *rebalance,
+                                         struct kho_now now)
 {
     struct merge *merge = &rebalance->merge;
     const struct map *map = &client->map;
@@ -270,7 +273,7 @@ static void rebalance_list(struct client *client, struct rebalance *rebalance, s
         rebalance->partition++;
     }
     while (rebalance->partition < map->partitions &&
-           !rebalance_damaged(client, rebalance, rebalance->partition))
+           !rebalance_source_damaged(client, rebalance, rebalance->partition))
         rebalance->partition++;
     if (rebalance->partition >= map->partitions || map->collection_count == 0) {
         admin_call_end(client, &rebalance->base, 0, now);
@@ -284,8 +287,8 @@ static void rebalance_list(struct client *client, struct rebalance *rebalance, s
                                                     merge->nodes, &merge->placements);
         merge->from = (struct position){rebalance->partition, {0}};
         merge->partition_to = rebalance->partition + 1;
-        merge->limit = REBALANCE_PAGE;
-        merge->end = rebalance_listed;
+        merge->limit = REBALANCE_PAGE_ENTRIES;
+        merge->end = rebalance_page_listed;
         merge->owner = rebalance;
     }
     uint64_t left = rebalance->base.call.deadline_ns - now.mono_ns;
@@ -309,8 +312,8 @@ static void rebalance_digests_ready(struct client *client, struct digest_set *di
         admin_call_end(client, &rebalance->base, status, now);
         return;
     }
-    rebalance_count(client, rebalance);
-    rebalance_list(client, rebalance, now);
+    rebalance_count_progress(client, rebalance);
+    rebalance_search_lost_values(client, rebalance, now);
 }
 
 static void rebalance_start(struct client *client, struct admin_call *base, struct kho_now now)

@@ -22,7 +22,7 @@
 
 enum { CLOSE_GRACE_MS = 300, REPORT_WAITING_MS = 2000 };
 
-static struct connection *left_open; /* connections that did not close in time */
+static struct connection *closing_connections; /* connections that did not close in time */
 
 char *cluster_addresses(const struct args *args, const char **ret_dir)
 {
@@ -33,18 +33,19 @@ char *cluster_addresses(const struct args *args, const char **ret_dir)
     if (given != NULL && *given != '\0') {
         char message[ADDRESS_MESSAGE_SIZE];
         if (address_list_check(given, message, sizeof message))
-            return must(strdup(given));
+            return exit_if_null(strdup(given));
         const char *source = args_text(args, "cluster") != NULL ? "--cluster" : "KHO_CLUSTER";
         if (strpbrk(given, "," ADDRESS_SPACE) != NULL)
-            say("%s: %s (the list is '%s')", source, message, given);
+            report_message("%s: %s (the list is '%s')", source, message, given);
         else
-            say("%s: %s", source, message);
+            report_message("%s: %s", source, message);
         return NULL;
     }
     const char *dir = args_text(args, "dir");
     char *local = local_addresses(dir != NULL ? dir : LOCAL_DIR);
     if (local == NULL)
-        say("no cluster was given and %s holds no local cluster; use --cluster HOST:PORT,..., set "
+        report_message(
+            "no cluster was given and %s holds no local cluster; use --cluster HOST:PORT,..., set "
             "KHO_CLUSTER, or start one with 'kho local up'",
             dir != NULL ? dir : LOCAL_DIR);
     *ret_dir = dir != NULL ? dir : LOCAL_DIR;
@@ -63,8 +64,8 @@ void connection_wait(struct connection *connection, const bool *done)
 {
     while (!*done) {
         if (uv_run(&connection->loop, UV_RUN_ONCE) == 0 && !*done) {
-            say_error(KHO_EINTERNAL, "%s: the event loop has nothing left to wait for",
-                      kho_strerror(KHO_EINTERNAL));
+            report_error(KHO_EINTERNAL, "%s: the event loop has nothing left to wait for",
+                         kho_strerror(KHO_EINTERNAL));
             print_finish(EXIT_OTHER);
             exit(EXIT_OTHER);
         }
@@ -116,12 +117,12 @@ static void report_waiting_cb(uv_timer_t *timer)
 {
     const struct connection *connection = timer->data;
     struct small_text time;
-    say("no response from %s yet; waiting for up to %s", connection->cluster,
-        human_seconds(connection->deadline_ms / 1000.0, &time));
+    report_message("no response from %s yet; waiting for up to %s", connection->cluster,
+                   human_seconds(connection->deadline_ms / 1000.0, &time));
 }
 
-/* Schedules a message that tells a user at a terminal why nothing happens. It is printed only for
- * the first connection, because the daemon reconnects repeatedly. */
+/* Schedules a message that tells a user at a terminal that no node has responded yet. It is printed
+ * only for the first connection, because the daemon reconnects repeatedly. */
 static void report_waiting(struct connection *connection)
 {
     static bool reported;
@@ -143,9 +144,9 @@ static void connection_free(struct connection *connection)
 
 /* Frees the connections that have finished closing in the meantime, for example after a slow name
  * lookup. Otherwise the daemon would run out of file descriptors. */
-static void left_open_free(void)
+static void free_closed_connections(void)
 {
-    for (struct connection **at = &left_open, *connection; (connection = *at) != NULL;) {
+    for (struct connection **at = &closing_connections, *connection; (connection = *at) != NULL;) {
         uv_run(&connection->loop, UV_RUN_NOWAIT);
         if (connection->closed) {
             *at = connection->next;
@@ -163,12 +164,12 @@ struct connection *connection_open_at(const struct args *args, const char *addre
     struct kho_options options;
     struct waited_status opened = {.done = false};
     kho_options_init(&options);
-    left_open_free();
+    free_closed_connections();
     if (!etcd_options(args, dir, &options)) {
         *ret_status = -EPERM;
         return NULL;
     }
-    struct connection *connection = must(calloc(1, sizeof *connection));
+    struct connection *connection = exit_if_null(calloc(1, sizeof *connection));
     connection->deadline_ms = deadline_ms;
     int rc = uv_loop_init(&connection->loop);
     if (rc < 0) {
@@ -176,7 +177,7 @@ struct connection *connection_open_at(const struct args *args, const char *addre
         *ret_status = rc;
         return NULL;
     }
-    connection->cluster = must(strdup(addresses));
+    connection->cluster = exit_if_null(strdup(addresses));
     uv_timer_init(&connection->loop, &connection->timer);
     connection->timer.data = connection;
     options.cluster = connection->cluster;
@@ -197,16 +198,16 @@ struct connection *connection_open_at(const struct args *args, const char *addre
     return NULL;
 }
 
-static void report_unopened(const char *addresses, bool local, uint32_t deadline_ms, int status)
+static void report_open_failure(const char *addresses, bool local, uint32_t deadline_ms, int status)
 {
     struct small_text time;
-    say_error(status, "no node at %s returned the cluster map within %s%s", addresses,
-              human_seconds(deadline_ms / 1000.0, &time),
-              local                     ? "; are they running ('kho local status', 'kho local up')?"
-              : status == -ECONNREFUSED ? "; are they running?"
-                                        : "");
-    if (!peers_say_saved())
-        say("%s", peers_cause(status == KHO_EDEADLINE ? -ETIMEDOUT : status));
+    report_error(status, "no node at %s returned the cluster map within %s%s", addresses,
+                 human_seconds(deadline_ms / 1000.0, &time),
+                 local ? "; are they running ('kho local status', 'kho local up')?"
+                 : status == -ECONNREFUSED ? "; are they running?"
+                                           : "");
+    if (!peers_report_saved())
+        report_message("%s", peers_describe_error(status == KHO_EDEADLINE ? -ETIMEDOUT : status));
 }
 
 struct connection *connection_open(const struct args *args, int *ret_exit)
@@ -222,11 +223,11 @@ struct connection *connection_open(const struct args *args, int *ret_exit)
         return NULL;
     struct connection *connection = connection_open_at(args, addresses, dir, deadline_ms, &status);
     if (connection == NULL && status != -EPERM) {
-        report_unopened(addresses, dir != NULL, deadline_ms, status);
-        *ret_exit = exit_of(status);
+        report_open_failure(addresses, dir != NULL, deadline_ms, status);
+        *ret_exit = exit_code_for_status(status);
     }
     if (connection != NULL)
-        connection->named = dir == NULL;
+        connection->explicit_seeds = dir == NULL;
     free(addresses);
     return connection;
 }
@@ -238,7 +239,7 @@ static void connection_refresh(struct connection *connection)
         kho_map_refresh(connection->client, connection->deadline_ms, waited_status_cb, &waited);
     if (rc == 0)
         connection_wait(connection, &waited.done);
-    connection->unconfirmed = rc != 0 ? rc : waited.status;
+    connection->refresh_error = rc != 0 ? rc : waited.status;
 }
 
 struct connection *connection_open_admin(const struct args *args, int *ret_exit)
@@ -251,10 +252,10 @@ struct connection *connection_open_admin(const struct args *args, int *ret_exit)
 
 int connection_final_status(const struct connection *connection, int status)
 {
-    bool of_map = status == -ENOENT || status == -EEXIST || status == -EBUSY || status == -EINVAL ||
-                  status == -EALREADY || status == KHO_ENOCOLLECTION ||
-                  status == KHO_ECOLLECTIONEXISTS || status == KHO_ENOTAUTHORITY;
-    return of_map && connection->unconfirmed != 0 ? connection->unconfirmed : status;
+    bool depends_on_map = status == -ENOENT || status == -EEXIST || status == -EBUSY ||
+                          status == -EINVAL || status == -EALREADY || status == KHO_ENOCOLLECTION ||
+                          status == KHO_ECOLLECTIONEXISTS || status == KHO_ENOTAUTHORITY;
+    return depends_on_map && connection->refresh_error != 0 ? connection->refresh_error : status;
 }
 
 bool connection_has_collection(const struct connection *connection, const char *collection)
@@ -268,21 +269,21 @@ bool connection_has_collection(const struct connection *connection, const char *
     return false;
 }
 
-void connection_find_collection(struct connection *connection, const char *collection)
+void connection_refresh_if_missing(struct connection *connection, const char *collection)
 {
     if (!connection_has_collection(connection, collection))
         connection_refresh(connection);
 }
 
-void say_unchanged(void)
+void report_unchanged(void)
 {
-    say("nothing to do: the cluster map already contains this change");
+    report_message("nothing to do: the cluster map already contains this change");
 }
 
 uint32_t connection_collection_id(struct connection *connection, const char *name)
 {
     struct kho_cluster_info info;
-    connection_find_collection(connection, name);
+    connection_refresh_if_missing(connection, name);
     if (kho_cluster(connection->client, &info) != 0)
         return 0;
     for (size_t i = 0; i < info.collection_count; i++)
@@ -291,7 +292,7 @@ uint32_t connection_collection_id(struct connection *connection, const char *nam
     return 0;
 }
 
-int connection_create(struct connection *connection, const char *collection)
+int connection_create_collection(struct connection *connection, const char *collection)
 {
     struct waited_status waited = {.done = false};
     int rc = kho_collection_create(connection->client, collection, -1, 0, connection->deadline_ms,
@@ -326,8 +327,8 @@ void connection_close(struct connection *connection)
     while (!connection->closed && !connection->timed_out)
         uv_run(&connection->loop, UV_RUN_ONCE);
     if (!connection->closed) {
-        connection->next = left_open;
-        left_open = connection;
+        connection->next = closing_connections;
+        closing_connections = connection;
         return;
     }
     connection_free(connection);

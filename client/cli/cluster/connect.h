@@ -12,15 +12,17 @@ struct args;
 
 enum { CONNECT_DEADLINE_MS = 10000 };
 
+/* A client of the whole cluster with its event loop. It is not a single TCP connection. */
 struct connection {
     uv_loop_t loop;
     uv_timer_t timer; /* times connection_sleep() and the grace period of connection_close() */
     struct kho *client;
-    char *cluster; /* the seed addresses */
-    bool named;    /* the seeds come from --cluster or KHO_CLUSTER, not from the local cluster */
+    char *cluster;       /* the seed addresses */
+    bool explicit_seeds; /* the seeds come from --cluster or KHO_CLUSTER, not from the local cluster
+                          */
     uint32_t deadline_ms;
-    int unconfirmed; /* 0, or why the map authority did not confirm the map at the last refresh */
-    bool located;    /* peers_locate() has run */
+    int refresh_error; /* 0, or why the map authority did not confirm the map at the last refresh */
+    bool located;      /* peers_locate() has run */
     bool closed;
     bool timed_out;
     struct connection *next; /* link in the list of connections that did not close in time */
@@ -45,23 +47,23 @@ struct connection *connection_open_at(const struct args *args, const char *addre
                                       const char *dir, uint32_t deadline_ms, int *ret_status);
 /* Like connection_open(), for a command that changes the map or depends on its latest state. A seed
  * may hold an outdated map, so this also fetches the committed one from the map authority. If that
- * fails, the command continues with the newest map of the nodes, and `unconfirmed` says why. */
+ * fails, the command continues with the newest map of the nodes, and `refresh_error` says why. */
 struct connection *connection_open_admin(const struct args *args, int *ret_exit);
 /* Returns the status to report in place of `status`. Errors such as "no such node" depend on the
  * content of the map, and may be wrong if the map authority has not confirmed that map. In that
- * case it returns `unconfirmed`, and otherwise `status`. */
+ * case it returns `refresh_error`, and otherwise `status`. */
 int connection_final_status(const struct connection *connection, int status);
 /* Tells the admin that the result of the command is already in the committed map. */
-void say_unchanged(void);
+void report_unchanged(void);
 /* Returns true if the client's map has a collection of that name. */
 bool connection_has_collection(const struct connection *connection, const char *collection);
 /* Fetches the committed map if the client's map lacks the collection, which may be newer than that
  * map. Calls such as get and put do not need this, because they look for a newer map themselves. */
-void connection_find_collection(struct connection *connection, const char *collection);
+void connection_refresh_if_missing(struct connection *connection, const char *collection);
 /* Returns the id of a collection, or 0 if the cluster has no collection of that name. */
 uint32_t connection_collection_id(struct connection *connection, const char *name);
 /* Creates a collection with the default settings, unless it exists. Returns 0 or an error code. */
-int connection_create(struct connection *connection, const char *collection);
+int connection_create_collection(struct connection *connection, const char *collection);
 /* Runs the event loop until *done is true. */
 void connection_wait(struct connection *connection, const bool *done);
 /* Makes the first Ctrl-C call `cb` instead of ending the process. A second Ctrl-C ends the

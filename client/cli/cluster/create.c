@@ -13,7 +13,7 @@
 
 struct creation {
     const char *map_file;
-    bool kept;
+    bool map_saved;
     int status;
     bool done;
 };
@@ -25,21 +25,22 @@ static void init_cb(int status, const char *message, const void *map, size_t map
     creation->status = map != NULL ? 0 : status;
     creation->done = true;
     if (map == NULL) {
-        say_error(status, "cannot create the cluster: %s", cause);
+        report_error(status, "cannot create the cluster: %s", cause);
         return;
     }
     if (status != 0) /* The map authority has committed the map, so the cluster exists. */
-        say("the cluster was created, but a node did not receive the map: %s", cause);
+        report_message("the cluster was created, but a node did not receive the map: %s", cause);
     int rc = atomic_file_write(creation->map_file, map, map_len);
-    creation->kept = rc == 0;
+    creation->map_saved = rc == 0;
     if (rc != 0)
-        say("the cluster was created, but its map could not be saved to %s: %s; save it with 'kho "
+        report_message(
+            "the cluster was created, but its map could not be saved to %s: %s; save it with 'kho "
             "cluster map --export FILE'",
             creation->map_file, kho_strerror(rc));
 }
 
 int cluster_init_at(const struct kho_cluster_plan *plan, uint32_t deadline_ms, const char *map_file,
-                    bool *ret_kept)
+                    bool *ret_map_saved)
 {
     uv_loop_t loop;
     struct creation creation = {.map_file = map_file};
@@ -49,13 +50,13 @@ int cluster_init_at(const struct kho_cluster_plan *plan, uint32_t deadline_ms, c
         if (rc == 0) {
             uv_run(&loop, UV_RUN_DEFAULT);
             uv_loop_close(&loop);
-            *ret_kept = creation.kept;
+            *ret_map_saved = creation.map_saved;
             return creation.done ? creation.status : KHO_EINTERNAL;
         }
         uv_run(&loop, UV_RUN_DEFAULT);
         uv_loop_close(&loop);
     }
-    say_error(rc, "cannot create the cluster: %s", kho_strerror(rc));
+    report_error(rc, "cannot create the cluster: %s", kho_strerror(rc));
     return rc;
 }
 
@@ -71,29 +72,29 @@ int etcd_set_authority(struct connection *connection, const struct kho_set_autho
         rc = connection_final_status(connection, waited.status);
     }
     if (rc == -ENOENT && node != NULL) {
-        say_no_node(node);
+        report_no_node(node);
         return CLI_ENONODE;
     }
     if (rc == KHO_EUNAVAILABLE && node != NULL) {
         if (kho_cluster(connection->client, &info) == 0 && !info.in_etcd)
-            say_error(rc,
-                      "node %s is now the map authority, but a majority is unreachable; clients "
-                      "relay the map to them when they are back",
-                      info.authority);
+            report_error(rc,
+                         "node %s is now the map authority, but a majority is unreachable; clients "
+                         "send the new map to those nodes when they are back",
+                         info.authority);
         else
-            say_error(rc, "node %s does not respond, so the map authority is unchanged", node);
+            report_error(rc, "node %s does not respond, so the map authority is unchanged", node);
     } else if (rc == -EINVAL && node != NULL) {
-        say_error(rc, "node %s cannot become the map authority while it is joining or draining",
-                  node);
+        report_error(rc, "node %s cannot become the map authority while it is joining or draining",
+                     node);
     } else if (rc == KHO_EETCD) {
-        say_error(rc, "this change needs the address of etcd; give it with --etcd or KHO_ETCD");
+        report_error(rc, "this change needs the address of etcd; give it with --etcd or KHO_ETCD");
     } else if (rc == KHO_EETCDMAP) {
-        say_error(rc,
-                  "%s; if etcd's data is permanently lost, add --force to 'kho cluster "
-                  "set-authority' to continue with the nodes' map",
-                  kho_strerror(rc));
+        report_error(rc,
+                     "%s; if etcd's data is permanently lost, add --force to 'kho cluster "
+                     "set-authority' to continue with the nodes' map",
+                     kho_strerror(rc));
     } else if (rc != 0) {
-        say_error(rc, "cannot change the map authority: %s", kho_strerror(rc));
+        report_error(rc, "cannot change the map authority: %s", kho_strerror(rc));
     }
     return rc;
 }

@@ -10,10 +10,10 @@
 struct connection;
 
 /* Runs kho_cluster_init() and writes a copy of the map to `map_file`. Returns 0, or an error code
- * after printing it. If only the copy cannot be written, it prints a warning, sets *ret_kept to
- * false and returns 0, because every node has the map. */
+ * after printing it. If only the copy cannot be written, it prints a warning, sets *ret_map_saved
+ * to false and returns 0, because every node has the map. */
 int cluster_init_at(const struct kho_cluster_plan *plan, uint32_t deadline_ms, const char *map_file,
-                    bool *ret_kept);
+                    bool *ret_map_saved);
 
 /* Moves the map authority to or from etcd and waits for the result. Returns 0, or an error code
  * after printing it. */

@@ -25,8 +25,8 @@ static const char *first_line(const char *file)
     line[strcspn(line, "\r\n")] = '\0';
     if (good && line[0] != '\0')
         return line;
-    say("--etcd-password-file %s: %s", file,
-        error != 0 ? strerror(error) : "its first line is empty");
+    report_message("--etcd-password-file %s: %s", file,
+                   error != 0 ? strerror(error) : "its first line is empty");
     return NULL;
 }
 
@@ -39,7 +39,8 @@ static bool check_endpoints(const char *text)
     while (problem == NULL && address_list_next(&list))
         problem = address_parse_etcd(list.item, list.len, false, url);
     if (problem != NULL)
-        say("--etcd (or KHO_ETCD): invalid endpoint '%.*s': %s", (int)list.len, list.item, problem);
+        report_message("--etcd (or KHO_ETCD): invalid endpoint '%.*s': %s", (int)list.len,
+                       list.item, problem);
     return problem == NULL;
 }
 
@@ -63,6 +64,6 @@ bool etcd_options(const struct args *args, const char *dir, struct kho_options *
     if (file != NULL)
         options->etcd_password = first_line(file);
     if (file != NULL && options->etcd_user == NULL)
-        say("--etcd-password-file requires --etcd-user");
+        report_message("--etcd-password-file requires --etcd-user");
     return file == NULL || (options->etcd_password != NULL && options->etcd_user != NULL);
 }

@@ -124,14 +124,15 @@ static int read_description(const char *file, struct local *local)
     for (unsigned number = 1; rc == 0 && fgets(line, sizeof line, in) != NULL; number++) {
         line[strcspn(line, "\n")] = '\0';
         if (!parse_line(local, line)) {
-            say("%s:%u: invalid line '%s' in the description of the local cluster", file, number,
-                line);
+            report_message("%s:%u: invalid line '%s' in the description of the local cluster", file,
+                           number, line);
             rc = -EINVAL;
         }
     }
     fclose(in);
     if (rc == 0 && local->count == 0) {
-        say("%s lists no nodes", file);
+        report_message(
+            "%s lists no nodes; restore the file, or choose another directory with --dir", file);
         rc = -EINVAL;
     }
     return rc;
@@ -145,7 +146,7 @@ char *local_addresses(const char *dir)
         read_description(file, &local) != 0)
         return NULL;
     size_t size = 24 * local.count;
-    char *list = must(calloc(1, size));
+    char *list = exit_if_null(calloc(1, size));
     for (size_t i = 0, at = 0; i < local.count; i++)
         at += (size_t)snprintf(list + at, size - at, "%s127.0.0.1:%u", i > 0 ? "," : "",
                                local.nodes[i].port);
@@ -203,7 +204,7 @@ int local_load(const char *dir, struct local *ret_local)
     if (rc != 0)
         local_fini(ret_local);
     if (rc != 0 && rc != -ENOENT && rc != -EINVAL)
-        say_error(rc, "cannot read the local cluster in %s: %s", dir, kho_strerror(rc));
+        report_error(rc, "cannot read the local cluster in %s: %s", dir, kho_strerror(rc));
     return rc;
 }
 
@@ -257,7 +258,7 @@ int local_create(const char *dir, size_t count, struct local *ret_local)
     if (rc == 0 && !directory_is_empty(ret_local->dir))
         rc = -ENOTEMPTY;
     if (rc != 0) {
-        say_error(rc, "cannot create a local cluster in %s: %s", dir, kho_strerror(rc));
+        report_error(rc, "cannot create a local cluster in %s: %s", dir, kho_strerror(rc));
         local_fini(ret_local);
         return rc;
     }
@@ -306,7 +307,7 @@ int local_save(const struct local *local)
 fail:;
     int rc = -errno;
     unlink(part);
-    say_error(rc, "cannot write %s/cluster: %s", local->dir, kho_strerror(rc));
+    report_error(rc, "cannot write %s/cluster: %s", local->dir, kho_strerror(rc));
     return rc;
 }
 

@@ -46,9 +46,9 @@ static bool find_program(const char *program, char *path)
             return true;
         at += part + (at[part] == ':');
     }
-    say_error(-ENOENT, "cannot find %s next to this program or on PATH; %s", program,
-              strcmp(program, "etcd") == 0 ? "install it (Debian: etcd-server)"
-                                           : "build it (cmake --build build)");
+    report_error(-ENOENT, "cannot find %s next to this program or on PATH; %s", program,
+                 strcmp(program, "etcd") == 0 ? "install it (Debian: etcd-server)"
+                                              : "build it (cmake --build build)");
     return false;
 }
 
@@ -116,25 +116,26 @@ int local_signal(const struct local *local, const struct local_node *node, int s
         return -ESRCH;
     if (pidfd_send_signal(fd, signal_number, NULL, 0) != 0 && errno != ESRCH)
         rc = -errno;
-    struct pollfd gone = {.fd = fd, .events = POLLIN};
-    if (rc == 0 && poll(&gone, 1, STOP_MS) == 0)
+    struct pollfd exit_poll = {.fd = fd, .events = POLLIN};
+    if (rc == 0 && poll(&exit_poll, 1, STOP_MS) == 0)
         rc = -ETIMEDOUT;
     close(fd);
     if (rc == 0)
         unlink(local_path(local, node, "pid", path));
     else
-        say("node %s (process %d) did not exit: %s; see its log, %s", node->name, (int)pid,
-            kho_strerror(rc), local_path(local, node, "log", path));
+        report_message("node %s (process %d) did not exit: %s; see its log, %s", node->name,
+                       (int)pid, kho_strerror(rc), local_path(local, node, "log", path));
     return rc;
 }
 
 /* --- Starting --------------------------------------------------------------------------------- */
 
+/* One process that is being started. */
 struct start {
     uv_process_t process;
     const struct local *local;
     const struct local_node *node;
-    off_t log_from;
+    off_t log_start_offset; /* the size of the log before this start */
     int64_t exit_status;
     int signal_number;
     bool spawned, serving, ended;
@@ -167,7 +168,7 @@ static void read_log(const struct start *start, off_t from, char *text, size_t s
 static bool log_shows_serving(const struct start *start)
 {
     char text[64 << 10];
-    read_log(start, start->log_from, text, sizeof text);
+    read_log(start, start->log_start_offset, text, sizeof text);
     return strstr(text, is_etcd(start->node) ? "ready to serve client requests" : "serving on ") !=
            NULL;
 }
@@ -223,7 +224,7 @@ static int open_log(struct start *start)
     if (log < 0)
         return -errno;
     if (fstat(log, &stat) == 0)
-        start->log_from = stat.st_size;
+        start->log_start_offset = stat.st_size;
     return log;
 }
 
@@ -255,10 +256,10 @@ static int spawn_etcd(uv_loop_t *loop, struct start *start, const char *program,
     return spawn(loop, start, run, log, UV_PROCESS_DETACHED);
 }
 
-static int start_one(uv_loop_t *loop, struct start *start, const char *program)
+static int start_process(uv_loop_t *loop, struct start *start, const char *program)
 {
     /* uv_spawn() needs writable strings. */
-    char name[PATH_MAX], data[PATH_MAX], made[PATH_MAX], address[32];
+    char name[PATH_MAX], data[PATH_MAX], init_marker[PATH_MAX], address[32];
     char memory[sizeof start->local->memory];
     char size[sizeof start->local->segment_size], shards[16];
     char word_init[] = "init", word_run[] = "run", flag_size[] = "--segment-size";
@@ -271,10 +272,11 @@ static int start_one(uv_loop_t *loop, struct start *start, const char *program)
     snprintf(shards, sizeof shards, "%u", start->local->shards);
     snprintf(address, sizeof address, "127.0.0.1:%u", start->node->port);
     local_path(start->local, start->node, "data", data);
-    local_path(start->local, start->node, "data/node", made); /* init creates this file last */
+    local_path(start->local, start->node, "data/node",
+               init_marker); /* init creates this file last */
     int log = open_log(start);
     int rc = log < 0 ? log : 0;
-    if (rc == 0 && !is_etcd(start->node) && access(made, F_OK) != 0)
+    if (rc == 0 && !is_etcd(start->node) && access(init_marker, F_OK) != 0)
         rc = run_and_wait(loop, start, init, log);
     if (rc == 0) {
         rc = is_etcd(start->node) ? spawn_etcd(loop, start, program, data, log)
@@ -291,9 +293,9 @@ static int start_one(uv_loop_t *loop, struct start *start, const char *program)
 static void report_log(const struct start *start)
 {
     char text[LOG_TAIL], path[PATH_MAX];
-    read_log(start, start->log_from, text, sizeof text);
-    say("node %s did not start; its log %s ends with:", start->node->name,
-        local_path(start->local, start->node, "log", path));
+    read_log(start, start->log_start_offset, text, sizeof text);
+    report_message("node %s did not start; its log %s ends with:", start->node->name,
+                   local_path(start->local, start->node, "log", path));
     fprintf(stderr, "%s", text);
 }
 
@@ -318,7 +320,7 @@ static int wait_serving(uv_loop_t *loop, struct start *starts, size_t count)
     }
 }
 
-int local_start(const struct local *local, const struct local_node *const *which, size_t count)
+int local_start(const struct local *local, const struct local_node *const *nodes, size_t count)
 {
     char program[PATH_MAX], etcd[PATH_MAX];
     struct start starts[LOCAL_NODES_MAX + 1] = {0};
@@ -326,7 +328,7 @@ int local_start(const struct local *local, const struct local_node *const *which
     size_t started = 0;
     bool wants_etcd = false;
     for (size_t i = 0; i < count; i++)
-        wants_etcd |= is_etcd(which[i]);
+        wants_etcd |= is_etcd(nodes[i]);
     if (!find_program("kho-node", program) || (wants_etcd && !find_program("etcd", etcd)))
         return -ENOENT;
     /* The nodes must not report to the service manager that may have started this process. */
@@ -336,12 +338,12 @@ int local_start(const struct local *local, const struct local_node *const *which
     if (rc < 0)
         return rc;
     for (size_t i = 0; rc == 0 && i < count; i++) {
-        if (local_pid(local, which[i], NULL) != 0)
+        if (local_pid(local, nodes[i], NULL) != 0)
             continue;
         struct start *start = &starts[started++];
         start->local = local;
-        start->node = which[i];
-        rc = start_one(&loop, start, is_etcd(which[i]) ? etcd : program);
+        start->node = nodes[i];
+        rc = start_process(&loop, start, is_etcd(nodes[i]) ? etcd : program);
         if (rc != 0)
             report_log(start);
     }

@@ -11,9 +11,9 @@
  * never reaches another process that has reused the id. */
 pid_t local_pid(const struct local *local, const struct local_node *node, int *ret_fd);
 
-/* Starts those of the `count` nodes in `which` that are not running, and waits until each one
+/* Starts those of the `count` entries of `nodes` that are not running, and waits until each one
  * serves requests. Returns 0, or an error code after printing the end of the node's log. */
-int local_start(const struct local *local, const struct local_node *const *which, size_t count);
+int local_start(const struct local *local, const struct local_node *const *nodes, size_t count);
 /* Signals a node and waits until its process has exited. Returns 0, -ESRCH if it is not running, or
  * another error code, such as -ETIMEDOUT, after printing it. */
 int local_signal(const struct local *local, const struct local_node *node, int signal_number);

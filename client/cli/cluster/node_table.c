@@ -38,7 +38,7 @@ const struct node_condition node_conditions[] = {
     {NULL, NULL, EXIT_OK, NULL, NULL},
 };
 
-bool node_has(const struct kho_node_status *node, const struct node_condition *condition)
+bool node_has_condition(const struct kho_node_status *node, const struct node_condition *condition)
 {
     if (node->status != 0)
         return false;
@@ -63,12 +63,12 @@ void node_condition_text(const struct kho_node_status *node, const struct node_c
         snprintf(ret_text, NODE_CONDITION_TEXT_MAX, "%s: %s", condition->state, condition->advice);
 }
 
-int node_exit(const struct kho_node_status *node)
+int node_exit_code(const struct kho_node_status *node)
 {
     int code = node->status != 0 ? EXIT_UNAVAILABLE : EXIT_OK;
     for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
-        if (node_has(node, c))
-            code = exit_worse(code, c->exit);
+        if (node_has_condition(node, c))
+            code = more_serious_exit_code(code, c->exit);
     return code;
 }
 
@@ -85,7 +85,7 @@ const char *node_state(const struct kho_node_status *node, enum table_mark *ret_
     if (node->status != 0)
         return "error";
     for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
-        if (node_has(node, c))
+        if (node_has_condition(node, c))
             return c->state;
     *ret_mark = MARK_GOOD;
     return node->role == NULL || strcmp(node->role, "member") == 0 ? "up" : node->role;
@@ -93,7 +93,7 @@ const char *node_state(const struct kho_node_status *node, enum table_mark *ret_
 
 /* --- Identity and state ----------------------------------------------------------------------- */
 
-enum { NUMBERS = 3 };
+enum { NUMERIC_COLUMNS = 3 };
 
 static void node_row(struct table *table, const struct kho_node_status *node, bool moved)
 {
@@ -104,7 +104,7 @@ static void node_row(struct table *table, const struct kho_node_status *node, bo
     table_add(table, address_format(node->address, node->port, &(struct address_text){0}));
     table_add(table, node->zone);
     if (node->status != 0) {
-        for (int i = 0; i < NUMBERS; i++)
+        for (int i = 0; i < NUMERIC_COLUMNS; i++)
             table_add(table, "-");
     } else {
         table_addf(table, "%llu", (unsigned long long)node->epoch);

@@ -16,7 +16,7 @@ struct node_condition {
 /* At most 32 conditions, followed by an entry whose code is NULL. */
 extern const struct node_condition node_conditions[];
 
-bool node_has(const struct kho_node_status *node, const struct node_condition *condition);
+bool node_has_condition(const struct kho_node_status *node, const struct node_condition *condition);
 enum { NODE_CONDITION_TEXT_MAX = 160 };
 /* Writes the condition's state, its advice and, if it has one, its measured value. */
 void node_condition_text(const struct kho_node_status *node, const struct node_condition *condition,
@@ -24,10 +24,11 @@ void node_condition_text(const struct kho_node_status *node, const struct node_c
 
 /* Returns the statistic with this name, or 0 if the node does not report it. */
 uint64_t node_stat(const struct kho_node_status *node, const char *name);
-/* Returns true if the node may have lost data: it has damage markers or a suspect tail. */
+/* Returns true if the node may have lost data: it has damage markers, or the end of its log is
+ * suspect (R3). */
 bool node_damaged(const struct kho_node_status *node);
 /* Returns the exit code of `kho status` for this node. */
-int node_exit(const struct kho_node_status *node);
+int node_exit_code(const struct kho_node_status *node);
 /* Returns a short label for the node's most serious condition, and sets its colour. */
 const char *node_state(const struct kho_node_status *node, enum table_mark *ret_mark);
 

@@ -14,12 +14,12 @@ enum { LOCATE_MS = 2000, LINES_MAX = 16 };
 
 static struct peers saved;
 static bool saved_may_have_moved;
-static struct peers searched; /* the result of peers_search(); `errors` is NULL without one */
+static struct peers search_result; /* the result of peers_search(); `errors` is NULL without one */
 
 struct peers peers_get(struct kho *client)
 {
     size_t count = kho_peer_errors(client, NULL, 0);
-    struct peers peers = {.errors = must(calloc(count + 1, sizeof *peers.errors))};
+    struct peers peers = {.errors = exit_if_null(calloc(count + 1, sizeof *peers.errors))};
     peers.count = kho_peer_errors(client, peers.errors, count);
     peers.count = kho_min(peers.count, count);
     return peers;
@@ -33,7 +33,7 @@ const struct kho_peer_error *peers_find(const struct peers *peers, const char *n
     return NULL;
 }
 
-const char *peers_cause(int cause)
+const char *peers_describe_error(int cause)
 {
     switch (cause) {
     case -ECONNREFUSED:
@@ -53,24 +53,26 @@ const char *peers_cause(int cause)
     }
 }
 
-void peers_say_moved(const struct peers *peers)
+void peers_report_moved(const struct peers *peers)
 {
     size_t moved = 0;
     for (size_t i = 0; i < peers->count; i++) {
         const struct kho_peer_error *peer = &peers->errors[i];
         if (peer->found_at[0] != '\0' && moved++ < LINES_MAX)
-            say("node %s has moved from %s to %s; record that with 'kho node set-address %s %s'",
+            report_message(
+                "node %s has moved from %s to %s; record that with 'kho node set-address %s %s'",
                 peer->name, peer->address, peer->found_at, peer->name, peer->found_at);
     }
     if (moved > 1)
-        say("'kho node set-address --all' records the new addresses of these %zu nodes", moved);
+        report_message("'kho node set-address --all' records the new addresses of these %zu nodes",
+                       moved);
 }
 
 void peers_locate(struct connection *connection, const char *address)
 {
     struct waited_status waited = {.done = false};
     size_t size = strlen(connection->cluster) + (address != NULL ? strlen(address) : 0) + 2;
-    char *list = must(malloc(size));
+    char *list = exit_if_null(malloc(size));
     /* The address that the user named comes first, because the first match wins. */
     snprintf(list, size, "%s %s", address != NULL ? address : "", connection->cluster);
     /* If this fails, the command continues with the addresses in the map and reports their
@@ -117,7 +119,7 @@ void peers_save(const struct connection *connection)
 
 /* Prints the saved errors. `located` is the result of a search for moved nodes. For a node that the
  * search has found, the new address is printed instead of the error. */
-static void say_errors(const struct peers *located)
+static void report_saved_errors(const struct peers *located)
 {
     size_t lines = 0;
     for (size_t i = 0; i < saved.count; i++) {
@@ -127,25 +129,26 @@ static void say_errors(const struct peers *located)
         if ((found != NULL && found->found_at[0] != '\0') || lines++ >= LINES_MAX)
             continue;
         if (peer->kind == KHO_PEER_NODE)
-            say("node %s (%s): %s", peer->name, peer->address, peers_cause(peer->cause));
+            report_message("node %s (%s): %s", peer->name, peer->address,
+                           peers_describe_error(peer->cause));
         else
-            say("%s %s: %s", peer->kind == KHO_PEER_SEED ? "seed" : "etcd member", peer->address,
-                peers_cause(peer->cause));
+            report_message("%s %s: %s", peer->kind == KHO_PEER_SEED ? "seed" : "etcd member",
+                           peer->address, peers_describe_error(peer->cause));
     }
     if (lines > LINES_MAX)
-        say("%zu more addresses cannot be reached", lines - LINES_MAX);
-    peers_say_moved(located);
+        report_message("%zu more addresses cannot be reached", lines - LINES_MAX);
+    peers_report_moved(located);
 }
 
-bool peers_say_saved(void)
+bool peers_report_saved(void)
 {
     bool any = saved.count > 0;
-    say_errors(&saved);
+    report_saved_errors(&saved);
     saved_clear();
     return any;
 }
 
-/* Opens the cluster again to look for moved nodes. The saved errors stay as they are. */
+/* Opens a second client to look for moved nodes. The saved errors stay as they are. */
 static struct peers locate_again(const struct args *args)
 {
     struct peers failures = saved, located = {.count = 0};
@@ -169,25 +172,26 @@ static struct peers locate_again(const struct args *args)
 const struct peers *peers_search(const struct args *args, const struct connection *connection)
 {
     struct peers failed = peers_get(connection->client);
-    if (searched.errors == NULL && may_have_moved(connection, &failed))
-        searched = locate_again(args);
+    if (search_result.errors == NULL && may_have_moved(connection, &failed))
+        search_result = locate_again(args);
     free(failed.errors);
-    return &searched;
+    return &search_result;
 }
 
-void peers_explain(const struct args *args, int code)
+void peers_explain_exit_code(const struct args *args, int code)
 {
-    bool explains = code == EXIT_UNAVAILABLE || code == EXIT_IN_DOUBT;
+    bool errors_are_relevant = code == EXIT_UNAVAILABLE || code == EXIT_IN_DOUBT;
     for (size_t i = 0; i < saved.count; i++)
-        explains |= code == EXIT_OTHER && exit_of(saved.errors[i].cause) == EXIT_OTHER;
-    if (explains && saved_may_have_moved) {
-        if (searched.errors == NULL)
-            searched = locate_again(args);
-        say_errors(&searched);
-    } else if (explains) {
-        say_errors(&saved);
+        errors_are_relevant |=
+            code == EXIT_OTHER && exit_code_for_status(saved.errors[i].cause) == EXIT_OTHER;
+    if (errors_are_relevant && saved_may_have_moved) {
+        if (search_result.errors == NULL)
+            search_result = locate_again(args);
+        report_saved_errors(&search_result);
+    } else if (errors_are_relevant) {
+        report_saved_errors(&saved);
     }
-    free(searched.errors);
-    searched = (struct peers){.count = 0};
+    free(search_result.errors);
+    search_result = (struct peers){.count = 0};
     saved_clear();
 }

@@ -15,9 +15,9 @@ struct peers peers_get(struct kho *client);
 /* Returns the entry of the node with this name, or NULL. */
 const struct kho_peer_error *peers_find(const struct peers *peers, const char *name);
 /* Returns a static sentence with the meaning and the remedy of a connection error. */
-const char *peers_cause(int cause);
+const char *peers_describe_error(int cause);
 /* Prints one line per node that was found at another address, and how to record the addresses. */
-void peers_say_moved(const struct peers *peers);
+void peers_report_moved(const struct peers *peers);
 
 /* Looks for nodes whose addresses have changed, at the connection's seeds and at `address`, which
  * may be NULL. The connection then uses the addresses at which it found them. */
@@ -25,17 +25,17 @@ void peers_locate(struct connection *connection, const char *address);
 
 /* Looks for moved nodes if the connection's errors suggest that there are some. The search uses a
  * second connection with its own event loop. `connection` therefore keeps the addresses of the map,
- * and its callbacks may call this function. The result is valid until peers_explain(), which reuses
- * it. */
+ * and its callbacks may call this function. The result is valid until peers_explain_exit_code(),
+ * which reuses it. */
 const struct peers *peers_search(const struct args *args, const struct connection *connection);
 
 /* Saves the peer errors of a connection that is about to close, in place of those saved before. */
 void peers_save(const struct connection *connection);
 /* Prints and forgets the saved errors. Returns false if there were none. */
-bool peers_say_saved(void);
+bool peers_report_saved(void);
 /* Runs after a command has ended with the exit code `code`. If the saved errors can explain that
  * code, it prints them. Before that, it looks for moved nodes if the seeds or the errors suggest
  * that there are some. */
-void peers_explain(const struct args *args, int code);
+void peers_explain_exit_code(const struct args *args, int code);
 
 #endif

@@ -59,14 +59,15 @@ static int copy_round(struct rebalance *rebalance)
     connection_wait(rebalance->connection, &rebalance->done);
     rebalance->call = 0;
     progress_clear(&rebalance->progress);
-    rebalance->copied += rebalance->repair.records_copied;
+    rebalance->copied_records += rebalance->repair.records_copied;
     rebalance->copied_bytes += rebalance->repair.bytes_copied;
     if (rebalance->repair.partitions_rebalancing == 0)
         return 0;
     return rebalance->status != 0 ? rebalance->status : KHO_EREBALANCING;
 }
 
-static const struct kho_node_change next = {.struct_size = sizeof next, .verb = KHO_NODE_REBALANCE};
+static const struct kho_node_change next_round = {.struct_size = sizeof next_round,
+                                                  .verb = KHO_NODE_REBALANCE};
 
 /* Runs rounds until no partition is left to move. */
 static int run_rounds(struct rebalance *rebalance)
@@ -76,9 +77,9 @@ static int run_rounds(struct rebalance *rebalance)
         rebalance->rounds++;
         rc = copy_round(rebalance);
         if (rc == 0)
-            rc = rebalance_commit(rebalance, &next);
+            rc = rebalance_commit(rebalance, &next_round);
         while (rc == KHO_EREBALANCING && (rc = copy_round(rebalance)) == 0)
-            rc = rebalance_commit(rebalance, &next);
+            rc = rebalance_commit(rebalance, &next_round);
     }
     return rc;
 }
@@ -86,7 +87,7 @@ static int run_rounds(struct rebalance *rebalance)
 int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
     int rc = rebalance_commit(rebalance, wanted);
-    bool found = rc == 0 && rebalance->change.unchanged != 0;
+    bool already_in_map = rc == 0 && rebalance->change.unchanged != 0;
     uint64_t epoch = rebalance->change.epoch;
     while (rc == KHO_EREBALANCING && !wanted->plan && (rc = copy_round(rebalance)) == 0)
         rc = rebalance_commit(rebalance, wanted);
@@ -94,14 +95,14 @@ int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wan
      * rounds come back in a new round. */
     if (rc == 0 && !wanted->plan && wanted->verb == KHO_NODE_UNDRAIN &&
         rebalance->change.partitions == 0)
-        rc = rebalance_commit(rebalance, &next);
+        rc = rebalance_commit(rebalance, &next_round);
     if (rc == 0 && !wanted->plan)
         rc = run_rounds(rebalance);
     if (rc == 0 && wanted->verb == KHO_NODE_REPLACE && !wanted->plan) {
-        const struct kho_node_change gone = {
-            .struct_size = sizeof gone, .verb = KHO_NODE_REMOVE, .name = wanted->name};
-        rc = rebalance_commit(rebalance, &gone);
+        const struct kho_node_change removal = {
+            .struct_size = sizeof removal, .verb = KHO_NODE_REMOVE, .name = wanted->name};
+        rc = rebalance_commit(rebalance, &removal);
     }
-    rebalance->unchanged = found && rebalance->change.epoch == epoch;
+    rebalance->unchanged = already_in_map && rebalance->change.epoch == epoch;
     return rc;
 }

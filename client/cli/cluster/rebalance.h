@@ -14,8 +14,9 @@ struct rebalance {
 
     /* The results. */
     struct kho_node_change_result change;
-    uint64_t copied, copied_bytes, rounds;
-    bool unchanged; /* set by rebalance_run() if the map already contained the whole change */
+    uint64_t copied_records, copied_bytes; /* totals of all rounds */
+    uint64_t rounds; /* each round moves some of the partitions; see rebalance.c */
+    bool unchanged;  /* set by rebalance_run() if the map already contained the whole change */
 
     struct progress progress;
     kho_call_id call; /* the repair in flight, for kho_cancel() */

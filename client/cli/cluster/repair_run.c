@@ -23,7 +23,7 @@ static void on_repair(struct kho *client, int status, const struct kho_repair_re
     run->done = true;
     run->status = status;
     run->result = *result;
-    struct kho_loss *losses = must(calloc(result->loss_count + 1, sizeof *losses));
+    struct kho_loss *losses = exit_if_null(calloc(result->loss_count + 1, sizeof *losses));
     if (result->loss_count > 0)
         memcpy(losses, result->losses, result->loss_count * sizeof *losses);
     run->result.losses = losses;
@@ -57,7 +57,7 @@ const char *repair_run_describe(int status)
 json_t *repair_run_json(const struct repair_run *run)
 {
     const struct kho_repair_result *r = &run->result;
-    json_t *json = must(json_object());
+    json_t *json = exit_if_null(json_object());
     const struct {
         const char *name;
         uint64_t value;
@@ -114,29 +114,32 @@ void repair_run_report(const struct repair_run *run)
     int status = run->status;
     struct small_text text;
     if (r->records_discarded > 0)
-        say("%s record versions were discarded: their writes were never acknowledged, and no "
+        report_message(
+            "%s record versions were discarded: their writes were never acknowledged, and no "
             "replica has their values",
             human_count(r->records_discarded, &text));
     if (r->tombstones_purged > 0)
-        say("%s old tombstones were purged from all replicas",
-            human_count(r->tombstones_purged, &text));
+        report_message("%s old tombstones were purged from all replicas",
+                       human_count(r->tombstones_purged, &text));
     if (status == KHO_EUNAVAILABLE)
-        say_error(status, "%s; run 'kho repair' again when 'kho status' shows that the node is up",
-                  repair_run_describe(status));
+        report_error(status,
+                     "%s; run 'kho repair' again when 'kho status' shows that the node is up",
+                     repair_run_describe(status));
     else if (status == KHO_EDAMAGED)
-        say_error(status, "%s records are lost: no replica has their newest value",
-                  human_count(r->records_lost, &text));
+        report_error(status, "%s records are lost: no replica has their newest value",
+                     human_count(r->records_lost, &text));
     else if (status != 0)
-        say_error(status, "%s", kho_strerror(status));
+        report_error(status, "%s", kho_strerror(status));
     if (r->loss_count > 0)
-        say("'kho repair --accept-loss' lists what is or may be lost, and offers to continue with "
+        report_message(
+            "'kho repair --accept-loss' lists what is or may be lost, and offers to continue with "
             "the remaining data");
 }
 
 void repair_run_show(const struct args *args, const struct repair_run *run)
 {
     if (run->status == KHO_ENOCOLLECTION) {
-        say_no_collection(args->words[0]);
+        report_no_collection(args->words[0]);
         return;
     }
     if (args_flag(args, "json"))
@@ -155,6 +158,7 @@ bool parse_max_rate(const struct args *args, uint64_t *ret_bytes_per_second)
     }
     if (text == NULL || units_parse_size(text, ret_bytes_per_second))
         return true;
-    say("--max-rate takes a size such as 64K, 32M or 4G, or 'unlimited', not '%s'", text);
+    report_message("--max-rate takes a size such as 64K, 32M or 4G, or 'unlimited', not '%s'",
+                   text);
     return false;
 }

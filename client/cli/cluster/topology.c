@@ -25,7 +25,7 @@ char *topology_addresses(struct kho *client)
     struct kho_map_node node;
     uint32_t count = decode_map(client, &map) ? map.node_count : 0;
     size_t size = 1 + count * (sizeof node.address + sizeof "[]:65535,"), at = 0;
-    char *list = must(calloc(1, size));
+    char *list = exit_if_null(calloc(1, size));
     for (uint32_t i = 0; i < count; i++) {
         kho_map_node(&map, i, &node);
         struct address_text text;
@@ -53,16 +53,16 @@ bool topology_has_node(struct kho *client, const char *name)
     return topology_find(client, name, &node);
 }
 
-unsigned topology_count(struct kho *client)
+unsigned topology_node_count(struct kho *client)
 {
     struct kho_map map;
     return decode_map(client, &map) ? map.node_count : 0;
 }
 
-bool topology_lost_address(const char *wanted, const char *before, const char *after)
+bool topology_seed_was_removed(const char *seeds, const char *before, const char *after)
 {
     struct address address;
-    for (struct address_list list = {.rest = wanted}; address_list_next(&list);)
+    for (struct address_list list = {.rest = seeds}; address_list_next(&list);)
         if (address_parse(list.item, list.len, &address) == NULL &&
             address_list_has(before, &address) && !address_list_has(after, &address))
             return true;
@@ -87,12 +87,14 @@ void topology_warn_addresses(struct kho *client)
             problem = "is a loopback address, which other machines cannot reach";
         address_format(node.address, node.port, &text);
         if (problem != NULL)
-            say("warning: node %s: %s %s; change it with 'kho node set-address %s HOST:PORT'",
+            report_message(
+                "warning: node %s: %s %s; change it with 'kho node set-address %s HOST:PORT'",
                 node.name, text.text, problem, node.name);
         for (uint32_t k = 0; k < i; k++) {
             kho_map_node(&map, k, &other);
             if (address_equal(node.address, node.port, other.address, other.port))
-                say("warning: the map lists both node %s and node %s at %s; correct one of them "
+                report_message(
+                    "warning: the map lists both node %s and node %s at %s; correct one of them "
                     "with 'kho node set-address'",
                     other.name, node.name, text.text);
         }
@@ -133,14 +135,15 @@ void topology_warn_loopback_names(const char *entered, const char *all)
             continue;
         if (all_on_loopback(all))
             return;
-        say("warning: %s resolves only to loopback on this machine, but other nodes are not on "
+        report_message(
+            "warning: %s resolves only to loopback on this machine, but other nodes are not on "
             "loopback; check that other machines reach the node under this name, or change it "
             "with 'kho node set-address'",
             address.host);
     }
 }
 
-unsigned topology_zones(struct kho *client)
+unsigned topology_zone_count(struct kho *client)
 {
     struct kho_map map;
     struct kho_map_node node, other;
@@ -148,13 +151,14 @@ unsigned topology_zones(struct kho *client)
     unsigned zones = 0;
     for (uint32_t i = 0; i < count; i++) {
         kho_map_node(&map, i, &node);
-        bool first = node.state == KHO_STATE_UP || node.state == KHO_STATE_JOINING;
-        for (uint32_t k = 0; k < i && first; k++) {
+        bool first_in_zone = node.state == KHO_STATE_UP || node.state == KHO_STATE_JOINING;
+        for (uint32_t k = 0; k < i && first_in_zone; k++) {
             kho_map_node(&map, k, &other);
-            bool takes = other.state == KHO_STATE_UP || other.state == KHO_STATE_JOINING;
-            first = !takes || node.zone[0] == '\0' || strcmp(other.zone, node.zone) != 0;
+            bool accepts_replicas = other.state == KHO_STATE_UP || other.state == KHO_STATE_JOINING;
+            first_in_zone =
+                !accepts_replicas || node.zone[0] == '\0' || strcmp(other.zone, node.zone) != 0;
         }
-        zones += first;
+        zones += first_in_zone;
     }
     return zones;
 }
@@ -173,7 +177,7 @@ static bool shares_zone(const struct kho_map *map, uint32_t partition)
     return false;
 }
 
-unsigned topology_sharing_zone(struct kho *client)
+unsigned topology_partitions_sharing_zone(struct kho *client)
 {
     struct kho_map map;
     uint32_t partitions = decode_map(client, &map) ? map.partitions : 0;

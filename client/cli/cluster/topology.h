@@ -13,11 +13,11 @@ bool topology_has_node(struct kho *client, const char *name);
 /* Copies the map's entry of the node with this name. Returns false if there is none. */
 bool topology_find(struct kho *client, const char *name, struct kho_map_node *ret_node);
 /* Returns the number of nodes in the map. */
-unsigned topology_count(struct kho *client);
-/* Returns true if a map change has removed one of the addresses in `wanted`. `before` and `after`
+unsigned topology_node_count(struct kho *client);
+/* Returns true if a map change has removed one of the addresses in `seeds`. `before` and `after`
  * are the addresses of all nodes before and after the change. All three are lists
  * "HOST:PORT,...". */
-bool topology_lost_address(const char *wanted, const char *before, const char *after);
+bool topology_seed_was_removed(const char *seeds, const char *before, const char *after);
 /* Prints a warning for each address in the map that cannot work from other machines. */
 void topology_warn_addresses(struct kho *client);
 /* Prints a warning for each host name in `entered`, the addresses that the user gave, that resolves
@@ -25,9 +25,9 @@ void topology_warn_addresses(struct kho *client);
  * blocks while it resolves names. */
 void topology_warn_loopback_names(const char *entered, const char *all);
 /* Returns the number of zones that have a node which is up or joining. */
-unsigned topology_zones(struct kho *client);
+unsigned topology_zone_count(struct kho *client);
 /* Returns the number of partitions that will have two replicas in one zone after the current round
  * of rebalancing. */
-unsigned topology_sharing_zone(struct kho *client);
+unsigned topology_partitions_sharing_zone(struct kho *client);
 
 #endif

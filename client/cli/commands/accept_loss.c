@@ -32,16 +32,16 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
     (void)client;
     damaged->done = true;
     for (size_t i = 0; status == 0 && i < count; i++) {
-        uint64_t open = node_stat(&nodes[i], "damage_markers");
+        uint64_t markers = node_stat(&nodes[i], "damage_markers");
         uint64_t partitions = node_stat(&nodes[i], "damaged_partitions");
-        if (open == 0)
+        if (markers == 0)
             continue;
         table_add(&damaged->table, nodes[i].name);
-        table_add(&damaged->table, human_count(open, &text));
+        table_add(&damaged->table, human_count(markers, &text));
         table_add(&damaged->table, human_count(partitions, &text));
         json_array_append_new(damaged->json,
                               json_pack("{s:s, s:I, s:I}", "node", nodes[i].name, "damage_markers",
-                                        (json_int_t)open, "partitions", (json_int_t)partitions));
+                                        (json_int_t)markers, "partitions", (json_int_t)partitions));
     }
 }
 
@@ -50,7 +50,7 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
 static json_t *show_damaged_nodes(struct connection *connection, bool in_json)
 {
     static const char *const titles[] = {"DAMAGED NODE", ">DAMAGE MARKERS", ">PARTITIONS"};
-    struct damaged damaged = {.json = must(json_array())};
+    struct damaged damaged = {.json = exit_if_null(json_array())};
     table_init(&damaged.table, titles, sizeof titles / sizeof titles[0]);
     if (kho_status(connection->client, connection->deadline_ms, on_status, &damaged) == 0)
         connection_wait(connection, &damaged.done);
@@ -112,10 +112,10 @@ static void show_losses(struct connection *connection, const struct kho_repair_r
 
 static json_t *losses_json(const struct kho_repair_result *r)
 {
-    json_t *list = must(json_array());
+    json_t *list = exit_if_null(json_array());
     for (size_t i = 0; i < r->loss_count; i++) {
         const struct kho_loss *loss = &r->losses[i];
-        json_t *one = must(
+        json_t *one = exit_if_null(
             json_pack("{s:s, s:I, s:I, s:I, s:I, s:I}", "collection", loss->collection, "partition",
                       (json_int_t)loss->partition, "replicas", (json_int_t)loss->replicas,
                       "replicas_damaged", (json_int_t)loss->replicas_damaged, "records",
@@ -136,13 +136,14 @@ static json_t *losses_json(const struct kho_repair_result *r)
 
 /* Returns true if the admin confirms. With --json the losses are printed only at the end, so the
  * admin cannot have read them, and --yes is required. */
-static bool accepts(const struct args *args)
+static bool confirm_loss(const struct args *args)
 {
     char line[16] = "";
     if (args_flag(args, "yes"))
         return true;
     if (!isatty(STDIN_FILENO) || args_flag(args, "json")) {
-        say("nothing was accepted; add --yes to accept the loss and continue with the remaining "
+        report_message(
+            "nothing was accepted; add --yes to accept the loss and continue with the remaining "
             "data");
         return false;
     }
@@ -150,16 +151,17 @@ static bool accepts(const struct args *args)
     fputs("Accept the loss? This cannot be undone. (yes/no) ", stderr);
     if (fgets(line, sizeof line, stdin) != NULL && strcmp(line, "yes\n") == 0)
         return true;
-    say("nothing was accepted");
+    report_message("nothing was accepted");
     return false;
 }
 
 static void report_accepted(const struct repair_run *run)
 {
     const struct kho_repair_result *r = &run->result;
-    struct small_text closed, records;
-    say("loss accepted: %s damage markers were cleared, and %s record versions were discarded",
-        human_count(r->markers_accepted, &closed), human_count(r->records_accepted, &records));
+    struct small_text markers, records;
+    report_message(
+        "loss accepted: %s damage markers were cleared, and %s record versions were discarded",
+        human_count(r->markers_accepted, &markers), human_count(r->records_accepted, &records));
 }
 
 /* Shows the losses that the first repair found, and accepts them if the admin confirms. Returns an
@@ -173,7 +175,7 @@ static int accept_losses(const struct args *args, struct connection *connection,
     json_t *losses = losses_json(&first->result), *nodes = show_damaged_nodes(connection, in_json);
     if (!in_json)
         show_losses(connection, &first->result);
-    bool accepted = accepts(args);
+    bool accepted = confirm_loss(args);
     accepting.accept_loss = 1;
     if (accepted)
         repair_run_wait(connection, &accepting, &second);
@@ -198,7 +200,7 @@ static int accept_losses(const struct args *args, struct connection *connection,
     json_decref(nodes);
     if (!accepted)
         print_set_error(status, "the loss was not accepted");
-    return exit_of(status);
+    return exit_code_for_status(status);
 }
 
 int accept_loss_run(const struct args *args, const struct kho_repair_options *options)
@@ -209,14 +211,15 @@ int accept_loss_run(const struct args *args, const struct kho_repair_options *op
     if (connection == NULL)
         return code;
     if (options->collection != NULL)
-        connection_find_collection(connection, options->collection);
+        connection_refresh_if_missing(connection, options->collection);
     repair_run_wait(connection, options, &run);
-    code = exit_of(run.status);
+    code = exit_code_for_status(run.status);
     if (run.result.loss_count > 0 && run.result.nodes_unreached > 0) {
-        say_error(KHO_EUNAVAILABLE,
-                  "a node is unreachable and may have the missing data, so no loss can be accepted "
-                  "until all nodes respond (see 'kho status'); if its data directory is lost, "
-                  "reinitialise it and run 'kho node readmit'");
+        report_error(
+            KHO_EUNAVAILABLE,
+            "a node is unreachable and may have the missing data, so no loss can be accepted "
+            "until all nodes respond (see 'kho status'); if its data directory is lost, "
+            "reinitialise it and run 'kho node readmit'");
         code = EXIT_UNAVAILABLE;
     } else if (run.result.loss_count > 0) {
         code = accept_losses(args, connection, options, &run);

@@ -21,11 +21,11 @@
 
 /* Joins the arguments, each of which may be a list, into one list with commas. A valid address gets
  * its canonical form. An invalid or empty one is kept, so that the library reports it. */
-static char *join(const struct args *args)
+static char *join_addresses(const struct args *args)
 {
     char *joined = NULL;
     size_t size = 0;
-    FILE *out = must(open_memstream(&joined, &size));
+    FILE *out = exit_if_null(open_memstream(&joined, &size));
     const char *separator = "";
     for (size_t i = 0; i < args->word_count; i++) {
         const char *word = args->words[i];
@@ -41,7 +41,7 @@ static char *join(const struct args *args)
                         list.len == 0 ? "," : "");
         }
     }
-    return must(fclose(out) == 0 ? joined : NULL);
+    return exit_if_null(fclose(out) == 0 ? joined : NULL);
 }
 
 static int move_authority_to_etcd(const struct args *args, const char *addresses,
@@ -53,10 +53,13 @@ static int move_authority_to_etcd(const struct args *args, const char *addresses
     if (connection != NULL)
         status = etcd_set_authority(connection, &to_etcd);
     else
-        say_error(status,
-                  "the cluster was created, but etcd could not be made its map authority: %s",
-                  kho_strerror(status));
+        report_error(status, "cannot change the map authority: %s", kho_strerror(status));
     connection_close(connection);
+    if (status != 0)
+        report_message(
+            "the cluster was created, but etcd could not be made its map authority; do not repeat "
+            "'kho cluster init', but run 'kho cluster set-authority etcd --etcd URL --cluster %s'",
+            addresses);
     return status;
 }
 
@@ -70,7 +73,12 @@ static int init_run(const struct args *args)
         !args_number(args, "read-quorum", 1, 7, &read_quorum) ||
         !args_duration(args, "deadline", &deadline_ms))
         return EXIT_USAGE;
-    char *addresses = join(args);
+    /* Check the etcd options first, so that a mistake in them creates no cluster. */
+    struct kho_options checked_options;
+    kho_options_init(&checked_options);
+    if (args_text(args, "etcd") != NULL && !etcd_options(args, NULL, &checked_options))
+        return EXIT_USAGE;
+    char *addresses = join_addresses(args);
     struct kho_cluster_plan plan = {
         .struct_size = sizeof plan,
         .addresses = addresses,
@@ -82,26 +90,29 @@ static int init_run(const struct args *args)
         .read_quorum = (unsigned)read_quorum,
     };
     const char *map = args_text(args, "map") != NULL ? args_text(args, "map") : "kho.map";
-    bool kept = false;
-    int rc = cluster_init_at(&plan, deadline_ms, map, &kept);
-    if (rc == 0)
+    bool map_saved = false;
+    int rc = cluster_init_at(&plan, deadline_ms, map, &map_saved);
+    bool created = rc == 0;
+    if (created)
         topology_warn_loopback_names(addresses, addresses);
     if (rc == 0 && args_text(args, "etcd") != NULL)
         rc = move_authority_to_etcd(args, addresses, deadline_ms);
-    if (rc == 0 && args_flag(args, "json"))
+    if (created && args_flag(args, "json"))
         print_json_result(json_pack("{s:s, s:o}", "addresses", addresses, "map",
-                                    kept ? text_json(map, strlen(map)) : json_null()),
+                                    map_saved ? text_json(map, strlen(map)) : json_null()),
                           false);
     else if (rc == 0)
-        printf("cluster created%s%s\nexport KHO_CLUSTER=%s\n", kept ? "; its first map is in " : "",
-               kept ? map : "", addresses);
+        printf("cluster created%s%s\nexport KHO_CLUSTER=%s\n",
+               map_saved ? "; its first map is in " : "", map_saved ? map : "", addresses);
     free(addresses);
-    return exit_of(rc);
+    return exit_code_for_status(rc);
 }
 
 static const struct option_spec init_options[] = {
     {"names", "A,B,C", "Node names, one per address (default: a,b,c,...)."},
-    {"zones", "X,Y,Z", "Zones, one per address (default: each node is in its own zone)."},
+    {"zones", "X,Y,Z",
+     "Zones (racks or sites that can fail as a whole), one per address (default: each node is in "
+     "its own zone)."},
     {"replicas", "R", "Nodes that hold each record (default: 3, or all nodes if there are fewer)."},
     {"write-quorum", "W", "Replicas that must acknowledge a write (default: a majority)."},
     {"read-quorum", "Q",
@@ -138,7 +149,8 @@ static int set_authority_with_etcd(const struct args *args, struct connection *c
     const struct kho_set_authority move = {
         .struct_size = sizeof move, .node = node, .force = args_flag(args, "force")};
     if (move.force)
-        say("--force: the data of the previous etcd must be permanently lost; if any client still "
+        report_message(
+            "--force: the data of the previous etcd must be permanently lost; if any client still "
             "uses it, the two authorities can commit different maps, and their nodes will reject "
             "each other");
     struct kho_cluster_info info = {0};
@@ -147,9 +159,9 @@ static int set_authority_with_etcd(const struct args *args, struct connection *c
     if (rc == 0)
         rc = kho_cluster(connection->client, &info);
     if (rc != 0)
-        return exit_of(rc);
+        return exit_code_for_status(rc);
     if (info.epoch == epoch_before)
-        say_unchanged();
+        report_unchanged();
     if (args_flag(args, "json"))
         print_json_result(json_pack("{s:b, s:I, s:s, s:b}", "changed", info.epoch != epoch_before,
                                     "epoch", (json_int_t)info.epoch, "authority",
@@ -188,8 +200,8 @@ static int check_lost_names(const struct args *args, struct kho *client)
     if (rc == 0)
         rc = kho_map_decode(bytes, size, &map);
     if (rc != 0) {
-        say_error(rc, "%s", kho_strerror(rc));
-        return exit_of(rc);
+        report_error(rc, "%s", kho_strerror(rc));
+        return exit_code_for_status(rc);
     }
     for (name += strspn(name, ","); *name != '\0'; name += strspn(name, ",")) {
         size_t len = strcspn(name, ",");
@@ -200,8 +212,8 @@ static int check_lost_names(const struct args *args, struct kho *client)
             found = strlen(node.name) == len && memcmp(node.name, name, len) == 0;
         }
         if (!found)
-            return say_error(CLI_ENONODE, "--lost: the cluster has no node named '%.*s'", (int)len,
-                             name);
+            return report_error(CLI_ENONODE, "--lost: the cluster has no node named '%.*s'",
+                                (int)len, name);
         name += len;
     }
     return 0;
@@ -213,7 +225,7 @@ static int set_authority_run(const struct args *args)
     const char *node = to_etcd ? NULL : args->words[0];
     int code;
     if (args_flag(args, "lost") && !args_flag(args, "force"))
-        return say_error(CLI_EUSAGE, "--lost requires --force");
+        return report_error(CLI_EUSAGE, "--lost requires --force");
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
@@ -222,7 +234,7 @@ static int set_authority_run(const struct args *args)
         if (code == 0)
             return node_hand_over_authority(args, connection);
     } else if (args_flag(args, "lost")) {
-        code = say_error(
+        code = report_error(
             CLI_EUSAGE,
             "--lost applies only to a handover from one node to another, not to or from etcd");
     } else {

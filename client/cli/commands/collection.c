@@ -24,7 +24,7 @@ static bool majority_responded(struct kho *client)
     for (size_t i = 0; i < peers.count; i++)
         failed += peers.errors[i].kind == KHO_PEER_NODE;
     free(peers.errors);
-    return 2 * failed < topology_count(client);
+    return 2 * failed < topology_node_count(client);
 }
 
 static int create_run(const struct args *args)
@@ -36,7 +36,7 @@ static int create_run(const struct args *args)
     if (!args_number(args, "replicas", 1, 7, &replicas))
         return EXIT_USAGE;
     if (separator != NULL && strlen(separator) != 1) {
-        say("--separator takes one byte, not '%s'", separator);
+        report_message("--separator takes one byte, not '%s'", separator);
         return EXIT_USAGE;
     }
     struct connection *connection = connection_open_admin(args, &code);
@@ -51,20 +51,20 @@ static int create_run(const struct args *args)
         rc = waited.status;
     }
     if (rc == KHO_ECOLLECTIONEXISTS && args_flag(args, "if-missing") &&
-        (connection->unconfirmed == 0 || majority_responded(connection->client)))
+        (connection->refresh_error == 0 || majority_responded(connection->client)))
         rc = 0;
     else if (rc == KHO_ECOLLECTIONEXISTS)
         rc = connection_final_status(connection, rc);
     connection_close(connection);
     if (rc == -EINVAL && replicas > 0)
-        say_error(
+        report_error(
             rc, "%s: --replicas %llu exceeds the cluster's replica count, which 'kho status' shows",
             name, (unsigned long long)replicas);
     else if (rc != 0)
-        say_error(rc, "%s: %s", name, kho_strerror(rc));
+        report_error(rc, "%s: %s", name, kho_strerror(rc));
     else if (args_flag(args, "json"))
         print_json_result(json_pack("{s:s}", "collection", name), false);
-    return exit_of(rc);
+    return exit_code_for_status(rc);
 }
 
 /* --- Rename ----------------------------------------------------------------------------------- */
@@ -111,26 +111,28 @@ static int rename_run(const struct args *args)
     bool renamed = rc == KHO_ENOCOLLECTION && connection_has_collection(connection, to) &&
                    (!args_flag(args, "take-over") || was_taken_over(connection, to));
     if (renamed)
-        say("collection '%s' does not exist, but '%s' does; assuming that it was already renamed",
+        report_message(
+            "collection '%s' does not exist, but '%s' does; assuming that it was already renamed",
             name, to);
     bool unchanged = renamed || (rc == 0 && strcmp(name, to) == 0);
     if (unchanged) {
-        say_unchanged();
+        report_unchanged();
         rc = 0;
     }
     connection_close(connection);
     if (rc == KHO_ENOCOLLECTION)
-        say_no_collection(name);
+        report_no_collection(name);
     else if (rc == KHO_ECOLLECTIONEXISTS)
-        say_error(rc,
-                  "a collection named %s already exists; add --take-over to rename that one out of "
-                  "the way",
-                  to);
+        report_error(
+            rc,
+            "a collection named %s already exists; add --take-over to rename that one out of "
+            "the way",
+            to);
     else if (rc != 0)
-        say_error(rc, "%s: %s", rc == KHO_ECOLLECTIONNAME ? to : name, kho_strerror(rc));
+        report_error(rc, "%s: %s", rc == KHO_ECOLLECTIONNAME ? to : name, kho_strerror(rc));
     else if (args_flag(args, "json"))
         print_json_result(json_pack("{s:s, s:b}", "collection", to, "changed", !unchanged), false);
-    return exit_of(rc);
+    return exit_code_for_status(rc);
 }
 
 /* --- Drop ------------------------------------------------------------------------------------- */
@@ -156,8 +158,8 @@ static void size_cb(struct kho *client, int status, const struct kho_verify_resu
 }
 
 /* Returns true if the user confirms at the terminal, or has given --yes. */
-static bool confirmed(const struct args *args, const char *name,
-                      const struct collection_size *collection_size)
+static bool confirm_drop(const struct args *args, const char *name,
+                         const struct collection_size *collection_size)
 {
     struct small_text records, bytes;
     char reply[8];
@@ -166,7 +168,8 @@ static bool confirmed(const struct args *args, const char *name,
     human_count(collection_size->records, &records);
     human_bytes(collection_size->bytes, &bytes);
     if (!isatty(STDIN_FILENO)) {
-        say("%s has %s records including tombstones (%s), which would be permanently deleted; add "
+        report_message(
+            "%s has %s records including tombstones (%s), which would be permanently deleted; add "
             "--yes to drop it",
             name, records.text, bytes.text);
         return false;
@@ -175,11 +178,11 @@ static bool confirmed(const struct args *args, const char *name,
             name, records.text, bytes.text);
     if (fgets(reply, sizeof reply, stdin) != NULL && (*reply == 'y' || *reply == 'Y'))
         return true;
-    say("nothing was dropped");
+    report_message("nothing was dropped");
     return false;
 }
 
-static int drop(struct connection *connection, const char *name)
+static int drop_collection(struct connection *connection, const char *name)
 {
     struct waited_status waited = {.done = false};
     int rc = kho_collection_drop(connection->client, name, connection->deadline_ms,
@@ -221,28 +224,28 @@ static int drop_run(const struct args *args)
         rc = collection_size.status;
     }
     bool plan = args_flag(args, "plan");
-    bool wanted = rc == 0 && (plan || confirmed(args, name, &collection_size));
-    if (wanted && !plan)
-        rc = drop(connection, name);
+    bool proceed = rc == 0 && (plan || confirm_drop(args, name, &collection_size));
+    if (proceed && !plan)
+        rc = drop_collection(connection, name);
     rc = connection_final_status(connection, rc);
     connection_close(connection);
     if (rc == KHO_ENOCOLLECTION) {
         if (!args_flag(args, "if-exists")) {
-            say("collection '%s' is not in the cluster map", name);
-            say_unchanged();
+            report_message("collection '%s' is not in the cluster map", name);
+            report_unchanged();
         }
         if (args_flag(args, "json"))
             print_dropped(args, name, &collection_size);
         return EXIT_OK;
     }
     if (rc == KHO_EMAP)
-        say_error(rc,
-                  "%s: the nodes hold conflicting maps; run 'kho repair', and then drop it again",
-                  name);
+        report_error(
+            rc, "%s: the nodes hold conflicting maps; run 'kho repair', and then drop it again",
+            name);
     else if (rc != 0)
-        say_error(rc, "%s: %s", name, kho_strerror(rc));
-    if (rc != 0 || !wanted)
-        return rc != 0 ? exit_of(rc) : EXIT_USAGE;
+        report_error(rc, "%s: %s", name, kho_strerror(rc));
+    if (rc != 0 || !proceed)
+        return rc != 0 ? exit_code_for_status(rc) : EXIT_USAGE;
     print_dropped(args, name, &collection_size);
     return EXIT_OK;
 }
@@ -252,7 +255,7 @@ static int drop_run(const struct args *args)
 static json_t *collection_json(const struct kho_collection_info *info)
 {
     char separator[2] = {(char)info->separator, '\0'};
-    json_t *json = must(json_object());
+    json_t *json = exit_if_null(json_object());
     json_object_set_new(json, "name", json_string(info->name));
     json_object_set_new(json, "id", json_integer(info->id));
     json_object_set_new(json, "replicas", json_integer(info->replicas));
@@ -264,7 +267,7 @@ static json_t *collection_json(const struct kho_collection_info *info)
 static void print_collections(const struct kho_cluster_info *info, bool json)
 {
     static const char *const titles[] = {"COLLECTION", ">ID", ">REPLICAS", "SEPARATOR"};
-    json_t *list = json ? must(json_array()) : NULL;
+    json_t *list = json ? exit_if_null(json_array()) : NULL;
     struct table table;
     table_init(&table, titles, sizeof titles / sizeof titles[0]);
     for (size_t i = 0; i < info->collection_count; i++) {
@@ -298,9 +301,9 @@ static int collection_ls_run(const struct args *args)
     if (rc == 0)
         print_collections(&info, args_flag(args, "json"));
     else
-        say_error(rc, "%s", kho_strerror(rc));
+        report_error(rc, "%s", kho_strerror(rc));
     connection_close(connection);
-    return exit_of(rc);
+    return exit_code_for_status(rc);
 }
 
 static const struct option_spec create_options[] = {
@@ -326,7 +329,8 @@ const struct command command_collection_create = {
 
 static const struct option_spec rename_options[] = {
     {"take-over", NULL,
-     "If a collection named NEW exists, rename that one to NEW.ID, where ID is its id."},
+     "If a collection named NEW exists, first rename that one to NEW.ID, where ID is its number in "
+     "'kho collection ls'."},
     {NULL, NULL, NULL},
 };
 

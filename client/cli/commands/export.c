@@ -17,21 +17,24 @@
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 
-enum { PAGE = 2000, REPORTED_MAX = 10 };
+enum { PAGE_RECORDS = 2000, REPORTED_MAX = 10 };
 
 struct exporting {
     const struct args *args;
     const struct format *format;
-    struct splitter validator;
-    struct csv_layout layout; /* what to write for csv and tsv */
-    char key_column[24];      /* the validator's key field for csv and tsv */
+    struct splitter validator; /* parses each value as an import would, to check it */
+    struct csv_layout layout;  /* what to write for csv and tsv */
+    char key_column[24];       /* the validator's key field for csv and tsv */
     struct progress progress;
     FILE *out;
     struct kho_scan *scan;    /* NULL if a listing is used instead */
     struct kho_cursor cursor; /* where the listing continues */
     uint64_t memory;          /* memory limit of the scan; 0 for the default */
-    uint64_t records, bytes, invalid, other_keys, failed;
-    bool header_due;
+    uint64_t records, bytes;  /* written so far */
+    uint64_t invalid;         /* records omitted because the format cannot hold their values */
+    uint64_t other_keys;      /* records that an import would store under a different key */
+    uint64_t failed;          /* records omitted because they could not be read */
+    bool header_due;          /* the CSV header has yet to be written */
     bool page_done, end;
     int status;
     int write_error;
@@ -48,7 +51,7 @@ static void write_out(struct exporting *ex, const void *bytes, size_t len)
 
 /* Writes the header row of csv or tsv. If the names of the columns are not known, they are numbered
  * up to `columns`. */
-static void put_header(struct exporting *ex, size_t columns)
+static void write_header(struct exporting *ex, size_t columns)
 {
     const struct csv_layout *layout = &ex->layout;
     char text[32];
@@ -65,7 +68,7 @@ static void put_header(struct exporting *ex, size_t columns)
 }
 
 /* Writes valid JSON without its line breaks and the indentation that follows them. */
-static void put_json_line(struct exporting *ex, const uint8_t *at, const uint8_t *end)
+static void write_json_line(struct exporting *ex, const uint8_t *at, const uint8_t *end)
 {
     while (at < end) {
         const uint8_t *line_end = format_find_line_end(at, end);
@@ -80,9 +83,19 @@ static void report_record(struct exporting *ex, const struct kho_result *result,
     struct key_text key;
     progress_clear(&ex->progress);
     if (ex->invalid + ex->failed <= REPORTED_MAX)
-        say("%s/%s: %s", ex->args->words[0], key_escape(result->key, result->key_len, &key), cause);
+        report_message("%s/%s: %s", ex->args->words[0],
+                       key_escape(result->key, result->key_len, &key), cause);
     else if (ex->invalid + ex->failed == REPORTED_MAX + 1)
-        say("further records that cannot be exported are only counted");
+        report_message("further records that cannot be exported are only counted");
+}
+
+/* Returns true if the value begins like a JSON object or array. A CSV row normally does not. */
+static bool starts_like_json(const struct format_record *record)
+{
+    for (size_t i = 0; i < record->value_len; i++)
+        if (!json_text_is_space(record->value[i]))
+            return record->value[i] == '{' || record->value[i] == '[';
+    return false;
 }
 
 static void export_record(struct exporting *ex, const struct kho_result *result)
@@ -90,7 +103,7 @@ static void export_record(struct exporting *ex, const struct kho_result *result)
     if (result->status != 0) {
         ex->failed++;
         print_set_error(result->status, kho_strerror(result->status));
-        ex->exit = exit_worse(ex->exit, exit_of(result->status));
+        ex->exit = more_serious_exit_code(ex->exit, exit_code_for_status(result->status));
         report_record(ex, result, kho_strerror(result->status));
         return;
     }
@@ -107,23 +120,28 @@ static void export_record(struct exporting *ex, const struct kho_result *result)
     if (fit == FORMAT_INVALID) {
         char cause[FORMAT_MESSAGE_MAX + 80];
         ex->invalid++;
-        ex->exit = exit_worse(ex->exit, EXIT_OTHER);
+        ex->exit = more_serious_exit_code(ex->exit, EXIT_OTHER);
         snprintf(cause, sizeof cause,
                  "omitted, because it is not a valid %s record: %s; try another --format",
                  ex->format->name, ex->validator.message);
+        if (format_is_json(ex->format) && !starts_like_json(&record))
+            snprintf(
+                cause, sizeof cause,
+                "omitted, because its value is not a JSON object, and an export does not convert "
+                "values; use --format csv for CSV rows, or --format records for any values");
         report_record(ex, result, cause);
         return;
     }
     ex->other_keys += fit == FORMAT_OTHER_KEY;
     if (ex->header_due)
-        put_header(ex, ex->validator.csv.columns);
+        write_header(ex, ex->validator.csv.columns);
     if (ex->format == &format_json)
         write_out(ex, ex->records == 0 ? "[\n" : ",\n", 2);
-    uint8_t lead[FORMAT_LEAD_MAX];
-    if (ex->format->lead != NULL)
-        write_out(ex, lead, ex->format->lead(&record, lead));
+    uint8_t prefix[FORMAT_PREFIX_MAX];
+    if (ex->format->write_prefix != NULL)
+        write_out(ex, prefix, ex->format->write_prefix(&record, prefix));
     if (ex->format == &format_jsonl)
-        put_json_line(ex, record.value, record.value + record.value_len);
+        write_json_line(ex, record.value, record.value + record.value_len);
     else
         write_out(ex, record.value, record.value_len);
     write_out(ex, ex->format->separator, strlen(ex->format->separator));
@@ -158,8 +176,8 @@ static int request_page(struct exporting *ex, const struct connection *connectio
     if (ex->scan != NULL)
         return kho_scan_next(connection->client, ex->scan, connection->deadline_ms, page_cb, ex,
                              NULL);
-    return kho_list(connection->client, ex->args->words[0], &ex->cursor, PAGE, KHO_LIST_WITH_VALUES,
-                    connection->deadline_ms, listed_cb, ex, NULL);
+    return kho_list(connection->client, ex->args->words[0], &ex->cursor, PAGE_RECORDS,
+                    KHO_LIST_WITH_VALUES, connection->deadline_ms, listed_cb, ex, NULL);
 }
 
 static bool is_complete(const struct exporting *ex)
@@ -168,7 +186,7 @@ static bool is_complete(const struct exporting *ex)
 }
 
 /* Exports all pages. Returns an exit code. */
-static int run_pages(struct exporting *ex, struct connection *connection)
+static int export_pages(struct exporting *ex, struct connection *connection)
 {
     bool flushed = true;
     if (!args_flag(ex->args, "ordered"))
@@ -187,17 +205,17 @@ static int run_pages(struct exporting *ex, struct connection *connection)
     if (is_complete(ex) && ex->format == &format_json)
         write_out(ex, ex->records == 0 ? "[]\n" : "\n]\n", 3);
     if (is_complete(ex) && ex->header_due && ex->layout.header != NULL)
-        put_header(ex, 0);
-    if (is_complete(ex) && ex->format->last != NULL) {
+        write_header(ex, 0);
+    if (is_complete(ex) && ex->format->trailer_prefix != NULL) {
         char last[64];
-        int len = snprintf(last, sizeof last, "%s%llu\n", ex->format->last,
+        int len = snprintf(last, sizeof last, "%s%llu\n", ex->format->trailer_prefix,
                            (unsigned long long)ex->records);
         write_out(ex, last, (size_t)len);
     }
     progress_clear(&ex->progress);
     if (ex->status != 0)
-        say_error(ex->status, "%s: %s", ex->args->words[0], kho_strerror(ex->status));
-    return exit_worse(ex->exit, exit_of(ex->status));
+        report_error(ex->status, "%s: %s", ex->args->words[0], cli_strerror(ex->status));
+    return more_serious_exit_code(ex->exit, exit_code_for_status(ex->status));
 }
 
 /* Exports all pages to `file`, and returns an exit code. Sets *ret_kept to true if the output was
@@ -208,27 +226,28 @@ static int export_to_file(struct exporting *ex, struct connection *connection, c
     struct atomic_file atomic;
     int rc = atomic_file_open(&atomic, file);
     if (rc != 0) {
-        say_error(rc, "cannot write %s: %s", file, kho_strerror(rc));
+        report_error(rc, "cannot write %s: %s", file, kho_strerror(rc));
         return EXIT_OTHER;
     }
     static char buffer[256 << 10]; /* large enough to write a page of records in one system call */
     ex->out = atomic.out;
     setvbuf(ex->out, buffer, _IOFBF, sizeof buffer);
-    int code = run_pages(ex, connection);
+    int code = export_pages(ex, connection);
     int error = ex->write_error != 0 ? -ex->write_error : ex->status;
     if (error != 0 || is_complete(ex) || atomic.part == NULL) {
         rc = atomic_file_close(&atomic, error);
     } else if (ex->records > 0) {
-        say("the export is incomplete, so %s was not written; the other records are in %s", file,
+        report_message(
+            "the export is incomplete, so %s was not written; the other records are in %s", file,
             atomic.part);
-        rc = atomic_file_leave(&atomic);
+        rc = atomic_file_keep_partial(&atomic);
     } else {
-        say("no record could be exported, so %s was not written", file);
+        report_message("no record could be exported, so %s was not written", file);
         (void)atomic_file_close(&atomic, -ECANCELED);
         return code;
     }
     if (rc != 0 && rc != ex->status) {
-        say_error(rc, "cannot write %s: %s", file, kho_strerror(rc));
+        report_error(rc, "cannot write %s: %s", file, kho_strerror(rc));
         code = EXIT_OTHER;
     }
     *ret_kept = rc == 0;
@@ -236,7 +255,7 @@ static int export_to_file(struct exporting *ex, struct connection *connection, c
 }
 
 /* Prints the totals, unless the records went to standard output. Warnings go to stderr. */
-static void report(const struct exporting *ex, bool to_file)
+static void print_totals(const struct exporting *ex, bool to_file)
 {
     struct small_text count, size;
     if (args_flag(ex->args, "json") && to_file)
@@ -249,12 +268,12 @@ static void report(const struct exporting *ex, bool to_file)
         printf("%s record%s, %s\n", human_count(ex->records, &count), plural(ex->records),
                human_bytes(ex->bytes, &size));
     if (ex->invalid + ex->failed > 0)
-        say("%s %s omitted", human_count(ex->invalid + ex->failed, &count),
-            ex->invalid + ex->failed == 1 ? "record was" : "records were");
+        report_message("%s %s omitted", human_count(ex->invalid + ex->failed, &count),
+                       ex->invalid + ex->failed == 1 ? "record was" : "records were");
     if (ex->other_keys > 0)
-        say("%s record%s will get another key when this is imported, because the key field (--key) "
-            "does not contain the key",
-            human_count(ex->other_keys, &count), plural(ex->other_keys));
+        report_message("%s record%s will get another key when this is imported, because the key "
+                       "field (--key) differs from the stored key",
+                       human_count(ex->other_keys, &count), plural(ex->other_keys));
 }
 
 /* Finds the number of columns and the key's column by parsing the header as an import would.
@@ -270,7 +289,7 @@ static bool parse_header(struct csv_layout *layout, const char *key_field)
                                                  .csv = layout->dialect});
     s.stage = SPLITTER_RECORDS;
     for (size_t at = 0, space; at < layout->header_len; at += space) {
-        uint8_t *to = must(splitter_reserve(&s, &space));
+        uint8_t *to = exit_if_null(splitter_reserve(&s, &space));
         space = space < layout->header_len - at ? space : layout->header_len - at;
         memcpy(to, layout->header + at, space);
         splitter_filled(&s, space);
@@ -278,7 +297,7 @@ static bool parse_header(struct csv_layout *layout, const char *key_field)
     splitter_end(&s);
     int rc = splitter_next(&s, &none);
     if (rc != 0)
-        say("%s", rc < 0 ? s.message : "--header must be a single row");
+        report_message("%s", rc < 0 ? s.message : "--header must be a single row");
     layout->dialect.columns = s.csv.columns;
     layout->dialect.trim_key = s.csv.trim_key;
     if (key_field != NULL)
@@ -306,14 +325,15 @@ static int prepare_csv(struct exporting *ex, struct connection *connection,
     if (layout->dialect.delimiter == 0) {
         layout->dialect.delimiter = wanted != 0 ? wanted : ',';
     } else if (wanted != 0 && wanted != layout->dialect.delimiter) {
-        say("the rows of %s were imported with the delimiter '%s', and an export does not convert "
+        report_message(
+            "the rows of %s were imported with the delimiter '%s', and an export does not convert "
             "them; use --format csv without --delimiter",
             collection, csv_delimiter_name(layout->dialect.delimiter, name));
         return EXIT_USAGE;
     }
     if (header != NULL && *header != '\0') {
         free(layout->header);
-        layout->header = must(strdup(header));
+        layout->header = exit_if_null(strdup(header));
         layout->header_len = strlen(header);
     }
     if (layout->header != NULL && !parse_header(layout, validator->key_field))
@@ -322,15 +342,16 @@ static int prepare_csv(struct exporting *ex, struct connection *connection,
         snprintf(ex->key_column, sizeof ex->key_column, "%zu", layout->key_column + 1);
         validator->key_field = ex->key_column;
     } else if (*validator->key_field < '1' || *validator->key_field > '9') {
-        say("%s has no header, so --key is a column's number from 1, not '%s'", collection,
-            validator->key_field);
+        report_message("%s has no header, so --key is a column's number from 1, not '%s'",
+                       collection, validator->key_field);
         return EXIT_USAGE;
     }
     validator->csv = layout->dialect;
     validator->csv.allow_ragged |= args_flag(ex->args, "allow-ragged");
     ex->header_due = !args_flag(ex->args, "no-header");
     if (layout->mixed && ex->header_due && header == NULL)
-        say("warning: %s was imported from files with different columns, so the header of the last "
+        report_message(
+            "warning: %s was imported from files with different columns, so the header of the last "
             "file may be wrong for older rows; check them, and give --header ROW or --no-header",
             collection);
     return 0;
@@ -348,41 +369,44 @@ static int export_run(const struct args *args)
         print_set_json_stream(stderr);
     size_t file_len = strlen(file);
     if (file_len > 3 && strcasecmp(file + file_len - 3, ".gz") == 0) {
-        say("%s: an export is not compressed; export to - with --format, and pipe that into gzip",
+        report_message(
+            "%s: an export is not compressed; export to - with --format, and pipe that into gzip",
             file);
         return EXIT_USAGE;
     }
     ex.format = name != NULL ? format_find(name) : to_file ? format_guess(file) : NULL;
     if (ex.format == NULL) {
-        say("give --format, one of %s%s%s", format_names(), name != NULL ? ", not " : "",
-            name != NULL ? name : "");
+        report_message("give --format, one of %s%s%s", format_names(), name != NULL ? ", not " : "",
+                       name != NULL ? name : "");
         return EXIT_USAGE;
     }
     struct splitter_options validator = {.format =
                                              ex.format == &format_json ? &format_jsonl : ex.format,
                                          .key_field = args_text(args, "key"),
                                          .no_header = true};
-    if (ex.format->no_fields != NULL && validator.key_field != NULL) {
-        say("--key %s: %s", validator.key_field, ex.format->no_fields);
+    if (ex.format->no_fields_reason != NULL && validator.key_field != NULL) {
+        report_message("--key %s: %s", validator.key_field, ex.format->no_fields_reason);
         return EXIT_USAGE;
     }
-    if (!args_size(args, "memory", &ex.memory) || !take_delimiter(args, &validator.csv.delimiter))
+    if (!args_size(args, "memory", &ex.memory) ||
+        !parse_delimiter_option(args, &validator.csv.delimiter))
         return EXIT_USAGE;
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
-    connection_find_collection(connection, args->words[0]);
+    connection_refresh_if_missing(connection, args->words[0]);
     code = format_is_csv(ex.format) ? prepare_csv(&ex, connection, &validator) : 0;
     splitter_init(&ex.validator, &validator);
     progress_init(&ex.progress, "export", 0);
     bool kept = code == 0 && !to_file;
     if (code == 0)
-        code = to_file ? export_to_file(&ex, connection, file, &kept) : run_pages(&ex, connection);
+        code =
+            to_file ? export_to_file(&ex, connection, file, &kept) : export_pages(&ex, connection);
     splitter_fini(&ex.validator);
     free(ex.layout.header);
     connection_close(connection);
     if (kept)
-        report(&ex, to_file);
+        print_totals(&ex, to_file);
     return code;
 }
 
@@ -400,8 +424,8 @@ static const struct option_spec export_options[] = {
     {"ordered", NULL,
      "Write the records in the order of their key hashes, which is repeatable but slower."},
     {"memory", "SIZE",
-     "Memory limit (default: 512M). The export needs 30 bytes per record of a shard, and is slower "
-     "with less."},
+     "Memory limit (default: 512M). The export slows down if this is less than 30 bytes times the "
+     "number of records in one shard of a node."},
     {NULL, NULL, NULL},
 };
 
@@ -409,7 +433,8 @@ const struct command command_export = {
     .words = "export",
     .arguments = "COLLECTION [FILE|-]",
     .summary = "Write the records of a collection to a file.",
-    .details = "The export contains each record's raw bytes, in no fixed order. Importing it gives "
+    .details = "The export contains each record's raw bytes, in no fixed order. It does not "
+               "convert values between formats, such as CSV rows to JSON. Importing it gives "
                "the same records, except that plain lines get new keys, which come from the file "
                "name and line number. A record that is not valid in the format is reported and "
                "omitted, and the exit code is 6. A failed or incomplete export never replaces "

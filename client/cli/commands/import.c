@@ -18,7 +18,7 @@ static const struct format *guess_format(const char *file)
     size_t len = strlen(file);
     if (len > 3 && strcasecmp(file + len - 3, ".gz") == 0)
         len -= 3;
-    char *name = must(strndup(file, len));
+    char *name = exit_if_null(strndup(file, len));
     const struct format *format = format_guess(name);
     free(name);
     return format;
@@ -42,29 +42,30 @@ static bool parse_format_options(const struct args *args, struct import_options 
     splitter->csv.no_quotes = args_flag(args, "no-quotes");
     splitter->csv.allow_ragged = args_flag(args, "allow-ragged");
     options->encoding = args_text(args, "encoding");
-    if (!take_delimiter(args, &splitter->csv.delimiter))
+    if (!parse_delimiter_option(args, &splitter->csv.delimiter))
         return false;
     if (options->encoding != NULL && !format_reader_knows_encoding(options->encoding)) {
-        say("unknown encoding '%s': use a name from 'iconv -l', or binary", options->encoding);
+        report_message("unknown encoding '%s': use a name from 'iconv -l', or binary",
+                       options->encoding);
         return false;
     }
     if (splitter->no_header && splitter->force_header) {
-        say("--header and --no-header contradict each other; give one of them");
+        report_message("--header and --no-header contradict each other; give one of them");
         return false;
     }
     if (splitter->format == NULL) {
         if (name != NULL)
-            say("unknown format '%s'; --format takes one of %s", name, format_names());
+            report_message("unknown format '%s'; --format takes one of %s", name, format_names());
         return name == NULL;
     }
-    if (splitter->format->no_fields != NULL && splitter->key_field != NULL) {
-        say("--key %s: %s", splitter->key_field, splitter->format->no_fields);
+    if (splitter->format->no_fields_reason != NULL && splitter->key_field != NULL) {
+        report_message("--key %s: %s", splitter->key_field, splitter->format->no_fields_reason);
         return false;
     }
     for (size_t i = 0; i < sizeof csv_options / sizeof csv_options[0]; i++) {
         if (args_text(args, csv_options[i]) != NULL && !format_is_csv(splitter->format)) {
-            say("--%s applies only to csv and tsv, but the format is %s; check --format",
-                csv_options[i], splitter->format->name);
+            report_message("--%s applies only to csv and tsv, but the format is %s; check --format",
+                           csv_options[i], splitter->format->name);
             return false;
         }
     }
@@ -78,18 +79,20 @@ static int open_source(struct import_options *options)
     options->fd = strcmp(file, "-") == 0 ? STDIN_FILENO : open(file, O_RDONLY | O_CLOEXEC);
     if (options->splitter.format == NULL) {
         if (options->fd < 0 || isatty(options->fd) || !import_describe(options))
-            say("cannot guess the format of '%s'; give --format, one of %s", file, format_names());
+            report_message("cannot guess the format of '%s'; give --format, one of %s", file,
+                           format_names());
         return EXIT_USAGE;
     }
     struct stat stat;
     if (options->fd < 0 || fstat(options->fd, &stat) != 0 || S_ISDIR(stat.st_mode)) {
         int error = options->fd >= 0 && S_ISDIR(stat.st_mode) ? EISDIR : errno;
-        say_error(-error, "cannot read %s: %s", file, strerror(error));
+        report_error(-error, "cannot read %s: %s", file, strerror(error));
         return EXIT_OTHER;
     }
-    off_t here = lseek(options->fd, 0, SEEK_CUR);
-    options->regular = S_ISREG(stat.st_mode) && here == 0;
-    options->size = S_ISREG(stat.st_mode) && here >= 0 ? (uint64_t)(stat.st_size - here) : 0;
+    off_t position = lseek(options->fd, 0, SEEK_CUR);
+    options->regular = S_ISREG(stat.st_mode) && position == 0;
+    options->size =
+        S_ISREG(stat.st_mode) && position >= 0 ? (uint64_t)(stat.st_size - position) : 0;
     return 0;
 }
 
@@ -166,7 +169,7 @@ static void print_result_json(const struct import_result *result, bool dry_run)
 {
     const struct import_counts *counts = &result->counts;
     const struct csv_layout *layout = &result->layout;
-    json_t *json = must(
+    json_t *json = exit_if_null(
         json_pack("{s:I, s:I, s:I, s:I, s:I, s:I, s:f}", "records", (json_int_t)counts->records,
                   "stored", (json_int_t)counts->stored, "skipped", (json_int_t)counts->skipped,
                   "repeated", (json_int_t)counts->repeated, "failed", (json_int_t)counts->failed,
@@ -180,7 +183,7 @@ static void print_result_json(const struct import_result *result, bool dry_run)
         json_object_set_new(json, "header",
                             json_stringn((char *)layout->header, layout->header_len));
     if (dry_run) {
-        json_t *keys = must(json_array());
+        json_t *keys = exit_if_null(json_array());
         struct key_text key;
         for (size_t i = 0; i < result->key_count; i++)
             json_array_append_new(
@@ -217,11 +220,11 @@ static int import_into_cluster(const struct args *args, struct import_options *o
         return code;
     options->create = connection_collection_id(connection, name) == 0;
     if (options->create && !args_flag(args, "create")) {
-        say_error(
+        report_error(
             KHO_ENOCOLLECTION,
             "the cluster has no collection %s: add --create, or run 'kho collection create %s'",
             name, name);
-        code = exit_of(KHO_ENOCOLLECTION);
+        code = exit_code_for_status(KHO_ENOCOLLECTION);
     } else {
         code = import_run(connection, options, ret_result);
         print_result(args, ret_result);

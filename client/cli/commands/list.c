@@ -8,11 +8,11 @@
 #include "client/cli/commands/commands.h"
 #include "client/cli/util/print.h"
 
-enum { PAGE = 1000 };
+enum { PAGE_RECORDS = 1000 };
 
 struct listing {
     const struct args *args;
-    uint64_t left;
+    uint64_t records_left;
     struct kho_cursor cursor;
     int exit;
     int status;
@@ -39,44 +39,46 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
     (void)client;
     listing->page_done = true;
     listing->status = status;
-    for (size_t i = 0; status == 0 && i < count && listing->left > 0; i++) {
-        listing->left--;
-        listing->exit = exit_worse(listing->exit, exit_of(results[i].status));
+    for (size_t i = 0; status == 0 && i < count && listing->records_left > 0; i++) {
+        listing->records_left--;
+        listing->exit =
+            more_serious_exit_code(listing->exit, exit_code_for_status(results[i].status));
         if (args_flag(listing->args, "json")) {
             print_json_line(result_json(&results[i], false));
         } else if (results[i].status != 0) {
             struct key_text key;
-            say("%s/%s: %s", listing->args->words[0],
-                key_escape(results[i].key, results[i].key_len, &key),
-                kho_strerror(results[i].status));
+            report_message("%s/%s: %s", listing->args->words[0],
+                           key_escape(results[i].key, results[i].key_len, &key),
+                           kho_strerror(results[i].status));
         } else {
             print_line(listing, &results[i]);
         }
     }
     if (status == 0)
         listing->cursor = *next;
-    listing->end = status != 0 || done != 0 || listing->left == 0;
+    listing->end = status != 0 || done != 0 || listing->records_left == 0;
 }
 
 static int ls_run(const struct args *args)
 {
     if (args->word_count == 0 && (args_text(args, "limit") != NULL || args_flag(args, "keys"))) {
-        say("--limit and --keys need a collection: kho ls COLLECTION");
+        report_message("--limit and --keys need a collection: kho ls COLLECTION");
         return EXIT_USAGE;
     }
     if (args->word_count == 0)
         return command_collection_ls.run(args);
-    struct listing listing = {.args = args, .left = UINT64_MAX};
+    struct listing listing = {.args = args, .records_left = UINT64_MAX};
     int code;
-    if (!args_number(args, "limit", 1, UINT64_MAX, &listing.left))
+    if (!args_number(args, "limit", 1, UINT64_MAX, &listing.records_left))
         return EXIT_USAGE;
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
-    connection_find_collection(connection, args->words[0]);
+    connection_refresh_if_missing(connection, args->words[0]);
     while (!listing.end) {
         listing.page_done = false;
-        size_t limit = listing.left < PAGE ? (size_t)listing.left : PAGE;
+        size_t limit =
+            listing.records_left < PAGE_RECORDS ? (size_t)listing.records_left : PAGE_RECORDS;
         int rc = kho_list(connection->client, args->words[0], &listing.cursor, limit, 0,
                           connection->deadline_ms, page_cb, &listing, NULL);
         if (rc != 0) {
@@ -88,8 +90,8 @@ static int ls_run(const struct args *args)
             break;
     }
     if (listing.status != 0) {
-        say_error(listing.status, "%s: %s", args->words[0], kho_strerror(listing.status));
-        listing.exit = exit_worse(listing.exit, exit_of(listing.status));
+        report_error(listing.status, "%s: %s", args->words[0], cli_strerror(listing.status));
+        listing.exit = more_serious_exit_code(listing.exit, exit_code_for_status(listing.status));
     }
     connection_close(connection);
     return listing.exit;

@@ -29,16 +29,16 @@ static const char *local_dir_option(const struct args *args)
 }
 
 /* Loads the cluster. Returns 0 or an exit code. */
-static int load(const struct args *args, struct local *local)
+static int load_cluster(const struct args *args, struct local *local)
 {
     int rc = local_load(local_dir_option(args), local);
     if (rc == -ENOENT)
-        say_error(CLI_ENOLOCAL, "there is no local cluster in %s; 'kho local up' creates one",
-                  local_dir_option(args));
+        report_error(CLI_ENOLOCAL, "there is no local cluster in %s; 'kho local up' creates one",
+                     local_dir_option(args));
     return rc == 0 ? 0 : rc == -ENOENT ? EXIT_NO_TARGET : EXIT_OTHER;
 }
 
-static void addresses_of(const struct local *local, char *list, size_t size)
+static void format_addresses(const struct local *local, char *list, size_t size)
 {
     size_t at = 0;
     for (size_t i = 0; i < local->count; i++)
@@ -47,7 +47,7 @@ static void addresses_of(const struct local *local, char *list, size_t size)
 }
 
 /* Lists all processes: the nodes, and etcd if there is one. Returns their number. */
-static size_t all_of(const struct local *local, const struct local_node *ret_all[])
+static size_t list_processes(const struct local *local, const struct local_node *ret_all[])
 {
     for (size_t i = 0; i < local->count; i++)
         ret_all[i] = &local->nodes[i];
@@ -67,13 +67,13 @@ static json_t *path_json(const char *path)
 static void print_local_json(const struct local *local)
 {
     char path[PATH_MAX];
-    json_t *list = must(json_array());
+    json_t *list = exit_if_null(json_array());
     const struct local_node *all[LOCAL_NODES_MAX + 1];
-    size_t count = all_of(local, all);
+    size_t count = list_processes(local, all);
     for (size_t i = 0; i < count; i++) {
         const struct local_node *node = all[i];
         pid_t pid = local_pid(local, node, NULL);
-        json_t *one = must(json_object());
+        json_t *one = exit_if_null(json_object());
         json_object_set_new(one, "name", json_string(node->name));
         json_object_set_new(one, "running", json_boolean(pid != 0));
         json_object_set_new(one, "pid", pid != 0 ? json_integer(pid) : json_null());
@@ -83,7 +83,7 @@ static void print_local_json(const struct local *local)
         json_array_append_new(list, one);
     }
     char addresses[32 * LOCAL_NODES_MAX];
-    addresses_of(local, addresses, sizeof addresses);
+    format_addresses(local, addresses, sizeof addresses);
     print_json_result(json_pack("{s:o, s:s, s:o, s:o}", "dir", path_json(local->dir), "cluster",
                                 addresses, "map", path_json(local_path(local, NULL, "map", path)),
                                 "nodes", list),
@@ -96,7 +96,7 @@ static void print_local(const struct local *local, const char *dir)
     struct table table;
     table_init(&table, titles, sizeof titles / sizeof titles[0]);
     const struct local_node *all[LOCAL_NODES_MAX + 1];
-    size_t count = all_of(local, all);
+    size_t count = list_processes(local, all);
     for (size_t i = 0; i < count; i++) {
         const struct local_node *node = all[i];
         pid_t pid = local_pid(local, node, NULL);
@@ -113,7 +113,7 @@ static void print_local(const struct local *local, const char *dir)
     table_fini(&table);
 }
 
-static void print_either(const struct args *args, const struct local *local)
+static void print_processes(const struct args *args, const struct local *local)
 {
     if (args_flag(args, "json"))
         print_local_json(local);
@@ -124,12 +124,12 @@ static void print_either(const struct args *args, const struct local *local)
 static int status_run(const struct args *args)
 {
     struct local local;
-    int code = load(args, &local);
+    int code = load_cluster(args, &local);
     if (code != 0)
         return code;
-    print_either(args, &local);
+    print_processes(args, &local);
     const struct local_node *all[LOCAL_NODES_MAX + 1];
-    size_t count = all_of(&local, all);
+    size_t count = list_processes(&local, all);
     for (size_t i = 0; i < count; i++)
         if (local_pid(&local, all[i], NULL) == 0)
             code = EXIT_UNAVAILABLE;
@@ -173,29 +173,31 @@ static int check_directory(const struct args *args, const struct local *local)
         !args_number(args, "nodes", 1, LOCAL_NODES_MAX, &nodes))
         return EXIT_USAGE;
     if (nodes != local->count) {
-        say("the cluster in %s was created with %zu node%s; omit --nodes, or choose a new "
+        report_message(
+            "the cluster in %s was created with %zu node%s; omit --nodes, or choose a new "
             "directory with --dir",
             local_dir_option(args), local->count, local->count == 1 ? "" : "s");
         return EXIT_USAGE;
     }
     if (shards == local->shards)
         return 0;
-    say("the nodes in %s were created with %u shard%s each, which cannot be changed; omit "
+    report_message(
+        "the nodes in %s were created with %u shard%s each, which cannot be changed; omit "
         "--shards, or choose a new directory with --dir",
         local_dir_option(args), local->shards, local->shards == 1 ? "" : "s");
     return EXIT_USAGE;
 }
 
 /* Gives the nodes their first map, unless that was done before. Returns 0 or an exit code. */
-static int make_cluster(const struct local *local)
+static int init_cluster_once(const struct local *local)
 {
     char map[PATH_MAX], addresses[32 * LOCAL_NODES_MAX];
     if (access(local_path(local, NULL, "map", map), F_OK) == 0)
         return 0;
-    addresses_of(local, addresses, sizeof addresses);
+    format_addresses(local, addresses, sizeof addresses);
     struct kho_cluster_plan plan = {.struct_size = sizeof plan, .addresses = addresses};
     bool kept;
-    return exit_of(cluster_init_at(&plan, DEADLINE_MS, map, &kept));
+    return exit_code_for_status(cluster_init_at(&plan, DEADLINE_MS, map, &kept));
 }
 
 /* Sends the map to nodes that missed a change while they were stopped. An unreachable node is not
@@ -205,18 +207,19 @@ static void push_map(const struct local *local)
     char addresses[32 * LOCAL_NODES_MAX];
     struct waited_status waited = {.done = false};
     int status = 0;
-    addresses_of(local, addresses, sizeof addresses);
+    format_addresses(local, addresses, sizeof addresses);
     struct connection *connection =
         connection_open_at(NULL, addresses, local->dir, DEADLINE_MS, &status);
     if (connection == NULL) {
-        say("the nodes are running, but their map cannot be updated: %s", kho_strerror(status));
+        report_message("the nodes are running, but their map cannot be updated: %s",
+                       kho_strerror(status));
         return;
     }
     if (kho_map_push(connection->client, connection->deadline_ms, waited_status_cb, &waited) == 0)
         connection_wait(connection, &waited.done);
     if (waited.status != 0 && waited.status != KHO_EUNAVAILABLE)
-        say("the nodes are running, but their map cannot be updated: %s",
-            kho_strerror(waited.status));
+        report_message("the nodes are running, but their map cannot be updated: %s",
+                       kho_strerror(waited.status));
     connection_close(connection);
 }
 
@@ -228,16 +231,17 @@ static int move_to_etcd(const struct local *local)
     int status = 0;
     if (local->etcd.port == 0)
         return 0;
-    addresses_of(local, addresses, sizeof addresses);
+    format_addresses(local, addresses, sizeof addresses);
     struct connection *connection =
         connection_open_at(NULL, addresses, local->dir, DEADLINE_MS, &status);
     if (connection == NULL)
-        say_error(status, "the nodes are running, but etcd cannot be made their map authority: %s",
-                  kho_strerror(status));
+        report_error(status,
+                     "the nodes are running, but etcd cannot be made their map authority: %s",
+                     kho_strerror(status));
     else
         status = etcd_set_authority(connection, &to_etcd);
     connection_close(connection);
-    return exit_of(status);
+    return exit_code_for_status(status);
 }
 
 static int up_run(const struct args *args)
@@ -251,23 +255,23 @@ static int up_run(const struct args *args)
     if (code != 0)
         return code;
     const struct local_node *all[LOCAL_NODES_MAX + 1];
-    bool made = access(local_path(&local, NULL, "map", map), F_OK) == 0;
+    bool initialised = access(local_path(&local, NULL, "map", map), F_OK) == 0;
     if (args_flag(args, "etcd") && local.etcd.port == 0) {
         local_add_etcd(&local);
         code = local_save(&local) == 0 ? 0 : EXIT_OTHER;
     }
     if (code != 0)
         ;
-    else if (local_start(&local, all, all_of(&local, all)) != 0)
+    else if (local_start(&local, all, list_processes(&local, all)) != 0)
         code = EXIT_OTHER;
-    else if (made)
+    else if (initialised)
         push_map(&local);
     else
-        code = make_cluster(&local);
+        code = init_cluster_once(&local);
     if (code == 0)
         code = move_to_etcd(&local);
     if (code == 0)
-        print_either(args, &local);
+        print_processes(args, &local);
     local_fini(&local);
     return code;
 }
@@ -275,15 +279,15 @@ static int up_run(const struct args *args)
 /* Loads the cluster and finds the node that the first argument names. Returns 0 or an exit code. */
 static int load_node(const struct args *args, struct local *local, const struct local_node **node)
 {
-    int code = load(args, local);
+    int code = load_cluster(args, local);
     if (code != 0)
         return code;
     *node = local_find(local, args->words[0]);
     if (*node != NULL)
         return 0;
-    say_error(CLI_ENONODE,
-              "the local cluster in %s has no node '%s'; 'kho local status' lists the nodes",
-              local_dir_option(args), args->words[0]);
+    report_error(CLI_ENONODE,
+                 "the local cluster in %s has no node '%s'; 'kho local status' lists the nodes",
+                 local_dir_option(args), args->words[0]);
     local_fini(local);
     return EXIT_NO_TARGET;
 }
@@ -316,7 +320,7 @@ static int signal_run(const struct args *args, int signal_number)
         return code;
     int rc = local_signal(&local, node, signal_number);
     if (rc == -ESRCH)
-        say("node %s is not running", node->name);
+        report_message("node %s is not running", node->name);
     else if (rc != 0)
         code = EXIT_OTHER;
     if (code == 0 && args_flag(args, "json"))
@@ -335,7 +339,7 @@ static int kill_run(const struct args *args)
     return signal_run(args, SIGKILL);
 }
 
-static int remove_one(const char *path, const struct stat *stat, int flag, struct FTW *ftw)
+static int remove_entry_cb(const char *path, const struct stat *stat, int flag, struct FTW *ftw)
 {
     (void)stat;
     (void)flag;
@@ -344,22 +348,23 @@ static int remove_one(const char *path, const struct stat *stat, int flag, struc
 }
 
 /* Removes the files of a local cluster, and its directory if nothing else is in it. */
-static int destroy(const struct local *local)
+static int remove_cluster_files(const struct local *local)
 {
     static const char *const files[] = {"map", "map.part", "cluster", "cluster.part"};
     char path[PATH_MAX];
     const struct local_node *all[LOCAL_NODES_MAX + 1];
-    size_t count = all_of(local, all);
+    size_t count = list_processes(local, all);
     for (size_t i = 0; i < count; i++)
-        if (nftw(local_path(local, all[i], "", path), remove_one, 16, FTW_DEPTH | FTW_PHYS) != 0 &&
+        if (nftw(local_path(local, all[i], "", path), remove_entry_cb, 16, FTW_DEPTH | FTW_PHYS) !=
+                0 &&
             errno != ENOENT) {
-            say_error(-errno, "cannot remove %s: %s", path, strerror(errno));
+            report_error(-errno, "cannot remove %s: %s", path, strerror(errno));
             return EXIT_OTHER;
         }
     for (size_t i = 0; i < sizeof files / sizeof files[0]; i++)
         unlink(local_path(local, NULL, files[i], path));
     if (rmdir(local->dir) != 0)
-        say("the directory %s was not removed: %s", local->dir, strerror(errno));
+        report_message("the directory %s was not removed: %s", local->dir, strerror(errno));
     return 0;
 }
 
@@ -374,14 +379,14 @@ static int down_run(const struct args *args)
     if (rc != 0)
         return EXIT_OTHER;
     const struct local_node *all[LOCAL_NODES_MAX + 1];
-    size_t count = all_of(&local, all);
+    size_t count = list_processes(&local, all);
     for (size_t i = 0; i < count; i++) {
         rc = local_signal(&local, all[i], args_flag(args, "destroy") ? SIGKILL : SIGTERM);
         if (rc != 0 && rc != -ESRCH)
             code = EXIT_OTHER;
     }
     if (code == 0 && args_flag(args, "destroy"))
-        code = destroy(&local);
+        code = remove_cluster_files(&local);
     local_fini(&local);
     return code;
 }
@@ -418,7 +423,8 @@ const struct command command_local_down = {
     .words = "local down",
     .arguments = "",
     .summary = "Stop the local cluster.",
-    .details = "The data is kept for the next 'kho local up', unless --destroy is given.",
+    .details = "Stops all nodes. Their data is kept for the next 'kho local up', unless --destroy "
+               "is given.",
     .examples = "kho local down\n"
                 "kho local down --destroy",
     .options = down_options,

@@ -122,7 +122,7 @@ static void print_map(const struct kho_map *map)
 
 static json_t *nodes_json(const struct kho_map *map)
 {
-    json_t *list = must(json_array());
+    json_t *list = exit_if_null(json_array());
     for (uint32_t i = 0; i < map->node_count; i++) {
         struct kho_map_node node;
         char incarnation[33];
@@ -130,40 +130,40 @@ static json_t *nodes_json(const struct kho_map *map)
         hex_encode(node.incarnation, sizeof node.incarnation, incarnation);
         json_array_append_new(
             list,
-            must(json_pack("{s:s, s:s, s:s, s:i, s:s, s:I, s:i, s:s, s:I, s:I, s:I}", "name",
-                           node.name, "incarnation", incarnation, "address", node.address, "port",
-                           node.port, "zone", node.zone, "weight", (json_int_t)node.weight,
-                           "shards", node.shards, "state", states[node.state], "since",
-                           (json_int_t)node.since, "readmitted", (json_int_t)node.readmitted,
-                           "partitions", (json_int_t)partitions_held(map, i))));
+            exit_if_null(json_pack(
+                "{s:s, s:s, s:s, s:i, s:s, s:I, s:i, s:s, s:I, s:I, s:I}", "name", node.name,
+                "incarnation", incarnation, "address", node.address, "port", node.port, "zone",
+                node.zone, "weight", (json_int_t)node.weight, "shards", node.shards, "state",
+                states[node.state], "since", (json_int_t)node.since, "readmitted",
+                (json_int_t)node.readmitted, "partitions", (json_int_t)partitions_held(map, i))));
     }
     return list;
 }
 
 static json_t *collections_json(const struct kho_map *map)
 {
-    json_t *list = must(json_array());
+    json_t *list = exit_if_null(json_array());
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct kho_map_collection collection;
         kho_map_collection(map, i, &collection);
         uint8_t byte = (uint8_t)collection.separator;
         json_array_append_new(
-            list,
-            must(json_pack("{s:s, s:I, s:i, s:o, s:I}", "name", collection.name, "id",
-                           (json_int_t)collection.id, "replicas", collection.replicas, "separator",
-                           collection.separator < 0 ? json_null() : text_json(&byte, 1), "since",
-                           (json_int_t)collection.since)));
+            list, exit_if_null(json_pack(
+                      "{s:s, s:I, s:i, s:o, s:I}", "name", collection.name, "id",
+                      (json_int_t)collection.id, "replicas", collection.replicas, "separator",
+                      collection.separator < 0 ? json_null() : text_json(&byte, 1), "since",
+                      (json_int_t)collection.since)));
     }
     return list;
 }
 
 /* Returns each partition's replicas as indexes into the list of nodes. During rebalancing, the
  * replicas of the previous placement follow those of the new one. */
-static json_t *table_json(const struct kho_map *map)
+static json_t *partitions_json(const struct kho_map *map)
 {
-    json_t *list = must(json_array());
+    json_t *list = exit_if_null(json_array());
     for (uint32_t p = 0; p < map->partitions; p++) {
-        json_t *row = must(json_array());
+        json_t *row = exit_if_null(json_array());
         struct kho_map_partition partition;
         kho_map_partition(map, p, &partition);
         for (uint32_t k = 0; k < partition.count; k++)
@@ -181,18 +181,18 @@ static json_t *map_json(const struct kho_map *map)
     char cluster[33];
     struct kho_map_node authority;
     hex_encode(map->cluster, sizeof map->cluster, cluster);
-    return must(json_pack(
+    return exit_if_null(json_pack(
         "{s:s, s:I, s:I, s:s, s:b, s:i, s:i, s:i, s:I, s:o, s:o, s:o}", "cluster", cluster, "epoch",
         (json_int_t)map->epoch, "changed_ms", (json_int_t)map->changed_ms, "authority",
         authority_name(map, &authority), "in_etcd", map->in_etcd, "replicas", map->replicas,
         "write_quorum", map->write_quorum, "read_quorum", map->read_quorum,
         "partitions_rebalancing", (json_int_t)map->partitions_rebalancing, "nodes", nodes_json(map),
-        "collections", collections_json(map), "partitions", table_json(map)));
+        "collections", collections_json(map), "partitions", partitions_json(map)));
 }
 
 /* --- The command ------------------------------------------------------------------------------ */
 
-static int show(const struct args *args, const void *bytes, size_t len)
+static int show_map(const struct args *args, const void *bytes, size_t len)
 {
     struct kho_map map;
     int rc = kho_map_decode(bytes, len, &map);
@@ -210,35 +210,37 @@ static int show_file(const struct args *args, const char *name)
     static uint8_t bytes[KHO_MAP_SIZE_MAX + 1];
     FILE *file = fopen(name, "re");
     size_t len = file != NULL ? fread(bytes, 1, sizeof bytes, file) : 0;
-    int rc = file == NULL || ferror(file) ? -errno : show(args, bytes, len);
+    int rc = file == NULL || ferror(file) ? -errno : show_map(args, bytes, len);
     if (file != NULL)
         fclose(file);
     if (rc != 0)
-        say_error(rc, "%s: %s", name,
-                  rc == KHO_EMALFORMED ? "not a kho map file" : kho_strerror(rc));
+        report_error(rc, "%s: %s", name,
+                     rc == KHO_EMALFORMED ? "not a kho map file" : kho_strerror(rc));
     return rc == 0 ? EXIT_OK : EXIT_OTHER;
 }
 
-static int save_map(const struct args *args, const char *copy, const void *bytes, size_t len)
+static int save_map(const struct args *args, const char *export_file, const void *bytes, size_t len)
 {
-    int rc = atomic_file_write(copy, bytes, len);
+    int rc = atomic_file_write(export_file, bytes, len);
     if (rc != 0)
-        say_error(rc, "%s: %s", copy, kho_strerror(rc));
+        report_error(rc, "%s: %s", export_file, kho_strerror(rc));
     else if (args_flag(args, "json"))
-        print_json_result(json_pack("{s:o}", "map", text_json(copy, strlen(copy))), false);
+        print_json_result(json_pack("{s:o}", "map", text_json(export_file, strlen(export_file))),
+                          false);
     else
-        printf("map saved to %s\n", copy);
-    return exit_of(rc);
+        printf("map saved to %s\n", export_file);
+    return exit_code_for_status(rc);
 }
 
 static int map_run(const struct args *args)
 {
-    const char *copy = args_text(args, "export");
+    const char *export_file = args_text(args, "export");
     const void *bytes;
     size_t len;
     int code;
-    if (args->word_count > 0 && copy != NULL) {
-        say("--export saves the map of a running cluster, so it cannot be combined with the file "
+    if (args->word_count > 0 && export_file != NULL) {
+        report_message(
+            "--export saves the map of a running cluster, so it cannot be combined with the file "
             "%s",
             args->words[0]);
         return EXIT_USAGE;
@@ -249,11 +251,12 @@ static int map_run(const struct args *args)
     if (connection == NULL)
         return code;
     int rc = kho_map_export(connection->client, &bytes, &len);
-    if (rc == 0 && copy == NULL)
-        rc = show(args, bytes, len);
+    if (rc == 0 && export_file == NULL)
+        rc = show_map(args, bytes, len);
     if (rc != 0)
-        say_error(rc, "%s", kho_strerror(rc));
-    code = rc == 0 && copy != NULL ? save_map(args, copy, bytes, len) : exit_of(rc);
+        report_error(rc, "%s", kho_strerror(rc));
+    code = rc == 0 && export_file != NULL ? save_map(args, export_file, bytes, len)
+                                          : exit_code_for_status(rc);
     connection_close(connection);
     return code;
 }
@@ -267,7 +270,8 @@ const struct command command_cluster_map = {
     .words = "cluster map",
     .arguments = "[FILE]",
     .summary = "Show the cluster map, or a saved copy of it.",
-    .details = "The map lists the nodes, the collections and the map authority.\n"
+    .details = "The map lists the nodes, the collections and the map authority, which commits map "
+               "changes. Its epoch is a number that every change raises.\n"
                "SINCE\tThe epoch in which the node or collection was added.\n"
                "PARTITIONS\tThe number of partitions of which the node is a replica.\n\n"
                "--json adds the replicas of each partition, as indexes into the list of nodes.\n\n"

@@ -35,99 +35,106 @@ static bool is_zone(const char *zone)
 }
 
 /* Explains what -EINVAL means for this kind of change. Returns an exit code. */
-static int say_invalid(const struct kho_node_change *wanted)
+static int report_invalid_change(const struct kho_node_change *wanted)
 {
     const char *name = wanted->name;
     if (wanted->zone != NULL && !is_zone(wanted->zone)) {
-        say("invalid zone name '%s': use up to 32 printable ASCII characters, without spaces",
+        report_message(
+            "invalid zone name '%s': use up to 32 printable ASCII characters, without spaces",
             wanted->zone);
         return EXIT_USAGE;
     }
     switch (wanted->verb) {
     case KHO_NODE_DRAIN:
     case KHO_NODE_REMOVE:
-        say("node %s cannot leave: fewer nodes would remain than each record has replicas; use "
+        report_message(
+            "node %s cannot leave: fewer nodes would remain than each record has replicas; use "
             "'kho node replace %s NEW HOST:PORT' instead",
             name, name);
         return EXIT_OTHER;
     case KHO_NODE_SET_AUTHORITY:
-        say("node %s cannot become the map authority while it is joining or draining", name);
+        report_message("node %s cannot become the map authority while it is joining or draining",
+                       name);
         return EXIT_OTHER;
     case KHO_NODE_UNDRAIN:
     case KHO_NODE_SET:
     case KHO_NODE_REBALANCE:
-        say("fewer nodes accept records than each record has replicas; add a node ('kho node add') "
+        report_message(
+            "fewer nodes accept records than each record has replicas; add a node ('kho node add') "
             "or cancel a drain ('kho node undrain')");
         return EXIT_OTHER;
     default:
-        say("invalid node name '%s': use 1 to 32 of a-z, 0-9, '-'",
-            wanted->by != NULL ? wanted->by : name);
+        report_message("invalid node name '%s': use 1 to 32 of a-z, 0-9, '-'",
+                       wanted->replacement != NULL ? wanted->replacement : name);
         return EXIT_USAGE;
     }
 }
 
-static int say_change(const struct kho_node_change *wanted, int rc)
+static int report_change_status(const struct kho_node_change *wanted, int rc)
 {
     const char *name = wanted->name != NULL ? wanted->name : "";
     switch (rc) {
     case 0:
         return EXIT_OK;
     case -ENOENT:
-        return say_no_node(name);
+        return report_no_node(name);
     case -EEXIST:
         if (wanted->verb == KHO_NODE_SET_ADDRESS)
-            say_error(rc, "another node of the map responds at %s; 'kho status' shows which",
-                      wanted->address);
+            report_error(rc, "another node of the map responds at %s; 'kho status' shows which",
+                         wanted->address);
         else
-            say_error(rc,
-                      "the map already has a node %s, or has the same node under another name; "
-                      "'kho status' lists the nodes",
-                      wanted->by != NULL ? wanted->by : name);
+            report_error(rc,
+                         "the map already has a node %s, or has the same node under another name; "
+                         "'kho status' lists the nodes",
+                         wanted->replacement != NULL ? wanted->replacement : name);
         return EXIT_OTHER;
     case -EBUSY:
         if (wanted->verb == KHO_NODE_SET_ADDRESS) {
-            say_error(
+            report_error(
                 rc,
                 "node %s still responds at its old address, and the node at %s is empty; use 'kho "
                 "node replace' to move its records there, or stop it first if they are lost",
                 name, wanted->address);
             return EXIT_OTHER;
         }
-        say_error(rc, "node %s still holds partitions; run 'kho node drain %s' first", name, name);
+        report_error(rc, "node %s still holds partitions; run 'kho node drain %s' first", name,
+                     name);
         return EXIT_OTHER;
     case -EINVAL:
-        return say_invalid(wanted);
+        return report_invalid_change(wanted);
     case KHO_EREBALANCING:
         if (wanted->plan) {
-            say_error(rc, "another rebalancing is in progress; try again when it has finished");
+            report_error(rc, "another rebalancing is in progress; try again when it has finished");
             return EXIT_UNAVAILABLE;
         }
-        say_error(
+        report_error(
             rc, "some partitions could not be moved, because a required node is unreachable or "
                 "records are damaged; see 'kho status --why', and run the same command to resume");
         return EXIT_UNAVAILABLE;
     case KHO_ECLUSTER:
-        say_error(rc,
-                  "the node at %s belongs to another cluster; check the address, and reinitialise "
-                  "it with 'kho-node init' only if nobody needs its data",
-                  wanted->address != NULL ? wanted->address : "that address");
+        report_error(
+            rc,
+            "the node at %s belongs to another cluster; check the address, and reinitialise "
+            "it with 'kho-node init' only if nobody needs its data",
+            wanted->address != NULL ? wanted->address : "that address");
         return EXIT_OTHER;
     case KHO_EADDRESS:
-        say_error(rc,
-                  "node %s at %s would mix loopback with other addresses, and other machines "
-                  "cannot reach a loopback address; use loopback for all nodes or for none ('kho "
-                  "node set-address' takes nodes off loopback)",
-                  wanted->by != NULL ? wanted->by : name, wanted->address);
+        report_error(
+            rc,
+            "node %s at %s would mix loopback with other addresses, and other machines "
+            "cannot reach a loopback address; use loopback for all nodes or for none ('kho "
+            "node set-address' takes nodes off loopback)",
+            wanted->replacement != NULL ? wanted->replacement : name, wanted->address);
         return EXIT_USAGE;
     case -EADDRINUSE:
-        say_error(
+        report_error(
             rc,
             "another node of the map has the address %s; 'kho status' shows which, and 'kho node "
             "replace' or 'kho node readmit' puts a new node in its place",
             wanted->address);
         return EXIT_OTHER;
     case -EOPNOTSUPP:
-        say_error(
+        report_error(
             rc,
             "%s: a host name of more than 64 characters needs a newer kho-node on every node; "
             "upgrade them, or use a shorter name",
@@ -135,24 +142,26 @@ static int say_change(const struct kho_node_change *wanted, int rc)
         return EXIT_OTHER;
     case KHO_EUNAVAILABLE:
         if (wanted->verb == KHO_NODE_SET_AUTHORITY) {
-            say_error(rc,
-                      "node %s or a majority of the nodes is unreachable; if nodes are permanently "
-                      "lost, see 'kho help cluster set-authority'",
-                      name);
+            report_error(
+                rc,
+                "node %s or a majority of the nodes is unreachable; if nodes are permanently "
+                "lost, see 'kho help cluster set-authority'",
+                name);
             return EXIT_UNAVAILABLE;
         }
-        say_error(rc, "a required node is unreachable; see 'kho status --why', and run the same "
-                      "command to resume when it is back");
+        report_error(rc, "a required node is unreachable; see 'kho status --why', and run the same "
+                         "command to resume when it is back");
         return EXIT_UNAVAILABLE;
     default:
         /* Errors of the kernel and of the resolver come from the connection to the new address. */
         if (wanted->address != NULL && (kho_error_name(rc) == NULL || rc == KHO_ERESOLVE ||
                                         rc == KHO_ERESOLVER || rc == KHO_ENOTKHO))
-            say_error(rc, "node %s (%s): %s", wanted->by != NULL ? wanted->by : name,
-                      wanted->address, peers_cause(rc));
+            report_error(rc, "node %s (%s): %s",
+                         wanted->replacement != NULL ? wanted->replacement : name, wanted->address,
+                         peers_describe_error(rc));
         else
-            say_error(rc, "node %s: %s", name, kho_strerror(rc));
-        return exit_of(rc);
+            report_error(rc, "node %s: %s", name, kho_strerror(rc));
+        return exit_code_for_status(rc);
     }
 }
 
@@ -179,8 +188,8 @@ static void print_plan(const struct args *args, const struct rebalance *rebalanc
                                     "bytes", (json_int_t)r->bytes, "seconds",
                                     seconds < 0 ? json_null() : json_real(seconds), "at_risk",
                                     (json_int_t)r->partitions_at_risk, "max_fill",
-                                    r->fullest / 1000.0, "max_fill_after",
-                                    r->fullest_after / 1000.0, "first_round",
+                                    r->max_load / 1000.0, "max_fill_after",
+                                    r->max_load_after / 1000.0, "first_round",
                                     (json_int_t)r->partitions),
                           true);
         return;
@@ -197,8 +206,8 @@ static void print_plan(const struct args *args, const struct rebalance *rebalanc
     table_add(&table, seconds < 0 ? "-" : human_seconds(seconds, &text));
     table_add_marked(&table, human_count(r->partitions_at_risk, &text),
                      r->partitions_at_risk > 0 ? MARK_BAD : MARK_NONE);
-    table_addf(&table, "%.3f", r->fullest / 1000.0);
-    table_addf(&table, "%.3f", r->fullest_after / 1000.0);
+    table_addf(&table, "%.3f", r->max_load / 1000.0);
+    table_addf(&table, "%.3f", r->max_load_after / 1000.0);
     table_add(&table, human_count(r->partitions, &text));
     table_print(&table);
     table_fini(&table);
@@ -210,19 +219,19 @@ static void print_plan(const struct args *args, const struct rebalance *rebalanc
 }
 
 static void print_done(const struct args *args, const struct rebalance *rebalance,
-                       const struct kho_node_change *wanted, const char *what,
+                       const struct kho_node_change *wanted, const char *outcome,
                        const char *addresses)
 {
     struct small_text records, bytes;
     if (args_flag(args, "json")) {
-        json_t *json = must(
+        json_t *json = exit_if_null(
             json_pack("{s:b, s:I, s:I, s:I, s:I, s:s}", "changed", !rebalance->unchanged, "epoch",
                       (json_int_t)rebalance->change.epoch, "rounds", (json_int_t)rebalance->rounds,
-                      "records_copied", (json_int_t)rebalance->copied, "bytes_copied",
+                      "records_copied", (json_int_t)rebalance->copied_records, "bytes_copied",
                       (json_int_t)rebalance->copied_bytes, "addresses", addresses));
         if (wanted->verb == KHO_NODE_SET_AUTHORITY)
-            json_object_update_new(
-                json, must(json_pack("{s:s, s:b}", "authority", wanted->name, "in_etcd", false)));
+            json_object_update_new(json, exit_if_null(json_pack("{s:s, s:b}", "authority",
+                                                                wanted->name, "in_etcd", false)));
         print_json_result(json, false);
         return;
     }
@@ -230,12 +239,13 @@ static void print_done(const struct args *args, const struct rebalance *rebalanc
         return;
     if (wanted->verb == KHO_NODE_SET_AUTHORITY ||
         wanted->verb == KHO_NODE_SET_ADDRESS) { /* nothing is copied */
-        printf("node %s %s, epoch %llu\n", wanted->name, what,
+        printf("node %s %s, epoch %llu\n", wanted->name, outcome,
                (unsigned long long)rebalance->change.epoch);
         return;
     }
-    printf("%s: %s records (%s) were copied, epoch %llu\n", what,
-           human_count(rebalance->copied, &records), human_bytes(rebalance->copied_bytes, &bytes),
+    printf("%s: %s records (%s) were copied, epoch %llu\n", outcome,
+           human_count(rebalance->copied_records, &records),
+           human_bytes(rebalance->copied_bytes, &bytes),
            (unsigned long long)rebalance->change.epoch);
 }
 
@@ -244,34 +254,37 @@ static void print_done(const struct args *args, const struct rebalance *rebalanc
 static void report_zones(struct kho *client, const struct kho_node_change *wanted)
 {
     struct kho_cluster_info info;
-    unsigned zones = topology_zones(client);
+    unsigned zones = topology_zone_count(client);
     if (wanted->zone != NULL && kho_cluster(client, &info) == 0 && zones < info.replicas)
-        say("the nodes are now in %u zone%s, but each record has %u replicas; replicas that share "
+        report_message(
+            "the nodes are now in %u zone%s, but each record has %u replicas; replicas that share "
             "a zone fail together",
             zones, zones == 1 ? "" : "s", info.replicas);
 }
 
-/* Prints the result of a change, and the new seed list if one of the user's seeds has left the
- * map. */
+/* Prints the result of a change, and the new seed list if one of the user's seeds has left the map.
+ * `before` lists the addresses of all nodes before the change. */
 static void report_done(const struct args *args, const struct rebalance *rebalance,
-                        const struct kho_node_change *wanted, const char *what, const char *before)
+                        const struct kho_node_change *wanted, const char *outcome,
+                        const char *before)
 {
     const struct connection *connection = rebalance->connection;
     char *after = topology_addresses(connection->client);
-    print_done(args, rebalance, wanted, what, after);
-    if (!args_flag(args, "json") && connection->named &&
-        topology_lost_address(connection->cluster, before, after))
+    print_done(args, rebalance, wanted, outcome, after);
+    if (!args_flag(args, "json") && connection->explicit_seeds &&
+        topology_seed_was_removed(connection->cluster, before, after))
         printf("export KHO_CLUSTER=%s\n", after);
     report_zones(connection->client, wanted);
     if (connection->located) {
         struct peers peers = peers_get(connection->client);
-        peers_say_moved(&peers);
+        peers_report_moved(&peers);
         free(peers.errors);
     }
     if (wanted->verb == KHO_NODE_SET_ADDRESS)
         topology_warn_addresses(connection->client);
     if (rebalance->change.partitions_left > 0)
-        say("%u partitions are not placed as the weights and zones require; 'kho cluster "
+        report_message(
+            "%u partitions are not placed as the weights and zones require; 'kho cluster "
             "rebalance' moves them",
             rebalance->change.partitions_left);
     free(after);
@@ -290,13 +303,15 @@ static void interrupted_cb(void *arg)
     const char *name = interrupted->wanted->name;
     progress_clear(&interrupted->rebalance->progress);
     if (interrupted->wanted->verb == KHO_NODE_ADD)
-        say("interrupted: run the command again, or cancel the change with 'kho node remove %s'",
+        report_message(
+            "interrupted: run the command again, or cancel the change with 'kho node remove %s'",
             name);
     else if (interrupted->wanted->verb == KHO_NODE_DRAIN)
-        say("interrupted: run the command again, or cancel the change with 'kho node undrain %s'",
+        report_message(
+            "interrupted: run the command again, or cancel the change with 'kho node undrain %s'",
             name);
     else
-        say("interrupted: run the command again to resume");
+        report_message("interrupted: run the command again to resume");
     raise(SIGINT);
 }
 
@@ -306,9 +321,10 @@ static bool check_address(const char *text)
     struct address address;
     const char *problem = address_parse(text, strlen(text), &address);
     if (problem != NULL)
-        say("invalid address '%s': %s", text, problem);
+        report_message("invalid address '%s': %s", text, problem);
     else if ((problem = address_unusable(address.host)) != NULL)
-        say("%s %s; give the address at which other machines reach the node", text, problem);
+        report_message("%s %s; give the address at which other machines reach the node", text,
+                       problem);
     return problem == NULL;
 }
 
@@ -328,7 +344,8 @@ static bool authority_has_moved(struct kho *client)
         kho_cluster(client, &info) == 0 ? peers_find(&peers, info.authority) : NULL;
     bool moved = authority != NULL && authority->found_at[0] != '\0';
     if (moved)
-        say("the map authority, node %s, is not lost: it is running at %s; record that with 'kho "
+        report_message(
+            "the map authority, node %s, is not lost: it is running at %s; record that with 'kho "
             "node set-address %s %s'",
             authority->name, authority->found_at, authority->name, authority->found_at);
     free(peers.errors);
@@ -344,7 +361,7 @@ static void authority_status_cb(struct kho *client, int status, const struct kho
     if (status != 0 || kho_cluster(client, &info) != 0)
         return;
     for (size_t i = 0; i < count; i++)
-        if (strcmp(nodes[i].name, info.authority) == 0 && node_exit(&nodes[i]) == EXIT_OK)
+        if (strcmp(nodes[i].name, info.authority) == 0 && node_exit_code(&nodes[i]) == EXIT_OK)
             waited->status = 0;
 }
 
@@ -353,7 +370,7 @@ static void authority_status_cb(struct kho *client, int status, const struct kho
 static bool authority_is_healthy(struct connection *connection)
 {
     struct waited_status waited = {.done = false};
-    if (connection->unconfirmed != 0 ||
+    if (connection->refresh_error != 0 ||
         kho_status(connection->client, kho_min(connection->deadline_ms, AUTHORITY_STATUS_MS),
                    authority_status_cb, &waited) != 0)
         return false;
@@ -363,25 +380,27 @@ static bool authority_is_healthy(struct connection *connection)
 
 /* Decides whether --force is needed, and tells the admin. It is dropped if the map authority is
  * healthy and --lost is not given, because an ordinary handover then works. */
-static void review_force(struct connection *connection, struct kho_node_change *wanted)
+static void decide_force(struct connection *connection, struct kho_node_change *wanted)
 {
     wanted->force = wanted->lost != NULL || !authority_is_healthy(connection);
     if (wanted->force)
-        say("--force: the previous map authority must be permanently lost; if it still runs "
+        report_message(
+            "--force: the previous map authority must be permanently lost; if it still runs "
             "anywhere, it can commit a different map, and services that use it fail until 'kho "
             "repair' reaches both sides");
     else
-        say("--force is ignored because the map authority responds; this is an ordinary handover");
+        report_message(
+            "--force is ignored because the map authority responds; this is an ordinary handover");
 }
 
 /* If the new node of an add or replace is already in the map, the library treats the command as a
  * repetition and leaves the node's entry unchanged. This function checks that the entry matches the
  * command. Returns EXIT_OK if it does, or if the command is no repetition. Otherwise it prints the
  * differences and returns an exit code. */
-static int check_repetition(const struct connection *connection,
-                            const struct kho_node_change *wanted)
+static int check_repeated_add(const struct connection *connection,
+                              const struct kho_node_change *wanted)
 {
-    const char *name = wanted->by != NULL ? wanted->by : wanted->name;
+    const char *name = wanted->replacement != NULL ? wanted->replacement : wanted->name;
     struct kho_map_node node;
     struct address address;
     if ((wanted->verb != KHO_NODE_ADD && wanted->verb != KHO_NODE_REPLACE) ||
@@ -397,29 +416,30 @@ static int check_repetition(const struct connection *connection,
     bool other_weight = wanted->weight != 0 && wanted->weight != node.weight;
     if (!draining && !other_address && !other_zone && !other_weight)
         return EXIT_OK;
-    if (connection->unconfirmed != 0) {
-        say_error(connection->unconfirmed, "node %s: %s", name,
-                  kho_strerror(connection->unconfirmed));
-        return exit_of(connection->unconfirmed);
+    if (connection->refresh_error != 0) {
+        report_error(connection->refresh_error, "node %s: %s", name,
+                     kho_strerror(connection->refresh_error));
+        return exit_code_for_status(connection->refresh_error);
     }
-    int code = old_missing ? say_change(wanted, -ENOENT) : EXIT_OTHER;
+    int code = old_missing ? report_change_status(wanted, -ENOENT) : EXIT_OTHER;
     if (draining)
-        say_error(-EEXIST,
-                  "node %s is already in the map, but it is draining; see 'kho node undrain'",
-                  name);
+        report_error(-EEXIST,
+                     "node %s is already in the map, but it is draining; see 'kho node undrain'",
+                     name);
     if (other_address)
-        say_error(-EEXIST,
-                  "node %s is already in the map, but at %s, not %s; choose another name, or use "
-                  "'kho node set-address' if it has moved",
-                  name, address_format(node.address, node.port, &(struct address_text){0}),
-                  wanted->address);
+        report_error(
+            -EEXIST,
+            "node %s is already in the map, but at %s, not %s; choose another name, or use "
+            "'kho node set-address' if it has moved",
+            name, address_format(node.address, node.port, &(struct address_text){0}),
+            wanted->address);
     if (other_zone)
-        say_error(-EEXIST,
-                  "node %s is already in the map, but its zone is '%s', not '%s'; 'kho node "
-                  "set-zone' changes it",
-                  name, node.zone, wanted->zone);
+        report_error(-EEXIST,
+                     "node %s is already in the map, but its zone is '%s', not '%s'; 'kho node "
+                     "set-zone' changes it",
+                     name, node.zone, wanted->zone);
     if (other_weight)
-        say_error(
+        report_error(
             -EEXIST,
             "node %s is already in the map, but its weight is %u, not %u; 'kho node reweight' "
             "changes it",
@@ -427,10 +447,10 @@ static int check_repetition(const struct connection *connection,
     return code;
 }
 
-/* Commits a change, moves the data, prints the result and closes the connection. `what` describes
- * the outcome to the user. Returns an exit code. */
+/* Commits a change, moves the data, prints the result and closes the connection. `outcome`
+ * describes the result to the user, such as "drained". Returns an exit code. */
 static int apply_change(const struct args *args, struct rebalance rebalance,
-                        struct kho_node_change *wanted, const char *what)
+                        struct kho_node_change *wanted, const char *outcome)
 {
     int code;
     wanted->struct_size = sizeof *wanted;
@@ -439,16 +459,17 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
         peers_locate(rebalance.connection, wanted->address);
     code = wanted->force && authority_has_moved(rebalance.connection->client)
                ? EXIT_OTHER
-               : check_repetition(rebalance.connection, wanted);
+               : check_repeated_add(rebalance.connection, wanted);
     if (code != EXIT_OK) {
         connection_close(rebalance.connection);
         return code;
     }
     if (wanted->force)
-        review_force(rebalance.connection, wanted);
+        decide_force(rebalance.connection, wanted);
     struct interrupted interrupted = {.rebalance = &rebalance, .wanted = wanted};
     char *before = topology_addresses(rebalance.connection->client);
-    bool had = wanted->by != NULL && topology_has_node(rebalance.connection->client, wanted->by);
+    bool replacement_in_map = wanted->replacement != NULL &&
+                              topology_has_node(rebalance.connection->client, wanted->replacement);
     if (!wanted->plan)
         connection_on_interrupt(rebalance.connection, interrupted_cb, &interrupted);
     int rc = rebalance_run(&rebalance, wanted);
@@ -457,37 +478,38 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
      * errors that depend on the map are reported as they are. */
     if (!wanted->force)
         rc = connection_final_status(rebalance.connection, rc);
-    if (rc == -ENOENT && (wanted->verb == KHO_NODE_REMOVE || had)) {
-        say("node %s is not in the cluster map", wanted->name);
+    if (rc == -ENOENT && (wanted->verb == KHO_NODE_REMOVE || replacement_in_map)) {
+        report_message("node %s is not in the cluster map", wanted->name);
         rebalance.unchanged = true;
         rc = 0;
     }
     if (rc == 0 && rebalance.unchanged)
-        say_unchanged();
+        report_unchanged();
     if (rc == 0 && wanted->plan)
         print_plan(args, &rebalance);
     else if (rc == 0)
-        report_done(args, &rebalance, wanted, what, before);
+        report_done(args, &rebalance, wanted, outcome, before);
     if (rc == 0 && wanted->address != NULL)
         warn_loopback_name(rebalance.connection->client, wanted->address);
     if (rc == 0 && wanted->plan && wanted->verb == KHO_NODE_REMOVE &&
         rebalance.change.partitions_left > 0)
-        say("the removal itself moves nothing; this plan is what it leaves for 'kho cluster "
-            "rebalance'");
+        report_message("the removal itself moves nothing; this plan shows what 'kho cluster "
+                       "rebalance' would move afterwards");
     connection_close(rebalance.connection);
     free(before);
-    if (rc == KHO_EMAP && had) {
-        say_error(rc,
-                  "node %s is already in the map and has its own records, so it cannot replace %s; "
-                  "name a new node, or move the data to all other nodes with 'kho node drain %s'",
-                  wanted->by, wanted->name, wanted->name);
+    if (rc == KHO_EMAP && replacement_in_map) {
+        report_error(
+            rc,
+            "node %s is already in the map and has its own records, so it cannot replace %s; "
+            "name a new node, or move the data to all other nodes with 'kho node drain %s'",
+            wanted->replacement, wanted->name, wanted->name);
         return EXIT_OTHER;
     }
-    return say_change(wanted, rc);
+    return report_change_status(wanted, rc);
 }
 
 /* Checks the options, connects and applies the change. Returns an exit code. */
-static int run(const struct args *args, struct kho_node_change *wanted, const char *what)
+static int run(const struct args *args, struct kho_node_change *wanted, const char *outcome)
 {
     struct rebalance rebalance = {.connection = NULL};
     int code;
@@ -495,7 +517,7 @@ static int run(const struct args *args, struct kho_node_change *wanted, const ch
         (wanted->address != NULL && !check_address(wanted->address)))
         return EXIT_USAGE;
     rebalance.connection = connection_open_admin(args, &code);
-    return rebalance.connection != NULL ? apply_change(args, rebalance, wanted, what) : code;
+    return rebalance.connection != NULL ? apply_change(args, rebalance, wanted, outcome) : code;
 }
 
 static bool parse_weight(const struct args *args, unsigned *ret_weight)
@@ -520,7 +542,7 @@ static int replace_run(const struct args *args)
 {
     struct kho_node_change wanted = {.verb = KHO_NODE_REPLACE,
                                      .name = args->words[0],
-                                     .by = args->words[1],
+                                     .replacement = args->words[1],
                                      .address = args->words[2],
                                      .zone = args_text(args, "zone")};
     return parse_weight(args, &wanted.weight) ? run(args, &wanted, "replaced") : EXIT_USAGE;
@@ -551,7 +573,7 @@ static int reweight_run(const struct args *args)
     struct kho_node_change wanted = {
         .verb = KHO_NODE_SET, .name = args->words[0], .weight = (unsigned)weight};
     if (!valid) {
-        say("a weight is a number from 1 to 1000000, not '%s'", args->words[1]);
+        report_message("a weight is a number from 1 to 1000000, not '%s'", args->words[1]);
         return EXIT_USAGE;
     }
     return run(args, &wanted, "reweighted");
@@ -583,7 +605,7 @@ static int set_all_addresses(const struct args *args)
         return code;
     peers_locate(rebalance.connection, NULL);
     struct peers peers = peers_get(rebalance.connection->client);
-    json_t *moved = must(json_object());
+    json_t *moved = exit_if_null(json_object());
     code = EXIT_OK;
     for (size_t i = 0; i < peers.count && code == EXIT_OK; i++) {
         const struct kho_node_change wanted = {.struct_size = sizeof wanted,
@@ -593,7 +615,7 @@ static int set_all_addresses(const struct args *args)
         if (wanted.address[0] == '\0')
             continue;
         code = check_address(wanted.address)
-                   ? say_change(&wanted, rebalance_commit(&rebalance, &wanted))
+                   ? report_change_status(&wanted, rebalance_commit(&rebalance, &wanted))
                    : EXIT_USAGE;
         if (code == EXIT_OK)
             json_object_set_new(moved, wanted.name, json_string(wanted.address));
@@ -618,7 +640,8 @@ static int set_all_addresses(const struct args *args)
 static int set_address_run(const struct args *args)
 {
     if (args->word_count != (args_flag(args, "all") ? 0 : 2)) {
-        say("wrong number of arguments: kho node set-address NAME HOST:PORT, or kho node "
+        report_message(
+            "wrong number of arguments: kho node set-address NAME HOST:PORT, or kho node "
             "set-address --all");
         return EXIT_USAGE;
     }
@@ -638,7 +661,8 @@ static int rebalance_command(const struct args *args)
 #define PLAN                                                                                       \
     {                                                                                              \
         "plan", NULL,                                                                              \
-            "Change nothing. Show what would be moved, and how long that takes at --max-rate."     \
+            "Change nothing. Show what would be moved, and how long that takes at --max-rate. "    \
+            "MAX FILL is the ratio of the fullest node's replicas to its fair share."              \
     }
 
 static const struct option_spec join_options[] = {
@@ -657,7 +681,8 @@ static const struct option_spec set_address_options[] = {
 
 #define RESUMABLE                                                                                  \
     "Services can keep reading and writing during the change. If the command is interrupted, run " \
-    "it again to resume. 'kho repair' also finishes the round of rebalancing that is in progress."
+    "it again to resume. Partitions move in one or more rounds; 'kho repair' finishes only the "   \
+    "round that is in progress."
 
 const struct command command_node_add = {
     .words = "node add",
@@ -749,7 +774,8 @@ const struct command command_node_set_address = {
         "The node must already be running at the new address. If it also has a new data directory "
         "from 'kho-node init', it is readmitted, and 'kho repair' then restores its data.\n\n"
         "If several nodes have moved, list their new addresses in --cluster. The command "
-        "recognises each node by its incarnation, so the nodes can be recorded in any order.",
+        "recognises each node by the id of its data directory, so the nodes can be recorded in any "
+        "order.",
     .examples = "kho node set-address b 10.0.1.2:7700\n"
                 "kho node set-address --all --cluster 10.0.1.1,10.0.1.2,10.0.1.3",
     .options = set_address_options,

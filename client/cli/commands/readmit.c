@@ -21,9 +21,10 @@ static int readmit_run(const struct args *args)
     }
     connection_close(connection);
     if (rc == -ENOENT)
-        return say_no_node(name);
+        return report_no_node(name);
     if (rc == -EALREADY) {
-        say("node %s already has the data directory that the map names; there is nothing to "
+        report_message(
+            "node %s already has the data directory that the map names; there is nothing to "
             "readmit",
             name);
         if (args_flag(args, "json"))
@@ -31,23 +32,25 @@ static int readmit_run(const struct args *args)
         return EXIT_OK;
     }
     if (rc == -EEXIST)
-        say_error(rc,
-                  "another node of the map responds at the address of %s; do not reinitialise it, "
-                  "but record the address of each node with 'kho node set-address NAME HOST:PORT'",
-                  name);
+        report_error(
+            rc,
+            "another node of the map responds at the address of %s; do not reinitialise it, "
+            "but record the address of each node with 'kho node set-address NAME HOST:PORT'",
+            name);
     else if (rc == KHO_EINCARNATION)
-        say_error(rc,
-                  "node %s runs on a data directory that has held records, which may have been "
-                  "deleted since; stop it, create a new directory with 'kho-node init', start it "
-                  "there, and readmit it again",
-                  name);
+        report_error(
+            rc,
+            "node %s runs on a data directory that has held records, which may have been "
+            "deleted since; stop it, create a new directory with 'kho-node init', start it "
+            "there, and readmit it again",
+            name);
     else if (rc != 0)
-        say_error(rc, "node %s: %s", name, kho_strerror(rc));
+        report_error(rc, "node %s: %s", name, kho_strerror(rc));
     else if (args_flag(args, "json"))
         print_json_result(json_pack("{s:s}", "node", name), false);
     else
         printf("node %s is readmitted and empty; run 'kho repair' now\n", name);
-    return exit_of(rc);
+    return exit_code_for_status(rc);
 }
 
 const struct command command_node_readmit = {
@@ -56,7 +59,8 @@ const struct command command_node_readmit = {
     .summary = "Accept a node whose data directory was reinitialised.",
     .details =
         "The map then names the node's new incarnation, which is the id of its data directory. All "
-        "its partitions count as damaged until 'kho repair' has restored them.",
+        "its partitions count as damaged until 'kho repair' has copied them from the other "
+        "replicas.",
     .examples = "kho node readmit b\n"
                 "kho repair",
     .words_min = 1,

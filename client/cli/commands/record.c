@@ -20,12 +20,12 @@ struct request {
     const char *collection;
     /* Prints one successful result. */
     void (*print)(struct request *request, const struct kho_result *result);
-    size_t printed; /* the number of results printed so far */
-    bool writes;
-    bool several;    /* the command has more than one key */
-    bool text_key;   /* an argument in UUID form turned out to name a text key */
-    bool makes_key;  /* an append without --key */
-    uint64_t failed; /* the number of failed writes */
+    size_t printed;     /* the number of results printed so far */
+    bool writes;        /* the command is put, del or append */
+    bool several_keys;  /* the command has more than one key */
+    bool text_key;      /* an argument in UUID form turned out to name a text key */
+    bool generates_key; /* an append without --key */
+    uint64_t failed;    /* the number of failed writes */
     bool done;
     int exit;
 };
@@ -34,27 +34,28 @@ enum { REPORTED_MAX = 10 }; /* the number of failed writes that are reported ind
 
 /* Prints how to retry a write in doubt. A token belongs to one write, so each of several keys needs
  * its own command. */
-static void report_doubt(struct request *request, const struct kho_result *result)
+static void report_in_doubt(struct request *request, const struct kho_result *result)
 {
     struct key_text text, word;
     bool escaped;
     char token[2 * sizeof result->token.bytes + 1];
     hex_encode(result->token.bytes, sizeof result->token.bytes, token);
     const char *key = key_escape(result->key, result->key_len, &text);
-    if (request->makes_key) {
-        say("%s: %s: run the same command with --key %s --token %s", request->collection,
-            kho_strerror(KHO_EINDOUBT), key, token);
+    if (request->generates_key) {
+        report_message("%s: %s: run the same command with --key %s --token %s", request->collection,
+                       kho_strerror(KHO_EINDOUBT), key, token);
         return;
     }
-    if (!request->several) {
-        say("%s/%s: %s: run the same command with %s--token %s", request->collection, key,
-            kho_strerror(KHO_EINDOUBT), request->text_key ? "--literal " : "", token);
+    if (!request->several_keys) {
+        report_message("%s/%s: %s: run the same command with %s--token %s", request->collection,
+                       key, kho_strerror(KHO_EINDOUBT), request->text_key ? "--literal " : "",
+                       token);
         return;
     }
-    key_word(result->key, result->key_len, &word, &escaped);
-    say("%s/%s: %s: kho %s %s %s%s --token %s", request->collection, key,
-        kho_strerror(KHO_EINDOUBT), request->args->command->words, request->collection, word.text,
-        escaped ? " --escaped" : "", token);
+    key_shell_word(result->key, result->key_len, &word, &escaped);
+    report_message("%s/%s: %s: kho %s %s %s%s --token %s", request->collection, key,
+                   kho_strerror(KHO_EINDOUBT), request->args->command->words, request->collection,
+                   word.text, escaped ? " --escaped" : "", token);
 }
 
 static void report_failure(struct request *request, const struct kho_result *result)
@@ -65,9 +66,9 @@ static void report_failure(struct request *request, const struct kho_result *res
         return;
     /* A token that is too old is permanently rejected, so a retry would not help. */
     if (request->writes && result->outcome == KHO_IN_DOUBT && result->status != KHO_ESTALE)
-        report_doubt(request, result);
+        report_in_doubt(request, result);
     else
-        say("%s/%s: %s", request->collection, key, kho_strerror(result->status));
+        report_message("%s/%s: %s", request->collection, key, cli_strerror(result->status));
 }
 
 static void records_cb(struct kho *client, const struct kho_result *results, size_t count,
@@ -78,8 +79,8 @@ static void records_cb(struct kho *client, const struct kho_result *results, siz
     (void)client;
     for (size_t i = 0; i < count; i++) {
         const struct kho_result *result = &results[i];
-        int code = exit_of(result->status);
-        request->exit = exit_worse(request->exit, code);
+        int code = exit_code_for_status(result->status);
+        request->exit = more_serious_exit_code(request->exit, code);
         if (result->status != 0)
             report_failure(request, result);
         if (args_flag(request->args, "json"))
@@ -88,7 +89,8 @@ static void records_cb(struct kho *client, const struct kho_result *results, siz
             request->print(request, result);
     }
     if (request->failed > REPORTED_MAX)
-        say("%s more writes failed or are in doubt; --json reports each one with its token",
+        report_message(
+            "%s more writes failed or are in doubt; --json reports each one with its token",
             human_count(request->failed - REPORTED_MAX, &more));
     request->done = true;
 }
@@ -167,16 +169,16 @@ static int resolve_key(struct connection *connection, struct request *request, c
     if (rc == 0 && lookup.text_exists && lookup.bytes_status != KHO_ENOTFOUND)
         rc = lookup.bytes_status;
     if (rc != 0) {
-        say_error(rc, "%s/%s: %s", request->collection, argument, kho_strerror(rc));
-        return exit_of(rc);
+        report_error(rc, "%s/%s: %s", request->collection, argument, cli_strerror(rc));
+        return exit_code_for_status(rc);
     }
     if (!lookup.text_exists)
         return 0;
     if (lookup.bytes_status == 0)
-        return say_error(CLI_EUSAGE,
-                         "%s/%s names two records; add --literal for the one whose key is this "
-                         "text, or --escaped for the one whose key is the 16 bytes",
-                         request->collection, argument);
+        return report_error(CLI_EUSAGE,
+                            "%s/%s names two records; add --literal for the one whose key is this "
+                            "text, or --escaped for the one whose key is the 16 bytes",
+                            request->collection, argument);
     item->key = argument;
     item->key_len = strlen(argument);
     request->text_key = true;
@@ -204,8 +206,8 @@ static int send_request(struct request *request, records_call call, kho_records_
     if (rc == 0) {
         connection_wait(connection, &request->done);
     } else {
-        say_error(rc, "%s: %s", request->collection, kho_strerror(rc));
-        request->exit = exit_of(rc);
+        report_error(rc, "%s: %s", request->collection, cli_strerror(rc));
+        request->exit = exit_code_for_status(rc);
     }
     connection_close(connection);
     return request->exit;
@@ -220,8 +222,8 @@ static int parse_token(const struct args *args, struct kho_token *token,
     if (text == NULL)
         return 0;
     if (!hex_decode(text, token->bytes, sizeof token->bytes)) {
-        say("--token takes the %zu hex digits that an in-doubt write printed",
-            2 * sizeof token->bytes);
+        report_message("--token takes the %zu hex digits that an in-doubt write printed",
+                       2 * sizeof token->bytes);
         return EXIT_USAGE;
     }
     *ret_token = token;
@@ -229,32 +231,32 @@ static int parse_token(const struct args *args, struct kho_token *token,
 }
 
 /* Makes a call whose keys are all the arguments after the collection. Returns an exit code. */
-static int request_keys(const struct args *args, records_call call,
+static int run_for_keys(const struct args *args, records_call call,
                         void (*print)(struct request *, const struct kho_result *), bool writes)
 {
-    size_t count = args->word_count - 1, taken = 0;
-    struct input *keys = must(calloc(count, sizeof *keys));
-    struct kho_item *items = must(calloc(count, sizeof *items));
+    size_t count = args->word_count - 1, parsed = 0;
+    struct input *keys = exit_if_null(calloc(count, sizeof *keys));
+    struct kho_item *items = exit_if_null(calloc(count, sizeof *items));
     struct kho_token token;
-    const struct kho_token *use = NULL;
-    int code = parse_token(args, &token, &use);
-    if (code == 0 && use != NULL && count > 1) {
-        say("--token belongs to a single write; give only one key");
+    const struct kho_token *retry_token = NULL;
+    int code = parse_token(args, &token, &retry_token);
+    if (code == 0 && retry_token != NULL && count > 1) {
+        report_message("--token belongs to a single write; give only one key");
         code = EXIT_USAGE;
     }
-    for (; code == 0 && taken < count; taken++) {
-        code = input_key(args, args->words[1 + taken], &keys[taken]);
-        items[taken] =
-            (struct kho_item){.key = keys[taken].bytes, .key_len = keys[taken].len, .token = use};
+    for (; code == 0 && parsed < count; parsed++) {
+        code = input_key(args, args->words[1 + parsed], &keys[parsed]);
+        items[parsed] = (struct kho_item){
+            .key = keys[parsed].bytes, .key_len = keys[parsed].len, .token = retry_token};
     }
     struct request request = {.args = args,
                               .collection = args->words[0],
                               .print = print,
                               .writes = writes,
-                              .several = count > 1};
+                              .several_keys = count > 1};
     if (code == 0)
         code = send_request(&request, call, records_cb, &args->words[1], items, count);
-    for (size_t i = 0; i < taken; i++)
+    for (size_t i = 0; i < parsed; i++)
         input_fini(&keys[i]);
     free(keys);
     free(items);
@@ -293,20 +295,20 @@ static int append_run(const struct args *args)
     struct kho_token token;
     struct kho_item item = {0};
     const char *given = args_text(args, "key");
-    uint8_t own[UUID_SIZE];
+    uint8_t key_bytes[UUID_SIZE];
     int code = parse_token(args, &token, &item.token);
     if (code != 0)
         return code;
     if (given != NULL) {
-        int len = key_unescape(given, own, sizeof own);
-        if (len != (int)sizeof own) {
-            say("--key takes the UUID that an earlier append printed, not '%s'", given);
+        int len = key_unescape(given, key_bytes, sizeof key_bytes);
+        if (len != (int)sizeof key_bytes) {
+            report_message("--key takes the UUID that an earlier append printed, not '%s'", given);
             return EXIT_USAGE;
         }
-        key = (struct input){.bytes = own, .len = sizeof own};
+        key = (struct input){.bytes = key_bytes, .len = sizeof key_bytes};
     }
     if (item.token != NULL && given == NULL) {
-        say("--token requires the --key that the in-doubt append printed");
+        report_message("--token requires the --key that the in-doubt append printed");
         return EXIT_USAGE;
     }
     code = input_value(args->words[1], &value);
@@ -320,7 +322,7 @@ static int append_run(const struct args *args)
                               .collection = args->words[0],
                               .print = print_key,
                               .writes = true,
-                              .makes_key = given == NULL};
+                              .generates_key = given == NULL};
     code = send_request(&request, kho_append, records_cb, NULL, &item, 1);
     input_fini(&value);
     return code;
@@ -328,12 +330,12 @@ static int append_run(const struct args *args)
 
 static int del_run(const struct args *args)
 {
-    return request_keys(args, kho_del, print_nothing, true);
+    return run_for_keys(args, kho_del, print_nothing, true);
 }
 
 static int stat_run(const struct args *args)
 {
-    return request_keys(args, kho_stat, print_stat, false);
+    return run_for_keys(args, kho_stat, print_stat, false);
 }
 
 /* Returns the value as a JSON string, or NULL if it is not text. A value with control bytes does
@@ -353,7 +355,7 @@ static void get_cb(struct kho *client, const struct kho_result *results, size_t 
     struct request *request = arg;
     (void)client;
     for (size_t i = 0; i < count; i++) {
-        request->exit = exit_of(results[i].status);
+        request->exit = exit_code_for_status(results[i].status);
         bool json = args_flag(request->args, "json");
         if (results[i].status != 0)
             report_failure(request, &results[i]);
@@ -366,7 +368,7 @@ static void get_cb(struct kho *client, const struct kho_result *results, size_t 
         if (text != NULL) {
             json_object_set_new(object, "value", text);
         } else if (results[i].status == 0) {
-            char *hex = must(malloc(2 * results[i].value_len + 1));
+            char *hex = exit_if_null(malloc(2 * results[i].value_len + 1));
             hex_encode(results[i].value, results[i].value_len, hex);
             json_object_set_new(object, "value_hex", json_string(hex));
             free(hex);
@@ -399,7 +401,7 @@ static int get_run(const struct args *args)
     }
 #define TOKEN                                                                                      \
     {                                                                                              \
-        "token", "HEX", "Retry a write that ended in doubt."                                       \
+        "token", "HEX", "Retry a write in doubt (exit code 4) with its token."                     \
     }
 #define KEY_RULE                                                                                   \
     "A KEY is the bytes of the argument, except that a UUID (8-4-4-4-12 hex digits) stands for "   \
@@ -423,8 +425,8 @@ const struct command command_put = {
     .details = "The value is the argument, standard input ('-') or a file ('@FILE'), up to 16 MiB. "
                "The command prints nothing once a quorum of replicas has stored the record.\n\n"
                "Exit code 4 (in doubt) means that the record may be stored, or may appear later. "
-               "Run the same command with the printed --token to settle it; the write is applied "
-               "only once.\n\n" KEY_RULE,
+               "To retry it safely, run the same command with the printed --token; the write is "
+               "applied only once.\n\n" KEY_RULE,
     .examples = "kho put notes greeting 'hello, world'\n"
                 "kho put photos cat.jpg @cat.jpg\n"
                 "date | kho put notes today -",
@@ -437,8 +439,8 @@ const struct command command_get = {
     .words = "get",
     .arguments = "COLLECTION KEY",
     .summary = "Write a record's value to standard output.",
-    .details = "The output is the exact bytes of the value. With --json, it is the member value if "
-               "it is UTF-8 text, and value_hex otherwise.\n\n" KEY_RULE,
+    .details = "The output is the exact bytes of the value. With --json, the value is in the "
+               "member 'value' if it is UTF-8 text, and otherwise in 'value_hex'.\n\n" KEY_RULE,
     .examples = "kho get notes greeting\n"
                 "kho get photos cat.jpg > cat.jpg\n"
                 "kho get events 3f2b8c1e-9a47-0d65-b1c0-5e7a92d4f803",
@@ -463,8 +465,8 @@ const struct command command_del = {
     .words = "del",
     .arguments = "COLLECTION KEY...",
     .summary = "Delete records.",
-    .details =
-        "Deleting a key that does not exist also succeeds, and writes a tombstone.\n\n" KEY_RULE,
+    .details = "A delete writes a tombstone, which marks the key as deleted. It also succeeds if "
+               "the key does not exist.\n\n" KEY_RULE,
     .examples = "kho del notes greeting today",
     .options = write_options,
     .words_min = 2,

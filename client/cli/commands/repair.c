@@ -10,22 +10,24 @@
 
 /* Returns true, after printing an error, if an option lacks another that it needs, or conflicts
  * with one. */
-static bool misplaced(const struct args *args)
+static bool has_option_conflict(const struct args *args)
 {
     static const struct {
-        const char *option, *of;
-    } wants[] = {{"interval", "watch"},
-                 {"auto-replace", "watch"},
-                 {"standby", "watch"},
-                 {"yes", "accept-loss"}};
-    for (size_t i = 0; i < sizeof wants / sizeof wants[0]; i++) {
-        if (args_text(args, wants[i].option) == NULL || args_flag(args, wants[i].of))
+        const char *option, *required;
+    } dependencies[] = {{"interval", "watch"},
+                        {"auto-replace", "watch"},
+                        {"standby", "watch"},
+                        {"yes", "accept-loss"}};
+    for (size_t i = 0; i < sizeof dependencies / sizeof dependencies[0]; i++) {
+        if (args_text(args, dependencies[i].option) == NULL ||
+            args_flag(args, dependencies[i].required))
             continue;
-        say("--%s requires --%s", wants[i].option, wants[i].of);
+        report_message("--%s requires --%s", dependencies[i].option, dependencies[i].required);
         return true;
     }
     if (args_flag(args, "watch") && args_flag(args, "accept-loss")) {
-        say("--accept-loss cannot be combined with --watch, because a person must review the loss");
+        report_message(
+            "--accept-loss cannot be combined with --watch, because a person must review the loss");
         return true;
     }
     return false;
@@ -39,7 +41,7 @@ static int repair_command(const struct args *args)
         .collection = args->word_count > 0 ? args->words[0] : NULL,
     };
     int code;
-    if (misplaced(args))
+    if (has_option_conflict(args))
         return EXIT_USAGE;
     if (args_flag(args, "watch"))
         return repaird_run(args);
@@ -51,12 +53,12 @@ static int repair_command(const struct args *args)
     if (connection == NULL)
         return code;
     if (options.collection != NULL)
-        connection_find_collection(connection, options.collection);
+        connection_refresh_if_missing(connection, options.collection);
     repair_run_wait(connection, &options, &run);
     repair_run_show(args, &run);
     repair_run_fini(&run);
     connection_close(connection);
-    return exit_of(run.status);
+    return exit_code_for_status(run.status);
 }
 
 static const struct option_spec repair_options[] = {
@@ -79,15 +81,17 @@ const struct command command_repair = {
     .summary = "Make all replicas equal and clear damage markers.",
     .details =
         "A repair copies the records that differ between replicas, and sends the map to nodes that "
-        "hold an older one. It is safe to run at any time, and to repeat. The exit code is 3 if a "
+        "hold an older one. It then clears the damage markers, with which a node notes that it may "
+        "have lost data. It is safe to run at any time, and to repeat. The exit code is 3 if a "
         "replica was unreachable, and 5 if records are lost.\n\n"
-        "--watch compares the digests of all replicas periodically. It logs a line when a repair "
+        "--watch compares the digests (checksums) of all replicas periodically. It logs a line "
+        "when a repair "
         "starts and when it ends; with --json each line is an object. If several daemons run, only "
         "the lease holder repairs.\n\n"
         "--auto-replace moves the partitions of a lost node to a standby node or, if there is "
         "none, to the other nodes. Its timer restarts when the daemon starts, and whenever the "
         "daemon cannot reach a majority of the nodes.\n\n"
-        "--accept-loss is for the case that too many replicas were lost at once. It lists what is "
+        "--accept-loss is the last resort if too many replicas were lost at once. It lists what is "
         "or may be lost, asks for confirmation, and continues with the remaining data.",
     .examples = "kho repair\n"
                 "kho repair notes --max-rate 20M\n"

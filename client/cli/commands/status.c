@@ -32,7 +32,7 @@ struct status_query {
     char node[33], collection[65]; /* copies of the borrowed strings in the rebalance status */
     char why[256];
     const char *refusal; /* why the node that lacks records rejects writes, or NULL */
-    double left_s;       /* seconds left, from two samples; negative if nothing was copied */
+    double seconds_left; /* seconds left, from two samples; negative if nothing was copied */
     uint64_t rate;       /* bytes per second copied between the samples */
     char authority[33];  /* the map authority's name if it is unreachable, else empty */
     bool in_etcd;        /* etcd is the map authority */
@@ -41,9 +41,9 @@ struct status_query {
 
 static json_t *conditions_json(const struct kho_node_status *node)
 {
-    json_t *list = must(json_array());
+    json_t *list = exit_if_null(json_array());
     for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
-        if (node_has(node, c))
+        if (node_has_condition(node, c))
             json_array_append_new(list, json_string(c->code));
     return list;
 }
@@ -56,8 +56,8 @@ static void conditions_print(const struct kho_node_status *nodes, char *const *m
         const struct kho_node_status *node = &nodes[i];
         bool has_error =
             node->status != 0 && node->status != KHO_EUNAVAILABLE && node->status != KHO_EDEADLINE;
-        if (first &&
-            (moved[i] != NULL || has_error || (node->status == 0 && node_exit(node) != EXIT_OK))) {
+        if (first && (moved[i] != NULL || has_error ||
+                      (node->status == 0 && node_exit_code(node) != EXIT_OK))) {
             putchar('\n');
             first = false;
         }
@@ -68,7 +68,7 @@ static void conditions_print(const struct kho_node_status *nodes, char *const *m
             print_wrapped(stdout, 0, 2, "node %s: %s", node->name, kho_strerror(node->status));
         for (const struct node_condition *c = node_conditions; c->code != NULL; c++) {
             char text[NODE_CONDITION_TEXT_MAX];
-            if (!node_has(node, c))
+            if (!node_has_condition(node, c))
                 continue;
             node_condition_text(node, c, text);
             print_wrapped(stdout, 0, 2, "node %s: %s", node->name, text);
@@ -81,7 +81,7 @@ static void set_node_error(const struct kho_node_status *node)
 {
     char message[NODE_CONDITION_TEXT_MAX];
     enum table_mark mark;
-    int code = node_exit(node);
+    int code = node_exit_code(node);
     snprintf(message, sizeof message, "node %s: %s", node->name, node_state(node, &mark));
     if (code != EXIT_OK)
         print_set_error(code == EXIT_UNAVAILABLE ? KHO_EUNAVAILABLE
@@ -100,7 +100,7 @@ static char *moved_address(const struct status_query *query, const struct kho_no
         peers_find(peers_search(query->args, query->connection), node->name);
     if (peer == NULL || peer->found_at[0] == '\0')
         return NULL;
-    return must(strdup(peer->found_at));
+    return exit_if_null(strdup(peer->found_at));
 }
 
 static json_t *node_json(const struct kho_node_status *node, const char *moved)
@@ -108,7 +108,7 @@ static json_t *node_json(const struct kho_node_status *node, const char *moved)
     char incarnation[33];
     enum table_mark mark;
     hex_encode(node->incarnation, sizeof node->incarnation, incarnation);
-    json_t *json = must(json_object());
+    json_t *json = exit_if_null(json_object());
     json_object_set_new(json, "name", json_string(node->name));
     json_object_set_new(json, "address", json_string(node->address));
     json_object_set_new(json, "port", json_integer(node->port));
@@ -116,7 +116,7 @@ static json_t *node_json(const struct kho_node_status *node, const char *moved)
     json_object_set_new(json, "role", json_string(node->role));
     json_object_set_new(json, "map_conflict", json_boolean(node->map_conflict));
     json_object_set_new(json, "reachable", json_boolean(node->status == 0));
-    json_object_set_new(json, "code", json_string(code_of(node->status)));
+    json_object_set_new(json, "code", json_string(status_code_name(node->status)));
     if (node->status != 0)
         json_object_set_new(json, "message", json_string(kho_strerror(node->status)));
     json_object_set_new(json, "state",
@@ -128,7 +128,7 @@ static json_t *node_json(const struct kho_node_status *node, const char *moved)
         return json;
     json_object_set_new(json, "incarnation", json_string(incarnation));
     json_object_set_new(json, "epoch", json_integer((json_int_t)node->epoch));
-    json_t *stats = must(json_object());
+    json_t *stats = exit_if_null(json_object());
     for (size_t i = 0; i < node->stat_count; i++)
         json_object_set_new(stats, node->stat_names[i], json_integer((json_int_t)node->stats[i]));
     json_object_set_new(json, "stats", stats);
@@ -147,8 +147,8 @@ static void causes_json(struct kho *client, json_t *nodes)
             continue;
 
         json_object_set_new(node, "cause",
-                            json_pack("{s:s, s:s}", "code", code_of(peer->cause), "message",
-                                      peers_cause(peer->cause)));
+                            json_pack("{s:s, s:s}", "code", status_code_name(peer->cause),
+                                      "message", peers_describe_error(peer->cause)));
     }
     free(peers.errors);
 }
@@ -158,18 +158,19 @@ static const char *authority_name(const struct kho_cluster_info *info)
     return info->in_etcd ? "etcd" : info->authority != NULL ? info->authority : "-";
 }
 
-static json_t *status_json(const struct kho_cluster_info *info, unsigned zones, unsigned sharing,
-                           const struct kho_node_status *nodes, char *const *moved, size_t count)
+static json_t *status_json(const struct kho_cluster_info *info, unsigned zones,
+                           unsigned partitions_sharing_zone, const struct kho_node_status *nodes,
+                           char *const *moved, size_t count)
 {
     char cluster[33];
-    json_t *json = must(json_object()), *list = must(json_array());
+    json_t *json = exit_if_null(json_object()), *list = exit_if_null(json_array());
     hex_encode(info->cluster, sizeof info->cluster, cluster);
     json_object_set_new(json, "cluster", json_string(cluster));
     json_object_set_new(json, "epoch", json_integer((json_int_t)info->epoch));
     json_object_set_new(json, "partitions", json_integer(info->partitions));
     json_object_set_new(json, "replicas", json_integer(info->replicas));
     json_object_set_new(json, "zones", json_integer(zones));
-    json_object_set_new(json, "partitions_sharing_zone", json_integer(sharing));
+    json_object_set_new(json, "partitions_sharing_zone", json_integer(partitions_sharing_zone));
     json_object_set_new(json, "collections", json_integer((json_int_t)info->collection_count));
     json_object_set_new(json, "write_quorum", json_integer(info->write_quorum));
     json_object_set_new(json, "read_quorum", json_integer(info->read_quorum));
@@ -181,8 +182,9 @@ static json_t *status_json(const struct kho_cluster_info *info, unsigned zones, 
     return json;
 }
 
-static void print_status(const struct kho_cluster_info *info, unsigned zones, unsigned sharing,
-                         const struct kho_node_status *nodes, char *const *moved, size_t count)
+static void print_status(const struct kho_cluster_info *info, unsigned zones,
+                         unsigned partitions_sharing_zone, const struct kho_node_status *nodes,
+                         char *const *moved, size_t count)
 {
     char cluster[33];
     struct table table;
@@ -205,9 +207,9 @@ static void print_status(const struct kho_cluster_info *info, unsigned zones, un
     if (zones < info->replicas)
         printf("\nzones: %u for %u replicas, so some replicas share a zone ('kho node set-zone')\n",
                zones, info->replicas);
-    else if (sharing > 0)
+    else if (partitions_sharing_zone > 0)
         printf("\nzones: %s partitions have two replicas in one zone ('kho cluster rebalance')\n",
-               human_count(sharing, &partitions));
+               human_count(partitions_sharing_zone, &partitions));
 }
 
 static bool should_retry(struct status_query *query, const struct kho_node_status *nodes,
@@ -229,32 +231,33 @@ static void status_cb(struct kho *client, int status, const struct kho_node_stat
 {
     struct status_query *query = arg;
     struct kho_cluster_info info;
-    unsigned zones = topology_zones(client), sharing = topology_sharing_zone(client);
+    unsigned zones = topology_zone_count(client),
+             partitions_sharing_zone = topology_partitions_sharing_zone(client);
     int rc = status != 0 ? status : kho_cluster(client, &info);
     query->done = true;
     query->retry = rc == 0 && should_retry(query, nodes, count);
     if (query->retry)
         return;
     query->reported = rc == 0;
-    query->exit = exit_of(rc);
+    query->exit = exit_code_for_status(rc);
     if (rc != 0) {
-        say_error(rc, "%s", kho_strerror(rc));
+        report_error(rc, "%s", kho_strerror(rc));
         return;
     }
     query->in_etcd = info.in_etcd != 0;
-    char **moved = must(calloc(count + 1, sizeof *moved));
+    char **moved = exit_if_null(calloc(count + 1, sizeof *moved));
     for (size_t i = 0; i < count; i++) {
         moved[i] = moved_address(query, &nodes[i]);
-        query->exit = exit_worse(query->exit, node_exit(&nodes[i]));
+        query->exit = more_serious_exit_code(query->exit, node_exit_code(&nodes[i]));
         set_node_error(&nodes[i]);
         if (nodes[i].status != 0 && info.authority != NULL &&
             strcmp(nodes[i].name, info.authority) == 0)
             snprintf(query->authority, sizeof query->authority, "%s", info.authority);
     }
     if (args_flag(query->args, "json"))
-        query->json = status_json(&info, zones, sharing, nodes, moved, count);
+        query->json = status_json(&info, zones, partitions_sharing_zone, nodes, moved, count);
     else
-        print_status(&info, zones, sharing, nodes, moved, count);
+        print_status(&info, zones, partitions_sharing_zone, nodes, moved, count);
     for (size_t i = 0; i < count; i++)
         free(moved[i]);
     free(moved);
@@ -310,7 +313,7 @@ static int rebalance_query(struct status_query *query)
     return rc != 0 ? rc : query->status;
 }
 
-/* Queries the rebalance status twice, to measure the rate. */
+/* Queries the rebalance status twice, SAMPLE_INTERVAL_MS apart, to measure the copy rate. */
 static int rebalance_measure(struct status_query *query)
 {
     int rc = rebalance_query(query);
@@ -322,16 +325,16 @@ static int rebalance_measure(struct status_query *query)
     uint64_t left = query->rebalance.records_left;
     if (query->rebalance.bytes_left < bytes)
         query->rate = (bytes - query->rebalance.bytes_left) * 1000 / SAMPLE_INTERVAL_MS;
-    query->left_s =
+    query->seconds_left =
         left < before ? (double)left / (double)(before - left) * SAMPLE_INTERVAL_MS / 1e3 : -1;
-    if (rc == 0 && query->left_s < 0 && query->rebalance.cause == KHO_REBALANCE_NOT_BLOCKED)
+    if (rc == 0 && query->seconds_left < 0 && query->rebalance.cause == KHO_REBALANCE_NOT_BLOCKED)
         query_refusal(query);
     return rc;
 }
 
 /* Returns why the rebalancing is blocked, as the rest of a sentence that starts with "node NAME ".
  * Returns NULL if it is not blocked. */
-static const char *cause_of(struct status_query *query)
+static const char *blocked_reason(struct status_query *query)
 {
     struct small_text time, version;
     switch (query->rebalance.cause) {
@@ -361,21 +364,21 @@ static const char *cause_of(struct status_query *query)
 static void rebalance_print(struct status_query *query)
 {
     const struct kho_rebalance_status *m = &query->rebalance;
-    const char *cause = cause_of(query);
+    const char *cause = blocked_reason(query);
     struct small_text partitions, complete, left, records, bytes;
     printf("\nrebalancing: %s of %s partitions are complete\nleft to copy: %s of %s records (%s)",
            human_count(m->partitions_complete, &complete), human_count(m->partitions, &partitions),
            human_count(m->records_left, &left), human_count(m->records, &records),
            human_bytes(m->bytes_left, &bytes));
-    if (m->records_left > 0 && query->left_s >= 0)
-        printf(", about %s", human_seconds(query->left_s + 1, &left));
+    if (m->records_left > 0 && query->seconds_left >= 0)
+        printf(", about %s", human_seconds(query->seconds_left + 1, &left));
     putchar('\n');
     if (!args_flag(query->args, "why"))
         return;
     if (cause != NULL)
         print_wrapped(stdout, 0, 2, "blocked, first at partition %u: node %s %s", m->partition,
                       query->node, cause);
-    else if (m->records_left > 0 && query->left_s < 0)
+    else if (m->records_left > 0 && query->seconds_left < 0)
         printf("not blocked, but nothing is being copied; run 'kho repair'\n");
     else if (m->records_left == 0)
         printf("everything is copied; 'kho repair'%s finishes the change\n",
@@ -397,8 +400,8 @@ static void rebalance_print(struct status_query *query)
 static void rebalance_json(struct status_query *query)
 {
     const struct kho_rebalance_status *m = &query->rebalance;
-    const char *cause = cause_of(query);
-    json_t *json = must(json_object());
+    const char *cause = blocked_reason(query);
+    json_t *json = exit_if_null(json_object());
     const struct {
         const char *name;
         uint64_t value;
@@ -411,8 +414,8 @@ static void rebalance_json(struct status_query *query)
                    {"bytes_left", m->bytes_left}};
     for (size_t i = 0; i < sizeof members / sizeof members[0]; i++)
         json_object_set_new(json, members[i].name, json_integer((json_int_t)members[i].value));
-    if (m->records_left > 0 && query->left_s >= 0)
-        json_object_set_new(json, "seconds_left", json_real(query->left_s));
+    if (m->records_left > 0 && query->seconds_left >= 0)
+        json_object_set_new(json, "seconds_left", json_real(query->seconds_left));
     if (query->rate > 0)
         json_object_set_new(json, "bytes_per_second", json_integer((json_int_t)query->rate));
     if (cause != NULL) {
@@ -443,8 +446,8 @@ static int status_run(const struct args *args)
             connection_wait(connection, &query.done);
     } while (query.retry);
     if (rc != 0) {
-        say_error(rc, "%s", kho_strerror(rc));
-        query.exit = exit_of(rc);
+        report_error(rc, "%s", kho_strerror(rc));
+        query.exit = exit_code_for_status(rc);
     }
     if (query.reported && rebalance_measure(&query) == 0 && query.rebalance.partitions > 0) {
         if (query.json != NULL)
@@ -471,18 +474,21 @@ const struct command command_status = {
     .arguments = "",
     .summary = "Show the health, records, disk and memory of each node.",
     .details =
-        "RECORDS\tRecords, including tombstones that are not yet purged.\n"
+        "EPOCH\tThe number of the node's cluster map. Every map change raises it.\n"
+        "RECORDS\tRecords, including tombstones (markers of deleted keys) that are not yet "
+        "purged.\n"
         "STATE\tThe node's most serious condition. Lines below the tables give all conditions and "
         "their remedies.\n"
         "LOG\tDisk space that the log's segments use.\n"
-        "DEAD\tThe part of the sealed segments that is overwritten data or padding.\n"
+        "DEAD\tThe part of the log's finished segments that is overwritten data or padding.\n"
         "COMPACTED\tBytes that compaction has read since the node started.\n"
-        "SCRUBBED\tBytes that the scrub has checked since the node started.\n"
+        "SCRUBBED\tBytes that the scrub, a background check for corruption, has read since the "
+        "node started.\n"
         "SCRUB AGE\tThe longest time that any segment has gone without a check.\n"
         "CACHE\tThe hit rate of block reads since the node started.\n\n"
         "During a rebalancing, the command also shows how much is left to copy, and how long that "
         "takes at the rate of the last second. --why identifies a record whose value is lost by "
-        "its collection, time and version, because its key was stored with the value.\n\n"
+        "its collection, time and version, because the key was lost together with the value.\n\n"
         "The exit code is 3 if a node is unreachable; 5 if one is damaged, is read-only or has a "
         "conflicting map; and 6 if one is full or stalled, or has a wrong clock or an outdated "
         "map. --json adds all statistics of each node.",

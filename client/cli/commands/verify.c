@@ -59,18 +59,18 @@ static void verify_cb(struct kho *client, int status, const struct kho_verify_re
     struct verifying *verifying = arg;
     (void)client;
     verifying->done = true;
-    int code = exit_of(status);
+    int code = exit_code_for_status(status);
     for (size_t i = 0; i < count; i++)
-        code = exit_worse(code, exit_of_result(&results[i]));
+        code = more_serious_exit_code(code, exit_of_result(&results[i]));
     verifying->exit = code;
     if (status == KHO_ENOCOLLECTION) {
-        say_no_collection(verifying->args->words[0]);
+        report_no_collection(verifying->args->words[0]);
         return;
     }
     if (status != 0)
-        say_error(status, "%s", kho_strerror(status));
+        report_error(status, "%s", kho_strerror(status));
     if (args_flag(verifying->args, "json")) {
-        json_t *list = must(json_array());
+        json_t *list = exit_if_null(json_array());
         for (size_t i = 0; i < count; i++)
             json_array_append_new(list, verify_json(&results[i]));
         print_json_result(json_pack("{s:b, s:o}", "equal", code == EXIT_OK, "collections", list),
@@ -79,10 +79,10 @@ static void verify_cb(struct kho *client, int status, const struct kho_verify_re
         print_results(results, count);
     }
     if (count > 0 && code == EXIT_DAMAGE)
-        say_error(KHO_EDAMAGED, "replicas differ or are damaged; 'kho repair' makes them equal");
+        report_error(KHO_EDAMAGED, "replicas differ or are damaged; 'kho repair' makes them equal");
     else if (count > 0 && code == EXIT_UNAVAILABLE)
-        say_error(KHO_EUNAVAILABLE,
-                  "a replica is unreachable; 'kho status' shows which node and why");
+        report_error(KHO_EUNAVAILABLE,
+                     "a replica is unreachable; 'kho status' shows which node and why");
 }
 
 static int verify_run(const struct args *args)
@@ -94,14 +94,14 @@ static int verify_run(const struct args *args)
     if (connection == NULL)
         return code;
     if (collection != NULL)
-        connection_find_collection(connection, collection);
+        connection_refresh_if_missing(connection, collection);
     int rc =
         kho_verify(connection->client, collection, connection->deadline_ms, verify_cb, &verifying);
     if (rc == 0) {
         connection_wait(connection, &verifying.done);
     } else {
-        say_error(rc, "%s", kho_strerror(rc));
-        verifying.exit = exit_of(rc);
+        report_error(rc, "%s", kho_strerror(rc));
+        verifying.exit = exit_code_for_status(rc);
     }
     connection_close(connection);
     return verifying.exit;
@@ -111,8 +111,9 @@ const struct command command_verify = {
     .words = "verify",
     .arguments = "[COLLECTION]",
     .summary = "Check that all replicas are equal.",
-    .details = "Compares the digests of all replicas, and changes nothing. The record counts "
-               "include tombstones. Under load, replicas differ by the writes in flight.\n\n"
+    .details = "Compares the digests (checksums of keys and versions) of all replicas, and changes "
+               "nothing. The record counts include tombstones, which mark deleted keys. Under "
+               "load, the writes in flight show as differences.\n\n"
                "The exit code is 5 if replicas differ or are damaged, and 3 if one is unreachable.",
     .examples = "kho verify\n"
                 "kho verify notes --json",

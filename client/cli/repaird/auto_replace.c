@@ -14,17 +14,17 @@
 enum { NAME_MAX_LEN = 32, NUMBER_MAX = 1000000 };
 
 /* Derives the name of a replacement node: "b" gives "b-2", and "b-2" gives "b-3". */
-static void successor(const char *name, char ret_name[NAME_MAX_LEN + 1])
+static void next_node_name(const char *name, char ret_name[NAME_MAX_LEN + 1])
 {
     const char *dash = strrchr(name, '-');
     unsigned long number = dash != NULL ? strtoul(dash + 1, NULL, 10) : 0;
     bool numbered = number > 1 && number < NUMBER_MAX;
     size_t len = numbered ? (size_t)(dash - name) : strlen(name);
-    char tail[16];
-    int tail_len = snprintf(tail, sizeof tail, "-%lu", numbered ? number + 1 : 2);
-    if (len > (size_t)(NAME_MAX_LEN - tail_len))
-        len = (size_t)(NAME_MAX_LEN - tail_len);
-    snprintf(ret_name, NAME_MAX_LEN + 1, "%.*s%s", (int)len, name, tail);
+    char suffix[16];
+    int suffix_len = snprintf(suffix, sizeof suffix, "-%lu", numbered ? number + 1 : 2);
+    if (len > (size_t)(NAME_MAX_LEN - suffix_len))
+        len = (size_t)(NAME_MAX_LEN - suffix_len);
+    snprintf(ret_name, NAME_MAX_LEN + 1, "%.*s%s", (int)len, name, suffix);
 }
 
 /* Returns true if the attempt failed with `rc` before it changed the map, so that the next standby
@@ -34,8 +34,8 @@ static bool may_try_next(const struct rebalance *rebalance, int rc)
     return rebalance->rounds == 0 && rc != 0 && rc != KHO_ECANCELED && rc != KHO_EREBALANCING;
 }
 
-static int replace(struct rebalance *rebalance, const char *name, const char *standbys,
-                   char ret_by[33])
+static int replace_with_standby(struct rebalance *rebalance, const char *name, const char *standbys,
+                                char ret_new_name[33])
 {
     struct address_list list = {.rest = standbys};
     int rc = -ENOENT;
@@ -45,15 +45,15 @@ static int replace(struct rebalance *rebalance, const char *name, const char *st
         const struct kho_node_change wanted = {.struct_size = sizeof wanted,
                                                .verb = KHO_NODE_REPLACE,
                                                .name = name,
-                                               .by = ret_by,
+                                               .replacement = ret_new_name,
                                                .address = standby};
-        successor(name, ret_by);
+        next_node_name(name, ret_new_name);
         rc = rebalance_run(rebalance, &wanted);
         /* Skip names that are already in use. */
-        while (rc == -EEXIST && topology_has_node(rebalance->connection->client, ret_by)) {
+        while (rc == -EEXIST && topology_has_node(rebalance->connection->client, ret_new_name)) {
             char taken[NAME_MAX_LEN + 1];
-            memcpy(taken, ret_by, sizeof taken);
-            successor(taken, ret_by);
+            memcpy(taken, ret_new_name, sizeof taken);
+            next_node_name(taken, ret_new_name);
             rc = rebalance_run(rebalance, &wanted);
         }
     }
@@ -61,7 +61,7 @@ static int replace(struct rebalance *rebalance, const char *name, const char *st
 }
 
 int auto_replace(struct rebalance *rebalance, const char *name, const char *standbys,
-                 char ret_by[33])
+                 char ret_new_name[33])
 {
     struct kho_cluster_info info;
     int rc = kho_cluster(rebalance->connection->client, &info);
@@ -69,20 +69,20 @@ int auto_replace(struct rebalance *rebalance, const char *name, const char *stan
         rc = KHO_ENOTAUTHORITY;
     if (rc != 0)
         return rc;
-    const struct kho_node_change gone = {
-        .struct_size = sizeof gone, .verb = KHO_NODE_REMOVE, .name = name};
+    const struct kho_node_change removal = {
+        .struct_size = sizeof removal, .verb = KHO_NODE_REMOVE, .name = name};
     /* A node that holds no data, or was only joining, can be removed directly. */
-    ret_by[0] = '\0';
-    if (rebalance_commit(rebalance, &gone) == 0)
+    ret_new_name[0] = '\0';
+    if (rebalance_commit(rebalance, &removal) == 0)
         return 0;
     if (standbys != NULL) {
-        rc = replace(rebalance, name, standbys, ret_by);
+        rc = replace_with_standby(rebalance, name, standbys, ret_new_name);
         if (!may_try_next(rebalance, rc))
             return rc;
     }
-    ret_by[0] = '\0';
+    ret_new_name[0] = '\0';
     const struct kho_node_change drain = {
         .struct_size = sizeof drain, .verb = KHO_NODE_DRAIN, .name = name};
     rc = rebalance_run(rebalance, &drain);
-    return rc == 0 ? rebalance_run(rebalance, &gone) : rc;
+    return rc == 0 ? rebalance_run(rebalance, &removal) : rc;
 }

@@ -1,5 +1,6 @@
 /* auto_replace.h: moves the replicas of a lost node to a standby node or to the remaining nodes,
- * and then removes it from the map. health_lost() and daemon.c decide when that happens. */
+ * and then removes it from the map. health_node_to_replace() and daemon.c decide when that happens.
+ */
 #ifndef KHO_CLIENT_CLI_REPAIRD_AUTO_REPLACE_H
 #define KHO_CLIENT_CLI_REPAIRD_AUTO_REPLACE_H
 
@@ -7,12 +8,12 @@
 
 /* Replaces the node `name`. `standbys` is a list "HOST:PORT,..." of running nodes without a map,
  * and the first usable one takes over. If it is NULL or none is usable, the remaining nodes take
- * over. `ret_by` receives the new node's name, or "". Calling this again resumes an interrupted
- * replacement.
+ * over. `ret_new_name` receives the new node's name, or "". Calling this again resumes an
+ * interrupted replacement.
  *
  * Returns 0, an error of the rebalance, or KHO_ENOTAUTHORITY if the lost node is the map authority,
  * without which no map change can be committed. */
 int auto_replace(struct rebalance *rebalance, const char *name, const char *standbys,
-                 char ret_by[33]);
+                 char ret_new_name[33]);
 
 #endif

@@ -10,9 +10,9 @@
  *
  * Failure: an unreachable node or cluster is logged once, and the daemon waits for it. If etcd is
  * unreachable, everything continues except map changes. With --auto-replace, the lease holder
- * replaces nodes that stay unreachable, one at a time, as chosen by health_lost(). Killing the
- * daemon is always safe: copied records remain, and the next daemon continues from there. SIGTERM
- * cancels the current work. */
+ * replaces nodes that stay unreachable, one at a time, as chosen by health_node_to_replace().
+ * Killing the daemon is always safe: copied records remain, and the next daemon continues from
+ * there. SIGTERM cancels the current work. */
 #include "client/cli/repaird/daemon.h"
 
 #include <errno.h>
@@ -41,11 +41,11 @@ enum {
     LEASE_MS = 15000, /* several ticks, including their request timeouts */
     RELEASE_TIMEOUT_MS = 1000,
     DEFAULT_INTERVAL_MS = 5000,
-    SETTLE_MS = 100,
+    SETTLE_MS = 100, /* see kho_repair_options.settle_ms */
     REPLACE_RETRY_MS = 60000,
     REPLACE_MIN_INTERVALS = 6, /* minimum --auto-replace delay, in multiples of --interval */
     REPLACE_MIN_MS = 6000,
-    OPEN_AGAIN_S = 2,
+    RECONNECT_DELAY_S = 2,
     STANDBY_TIMEOUT_MS = 1500
 };
 
@@ -61,14 +61,15 @@ struct repaird {
     struct health health;
     char name[KHO_LEASE_NAME]; /* identifies this daemon as the lease holder */
     enum role role;
-    bool leased;     /* this daemon holds the lease */
-    uint64_t due_ms; /* when the next repair starts */
-    bool news;       /* a node's state has changed since the current repair began */
-    bool polling;    /* a lease or status request is in flight */
-    bool go;         /* the main loop has work to do */
+    bool holds_lease;        /* this daemon holds the lease */
+    uint64_t next_repair_ms; /* when the next repair starts */
+    bool nodes_changed;      /* a node's state has changed since the current repair began */
+    bool polling;            /* a lease or status request is in flight */
+    bool has_work;           /* the main loop has work to do */
     bool stopping;
     /* The current repair. */
-    bool working, ended;
+    bool working; /* a repair or a replacement is running */
+    bool ended;   /* the call that the main loop waits for has completed */
     kho_call_id call;
     int status;
     struct kho_repair_result result;
@@ -83,7 +84,7 @@ static uint64_t now_ms(const struct repaird *repaird)
     return uv_now(&repaird->connection->loop);
 }
 
-static void cancel(struct repaird *repaird)
+static void cancel_work(struct repaird *repaird)
 {
     struct kho *client = repaird->connection->client;
     repaird->rebalance.stop = true;
@@ -118,7 +119,7 @@ static void signals_log(void)
             continue;
         signals_received[number] = 0;
         struct kho_signal_name name = kho_signal_name(number);
-        logger_event(LEVEL_WARNING, "signal_ignored", json_pack("{s:s}", "signal", name.text),
+        logger_event(LEVEL_WARNING, "signal_ignored", 0, json_pack("{s:s}", "signal", name.text),
                      KHO_SIGNAL_IGNORED_FORMAT, name.text);
     }
 }
@@ -132,16 +133,17 @@ static void log_node_status(struct kho *client, const struct health_node *node)
     struct small_text time;
     json_t *facts = json_pack("{s:s}", "node", node->name);
     if (node->status == 0)
-        logger_event(LEVEL_INFO, "node_reachable", facts, "node %s is reachable again after %s",
-                     node->name, human_seconds((double)node->before_ms / 1000, &time));
+        logger_event(LEVEL_INFO, "node_reachable", 0, facts, "node %s is reachable again after %s",
+                     node->name, human_seconds((double)node->previous_status_ms / 1000, &time));
     else if (health_is_unreachable(node->status) && peer != NULL)
-        logger_event(LEVEL_WARNING, "node_unreachable", facts, "node %s is unreachable at %s: %s",
-                     node->name, peer->address, peers_cause(peer->cause));
+        logger_event(LEVEL_WARNING, "node_unreachable", KHO_EUNAVAILABLE, facts,
+                     "node %s is unreachable at %s: %s", node->name, peer->address,
+                     peers_describe_error(peer->cause));
     else if (health_is_unreachable(node->status))
-        logger_event(LEVEL_WARNING, "node_unreachable", facts, "node %s is unreachable",
-                     node->name);
+        logger_event(LEVEL_WARNING, "node_unreachable", KHO_EUNAVAILABLE, facts,
+                     "node %s is unreachable", node->name);
     else
-        logger_event(LEVEL_WARNING, "node_refused", facts, "node %s: %s", node->name,
+        logger_event(LEVEL_WARNING, "node_refused", node->status, facts, "node %s: %s", node->name,
                      kho_strerror(node->status));
     free(peers.errors);
 }
@@ -157,29 +159,33 @@ static void log_conditions(const struct health_node *node, const struct kho_node
         json_t *facts = json_pack("{s:s, s:s}", "node", node->name, "condition", code);
         node_condition_text(status, &node_conditions[i], text);
         if ((node->started >> i & 1) != 0)
-            logger_event(LEVEL_WARNING, "condition_started", facts, "node %s: %s", node->name,
-                         text);
+            logger_event(LEVEL_WARNING, "condition_started",
+                         node_conditions[i].exit == EXIT_DAMAGE ? KHO_EDAMAGED : CLI_EUNHEALTHY,
+                         facts, "node %s: %s", node->name, text);
         else
-            logger_event(LEVEL_INFO, "condition_ended", facts,
+            logger_event(LEVEL_INFO, "condition_ended", 0, facts,
                          "node %s: the condition %s has ended", node->name, code);
     }
 }
 
-static const struct health_node *lost(const struct repaird *repaird)
+/* Returns the node that this daemon should replace now, or NULL. */
+static const struct health_node *node_to_replace(const struct repaird *repaird)
 {
-    if (repaird->replace_after_ms == 0 || !repaird->leased)
+    if (repaird->replace_after_ms == 0 || !repaird->holds_lease)
         return NULL;
-    const struct health_node *node = health_lost(&repaird->health, repaird->replace_after_ms);
-    bool waits =
-        node != NULL && node->tried_ms != 0 && now_ms(repaird) < node->tried_ms + REPLACE_RETRY_MS;
-    return waits ? NULL : node;
+    const struct health_node *node =
+        health_node_to_replace(&repaird->health, repaird->replace_after_ms);
+    bool retry_pending = node != NULL && node->replace_attempt_ms != 0 &&
+                         now_ms(repaird) < node->replace_attempt_ms + REPLACE_RETRY_MS;
+    return retry_pending ? NULL : node;
 }
 
-/* Sets `go` if the main loop has work to do. */
-static void consider(struct repaird *repaird)
+/* Sets `has_work` if the main loop has work to do. */
+static void update_has_work(struct repaird *repaird)
 {
-    bool due = now_ms(repaird) >= repaird->due_ms || lost(repaird) != NULL;
-    repaird->go = repaird->stopping || (repaird->role == ROLE_ACTIVE && !repaird->working && due);
+    bool due = now_ms(repaird) >= repaird->next_repair_ms || node_to_replace(repaird) != NULL;
+    repaird->has_work =
+        repaird->stopping || (repaird->role == ROLE_ACTIVE && !repaird->working && due);
 }
 
 static void on_nodes(struct kho *client, int status, const struct kho_node_status *nodes,
@@ -189,8 +195,8 @@ static void on_nodes(struct kho *client, int status, const struct kho_node_statu
     (void)client;
     repaird->polling = false;
     if (status == 0 && health_update(&repaird->health, nodes, count, now_ms(repaird))) {
-        repaird->due_ms = now_ms(repaird);
-        repaird->news = true;
+        repaird->next_repair_ms = now_ms(repaird);
+        repaird->nodes_changed = true;
     }
     for (size_t i = 0; status == 0 && repaird->role == ROLE_ACTIVE && i < repaird->health.count;
          i++) {
@@ -198,24 +204,24 @@ static void on_nodes(struct kho *client, int status, const struct kho_node_statu
             log_node_status(repaird->connection->client, &repaird->health.nodes[i]);
         log_conditions(&repaird->health.nodes[i], &nodes[i]);
     }
-    consider(repaird);
+    update_has_work(repaird);
 }
 
 /* --- The lease -------------------------------------------------------------------------------- */
 
-static void take_role(struct repaird *repaird, enum role role, const char *holder)
+static void set_role(struct repaird *repaird, enum role role, const char *holder)
 {
     enum role before = repaird->role;
     repaird->role = role;
     if (role == before)
         return;
     if (role == ROLE_PASSIVE) {
-        logger_event(LEVEL_INFO, "standing_by", json_pack("{s:s}", "holder", holder),
+        logger_event(LEVEL_INFO, "standing_by", 0, json_pack("{s:s}", "holder", holder),
                      "standing by: %s holds the repair lease", holder);
-        cancel(repaird);
-        consider(repaird);
+        cancel_work(repaird);
+        update_has_work(repaird);
     } else if (before == ROLE_PASSIVE) {
-        logger_event(LEVEL_INFO, "taking_over", NULL, "taking over as the active repair daemon");
+        logger_event(LEVEL_INFO, "taking_over", 0, NULL, "taking over as the active repair daemon");
         for (size_t i = 0; i < repaird->health.count; i++) {
             if (repaird->health.nodes[i].status != 0)
                 log_node_status(repaird->connection->client, &repaird->health.nodes[i]);
@@ -227,10 +233,10 @@ static void take_role(struct repaird *repaird, enum role role, const char *holde
 static void on_lease(struct kho *client, int status, const struct kho_lease *lease, void *arg)
 {
     struct repaird *repaird = arg;
-    bool others = status == 0 && !lease->held;
-    repaird->leased = status == 0 && lease->held;
+    bool held_by_other = status == 0 && !lease->held;
+    repaird->holds_lease = status == 0 && lease->held;
     if (!repaird->stopping)
-        take_role(repaird, others ? ROLE_PASSIVE : ROLE_ACTIVE, lease->name);
+        set_role(repaird, held_by_other ? ROLE_PASSIVE : ROLE_ACTIVE, lease->name);
     repaird->polling =
         !repaird->stopping && kho_status(client, REQUEST_TIMEOUT_MS, on_nodes, repaird) == 0;
 }
@@ -267,8 +273,8 @@ static void on_signal(uv_signal_t *signal, int number)
 {
     struct repaird *repaird = signal->data;
     (void)number;
-    repaird->stopping = repaird->go = true;
-    cancel(repaird);
+    repaird->stopping = repaird->has_work = true;
+    cancel_work(repaird);
 }
 
 /* --- Repairs ---------------------------------------------------------------------------------- */
@@ -280,7 +286,7 @@ static void log_repair_start(const struct kho_repair_result *r)
     if (r->markers_found > 0)
         snprintf(damaged, sizeof damaged, ", %s have damage markers",
                  human_count(r->markers_found, &markers));
-    logger_event(LEVEL_INFO, "repair_started",
+    logger_event(LEVEL_INFO, "repair_started", 0,
                  json_pack("{s:I, s:I, s:I}", "partitions_differing",
                            (json_int_t)r->partitions_differing, "damage_markers",
                            (json_int_t)r->markers_found, "partitions_rebalancing",
@@ -292,23 +298,23 @@ static void log_repair_start(const struct kho_repair_result *r)
 
 static void log_repair_end(const struct kho_repair_result *r, int status, uint64_t took_ms)
 {
-    struct small_text records, bytes, closed, time;
-    char repaired[80] = "";
+    struct small_text records, bytes, markers, time;
+    char cleared_text[80] = "";
     if (r->markers_cleared > 0)
-        snprintf(repaired, sizeof repaired, ", %s damage markers cleared",
-                 human_count(r->markers_cleared, &closed));
-    bool good = status == 0 || status == KHO_EUNAVAILABLE || status == KHO_ECANCELED;
-    logger_event(good ? LEVEL_INFO : LEVEL_ERROR, "repair_ended",
-                 json_pack("{s:s, s:I, s:I, s:I, s:I, s:I, s:f}", "code", code_of(status),
-                           "records_copied", (json_int_t)r->records_copied, "bytes_copied",
-                           (json_int_t)r->bytes_copied, "records_lost", (json_int_t)r->records_lost,
-                           "damage_markers_cleared", (json_int_t)r->markers_cleared,
-                           "nodes_unreached", (json_int_t)r->nodes_unreached, "seconds",
-                           (double)took_ms / 1000),
-                 "repair ended after %s: %s records (%s) copied%s%s%s",
-                 human_seconds((double)took_ms / 1000, &time),
-                 human_count(r->records_copied, &records), human_bytes(r->bytes_copied, &bytes),
-                 repaired, status != 0 ? "; " : "", status != 0 ? repair_run_describe(status) : "");
+        snprintf(cleared_text, sizeof cleared_text, ", %s damage markers cleared",
+                 human_count(r->markers_cleared, &markers));
+    bool expected = status == 0 || status == KHO_EUNAVAILABLE || status == KHO_ECANCELED;
+    logger_event(
+        expected ? LEVEL_INFO : LEVEL_ERROR, "repair_ended", status,
+        json_pack("{s:I, s:I, s:I, s:I, s:I, s:f}", "records_copied", (json_int_t)r->records_copied,
+                  "bytes_copied", (json_int_t)r->bytes_copied, "records_lost",
+                  (json_int_t)r->records_lost, "damage_markers_cleared",
+                  (json_int_t)r->markers_cleared, "nodes_unreached", (json_int_t)r->nodes_unreached,
+                  "seconds", (double)took_ms / 1000),
+        "repair ended after %s: %s records (%s) copied%s%s%s",
+        human_seconds((double)took_ms / 1000, &time), human_count(r->records_copied, &records),
+        human_bytes(r->bytes_copied, &bytes), cleared_text, status != 0 ? "; " : "",
+        status != 0 ? repair_run_describe(status) : "");
 }
 
 static void on_repair(struct kho *client, int status, const struct kho_repair_result *result,
@@ -323,9 +329,9 @@ static void on_repair(struct kho *client, int status, const struct kho_repair_re
     repaird->ended = done != 0;
 }
 
-static void repair(struct repaird *repaird)
+static void run_repair(struct repaird *repaird)
 {
-    repaird->ended = repaird->news = false;
+    repaird->ended = repaird->nodes_changed = false;
     repaird->working = true;
     repaird->begun_ms = now_ms(repaird);
     repaird->result = (struct kho_repair_result){.partitions = 0};
@@ -338,60 +344,63 @@ static void repair(struct repaird *repaird)
     uint64_t took_ms = now_ms(repaird) - repaird->begun_ms;
     if (schedule_repair_ended(&repaird->schedule, &repaird->result, repaird->status, took_ms))
         log_repair_end(&repaird->result, repaird->status, took_ms);
-    repaird->due_ms = now_ms(repaird) + (repaird->news ? 0 : repaird->schedule.pause_ms);
+    repaird->next_repair_ms =
+        now_ms(repaird) + (repaird->nodes_changed ? 0 : repaird->schedule.pause_ms);
 }
 
 /* --- Replacing a lost node -------------------------------------------------------------------- */
 
-static void log_replacement(const struct repaird *repaird, const char *name, const char *by,
+static void log_replacement(const struct repaird *repaird, const char *name, const char *new_name,
                             int status)
 {
     const struct rebalance *rebalance = &repaird->rebalance;
     struct small_text records, bytes;
-    json_t *facts = json_pack("{s:s, s:s, s:s, s:I, s:I}", "node", name, "code", code_of(status),
-                              "replacement", by, "records_copied", (json_int_t)rebalance->copied,
+    json_t *facts = json_pack("{s:s, s:s, s:I, s:I}", "node", name, "replacement", new_name,
+                              "records_copied", (json_int_t)rebalance->copied_records,
                               "bytes_copied", (json_int_t)rebalance->copied_bytes);
     if (status == 0)
         logger_event(
-            LEVEL_INFO, "auto_replace_ended", facts,
+            LEVEL_INFO, "auto_replace_ended", status, facts,
             "node %s removed from the map: its replicas moved to %s; %s records (%s) copied", name,
-            by[0] != '\0' ? by : "the other nodes", human_count(rebalance->copied, &records),
+            new_name[0] != '\0' ? new_name : "the other nodes",
+            human_count(rebalance->copied_records, &records),
             human_bytes(rebalance->copied_bytes, &bytes));
     else if (status == KHO_ENOTAUTHORITY)
-        logger_event(LEVEL_ERROR, "auto_replace_ended", facts,
+        logger_event(LEVEL_ERROR, "auto_replace_ended", status, facts,
                      "cannot replace node %s, because it is the map authority; if it is "
                      "permanently lost, see 'kho help cluster set-authority'",
                      name);
     else if (status == -EINVAL)
         logger_event(
-            LEVEL_ERROR, "auto_replace_ended", facts,
+            LEVEL_ERROR, "auto_replace_ended", status, facts,
             "cannot replace node %s: too few nodes would remain; start a new node and list it "
             "with --standby",
             name);
     else
-        logger_event(LEVEL_ERROR, "auto_replace_ended", facts, "cannot replace node %s yet: %s",
-                     name, kho_strerror(status));
+        logger_event(LEVEL_ERROR, "auto_replace_ended", status, facts,
+                     "cannot replace node %s yet: %s", name, kho_strerror(status));
 }
 
 static void replace_lost(struct repaird *repaird, const struct health_node *node)
 {
     struct small_text time;
-    char name[33], by[33] = "";
+    char name[33], new_name[33] = "";
     snprintf(name, sizeof name, "%s", node->name); /* the next status update frees `node` */
     int before = node->replace_status;
     if (before == 0)
-        logger_event(LEVEL_WARNING, "auto_replace_started", json_pack("{s:s}", "node", name),
-                     "node %s has been unreachable for %s; replacing it", name,
-                     human_seconds((double)(now_ms(repaird) - node->lost_ms) / 1000, &time));
+        logger_event(
+            LEVEL_WARNING, "auto_replace_started", KHO_EUNAVAILABLE,
+            json_pack("{s:s}", "node", name), "node %s has been unreachable for %s; replacing it",
+            name, human_seconds((double)(now_ms(repaird) - node->outage_start_ms) / 1000, &time));
     repaird->rebalance = (struct rebalance){.connection = repaird->connection,
                                             .max_rate = repaird->options.bytes_per_second,
                                             .quiet = true};
     repaird->working = true;
-    int rc = auto_replace(&repaird->rebalance, name, args_text(repaird->args, "standby"), by);
+    int rc = auto_replace(&repaird->rebalance, name, args_text(repaird->args, "standby"), new_name);
     repaird->working = false;
     if (rc == 0 || (rc != before && rc != KHO_ECANCELED))
-        log_replacement(repaird, name, by, rc);
-    health_tried(&repaird->health, name, rc, now_ms(repaird));
+        log_replacement(repaird, name, new_name, rc);
+    health_record_replace_attempt(&repaird->health, name, rc, now_ms(repaird));
 }
 
 /* --- Startup and main loop -------------------------------------------------------------------- */
@@ -409,38 +418,38 @@ static struct connection *repaird_connect(const struct args *args, int *ret_exit
         return NULL;
     for (;;) {
         connection = connection_open_at(args, addresses, dir, CONNECT_DEADLINE_MS, &status);
-        if (connection != NULL || status == -EPERM || exit_of(status) == EXIT_USAGE)
+        if (connection != NULL || status == -EPERM || exit_code_for_status(status) == EXIT_USAGE)
             break;
         if (status != logged)
-            logger_event(LEVEL_WARNING, "no_cluster", NULL,
+            logger_event(LEVEL_WARNING, "no_cluster", status, NULL,
                          "cannot get the cluster map from %s: %s; retrying", addresses,
                          kho_strerror(status));
         logged = status;
-        sleep(OPEN_AGAIN_S);
+        sleep(RECONNECT_DELAY_S);
         signals_log();
     }
     if (connection == NULL && status != -EPERM)
-        say("'%s': %s", addresses, kho_strerror(status));
+        report_message("'%s': %s", addresses, kho_strerror(status));
     free(addresses);
     return connection;
 }
 
-static void handle(struct repaird *repaird, uv_signal_t *signal, int number)
+static void watch_signal(struct repaird *repaird, uv_signal_t *signal, int number)
 {
     uv_signal_init(&repaird->connection->loop, signal);
     signal->data = repaird;
     uv_signal_start(signal, on_signal, number);
 }
 
-static void begin(struct repaird *repaird)
+static void start_watching(struct repaird *repaird)
 {
     char host[KHO_LEASE_NAME - 12] = "?";
     gethostname(host, sizeof host - 1);
     snprintf(repaird->name, sizeof repaird->name, "%s:%d", host, (int)getpid());
     struct kho_cluster_info info;
     struct small_text time;
-    handle(repaird, &repaird->term, SIGTERM);
-    handle(repaird, &repaird->interrupt, SIGINT);
+    watch_signal(repaird, &repaird->term, SIGTERM);
+    watch_signal(repaird, &repaird->interrupt, SIGINT);
     uv_timer_init(&repaird->connection->loop, &repaird->tick);
     repaird->tick.data = repaird;
     uv_timer_start(&repaird->tick, on_tick, 0, TICK_MS);
@@ -448,10 +457,10 @@ static void begin(struct repaird *repaird)
         return;
     char id[33];
     hex_encode(info.cluster, sizeof info.cluster, id);
-    logger_event(LEVEL_INFO, "watching",
+    logger_event(LEVEL_INFO, "watching", 0,
                  json_pack("{s:s, s:I}", "cluster", id, "nodes", (json_int_t)info.node_count),
-                 "watching cluster %s of %zu nodes, every %s", id, info.node_count,
-                 human_seconds(repaird->schedule.interval_ms / 1000.0, &time));
+                 "watching cluster %s of %zu nodes; comparing replicas every %s", id,
+                 info.node_count, human_seconds(repaird->schedule.interval_ms / 1000.0, &time));
 }
 
 /* Checks the standby nodes at startup, so that problems show before they are needed. Returns false
@@ -460,7 +469,7 @@ static bool check_standbys(const char *standbys)
 {
     char message[ADDRESS_MESSAGE_SIZE];
     if (!address_list_check(standbys, message, sizeof message)) {
-        say("--standby: %s", message);
+        report_message("--standby: %s", message);
         return false;
     }
     for (struct address_list list = {.rest = standbys}; address_list_next(&list);) {
@@ -471,11 +480,12 @@ static bool check_standbys(const char *standbys)
             connection_open_at(NULL, standby, NULL, STANDBY_TIMEOUT_MS, &status);
         if (connection != NULL)
             logger_event(
-                LEVEL_WARNING, "standby_in_use", json_pack("{s:s}", "standby", standby),
+                LEVEL_WARNING, "standby_in_use", KHO_ECLUSTER,
+                json_pack("{s:s}", "standby", standby),
                 "standby node %s already belongs to a cluster, so it cannot replace a lost node",
                 standby);
         else if (status != KHO_ENOMAP) /* a standby is expected to have no map */
-            logger_event(LEVEL_WARNING, "standby_unreachable",
+            logger_event(LEVEL_WARNING, "standby_unreachable", status,
                          json_pack("{s:s}", "standby", standby),
                          "standby node %s is unreachable: %s", standby, kho_strerror(status));
         connection_close(connection);
@@ -487,15 +497,16 @@ static bool check_standbys(const char *standbys)
  * restart. Returns false after printing an error. */
 static bool check_replace_delay(const struct repaird *repaird)
 {
-    uint64_t least = (uint64_t)REPLACE_MIN_INTERVALS * repaird->schedule.interval_ms;
+    uint64_t min_delay_ms = (uint64_t)REPLACE_MIN_INTERVALS * repaird->schedule.interval_ms;
     struct small_text time, interval;
-    if (least < REPLACE_MIN_MS)
-        least = REPLACE_MIN_MS;
-    if (repaird->replace_after_ms == 0 || repaird->replace_after_ms >= least)
+    if (min_delay_ms < REPLACE_MIN_MS)
+        min_delay_ms = REPLACE_MIN_MS;
+    if (repaird->replace_after_ms == 0 || repaird->replace_after_ms >= min_delay_ms)
         return true;
-    say("--auto-replace must be at least %s if --interval is %s; otherwise a node that hangs "
+    report_message(
+        "--auto-replace must be at least %s if --interval is %s; otherwise a node that hangs "
         "briefly would be replaced",
-        human_seconds((double)least / 1000, &time),
+        human_seconds((double)min_delay_ms / 1000, &time),
         human_seconds(repaird->schedule.interval_ms / 1000.0, &interval));
     return false;
 }
@@ -517,7 +528,7 @@ int repaird_run(const struct args *args)
         !args_long_duration(args, "auto-replace", &repaird.replace_after_ms))
         return EXIT_USAGE;
     if (repaird.replace_after_ms == 0 && args_text(args, "standby") != NULL) {
-        say("--standby requires --auto-replace TIME");
+        report_message("--standby requires --auto-replace TIME");
         return EXIT_USAGE;
     }
     if (!check_replace_delay(&repaird))
@@ -529,18 +540,18 @@ int repaird_run(const struct args *args)
     repaird.connection = repaird_connect(args, &code);
     if (repaird.connection == NULL)
         return code;
-    begin(&repaird);
+    start_watching(&repaird);
     while (!repaird.stopping) {
-        repaird.go = false;
-        connection_wait(repaird.connection, &repaird.go);
-        const struct health_node *node = lost(&repaird);
+        repaird.has_work = false;
+        connection_wait(repaird.connection, &repaird.has_work);
+        const struct health_node *node = node_to_replace(&repaird);
         if (!repaird.stopping && node != NULL)
             replace_lost(&repaird, node);
         else if (!repaird.stopping)
-            repair(&repaird);
+            run_repair(&repaird);
     }
     release_lease(&repaird);
-    logger_event(LEVEL_INFO, "stopped", NULL, "stopped");
+    logger_event(LEVEL_INFO, "stopped", 0, NULL, "stopped");
     uv_close((uv_handle_t *)&repaird.tick, NULL);
     uv_close((uv_handle_t *)&repaird.term, NULL);
     uv_close((uv_handle_t *)&repaird.interrupt, NULL);

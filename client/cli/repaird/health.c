@@ -12,7 +12,7 @@ bool health_is_unreachable(int status)
     return status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
 }
 
-static const struct health_node *find(const struct health *health, const char *name)
+static const struct health_node *find_node(const struct health *health, const char *name)
 {
     for (size_t i = 0; i < health->count; i++)
         if (strcmp(health->nodes[i].name, name) == 0)
@@ -27,20 +27,22 @@ static bool same_status(int a, int b)
     return a == b || (health_is_unreachable(a) && health_is_unreachable(b));
 }
 
+/* Returns the node's state after a check. If `timer_continues` is false, the node's outage timer
+ * restarts. */
 static struct health_node update_node(const struct health *health,
-                                      const struct kho_node_status *node, bool steady,
+                                      const struct kho_node_status *node, bool timer_continues,
                                       uint64_t now_ms)
 {
-    const struct health_node *before = find(health, node->name);
+    const struct health_node *before = find_node(health, node->name);
     struct health_node after = {.status = node->status,
                                 .since_ms = now_ms,
-                                .lost_ms = now_ms,
+                                .outage_start_ms = now_ms,
                                 .markers = node_stat(node, "damage_markers")};
     strncpy(after.name, node->name, sizeof after.name - 1);
     strncpy(after.zone, node->zone, sizeof after.zone - 1);
     memcpy(after.incarnation, node->incarnation, sizeof after.incarnation);
     for (uint32_t i = 0; node_conditions[i].code != NULL; i++)
-        after.seen |= (uint32_t)node_has(node, &node_conditions[i]) << i;
+        after.seen |= (uint32_t)node_has_condition(node, &node_conditions[i]) << i;
     if (before != NULL) {
         after.conditions = node->status != 0 ? before->conditions
                                              : after.seen & (before->seen | before->conditions);
@@ -51,12 +53,12 @@ static struct health_node update_node(const struct health *health,
         after.changed = node->status != 0;
     } else if (same_status(before->status, node->status)) {
         after.since_ms = before->since_ms;
-        after.lost_ms = steady ? before->lost_ms : now_ms;
-        after.replace_status = steady ? before->replace_status : 0;
-        after.tried_ms = steady ? before->tried_ms : 0;
+        after.outage_start_ms = timer_continues ? before->outage_start_ms : now_ms;
+        after.replace_status = timer_continues ? before->replace_status : 0;
+        after.replace_attempt_ms = timer_continues ? before->replace_attempt_ms : 0;
     } else {
         after.changed = true;
-        after.before_ms = now_ms - before->since_ms;
+        after.previous_status_ms = now_ms - before->since_ms;
     }
     return after;
 }
@@ -64,16 +66,16 @@ static struct health_node update_node(const struct health *health,
 bool health_update(struct health *health, const struct kho_node_status *nodes, size_t count,
                    uint64_t now_ms)
 {
-    struct health_node *after = must(calloc(count + 1, sizeof *after));
+    struct health_node *after = exit_if_null(calloc(count + 1, sizeof *after));
     bool different = count != health->count;
     size_t responding = 0;
     for (size_t i = 0; i < count; i++)
         responding += !health_is_unreachable(nodes[i].status);
     health->majority = 2 * responding > count;
-    bool steady = health->majority && now_ms - health->checked_ms <= HEALTH_GAP_MS;
+    bool timer_continues = health->majority && now_ms - health->checked_ms <= HEALTH_GAP_MS;
     for (size_t i = 0; i < count; i++) {
-        const struct health_node *before = find(health, nodes[i].name);
-        after[i] = update_node(health, &nodes[i], steady, now_ms);
+        const struct health_node *before = find_node(health, nodes[i].name);
+        after[i] = update_node(health, &nodes[i], timer_continues, now_ms);
         different |= before == NULL || after[i].changed || after[i].ended != 0 ||
                      (nodes[i].status == 0 && after[i].markers > before->markers);
     }
@@ -87,7 +89,7 @@ bool health_update(struct health *health, const struct kho_node_status *nodes, s
 /* Returns true if the node's zone has other nodes and none of them responds. Nodes whose
  * replacement has already failed are ignored, because they were lost independently of this node.
  * For example, this node may be the standby that was replacing one of them. */
-static bool zone_is_gone(const struct health *health, const struct health_node *node)
+static bool zone_is_unreachable(const struct health *health, const struct health_node *node)
 {
     size_t others = 0;
     for (size_t i = 0; i < health->count; i++) {
@@ -102,35 +104,38 @@ static bool zone_is_gone(const struct health *health, const struct health_node *
     return others > 0;
 }
 
-static bool goes_first(const struct health_node *node, const struct health_node *other)
+static bool is_replaced_before(const struct health_node *node, const struct health_node *other)
 {
-    return node->tried_ms != other->tried_ms ? node->tried_ms < other->tried_ms
-                                             : node->lost_ms < other->lost_ms;
+    return node->replace_attempt_ms != other->replace_attempt_ms
+               ? node->replace_attempt_ms < other->replace_attempt_ms
+               : node->outage_start_ms < other->outage_start_ms;
 }
 
-const struct health_node *health_lost(const struct health *health, uint64_t after_ms)
+const struct health_node *health_node_to_replace(const struct health *health, uint64_t after_ms)
 {
     const struct health_node *lost = NULL;
     for (size_t i = 0; health->majority && i < health->count; i++) {
         const struct health_node *node = &health->nodes[i];
-        if (!health_is_unreachable(node->status) || health->checked_ms - node->lost_ms < after_ms ||
-            (lost != NULL && !goes_first(node, lost)) || zone_is_gone(health, node))
+        if (!health_is_unreachable(node->status) ||
+            health->checked_ms - node->outage_start_ms < after_ms ||
+            (lost != NULL && !is_replaced_before(node, lost)) || zone_is_unreachable(health, node))
             continue;
         lost = node;
     }
     return lost;
 }
 
-void health_tried(struct health *health, const char *name, int status, uint64_t now_ms)
+void health_record_replace_attempt(struct health *health, const char *name, int status,
+                                   uint64_t now_ms)
 {
     for (size_t i = 0; i < health->count; i++) {
         struct health_node *node = &health->nodes[i];
         if (strcmp(node->name, name) == 0) {
             node->replace_status = status;
-            node->tried_ms = now_ms;
+            node->replace_attempt_ms = now_ms;
         }
         if (status == 0) /* other replacements may have been blocked by this one */
-            node->tried_ms = 0;
+            node->replace_attempt_ms = 0;
     }
 }
 

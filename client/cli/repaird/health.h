@@ -17,21 +17,21 @@ struct health_node {
     /* For an unreachable node: the start of its outage timer. The timer restarts whenever this
      * daemon cannot reach a majority of the nodes, and after a gap between checks
      * (HEALTH_GAP_MS). */
-    uint64_t lost_ms;
+    uint64_t outage_start_ms;
     char zone[33];
-    uint64_t markers;
+    uint64_t markers; /* the number of its damage markers */
     /* The next four masks have one bit per entry of node_conditions (cluster/node_table.h). A
      * condition starts when two checks in a row find it, so that a normal map change is not
      * reported. While the node is unreachable, its conditions stay as they were. */
-    uint32_t seen;           /* conditions found at the last check */
-    uint32_t conditions;     /* conditions that have started and not ended */
-    uint32_t started, ended; /* changes at the last check */
-    bool changed;            /* the status changed at the last check */
-    uint64_t before_ms;      /* if `changed`: how long the previous status lasted */
+    uint32_t seen;               /* conditions found at the last check */
+    uint32_t conditions;         /* conditions that have started and not ended */
+    uint32_t started, ended;     /* changes at the last check */
+    bool changed;                /* the status changed at the last check */
+    uint64_t previous_status_ms; /* if `changed`: how long the previous status lasted */
     /* The result and the time of the last attempt to replace the node during its current outage.
      * Both are 0 if there was none. */
     int replace_status;
-    uint64_t tried_ms;
+    uint64_t replace_attempt_ms;
 };
 
 /* The caller initialises this to zero. */
@@ -60,10 +60,11 @@ bool health_update(struct health *health, const struct kho_node_status *nodes, s
  * It returns NULL unless a majority of the nodes respond, because the daemon itself may be cut off.
  * It also skips a zone of several nodes that is entirely unreachable. Such an outage suggests a
  * power or network failure, and the zone holds too much data to move. */
-const struct health_node *health_lost(const struct health *health, uint64_t after_ms);
+const struct health_node *health_node_to_replace(const struct health *health, uint64_t after_ms);
 /* Records an attempt to replace a node, so that other lost nodes are tried before it is retried.
  * After a success, all nodes can be tried again immediately. */
-void health_tried(struct health *health, const char *name, int status, uint64_t now_ms);
+void health_record_replace_attempt(struct health *health, const char *name, int status,
+                                   uint64_t now_ms);
 void health_fini(struct health *health);
 
 #endif

@@ -4,7 +4,7 @@
 #define PAUSE_FACTOR 20u /* ratio of the pause to the duration of a repair that found nothing */
 
 /* Returns true if two repairs found the same problems. */
-static bool same(const struct kho_repair_result *a, const struct kho_repair_result *b)
+static bool same_problems(const struct kho_repair_result *a, const struct kho_repair_result *b)
 {
     return a->partitions_differing == b->partitions_differing &&
            a->markers_found == b->markers_found && a->nodes_unreached == b->nodes_unreached;
@@ -13,7 +13,7 @@ static bool same(const struct kho_repair_result *a, const struct kho_repair_resu
 bool schedule_repair_begins(struct schedule *schedule, const struct kho_repair_result *result)
 {
     if (result->partitions == 0 || schedule->logged ||
-        (schedule->stuck && same(result, &schedule->last)))
+        (schedule->stuck && same_problems(result, &schedule->last)))
         return false;
     schedule->logged = true;
     return true;
@@ -26,12 +26,12 @@ static bool is_failure(int status)
     return status != 0 && status != KHO_EUNAVAILABLE && status != KHO_ECANCELED;
 }
 
-static uint32_t clamp_pause(const struct schedule *schedule, uint64_t least_ms)
+static uint32_t clamp_pause(const struct schedule *schedule, uint64_t wanted_ms)
 {
-    uint64_t most = schedule->interval_ms > SCHEDULE_PAUSE_MAX_MS ? schedule->interval_ms
-                                                                  : SCHEDULE_PAUSE_MAX_MS;
-    uint64_t ms = least_ms > schedule->interval_ms ? least_ms : schedule->interval_ms;
-    return (uint32_t)(ms < most ? ms : most);
+    uint64_t max_ms = schedule->interval_ms > SCHEDULE_PAUSE_MAX_MS ? schedule->interval_ms
+                                                                    : SCHEDULE_PAUSE_MAX_MS;
+    uint64_t ms = wanted_ms > schedule->interval_ms ? wanted_ms : schedule->interval_ms;
+    return (uint32_t)(ms < max_ms ? ms : max_ms);
 }
 
 bool schedule_repair_ended(struct schedule *schedule, const struct kho_repair_result *result,
@@ -39,11 +39,11 @@ bool schedule_repair_ended(struct schedule *schedule, const struct kho_repair_re
 {
     bool progressed = result->records_copied > 0 || result->records_discarded > 0 ||
                       result->markers_cleared > 0 || result->rebalances_finished > 0;
-    bool news =
+    bool should_log =
         schedule->logged || progressed || (is_failure(status) && status != schedule->status);
     /* Replicas differ, but a required node is unreachable. Its return triggers the next repair. */
-    bool waits = status == KHO_EUNAVAILABLE && result->partitions > 0;
-    schedule->stuck = !progressed && (is_failure(status) || waits);
+    bool waits_for_node = status == KHO_EUNAVAILABLE && result->partitions > 0;
+    schedule->stuck = !progressed && (is_failure(status) || waits_for_node);
     if (schedule->stuck)
         schedule->pause_ms = clamp_pause(schedule, 2 * (uint64_t)schedule->pause_ms);
     /* If the repair did work or waited for a node, its duration says nothing about the nodes'
@@ -55,5 +55,5 @@ bool schedule_repair_ended(struct schedule *schedule, const struct kho_repair_re
     schedule->logged = false;
     schedule->status = status;
     schedule->last = *result;
-    return news;
+    return should_log;
 }

@@ -20,7 +20,7 @@ struct schedule {
     uint32_t pause_ms;    /* pause before the next repair */
     bool logged;          /* the start of the current repair has been logged */
     bool stuck;           /* the last repair made no progress on the problems that it found */
-    int status;
+    int status;           /* the status of the last repair */
     struct kho_repair_result last;
 };
 

@@ -1,5 +1,5 @@
-/* csv_layout.c: see csv_layout.h. The key of a layout is "csv/" and the collection's id in decimal.
- * The value, with little-endian numbers, is:
+/* csv_layout.c: see csv_layout.h. The key of a layout is "csv/" followed by the collection's id in
+ * decimal. The value, with little-endian numbers, is:
  *
  *   offset length field
  *        0      1 version, 1
@@ -20,7 +20,7 @@
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
 
-#define LAYOUTS "kho.imports"
+#define LAYOUT_COLLECTION "kho.imports"
 
 enum { VERSION = 1, FIXED_LEN = 12, KEY_MAX = 16 };
 enum { NO_QUOTES = 1, ALLOW_RAGGED = 2, SEP_LINE = 4, MIXED = 8, TRIM_KEY = 16 };
@@ -48,7 +48,7 @@ static int decode(const uint8_t *value, size_t len, struct csv_layout *ret_layou
     };
     if (len > FIXED_LEN)
         ret_layout->header =
-            memcpy(must(malloc(len - FIXED_LEN)), value + FIXED_LEN, len - FIXED_LEN);
+            memcpy(exit_if_null(malloc(len - FIXED_LEN)), value + FIXED_LEN, len - FIXED_LEN);
     return 0;
 }
 
@@ -56,7 +56,7 @@ static int decode(const uint8_t *value, size_t len, struct csv_layout *ret_layou
 static uint8_t *encode(const struct csv_layout *layout)
 {
     const struct csv_dialect *dialect = &layout->dialect;
-    uint8_t *value = must(calloc(1, FIXED_LEN + layout->header_len));
+    uint8_t *value = exit_if_null(calloc(1, FIXED_LEN + layout->header_len));
     value[0] = VERSION;
     value[1] = dialect->delimiter;
     value[2] = (dialect->no_quotes ? NO_QUOTES : 0) | (dialect->allow_ragged ? ALLOW_RAGGED : 0) |
@@ -90,7 +90,7 @@ static int call_and_wait(struct connection *connection, const char *collection,
     struct kho_item item = {
         .key = key, .key_len = (size_t)key_len, .value = value, .value_len = value_len};
     struct layout_call call = {.layout = ret_layout};
-    int rc = (value != NULL ? kho_put : kho_get)(connection->client, LAYOUTS, &item, 1,
+    int rc = (value != NULL ? kho_put : kho_get)(connection->client, LAYOUT_COLLECTION, &item, 1,
                                                  connection->deadline_ms, result_cb, &call, NULL);
     if (rc != 0)
         return rc;
@@ -103,7 +103,7 @@ static int load(struct connection *connection, const char *collection,
                 struct csv_layout *ret_layout)
 {
     *ret_layout = (struct csv_layout){0};
-    if (connection_collection_id(connection, LAYOUTS) == 0)
+    if (connection_collection_id(connection, LAYOUT_COLLECTION) == 0)
         return 0;
     int rc = call_and_wait(connection, collection, NULL, 0, ret_layout);
     return rc == KHO_ENOTFOUND ? 0 : rc;
@@ -114,18 +114,19 @@ int csv_layout_load(struct connection *connection, const char *collection,
 {
     int rc = load(connection, collection, ret_layout);
     if (rc != 0)
-        say_error(rc, "cannot read the CSV header of %s from the collection " LAYOUTS ": %s",
-                  collection, kho_strerror(rc));
-    return exit_of(rc);
+        report_error(
+            rc, "cannot read the CSV header of %s from the collection " LAYOUT_COLLECTION ": %s",
+            collection, kho_strerror(rc));
+    return exit_code_for_status(rc);
 }
 
 /* Returns 0 or a negative error code. */
 static int store(struct connection *connection, const char *collection,
                  const struct csv_layout *layout)
 {
-    int rc = connection_collection_id(connection, LAYOUTS) != 0
+    int rc = connection_collection_id(connection, LAYOUT_COLLECTION) != 0
                  ? 0
-                 : connection_create(connection, LAYOUTS);
+                 : connection_create_collection(connection, LAYOUT_COLLECTION);
     uint8_t *value = encode(layout);
     if (rc == 0)
         rc = call_and_wait(connection, collection, value, FIXED_LEN + layout->header_len, NULL);
@@ -151,7 +152,8 @@ void csv_layout_save(struct connection *connection, const char *collection,
                                memcmp(merged.header, old.header, old.header_len) != 0)) {
         struct key_text text;
         merged.mixed = true;
-        say("warning: %s was imported before with another header (%s); an export now uses the "
+        report_message(
+            "warning: %s was imported before with another header (%s); an export now uses the "
             "columns of this file, which may not describe the older records",
             collection,
             bytes_escape(old.header, old.header_len < 200 ? old.header_len : 200, &text));
@@ -159,19 +161,22 @@ void csv_layout_save(struct connection *connection, const char *collection,
     if (rc == 0)
         rc = store(connection, collection, &merged);
     if (rc != 0)
-        say("warning: the records were imported, but the CSV header of %s could not be saved in "
-            "the collection " LAYOUTS ": %s; run the import again later, or export with --header",
+        report_message(
+            "warning: the records were imported, but the CSV header of %s could not be saved in "
+            "the collection " LAYOUT_COLLECTION
+            ": %s; run the import again later, or export with --header",
             collection, kho_strerror(rc));
     free(old.header);
 }
 
-bool take_delimiter(const struct args *args, uint8_t *ret_delimiter)
+bool parse_delimiter_option(const struct args *args, uint8_t *ret_delimiter)
 {
     const char *text = args_text(args, "delimiter");
     *ret_delimiter = text != NULL ? csv_delimiter_parse(text) : 0;
     if (text == NULL || *ret_delimiter != 0)
         return true;
-    say("invalid delimiter '%s': use one ASCII character other than a quote, or tab, or none",
+    report_message(
+        "invalid delimiter '%s': use one ASCII character other than a quote, or tab, or none",
         text);
     return false;
 }

@@ -32,6 +32,6 @@ void csv_layout_save(struct connection *connection, const char *collection,
 
 /* Parses the --delimiter option of import and export. Stores 0 in `*ret_delimiter` if the option is
  * absent. Returns false after printing an error. */
-bool take_delimiter(const struct args *args, uint8_t *ret_delimiter);
+bool parse_delimiter_option(const struct args *args, uint8_t *ret_delimiter);
 
 #endif

@@ -106,19 +106,19 @@ void splitter_reset(struct splitter *s)
 /* Returns the maximum size of a record, without terminators. */
 static size_t record_max(const struct splitter *s)
 {
-    return s->options.value_max + (s->options.format->lead != NULL ? FORMAT_LEAD_MAX : 0);
+    return s->options.value_max + (s->options.format->write_prefix != NULL ? FORMAT_PREFIX_MAX : 0);
 }
 
 uint8_t *splitter_reserve(struct splitter *s, size_t *ret_space)
 {
     if (s->begin > 0) {
-        size_t gone = s->begin;
-        memmove(s->bytes, s->bytes + gone, s->end - gone);
+        size_t consumed = s->begin;
+        memmove(s->bytes, s->bytes + consumed, s->end - consumed);
         s->begin = 0;
-        s->scan -= gone;
-        s->seen -= gone;
-        s->value_end = s->value_end > gone ? s->value_end - gone : 0;
-        s->end -= gone;
+        s->scan -= consumed;
+        s->seen -= consumed;
+        s->value_end = s->value_end > consumed ? s->value_end - consumed : 0;
+        s->end -= consumed;
     }
     if (s->capacity - s->end < FORMAT_CHUNK) {
         size_t capacity = s->capacity == 0 ? 2 * (size_t)FORMAT_CHUNK : s->capacity * 2;
@@ -148,7 +148,7 @@ void splitter_end(struct splitter *s)
 bool splitter_saw_end_marker(const struct splitter *s)
 {
     return s->json_position == JSON_ARRAY_CLOSED ||
-           (s->options.format->last != NULL && s->header_done);
+           (s->options.format->trailer_prefix != NULL && s->header_done);
 }
 
 /* Adds the line ends in [from, to) to s->line. In text, LF, CRLF and CR each end a line. */
@@ -156,7 +156,7 @@ static void count_lines(struct splitter *s, const uint8_t *from, const uint8_t *
 {
     if (from == to)
         return;
-    if (s->options.format->lead == NULL) {
+    if (s->options.format->write_prefix == NULL) {
         s->line -= s->counted_cr && *from == '\n';
         s->counted_cr = to[-1] == '\r';
         for (const uint8_t *at = from; (at = memchr(at, '\r', (size_t)(to - at))) != NULL;)
@@ -183,15 +183,15 @@ const uint8_t *format_find_line_end(const uint8_t *from, const uint8_t *to)
 
 bool splitter_first_line(const struct splitter *s, const uint8_t **ret_line, size_t *ret_len)
 {
-    size_t held = s->end - s->begin;
+    size_t buffered = s->end - s->begin;
     const uint8_t *line = s->bytes + s->begin;
-    const uint8_t *limit = line + (held < FIRST_LINE_MAX ? held : FIRST_LINE_MAX);
+    const uint8_t *limit = line + (buffered < FIRST_LINE_MAX ? buffered : FIRST_LINE_MAX);
     while (line < limit && (*line == ' ' || format_is_line_end(*line)))
         line++;
     const uint8_t *end = format_find_line_end(line, limit);
     *ret_line = line;
     *ret_len = (size_t)(end - line);
-    return end < limit || held >= FIRST_LINE_MAX || s->ended;
+    return end < limit || buffered >= FIRST_LINE_MAX || s->ended;
 }
 
 void splitter_skip(struct splitter *s, size_t to)
@@ -232,13 +232,13 @@ bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next)
     return true;
 }
 
-int splitter_fail(struct splitter *s, uint64_t line, int code, const char *sentence, ...)
+int splitter_fail(struct splitter *s, uint64_t line, int code, const char *message_format, ...)
 {
     int len = snprintf(s->message, sizeof s->message, "%.120s:%llu: ", s->options.source,
                        (unsigned long long)line);
     va_list list;
-    va_start(list, sentence);
-    vsnprintf(s->message + len, sizeof s->message - (size_t)len, sentence, list);
+    va_start(list, message_format);
+    vsnprintf(s->message + len, sizeof s->message - (size_t)len, message_format, list);
     va_end(list);
     return code;
 }
@@ -261,21 +261,22 @@ int splitter_set_key(struct splitter *s, struct format_record *record, const uin
 
 /* Skips a byte order mark, refuses text of another format, and lets the format inspect the start
  * of the file. Returns 1 when that is done, 0 if more bytes are needed, or -EINVAL. */
-static int start(struct splitter *s)
+static int inspect_file_start(struct splitter *s)
 {
     const struct format *format = s->options.format;
     if (s->stage == SPLITTER_BYTE_ORDER_MARK) {
-        size_t held = s->end < 3 ? s->end : 3;
-        bool matches = memcmp(s->bytes, "\xEF\xBB\xBF", held) == 0;
-        if (matches && held < 3 && !s->ended)
+        size_t buffered = s->end < 3 ? s->end : 3;
+        bool matches = memcmp(s->bytes, "\xEF\xBB\xBF", buffered) == 0;
+        if (matches && buffered < 3 && !s->ended)
             return 0;
-        if (matches && held == 3)
-            splitter_skip(s, held);
+        if (matches && buffered == 3)
+            splitter_skip(s, buffered);
         s->stage = SPLITTER_CONTENT;
     }
     /* Skip the check for another format if the options already say what the first row is. */
-    bool stated = s->options.force_header || (s->options.no_header && s->csv.delimiter != 0);
-    if (s->stage == SPLITTER_CONTENT && format->no_fields == NULL && !stated) {
+    bool first_row_known =
+        s->options.force_header || (s->options.no_header && s->csv.delimiter != 0);
+    if (s->stage == SPLITTER_CONTENT && format->no_fields_reason == NULL && !first_row_known) {
         const uint8_t *line;
         size_t len;
         if (!splitter_first_line(s, &line, &len))
@@ -301,7 +302,7 @@ bool format_is_blank(const uint8_t *from, const uint8_t *to)
 
 /* Discards the buffered part of a record that has exceeded the limit. If it is only white space, it
  * may still turn out not to be a record. */
-static void drop_part(struct splitter *s)
+static void discard_overlong_part(struct splitter *s)
 {
     if (!s->overlong) {
         s->overlong = true;
@@ -330,7 +331,7 @@ int splitter_next(struct splitter *s, struct format_record *ret_record)
     if (s->refused || s->bytes == NULL)
         return 0;
     if (s->stage != SPLITTER_RECORDS) {
-        int rc = start(s);
+        int rc = inspect_file_start(s);
         s->refused = rc < 0;
         if (rc != 1)
             return rc;
@@ -338,7 +339,7 @@ int splitter_next(struct splitter *s, struct format_record *ret_record)
     for (;;) {
         if (!s->options.format->scan(s)) {
             if (s->end - s->begin > record_max(s) + TERMINATORS_MAX)
-                drop_part(s);
+                discard_overlong_part(s);
             return 0;
         }
         struct format_record record = {
@@ -349,8 +350,8 @@ int splitter_next(struct splitter *s, struct format_record *ret_record)
         bool overlong = is_overlong(s, record.value_len, s->scan);
         int rc = overlong ? splitter_fail(s, record.line, KHO_EVALUESIZE,
                                           "the record that begins here exceeds the value size "
-                                          "limit of %zu bytes; split it, or store it by "
-                                          "reference",
+                                          "limit of %zu bytes; split it, or store the data "
+                                          "elsewhere and keep only a reference to it",
                                           s->options.value_max)
                           : s->options.format->key(s, &record);
         splitter_skip(s, s->scan);
@@ -398,8 +399,9 @@ enum format_fit format_fit(struct splitter *s, const struct format_record *recor
     s->stage = SPLITTER_RECORDS;
     snprintf(s->message, sizeof s->message, "an import would not read its bytes as one record");
     const char *separator = s->options.format->separator;
-    uint8_t lead[FORMAT_LEAD_MAX];
-    if (s->options.format->lead != NULL && !feed(s, lead, s->options.format->lead(record, lead)))
+    uint8_t prefix[FORMAT_PREFIX_MAX];
+    if (s->options.format->write_prefix != NULL &&
+        !feed(s, prefix, s->options.format->write_prefix(record, prefix)))
         return FORMAT_INVALID;
     if (record->value_len > 0 && !feed(s, record->value, record->value_len))
         return FORMAT_INVALID;

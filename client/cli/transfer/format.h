@@ -23,7 +23,7 @@
 enum {
     FORMAT_KEY_MAX = 1024,
     FORMAT_VALUE_MAX = 16 << 20,
-    FORMAT_LEAD_MAX = FORMAT_KEY_MAX + 64,
+    FORMAT_PREFIX_MAX = FORMAT_KEY_MAX + 64,
     FORMAT_MESSAGE_MAX = 400,
     FORMAT_CHUNK = 256 << 10 /* minimum space that splitter_reserve() returns */
 };
@@ -41,23 +41,23 @@ struct format_record {
 /* The constants and callbacks that define one format. */
 struct format {
     const char *name;
-    const char *suffixes;    /* file name suffixes, separated by spaces */
-    const char *default_key; /* name of the default key field, or NULL */
-    const char *separator;   /* what an export writes after each value */
-    const char *no_fields;   /* explains why --key is not supported; NULL if it is */
-    /* Writes the lead, which is the prefix that an export puts before a value, and returns its
-     * length. NULL if the format has no lead. */
-    size_t (*lead)(const struct format_record *record, uint8_t to[FORMAT_LEAD_MAX]);
+    const char *suffixes;         /* file name suffixes, separated by spaces */
+    const char *default_key;      /* name of the default key field, or NULL */
+    const char *separator;        /* what an export writes after each value */
+    const char *no_fields_reason; /* explains why --key is not supported; NULL if it is */
+    /* Writes the prefix that an export puts before a value, and returns its length. NULL if the
+     * format has no prefix. */
+    size_t (*write_prefix)(const struct format_record *record, uint8_t to[FORMAT_PREFIX_MAX]);
     /* Text before the record count in an export's last line; NULL if there is no such line. */
-    const char *last;
+    const char *trailer_prefix;
     /* Inspects the start of the file before the first scan; may be NULL. Returns 1 when it is done,
      * 0 if it needs more bytes, or -EINVAL with the reason in s->message. */
     int (*start)(struct splitter *s);
     /* Searches for the end of the record, starting at s->scan. If it returns true, [s->begin,
-     * s->value_end) is the value including any lead, and s->scan is the first byte after the
+     * s->value_end) is the value including any prefix, and s->scan is the first byte after the
      * record. */
     bool (*scan)(struct splitter *s);
-    /* Sets the key of a scanned record, and also its value if the format has a lead. Returns 1, 0
+    /* Sets the key of a scanned record, and also its value if the format has a prefix. Returns 1, 0
      * if the bytes are not a record (such as a header), or an error with the reason in
      * s->message. */
     int (*key)(struct splitter *s, struct format_record *record);
@@ -163,7 +163,7 @@ struct splitter {
     bool scanned_cr; /* the last line ended with CR, so an LF that follows belongs to it */
     /* The last byte counted for `line` was a CR, so a following LF is not counted. */
     bool counted_cr;
-    bool ended;
+    bool ended;           /* splitter_end() was called: no more bytes will arrive */
     bool refused;         /* the rest of the file is unreadable, so no more records are returned */
     bool in_record;       /* part of the current record has been seen */
     bool overlong;        /* the record is too long, and its first part was discarded */
@@ -197,7 +197,9 @@ void splitter_reset(struct splitter *s);
 /* Returns space for at least FORMAT_CHUNK more bytes, or NULL if there is no memory. Call it only
  * after splitter_next() has returned 0. */
 uint8_t *splitter_reserve(struct splitter *s, size_t *ret_space);
+/* Adds the `len` bytes that the caller has written to the reserved space. */
 void splitter_filled(struct splitter *s, size_t len);
+/* Marks the end of the file. */
 void splitter_end(struct splitter *s);
 
 /* Parses the next record. After an error, s->message gives the file, line, cause and remedy.
@@ -217,18 +219,19 @@ bool splitter_saw_end_marker(const struct splitter *s);
 
 /* Returns the first CR or LF in [from, to), or `to` if there is none. */
 const uint8_t *format_find_line_end(const uint8_t *from, const uint8_t *to);
-/* For formats: finds the first line that is not blank, without its indentation and cut to a few
- * thousand bytes. Returns false if more bytes are needed. */
+/* A helper for the formats' callbacks. Finds the first line that is not blank, without its
+ * indentation and cut to a few thousand bytes. Returns false if more bytes are needed. */
 bool splitter_first_line(const struct splitter *s, const uint8_t **ret_line, size_t *ret_len);
-/* For formats: finds the next complete line. It is [s->scan, *ret_end) without its terminator, and
- * the following line starts at *ret_next. Returns false if more bytes are needed. */
+/* A helper for the formats' callbacks. Finds the next complete line. It is [s->scan, *ret_end)
+ * without its terminator, and the following line starts at *ret_next. Returns false if more bytes
+ * are needed. */
 bool splitter_line(struct splitter *s, size_t *ret_end, size_t *ret_next);
 /* Discards the bytes [begin, to). */
 void splitter_skip(struct splitter *s, size_t to);
 /* Returns true if the range holds only spaces, tabs and carriage returns. */
 bool format_is_blank(const uint8_t *from, const uint8_t *to);
-/* Writes "file:line: " and the sentence into s->message and returns `code`. */
-int splitter_fail(struct splitter *s, uint64_t line, int code, const char *sentence, ...)
+/* Writes "file:line: " and the formatted message into s->message and returns `code`. */
+int splitter_fail(struct splitter *s, uint64_t line, int code, const char *message_format, ...)
     __attribute__((format(printf, 4, 5)));
 /* Checks the length of a key and stores the key in `record`. */
 int splitter_set_key(struct splitter *s, struct format_record *record, const uint8_t *key,

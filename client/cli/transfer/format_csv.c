@@ -34,7 +34,8 @@ enum csv_mode {
     CSV_CLOSED /* after a quote in a quoted field: its end, or the first of a pair */
 };
 
-/* Text after a closing quote is scanned as unquoted, so that a stray quote costs only its row. */
+/* Returns the state after the byte `c`. Text after a closing quote is scanned as unquoted, so that
+ * a stray quote invalidates only its own row. */
 static enum csv_mode next_mode(const struct csv_dialect *dialect, enum csv_mode mode, uint8_t c)
 {
     if (mode == CSV_QUOTED)
@@ -64,20 +65,20 @@ static bool csv_scan(struct splitter *s)
 
 /* --- Detecting the dialect -------------------------------------------------------------------- */
 
-/* What a sample looks like in one dialect. */
+/* How well the start of the file parses with one candidate delimiter. */
 struct sample_stats {
     size_t columns; /* columns in the first row; 0 if that row is malformed */
     size_t rows;
-    size_t misfits; /* rows that are malformed or have another number of columns */
-    size_t split;   /* rows with more than one column */
+    size_t irregular_rows;    /* rows that are malformed or have another number of columns */
+    size_t multi_column_rows; /* rows with more than one column */
 };
 
 static struct sample_stats sample_stats(const struct splitter *s, uint8_t delimiter, bool no_quotes)
 {
     struct csv_dialect dialect = {.delimiter = delimiter, .no_quotes = no_quotes};
     struct sample_stats result = {0};
-    bool whole = s->end - s->begin < SAMPLE_MAX, malformed = false;
-    size_t end = whole ? s->end : s->begin + SAMPLE_MAX, row = s->begin, columns = 1;
+    bool sample_is_whole_file = s->end - s->begin < SAMPLE_MAX, malformed = false;
+    size_t end = sample_is_whole_file ? s->end : s->begin + SAMPLE_MAX, row = s->begin, columns = 1;
     enum csv_mode mode = CSV_FIELD;
     for (size_t at = s->begin; at <= end; at++) {
         if (at < end && (mode == CSV_QUOTED || !format_is_line_end(s->bytes[at]))) {
@@ -88,12 +89,12 @@ static struct sample_stats sample_stats(const struct splitter *s, uint8_t delimi
             continue;
         }
         /* A row that the end of the sample cuts short counts only if it is the first. */
-        if (at > row && (at < end || whole || result.rows == 0)) {
-            malformed |= whole && mode == CSV_QUOTED;
+        if (at > row && (at < end || sample_is_whole_file || result.rows == 0)) {
+            malformed |= sample_is_whole_file && mode == CSV_QUOTED;
             if (result.rows++ == 0 && !malformed)
                 result.columns = columns;
-            result.misfits += malformed || columns != result.columns;
-            result.split += columns > 1;
+            result.irregular_rows += malformed || columns != result.columns;
+            result.multi_column_rows += columns > 1;
         }
         row = at + 1;
         columns = 1;
@@ -186,7 +187,7 @@ static int detect_rare_delimiter(struct splitter *s)
     char name[2];
     for (const char *c = COMMON_DELIMITERS; *c != '\0'; c++) {
         struct sample_stats found = sample_stats(s, (uint8_t)*c, s->csv.no_quotes);
-        if (found.columns == 1 && 2 * found.split >= found.rows)
+        if (found.columns == 1 && 2 * found.multi_column_rows >= found.rows)
             return splitter_fail(s, s->line, -EINVAL,
                                  "the first row has one column, but most rows contain the "
                                  "delimiter '%s'; remove the lines above the header, or give "
@@ -195,7 +196,7 @@ static int detect_rare_delimiter(struct splitter *s)
     }
     for (const char *c = RARE_DELIMITERS; *c != '\0'; c++) {
         struct sample_stats found = sample_stats(s, (uint8_t)*c, s->csv.no_quotes);
-        if (found.columns < 2 || found.rows < 2 || found.misfits > 0)
+        if (found.columns < 2 || found.rows < 2 || found.irregular_rows > 0)
             continue;
         if (*c == ' ' && refuse_unknown_delimiter(s) < 0)
             return -EINVAL;
@@ -212,27 +213,27 @@ static int detect_rare_delimiter(struct splitter *s)
  * unclear. */
 static int detect_delimiter(struct splitter *s)
 {
-    struct sample_stats best = {.misfits = SIZE_MAX};
-    uint8_t rival = 0;
+    struct sample_stats best = {.irregular_rows = SIZE_MAX};
+    uint8_t tied_delimiter = 0;
     for (const char *c = COMMON_DELIMITERS; *c != '\0'; c++) {
         struct sample_stats found = sample_stats(s, (uint8_t)*c, s->csv.no_quotes);
         if (found.columns < 2)
             continue;
-        if (found.misfits < best.misfits) {
+        if (found.irregular_rows < best.irregular_rows) {
             best = found;
             s->csv.delimiter = (uint8_t)*c;
-            rival = 0;
-        } else if (found.misfits == best.misfits && found.columns >= best.columns) {
-            rival = (uint8_t)*c;
+            tied_delimiter = 0;
+        } else if (found.irregular_rows == best.irregular_rows && found.columns >= best.columns) {
+            tied_delimiter = (uint8_t)*c;
         }
         /* A tab in the first row is almost always a delimiter, so look no further. */
         if (*c == '\t')
             return 1;
     }
-    if (rival != 0)
+    if (tied_delimiter != 0)
         return splitter_fail(s, s->line, -EINVAL,
                              "both '%c' and '%c' could be the delimiter; choose with --delimiter",
-                             s->csv.delimiter, rival);
+                             s->csv.delimiter, tied_delimiter);
     return s->csv.delimiter != 0 ? 1 : detect_rare_delimiter(s);
 }
 
@@ -251,7 +252,7 @@ static uint8_t only_delimiter(const uint8_t *line, size_t len)
 }
 
 /* Consumes the line "sep=;", which may be quoted. A delimiter from the options takes precedence. */
-static bool take_sep_line(struct splitter *s, const uint8_t *line, size_t len)
+static bool consume_sep_line(struct splitter *s, const uint8_t *line, size_t len)
 {
     size_t quote = len == 7 && line[0] == '"' && line[6] == '"';
     if (len != 5 + 2 * quote || strncasecmp((const char *)line + quote, "sep=", 4) != 0)
@@ -273,18 +274,18 @@ static int csv_start(struct splitter *s)
     char name[2], other_name[2];
     if (!splitter_first_line(s, &line, &len))
         return 0;
-    if (!s->csv.sep_line && take_sep_line(s, line, len))
+    if (!s->csv.sep_line && consume_sep_line(s, line, len))
         return csv_start(s);
-    uint8_t given = s->csv.delimiter, obvious = only_delimiter(line, len);
-    if (given != 0 && given != CSV_NO_DELIMITER && obvious != 0 &&
+    uint8_t given = s->csv.delimiter, sole_delimiter = only_delimiter(line, len);
+    if (given != 0 && given != CSV_NO_DELIMITER && sole_delimiter != 0 &&
         memchr(line, given, len) == NULL && memchr(line, '"', len) == NULL)
         return splitter_fail(s, s->line, -EINVAL,
                              "the first row does not contain the delimiter '%s', but it contains "
                              "'%s'; give that as --delimiter, or none if the file has one column",
                              csv_delimiter_name(given, name),
-                             csv_delimiter_name(obvious, other_name));
+                             csv_delimiter_name(sole_delimiter, other_name));
     if (given == 0 && memchr(line, '"', len) == NULL)
-        s->csv.delimiter = obvious;
+        s->csv.delimiter = sole_delimiter;
     /* Wait for a sample only if it is needed, so that a slow pipe is stored as it arrives. */
     if (s->csv.delimiter != 0 && s->csv.delimiter != '\t')
         return 1;
@@ -295,7 +296,8 @@ static int csv_start(struct splitter *s)
         /* Spreadsheets quote the fields of TSV, but most other programs do not. */
         struct sample_stats quoted = sample_stats(s, '\t', false),
                             plain = sample_stats(s, '\t', true);
-        s->csv.no_quotes |= plain.columns > 1 && plain.misfits == 0 && quoted.misfits > 0;
+        s->csv.no_quotes |=
+            plain.columns > 1 && plain.irregular_rows == 0 && quoted.irregular_rows > 0;
     }
     return rc;
 }
@@ -428,7 +430,7 @@ static int choose_key_column(struct splitter *s, const struct format_record *hea
         name);
 }
 
-/* Returns true if s->key holds a number, a date or a long serial, not a column's name. */
+/* Returns true if s->key holds a number, a date or a long serial number, not a column's name. */
 static bool looks_like_data(struct splitter *s, size_t len)
 {
     size_t digits = 0;
@@ -473,7 +475,7 @@ static bool is_year(double number)
 /* Returns true if the supposed header looks like a record: it has numbers, dates or email addresses
  * in the same columns as `row`, the first record. Numbers that look like column labels, such as
  * years or 1, 2, 3, do not count. `row` must be well-formed. */
-static bool header_resembles(struct splitter *s, const struct format_record *row)
+static bool header_resembles_record(struct splitter *s, const struct format_record *row)
 {
     struct format_record header = {.value = s->header, .value_len = s->header_len};
     const uint8_t *above_at = header.value, *below_at = row->value;
@@ -585,7 +587,7 @@ static int csv_key(struct splitter *s, struct format_record *record)
     int columns = split_row(s, record, &key);
     if (columns < 0)
         return columns;
-    if (s->header != NULL && s->unverified_header_line != 0 && header_resembles(s, record))
+    if (s->header != NULL && s->unverified_header_line != 0 && header_resembles_record(s, record))
         return splitter_fail(s, s->unverified_header_line, -EINVAL,
                              "the first row looks like a record, because it has numbers, dates or "
                              "addresses where the next row has them; give --no-header to store "

@@ -53,8 +53,8 @@ static int match_line(const struct splitter *s, const uint8_t *line, const uint8
            strncasecmp((const char *)line, s->options.key_field, len) == 0;
 }
 
-static int take_text(struct splitter *s, struct format_record *record, uint64_t line,
-                     const uint8_t *from, const uint8_t *to)
+static int set_trimmed_key(struct splitter *s, struct format_record *record, uint64_t line,
+                           const uint8_t *from, const uint8_t *to)
 {
     while (from < to && is_space(*from))
         from++;
@@ -92,7 +92,7 @@ static int deb822_key(struct splitter *s, struct format_record *record)
                 "empty line",
                 s->options.key_field);
         if (rc == 1) {
-            found = take_text(s, record, line, text, end);
+            found = set_trimmed_key(s, record, line, text, end);
             if (found < 0)
                 return found;
         }

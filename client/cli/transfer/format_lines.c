@@ -32,7 +32,8 @@ const struct format format_lines = {
     .name = "lines",
     .suffixes = ".txt .log .lines",
     .separator = "\n",
-    .no_fields = "plain lines have no fields; their keys are the file's name and the line number",
+    .no_fields_reason =
+        "plain lines have no fields; their keys are the file's name and the line number",
     .scan = lines_scan,
     .key = lines_key,
 };

@@ -28,7 +28,7 @@ __attribute__((format(printf, 2, 3))) static int fail(struct format_reader *read
     return -EIO;
 }
 
-static size_t held(const struct reader_buffer *buffer)
+static size_t buffered_len(const struct reader_buffer *buffer)
 {
     return buffer->end - buffer->begin;
 }
@@ -36,7 +36,7 @@ static size_t held(const struct reader_buffer *buffer)
 /* Appends bytes from a stage to a buffer, or marks its end. Returns 0, -EAGAIN or -EIO. */
 static int refill(struct format_reader *reader, struct reader_buffer *buffer, stage_fn stage)
 {
-    memmove(buffer->bytes, buffer->bytes + buffer->begin, held(buffer));
+    memmove(buffer->bytes, buffer->bytes + buffer->begin, buffered_len(buffer));
     buffer->end -= buffer->begin;
     buffer->begin = 0;
     ssize_t got = stage(reader, buffer->bytes + buffer->end, sizeof buffer->bytes - buffer->end);
@@ -64,14 +64,14 @@ static ssize_t inflate_buffered(struct format_reader *reader, uint8_t *to, size_
     z_stream *gzip = &reader->gzip;
     if (!reader->in_gzip_member) {
         /* Like gzip, accept zeros as padding after a member. */
-        while (held(file) > 0 && file->bytes[file->begin] == 0)
+        while (buffered_len(file) > 0 && file->bytes[file->begin] == 0)
             file->begin++;
-        if (held(file) == 0)
+        if (buffered_len(file) == 0)
             return 0;
         inflateReset(gzip);
     }
     gzip->next_in = file->bytes + file->begin;
-    gzip->avail_in = (uInt)held(file);
+    gzip->avail_in = (uInt)buffered_len(file);
     gzip->next_out = to;
     gzip->avail_out = (uInt)space;
     int rc = inflate(gzip, Z_NO_FLUSH);
@@ -88,14 +88,14 @@ static ssize_t decompress(struct format_reader *reader, uint8_t *to, size_t spac
 {
     struct reader_buffer *file = &reader->file;
     for (;;) {
-        if (reader->compression == READER_UNKNOWN && (held(file) >= 2 || file->ended)) {
-            bool gzip = held(file) >= 2 && memcmp(file->bytes, "\x1F\x8B", 2) == 0;
+        if (reader->compression == READER_UNKNOWN && (buffered_len(file) >= 2 || file->ended)) {
+            bool gzip = buffered_len(file) >= 2 && memcmp(file->bytes, "\x1F\x8B", 2) == 0;
             if (gzip && inflateInit2(&reader->gzip, GZIP_ONLY) != Z_OK)
                 return fail(reader, "there is not enough memory to decompress the file");
             reader->compression = gzip ? READER_GZIP : READER_UNCOMPRESSED;
         }
-        if (reader->compression == READER_UNCOMPRESSED && held(file) > 0) {
-            size_t len = held(file) < space ? held(file) : space;
+        if (reader->compression == READER_UNCOMPRESSED && buffered_len(file) > 0) {
+            size_t len = buffered_len(file) < space ? buffered_len(file) : space;
             memcpy(to, file->bytes + file->begin, len);
             file->begin += len;
             return (ssize_t)len;
@@ -104,7 +104,7 @@ static ssize_t decompress(struct format_reader *reader, uint8_t *to, size_t spac
             ssize_t len = inflate_buffered(reader, to, space);
             if (len != 0)
                 return len;
-            if (held(file) > 0)
+            if (buffered_len(file) > 0)
                 continue;
         }
         if (file->ended && reader->in_gzip_member)
@@ -168,14 +168,14 @@ static size_t copy_buffered(struct format_reader *reader, uint8_t *to)
 {
     struct reader_buffer *plain = &reader->plain;
     const uint8_t *from = plain->bytes + plain->begin;
-    size_t len =
-        reader->decoding == READER_UTF8 ? detect_utf8_prefix(from, held(plain)) : held(plain);
+    size_t len = reader->decoding == READER_UTF8 ? detect_utf8_prefix(from, buffered_len(plain))
+                                                 : buffered_len(plain);
     memcpy(to, from, len);
     plain->begin += len;
     reader->offset += len;
-    if (held(plain) > 0 && from[len] == 0)
+    if (buffered_len(plain) > 0 && from[len] == 0)
         fail_at_nul(reader);
-    else if (held(plain) >= (plain->ended ? 1 : UTF8_CHARACTER_MAX))
+    else if (buffered_len(plain) >= (plain->ended ? 1 : UTF8_CHARACTER_MAX))
         fail(reader,
              "byte 0x%02X at offset %llu is not valid UTF-8, so the file appears to be in a legacy "
              "8-bit encoding, or damaged; name the encoding, for example --encoding WINDOWS-1252",
@@ -189,12 +189,12 @@ static size_t convert_buffered(struct format_reader *reader, uint8_t *to, size_t
 {
     struct reader_buffer *plain = &reader->plain;
     char *in = (char *)plain->bytes + plain->begin, *out = (char *)to;
-    size_t in_left = held(plain), out_left = space;
+    size_t in_left = buffered_len(plain), out_left = space;
     /* A call without input flushes a character that iconv has kept in case an accent follows. */
     bool flush = in_left == 0 && plain->ended;
     size_t rc = iconv(reader->iconv, flush ? NULL : &in, &in_left, &out, &out_left);
     bool invalid = rc == (size_t)-1 && (errno == EILSEQ || (errno == EINVAL && plain->ended));
-    reader->offset += held(plain) - in_left;
+    reader->offset += buffered_len(plain) - in_left;
     plain->begin = plain->end - in_left;
     size_t len = strnlen((const char *)to, space - out_left);
     if (len < space - out_left)
@@ -214,7 +214,7 @@ static ssize_t decode(struct format_reader *reader, uint8_t *to, size_t space)
     while (!reader->failed) {
         size_t len;
         if (reader->decoding == READER_UNDETECTED &&
-            detect_sample(plain->bytes, held(plain), plain->ended, &len) &&
+            detect_sample(plain->bytes, buffered_len(plain), plain->ended, &len) &&
             choose_decoding(reader, plain->bytes, len) < 0)
             break;
         if (reader->decoding != READER_UNDETECTED) {

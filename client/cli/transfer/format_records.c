@@ -27,17 +27,17 @@ enum {
     HASH_DIGITS = 32,
     HEADER_MAX = 4 + 1 + 8 + 1 + HASH_DIGITS + 1 /* "1024 16777216 …\n" */
 };
-static_assert(HEADER_MAX + FORMAT_KEY_MAX <= FORMAT_LEAD_MAX, "a header and its key must fit");
+static_assert(HEADER_MAX + FORMAT_KEY_MAX <= FORMAT_PREFIX_MAX, "a header and its key must fit");
 
-static const char LAST[] = "end ";
+static const char TRAILER_PREFIX[] = "end ";
 
 /* A parsed header. Offsets are relative to the record's first byte. */
 struct record_offsets {
     size_t key, value, end; /* `end` is the end of the value, where a newline follows */
-    /* This is the last line; it ends at `key` and gives the count `records`. */
+    /* This is the last line; it ends at the offset `key`, and states the record count `records`. */
     bool last;
     size_t records;
-    const char *broken; /* why the header is invalid, or NULL */
+    const char *problem; /* why the header is invalid, or NULL */
 };
 
 static void hash_text(const uint8_t *key, size_t key_len, const uint8_t *value, size_t value_len,
@@ -53,7 +53,7 @@ static void hash_text(const uint8_t *key, size_t key_len, const uint8_t *value, 
 
 /* Writes a number and a space, and returns their end. printf is avoided, because formatting a
  * header with it takes as long as scanning the record. */
-static uint8_t *put_number(uint8_t *to, size_t number)
+static uint8_t *write_number(uint8_t *to, size_t number)
 {
     size_t len = 1;
     for (size_t rest = number; rest >= 10; rest /= 10)
@@ -66,23 +66,24 @@ static uint8_t *put_number(uint8_t *to, size_t number)
 
 /* Parses a number and the following space in a line that ends with a newline. Returns the position
  * after them, or NULL if they are invalid. */
-static const uint8_t *take_number(const uint8_t *at, size_t *ret_number)
+static const uint8_t *parse_number(const uint8_t *at, size_t *ret_number)
 {
     const uint8_t *first = at;
     size_t number = 0;
     for (; *at >= '0' && *at <= '9'; at++)
-        number = number * 10 + (size_t)(*at - '0'); /* may overflow, but then `fits` is false */
-    bool fits = at > first && at - first <= 8 && (*first != '0' || at - first == 1);
+        number = number * 10 + (size_t)(*at - '0'); /* may overflow, but then `valid` is false */
+    bool valid = at > first && at - first <= 8 && (*first != '0' || at - first == 1);
     *ret_number = number;
-    return fits && *at == ' ' ? at + 1 : NULL;
+    return valid && *at == ' ' ? at + 1 : NULL;
 }
 
 /* Parses the last line: "end ", a number and a newline. Returns false for any other line. */
-static bool read_last(const uint8_t *line, const uint8_t *newline, size_t *ret_records)
+static bool parse_trailer(const uint8_t *line, const uint8_t *newline, size_t *ret_records)
 {
-    const uint8_t *at = line + sizeof LAST - 1;
+    const uint8_t *at = line + sizeof TRAILER_PREFIX - 1;
     size_t records = 0;
-    if (newline <= at || memcmp(line, LAST, sizeof LAST - 1) != 0 || newline - at > 18)
+    if (newline <= at || memcmp(line, TRAILER_PREFIX, sizeof TRAILER_PREFIX - 1) != 0 ||
+        newline - at > 18)
         return false;
     for (; at < newline && *at >= '0' && *at <= '9'; at++)
         records = records * 10 + (size_t)(*at - '0');
@@ -94,28 +95,28 @@ static bool read_last(const uint8_t *line, const uint8_t *newline, size_t *ret_r
 static bool parse_header(const struct splitter *s, struct record_offsets *ret_offsets)
 {
     const uint8_t *header = s->bytes + s->begin, *at = header;
-    size_t held = s->end - s->begin, key_len = 0, value_len = 0;
-    const uint8_t *newline = memchr(header, '\n', held < HEADER_MAX ? held : HEADER_MAX);
-    if (newline == NULL && held < HEADER_MAX)
+    size_t buffered = s->end - s->begin, key_len = 0, value_len = 0;
+    const uint8_t *newline = memchr(header, '\n', buffered < HEADER_MAX ? buffered : HEADER_MAX);
+    if (newline == NULL && buffered < HEADER_MAX)
         return false;
-    *ret_offsets = (struct record_offsets){.broken = "this line is not a record header"};
-    if (newline != NULL && read_last(header, newline, &ret_offsets->records)) {
+    *ret_offsets = (struct record_offsets){.problem = "this line is not a record header"};
+    if (newline != NULL && parse_trailer(header, newline, &ret_offsets->records)) {
         ret_offsets->last = true;
         ret_offsets->key = (size_t)(newline + 1 - header);
-        ret_offsets->broken =
+        ret_offsets->problem =
             ret_offsets->records == s->column
                 ? NULL
                 : "the count in this last line differs from the number of records read";
         return true;
     }
-    if (newline == NULL || (at = take_number(at, &key_len)) == NULL ||
-        (at = take_number(at, &value_len)) == NULL || newline - at != HASH_DIGITS)
+    if (newline == NULL || (at = parse_number(at, &key_len)) == NULL ||
+        (at = parse_number(at, &value_len)) == NULL || newline - at != HASH_DIGITS)
         return true;
-    ret_offsets->broken = NULL;
+    ret_offsets->problem = NULL;
     if (key_len == 0 || key_len > FORMAT_KEY_MAX)
-        ret_offsets->broken = "the key length in this header is not between 1 and 1,024";
+        ret_offsets->problem = "the key length in this header is not between 1 and 1,024";
     else if (value_len > s->options.value_max)
-        ret_offsets->broken = "the value length in this header exceeds 16 MiB";
+        ret_offsets->problem = "the value length in this header exceeds 16 MiB";
     ret_offsets->key = (size_t)(newline + 1 - header);
     ret_offsets->value = ret_offsets->key + key_len;
     ret_offsets->end = ret_offsets->value + value_len;
@@ -131,7 +132,7 @@ static bool records_scan(struct splitter *s)
         return s->ended && !s->header_done;
     if (!parse_header(s, &offsets))
         return s->ended;
-    if (offsets.broken != NULL || s->header_done)
+    if (offsets.problem != NULL || s->header_done)
         return true;
     if (offsets.last) {
         s->scan = s->begin + offsets.key;
@@ -149,20 +150,20 @@ static int records_key(struct splitter *s, struct format_record *record)
     const uint8_t *bytes = s->bytes + s->begin;
     struct record_offsets offsets;
     char hash[HASH_DIGITS];
-    const char *broken = NULL;
+    const char *problem = NULL;
     if (s->begin == s->end) {
-        broken = "the file ends without its last line";
+        problem = "the file ends without its last line";
     } else if (s->header_done) {
-        broken = "data follows the last line";
+        problem = "data follows the last line";
     } else if (!parse_header(s, &offsets)) {
-        broken = "the file ends within this record header";
-    } else if (offsets.broken != NULL) {
-        broken = offsets.broken;
+        problem = "the file ends within this record header";
+    } else if (offsets.problem != NULL) {
+        problem = offsets.problem;
     } else if (offsets.last) {
         s->header_done = true;
         return 0;
     } else if (s->scan == s->begin) {
-        broken = "the file ends within the record that begins here";
+        problem = "the file ends within the record that begins here";
     } else {
         record->key = bytes + offsets.key;
         record->key_len = offsets.value - offsets.key;
@@ -171,23 +172,24 @@ static int records_key(struct splitter *s, struct format_record *record)
         hash_text(record->key, record->key_len, record->value, record->value_len, hash);
         if (memcmp(bytes + offsets.key - 1 - HASH_DIGITS, hash, HASH_DIGITS) != 0 ||
             bytes[offsets.end] != '\n')
-            broken = "the record that begins here does not match its hash";
+            problem = "the record that begins here does not match its hash";
     }
-    if (broken == NULL) {
+    if (problem == NULL) {
         s->column++;
         return 1;
     }
     return splitter_fail(s, record->line, -EINVAL,
                          "%s: the file is damaged or truncated here; the earlier records were "
                          "stored; import the rest from another copy",
-                         broken);
+                         problem);
 }
 
-static size_t records_lead(const struct format_record *record, uint8_t to[FORMAT_LEAD_MAX])
+static size_t records_write_prefix(const struct format_record *record,
+                                   uint8_t to[FORMAT_PREFIX_MAX])
 {
     KHO_ASSERT(record->key_len <= FORMAT_KEY_MAX);
     KHO_ASSERT(record->value_len <= FORMAT_VALUE_MAX);
-    uint8_t *hash = put_number(put_number(to, record->key_len), record->value_len);
+    uint8_t *hash = write_number(write_number(to, record->key_len), record->value_len);
     hash_text(record->key, record->key_len, record->value, record->value_len, (char *)hash);
     hash[HASH_DIGITS] = '\n';
     size_t len = (size_t)(hash - to) + HASH_DIGITS + 1;
@@ -199,9 +201,9 @@ const struct format format_records = {
     .name = "records",
     .suffixes = ".kho",
     .separator = "\n",
-    .no_fields = "the records format already contains the keys",
-    .lead = records_lead,
-    .last = LAST,
+    .no_fields_reason = "the records format already contains the keys",
+    .write_prefix = records_write_prefix,
+    .trailer_prefix = TRAILER_PREFIX,
     .scan = records_scan,
     .key = records_key,
 };

@@ -1,5 +1,6 @@
 /* import_batch.c: see import_batch.h. A batch owns copies of its records, because the input buffer
- * is reused between the stat and the put. If memory runs out, must() terminates the process. */
+ * is reused between the stat and the put. If memory runs out, exit_if_null() terminates the
+ * process. */
 #include "client/cli/transfer/import_batch.h"
 
 #include <errno.h>
@@ -12,14 +13,14 @@
 
 struct batch *batch_create(void *owner, size_t capacity, uint64_t first)
 {
-    struct batch *batch = must(calloc(1, sizeof *batch));
+    struct batch *batch = exit_if_null(calloc(1, sizeof *batch));
     batch->owner = owner;
     batch->capacity = capacity;
     batch->first = first;
     batch->last = first;
-    batch->slots = must(calloc(capacity, sizeof *batch->slots));
-    batch->items = must(calloc(capacity, sizeof *batch->items));
-    batch->slot_of = must(calloc(capacity, sizeof *batch->slot_of));
+    batch->slots = exit_if_null(calloc(capacity, sizeof *batch->slots));
+    batch->items = exit_if_null(calloc(capacity, sizeof *batch->items));
+    batch->slot_of = exit_if_null(calloc(capacity, sizeof *batch->slot_of));
     return batch;
 }
 
@@ -34,12 +35,12 @@ void batch_destroy(struct batch *batch)
     free(batch);
 }
 
-static size_t copy(struct batch *batch, const void *bytes, size_t len)
+static size_t append_bytes(struct batch *batch, const void *bytes, size_t len)
 {
     if (batch->space - batch->used < len || batch->bytes == NULL) {
         while (batch->space - batch->used < len || batch->space == 0)
             batch->space = batch->space == 0 ? (size_t)64 << 10 : 2 * batch->space;
-        batch->bytes = must(realloc(batch->bytes, batch->space));
+        batch->bytes = exit_if_null(realloc(batch->bytes, batch->space));
     }
     size_t at = batch->used;
     if (len > 0)
@@ -55,8 +56,8 @@ void batch_add(struct batch *batch, const struct format_record *record, uint64_t
                           .value_len = record->value_len,
                           .line = record->line,
                           .state = SLOT_WAITING};
-    slot->key = copy(batch, record->key, record->key_len);
-    slot->value = copy(batch, record->value, record->value_len);
+    slot->key = append_bytes(batch, record->key, record->key_len);
+    slot->value = append_bytes(batch, record->value, record->value_len);
     batch->last = number;
 }
 
@@ -65,7 +66,7 @@ bool batch_full(const struct batch *batch)
     return batch->count == batch->capacity || batch->used >= BATCH_BYTES_MAX;
 }
 
-size_t batch_gather(struct batch *batch)
+size_t batch_collect_waiting(struct batch *batch)
 {
     batch->item_count = 0;
     for (size_t i = 0; i < batch->count; i++) {
@@ -94,7 +95,7 @@ static bool same_content(const struct batch *batch, const struct slot *slot,
     return memcmp(hash.digest, result->hash, sizeof result->hash) == 0;
 }
 
-void batch_take_stat(struct batch *batch, const struct kho_result *results, size_t count)
+void batch_apply_stat_results(struct batch *batch, const struct kho_result *results, size_t count)
 {
     batch->stat_done = true;
     for (size_t i = 0; i < count && i < batch->item_count; i++) {
@@ -112,7 +113,7 @@ void batch_take_stat(struct batch *batch, const struct kho_result *results, size
     }
 }
 
-void batch_take_put(struct batch *batch, const struct kho_result *results, size_t count)
+void batch_apply_put_results(struct batch *batch, const struct kho_result *results, size_t count)
 {
     batch->tries++;
     for (size_t i = 0; i < count && i < batch->item_count; i++) {
@@ -129,7 +130,7 @@ void batch_take_put(struct batch *batch, const struct kho_result *results, size_
     }
 }
 
-bool batch_failure_is_general(int status)
+bool batch_error_stops_import(int status)
 {
     return status != KHO_ECONFLICT && status != KHO_EDAMAGED && status != KHO_EUNKNOWN &&
            status != KHO_ECOLLISION;

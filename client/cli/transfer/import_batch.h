@@ -22,6 +22,7 @@ enum slot_state {
     SLOT_FAILED    /* `status` gives the reason */
 };
 
+/* One record of a batch. */
 struct slot {
     size_t key, key_len; /* `key` and `value` are offsets into the batch's bytes */
     size_t value, value_len;
@@ -36,7 +37,7 @@ struct batch {
     struct batch *next; /* in the owner's list of batches that wait for client capacity */
     void *owner;
     uint64_t first; /* number of the batch's first record within the import */
-    uint64_t last;
+    uint64_t last;  /* number of its last record */
     struct slot *slots;
     size_t count, capacity;
     uint8_t *bytes;
@@ -55,13 +56,13 @@ void batch_add(struct batch *batch, const struct format_record *record, uint64_t
 bool batch_full(const struct batch *batch);
 
 /* Fills `items` from the waiting slots. Returns their number. */
-size_t batch_gather(struct batch *batch);
+size_t batch_collect_waiting(struct batch *batch);
 /* Applies the results of a stat. Records whose stored value is identical are skipped. */
-void batch_take_stat(struct batch *batch, const struct kho_result *results, size_t count);
+void batch_apply_stat_results(struct batch *batch, const struct kho_result *results, size_t count);
 /* Applies the results of a put. A write that is in doubt waits for a retry with its token, for up
  * to BATCH_TRIES_MAX attempts in total. */
-void batch_take_put(struct batch *batch, const struct kho_result *results, size_t count);
+void batch_apply_put_results(struct batch *batch, const struct kho_result *results, size_t count);
 /* Returns true if the error would affect other records too, so that the import should stop. */
-bool batch_failure_is_general(int status);
+bool batch_error_stops_import(int status);
 
 #endif

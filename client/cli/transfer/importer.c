@@ -44,7 +44,7 @@ struct import {
     struct format_record record; /* read, but not yet in a batch */
     bool have_record;
     bool first_wraps_array; /* the first record is a JSON object around an array of objects */
-    bool barrier;           /* `record` waits until no batch is in flight */
+    bool waits_for_batches; /* `record` waits until no batch is in flight */
     uint64_t number;        /* number of the next record */
     uint64_t read_bytes;
     struct batch *current;
@@ -53,12 +53,12 @@ struct import {
     uint64_t reported;
     int exit;
     bool stopping;
-    bool read_end;
+    bool reached_eof;
     bool finished;
     double begun;
     double throttle_begun; /* start of the rate measurement; reset after a stall to avoid a burst */
-    uint64_t taken;        /* records added to batches since then */
-    bool polls;            /* the input is a pipe, a terminal or a socket */
+    uint64_t throttled_records; /* records added to batches since then */
+    bool uses_poll;             /* the input is a pipe, a terminal or a socket */
     bool polling;
     bool readable;  /* the poll has fired since the last read */
     int file_flags; /* the input's flags before libuv changed them */
@@ -74,16 +74,16 @@ static bool may_report(struct import *im)
     im->reported++;
     if (im->reported == REPORTED_MAX + 1) {
         progress_clear(&im->progress);
-        say("further failed records are counted but not listed");
+        report_message("further failed records are counted but not listed");
     }
     if (im->reported <= REPORTED_MAX)
         progress_clear(&im->progress);
     return im->reported <= REPORTED_MAX;
 }
 
-static void stop(struct import *im, int code)
+static void stop_reading(struct import *im, int code)
 {
-    im->exit = exit_worse(im->exit, code);
+    im->exit = more_serious_exit_code(im->exit, code);
     im->stopping = true;
 }
 
@@ -92,8 +92,8 @@ static void interrupted_cb(void *arg)
 {
     struct import *im = arg;
     progress_clear(&im->progress);
-    say("interrupted; run the import again to continue");
-    stop(im, EXIT_OTHER);
+    report_message("interrupted; run the import again to continue");
+    stop_reading(im, EXIT_OTHER);
     advance(im);
 }
 
@@ -102,13 +102,14 @@ static void interrupted_cb(void *arg)
 static void report_slot(struct import *im, const struct batch *batch, const struct slot *slot)
 {
     struct key_text key;
-    bool first_stop = batch_failure_is_general(slot->status) && !im->stopping;
+    bool first_stop = batch_error_stops_import(slot->status) && !im->stopping;
     if (!may_report(im) && !first_stop)
         return;
-    say_error(slot->status, "%s:%llu: %s: %s%s", im->options->splitter.source,
-              (unsigned long long)slot->line,
-              key_escape(batch->bytes + slot->key, slot->key_len, &key), kho_strerror(slot->status),
-              first_stop ? "; the import stops here; run it again to continue" : "");
+    report_error(slot->status, "%s:%llu: %s: %s%s", im->options->splitter.source,
+                 (unsigned long long)slot->line,
+                 key_escape(batch->bytes + slot->key, slot->key_len, &key),
+                 kho_strerror(slot->status),
+                 first_stop ? "; the import stops here; run it again to continue" : "");
 }
 
 static void batch_finish(struct batch *batch)
@@ -130,8 +131,8 @@ static void batch_finish(struct batch *batch)
         case SLOT_FAILED:
             im->counts.failed++;
             report_slot(im, batch, slot);
-            im->exit = exit_worse(im->exit, exit_of(slot->status));
-            if (batch_failure_is_general(slot->status))
+            im->exit = more_serious_exit_code(im->exit, exit_code_for_status(slot->status));
+            if (batch_error_stops_import(slot->status))
                 im->stopping = true;
             break;
         }
@@ -147,9 +148,9 @@ static void results_cb(struct kho *client, const struct kho_result *results, siz
     struct import *im = batch->owner;
     (void)client;
     if (!batch->stat_done)
-        batch_take_stat(batch, results, count);
+        batch_apply_stat_results(batch, results, count);
     else
-        batch_take_put(batch, results, count);
+        batch_apply_put_results(batch, results, count);
     batch_continue(batch);
     advance(im);
 }
@@ -174,7 +175,7 @@ static void capacity_cb(struct kho *client, int status, void *arg)
 static void batch_continue(struct batch *batch)
 {
     struct import *im = batch->owner;
-    if (batch_gather(batch) == 0) {
+    if (batch_collect_waiting(batch) == 0) {
         batch_finish(batch);
         return;
     }
@@ -211,16 +212,16 @@ static void send_current(struct import *im)
 
 /* --- Records ---------------------------------------------------------------------------------- */
 
-/* Counts a record that another one with the same key replaces. `other` says where that one is,
- * relative to the current record. */
+/* Counts and reports a duplicate key. `other` is "an earlier" or "a later": the position of the
+ * other record with this key, relative to the current one. */
 static void count_duplicate(struct import *im, const char *other)
 {
     struct key_text key;
     im->counts.repeated++;
     if (!im->options->allow_duplicates && may_report(im))
-        say("%s:%llu: duplicate key '%s': %s record has the same key", im->options->splitter.source,
-            (unsigned long long)im->record.line,
-            key_escape(im->record.key, im->record.key_len, &key), other);
+        report_message("%s:%llu: duplicate key '%s': %s record has the same key",
+                       im->options->splitter.source, (unsigned long long)im->record.line,
+                       key_escape(im->record.key, im->record.key_len, &key), other);
 }
 
 /* Marks the record with the same key in the current batch as replaced. */
@@ -260,15 +261,15 @@ static int resolve_duplicate(struct import *im)
 }
 
 /* Returns true if the rate limit allows another record. */
-static bool may_take(struct import *im)
+static bool rate_allows_record(struct import *im)
 {
     double rate = (double)im->options->rate, now = seconds_now();
     if (im->options->rate == 0)
         return true;
-    double behind = (now - im->throttle_begun) * rate - (double)im->taken;
+    double behind = (now - im->throttle_begun) * rate - (double)im->throttled_records;
     if (behind > rate / 4 + 1) {
         im->throttle_begun = now;
-        im->taken = 0;
+        im->throttled_records = 0;
         behind = 0;
     }
     return behind >= 0;
@@ -277,31 +278,31 @@ static bool may_take(struct import *im)
 static size_t batch_capacity(const struct import *im)
 {
     uint64_t capacity = im->options->batch;
-    uint64_t share = im->options->rate / 50; /* the records of 20 ms */
-    if (im->options->rate > 0 && capacity > share)
-        capacity = share > 0 ? share : 1;
+    uint64_t records_per_20ms = im->options->rate / 50; /* the records of 20 ms */
+    if (im->options->rate > 0 && capacity > records_per_20ms)
+        capacity = records_per_20ms > 0 ? records_per_20ms : 1;
     return (size_t)capacity;
 }
 
 /* Adds the current record to a batch, or skips it as a duplicate. Returns false if it must wait. */
 static bool add_to_batch(struct import *im)
 {
-    int take = resolve_duplicate(im);
-    if (take < 0) {
-        im->barrier = true;
+    int decision = resolve_duplicate(im);
+    if (decision < 0) {
+        im->waits_for_batches = true;
         send_current(im);
         return false;
     }
     im->have_record = false;
-    im->barrier = false;
+    im->waits_for_batches = false;
     im->counts.records++;
     uint64_t number = im->number++;
-    if (take == 0)
+    if (decision == 0)
         return true;
     if (im->current == NULL)
         im->current = batch_create(im, batch_capacity(im), number);
     batch_add(im->current, &im->record, number);
-    im->taken++;
+    im->throttled_records++;
     if (batch_full(im->current))
         send_current(im);
     return true;
@@ -313,7 +314,7 @@ static bool add_to_batch(struct import *im)
 static ssize_t read_cb(void *arg, uint8_t *to, size_t space)
 {
     struct import *im = arg;
-    if (im->polls && !im->readable)
+    if (im->uses_poll && !im->readable)
         return -EAGAIN;
     im->readable = false;
     for (;;) {
@@ -322,7 +323,7 @@ static ssize_t read_cb(void *arg, uint8_t *to, size_t space)
             im->read_bytes += (uint64_t)got;
             return got;
         }
-        if (errno == EAGAIN && !im->polls)
+        if (errno == EAGAIN && !im->uses_poll)
             poll(&(struct pollfd){.fd = im->options->fd, .events = POLLIN}, 1, -1);
         else if (errno != EINTR)
             return -errno;
@@ -353,13 +354,13 @@ static void open_source(struct import *im)
     if (im->options->regular)
         return;
     im->file_flags = fcntl(im->options->fd, F_GETFL);
-    im->polls = uv_poll_init(&im->connection->loop, &im->poll, im->options->fd) == 0;
+    im->uses_poll = uv_poll_init(&im->connection->loop, &im->poll, im->options->fd) == 0;
     im->poll.data = im;
 }
 
 static void close_source(struct import *im)
 {
-    if (!im->polls)
+    if (!im->uses_poll)
         return;
     uv_close((uv_handle_t *)&im->poll, NULL);
     /* Restore the flags, because other processes share the terminal or pipe. */
@@ -374,21 +375,22 @@ static void count_bad_input(struct import *im, int rc)
     im->counts.failed++;
     if (may_report(im) || final) {
         progress_clear(&im->progress);
-        say("%s", im->reader.splitter.message);
+        report_message("%s", im->reader.splitter.message);
     }
     if (rc == -EIO && im->number > 0 && im->connection != NULL &&
         im->reader.compression == READER_GZIP)
-        say("records were already imported from this stream; corrupt gzip data may have altered "
+        report_message(
+            "records were already imported from this stream; corrupt gzip data may have altered "
             "them, so import an intact copy");
     /* If a CSV file is refused as a whole, an option can always fix that, so it is a usage
      * error. */
     bool usage = rc == -EINVAL && format_is_csv(im->options->splitter.format);
-    im->exit = exit_worse(im->exit, usage ? EXIT_USAGE : EXIT_OTHER);
+    im->exit = more_serious_exit_code(im->exit, usage ? EXIT_USAGE : EXIT_OTHER);
 }
 
 /* Reads the next valid record into im->record. Returns false if none is available yet, or at the
  * end. */
-static bool take_record(struct import *im)
+static bool read_next_record(struct import *im)
 {
     while (!im->stopping) {
         int rc = format_reader_next(&im->reader, &im->record);
@@ -399,7 +401,7 @@ static bool take_record(struct import *im)
         }
         if (rc >= 0) {
             im->have_record = rc == 1;
-            im->read_end = rc == 0;
+            im->reached_eof = rc == 0;
             if (rc == 1 && im->counts.records == 0 &&
                 im->reader.splitter.json_position == JSON_IN_SEQUENCE)
                 im->first_wraps_array = json_text_wraps_array(
@@ -423,10 +425,11 @@ static void finish(struct import *im)
     uv_close((uv_handle_t *)&im->throttle, NULL);
     close_source(im);
     if (im->looked_ahead && !im->stopping && im->number != im->expected) {
-        say("%s changed while it was read: %llu records, %llu before; run the import again",
-            im->options->splitter.source, (unsigned long long)im->number,
-            (unsigned long long)im->expected);
-        im->exit = exit_worse(im->exit, EXIT_OTHER);
+        report_message("%s changed while it was read: it has %llu records, but had %llu in the "
+                       "first pass; run the import again",
+                       im->options->splitter.source, (unsigned long long)im->number,
+                       (unsigned long long)im->expected);
+        im->exit = more_serious_exit_code(im->exit, EXIT_OTHER);
     }
 }
 
@@ -435,26 +438,27 @@ static void advance(struct import *im)
     progress_draw(&im->progress, im->counts.stored + im->counts.skipped, im->read_bytes,
                   im->read_bytes);
     while (!im->stopping && !im->polling && !im->finished && im->in_flight < BATCHES_MAX) {
-        if (!may_take(im)) {
+        if (!rate_allows_record(im)) {
             uv_timer_start(&im->throttle, throttle_cb, THROTTLE_MS, 0);
             break;
         }
-        if (!im->have_record && !take_record(im))
+        if (!im->have_record && !read_next_record(im))
             break;
-        if (im->barrier && im->in_flight > 0)
+        if (im->waits_for_batches && im->in_flight > 0)
             break;
         if (!add_to_batch(im))
             break;
     }
-    bool read_out = im->read_end && !im->have_record;
+    bool input_exhausted = im->reached_eof && !im->have_record;
     /* If nothing is in flight, there is no reason to wait for a fuller batch. */
-    if (im->current != NULL && !im->stopping && (im->in_flight == 0 || read_out))
+    if (im->current != NULL && !im->stopping && (im->in_flight == 0 || input_exhausted))
         send_current(im);
     if (im->stopping) {
         batch_destroy(im->current);
         im->current = NULL;
     }
-    if ((im->stopping || read_out) && im->in_flight == 0 && im->current == NULL && !im->finished)
+    if ((im->stopping || input_exhausted) && im->in_flight == 0 && im->current == NULL &&
+        !im->finished)
         finish(im);
 }
 
@@ -472,7 +476,7 @@ static void look_ahead(struct import *im)
                 im->expected++;
         } else if (rc == -EIO || (rc == -EINVAL && im->expected == 0)) {
             count_bad_input(im, rc);
-            say("nothing was imported");
+            report_message("nothing was imported");
             return;
         }
     }
@@ -480,7 +484,7 @@ static void look_ahead(struct import *im)
     format_reader_fini(&im->reader);
     start_reader(im);
     if (lseek(im->options->fd, 0, SEEK_SET) != 0) {
-        say("cannot seek to the start of %s: %s", source, strerror(errno));
+        report_message("cannot seek to the start of %s: %s", source, strerror(errno));
         im->exit = EXIT_OTHER;
     }
 }
@@ -504,7 +508,7 @@ static void store_records(struct import *im)
 
 static struct import *import_create(const struct import_options *options)
 {
-    struct import *im = must(calloc(1, sizeof *im));
+    struct import *im = exit_if_null(calloc(1, sizeof *im));
     im->options = options;
     start_reader(im);
     return im;
@@ -517,48 +521,53 @@ static void import_destroy(struct import *im)
     free(im);
 }
 
-/* Points out what is valid, but may not be what the file's author meant. */
+/* Prints notes about input that is valid, but may not be what the file's author meant. */
 static void print_notes(const struct import *im)
 {
     const struct splitter *s = &im->reader.splitter;
     const char *source = s->options.source;
     struct small_text count;
     if (s->short_rows > 0 && !s->csv.allow_ragged)
-        say("%s: note: %s %s fewer columns than the first; each row is a record of its own", source,
+        report_message(
+            "%s: note: %s %s fewer columns than the first; each row is a record of its own", source,
             human_count(s->short_rows, &count), s->short_rows == 1 ? "row has" : "rows have");
     if (s->joined_rows > 0)
-        say("%s:%llu: note: in %s row%s, starting here, a quoted field spans lines that look like "
+        report_message(
+            "%s:%llu: note: in %s row%s, starting here, a quoted field spans lines that look like "
             "complete rows; if its quotes are ordinary characters, give --no-quotes",
             source, (unsigned long long)s->first_joined_line, human_count(s->joined_rows, &count),
             plural(s->joined_rows));
     if (s->repeated_headers > 0)
-        say("%s: note: skipped %s repeated header row%s", source,
-            human_count(s->repeated_headers, &count), plural(s->repeated_headers));
+        report_message("%s: note: skipped %s repeated header row%s", source,
+                       human_count(s->repeated_headers, &count), plural(s->repeated_headers));
     if (im->first_wraps_array && im->counts.records == 1)
-        say("%s: note: the whole file is one record; if the array in it holds the records, extract "
+        report_message(
+            "%s: note: the whole file is one record; if the array in it holds the records, extract "
             "the array first, for example with jq",
             source);
 }
 
 /* Prints the final notes, and the errors for duplicate keys or a file without records. Fills in the
  * result, frees the import, and returns the exit code. */
-static int conclude(struct import *im, struct import_result *ret_result)
+static int report_and_destroy(struct import *im, struct import_result *ret_result)
 {
     struct splitter *s = &im->reader.splitter;
     print_notes(im);
     struct small_text count;
     int code = im->exit;
     if (im->counts.repeated > 0 && !im->options->allow_duplicates) {
-        say("%s: only the last record of each key is kept, which drops %s of them; choose a unique "
+        report_message(
+            "%s: only the last record of each key is kept, which drops %s of them; choose a unique "
             "key with --key, or accept this with --allow-duplicates",
             s->options.source, human_count(im->counts.repeated, &count));
-        code = exit_worse(code, EXIT_OTHER);
+        code = more_serious_exit_code(code, EXIT_OTHER);
     }
     if (code == 0 && im->counts.records == 0 && im->reader.offset > 0 &&
         !splitter_saw_end_marker(s)) {
-        say("%s: the file is not empty, but it contains no records; %s", s->options.source,
-            s->header != NULL ? "if its only row is not a header, give --no-header"
-                              : "check the file and --format");
+        report_message("%s: the file is not empty, but it contains no records; %s",
+                       s->options.source,
+                       s->header != NULL ? "if its only row is not a header, give --no-header"
+                                         : "check the file and --format");
         code = EXIT_OTHER;
     }
     ret_result->counts = im->counts;
@@ -579,14 +588,14 @@ int import_run(struct connection *connection, const struct import_options *optio
     if (options->regular)
         look_ahead(im);
     if (im->exit == 0 && options->create) {
-        int rc = connection_create(connection, options->collection);
+        int rc = connection_create_collection(connection, options->collection);
         if (rc != 0)
-            say_error(rc, "collection %s: %s", options->collection, kho_strerror(rc));
-        im->exit = exit_of(rc);
+            report_error(rc, "collection %s: %s", options->collection, kho_strerror(rc));
+        im->exit = exit_code_for_status(rc);
     }
     if (im->exit == 0)
         store_records(im);
-    int code = conclude(im, ret_result);
+    int code = report_and_destroy(im, ret_result);
     /* Do not save the CSV layout after an outage. The import has to be run again, and saves it
      * then. */
     bool outage = code == EXIT_UNAVAILABLE || code == EXIT_IN_DOUBT;
@@ -601,7 +610,7 @@ int import_dry_run(const struct import_options *options, struct import_result *r
     struct import *im = import_create(options);
     double begun = seconds_now();
     ret_result->key_count = 0;
-    while (take_record(im)) {
+    while (read_next_record(im)) {
         struct key_set_entry *entry =
             key_set_insert(&im->key_set, im->record.key, im->record.key_len);
         if (entry->number != UINT64_MAX)
@@ -615,7 +624,7 @@ int import_dry_run(const struct import_options *options, struct import_result *r
         }
     }
     im->counts.seconds = seconds_now() - begun;
-    return conclude(im, ret_result);
+    return report_and_destroy(im, ret_result);
 }
 
 bool import_describe(const struct import_options *options)
@@ -631,9 +640,9 @@ bool import_describe(const struct import_options *options)
     if (rc == 1)
         description = detect_other_text(NULL, im->record.value, im->record.value_len);
     if (rc == -EIO)
-        say("%s", im->reader.splitter.message);
+        report_message("%s", im->reader.splitter.message);
     else if (description != NULL)
-        say("%s: the file appears to be %s", options->splitter.source, description);
+        report_message("%s: the file appears to be %s", options->splitter.source, description);
     import_destroy(im);
     return rc == -EIO || description != NULL;
 }

@@ -28,7 +28,8 @@ const struct option_spec args_globals[] = {
     {NULL, NULL, NULL},
 };
 
-static const struct option_spec *find(const struct option_spec *specs, const char *name, size_t len)
+static const struct option_spec *find_option(const struct option_spec *specs, const char *name,
+                                             size_t len)
 {
     for (; specs != NULL && specs->name != NULL; specs++)
         if (strlen(specs->name) == len && strncmp(specs->name, name, len) == 0)
@@ -36,21 +37,22 @@ static const struct option_spec *find(const struct option_spec *specs, const cha
     return NULL;
 }
 
-static void say_unknown_option(const struct args *args, const struct option_spec *specs,
-                               const char *arg)
+static void report_unknown_option(const struct args *args, const struct option_spec *specs,
+                                  const char *arg)
 {
     const char *name = arg + strspn(arg, "-");
-    char *typed = must(strndup(name, strcspn(name, "=")));
+    char *typed = exit_if_null(strndup(name, strcspn(name, "=")));
     struct suggestion suggestion = {.typed = typed};
     for (; specs != NULL && specs->name != NULL; specs++)
         suggestion_consider(&suggestion, specs->name, specs->name);
     for (specs = args_globals; specs->name != NULL; specs++)
         suggestion_consider(&suggestion, specs->name, specs->name);
     if (suggestion.best != NULL)
-        say("unknown option '%s'; did you mean '--%s'?", arg, suggestion.best);
+        report_message("unknown option '%s'; did you mean '--%s'?", arg, suggestion.best);
     else
-        say("unknown option '%s'; see 'kho help%s%s'", arg, args->command != NULL ? " " : "",
-            args->command != NULL ? args->command->words : "");
+        report_message("unknown option '%s'; see 'kho help%s%s'", arg,
+                       args->command != NULL ? " " : "",
+                       args->command != NULL ? args->command->words : "");
     free(typed);
 }
 
@@ -60,33 +62,34 @@ bool args_parse_option(struct args *args, const struct option_spec *specs, int a
     const char *arg = strcmp(argv[*at], "-h") == 0 ? "--help" : argv[*at];
     const char *name = arg + (arg[1] == '-' ? 2 : 1);
     size_t len = strcspn(name, "=");
-    const struct option_spec *spec = find(specs, name, len);
+    const struct option_spec *spec = find_option(specs, name, len);
     if (spec == NULL)
-        spec = find(args_globals, name, len);
+        spec = find_option(args_globals, name, len);
     if (spec == NULL || arg[1] != '-') {
-        say_unknown_option(args, specs, arg);
+        report_unknown_option(args, specs, arg);
         return false;
     }
     const char *text = name[len] == '=' ? name + len + 1 : NULL;
     if (spec->value == NULL && text != NULL) {
-        say("--%s takes no value", spec->name);
+        report_message("--%s takes no value", spec->name);
         return false;
     }
     if (spec->value != NULL && text == NULL) {
         if (*at + 1 >= argc) {
-            say("--%s needs a value: --%s %s", spec->name, spec->name, spec->value);
+            report_message("--%s needs a value: --%s %s", spec->name, spec->name, spec->value);
             return false;
         }
         text = argv[++*at];
     }
     /* An empty value usually comes from an unset shell variable. Falling back to the default could
      * then address the wrong cluster. */
-    if (spec->value != NULL && *text == '\0' && find(args_globals, spec->name, len) == spec) {
-        say("--%s is empty; give a value or omit the option", spec->name);
+    if (spec->value != NULL && *text == '\0' &&
+        find_option(args_globals, spec->name, len) == spec) {
+        report_message("--%s is empty; give a value or omit the option", spec->name);
         return false;
     }
     if (args->given_count == ARGS_OPTIONS_MAX) {
-        say("too many options; the limit is %d", ARGS_OPTIONS_MAX);
+        report_message("too many options; the limit is %d", ARGS_OPTIONS_MAX);
         return false;
     }
     args->given[args->given_count].spec = spec;
@@ -97,7 +100,7 @@ bool args_parse_option(struct args *args, const struct option_spec *specs, int a
 
 bool args_parse_argv(struct args *args, int argc, char **argv, int at)
 {
-    args->words = must(calloc((size_t)argc + 1, sizeof *args->words));
+    args->words = exit_if_null(calloc((size_t)argc + 1, sizeof *args->words));
     bool words_only = false;
     while (at < argc) {
         const char *arg = argv[at];
@@ -134,16 +137,16 @@ bool args_flag(const struct args *args, const char *name)
     return args_text(args, name) != NULL;
 }
 
-bool args_number(const struct args *args, const char *name, uint64_t least, uint64_t most,
+bool args_number(const struct args *args, const char *name, uint64_t minimum, uint64_t maximum,
                  uint64_t *ret_number)
 {
     const char *text = args_text(args, name);
     uint64_t number;
     if (text == NULL)
         return true;
-    if (!units_parse_count(text, &number) || number < least || number > most) {
-        say("--%s takes a number from %llu to %llu, not '%s'", name, (unsigned long long)least,
-            (unsigned long long)most, text);
+    if (!units_parse_count(text, &number) || number < minimum || number > maximum) {
+        report_message("--%s takes a number from %llu to %llu, not '%s'", name,
+                       (unsigned long long)minimum, (unsigned long long)maximum, text);
         return false;
     }
     *ret_number = number;
@@ -154,7 +157,7 @@ bool args_size(const struct args *args, const char *name, uint64_t *ret_size)
 {
     const char *text = args_text(args, name);
     if (text != NULL && !units_parse_size(text, ret_size)) {
-        say("--%s takes a size such as 64K, 32M or 4G, not '%s'", name, text);
+        report_message("--%s takes a size such as 64K, 32M or 4G, not '%s'", name, text);
         return false;
     }
     return true;
@@ -165,7 +168,7 @@ static bool lacks_unit(const char *name, const char *text)
 {
     if (*text == '\0' || text[strspn(text, "0123456789")] != '\0')
         return false;
-    say("--%s: '%s' has no unit; write for example %ss or %sm", name, text, text, text);
+    report_message("--%s: '%s' has no unit; write for example %ss or %sm", name, text, text, text);
     return true;
 }
 
@@ -178,7 +181,8 @@ bool args_duration(const struct args *args, const char *name, uint32_t *ret_ms)
         return false;
     uint64_t ms;
     if (!units_parse_duration(text, &ms) || ms == 0 || ms > 3600000) {
-        say("--%s takes a duration such as 500ms or 10s, up to an hour, not '%s'", name, text);
+        report_message("--%s takes a duration such as 500ms or 10s, up to an hour, not '%s'", name,
+                       text);
         return false;
     }
     *ret_ms = (uint32_t)ms;
@@ -194,7 +198,8 @@ bool args_long_duration(const struct args *args, const char *name, uint64_t *ret
         return false;
     uint64_t ms;
     if (!units_parse_duration(text, &ms) || ms == 0 || ms > 30ull * 24 * 3600000) {
-        say("--%s takes a duration such as 90m or 12h, up to 30 days, not '%s'", name, text);
+        report_message("--%s takes a duration such as 90m or 12h, up to 30 days, not '%s'", name,
+                       text);
         return false;
     }
     *ret_ms = ms;

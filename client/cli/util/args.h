@@ -42,9 +42,9 @@ void args_fini(struct args *args);
 /* Returns the last value given for an option, "" for a flag, or NULL if the option is absent. */
 const char *args_text(const struct args *args, const char *name);
 bool args_flag(const struct args *args, const char *name);
-/* Parses an option as a number from `least` to `most`. *ret_number is unchanged if the option is
- * absent. Returns false after printing an error. */
-bool args_number(const struct args *args, const char *name, uint64_t least, uint64_t most,
+/* Parses an option as a number from `minimum` to `maximum`. *ret_number is unchanged if the option
+ * is absent. Returns false after printing an error. */
+bool args_number(const struct args *args, const char *name, uint64_t minimum, uint64_t maximum,
                  uint64_t *ret_number);
 /* Like args_number(), for a size such as "64K", "32M" or "4G" (powers of 1,024). */
 bool args_size(const struct args *args, const char *name, uint64_t *ret_size);

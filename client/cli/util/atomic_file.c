@@ -21,7 +21,7 @@ static void free_paths(struct atomic_file *atomic)
 
 /* Locks and empties the temporary file. Returns false if another process is writing it. On a file
  * system without locks, another writer goes undetected. */
-static bool part_is_ours(int fd, const char *part)
+static bool lock_and_truncate_part(int fd, const char *part)
 {
     struct stat own, existing;
     if (flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK)
@@ -35,8 +35,8 @@ static bool part_is_ours(int fd, const char *part)
 static FILE *open_part(const char *part, const struct stat *existing)
 {
     int fd = open(part, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
-    if (fd >= 0 && !part_is_ours(fd, part)) {
-        say_error(-EBUSY, "another program is writing %s", part);
+    if (fd >= 0 && !lock_and_truncate_part(fd, part)) {
+        report_error(-EBUSY, "another program is writing %s", part);
         close(fd);
         errno = EBUSY;
         return NULL;
@@ -44,7 +44,7 @@ static FILE *open_part(const char *part, const struct stat *existing)
     mode_t mode = existing != NULL ? existing->st_mode & 0777 : 0600;
     if (fd >= 0 && existing != NULL && fchown(fd, existing->st_uid, existing->st_gid) != 0 &&
         fchown(fd, (uid_t)-1, existing->st_gid) != 0)
-        mode &= 0707;
+        mode &= 0707; /* The file has another group now, which must not gain access. */
     if (fd >= 0)
         (void)fchmod(fd, mode);
     FILE *out = fd >= 0 ? fdopen(fd, "w") : NULL;
@@ -64,7 +64,7 @@ int atomic_file_open(struct atomic_file *atomic, const char *file)
     if (atomic->file == NULL)
         return -errno;
     if (!in_place) {
-        atomic->part = must(malloc(strlen(atomic->file) + sizeof ".part"));
+        atomic->part = exit_if_null(malloc(strlen(atomic->file) + sizeof ".part"));
         strcpy(atomic->part, atomic->file);
         strcat(atomic->part, ".part");
     }
@@ -91,7 +91,7 @@ static int sync_file(const struct atomic_file *atomic, int error)
 }
 
 /* Closes the file, which also releases its lock. */
-static int end(struct atomic_file *atomic, int error)
+static int close_and_free(struct atomic_file *atomic, int error)
 {
     if (fclose(atomic->out) != 0 && error == 0)
         error = -errno;
@@ -106,12 +106,12 @@ int atomic_file_close(struct atomic_file *atomic, int error)
         error = -errno;
     if (error != 0 && atomic->part != NULL)
         unlink(atomic->part);
-    return end(atomic, error);
+    return close_and_free(atomic, error);
 }
 
-int atomic_file_leave(struct atomic_file *atomic)
+int atomic_file_keep_partial(struct atomic_file *atomic)
 {
-    return end(atomic, sync_file(atomic, 0));
+    return close_and_free(atomic, sync_file(atomic, 0));
 }
 
 int atomic_file_write(const char *file, const void *bytes, size_t len)

@@ -20,7 +20,7 @@ int atomic_file_open(struct atomic_file *atomic, const char *file);
  * it. Returns 0 or the first error, as -errno. */
 int atomic_file_close(struct atomic_file *atomic, int error);
 /* Closes the file but leaves it as FILE.part. `part` must not be NULL. Returns 0 or -errno. */
-int atomic_file_leave(struct atomic_file *atomic);
+int atomic_file_keep_partial(struct atomic_file *atomic);
 /* Opens, writes and closes a file. Returns 0 or -errno. */
 int atomic_file_write(const char *file, const void *bytes, size_t len);
 

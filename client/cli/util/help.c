@@ -25,7 +25,7 @@ void help_print_entry(FILE *file, const char *term, const char *text, size_t col
 
 void help_print_text(const char *text)
 {
-    char *copy = must(strdup(text));
+    char *copy = exit_if_null(strdup(text));
     for (char *rest = copy, *line; (line = strsep(&rest, "\n")) != NULL;) {
         const char *first = strsep(&line, "\t");
         if (line != NULL)

@@ -16,15 +16,15 @@ enum { VALUE_MAX = 16 << 20, KEY_MAX = 1024 };
 static int read_all(int fd, const char *name, struct input *ret_input)
 {
     size_t len = 0, capacity = 1 << 16;
-    uint8_t *bytes = must(malloc(capacity));
+    uint8_t *bytes = exit_if_null(malloc(capacity));
     for (;;) {
         if (len == capacity)
-            bytes = must(realloc(bytes, capacity *= 2));
+            bytes = exit_if_null(realloc(bytes, capacity *= 2));
         ssize_t got = read(fd, bytes + len, capacity - len);
         if (got < 0 && errno == EINTR)
             continue;
         if (got < 0) {
-            say_error(-errno, "cannot read %s: %s", name, strerror(errno));
+            report_error(-errno, "cannot read %s: %s", name, strerror(errno));
             free(bytes);
             return EXIT_OTHER;
         }
@@ -32,8 +32,8 @@ static int read_all(int fd, const char *name, struct input *ret_input)
             break;
         len += (size_t)got;
         if (len > VALUE_MAX) {
-            say_error(KHO_EVALUESIZE, "%s has more than %d bytes, the maximum size of a value",
-                      name, VALUE_MAX);
+            report_error(KHO_EVALUESIZE, "%s has more than %d bytes, the maximum size of a value",
+                         name, VALUE_MAX);
             free(bytes);
             return EXIT_USAGE;
         }
@@ -52,7 +52,8 @@ int input_value(const char *argument, struct input *ret_input)
     }
     int fd = open(argument + 1, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        say("cannot open the value file %s: %s (to store a value that begins with '@', pass it on "
+        report_message(
+            "cannot open the value file %s: %s (to store a value that begins with '@', pass it on "
             "standard input with '-')",
             argument + 1, strerror(errno));
         return EXIT_USAGE;
@@ -67,16 +68,17 @@ int input_key(const struct args *args, const char *argument, struct input *ret_i
     uint8_t uuid[UUID_SIZE];
     bool literal = args_flag(args, "literal"), escaped = args_flag(args, "escaped");
     if (literal && escaped) {
-        say("--literal and --escaped contradict each other; give one of them");
+        report_message("--literal and --escaped contradict each other; give one of them");
         return EXIT_USAGE;
     }
     if (literal || (!escaped && !uuid_parse(argument, uuid))) {
         *ret_input = (struct input){.bytes = argument, .len = strlen(argument)};
     } else {
-        uint8_t *bytes = must(malloc(KEY_MAX));
+        uint8_t *bytes = exit_if_null(malloc(KEY_MAX));
         int len = key_unescape(argument, bytes, KEY_MAX);
         if (len == -EINVAL) {
-            say("invalid key '%s': with --escaped, each '%%' must be followed by two hex digits",
+            report_message(
+                "invalid key '%s': with --escaped, each '%%' must be followed by two hex digits",
                 argument);
             free(bytes);
             return EXIT_USAGE;
@@ -86,8 +88,8 @@ int input_key(const struct args *args, const char *argument, struct input *ret_i
     }
     if (ret_input->len > 0 && ret_input->len <= KEY_MAX)
         return 0;
-    say_error(KHO_EKEYSIZE, "%s; this key is %s", kho_strerror(KHO_EKEYSIZE),
-              ret_input->len == 0 ? "empty" : "longer");
+    report_error(KHO_EKEYSIZE, "%s; this key is %s", kho_strerror(KHO_EKEYSIZE),
+                 ret_input->len == 0 ? "empty" : "longer");
     input_fini(ret_input);
     return EXIT_USAGE;
 }

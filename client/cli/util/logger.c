@@ -44,7 +44,8 @@ static void time_text(char *to, size_t size)
     snprintf(to + len, size - len, ".%03dZ", (int)(now.tv_nsec / 1000000));
 }
 
-void logger_event(enum log_level level, const char *event, json_t *facts, const char *format, ...)
+void logger_event(enum log_level level, const char *event, int status, json_t *facts,
+                  const char *format, ...)
 {
     static const char *const levels[] = {
         [LEVEL_INFO] = "info", [LEVEL_WARNING] = "warning", [LEVEL_ERROR] = "error"};
@@ -56,11 +57,14 @@ void logger_event(enum log_level level, const char *event, json_t *facts, const 
     va_end(list);
     time_text(time, sizeof time);
     if (in_json) {
-        json_t *json = must(json_pack("{s:s, s:s, s:s, s:o}", "time", time, "level", levels[level],
-                                      "event", event, "message", text_json(text, strlen(text))));
+        json_t *json = exit_if_null(
+            json_pack("{s:s, s:s, s:s, s:s, s:o}", "time", time, "level", levels[level], "event",
+                      event, "code", status_code_name(status), "message", message_json(text)));
         if (facts != NULL)
             json_object_update(json, facts);
-        print_json_line(json);
+        json_dumpf(json, stdout, JSON_COMPACT);
+        json_decref(json);
+        putchar('\n');
         fflush(stdout);
     } else if (in_journal) {
         fprintf(stderr, "<%d>%s\n", priorities[level], text);

@@ -11,9 +11,10 @@ enum log_level { LEVEL_INFO, LEVEL_WARNING, LEVEL_ERROR };
 
 /* Selects the format of all later events. */
 void logger_start(bool json);
-/* Logs an event. `event` is its stable name for programs. `facts` holds further members of the JSON
+/* Logs an event. `event` is its stable name for programs. `status` is the error that the event
+ * reports, or 0, and becomes the "code" of the JSON object. `facts` holds further members of that
  * object, and this function takes ownership of it; NULL is allowed. */
-void logger_event(enum log_level level, const char *event, json_t *facts, const char *format, ...)
-    __attribute__((format(printf, 4, 5)));
+void logger_event(enum log_level level, const char *event, int status, json_t *facts,
+                  const char *format, ...) __attribute__((format(printf, 5, 6)));
 
 #endif

@@ -17,7 +17,7 @@
 #include "client/cli/util/command.h"
 
 /* The errno of the first failed write to stdout, saved because later calls overwrite errno. */
-static int print_error;
+static int stdout_errno;
 
 enum { MESSAGE_MAX = 4096 };
 
@@ -27,21 +27,23 @@ static struct {
     json_t *result; /* NULL if the command has set none */
     bool pretty;
     bool record_failed;        /* a line with a record's own error code was printed */
-    int status;                /* of the most serious say_error(), or 0 */
-    char message[MESSAGE_MAX]; /* the text of that error or, if there is none, of the last say() */
-} report;
+    int status;                /* of the most serious report_error(), or 0 */
+    char message[MESSAGE_MAX]; /* the text of that error or, if there is none, of the last
+                                  report_message() */
+} final_report;
 
 void print_set_error(int status, const char *message)
 {
-    int before = exit_of(report.status);
-    if (exit_worse(before, exit_of(status)) == before && report.status != 0)
+    int before = exit_code_for_status(final_report.status);
+    if (more_serious_exit_code(before, exit_code_for_status(status)) == before &&
+        final_report.status != 0)
         return;
-    report.status = status;
-    snprintf(report.message, sizeof report.message, "%s", message);
+    final_report.status = status;
+    snprintf(final_report.message, sizeof final_report.message, "%s", message);
 }
 
-__attribute__((format(printf, 2, 0))) static void say_list(int status, const char *format,
-                                                           va_list list)
+__attribute__((format(printf, 2, 0))) static void report_va(int status, const char *format,
+                                                            va_list list)
 {
     char message[MESSAGE_MAX];
     va_list copy;
@@ -49,43 +51,49 @@ __attribute__((format(printf, 2, 0))) static void say_list(int status, const cha
     vsnprintf(message, sizeof message, format, copy);
     va_end(copy);
     print_set_error(status, message);
-    if (fflush(stdout) != 0 && print_error == 0)
-        print_error = errno;
+    if (fflush(stdout) != 0 && stdout_errno == 0)
+        stdout_errno = errno;
     fputs("kho: ", stderr);
     vfprintf(stderr, format, list);
     fputc('\n', stderr);
 }
 
-void say(const char *format, ...)
+void report_message(const char *format, ...)
 {
     va_list list;
     va_start(list, format);
-    say_list(0, format, list);
+    report_va(0, format, list);
     va_end(list);
 }
 
-int say_error(int status, const char *format, ...)
+int report_error(int status, const char *format, ...)
 {
     va_list list;
     va_start(list, format);
-    say_list(status, format, list);
+    report_va(status, format, list);
     va_end(list);
-    return exit_of(status);
+    return exit_code_for_status(status);
 }
 
-int say_no_collection(const char *name)
+const char *cli_strerror(int status)
 {
-    return say_error(KHO_ENOCOLLECTION,
-                     "%s: the cluster has no such collection; 'kho ls' lists the collections",
-                     name);
+    if (status == KHO_ENOCOLLECTION)
+        return "the cluster has no such collection; 'kho ls' lists the collections, and 'kho "
+               "collection create' creates one";
+    return kho_strerror(status);
 }
 
-int say_no_node(const char *name)
+int report_no_collection(const char *name)
 {
-    return say_error(CLI_ENONODE, "the map has no node %s; 'kho status' lists the nodes", name);
+    return report_error(KHO_ENOCOLLECTION, "%s: %s", name, cli_strerror(KHO_ENOCOLLECTION));
 }
 
-const char *code_of(int status)
+int report_no_node(const char *name)
+{
+    return report_error(CLI_ENONODE, "the map has no node %s; 'kho status' lists the nodes", name);
+}
+
+const char *status_code_name(int status)
 {
     switch (status) {
     case 0:
@@ -107,19 +115,19 @@ const char *code_of(int status)
     return name != NULL ? name : "EFAILED";
 }
 
-void *must(void *memory)
+void *exit_if_null(void *memory)
 {
     if (memory == NULL) {
-        say("out of memory");
+        report_message("out of memory");
         /* Write the JSON error directly, because print_finish() would need memory. */
-        if (report.stream != NULL)
-            fputs("{\"code\":\"ENOMEM\",\"message\":\"out of memory\"}\n", report.stream);
+        if (final_report.stream != NULL)
+            fputs("{\"code\":\"ENOMEM\",\"message\":\"out of memory\"}\n", final_report.stream);
         exit(EXIT_OTHER);
     }
     return memory;
 }
 
-int exit_of(int status)
+int exit_code_for_status(int status)
 {
     switch (status) {
     case 0:
@@ -167,7 +175,7 @@ int exit_of(int status)
     }
 }
 
-int exit_worse(int a, int b)
+int more_serious_exit_code(int a, int b)
 {
     static const int order[] = {EXIT_DAMAGE, EXIT_IN_DOUBT,  EXIT_UNAVAILABLE, EXIT_OTHER,
                                 EXIT_USAGE,  EXIT_NO_TARGET, EXIT_NO_RECORD};
@@ -186,8 +194,8 @@ bool print_colored(FILE *file)
 
 void print_bytes(const void *bytes, size_t len)
 {
-    if (len > 0 && fwrite(bytes, 1, len, stdout) < len && print_error == 0)
-        print_error = errno;
+    if (len > 0 && fwrite(bytes, 1, len, stdout) < len && stdout_errno == 0)
+        stdout_errno = errno;
 }
 
 static bool reader_is_gone(void)
@@ -203,16 +211,16 @@ bool print_flush(void)
     if (fflush(stdout) == 0 && !ferror(stdout))
         return true;
     /* errno stays 0 if an earlier printf() failed and left nothing to flush. */
-    if (print_error == 0)
-        print_error = errno;
-    if (print_error == EPIPE || (print_error == 0 && reader_is_gone())) {
+    if (stdout_errno == 0)
+        stdout_errno = errno;
+    if (stdout_errno == EPIPE || (stdout_errno == 0 && reader_is_gone())) {
         /* The reader needs no more output, so exit silently, as any filter does. */
         signal(SIGPIPE, SIG_DFL);
         raise(SIGPIPE);
     }
     if (!reported)
-        say("cannot write to standard output%s%s", print_error != 0 ? ": " : "",
-            print_error != 0 ? strerror(print_error) : "");
+        report_message("cannot write to standard output%s%s", stdout_errno != 0 ? ": " : "",
+                       stdout_errno != 0 ? strerror(stdout_errno) : "");
     reported = true;
     return false;
 }
@@ -235,10 +243,10 @@ static size_t utf8_length(const uint8_t *at, const uint8_t *end)
             return 0;
         code = code << 6 | (at[i] & 0x3Fu);
     }
-    static const uint32_t least[5] = {0, 0, 0x80, 0x800, 0x10000};
+    static const uint32_t min_code_point[5] = {0, 0, 0x80, 0x800, 0x10000};
     bool surrogate = code >= 0xD800 && code < 0xE000;
     bool control = code < 0xA0 || code == 0x2028 || code == 0x2029;
-    return code < least[len] || code > 0x10FFFF || surrogate || control ? 0 : len;
+    return code < min_code_point[len] || code > 0x10FFFF || surrogate || control ? 0 : len;
 }
 
 static bool is_text(const uint8_t *at, const uint8_t *end)
@@ -250,7 +258,7 @@ static bool is_text(const uint8_t *at, const uint8_t *end)
 }
 
 /* Returns true for bytes that need neither an escape in a binary key nor quotes in a shell. */
-static bool is_plain(uint8_t c)
+static bool is_unreserved_byte(uint8_t c)
 {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '-' ||
            c == '_' || c == '.';
@@ -263,7 +271,7 @@ const char *bytes_escape(const void *bytes, size_t len, struct key_text *text)
     char *to = text->text, *to_end = text->text + sizeof text->text - 3;
     bool printable = is_text(at, end);
     for (; at < end && to < to_end; at++) {
-        if (printable ? *at != '%' : is_plain(*at) && !(at == bytes && *at == '-')) {
+        if (printable ? *at != '%' : is_unreserved_byte(*at) && !(at == bytes && *at == '-')) {
             *to++ = (char)*at;
         } else {
             *to++ = '%';
@@ -337,7 +345,7 @@ const char *key_escape(const void *key, size_t len, struct key_text *text)
     return text->text;
 }
 
-const char *key_word(const void *key, size_t len, struct key_text *text, bool *ret_escaped)
+const char *key_shell_word(const void *key, size_t len, struct key_text *text, bool *ret_escaped)
 {
     const uint8_t *at = key, *end = at + len;
     char *to = text->text;
@@ -345,7 +353,7 @@ const char *key_word(const void *key, size_t len, struct key_text *text, bool *r
     if (prints_as_uuid(key, len))
         return uuid_format(key, text);
     for (; at < end && to < text->text + sizeof text->text - 3; at++) {
-        if (is_plain(*at) && !(at == key && *at == '-')) {
+        if (is_unreserved_byte(*at) && !(at == key && *at == '-')) {
             *to++ = (char)*at;
         } else {
             to += sprintf(to, "%%%02X", *at);
@@ -459,9 +467,11 @@ void table_add_marked(struct table *table, const char *text, enum table_mark mar
 {
     if (table->count == table->capacity) {
         table->capacity = table->capacity == 0 ? 64 : 2 * table->capacity;
-        table->cells = must(realloc(table->cells, table->capacity * sizeof table->cells[0]));
+        table->cells =
+            exit_if_null(realloc(table->cells, table->capacity * sizeof table->cells[0]));
     }
-    table->cells[table->count++] = (struct table_cell){.text = must(strdup(text)), .mark = mark};
+    table->cells[table->count++] =
+        (struct table_cell){.text = exit_if_null(strdup(text)), .mark = mark};
 }
 
 void table_add(struct table *table, const char *text)
@@ -495,7 +505,7 @@ void print_wrapped(FILE *file, size_t column, size_t indent, const char *format,
     va_start(list, format);
     int len = vasprintf(&text, format, list);
     va_end(list);
-    char *rest = must(len >= 0 ? text : NULL);
+    char *rest = exit_if_null(len >= 0 ? text : NULL);
     for (bool first = true; rest != NULL; first = false) {
         const char *word = strsep(&rest, " ");
         size_t width = width_of(word);
@@ -515,8 +525,8 @@ void print_wrapped(FILE *file, size_t column, size_t indent, const char *format,
 
 static void print_cell(const char *text, size_t width, bool right, bool last, const char *color)
 {
-    size_t have = width_of(text);
-    int pad = have < width ? (int)(width - have) : 0;
+    size_t text_width = width_of(text);
+    int pad = text_width < width ? (int)(width - text_width) : 0;
     if (right)
         printf("%*s", pad, "");
     if (color != NULL)
@@ -529,15 +539,15 @@ static void print_cell(const char *text, size_t width, bool right, bool last, co
         putchar('\n');
 }
 
-static void measure(const struct table *table, size_t *width)
+static void measure_columns(const struct table *table, size_t *width)
 {
     for (size_t column = 0; column < table->columns; column++) {
         const char *title = table->titles[column];
         width[column] = width_of(title) - (title[0] == '>');
         for (size_t i = column; i < table->count; i += table->columns) {
-            size_t have = width_of(table->cells[i].text);
-            if (have > width[column])
-                width[column] = have;
+            size_t text_width = width_of(table->cells[i].text);
+            if (text_width > width[column])
+                width[column] = text_width;
         }
     }
 }
@@ -568,7 +578,7 @@ static void print_columns(const struct table *table, const size_t *width, bool w
 void table_print(const struct table *table)
 {
     size_t width[TABLE_COLUMNS_MAX] = {0};
-    measure(table, width);
+    measure_columns(table, width);
     bool with_name = table->titles[0][0] != '>' && table->columns > 1;
     for (size_t first = with_name, end; first < table->columns; first = end) {
         size_t used = (with_name ? width[0] + 2 : 0) + width[first];
@@ -592,21 +602,21 @@ static void write_json(FILE *file, json_t *json, bool pretty)
 
 void print_json_line(json_t *json)
 {
-    const char *code = json_string_value(json_object_get(must(json), "code"));
-    report.record_failed |= code != NULL && strcmp(code, "OK") != 0;
+    const char *code = json_string_value(json_object_get(exit_if_null(json), "code"));
+    final_report.record_failed |= code != NULL && strcmp(code, "OK") != 0;
     write_json(stdout, json, false);
 }
 
 void print_json_result(json_t *json, bool pretty)
 {
-    json_decref(report.result);
-    report.result = must(json);
-    report.pretty = pretty;
+    json_decref(final_report.result);
+    final_report.result = exit_if_null(json);
+    final_report.pretty = pretty;
 }
 
 void print_set_json_stream(FILE *file)
 {
-    report.stream = file;
+    final_report.stream = file;
 }
 
 /* Returns the status to report for a command that exits with `code`. */
@@ -617,22 +627,23 @@ static int final_status(int code)
         [EXIT_UNAVAILABLE] = KHO_EUNAVAILABLE, [EXIT_IN_DOUBT] = KHO_EINDOUBT,
         [EXIT_DAMAGE] = KHO_EDAMAGED,          [EXIT_OTHER] = CLI_EFAILED,
         [EXIT_NO_TARGET] = KHO_ENOCOLLECTION};
-    return code != EXIT_OK && report.status != 0 ? report.status : defaults[code];
+    return code != EXIT_OK && final_report.status != 0 ? final_report.status : defaults[code];
 }
 
 void print_finish(int code)
 {
-    bool has_error = code != EXIT_OK && (report.status != 0 || !report.record_failed);
-    if (report.stream != NULL && (report.result != NULL || has_error)) {
-        json_t *json = must(json_pack("{s:s}", "code", code_of(final_status(code))));
+    bool has_error = code != EXIT_OK && (final_report.status != 0 || !final_report.record_failed);
+    if (final_report.stream != NULL && (final_report.result != NULL || has_error)) {
+        json_t *json =
+            exit_if_null(json_pack("{s:s}", "code", status_code_name(final_status(code))));
         if (code != EXIT_OK)
-            json_object_set_new(json, "message", text_json(report.message, strlen(report.message)));
-        if (report.result != NULL)
-            json_object_update(json, report.result);
-        write_json(report.stream, json, report.pretty);
+            json_object_set_new(json, "message", message_json(final_report.message));
+        if (final_report.result != NULL)
+            json_object_update(json, final_report.result);
+        write_json(final_report.stream, json, final_report.pretty);
     }
-    json_decref(report.result);
-    report.result = NULL;
+    json_decref(final_report.result);
+    final_report.result = NULL;
 }
 
 json_t *text_json(const void *bytes, size_t len)
@@ -644,19 +655,38 @@ json_t *text_json(const void *bytes, size_t len)
     return json_string(bytes_escape(bytes, len, &text));
 }
 
-json_t *result_json(const struct kho_result *result, bool written)
+json_t *message_json(const char *message)
+{
+    char escaped[3 * MESSAGE_MAX], *to = escaped;
+    const uint8_t *at = (const uint8_t *)message, *end = at + strnlen(message, MESSAGE_MAX - 1);
+    json_t *json = json_string(message);
+    if (json != NULL)
+        return json;
+    while (at < end) {
+        size_t len = *at < 0x80 ? 1 : utf8_length(at, end);
+        if (len == 0) {
+            to += snprintf(to, sizeof "%XX", "%%%02X", *at++);
+        } else {
+            to = mempcpy(to, at, len);
+            at += len;
+        }
+    }
+    return json_stringn(escaped, (size_t)(to - escaped));
+}
+
+json_t *result_json(const struct kho_result *result, bool is_write)
 {
     static const char *const outcomes[] = {
         [KHO_APPLIED] = "applied", [KHO_NOT_APPLIED] = "not_applied", [KHO_IN_DOUBT] = "in_doubt"};
     struct key_text key;
     struct small_text version;
     char hash[33];
-    json_t *json = must(json_object());
-    json_object_set_new(json, "code", json_string(code_of(result->status)));
+    json_t *json = exit_if_null(json_object());
+    json_object_set_new(json, "code", json_string(status_code_name(result->status)));
     if (result->status != 0)
-        json_object_set_new(json, "message", json_string(kho_strerror(result->status)));
+        json_object_set_new(json, "message", json_string(cli_strerror(result->status)));
     json_object_set_new(json, "key", json_string(key_escape(result->key, result->key_len, &key)));
-    if (written)
+    if (is_write)
         json_object_set_new(json, "outcome", json_string(outcomes[result->outcome]));
     if (result->version.counter != 0) {
         hex_encode(result->hash, sizeof result->hash, hash);
@@ -666,7 +696,7 @@ json_t *result_json(const struct kho_result *result, bool written)
         json_object_set_new(json, "length", json_integer((json_int_t)result->value_len));
         json_object_set_new(json, "hash", json_string(hash));
     }
-    if (written && result->outcome == KHO_IN_DOUBT) {
+    if (is_write && result->outcome == KHO_IN_DOUBT) {
         char token[2 * sizeof result->token.bytes + 1];
         hex_encode(result->token.bytes, sizeof result->token.bytes, token);
         json_object_set_new(json, "token", json_string(token));

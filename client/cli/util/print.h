@@ -10,20 +10,20 @@
 #include <jansson.h>
 #include <kho/admin.h>
 
-/* Prints "kho: MESSAGE" and a newline on stderr. If the command fails without calling say_error(),
- * its last message becomes the JSON error, with a code derived from the exit code. Usage errors
- * rely on this. */
-void say(const char *format, ...) __attribute__((format(printf, 1, 2)));
-/* Like say(), for a failure with a known status, which becomes the "code" of the JSON output. If it
- * is called several times, the JSON output reports the failure with the most serious exit code, and
- * the earliest among equals. Returns exit_of(status). */
-int say_error(int status, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Records a failure for the JSON output as say_error() does, but prints nothing. Use it if the
+/* Prints "kho: MESSAGE" and a newline on stderr. If the command fails without calling
+ * report_error(), its last message becomes the JSON error, with a code derived from the exit code.
+ * Usage errors rely on this. */
+void report_message(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* Like report_message(), for a failure with a known status, which becomes the "code" of the JSON
+ * output. If it is called several times, the JSON output reports the failure with the most serious
+ * exit code, and the earliest among equals. Returns exit_code_for_status(status). */
+int report_error(int status, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Records a failure for the JSON output as report_error() does, but prints nothing. Use it if the
  * command's output already shows the failure. */
 void print_set_error(int status, const char *message);
 /* Prints that the collection or the node does not exist, and returns EXIT_NO_TARGET. */
-int say_no_collection(const char *name);
-int say_no_node(const char *name);
+int report_no_collection(const char *name);
+int report_no_node(const char *name);
 
 /* Statuses that only the CLI produces. They do not overlap with kho/error.h or -errno. */
 enum cli_error {
@@ -33,13 +33,15 @@ enum cli_error {
     CLI_EUNHEALTHY = -2004, /* a node has a condition other than damage */
     CLI_EFAILED = -2005     /* a failure without a more specific code */
 };
+/* Like kho_strerror(), but names the `kho` commands that help if a collection is missing. */
+const char *cli_strerror(int status);
 /* Returns the stable name of a status, such as "OK", "ENOTFOUND" or "EACCES". */
-const char *code_of(int status);
+const char *status_code_name(int status);
 /* Returns the exit code for a status: 0, a code of kho/error.h, an enum cli_error or -errno. */
-int exit_of(int status);
+int exit_code_for_status(int status);
 /* Returns the more serious of two exit codes. The order is: damage, in doubt, unavailable, other,
  * usage, no such collection or node, no such record. */
-int exit_worse(int a, int b);
+int more_serious_exit_code(int a, int b);
 
 /* Returns true if the stream is a terminal, NO_COLOR is not set and TERM is not "dumb". */
 bool print_colored(FILE *file);
@@ -76,7 +78,7 @@ const char *uuid_format(const uint8_t *bytes, struct key_text *text);
 /* Parses that form, in either case, into UUID_SIZE bytes. Returns false for any other text. */
 bool uuid_parse(const char *text, uint8_t *ret_bytes);
 /* Formats a key as one shell word. Sets *ret_escaped if the word needs --escaped. */
-const char *key_word(const void *key, size_t len, struct key_text *text, bool *ret_escaped);
+const char *key_shell_word(const void *key, size_t len, struct key_text *text, bool *ret_escaped);
 /* Reverses key_escape(). Returns the key's length, -EINVAL if a '%' lacks its two hex digits, or
  * -E2BIG if the key has more than `max` bytes. */
 int key_unescape(const char *text, uint8_t *to, size_t max);
@@ -130,8 +132,7 @@ void table_print(const struct table *table);
 /* Sets the command's JSON result, an object of which it takes ownership. print_finish() adds "code"
  * and prints it, indented if `pretty` is set. */
 void print_json_result(json_t *json, bool pretty);
-/* Prints one object of a stream, such as a record or a log event, at once and on one line. Takes
- * ownership of it. */
+/* Prints the object of one record immediately, on one line. Takes ownership of it. */
 void print_json_line(json_t *json);
 /* Selects the stream on which print_finish() prints JSON. With NULL, the default, it prints none.
  */
@@ -140,13 +141,16 @@ void print_set_json_stream(FILE *file);
  * error as one object with a "code". It prints nothing if a command without a result succeeded, or
  * if the only failures are those of records, whose lines have their own codes. */
 void print_finish(int code);
-/* Returns one record's result: its code, key, version, hash and length. If `written` is set, it
+/* Returns one record's result: its code, key, version, hash and length. If `is_write` is set, it
  * adds the outcome, and the token of a write in doubt. */
-json_t *result_json(const struct kho_result *result, bool written);
+json_t *result_json(const struct kho_result *result, bool is_write);
 /* Returns a JSON string. Bytes that are not valid UTF-8 are escaped as by bytes_escape(). */
 json_t *text_json(const void *bytes, size_t len);
+/* Returns a message for people as a JSON string. Only the bytes that are not valid UTF-8 are
+ * escaped, as %XX, so that the rest stays readable. */
+json_t *message_json(const char *message);
 /* Returns `memory`. If an allocation has failed and it is NULL, ends the process with
  * EXIT_OTHER. */
-void *must(void *memory);
+void *exit_if_null(void *memory);
 
 #endif

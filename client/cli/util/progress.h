@@ -10,10 +10,10 @@ struct progress {
     const char *what; /* a label such as "import"; borrowed */
     uint64_t total;   /* the final value of `done` in progress_draw(); 0 if unknown */
     double begun;     /* the start time, from seconds_now() */
-    double drawn;
-    bool active;
+    double drawn;     /* when the line was last drawn */
+    bool active;      /* false if nothing is to be drawn, for example without a terminal */
     bool color;
-    bool shown;
+    bool shown; /* the line is on the screen */
 };
 
 /* Returns the time of a monotonic clock in seconds. */

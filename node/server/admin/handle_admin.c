@@ -20,15 +20,15 @@
 void handle_status_stats(const struct server *server, uint64_t *stats)
 {
     const struct map *map = store_map(server->store);
-    const struct buffer_budget *budget = &server->host.budget;
+    const struct buffer_budget *budget = &server->shared.budget;
     store_stats(server->store, stats);
     /* Count only the used part of the buffer budget. */
     stats[STAT_memory_bytes] = server->env->memory_bytes - budget->max + budget->used;
     stats[STAT_memory_max] = server->env->memory_max;
-    stats[STAT_connections] = server->host.open;
+    stats[STAT_connections] = server->shared.open_count;
     stats[STAT_durable_sequence] = store_durable(server->store);
     stats[STAT_epoch] = map != NULL ? map->epoch : 0;
-    stats[STAT_requests_refused] = server->refused;
+    stats[STAT_requests_refused] = server->refused_count;
     health_stats(server, stats);
 }
 
@@ -52,7 +52,7 @@ enum frame_result handle_status(struct conn *conn, const struct wire_header *hea
     handle_status_stats(server, stats);
     health_check(server); /* so that the log is consistent with the response */
     uint32_t bytes = STAT_COUNT * WIRE_STAT_VALUE;
-    uint8_t *to = conn_frame(conn, NULL, header->type, header->request, 0, bytes);
+    uint8_t *to = conn_frame_reserve(conn, NULL, header->type, header->request, 0, bytes);
     if (to == NULL)
         return FRAME_DONE;
     for (uint32_t i = 0; i < STAT_COUNT; i++)
@@ -67,12 +67,12 @@ enum frame_result handle_status(struct conn *conn, const struct wire_header *hea
 enum frame_result handle_map(struct conn *conn, const struct wire_header *header,
                              const uint8_t *body, uint32_t len)
 {
-    const struct map *map = store_map(conn->host->store);
+    const struct map *map = store_map(conn->shared->store);
     (void)body;
     if (len != 0)
         return FRAME_MALFORMED;
     uint32_t bytes = map != NULL ? map->length : 0;
-    uint8_t *to = conn_frame(conn, NULL, header->type, header->request, 0, bytes);
+    uint8_t *to = conn_frame_reserve(conn, NULL, header->type, header->request, 0, bytes);
     if (to == NULL)
         return FRAME_DONE;
     if (map != NULL)
@@ -86,11 +86,10 @@ enum frame_result handle_map(struct conn *conn, const struct wire_header *header
  * is a compare-and-swap: the current map must have `expected_epoch` and `expected_hash`.
  *
  * - If `next` equals the current map, the request is a retry after a lost response, and succeeds.
- * - If the current map names etcd as the authority, no node commits.
- * - If this node has handed the authority to etcd and its map is outdated, the request expects a
- *   later epoch, and is refused for that reason.
- * - If this node has become the authority but lacks the map that says so, it reports that it is
- *   behind or has no map. The client then sends it that map. */
+ * - If the current map names etcd as the authority, no node commits (KHO_EETCD).
+ * - If the request expects a later epoch, this node has missed a map, such as one that moved the
+ *   authority to it or to etcd. The error is KHO_EBEHIND, or KHO_ENOMAP if it has no map at all.
+ *   The client then sends it the missing map. */
 static int map_check_commit(const struct server *server, uint64_t expected_epoch,
                             uint64_t expected_hash, const struct map *next)
 {
@@ -116,9 +115,10 @@ static int map_check_commit(const struct server *server, uint64_t expected_epoch
     return map != NULL && map_in_etcd(map) ? KHO_EETCD : 0;
 }
 
-/* Returns KHO_ENOTAUTHORITY if a relayed map has a higher epoch but a lower term (map.h) than this
- * node's map, else 0. Such a map comes from an authority that an admin has since replaced by force,
- * and accepting it would reinstate that authority (R5). */
+/* Returns KHO_ENOTAUTHORITY if a relayed map has a higher epoch but a lower term than this node's
+ * map, else 0. The term (map.h) rises whenever an admin replaces a lost authority by force. A map
+ * with a lower term thus comes from the replaced authority, and accepting it would reinstate that
+ * authority (R5). */
 static int map_check_relayed(const struct server *server, const struct map *next)
 {
     const struct map *map = store_map(server->store);
@@ -130,8 +130,8 @@ static int map_check_relayed(const struct server *server, const struct map *next
 static int map_admit(struct server *server, const struct map *next, enum map_trust trust)
 {
     const char *reason = NULL;
-    int status =
-        map_limits_check(store_map(server->store), next, trust, server->host.now.wall_ms, &reason);
+    int status = map_limits_check(store_map(server->store), next, trust, server->shared.now.wall_ms,
+                                  &reason);
     if (status == KHO_EMAPLIMIT)
         env_log(server->env, EVENT_WARNING,
                 "refused a cluster map of epoch %llu: %s; check this node's clock and the "
@@ -160,7 +160,7 @@ static int map_push(struct conn *conn, const uint8_t *body, uint32_t len, struct
         status = map_admit(server, &next, (enum map_trust)body[16]);
     if (status < 0)
         return status;
-    return store_map_set(server->store, bytes, length, request, 0, server->host.now, ret_done);
+    return store_map_set(server->store, bytes, length, request, 0, server->shared.now, ret_done);
 }
 
 /* Responds to a MAP_PUSH. Success means that the whole node has the map, so the response waits for
@@ -236,7 +236,7 @@ enum frame_result handle_damage_markers(struct conn *conn, const struct wire_hea
     }
     store_markers(server->store, markers, count);
     uint32_t bytes = count * WIRE_MARKER_ENTRY;
-    uint8_t *to = conn_frame(conn, NULL, header->type, header->request, 0, bytes);
+    uint8_t *to = conn_frame_reserve(conn, NULL, header->type, header->request, 0, bytes);
     if (to != NULL) {
         for (uint32_t i = 0; i < count; i++)
             wire_marker_encode(&markers[i], to + (size_t)i * WIRE_MARKER_ENTRY);
@@ -279,7 +279,7 @@ static void marker_clear_log(const struct server *server, const struct request *
 
 static void marker_clear_finish(struct request *request)
 {
-    if (request->left > 0)
+    if (request->pending_count > 0)
         return;
     request_send_statuses(request->conn, request->type, request->id, request->count,
                           request->statuses);
@@ -300,7 +300,7 @@ enum frame_result handle_marker_clear(struct conn *conn, const struct wire_heade
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
     size_t bytes = sizeof *request->statuses * header->count;
-    request->statuses = buffers_allocate_admitted(&server->host.budget, bytes);
+    request->statuses = buffers_allocate_admitted(&server->shared.budget, bytes);
     if (request->statuses == NULL) {
         request_respond(request, -ENOMEM);
         request_end(request);
@@ -310,7 +310,7 @@ enum frame_result handle_marker_clear(struct conn *conn, const struct wire_heade
         const uint8_t *at = body + (size_t)i * WIRE_MARKER_CLEAR_REQUEST;
         request->statuses[i] =
             store_marker_clear(server->store, kho_load64(at), kho_load32(at + 8), request, i);
-        request->left += request->statuses[i] == 0;
+        request->pending_count += request->statuses[i] == 0;
     }
     marker_clear_log(server, request, body);
     marker_clear_finish(request);
@@ -339,7 +339,7 @@ enum frame_result handle_discard(struct conn *conn, const struct wire_header *he
         return FRAME_DONE;
     }
     uint32_t bytes = (uint32_t)header->count * WIRE_STATUS_RESPONSE;
-    uint8_t *to = conn_frame(conn, NULL, header->type, header->request, 0, bytes);
+    uint8_t *to = conn_frame_reserve(conn, NULL, header->type, header->request, 0, bytes);
     if (to == NULL)
         return FRAME_DONE;
     uint32_t accepted = 0;
@@ -347,7 +347,7 @@ enum frame_result handle_discard(struct conn *conn, const struct wire_header *he
         struct wire_discard_request query;
         wire_discard_request_decode(body + (size_t)i * WIRE_DISCARD_REQUEST, &query);
         int status = store_discard(server->store, query.collection, query.partition, query.hash,
-                                   query.version, server->host.now);
+                                   query.version, server->shared.now);
         accepted += query.accepted && status == 0;
         kho_store32(to + (size_t)i * WIRE_STATUS_RESPONSE, (uint32_t)status);
         kho_store32(to + (size_t)i * WIRE_STATUS_RESPONSE + 4, 0);
@@ -366,13 +366,14 @@ void handle_admin_done(const struct store_done *done)
 {
     struct request *request = done->owner;
     if (request == NULL)
-        return; /* the map came from another shard, and the event loop retries a failure */
+        /* No client waits: the map came from another shard, and loop.c retries after a failure. */
+        return;
     if (done->kind == STORE_DONE_MAP) {
         map_push_end(request, done->status);
         return;
     }
-    KHO_ASSERT(done->context < request->count && request->left > 0);
+    KHO_ASSERT(done->context < request->count && request->pending_count > 0);
     request->statuses[done->context] = done->status;
-    request->left--;
+    request->pending_count--;
     marker_clear_finish(request);
 }

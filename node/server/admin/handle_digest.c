@@ -20,7 +20,7 @@ enum frame_result handle_digest(struct conn *conn, const struct wire_header *hea
         status = access_policy(conn, &policy, collection, ACCESS_LIST);
     else if (!access_allowed(conn, KHO_ALL, ACCESS_LIST))
         status = KHO_EDENIED;
-    if (status == 0 && (from > to || to > store_map(conn->host->store)->partitions))
+    if (status == 0 && (from > to || to > store_map(conn->shared->store)->partitions))
         status = KHO_EMALFORMED;
     if (status < 0) {
         request_send_status(conn, header->type, header->request, status);
@@ -39,7 +39,7 @@ enum frame_result handle_digest(struct conn *conn, const struct wire_header *hea
 static void digest_write(struct request *request, const struct wire_digest_entry *entry)
 {
     uint8_t *to =
-        conn_frame(request->conn, request, WIRE_DIGEST, request->id, 0, WIRE_DIGEST_ENTRY);
+        conn_frame_reserve(request->conn, request, WIRE_DIGEST, request->id, 0, WIRE_DIGEST_ENTRY);
     if (to == NULL)
         return;
     wire_digest_entry_encode(entry, to);
@@ -84,19 +84,20 @@ enum job_result handle_digest_run(struct request *request)
 {
     struct conn *conn = request->conn;
     struct server *server = server_of(conn);
-    /* Skipping an empty collection costs about 1/16 of writing an entry. */
+    /* The work units per partition for checking all collections, including the empty ones. Each
+     * costs about 1/16 of writing an entry. */
     uint32_t skip_cost = 1 + store_map(server->store)->collection_count / 16;
     while (request->query.partition_from < request->query.partition_to) {
-        if (conn->unsent >= CONN_UNSENT_MAX)
+        if (conn->unsent_bytes >= CONN_UNSENT_MAX)
             return JOB_BLOCKED;
         if (!job_may_write(server, RESPONSE_BUFFER_MIDDLE))
             return JOB_STARVED;
-        if (server->units == 0)
+        if (server->work_units_left == 0)
             return JOB_YIELD;
         uint32_t cost = skip_cost + digest_partition(request, request->query.partition_from++);
-        server->units -= (uint32_t)kho_min(cost, server->units);
+        server->work_units_left -= (uint32_t)kho_min(cost, server->work_units_left);
     }
-    if (conn_frame(conn, request, WIRE_DIGEST, request->id, 0, 0) != NULL)
+    if (conn_frame_reserve(conn, request, WIRE_DIGEST, request->id, 0, 0) != NULL)
         conn_frame_end(conn, 0, 0);
     request_end(request);
     return JOB_DONE;

@@ -20,7 +20,7 @@ enum frame_result handle_lease(struct conn *conn, const struct wire_header *head
     struct server *server = server_of(conn);
     struct lease *lease = &server->lease;
     struct wire_lease_request query;
-    uint64_t now_ns = server->host.now.mono_ns;
+    uint64_t now_ns = server->shared.now.mono_ns;
     if (header->count != 1 || len != WIRE_LEASE_REQUEST || !wire_lease_request_decode(body, &query))
         return FRAME_MALFORMED;
     if (!access_allowed(conn, KHO_ALL, ACCESS_ADMIN)) {
@@ -38,7 +38,8 @@ enum frame_result handle_lease(struct conn *conn, const struct wire_header *head
     }
     response.left_ms = lease_left_ms(lease, now_ns);
     memcpy(response.name, lease->name, sizeof response.name);
-    uint8_t *to = conn_frame(conn, NULL, header->type, header->request, 0, WIRE_LEASE_RESPONSE);
+    uint8_t *to =
+        conn_frame_reserve(conn, NULL, header->type, header->request, 0, WIRE_LEASE_RESPONSE);
     if (to == NULL)
         return FRAME_DONE;
     wire_lease_response_encode(&response, to);

@@ -20,7 +20,7 @@ enum frame_result handle_tombstones(struct conn *conn, const struct wire_header 
         return FRAME_DONE;
     }
     uint32_t bytes = (uint32_t)header->count * WIRE_TOMBSTONES_RESPONSE;
-    uint8_t *to = conn_frame(conn, NULL, header->type, header->request, 0, bytes);
+    uint8_t *to = conn_frame_reserve(conn, NULL, header->type, header->request, 0, bytes);
     if (to == NULL)
         return FRAME_DONE;
     for (uint32_t i = 0; i < header->count; i++) {
@@ -28,7 +28,7 @@ enum frame_result handle_tombstones(struct conn *conn, const struct wire_header 
         struct wire_tombstones_response response;
         wire_tombstones_request_decode(body + (size_t)i * WIRE_TOMBSTONES_REQUEST, &query);
         store_tombstones(server->store, query.collection, query.partition, query.counter,
-                         server->host.now, &response);
+                         server->shared.now, &response);
         wire_tombstones_response_encode(&response, to + (size_t)i * WIRE_TOMBSTONES_RESPONSE);
     }
     conn_frame_added(conn, bytes, header->count);
@@ -61,7 +61,8 @@ enum frame_result handle_purge(struct conn *conn, const struct wire_header *head
     for (uint32_t i = 0; i < header->count; i++) {
         struct wire_purge_request query;
         wire_purge_request_decode(body + (size_t)i * WIRE_PURGE_REQUEST, &query);
-        statuses[i] = store_purge(server->store, query.partition, query.counter, server->host.now);
+        statuses[i] =
+            store_purge(server->store, query.partition, query.counter, server->shared.now);
     }
     request_send_statuses(conn, header->type, header->request, header->count, statuses);
     return FRAME_DONE;

@@ -33,7 +33,7 @@ static const struct condition {
      "the clock is no longer ahead of the cluster's time"},
     {STAT_epochs_behind, UNIT_COUNT, "the cluster map is outdated (epochs behind: ",
      "); requests are refused until the node stores the current map; any client that reads or "
-     "writes relays it, and so does 'kho repair'",
+     "writes sends it that map, and so does 'kho repair'",
      "the cluster map is no longer outdated"},
     {STAT_readonly, UNIT_NONE, "the shard is read-only because a disk write failed",
      "; check the disk, then restart or replace the node", "the shard is no longer read-only"},
@@ -42,10 +42,10 @@ static const struct condition {
     {STAT_damage_markers, UNIT_COUNT, "this replica has unrepaired damage (damage markers: ",
      "); run 'kho repair'", "this replica no longer has unrepaired damage"},
     {STAT_disk_low, UNIT_NONE, "the disk is full to its reserve (--reserve)",
-     ": user writes are refused; free some space or add a node",
+     ": user writes are refused; free some disk space or add a node",
      "the disk has free space again: user writes are accepted"},
     {STAT_disk_full, UNIT_NONE, "the disk is full",
-     ": deletes and repairs are refused too; free some space or add a node",
+     ": deletes and repairs are refused too; free some disk space or add a node",
      "the disk is no longer full: deletes and repairs are accepted"},
     {STAT_memory_full, UNIT_NONE, "the memory is full",
      ": new keys or large values are refused; raise --memory or add a node",
@@ -55,26 +55,26 @@ static const struct condition {
 /* --- Inputs ----------------------------------------------------------------------------------- */
 
 /* Returns the wall time minus the monotonic time. It changes only if the wall clock jumps. */
-static uint64_t boot_ms(struct kho_now now)
+static uint64_t wall_clock_offset_ms(struct kho_now now)
 {
     return now.wall_ms - now.mono_ns / NS_PER_MS;
 }
 
 void health_start(struct health *health, struct kho_now now)
 {
-    health->cluster_clock_offset_ms = boot_ms(now);
+    health->cluster_clock_offset_ms = wall_clock_offset_ms(now);
 }
 
 static bool refusing_clients(const struct health *health, struct kho_now now)
 {
-    return health->refused_ns != 0 && now.mono_ns - health->refused_ns < REFUSAL_GAP_NS;
+    return health->last_refusal_ns != 0 && now.mono_ns - health->last_refusal_ns < REFUSAL_GAP_NS;
 }
 
 void health_client_refused(struct health *health, struct kho_now now)
 {
     if (!refusing_clients(health, now))
         health->refusing_since_ns = now.mono_ns;
-    health->refused_ns = now.mono_ns;
+    health->last_refusal_ns = now.mono_ns;
 }
 
 /* Returns true if clients use a higher epoch, and the shard has stored no new map since it noticed
@@ -94,7 +94,7 @@ void health_epoch_seen(struct server *server, uint64_t epoch)
     if (!map_lagging(server)) {
         health->cluster_epoch = 0;
         health->behind_epoch = own;
-        health->epoch_refused_since_ns = server->host.now.mono_ns;
+        health->behind_since_ns = server->shared.now.mono_ns;
     }
     health->cluster_epoch = kho_max(health->cluster_epoch, epoch);
 }
@@ -104,7 +104,7 @@ void health_reported(struct server *server, const struct wire_health_report *rep
     struct health *health = &server->health;
     if (report->clock_skew_ms != KHO_CLOCK_SKEW_UNKNOWN)
         health->cluster_clock_offset_ms =
-            boot_ms(server->host.now) - (uint64_t)report->clock_skew_ms;
+            wall_clock_offset_ms(server->shared.now) - (uint64_t)report->clock_skew_ms;
     if (report->epoch == 0)
         return;
     health_epoch_seen(server, report->epoch);
@@ -123,7 +123,7 @@ static uint64_t oldest_op_ns(const struct health *health)
 
 static bool writes_waiting(const struct server *server)
 {
-    return !queue_empty(&server->waiting) || server->store_waiters > 0;
+    return !queue_empty(&server->awaiting_commit) || server->store_waiters > 0;
 }
 
 /* Returns the time since `since_ns` if that is long enough to be a stall, else 0. */
@@ -136,7 +136,7 @@ static uint64_t stalled_ms(uint64_t since_ns, struct kho_now now)
 void health_stats(const struct server *server, uint64_t *stats)
 {
     const struct health *health = &server->health;
-    struct kho_now now = server->host.now;
+    struct kho_now now = server->shared.now;
     /* An operation counts only if the previous check saw it too. If the process was paused just
      * before it submitted the operation, the disk is not to blame for the delay. */
     if (oldest_op_ns(health) == health->disk_checked_op_ns)
@@ -144,15 +144,14 @@ void health_stats(const struct server *server, uint64_t *stats)
     /* While the disk is slow, waiting writes are not reported as stalled writes. They are reported
      * as a stalled disk, now or once KHO_STALL_MS has passed. */
     bool disk_slow = oldest_op_ns(health) < now.mono_ns - kho_min(CHECK_INTERVAL_NS, now.mono_ns);
-    if (!disk_slow && health->writes_since_ns != 0 && writes_waiting(server) &&
-        health->writes_durable == store_durable(server->store))
-        stats[STAT_writes_stalled_ms] = stalled_ms(health->writes_since_ns, now);
+    if (!disk_slow && health->writes_waiting_since_ns != 0 && writes_waiting(server) &&
+        health->writes_durable_sequence == store_durable(server->store))
+        stats[STAT_writes_stalled_ms] = stalled_ms(health->writes_waiting_since_ns, now);
     if (refusing_clients(health, now))
-        stats[STAT_clients_refused_ms] =
-            stalled_ms(health->refusing_since_ns, (struct kho_now){.mono_ns = health->refused_ns});
-    wire_clock_stats((int64_t)(boot_ms(now) - health->cluster_clock_offset_ms), stats);
-    if (map_lagging(server) &&
-        now.mono_ns - health->epoch_refused_since_ns >= KHO_MAP_LAG_MS * NS_PER_MS)
+        stats[STAT_clients_refused_ms] = stalled_ms(
+            health->refusing_since_ns, (struct kho_now){.mono_ns = health->last_refusal_ns});
+    wire_clock_stats((int64_t)(wall_clock_offset_ms(now) - health->cluster_clock_offset_ms), stats);
+    if (map_lagging(server) && now.mono_ns - health->behind_since_ns >= KHO_MAP_LAG_MS * NS_PER_MS)
         stats[STAT_epochs_behind] = health->cluster_epoch - health->behind_epoch;
 }
 
@@ -174,7 +173,7 @@ static void value_format(enum unit unit, unsigned long long value, char *ret_tex
 void health_check(struct server *server)
 {
     struct health *health = &server->health;
-    struct kho_now now = server->host.now;
+    struct kho_now now = server->shared.now;
     uint64_t stats[STAT_COUNT] = {0};
     bool ready = store_phase(server->store) == STORE_READY;
     if (ready)
@@ -184,10 +183,10 @@ void health_check(struct server *server)
         const struct condition *condition = &conditions[i];
         bool active = stats[condition->stat] != 0;
         /* During recovery and shutdown, a stalled disk is the only condition that matters. */
-        if (active == ((health->active >> i & 1) != 0) ||
+        if (active == ((health->active_conditions >> i & 1) != 0) ||
             (!ready && condition->stat != STAT_disk_stalled_ms))
             continue;
-        health->active ^= 1u << i;
+        health->active_conditions ^= 1u << i;
         char value[48];
         value_format(condition->unit, stats[condition->stat], value, sizeof value);
         if (active)
@@ -196,22 +195,23 @@ void health_check(struct server *server)
         else
             env_log(server->env, EVENT_INFO, "%s", condition->end);
     }
-    /* The wait starts again with each commit, and when the disk recovers from a stall. */
+    /* Measure how long writes wait without progress. The measurement restarts with each commit, and
+     * when the disk recovers from a stall. */
     if (!writes_waiting(server) || stats[STAT_disk_stalled_ms] != 0) {
-        health->writes_since_ns = 0;
-    } else if (health->writes_since_ns == 0 ||
-               health->writes_durable != store_durable(server->store)) {
-        health->writes_since_ns = now.mono_ns;
-        health->writes_durable = store_durable(server->store);
+        health->writes_waiting_since_ns = 0;
+    } else if (health->writes_waiting_since_ns == 0 ||
+               health->writes_durable_sequence != store_durable(server->store)) {
+        health->writes_waiting_since_ns = now.mono_ns;
+        health->writes_durable_sequence = store_durable(server->store);
     }
     health->disk_checked_op_ns = oldest_op_ns(health);
-    health->check_ns = now.mono_ns + CHECK_INTERVAL_NS;
+    health->next_check_ns = now.mono_ns + CHECK_INTERVAL_NS;
 }
 
 uint64_t health_deadline(const struct server *server)
 {
     const struct health *health = &server->health;
-    bool watching = health->active != 0 || !queue_empty(&health->disk_ops) ||
+    bool watching = health->active_conditions != 0 || !queue_empty(&health->disk_ops) ||
                     writes_waiting(server) || map_lagging(server);
-    return watching ? health->check_ns : UINT64_MAX;
+    return watching ? health->next_check_ns : UINT64_MAX;
 }

@@ -6,11 +6,12 @@
 #include "node/server/admin/map_limits.h"
 
 enum {
-    /* The sender may retry if the limit will be high enough within this time. */
+    /* If the epoch limit will be high enough within this many seconds, the sender gets KHO_EBUSY
+     * and may retry. */
     EPOCH_WAIT_S = 10,
     /* How far one map may raise the epoch if the node's current epoch is already far above the
-     * limit. */
-    EPOCH_SKIP_BEYOND = 16
+     * limit. Without this exception, such a cluster could never change its map again. */
+    EPOCH_SKIP_ABOVE_LIMIT = 16
 };
 
 static const char *epoch_refusal(uint64_t current, uint64_t next, enum map_trust trust,
@@ -19,15 +20,15 @@ static const char *epoch_refusal(uint64_t current, uint64_t next, enum map_trust
     uint64_t limit = map_epoch_limit(wall_ms), skip = next - current;
     if (KHO_MUTATION(epoch_unbounded))
         return NULL;
-    if (current > limit + KHO_MAP_EPOCH_SKIP_MAX && skip <= EPOCH_SKIP_BEYOND)
+    if (current > limit + KHO_MAP_EPOCH_SKIP_MAX && skip <= EPOCH_SKIP_ABOVE_LIMIT)
         return NULL;
     if (next > limit)
-        return "its epoch is above the limit for this node's clock";
+        return "its epoch is implausibly high (the limit depends on this node's clock)";
     if (trust == MAP_COMMITTED || current == 0 || skip == 1)
         return NULL;
     if (skip > KHO_MAP_EPOCH_SKIP_MAX)
         return "it skips more than 1,048,576 epochs";
-    return next > limit / 2 ? "it skips to an epoch above half of the limit" : NULL;
+    return next > limit / 2 ? "it skips to an epoch above half of the highest allowed epoch" : NULL;
 }
 
 static const char *watermark_refusal(uint64_t current, uint64_t next, enum map_trust trust,
@@ -37,8 +38,8 @@ static const char *watermark_refusal(uint64_t current, uint64_t next, enum map_t
     uint64_t limit = version_counter_at(wall_ms) + version_counter_at(ahead_ms);
     if (next > current && next > limit && !KHO_MUTATION(watermark_unbounded))
         return "its purge watermark is too far ahead of this node's clock";
-    /* Only a proposed map must not lower the watermark. A map that the other nodes committed may be
-     * lower, if they never saw this node's map. */
+    /* Only a new proposal is refused for lowering the watermark. A map that the other nodes have
+     * committed may have a lower one, if they never saw this node's map. */
     return next < current && trust == MAP_PROPOSED ? "it lowers the purge watermark" : NULL;
 }
 
@@ -54,15 +55,17 @@ static const char *collections_refusal(const struct map *current, const struct m
             if (collection.id > next->epoch + KHO_MAP_COLLECTIONS_MAX)
                 return "the id of a collection is more than 1,024 above the epoch";
             if (collection.since > next->epoch)
-                return "a collection was created in a later epoch";
+                return "a collection claims to have been created after the map's own epoch";
             continue;
         }
         map_collection(current, (uint32_t)at, &before);
-        /* If `next` skips epochs, it may descend from a map that conflicts with `current`. The same
-         * id may then belong to another collection, so the names are compared too. */
+        /* A collection's separator must never change. However, if `next` skips epochs, it may
+         * descend from a map that conflicts with `current`, and the same id may belong to another
+         * collection. The names are then compared too. */
         bool same = next->epoch == current->epoch + 1 || strcmp(collection.name, before.name) == 0;
         if (same && collection.separator != before.separator)
-            return "it changes the separator of a collection";
+            return "it changes the key separator of a collection, which would make its records "
+                   "unreachable";
     }
     return NULL;
 }
@@ -71,7 +74,7 @@ static const char *collections_refusal(const struct map *current, const struct m
  * replica of a partition. A node discards the partition's records if `since` rises. That is correct
  * only if the node stopped being a replica in between, which cannot happen between two consecutive
  * maps. */
-static const char *since_refusal(const struct map *current, const struct map *next)
+static const char *replica_since_refusal(const struct map *current, const struct map *next)
 {
     if (next->epoch != current->epoch + 1 || current->previous_count > 0 ||
         next->partitions != current->partitions)
@@ -107,7 +110,7 @@ static const char *fields_refusal(const struct map *current, const struct map *n
     if (next->replicas != current->replicas || next->width != current->width ||
         next->write_quorum != current->write_quorum || next->read_quorum != current->read_quorum)
         return "it changes the number of replicas or a quorum";
-    return trust != MAP_COMMITTED ? since_refusal(current, next) : NULL;
+    return trust != MAP_COMMITTED ? replica_since_refusal(current, next) : NULL;
 }
 
 int map_limits_check(const struct map *current, const struct map *next, enum map_trust trust,

@@ -16,8 +16,9 @@ enum map_trust {
     MAP_COMMITTED = 2    /* a client relays it, and has evidence that it is committed */
 };
 
-/* Returns the highest epoch that a node accepts at this wall time. It rises by one per second, and
- * reaches the end of the format's range in the year 2105. */
+/* Returns the highest epoch that a node accepts at this wall time. The limit rises by one per
+ * second, so a faulty client cannot use up all epochs. It reaches the end of the format's range in
+ * the year 2105. */
 static inline uint64_t map_epoch_limit(uint64_t wall_ms)
 {
     return kho_min((UINT64_C(1) << 24) + wall_ms / 1000, UINT32_MAX - KHO_MAP_COLLECTIONS_MAX - 1);

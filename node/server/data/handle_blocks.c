@@ -31,8 +31,8 @@ enum {
 /* Decompresses a block into `raw` and decodes its records into `entries`. Returns false if it is
  * malformed. Its records must not be compressed individually too, or a small frame could expand to
  * a huge size. */
-static bool block_open(const struct received_block *block, uint8_t *raw,
-                       struct store_entry *entries)
+static bool block_decode(const struct received_block *block, uint8_t *raw,
+                         struct store_entry *entries)
 {
     int n = LZ4_decompress_safe((const char *)block->stored, (char *)raw, (int)block->stored_len,
                                 (int)block->raw_len);
@@ -49,10 +49,11 @@ static bool block_open(const struct received_block *block, uint8_t *raw,
     return at == block->raw_len;
 }
 
-/* Decodes all blocks of a frame consecutively into server->raw and server->entries. Returns the
- * number of blocks, or KHO_EMALFORMED. */
-static int blocks_open(struct server *server, const struct wire_header *header, const uint8_t *body,
-                       uint32_t len, struct received_block *blocks, uint32_t *ret_raw)
+/* Decodes all blocks of a frame consecutively into server->raw_blocks and server->entries. Returns
+ * the number of blocks, or KHO_EMALFORMED. */
+static int blocks_decode(struct server *server, const struct wire_header *header,
+                         const uint8_t *body, uint32_t len, struct received_block *blocks,
+                         uint32_t *ret_raw)
 {
     uint32_t at = 0, raw = 0, records = 0;
     int count = 0;
@@ -66,7 +67,7 @@ static int blocks_open(struct server *server, const struct wire_header *header, 
                                                 .stored_len = h.stored_len,
                                                 .raw_len = h.raw_len,
                                                 .records = h.records};
-        if (!block_open(&blocks[count], server->raw + raw, server->entries + records))
+        if (!block_decode(&blocks[count], server->raw_blocks + raw, server->entries + records))
             return KHO_EMALFORMED;
         at += (uint32_t)used;
         raw += h.raw_len;
@@ -78,7 +79,7 @@ static int blocks_open(struct server *server, const struct wire_header *header, 
 
 /* Returns true if the block may be stored as received. It then never takes more disk space than its
  * uncompressed records would. */
-static bool block_fits_disk(const struct received_block *block)
+static bool block_storable_as_received(const struct received_block *block)
 {
     return block->raw_len >= BLOCK_RAW_MIN &&
            block->stored_len <= block->raw_len - block->raw_len / 8;
@@ -92,19 +93,20 @@ enum frame_result handle_blocks(struct conn *conn, const struct wire_header *hea
     struct access_policy policy = {0};
     uint64_t sequence = 0;
     uint32_t raw_len, from = 0, refused = 0;
-    bool copies = (header->flags & KHO_FRAME_COPY) != 0;
-    int count = blocks_open(server, header, body, len, blocks, &raw_len);
+    bool is_repair = (header->flags & KHO_FRAME_COPY) != 0;
+    int count = blocks_decode(server, header, body, len, blocks, &raw_len);
     if (count < 0)
         return FRAME_MALFORMED;
-    if (!backpressure_check_store(conn, raw_len, header->count, copies))
+    if (!backpressure_check_store(conn, raw_len, header->count, is_repair))
         return FRAME_WAIT;
     struct request *request = request_begin(conn, header);
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
     for (int i = 0; i < count; i++) {
-        const struct received_block *block = block_fits_disk(&blocks[i]) ? &blocks[i] : NULL;
-        refused +=
-            handle_write_entries(conn, &policy, from, blocks[i].records, copies, block, &sequence);
+        const struct received_block *block =
+            block_storable_as_received(&blocks[i]) ? &blocks[i] : NULL;
+        refused += handle_write_entries(conn, &policy, from, blocks[i].records, is_repair, block,
+                                        &sequence);
         from += blocks[i].records;
     }
     handle_write_await(request, sequence, refused);

@@ -24,7 +24,7 @@ enum { LARGE_PER_CONN_MAX = 16 };
 
 static struct request *large_find(const struct conn *conn, uint64_t id)
 {
-    QUEUE_FOREACH (link, &conn->assemblies) {
+    QUEUE_FOREACH (link, &conn->incoming_values) {
         struct request *request = KHO_CONTAINER_OF(link, struct request, link);
         if (request->id == id)
             return request;
@@ -35,20 +35,20 @@ static struct request *large_find(const struct conn *conn, uint64_t id)
 static uint32_t large_in_flight(const struct conn *conn)
 {
     uint32_t count = 0;
-    QUEUE_FOREACH (link, &conn->assemblies)
+    QUEUE_FOREACH (link, &conn->incoming_values)
         count++;
     return count;
 }
 
 /* Returns the buffer size: the record's header, key and value, followed by an aligned struct
  * value_check. */
-static uint32_t large_bytes(const struct record *record)
+static uint32_t large_buffer_size(const struct record *record)
 {
     return (uint32_t)(record_size(record) + alignof(struct value_check) - 1 +
                       sizeof(struct value_check));
 }
 
-static struct value_check *large_check_of(const struct request *request)
+static struct value_check *large_hash_state(const struct request *request)
 {
     uint8_t *end = request->body + request->body_len;
     size_t pad = -(uintptr_t)end & (alignof(struct value_check) - 1);
@@ -68,7 +68,7 @@ static int large_check(struct conn *conn, const struct record *record)
     if (!access_is_replica(server, partition, policy.replicas))
         return KHO_ENOTREPLICA;
     status = store_failed(server->store);
-    if (status == 0 && large_bytes(record) > server->host.budget.large_max)
+    if (status == 0 && large_buffer_size(record) > server->shared.budget.large_max)
         status = KHO_EFULL;
     return status;
 }
@@ -77,35 +77,35 @@ static int large_check(struct conn *conn, const struct record *record)
 static enum frame_result large_begin(struct conn *conn, const struct wire_header *header,
                                      const uint8_t *body, uint32_t len, const struct record *record)
 {
-    struct buffer_budget *budget = &conn->host->budget;
+    struct buffer_budget *budget = &conn->shared->budget;
     uint32_t generation_len = (header->flags & KHO_FRAME_COPY) != 0 ? WIRE_PURGE_GENERATION : 0;
-    uint32_t size = large_bytes(record);
-    bool free_now =
+    uint32_t size = large_buffer_size(record);
+    bool memory_available =
         budget->large_used + size <= budget->large_max && buffers_available(budget, size, true);
-    if (!free_now && !queue_empty(&conn->assemblies)) {
+    if (!memory_available && !queue_empty(&conn->incoming_values)) {
         int32_t busy = KHO_EBUSY;
         request_send_statuses(conn, header->type, header->request, 1, &busy);
         return FRAME_DONE;
     }
-    if (!free_now) {
+    if (!memory_available) {
         conn->wait_bytes = size;
         return backpressure_wait(conn, CONN_WAIT_LARGE);
     }
     struct request *request = request_begin(conn, header);
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
-    if (!request_body(request, size, true)) {
+    if (!request_body_allocate(request, size, true)) {
         request_end(request);
         conn->wait_bytes = size;
         return backpressure_wait(conn, CONN_WAIT_LARGE);
     }
     memcpy(request->body, body + generation_len, len - generation_len);
-    request->offset = len - generation_len;
+    request->body_offset = len - generation_len;
     request->body_len = (uint32_t)record_size(record);
-    value_check_begin(large_check_of(request));
+    value_check_begin(large_hash_state(request));
     request->purge_generation = generation_len > 0 ? kho_load64(body) : 0;
-    queue_push(&conn->assemblies, &request->link);
-    conn->value_bytes += request->body_len;
+    queue_push(&conn->incoming_values, &request->link);
+    conn->incoming_value_bytes += request->body_len;
     conn_arm_sweep(conn);
     return FRAME_DONE;
 }
@@ -140,15 +140,16 @@ static void large_write(struct conn *conn, struct request *request)
     uint64_t sequence = 0;
     int used = record_decode(request->body, request->body_len, &record);
     KHO_ASSERT(used > 0 && (uint32_t)used == request->body_len);
-    bool copy = (request->flags & KHO_FRAME_COPY) != 0;
+    bool is_repair = (request->flags & KHO_FRAME_COPY) != 0;
     queue_remove(&request->link);
-    KHO_ASSERT(request->offset == request->body_len && conn->value_bytes >= request->body_len);
-    conn->value_bytes -= request->body_len;
+    KHO_ASSERT(request->body_offset == request->body_len &&
+               conn->incoming_value_bytes >= request->body_len);
+    conn->incoming_value_bytes -= request->body_len;
     conn->rate_start_ns = 0;
     int32_t status = KHO_EEPOCHOLD;
     if (server_epoch(server) == request->epoch) {
-        bool matches = value_check_end(large_check_of(request), &record);
-        status = matches ? handle_write_record(conn, &policy, &record, copy,
+        bool matches = value_check_end(large_hash_state(request), &record);
+        status = matches ? handle_write_record(conn, &policy, &record, is_repair,
                                                request->purge_generation, &sequence)
                          : KHO_ECHECKSUM;
         request_body_release(request);
@@ -170,9 +171,9 @@ static void large_verify_received(struct conn *conn, const struct request *reque
 {
     struct record record;
     int header = record_decode_header(request->body, request->body_len, &record);
-    KHO_ASSERT(header > 0 && (uint32_t)header <= request->offset);
+    KHO_ASSERT(header > 0 && (uint32_t)header <= request->body_offset);
     record.value = request->body + header;
-    value_check_update(large_check_of(request), &record, request->offset - (uint32_t)header,
+    value_check_update(large_hash_state(request), &record, request->body_offset - (uint32_t)header,
                        server_of(conn)->chunk_buffer);
 }
 
@@ -183,15 +184,15 @@ enum frame_result handle_data(struct conn *conn, const struct wire_header *heade
     /* The frame belongs to a value that was refused at its start. */
     if (request == NULL)
         return FRAME_DONE;
-    uint32_t rest = request->body_len - request->offset;
+    uint32_t remaining = request->body_len - request->body_offset;
     bool last = (header->flags & KHO_FRAME_MORE) == 0;
-    if (len == 0 || len > rest || last != (len == rest))
+    if (len == 0 || len > remaining || last != (len == remaining))
         return FRAME_MALFORMED;
-    bool copy = (request->flags & KHO_FRAME_COPY) != 0;
-    if (last && !backpressure_check_store(conn, request->body_len, 1, copy))
+    bool is_repair = (request->flags & KHO_FRAME_COPY) != 0;
+    if (last && !backpressure_check_store(conn, request->body_len, 1, is_repair))
         return FRAME_WAIT;
-    memcpy(request->body + request->offset, body, len);
-    request->offset += len;
+    memcpy(request->body + request->body_offset, body, len);
+    request->body_offset += len;
     large_verify_received(conn, request);
     if (last)
         large_write(conn, request);

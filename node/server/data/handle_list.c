@@ -27,7 +27,7 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
     wire_list_request_decode(body, &query);
     int status = access_policy(conn, &policy, query.collection, ACCESS_LIST);
     if (status == 0 && (query.partition_from > query.partition_to ||
-                        query.partition_to > store_map(conn->host->store)->partitions))
+                        query.partition_to > store_map(conn->shared->store)->partitions))
         status = KHO_EMALFORMED;
     if (status < 0) {
         request_send_status(conn, header->type, header->request, status);
@@ -66,7 +66,7 @@ static void list_set_header(struct request *request, const struct wire_list_head
     if (at == NULL)
         return;
     wire_list_header_encode(header, at);
-    conn_frame_flags(request->conn, request->flags);
+    conn_frame_add_flags(request->conn, request->flags);
 }
 
 /* Writes an entry, followed by `record` unless that is NULL. */
@@ -75,7 +75,7 @@ static void list_write(struct request *request, const struct wire_list_entry *en
 {
     uint32_t bytes = WIRE_LIST_ENTRY + entry->record_len;
     uint8_t *to =
-        conn_frame(request->conn, request, WIRE_LIST, request->id, WIRE_LIST_HEADER, bytes);
+        conn_frame_reserve(request->conn, request, WIRE_LIST, request->id, WIRE_LIST_HEADER, bytes);
     if (to == NULL)
         return;
     wire_list_entry_encode(entry, to);
@@ -89,13 +89,15 @@ static void list_write(struct request *request, const struct wire_list_entry *en
 
 /* Updates `entry` from a completed read, and sets *ret_record to the record to send, or to NULL.
  * Returns false if the record no longer exists. */
-static bool list_read(const struct store_read *read, struct wire_list_entry *entry,
-                      const struct record **ret_record)
+static bool list_apply_read_result(const struct store_read *read, struct wire_list_entry *entry,
+                                   const struct record **ret_record)
 {
     *ret_record = NULL;
     entry->record_len = 0;
     if (read->status == -ENOMEM) {
-        return true; /* list the entry alone; the client reads the record separately */
+        /* There is no memory for the record: list only the entry, and the client fetches the record
+         * with READ. */
+        return true;
     } else if (read->status != 0) {
         entry->state = WIRE_VALUE_UNKNOWN;
     } else if (read->state == WIRE_ABSENT) {
@@ -120,16 +122,17 @@ static void list_deliver(struct read_slot *slot)
     struct wire_list_entry entry = slot->entry;
     const struct record *record = NULL;
     entry.record_len = 0;
-    if (!slot->reading || list_read(&slot->read, &entry, &record))
+    if (!slot->read_started || list_apply_read_result(&slot->read, &entry, &record))
         list_write(slot->request, &entry, record);
     slot_end(slot);
 }
 
-static void list_deliver_arrived(struct request *request)
+static void list_deliver_completed(struct request *request)
 {
-    while (!queue_empty(&request->window)) {
-        struct read_slot *slot = KHO_CONTAINER_OF(request->window.next, struct read_slot, link);
-        if (!slot->arrived)
+    while (!queue_empty(&request->queued_slots)) {
+        struct read_slot *slot =
+            KHO_CONTAINER_OF(request->queued_slots.next, struct read_slot, link);
+        if (!slot->completed)
             return;
         queue_remove(&slot->link);
         list_deliver(slot);
@@ -143,7 +146,7 @@ static enum job_result list_finish(struct request *request)
                                       .next_fingerprint = request->query.fingerprint,
                                       .done = request->query.partition_from >=
                                               request->query.partition_to};
-    if (conn_frame(conn, request, WIRE_LIST, request->id, WIRE_LIST_HEADER, 0) != NULL) {
+    if (conn_frame_reserve(conn, request, WIRE_LIST, request->id, WIRE_LIST_HEADER, 0) != NULL) {
         list_set_header(request, &header);
         conn_frame_end(conn, 0, 0);
     }
@@ -168,8 +171,8 @@ static bool list_next(struct request *request, struct wire_list_request *cursor,
     return false;
 }
 
-static void list_fill(const struct request *request, const struct wire_list_entry *entry,
-                      struct store_read *read)
+static void list_prepare_read(const struct request *request, const struct wire_list_entry *entry,
+                              struct store_read *read)
 {
     read->collection = request->query.collection;
     read->partition = entry->partition;
@@ -187,7 +190,7 @@ static bool list_issue(struct request *request, const struct wire_list_entry *en
     bool readable = entry->state == WIRE_PRESENT || entry->state == WIRE_TOMBSTONE;
     bool wanted = request->query.mode == KHO_LIST_RECORDS && readable &&
                   entry->record_len <= KHO_LIST_RECORD_MAX;
-    if (!wanted && queue_empty(&request->window)) {
+    if (!wanted && queue_empty(&request->queued_slots)) {
         struct wire_list_entry bare = *entry;
         bare.record_len = 0;
         list_write(request, &bare, NULL);
@@ -198,12 +201,12 @@ static bool list_issue(struct request *request, const struct wire_list_entry *en
     if (slot == NULL)
         return false;
     slot->entry = *entry;
-    list_fill(request, entry, &slot->read);
-    queue_push(&request->window, &slot->link);
+    list_prepare_read(request, entry, &slot->read);
+    queue_push(&request->queued_slots, &slot->link);
     request->page_bytes += wanted ? entry->record_len : 0;
-    slot->reading = wanted;
-    if (!wanted || store_read(server->store, &slot->read, server->host.now))
-        slot_arrived(slot);
+    slot->read_started = wanted;
+    if (!wanted || store_read(server->store, &slot->read, server->shared.now))
+        slot_completed(slot);
     return true;
 }
 
@@ -222,16 +225,16 @@ static bool list_group_write(struct request *request, const struct store_read *r
     struct conn *conn = request->conn;
     struct wire_list_entry entry = *listed;
     const struct record *record;
-    bool there = list_read(read, &entry, &record);
+    bool exists = list_apply_read_result(read, &entry, &record);
     uint32_t bytes = WIRE_LIST_ENTRY + entry.record_len;
     /* This check must not be stricter than the one in slot_begin(). Otherwise an entry could fail
      * here but succeed through a slot, and a whole group would be looked up in vain for each such
      * entry. */
-    uint64_t coming = conn->unsent;
+    uint64_t outstanding_bytes = conn->unsent_bytes;
     if (list_page_full(request) || !job_may_write(server_of(conn), bytes) ||
-        (coming > 0 && coming + bytes > CONN_UNSENT_MAX))
+        (outstanding_bytes > 0 && outstanding_bytes + bytes > CONN_UNSENT_MAX))
         return false;
-    if (there)
+    if (exists)
         list_write(request, &entry, record);
     request->page_bytes += entry.record_len;
     request->page_entries++;
@@ -239,8 +242,8 @@ static bool list_group_write(struct request *request, const struct store_read *r
 }
 
 /* Looks up the next STORE_LOOKUP_BATCH entries at the cursor, and writes them until one is not
- * cached or does not fit. The cursor is left at that entry. Returns false if it was the first one.
- */
+ * cached or does not fit. The cursor is left at that entry. Returns false if not even the first
+ * entry could be written; the caller must then read it through a slot. */
 static bool list_write_cached(struct request *request)
 {
     struct server *server = server_of(request->conn);
@@ -249,20 +252,20 @@ static bool list_write_cached(struct request *request)
     struct store_read reads[STORE_LOOKUP_BATCH] = {{0}};
     uint32_t count = 0, written = 0;
     while (count < STORE_LOOKUP_BATCH && cursor.partition_from < cursor.partition_to &&
-           server->units > 0) {
-        server->units--;
+           server->work_units_left > 0) {
+        server->work_units_left--;
         if (!list_next(request, &cursor, &entries[count]))
             continue;
         list_cursor_after(&entries[count], &cursor.partition_from, &cursor.fingerprint);
-        list_fill(request, &entries[count], &reads[count]);
+        list_prepare_read(request, &entries[count], &reads[count]);
         count++;
     }
     uint32_t done = store_read_cached(server->store, reads, count);
     while (written < count && (done >> written & 1) != 0 &&
            list_group_write(request, &reads[written], &entries[written]))
         written++;
-    for (uint32_t rest = done; rest != 0; rest &= rest - 1)
-        store_read_end(server->store, &reads[__builtin_ctz(rest)]);
+    for (uint32_t remaining = done; remaining != 0; remaining &= remaining - 1)
+        store_read_end(server->store, &reads[__builtin_ctz(remaining)]);
     request->query = cursor;
     if (written < count) {
         request->query.partition_from = entries[written].partition;
@@ -275,39 +278,39 @@ enum job_result handle_list_run(struct request *request)
 {
     struct server *server = server_of(request->conn);
     struct conn *conn = request->conn;
-    list_deliver_arrived(request);
+    list_deliver_completed(request);
     while (!list_page_full(request)) {
         struct wire_list_entry entry;
         enum job_result why = JOB_BLOCKED;
-        if (conn->unsent >= CONN_UNSENT_MAX)
+        if (conn->unsent_bytes >= CONN_UNSENT_MAX)
             return JOB_BLOCKED;
         if (!job_may_write(server, RESPONSE_BUFFER_MIDDLE))
             return JOB_STARVED;
-        if (server->units == 0)
+        if (server->work_units_left == 0)
             return JOB_YIELD;
-        if (request->query.mode == KHO_LIST_RECORDS && queue_empty(&request->window) &&
+        if (request->query.mode == KHO_LIST_RECORDS && queue_empty(&request->queued_slots) &&
             list_write_cached(request))
             continue;
         /* list_write_cached() may have used up the work units without advancing the cursor. One
          * entry is handled anyway, or every step would repeat the same lookups and make no
          * progress. */
-        server->units -= server->units > 0;
+        server->work_units_left -= server->work_units_left > 0;
         if (!list_next(request, &request->query, &entry))
             continue;
         if (!list_issue(request, &entry, &why))
             return why;
         request->page_entries++;
         list_cursor_after(&entry, &request->query.partition_from, &request->query.fingerprint);
-        list_deliver_arrived(request);
+        list_deliver_completed(request);
     }
-    return queue_empty(&request->window) ? list_finish(request) : JOB_BLOCKED;
+    return queue_empty(&request->queued_slots) ? list_finish(request) : JOB_BLOCKED;
 }
 
 void handle_list_done(struct read_slot *slot)
 {
     struct request *request = slot->request;
-    slot_arrived(slot);
-    if (request->refused == 0)
+    slot_completed(slot);
+    if (request->error == 0)
         return;
     slot_end(slot);
     job_finish_if_stopped(request);

@@ -27,7 +27,7 @@ static void probe_group(struct conn *conn, struct access_policy *policy, const u
     struct wire_probe_request queries[STORE_LOOKUP_BATCH];
     struct wire_probe_response responses[STORE_LOOKUP_BATCH];
     const struct store *store = server_of(conn)->store;
-    KHO_ASSERT(count > 0);
+    KHO_ASSERT(count > 0 && count <= STORE_LOOKUP_BATCH);
     for (uint32_t i = 0; i < count; i++) {
         wire_probe_request_decode(body + (size_t)i * WIRE_PROBE_REQUEST, &queries[i]);
         map_prefetch(store_map(store), queries[i].partition);
@@ -46,7 +46,7 @@ enum frame_result handle_probe(struct conn *conn, const struct wire_header *head
     if (len != (uint32_t)header->count * WIRE_PROBE_REQUEST)
         return FRAME_MALFORMED;
     uint32_t bytes = (uint32_t)header->count * WIRE_PROBE_RESPONSE;
-    uint8_t *to = conn_frame(conn, NULL, WIRE_PROBE, header->request, 0, bytes);
+    uint8_t *to = conn_frame_reserve(conn, NULL, WIRE_PROBE, header->request, 0, bytes);
     if (to == NULL)
         return FRAME_DONE;
     for (uint32_t i = 0; i < header->count; i += STORE_LOOKUP_BATCH) {

@@ -18,7 +18,7 @@
 #include "node/rpc/request.h"
 
 /* The limit on unsent bytes while a large value is being sent. */
-enum { READ_AHEAD_MAX = 512 << 10 };
+enum { LARGE_UNSENT_MAX = 512 << 10 };
 enum { READ_DATA_MAX = KHO_FRAME_MAX - KHO_FRAME_HEADER };
 
 /* --- Responses -------------------------------------------------------------------------------- */
@@ -26,8 +26,8 @@ enum { READ_DATA_MAX = KHO_FRAME_MAX - KHO_FRAME_HEADER };
 /* Counts one entry as complete. After the last one, it ends the request and returns true. */
 static bool read_entry_done(struct request *request)
 {
-    KHO_ASSERT(request->left > 0);
-    if (--request->left > 0)
+    KHO_ASSERT(request->pending_count > 0);
+    if (--request->pending_count > 0)
         return false;
     if (request->conn->frame.owner == request)
         conn_frame_end(request->conn, 0, 0);
@@ -36,12 +36,12 @@ static bool read_entry_done(struct request *request)
 }
 
 /* Writes an entry, followed by `record` unless that is NULL. */
-static void read_write(struct request *request, const struct wire_read_response *response,
-                       const struct record *record)
+static void read_emit_entry(struct request *request, const struct wire_read_response *response,
+                            const struct record *record)
 {
     struct conn *conn = request->conn;
     uint32_t bytes = WIRE_READ_RESPONSE + response->record_len;
-    uint8_t *to = conn_frame(conn, request, WIRE_READ, request->id, 0, bytes);
+    uint8_t *to = conn_frame_reserve(conn, request, WIRE_READ, request->id, 0, bytes);
     if (to == NULL)
         return;
     wire_read_response_encode(response, to);
@@ -54,15 +54,15 @@ static void read_write(struct request *request, const struct wire_read_response 
     conn_frame_added(conn, bytes, 1);
 }
 
-/* Writes the result for a refused entry. It is not a vote, but has the partition's purge watermark
- * and purge generation. */
-static void read_write_refusal(struct request *request, uint32_t index,
-                               const struct wire_read_request *query, int32_t status)
+/* Writes the result for a refused entry: its error and the state WIRE_UNKNOWN, which is not a vote.
+ * Like every result, it has the partition's purge watermark and purge generation. */
+static void read_emit_refusal(struct request *request, uint32_t index,
+                              const struct wire_read_request *query, int32_t status)
 {
     struct wire_read_response response = {.index = index, .status = status, .state = WIRE_UNKNOWN};
     store_watermark(server_of(request->conn)->store, query->partition, &response.watermark,
                     &response.purge_generation);
-    read_write(request, &response, NULL);
+    read_emit_entry(request, &response, NULL);
 }
 
 static bool read_has_record(const struct store_read *read)
@@ -101,12 +101,12 @@ static void read_large_begin(struct conn *conn, struct read_slot *slot)
     const struct record *record = &slot->read.record;
     struct wire_read_response response;
     uint32_t bytes = WIRE_READ_RESPONSE + KHO_RECORD_HEADER + record->key_len;
-    KHO_ASSERT(conn->large == NULL);
-    conn->large = slot;
-    conn->large_sent = 0;
+    KHO_ASSERT(conn->large_slot == NULL);
+    conn->large_slot = slot;
+    conn->large_sent_bytes = 0;
     read_make_response(server_of(conn), &slot->read, slot->index, slot->mode, &response);
-    conn_frame_close(conn);
-    uint8_t *to = conn_frame(conn, NULL, WIRE_READ, request->id, 0, bytes);
+    conn_frame_seal_partial(conn);
+    uint8_t *to = conn_frame_reserve(conn, NULL, WIRE_READ, request->id, 0, bytes);
     if (to == NULL)
         return;
     wire_read_response_encode(&response, to);
@@ -124,9 +124,9 @@ static bool read_deliver(struct read_slot *slot)
     struct conn *conn = request->conn;
     bool open = conn->phase == CONN_OPEN || conn->phase == CONN_DRAINING;
     if (open && read_is_large(&slot->read, slot->mode)) {
-        request->large = slot;
-        if (conn->large != NULL)
-            queue_push(&conn->large_wait, &slot->link);
+        request->large_slot = slot;
+        if (conn->large_slot != NULL)
+            queue_push(&conn->large_send_queue, &slot->link);
         else
             read_large_begin(conn, slot);
         return false;
@@ -135,7 +135,7 @@ static bool read_deliver(struct read_slot *slot)
         struct wire_read_response response;
         const struct store_read *read = &slot->read;
         read_make_response(server_of(conn), read, slot->index, slot->mode, &response);
-        read_write(request, &response, read_has_record(read) ? &read->record : NULL);
+        read_emit_entry(request, &response, read_has_record(read) ? &read->record : NULL);
     }
     slot_end(slot);
     return read_entry_done(request);
@@ -146,33 +146,33 @@ static void read_large_end(struct read_slot *slot)
 {
     struct request *request = slot->request;
     struct conn *conn = request->conn;
-    KHO_ASSERT(request->large == slot);
-    request->large = NULL;
-    if (conn->large == slot)
-        conn->large = NULL;
+    KHO_ASSERT(request->large_slot == slot);
+    request->large_slot = NULL;
+    if (conn->large_slot == slot)
+        conn->large_slot = NULL;
     slot_end(slot);
-    if (request->refused != 0) {
+    if (request->error != 0) {
         job_finish_if_stopped(request);
         return;
     }
     bool ended = read_entry_done(request);
-    while (!ended && request->large == NULL && !queue_empty(&request->window)) {
-        struct queue *link = queue_pop(&request->window);
+    while (!ended && request->large_slot == NULL && !queue_empty(&request->queued_slots)) {
+        struct queue *link = queue_pop(&request->queued_slots);
         ended = read_deliver(KHO_CONTAINER_OF(link, struct read_slot, link));
     }
 }
 
 /* Queues the next `bytes` of the large value as a DATA frame. */
-static void read_data(struct conn *conn, const struct read_slot *slot, uint32_t bytes,
-                      uint8_t flags)
+static void read_emit_data_frame(struct conn *conn, const struct read_slot *slot, uint32_t bytes,
+                                 uint8_t flags)
 {
-    const uint8_t *from = slot->read.record.value + conn->large_sent;
-    void *kept = store_read_keep(server_of(conn)->store, &slot->read);
-    if (kept != NULL) {
-        conn_frame_zero_copy(conn, WIRE_DATA, slot->request->id, flags, from, bytes, kept);
+    const uint8_t *from = slot->read.record.value + conn->large_sent_bytes;
+    void *pin = store_read_retain(server_of(conn)->store, &slot->read);
+    if (pin != NULL) {
+        conn_frame_zero_copy(conn, WIRE_DATA, slot->request->id, flags, from, bytes, pin);
         return;
     }
-    uint8_t *to = conn_frame(conn, NULL, WIRE_DATA, slot->request->id, 0, bytes);
+    uint8_t *to = conn_frame_reserve(conn, NULL, WIRE_DATA, slot->request->id, 0, bytes);
     if (to == NULL)
         return;
     memcpy(to, from, bytes);
@@ -182,26 +182,26 @@ static void read_data(struct conn *conn, const struct read_slot *slot, uint32_t 
 
 bool handle_read_send_large(struct conn *conn)
 {
-    while (conn->large != NULL && conn->unsent < READ_AHEAD_MAX) {
+    while (conn->large_slot != NULL && conn->unsent_bytes < LARGE_UNSENT_MAX) {
         /* The slot has reserved the budget for one frame, so that frame is sent even if the budget
          * is exhausted. */
-        if (conn->unsent > 0 && !job_may_write(server_of(conn), RESPONSE_BUFFER_LARGE))
+        if (conn->unsent_bytes > 0 && !job_may_write(server_of(conn), RESPONSE_BUFFER_LARGE))
             return false;
-        struct read_slot *slot = conn->large;
+        struct read_slot *slot = conn->large_slot;
         const struct request *request = slot->request;
-        uint32_t rest = slot->read.record.stored_len - conn->large_sent;
-        uint32_t bytes = rest < READ_DATA_MAX ? rest : READ_DATA_MAX;
-        bool more = bytes < rest || request->left > 1 || request->refused != 0;
-        read_data(
-            conn, slot, bytes,
-            (uint8_t)((bytes == rest ? KHO_FRAME_LAST_DATA : 0) | (more ? KHO_FRAME_MORE : 0)));
+        uint32_t remaining = slot->read.record.stored_len - conn->large_sent_bytes;
+        uint32_t bytes = remaining < READ_DATA_MAX ? remaining : READ_DATA_MAX;
+        bool more = bytes < remaining || request->pending_count > 1 || request->error != 0;
+        read_emit_data_frame(conn, slot, bytes,
+                             (uint8_t)((bytes == remaining ? KHO_FRAME_LAST_DATA : 0) |
+                                       (more ? KHO_FRAME_MORE : 0)));
         if (conn->phase != CONN_OPEN && conn->phase != CONN_DRAINING)
             return true;
-        conn->large_sent += bytes;
-        if (bytes < rest)
+        conn->large_sent_bytes += bytes;
+        if (bytes < remaining)
             continue;
         read_large_end(slot);
-        struct queue *next = conn->large == NULL ? queue_pop(&conn->large_wait) : NULL;
+        struct queue *next = conn->large_slot == NULL ? queue_pop(&conn->large_send_queue) : NULL;
         if (next != NULL)
             read_large_begin(conn, KHO_CONTAINER_OF(next, struct read_slot, link));
     }
@@ -210,10 +210,10 @@ bool handle_read_send_large(struct conn *conn)
 
 void handle_read_cancel_large(struct conn *conn)
 {
-    if (conn->large != NULL)
-        read_large_end(conn->large);
+    if (conn->large_slot != NULL)
+        read_large_end(conn->large_slot);
     struct queue *link;
-    while ((link = queue_pop(&conn->large_wait)) != NULL)
+    while ((link = queue_pop(&conn->large_send_queue)) != NULL)
         read_large_end(KHO_CONTAINER_OF(link, struct read_slot, link));
 }
 
@@ -223,17 +223,17 @@ bool handle_read_done(struct read_slot *slot)
 {
     struct request *request = slot->request;
     bool stale = server_epoch(server_of(request->conn)) != request->epoch;
-    slot_arrived(slot);
-    if (request->refused != 0 || stale) {
+    slot_completed(slot);
+    if (request->error != 0 || stale) {
         slot_end(slot);
-        if (request->refused != 0)
+        if (request->error != 0)
             job_finish_if_stopped(request);
         else
             job_stop(request, KHO_EEPOCHOLD);
         return true;
     }
-    if (request->large != NULL) {
-        queue_push(&request->window, &slot->link);
+    if (request->large_slot != NULL) {
+        queue_push(&request->queued_slots, &slot->link);
         return false;
     }
     return read_deliver(slot);
@@ -255,7 +255,7 @@ static int read_locate(struct conn *conn, struct access_policy *policy,
     return access_is_replica(server, query->partition, policy->replicas) ? 0 : KHO_ENOTREPLICA;
 }
 
-static void read_fill(struct store_read *read, const struct wire_read_request *query)
+static void read_prepare(struct store_read *read, const struct wire_read_request *query)
 {
     static const struct store_read blank;
     *read = blank;
@@ -274,15 +274,15 @@ static struct read_slot *read_issue(struct request *request, const struct wire_r
     struct conn *conn = request->conn;
     uint32_t size = read->record_len > 0 ? read->record_len + KHO_KEY_MAX : 0;
     bool large = size > READ_DATA_MAX && query->mode != KHO_READ_HEADER;
-    bool large_busy = conn->large != NULL || !queue_empty(&conn->large_wait);
-    if (large && (large_busy || request->reads > 0)) {
+    bool large_busy = conn->large_slot != NULL || !queue_empty(&conn->large_send_queue);
+    if (large && (large_busy || request->reads_in_flight > 0)) {
         *ret_why = JOB_BLOCKED;
         return NULL;
     }
-    uint32_t expected = query->mode == KHO_READ_HEADER ? KHO_RECORD_HEADER + KHO_KEY_MAX
-                        : large                        ? KHO_FRAME_MAX
-                                                       : size;
-    struct read_slot *slot = slot_begin(request, size, expected, ret_why);
+    uint32_t expected_bytes = query->mode == KHO_READ_HEADER ? KHO_RECORD_HEADER + KHO_KEY_MAX
+                              : large                        ? KHO_FRAME_MAX
+                                                             : size;
+    struct read_slot *slot = slot_begin(request, size, expected_bytes, ret_why);
     if (slot == NULL)
         return NULL;
     slot->mode = query->mode;
@@ -310,17 +310,18 @@ struct read_group {
 static void read_lookup_deferred(const struct request *request, struct read_group *ret_group)
 {
     struct server *server = server_of(request->conn);
-    uint64_t capacity = kho_min(SERVER_READS_PER_REQUEST - request->reads, server->slots_free);
-    uint64_t most = kho_max(kho_min(capacity, STORE_LOOKUP_BATCH), 1);
+    uint64_t capacity =
+        kho_min(SERVER_READS_PER_REQUEST - request->reads_in_flight, server->free_slot_count);
+    uint64_t count_max = kho_max(kho_min(capacity, STORE_LOOKUP_BATCH), 1);
     uint32_t count = 0;
-    for (uint32_t at = request->offset; count < most && at < request->body_len; count++) {
+    for (uint32_t at = request->body_offset; count < count_max && at < request->body_len; count++) {
         ret_group->index[count] = kho_load32(request->body + at);
         at += READ_INDEX_BYTES;
         int used = wire_read_request_decode(request->body + at, request->body_len - at,
                                             &ret_group->queries[count]);
         KHO_ASSERT(used > 0);
         at += (uint32_t)used;
-        read_fill(&ret_group->reads[count], &ret_group->queries[count]);
+        read_prepare(&ret_group->reads[count], &ret_group->queries[count]);
     }
     ret_group->count = count;
     store_lookup(server->store, ret_group->reads, count);
@@ -331,12 +332,12 @@ enum job_result handle_read_run(struct request *request)
     struct server *server = server_of(request->conn);
     struct read_group group;
     group.count = 0;
-    for (uint32_t i = 0; request->offset < request->body_len; i++) {
+    for (uint32_t i = 0; request->body_offset < request->body_len; i++) {
         enum job_result why = JOB_BLOCKED;
         /* Reads issued after a large value would hold their slots until that value is sent. */
-        if (request->large != NULL || (request->reading_large && request->reads > 0))
+        if (request->large_slot != NULL || (request->reading_large && request->reads_in_flight > 0))
             return JOB_BLOCKED;
-        if (server->units == 0)
+        if (server->work_units_left == 0)
             return JOB_YIELD;
         if (i == group.count) {
             read_lookup_deferred(request, &group);
@@ -345,11 +346,11 @@ enum job_result handle_read_run(struct request *request)
         struct read_slot *slot = read_issue(request, &group.queries[i], &group.reads[i], &why);
         if (slot == NULL)
             return why;
-        server->units--;
-        request->offset += READ_INDEX_BYTES + WIRE_READ_REQUEST + group.queries[i].key_len;
+        server->work_units_left--;
+        request->body_offset += READ_INDEX_BYTES + WIRE_READ_REQUEST + group.queries[i].key_len;
         slot->index = group.index[i];
-        slot->reading = true;
-        if (store_read(server->store, &slot->read, server->host.now) && handle_read_done(slot))
+        slot->read_started = true;
+        if (store_read(server->store, &slot->read, server->shared.now) && handle_read_done(slot))
             return JOB_DONE;
     }
     queue_remove(&request->link);
@@ -361,8 +362,9 @@ enum job_result handle_read_run(struct request *request)
 /* Returns true if `bytes` more may be written to the connection now. */
 static bool read_may_write(const struct server *server, const struct conn *conn, uint32_t bytes)
 {
-    uint64_t coming = conn->unsent + conn->frame.len + conn->expected;
-    return job_may_write(server, bytes) && (coming == 0 || coming + bytes <= CONN_UNSENT_MAX);
+    uint64_t outstanding_bytes = conn->unsent_bytes + conn->frame.len + conn->expected_bytes;
+    return job_may_write(server, bytes) &&
+           (outstanding_bytes == 0 || outstanding_bytes + bytes <= CONN_UNSENT_MAX);
 }
 
 /* Writes the results of the group's entries that can be served immediately. Returns a mask in which
@@ -372,42 +374,43 @@ static uint32_t read_group_respond(struct request *request, struct read_group *g
     struct conn *conn = request->conn;
     struct server *server = server_of(conn);
     for (uint32_t i = 0; i < group->count; i++)
-        read_fill(&group->reads[i], &group->queries[i]);
+        read_prepare(&group->reads[i], &group->queries[i]);
     uint32_t done = store_read_cached(server->store, group->reads, group->count);
-    uint32_t left = 0;
+    uint32_t deferred_mask = 0;
     for (uint32_t i = 0; i < group->count; i++) {
         struct store_read *read = &group->reads[i];
         struct wire_read_response response;
         if ((done >> i & 1) == 0) {
-            left |= 1u << i;
+            deferred_mask |= 1u << i;
             continue;
         }
         read_make_response(server, read, group->index[i], group->queries[i].mode, &response);
         if (read_is_large(read, group->queries[i].mode) ||
             !read_may_write(server, conn, WIRE_READ_RESPONSE + response.record_len))
-            left |= 1u << i;
+            deferred_mask |= 1u << i;
         else
-            read_write(request, &response, read_has_record(read) ? &read->record : NULL);
+            read_emit_entry(request, &response, read_has_record(read) ? &read->record : NULL);
         store_read_end(server->store, read);
     }
-    return left;
+    return deferred_mask;
 }
 
-/* Defers the group's entries whose bits are set in `left`, by copying them into the request's body.
- * The body is allocated with `capacity` bytes on first use. Returns false if the heap is
- * exhausted. */
-static bool read_defer(struct request *request, const struct read_group *group, uint32_t left,
-                       uint32_t capacity)
+/* Defers the group's entries whose bits are set in `deferred_mask`, by copying them into the
+ * request's body. The body is allocated with `capacity` bytes on first use. Returns false if the
+ * heap is exhausted. */
+static bool read_defer(struct request *request, const struct read_group *group,
+                       uint32_t deferred_mask, uint32_t capacity)
 {
-    if (left != 0 && request->body == NULL && !request_body_admitted(request, capacity))
+    if (deferred_mask != 0 && request->body == NULL &&
+        !request_body_allocate_admitted(request, capacity))
         return false;
-    for (; left != 0; left &= left - 1) {
-        uint32_t i = (uint32_t)__builtin_ctz(left);
+    for (; deferred_mask != 0; deferred_mask &= deferred_mask - 1) {
+        uint32_t i = (uint32_t)__builtin_ctz(deferred_mask);
         uint8_t *to = request->body + request->body_len;
         kho_store32(to, group->index[i]);
         wire_read_request_encode(&group->queries[i], to + READ_INDEX_BYTES);
         request->body_len += READ_INDEX_BYTES + WIRE_READ_REQUEST + group->queries[i].key_len;
-        request->left++;
+        request->pending_count++;
     }
     return true;
 }
@@ -423,7 +426,7 @@ static bool read_serve_cached(struct request *request, const uint8_t *body, uint
     struct read_group group;
     uint32_t at = 0, index = 0;
     /* Set after a whole group missed the cache. The rest is then deferred without a lookup. */
-    bool cold = false;
+    bool cache_is_cold = false;
     while (at < len) {
         group.count = 0;
         for (; at < len && group.count < STORE_LOOKUP_BATCH; index++) {
@@ -433,22 +436,22 @@ static bool read_serve_cached(struct request *request, const uint8_t *body, uint
             at += (uint32_t)used;
             int status = read_locate(conn, &policy, query);
             if (status != 0) {
-                read_write_refusal(request, index, query, status);
+                read_emit_refusal(request, index, query, status);
                 if (conn->phase == CONN_CLOSING)
                     return false;
                 continue;
             }
             group.index[group.count++] = index;
         }
-        uint32_t left = group.count == 0 ? 0 : UINT32_MAX >> (32 - group.count);
-        if (!cold && server->units >= group.count &&
+        uint32_t deferred_mask = group.count == 0 ? 0 : UINT32_MAX >> (32 - group.count);
+        if (!cache_is_cold && server->work_units_left >= group.count &&
             read_may_write(server, conn, WIRE_READ_RESPONSE)) {
-            server->units -= group.count;
-            left = read_group_respond(request, &group);
-            cold = left == UINT32_MAX;
+            server->work_units_left -= group.count;
+            deferred_mask = read_group_respond(request, &group);
+            cache_is_cold = deferred_mask == UINT32_MAX;
         }
         if (conn->phase == CONN_CLOSING ||
-            !read_defer(request, &group, left, len + READ_INDEX_BYTES * request->count))
+            !read_defer(request, &group, deferred_mask, len + READ_INDEX_BYTES * request->count))
             return false;
     }
     return true;
@@ -482,9 +485,9 @@ enum frame_result handle_read(struct conn *conn, const struct wire_header *heade
     if (!read_serve_cached(request, body, len)) {
         /* The client reconnects and retries. */
         conn_abort(conn);
-        request->left = 0;
+        request->pending_count = 0;
     }
-    if (request->left > 0) {
+    if (request->pending_count > 0) {
         job_begin(request);
         return FRAME_DONE;
     }

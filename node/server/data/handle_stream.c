@@ -19,11 +19,12 @@ enum { STREAM_FRAME_BLOCKS = 64 };
  * requests wait. */
 enum { STREAM_UNITS = 1024 };
 
-/* Restricts `wanted` (see STREAM in wire.h) to the data of which this node is a replica, because
- * the node may still have old data of other partitions. `rank` is the node's index among a
- * partition's replicas, so the node holds only the collections with more than `rank` replicas.
+/* Restricts `wanted` to the data of which this node is a replica, because the node may still have
+ * old data of other partitions. wanted[p] selects the collections that have more than that many
+ * replicas (see STREAM in wire.h). `replica_index` is the node's position among the partition's
+ * replicas, from 0, so the node holds only the collections with more than `replica_index` replicas.
  *
- * The previous placement is traversed in parallel with the current one; searching it for each
+ * The previous placement is traversed alongside the current one, because searching it for each
  * partition would cost a millisecond per page. */
 static void stream_restrict(const struct server *server, uint8_t *wanted)
 {
@@ -32,13 +33,15 @@ static void stream_restrict(const struct server *server, uint8_t *wanted)
     const uint8_t *row = map->previous;
     const uint8_t *rows_end = row + map->previous_count * map_row_size(map->width);
     for (uint32_t p = 0; p < map->partitions; p++) {
-        bool moves = row < rows_end && kho_load32(row) == p;
-        uint32_t rank = 0;
-        while (wanted[p] != KHO_STREAM_NOTHING && rank < map->width &&
-               map_replica(map, p, rank) != self && !(moves && map_row_replica(row, rank) == self))
-            rank++;
-        wanted[p] = rank == map->width ? KHO_STREAM_NOTHING : (uint8_t)kho_max(wanted[p], rank);
-        if (moves)
+        bool rebalancing = row < rows_end && kho_load32(row) == p;
+        uint32_t replica_index = 0;
+        while (wanted[p] != KHO_STREAM_NOTHING && replica_index < map->width &&
+               map_replica(map, p, replica_index) != self &&
+               !(rebalancing && map_row_replica(row, replica_index) == self))
+            replica_index++;
+        wanted[p] = replica_index == map->width ? KHO_STREAM_NOTHING
+                                                : (uint8_t)kho_max(wanted[p], replica_index);
+        if (rebalancing)
             row += map_row_size(map->width);
     }
 }
@@ -62,13 +65,13 @@ static void stream_release(struct request *request)
 {
     struct server *server = server_of(request->conn);
     struct stream_queue *queue = &server->streams;
-    uint32_t kept = 0;
-    store_stream_end(server->store, request, server->host.now);
+    uint32_t remaining = 0;
+    store_stream_end(server->store, request, server->shared.now);
     for (uint32_t i = 0; i < queue->count; i++)
         if (queue->pages[i].request != request)
-            queue->pages[kept++] = queue->pages[i];
-    queue->count = kept;
-    if (kept == 0)
+            queue->pages[remaining++] = queue->pages[i];
+    queue->count = remaining;
+    if (remaining == 0)
         return;
     job_schedule(queue->pages[0].request->conn);
     /* This may run after the step's jobs, when a connection closes, so request another step. */
@@ -81,14 +84,14 @@ enum frame_result handle_stream(struct conn *conn, const struct wire_header *hea
     struct server *server = server_of(conn);
     const struct map *map = store_map(server->store);
     struct wire_stream_request query;
-    uint32_t behind = WIRE_STREAM_REQUEST + map->partitions;
-    if (len != behind && len != behind + WIRE_STREAM_COLLECTION)
+    uint32_t collection_offset = WIRE_STREAM_REQUEST + map->partitions;
+    if (len != collection_offset && len != collection_offset + WIRE_STREAM_COLLECTION)
         return FRAME_MALFORMED;
     wire_stream_request_decode(body, &query);
     if (query.frame < KHO_BLOCK_RAW_MAX || query.frame > KHO_FRAME_RAW_MAX)
         return FRAME_MALFORMED;
-    if (len > behind)
-        query.collection = kho_load32(body + behind);
+    if (len > collection_offset)
+        query.collection = kho_load32(body + collection_offset);
     int status = server->streams.count < SERVER_STREAMS_MAX ? stream_allowed(conn, query.collection)
                                                             : KHO_EBUSY;
     if (status != 0) {
@@ -99,10 +102,10 @@ enum frame_result handle_stream(struct conn *conn, const struct wire_header *hea
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
     request->release = stream_release;
-    if (!request_body(request, map->partitions, false)) {
+    if (!request_body_allocate(request, map->partitions, false)) {
         request_end(request);
         conn->wait_bytes = map->partitions;
-        conn->wait_reserved = true;
+        conn->wait_may_use_reserve = true;
         return backpressure_wait(conn, CONN_WAIT_BUDGET);
     }
     memcpy(request->body, body + WIRE_STREAM_REQUEST, map->partitions);
@@ -126,11 +129,12 @@ static void stream_write(struct request *request, const struct store_stream_bloc
         (request->page_bytes + block->raw_len > request->query.limit ||
          request->page_entries == STREAM_FRAME_BLOCKS ||
          conn->frame.count + block->records > KHO_FRAME_ENTRIES_MAX))
-        conn_frame_close(conn);
+        conn_frame_seal_partial(conn);
     if (conn_frame_body(conn, request) == NULL)
         request->page_bytes = request->page_entries = 0;
     uint32_t bytes = WIRE_BLOCK_HEADER + block->stored_len;
-    uint8_t *to = conn_frame(conn, request, WIRE_STREAM, request->id, WIRE_STREAM_HEADER, bytes);
+    uint8_t *to =
+        conn_frame_reserve(conn, request, WIRE_STREAM, request->id, WIRE_STREAM_HEADER, bytes);
     if (to == NULL)
         return;
     wire_block_header_encode(&header, to);
@@ -145,8 +149,8 @@ static enum job_result stream_finish(struct request *request, int32_t status)
     struct conn *conn = request->conn;
     struct wire_stream_header header;
     store_stream_position(server_of(conn)->store, &header);
-    if (status == 0 &&
-        conn_frame(conn, request, WIRE_STREAM, request->id, WIRE_STREAM_HEADER, 0) != NULL) {
+    if (status == 0 && conn_frame_reserve(conn, request, WIRE_STREAM, request->id,
+                                          WIRE_STREAM_HEADER, 0) != NULL) {
         wire_stream_header_encode(&header, conn_frame_body(conn, request));
         conn_frame_end(conn, 0, 0);
     } else if (status != 0) {
@@ -161,7 +165,7 @@ static enum job_result stream_continue(struct request *request, uint32_t *units)
     struct server *server = server_of(request->conn);
     for (;;) {
         struct store_stream_block block;
-        if (request->conn->unsent >= CONN_UNSENT_MAX)
+        if (request->conn->unsent_bytes >= CONN_UNSENT_MAX)
             return JOB_BLOCKED;
         if (!job_may_write(server, RESPONSE_BUFFER_LARGE))
             return JOB_STARVED;
@@ -192,9 +196,9 @@ enum job_result handle_stream_run(struct request *request)
         store_stream_begin(server->store, request, &first->query, request->body) != 0)
         return stream_finish(request, KHO_EBUSY);
     first->begun = true;
-    uint32_t units = (uint32_t)kho_min(server->units, STREAM_UNITS);
-    server->units -= units;
+    uint32_t units = (uint32_t)kho_min(server->work_units_left, STREAM_UNITS);
+    server->work_units_left -= units;
     enum job_result result = stream_continue(request, &units);
-    server->units += units;
+    server->work_units_left += units;
     return result;
 }

@@ -15,21 +15,21 @@
 
 /* Decodes all entries of a frame into server->entries. Returns 0 or KHO_EMALFORMED. */
 static int write_decode(struct server *server, const uint8_t *body, uint32_t len, uint32_t count,
-                        bool copy)
+                        bool is_repair)
 {
-    uint32_t at = 0, before = copy ? WIRE_PURGE_GENERATION : 0, values = 0;
+    uint32_t at = 0, generation_len = is_repair ? WIRE_PURGE_GENERATION : 0, value_bytes = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct store_entry *e = &server->entries[i];
-        if (len - at < before)
+        if (len - at < generation_len)
             return KHO_EMALFORMED;
-        int used = record_decode(body + at + before, len - at - before, &e->record);
+        int used = record_decode(body + at + generation_len, len - at - generation_len, &e->record);
         if (used < 0)
             return used;
-        if (e->record.raw_len > KHO_FRAME_VALUES_MAX - values)
+        if (e->record.raw_len > KHO_FRAME_VALUES_MAX - value_bytes)
             return KHO_EMALFORMED; /* this bounds the decompression work for the hash checks */
-        values += e->record.raw_len;
-        e->purge_generation = copy ? kho_load64(body + at) : 0;
-        at += before + (uint32_t)used;
+        value_bytes += e->record.raw_len;
+        e->purge_generation = is_repair ? kho_load64(body + at) : 0;
+        at += generation_len + (uint32_t)used;
     }
     return at == len ? 0 : KHO_EMALFORMED;
 }
@@ -58,38 +58,38 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy,
     return refused;
 }
 
-static int write_store(struct server *server, const struct store_entry *entry, bool copy,
+static int write_store(struct server *server, const struct store_entry *entry, bool is_repair,
                        uint64_t *ret_sequence)
 {
-    return store_write(server->store, entry->partition, entry->hash, &entry->record, copy,
-                       entry->purge_generation, server->host.now, ret_sequence);
+    return store_write(server->store, entry->partition, entry->hash, &entry->record, is_repair,
+                       entry->purge_generation, server->shared.now, ret_sequence);
 }
 
 int handle_write_record(struct conn *conn, struct access_policy *policy,
-                        const struct record *record, bool copy, uint64_t purge_generation,
+                        const struct record *record, bool is_repair, uint64_t purge_generation,
                         uint64_t *ret_sequence)
 {
     struct store_entry entry = {.record = *record, .purge_generation = purge_generation};
     if (write_admit(conn, policy, &entry, 1) > 0)
         return entry.status;
-    return write_store(server_of(conn), &entry, copy, ret_sequence);
+    return write_store(server_of(conn), &entry, is_repair, ret_sequence);
 }
 
 /* Tries to store all entries as the block in which they arrived. Returns true on success. */
 static bool write_block(struct server *server, const struct received_block *block,
-                        struct store_entry *entries, bool copies, uint64_t *ret_sequence)
+                        struct store_entry *entries, bool is_repair, uint64_t *ret_sequence)
 {
     for (uint32_t i = 0; i < block->records; i++)
         if (!value_matches(&entries[i].record, server->chunk_buffer))
             return false;
     return store_write_block(server->store, entries, block->records, block->stored,
-                             block->stored_len, block->raw_len, copies, server->host.now,
+                             block->stored_len, block->raw_len, is_repair, server->shared.now,
                              ret_sequence);
 }
 
 uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, uint32_t first,
-                              uint32_t count, bool copy, const struct received_block *block,
-                              uint64_t *highest)
+                              uint32_t count, bool is_repair, const struct received_block *block,
+                              uint64_t *highest_sequence)
 {
     struct server *server = server_of(conn);
     struct store_entry *entries = server->entries + first;
@@ -97,8 +97,9 @@ uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, u
     int32_t *statuses = server->statuses + first;
     uint64_t sequence = 0;
     uint32_t refused = write_admit(conn, policy, entries, count);
-    if (refused == 0 && block != NULL && write_block(server, block, entries, copy, &sequence)) {
-        *highest = kho_max(*highest, sequence);
+    if (refused == 0 && block != NULL &&
+        write_block(server, block, entries, is_repair, &sequence)) {
+        *highest_sequence = kho_max(*highest_sequence, sequence);
         memset(statuses, 0, count * sizeof *statuses);
         return 0;
     }
@@ -109,13 +110,13 @@ uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, u
                                   (uint32_t)kho_min(STORE_LOOKUP_BATCH, count - i));
         if (status == 0) {
             status = value_matches(&entries[i].record, server->chunk_buffer)
-                         ? write_store(server, &entries[i], copy, &sequence)
+                         ? write_store(server, &entries[i], is_repair, &sequence)
                          : KHO_ECHECKSUM;
             refused += status != 0;
         }
         statuses[i] = status;
         if (status == 0)
-            *highest = kho_max(*highest, sequence);
+            *highest_sequence = kho_max(*highest_sequence, sequence);
     }
     return refused;
 }
@@ -124,9 +125,10 @@ void handle_write_await(struct request *request, uint64_t sequence, uint32_t ref
 {
     struct conn *conn = request->conn;
     struct server *server = server_of(conn);
+    KHO_ASSERT(refused <= request->count);
     if (refused > 0) {
         size_t bytes = sizeof *request->statuses * request->count;
-        request->statuses = buffers_allocate_admitted(&server->host.budget, bytes);
+        request->statuses = buffers_allocate_admitted(&server->shared.budget, bytes);
         if (request->statuses == NULL) {
             /* No correct response is possible without the statuses. The client reconnects and
              * retries. */
@@ -145,24 +147,26 @@ enum frame_result handle_write(struct conn *conn, const struct wire_header *head
 {
     struct server *server = server_of(conn);
     struct access_policy policy = {0};
-    bool copy = (header->flags & KHO_FRAME_COPY) != 0;
+    bool is_repair = (header->flags & KHO_FRAME_COPY) != 0;
     uint64_t sequence = 0;
-    if (write_decode(server, body, len, header->count, copy) < 0)
+    if (write_decode(server, body, len, header->count, is_repair) < 0)
         return FRAME_MALFORMED;
-    if (!backpressure_check_store(conn, len, header->count, copy))
+    if (!backpressure_check_store(conn, len, header->count, is_repair))
         return FRAME_WAIT;
     struct request *request = request_begin(conn, header);
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
-    uint32_t refused = handle_write_entries(conn, &policy, 0, header->count, copy, NULL, &sequence);
+    uint32_t refused =
+        handle_write_entries(conn, &policy, 0, header->count, is_repair, NULL, &sequence);
     handle_write_await(request, sequence, refused);
     return FRAME_DONE;
 }
 
 /* --- Acknowledging ---------------------------------------------------------------------------- */
 
-/* Fails a request whose commit will never be durable because the disk failed. Returns the status to
- * send for a flush, or 0 after it has responded to a write. */
+/* Fails a request whose commit will never be durable because the disk failed. For a write, it sends
+ * the response, with an error for each entry, and returns 0. For a flush, it returns the status
+ * that the caller must send. */
 static int32_t write_fail(struct request *request)
 {
     struct server *server = server_of(request->conn);
@@ -192,14 +196,15 @@ static void write_respond(struct request *request, bool durable)
     request_end(request);
 }
 
-void handle_write_progress(struct server *server)
+void handle_write_acknowledge(struct server *server)
 {
     uint64_t reached = store_durable(server->store);
     if (KHO_MUTATION(ack_before_durable))
         reached = store_sequence_accepted(server->store);
     bool failed = store_failed(server->store) != 0;
-    while (!queue_empty(&server->waiting)) {
-        struct request *request = KHO_CONTAINER_OF(server->waiting.next, struct request, link);
+    while (!queue_empty(&server->awaiting_commit)) {
+        struct request *request =
+            KHO_CONTAINER_OF(server->awaiting_commit.next, struct request, link);
         bool durable = request->sequence <= reached;
         if (!durable && !failed)
             break;

@@ -10,17 +10,17 @@ enum frame_result handle_write(struct conn *conn, const struct wire_header *head
                                const uint8_t *body, uint32_t len);
 /* Stores one record whose encoding and content hash have been verified.
  *
- * `copy` is false for a new write, and true for an existing version that a write-back or repair
- * sends (KHO_FRAME_COPY). It has nothing to do with copying memory. For a copy, `purge_generation`
- * is the one that this node reported before the source replica was read (R7); otherwise it is
- * unused. `policy` caches the collection's settings, and starts zeroed.
+ * `is_repair` is false for a new write, and true for an existing version that read repair or repair
+ * sends (KHO_FRAME_COPY). In that case, `purge_generation` is the one that this node reported
+ * before the source replica was read (R7); otherwise it is unused. `policy` caches the collection's
+ * settings, and starts zeroed.
  *
  * Returns the record's status. On success, *ret_sequence is the commit to wait for. */
 int handle_write_record(struct conn *conn, struct access_policy *policy,
-                        const struct record *record, bool copy, uint64_t purge_generation,
+                        const struct record *record, bool is_repair, uint64_t purge_generation,
                         uint64_t *ret_sequence);
 /* Responds to the waiting requests whose commit has become durable or has failed. */
-void handle_write_progress(struct server *server);
+void handle_write_acknowledge(struct server *server);
 
 /* A compressed block as the client sent it. */
 struct received_block {
@@ -29,15 +29,15 @@ struct received_block {
     uint32_t records;
 };
 
-/* Checks and stores `count` records of server->entries, starting at `first`. `policy` and `copy`
- * are as for handle_write_record(). If `block` is not NULL and all records are accepted, they are
- * stored as that block; otherwise one by one.
+/* Checks and stores `count` records of server->entries, starting at `first`. `policy` and
+ * `is_repair` are as for handle_write_record(). If `block` is not NULL and all records are
+ * accepted, they are stored as that block; otherwise one by one.
  *
- * It writes their statuses to server->statuses, and raises *highest to the sequence of the commit
- * to wait for. Returns the number of refused records. */
+ * It writes their statuses to server->statuses, and raises *highest_sequence to the sequence of the
+ * commit to wait for. Returns the number of refused records. */
 uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, uint32_t first,
-                              uint32_t count, bool copy, const struct received_block *block,
-                              uint64_t *highest);
+                              uint32_t count, bool is_repair, const struct received_block *block,
+                              uint64_t *highest_sequence);
 /* Makes the request wait until the commit `sequence` is durable. Call it after each of its entries
  * was stored or refused. `refused` is the number of refused entries; if there are any, the statuses
  * are taken from server->statuses. */

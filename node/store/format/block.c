@@ -109,18 +109,18 @@ int block_header_decode(const uint8_t *from, const struct identity *identity,
 
 /* Returns true if compression is worth trying: at least a fifth of the bytes must not be compressed
  * already, or the block is unlikely to shrink by an eighth. */
-static bool compressible(const uint8_t *raw, uint32_t raw_len)
+static bool worth_compressing(const uint8_t *raw, uint32_t raw_len)
 {
-    uint32_t packed = 0;
+    uint32_t compressed_bytes = 0;
     for (uint64_t at = 0; at + KHO_RECORD_HEADER <= raw_len;)
-        at += record_span(raw + at, &packed);
-    return packed <= raw_len - raw_len / 5;
+        at += record_size_from_header(raw + at, &compressed_bytes);
+    return compressed_bytes <= raw_len - raw_len / 5;
 }
 
 uint32_t block_pack(const uint8_t *raw, uint32_t raw_len, uint8_t *to, uint8_t *ret_codec)
 {
     KHO_ASSERT(raw_len > KHO_RECORD_HEADER);
-    if (raw_len <= BLOCK_RAW_MAX && compressible(raw, raw_len)) {
+    if (raw_len <= BLOCK_RAW_MAX && worth_compressing(raw, raw_len)) {
         /* A saving of less than an eighth is not worth decompressing on every read. */
         uint32_t n = compress_block(raw, raw_len, to, raw_len - raw_len / 8);
         if (n > 0) {

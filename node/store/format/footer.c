@@ -46,24 +46,32 @@ static_assert(KHO_PARTITIONS_MAX <= DIGITS, "a partition fits in one radix digit
 static_assert(FOOTER_ENTRIES_MAX <= UINT16_MAX, "a run's length fits in 16 bits");
 
 /* The columns in on-disk order. The last four have a width and a base. */
-enum { FINGERPRINT_HIGH, FINGERPRINT_LOW, COUNTER, WRITER, SIZE, LOCATION, FIXED = COUNTER };
+enum {
+    FINGERPRINT_HIGH,
+    FINGERPRINT_LOW,
+    COUNTER,
+    WRITER,
+    SIZE,
+    LOCATION,
+    FIXED_COLUMNS = COUNTER
+};
 static_assert(LOCATION + 1 == FOOTER_COLUMNS, "all columns are named");
 
-static const uint8_t WIDTHS_MAX[FOOTER_COLUMNS - FIXED] = {8, 4, 4, 4};
+static const uint8_t WIDTHS_MAX[FOOTER_COLUMNS - FIXED_COLUMNS] = {8, 4, 4, 4};
 
 /* --- Collecting entries ----------------------------------------------------------------------- */
 
-int footer_builder_init(struct footer_builder *builder, struct shard_env *env, uint32_t due)
+int footer_builder_init(struct footer_builder *builder, struct shard_env *env, uint32_t due_entries)
 {
-    KHO_ASSERT(due >= 1 && due <= FOOTER_ENTRIES);
-    *builder = (struct footer_builder){.env = env, .due = due};
+    KHO_ASSERT(due_entries >= 1 && due_entries <= FOOTER_ENTRIES);
+    *builder = (struct footer_builder){.env = env, .due_entries = due_entries};
     builder->entries = env_allocate(env, FOOTER_ENTRIES_MAX * sizeof *builder->entries, 0);
     builder->refs = env_allocate(env, FOOTERS_MAX * sizeof *builder->refs, 0);
     for (int i = 0; i < 2; i++)
         builder->keys[i] = env_allocate(env, FOOTER_ENTRIES_MAX * sizeof(uint64_t), 0);
-    builder->counters = env_allocate(env, DIGITS * sizeof *builder->counters, 0);
+    builder->digit_counts = env_allocate(env, DIGITS * sizeof *builder->digit_counts, 0);
     bool ok = builder->entries != NULL && builder->refs != NULL && builder->keys[0] != NULL &&
-              builder->keys[1] != NULL && builder->counters != NULL;
+              builder->keys[1] != NULL && builder->digit_counts != NULL;
     return ok ? 0 : -ENOMEM;
 }
 
@@ -76,17 +84,17 @@ void footer_builder_fini(struct footer_builder *builder)
     env_release(env, builder->refs, FOOTERS_MAX * sizeof *builder->refs);
     for (int i = 0; i < 2; i++)
         env_release(env, builder->keys[i], FOOTER_ENTRIES_MAX * sizeof(uint64_t));
-    env_release(env, builder->counters, DIGITS * sizeof *builder->counters);
+    env_release(env, builder->digit_counts, DIGITS * sizeof *builder->digit_counts);
     builder->env = NULL;
 }
 
 void footer_builder_reset(struct footer_builder *builder)
 {
-    footer_builder_skip(builder);
+    footer_builder_abandon_range(builder);
     builder->ref_count = 0;
 }
 
-void footer_builder_ref(struct footer_builder *builder, const struct footer_ref *ref)
+void footer_builder_add_ref(struct footer_builder *builder, const struct footer_ref *ref)
 {
     if (builder->ref_count < FOOTERS_MAX)
         builder->refs[builder->ref_count++] = *ref;
@@ -94,45 +102,45 @@ void footer_builder_ref(struct footer_builder *builder, const struct footer_ref 
 
 bool footer_builder_accepts(const struct footer_builder *builder, uint64_t epoch, uint32_t records)
 {
-    return !builder->begun ||
+    return !builder->has_commits ||
            (builder->epoch == epoch && records <= FOOTER_ENTRIES_MAX - builder->count);
 }
 
-void footer_builder_commit(struct footer_builder *builder, uint64_t offset, uint64_t sequence,
-                           uint64_t epoch)
+void footer_builder_add_commit(struct footer_builder *builder, uint64_t offset, uint64_t sequence,
+                               uint64_t epoch)
 {
-    if (builder->begun) {
+    if (builder->has_commits) {
         KHO_ASSERT(builder->epoch == epoch);
         return;
     }
-    builder->begun = true;
+    builder->has_commits = true;
     builder->from = offset;
     builder->first = sequence;
     builder->epoch = epoch;
 }
 
-void footer_builder_stored(struct footer_builder *builder, uint32_t bytes)
+void footer_builder_add_stored_bytes(struct footer_builder *builder, uint32_t bytes)
 {
     builder->stored += bytes;
 }
 
 void footer_builder_add(struct footer_builder *builder, const struct footer_entry *entry)
 {
-    KHO_ASSERT(builder->begun && builder->count < FOOTER_ENTRIES_MAX);
+    KHO_ASSERT(builder->has_commits && builder->count < FOOTER_ENTRIES_MAX);
     builder->entries[builder->count++] = *entry;
 }
 
-void footer_builder_skip(struct footer_builder *builder)
+void footer_builder_abandon_range(struct footer_builder *builder)
 {
     builder->count = 0;
     builder->stored = 0;
-    builder->begun = false;
+    builder->has_commits = false;
 }
 
 bool footer_due(const struct footer_builder *builder, uint64_t position)
 {
-    return builder->begun &&
-           (builder->count >= builder->due || position - builder->from >= FOOTER_RANGE_BYTES);
+    return builder->has_commits && (builder->count >= builder->due_entries ||
+                                    position - builder->from >= FOOTER_RANGE_BYTES);
 }
 
 /* --- Sorting ---------------------------------------------------------------------------------- */
@@ -150,15 +158,15 @@ static_assert(FOOTER_ENTRIES_MAX <= 1 << KEY_FINGERPRINT,
               "an entry's index fits below the fingerprint");
 static_assert(KEY_FINGERPRINT_BITS <= 2 * DIGIT_BITS, "the fingerprint bits fit in two digits");
 
-static inline uint64_t key_of(const struct footer_entry *e, uint32_t position)
+static inline uint64_t sort_key_of(const struct footer_entry *e, uint32_t position)
 {
     return (uint64_t)e->partition << KEY_PARTITION |
            (uint64_t)(e->collection % DIGITS) << KEY_COLLECTION |
            e->fingerprint.high >> (64 - KEY_FINGERPRINT_BITS) << KEY_FINGERPRINT | position;
 }
 
-static inline const struct footer_entry *entry_of(const struct footer_builder *builder,
-                                                  uint64_t key)
+static inline const struct footer_entry *entry_of_sort_key(const struct footer_builder *builder,
+                                                           uint64_t key)
 {
     return &builder->entries[key % (1u << KEY_FINGERPRINT)];
 }
@@ -168,7 +176,7 @@ static void sort_pass(struct footer_builder *builder, uint32_t shift)
 {
     const uint64_t *from = builder->keys[0];
     uint64_t *to = builder->keys[1];
-    uint32_t *counters = builder->counters, count = builder->count, sum = 0;
+    uint32_t *counters = builder->digit_counts, count = builder->count, sum = 0;
     memset(counters, 0, DIGITS * sizeof *counters);
     for (uint32_t i = 0; i < count; i++)
         counters[(from[i] >> shift) % DIGITS]++;
@@ -198,7 +206,7 @@ static void entries_sort(struct footer_builder *builder)
     KHO_ASSERT(builder->count <= FOOTER_ENTRIES_MAX);
     uint32_t differing = 0; /* the bits in which the collection ids differ */
     for (uint32_t i = 0; i < builder->count; i++) {
-        builder->keys[0][i] = key_of(&builder->entries[i], i);
+        builder->keys[0][i] = sort_key_of(&builder->entries[i], i);
         differing |= builder->entries[i].collection ^ builder->entries[0].collection;
     }
     sort_pass(builder, KEY_FINGERPRINT);
@@ -216,7 +224,8 @@ static void entries_sort(struct footer_builder *builder)
         uint64_t moved = keys[i];
         uint32_t to = i;
         for (; to > 0 && (keys[to - 1] ^ moved) >> exact_shift == 0 &&
-               entry_compare(entry_of(builder, keys[to - 1]), entry_of(builder, moved)) > 0;
+               entry_compare(entry_of_sort_key(builder, keys[to - 1]),
+                             entry_of_sort_key(builder, moved)) > 0;
              to--)
             keys[to] = keys[to - 1];
         keys[to] = moved;
@@ -229,16 +238,16 @@ static inline const struct footer_entry *entry_sorted(const struct footer_builde
 {
     enum { AHEAD = 24 };
     if (i + AHEAD < builder->count) {
-        const struct footer_entry *later = entry_of(builder, builder->keys[0][i + AHEAD]);
+        const struct footer_entry *later = entry_of_sort_key(builder, builder->keys[0][i + AHEAD]);
         kho_prefetch(later);
         kho_prefetch(&later->tombstone);
     }
-    return entry_of(builder, builder->keys[0][i]);
+    return entry_of_sort_key(builder, builder->keys[0][i]);
 }
 
 /* --- Encoding --------------------------------------------------------------------------------- */
 
-static inline uint64_t size_of(const struct footer_entry *e)
+static inline uint64_t size_column_value(const struct footer_entry *e)
 {
     return (uint64_t)e->value_bytes * 2 + e->tombstone;
 }
@@ -254,7 +263,8 @@ static void widths_choose(const struct footer_builder *builder, struct footer_he
     uint64_t low[4] = {UINT64_MAX, UINT64_MAX, UINT64_MAX, UINT64_MAX}, high[4] = {0};
     for (uint32_t i = 0; i < builder->count; i++) {
         const struct footer_entry *e = &builder->entries[i];
-        const uint64_t values[4] = {e->version.counter, e->version.writer, size_of(e), e->location};
+        const uint64_t values[4] = {e->version.counter, e->version.writer, size_column_value(e),
+                                    e->location};
 #pragma GCC unroll 4 /* keeps both arrays in registers */
         for (int k = 0; k < 4; k++) {
             low[k] = kho_min(low[k], values[k]);
@@ -307,9 +317,9 @@ static void columns_find(const uint8_t *start, const struct footer_header *heade
     for (int k = 0; k < FOOTER_COLUMNS; k++) {
         uint32_t width = k == FINGERPRINT_HIGH  ? 8
                          : k == FINGERPRINT_LOW ? 1
-                                                : header->widths[k - FIXED];
+                                                : header->widths[k - FIXED_COLUMNS];
         ret_columns[k] = start;
-        start += (size_t)width * header->entries + FOOTER_SLACK;
+        start += (size_t)width * header->entries + FOOTER_COLUMN_PADDING;
     }
     ret_columns[FOOTER_COLUMNS] = start;
 }
@@ -331,11 +341,11 @@ static void columns_encode(const struct footer_builder *builder, const struct fo
         columns[FINGERPRINT_LOW][i] = e->fingerprint.low;
         kho_store64(columns[COUNTER] + w[0] * i, e->version.counter - header->counter_base);
         kho_store64(columns[WRITER] + w[1] * i, e->version.writer - header->writer_base);
-        kho_store64(columns[SIZE] + w[2] * i, size_of(e) - header->size_base);
+        kho_store64(columns[SIZE] + w[2] * i, size_column_value(e) - header->size_base);
         kho_store64(columns[LOCATION] + w[3] * i, e->location - header->location_base);
     }
     for (int k = 1; k <= FOOTER_COLUMNS; k++)
-        memset(start + (found[k] - start) - FOOTER_SLACK, 0, FOOTER_SLACK);
+        memset(start + (found[k] - start) - FOOTER_COLUMN_PADDING, 0, FOOTER_COLUMN_PADDING);
 }
 
 static void header_encode(const struct footer_header *header, const struct identity *identity,
@@ -369,7 +379,7 @@ void footer_encode(struct footer_builder *builder, const struct identity *identi
                    uint32_t alignment, struct footer_header *header, uint8_t *to)
 {
     const uint8_t *columns[FOOTER_COLUMNS + 1];
-    KHO_ASSERT(builder->begun && builder->ref_count < FOOTERS_MAX);
+    KHO_ASSERT(builder->has_commits && builder->ref_count < FOOTERS_MAX);
     KHO_ASSERT(builder->from < header->offset && builder->first <= header->last);
     header->from = builder->from;
     header->first = builder->first;
@@ -387,7 +397,7 @@ void footer_encode(struct footer_builder *builder, const struct identity *identi
     columns_encode(builder, header, start);
     header->body = (uint32_t)(columns[FOOTER_COLUMNS] - body);
     uint64_t end =
-        segment_unit_end(header->offset, FOOTER_HEADER + (uint64_t)header->body, alignment, true);
+        segment_padded_end(header->offset, FOOTER_HEADER + (uint64_t)header->body, alignment, true);
     header->length = (uint32_t)(end - header->offset);
     KHO_ASSERT(header->length <= footer_bytes(builder->count, builder->ref_count, alignment));
     memset(body + header->body, 0, header->length - FOOTER_HEADER - header->body);
@@ -397,8 +407,8 @@ void footer_encode(struct footer_builder *builder, const struct identity *identi
                              .length = header->length,
                              .from = (uint32_t)header->from,
                              .entries = header->entries};
-    footer_builder_ref(builder, &ref);
-    footer_builder_skip(builder);
+    footer_builder_add_ref(builder, &ref);
+    footer_builder_abandon_range(builder);
 }
 
 /* --- Validation ------------------------------------------------------------------------------- */
@@ -465,7 +475,7 @@ static bool refs_valid(const struct footer *footer)
 
 static inline uint64_t value_at(const struct footer *footer, int column, size_t i)
 {
-    int k = column - FIXED;
+    int k = column - FIXED_COLUMNS;
     return kho_load64(footer->columns[column] + footer->header.widths[k] * i) & footer->masks[k];
 }
 
@@ -490,29 +500,29 @@ static struct key_fingerprint fingerprint_at(const struct footer *footer, size_t
 
 static bool runs_valid(const struct footer *footer)
 {
-    uint64_t before = 0;
+    uint64_t previous_table = 0;
     uint32_t at = 0;
     for (uint32_t r = 0; r < footer->header.runs; r++) {
         const uint8_t *run = footer->runs + (size_t)r * FOOTER_RUN;
         uint64_t table = (uint64_t)kho_load16(run + 4) << 32 | kho_load32(run);
         uint32_t count = kho_load16(run + 6);
-        if ((r > 0 && table <= before) || kho_load16(run + 4) >= KHO_PARTITIONS_MAX || count == 0 ||
-            count > footer->header.entries - at)
+        if ((r > 0 && table <= previous_table) || kho_load16(run + 4) >= KHO_PARTITIONS_MAX ||
+            count == 0 || count > footer->header.entries - at)
             return false;
         for (uint32_t i = 0; i < count; i++, at++)
             if (!entry_valid(footer, at) ||
                 (i > 0 && key_fingerprint_compare(fingerprint_at(footer, at - 1),
                                                   fingerprint_at(footer, at)) > 0))
                 return false;
-        before = table;
+        previous_table = table;
     }
     return at == footer->header.entries;
 }
 
-static bool slack_valid(const uint8_t *const columns[FOOTER_COLUMNS + 1])
+static bool column_padding_valid(const uint8_t *const columns[FOOTER_COLUMNS + 1])
 {
     for (int k = 1; k <= FOOTER_COLUMNS; k++)
-        if (kho_load64(columns[k] - FOOTER_SLACK) != 0)
+        if (kho_load64(columns[k] - FOOTER_COLUMN_PADDING) != 0)
             return false;
     return true;
 }
@@ -528,7 +538,7 @@ int footer_open(const uint8_t *bytes, const struct footer_header *header, struct
         f.masks[k] = header->widths[k] == 8 ? UINT64_MAX : (1ull << header->widths[k] * 8) - 1;
     }
     uint64_t needed = (uint64_t)header->footers * FOOTER_REF + (uint64_t)header->runs * FOOTER_RUN +
-                      row * header->entries + (uint64_t)FOOTER_COLUMNS * FOOTER_SLACK;
+                      row * header->entries + (uint64_t)FOOTER_COLUMNS * FOOTER_COLUMN_PADDING;
     if (needed != header->body)
         return KHO_EMALFORMED;
     struct kho_id hash = hash128(body, header->body);
@@ -537,7 +547,7 @@ int footer_open(const uint8_t *bytes, const struct footer_header *header, struct
     f.runs = body + (size_t)header->footers * FOOTER_REF;
     columns_find(f.runs + (size_t)header->runs * FOOTER_RUN, header, columns);
     memcpy(f.columns, columns, sizeof f.columns);
-    if (!slack_valid(columns) || !refs_valid(&f) || !runs_valid(&f) ||
+    if (!column_padding_valid(columns) || !refs_valid(&f) || !runs_valid(&f) ||
         !all_zero(body + header->body, header->length - FOOTER_HEADER - header->body))
         return KHO_EMALFORMED;
     *ret_footer = f;
@@ -566,19 +576,19 @@ void footer_begin(struct footer_cursor *cursor, const struct footer *footer)
 static void run_prefetch(const struct footer_cursor *cursor)
 {
     const struct footer *f = cursor->footer;
-    size_t last = (size_t)cursor->at + cursor->left - 1;
+    size_t last = (size_t)cursor->next_entry + cursor->left - 1;
     kho_prefetch(f->columns[FINGERPRINT_HIGH] + 8 * last);
     kho_prefetch(f->columns[FINGERPRINT_LOW] + last);
-    for (int k = FIXED; k < FOOTER_COLUMNS; k++)
-        kho_prefetch(f->columns[k] + f->header.widths[k - FIXED] * last);
+    for (int k = FIXED_COLUMNS; k < FOOTER_COLUMNS; k++)
+        kho_prefetch(f->columns[k] + f->header.widths[k - FIXED_COLUMNS] * last);
 }
 
-bool footer_run(struct footer_cursor *cursor)
+bool footer_next_run(struct footer_cursor *cursor)
 {
     if (cursor->run == cursor->footer->header.runs)
         return false;
     const uint8_t *run = cursor->footer->runs + (size_t)cursor->run++ * FOOTER_RUN;
-    cursor->at += cursor->left;
+    cursor->next_entry += cursor->left;
     cursor->collection = kho_load32(run);
     cursor->partition = kho_load16(run + 4);
     cursor->left = kho_load16(run + 6);
@@ -586,10 +596,10 @@ bool footer_run(struct footer_cursor *cursor)
     return true;
 }
 
-void footer_take(struct footer_cursor *cursor, struct footer_entry *ret_entry)
+void footer_next_entry(struct footer_cursor *cursor, struct footer_entry *ret_entry)
 {
     const struct footer *f = cursor->footer;
-    size_t i = cursor->at++;
+    size_t i = cursor->next_entry++;
     KHO_ASSERT(cursor->left > 0);
     cursor->left--;
     uint64_t size = value_at(f, SIZE, i) + f->header.size_base;
@@ -611,6 +621,6 @@ bool footer_peek(const struct footer_cursor *cursor, uint32_t ahead,
 {
     if (ahead >= cursor->left)
         return false;
-    *ret_fingerprint = fingerprint_at(cursor->footer, (size_t)cursor->at + ahead);
+    *ret_fingerprint = fingerprint_at(cursor->footer, (size_t)cursor->next_entry + ahead);
     return true;
 }

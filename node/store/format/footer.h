@@ -23,7 +23,7 @@
  *     16  16 cluster
  *     32  16 incarnation
  *     48   4 shard
- *     52   4 length       of header, body and the zero padding up to segment_unit_end()
+ *     52   4 length       of header, body and the zero padding up to segment_padded_end()
  *     56   8 offset       of this header in the segment
  *     64   8 from         offset of the first commit that it covers; less than `offset`
  *     72   8 first        sequence of that commit
@@ -91,7 +91,7 @@ enum {
     FOOTER_REF = 16,
     FOOTER_RUN = 8,
     FOOTER_ENTRY = 37, /* most bytes per entry, if it has a run of its own */
-    FOOTER_SLACK = 8,
+    FOOTER_COLUMN_PADDING = 8,
     FOOTER_COLUMNS = 6,
     FOOTERS_MAX = 1024, /* per segment; the log writes no more than this */
     /* The most entries in one footer. A footer is normally written with fewer, but entries keep
@@ -104,13 +104,13 @@ enum {
 struct footer_header {
     uint64_t segment;
     uint64_t offset;
-    uint64_t from;
-    uint64_t first, last;
+    uint64_t from;        /* offset of the first commit that the footer covers */
+    uint64_t first, last; /* sequences of the first and the last commit that it covers */
     uint64_t epoch;
     uint32_t length;
     uint32_t entries, runs, footers;
-    uint32_t body;
-    uint32_t stored;
+    uint32_t body;   /* length of the body */
+    uint32_t stored; /* bytes that the covered blocks occupy */
     struct kho_id predecessor;
     struct kho_id body_hash;
     uint8_t widths[4]; /* of the counter, writer, size and location columns */
@@ -142,9 +142,10 @@ struct footer_ref {
  * footers, including its padding for the disk's `alignment`. */
 static inline uint64_t footer_bytes(uint64_t records, uint32_t footers, uint32_t alignment)
 {
-    uint64_t fixed =
-        FOOTER_HEADER + (uint64_t)footers * FOOTER_REF + (uint64_t)FOOTER_COLUMNS * FOOTER_SLACK;
-    return kho_round_up(fixed + FOOTER_ENTRY * records, alignment) + segment_slack(alignment);
+    uint64_t fixed = FOOTER_HEADER + (uint64_t)footers * FOOTER_REF +
+                     (uint64_t)FOOTER_COLUMNS * FOOTER_COLUMN_PADDING;
+    return kho_round_up(fixed + FOOTER_ENTRY * records, alignment) +
+           segment_extra_padding(alignment);
 }
 
 /* An upper bound on the length of any footer. */
@@ -156,40 +157,42 @@ static inline uint64_t footer_bytes(uint64_t records, uint32_t footers, uint32_t
  * footer. It also keeps the list of the segment's earlier footers. */
 struct footer_builder {
     struct shard_env *env;
-    uint32_t due;                 /* entries at which a footer is due; at most FOOTER_ENTRIES */
+    /* footer_due() is true at this many entries; at most FOOTER_ENTRIES. */
+    uint32_t due_entries;
     struct footer_entry *entries; /* capacity FOOTER_ENTRIES_MAX, in log order */
     uint32_t count;
-    bool begun;     /* a commit was added, so the next fields are valid */
-    uint64_t from;  /* offset at which the range begins */
-    uint64_t first; /* sequence of the range's first commit */
+    bool has_commits; /* a commit was added, so the next fields are valid */
+    uint64_t from;    /* offset at which the range begins */
+    uint64_t first;   /* sequence of the range's first commit */
     uint64_t epoch;
     uint32_t stored;         /* bytes that the range's blocks occupy */
     struct footer_ref *refs; /* capacity FOOTERS_MAX */
     uint32_t ref_count;
-    uint64_t *keys[2]; /* sort keys of the entries, and scratch space */
-    uint32_t *counters;
+    uint64_t *keys[2]; /* sort keys of the entries, and scratch space of the same size */
+    uint32_t *digit_counts;
 };
 
-/* `due` is the number of entries at which footer_due() becomes true. Returns 0 or -ENOMEM. Call
- * footer_builder_fini() in either case. */
-int footer_builder_init(struct footer_builder *builder, struct shard_env *env, uint32_t due);
+/* `due_entries` is the number of entries at which footer_due() becomes true. Returns 0 or -ENOMEM.
+ * Call footer_builder_fini() in either case. */
+int footer_builder_init(struct footer_builder *builder, struct shard_env *env,
+                        uint32_t due_entries);
 void footer_builder_fini(struct footer_builder *builder);
 /* Prepares the builder for a new segment. */
 void footer_builder_reset(struct footer_builder *builder);
 /* Adds an earlier footer of the segment. Footers must be added in order of offset. Those beyond
  * FOOTERS_MAX are ignored, because the log writes no further footer in such a segment. */
-void footer_builder_ref(struct footer_builder *builder, const struct footer_ref *ref);
+void footer_builder_add_ref(struct footer_builder *builder, const struct footer_ref *ref);
 /* Returns true if a commit with `records` records, accepted under `epoch`, can be added to the
- * range. If not, the caller must first write a footer or call footer_builder_skip(). */
+ * range. If not, the caller must first write a footer or call footer_builder_abandon_range(). */
 bool footer_builder_accepts(const struct footer_builder *builder, uint64_t epoch, uint32_t records);
 /* Adds a commit that begins at `offset`. The caller then adds the commit's records in order. */
-void footer_builder_commit(struct footer_builder *builder, uint64_t offset, uint64_t sequence,
-                           uint64_t epoch);
+void footer_builder_add_commit(struct footer_builder *builder, uint64_t offset, uint64_t sequence,
+                               uint64_t epoch);
 /* Adds the stored size of one or more blocks of the commit. */
-void footer_builder_stored(struct footer_builder *builder, uint32_t bytes);
+void footer_builder_add_stored_bytes(struct footer_builder *builder, uint32_t bytes);
 void footer_builder_add(struct footer_builder *builder, const struct footer_entry *entry);
 /* Abandons the current range. No footer will cover it, so startup will read its blocks. */
-void footer_builder_skip(struct footer_builder *builder);
+void footer_builder_abandon_range(struct footer_builder *builder);
 /* Returns true if a footer should be written now that the log has reached `position`. */
 bool footer_due(const struct footer_builder *builder, uint64_t position);
 
@@ -224,23 +227,23 @@ struct footer_ref footer_ref_at(const struct footer *footer, uint32_t i);
 /* Iterates over the entries, table by table:
  *
  *      footer_begin(&cursor, &footer);
- *      while (footer_run(&cursor))
+ *      while (footer_next_run(&cursor))
  *          while (cursor.left > 0)
- *              footer_take(&cursor, &entry); */
+ *              footer_next_entry(&cursor, &entry); */
 struct footer_cursor {
     const struct footer *footer;
-    uint32_t run;  /* index of the next run */
-    uint32_t at;   /* index of the next entry */
-    uint32_t left; /* entries remaining in the current run */
+    uint32_t run;        /* index of the next run */
+    uint32_t next_entry; /* index of the next entry */
+    uint32_t left;       /* entries remaining in the current run */
     uint32_t collection, partition;
 };
 
 void footer_begin(struct footer_cursor *cursor, const struct footer *footer);
 /* Advances to the next run and prefetches it, skipping the rest of the current run. Returns false
  * if there are no more runs. */
-bool footer_run(struct footer_cursor *cursor);
+bool footer_next_run(struct footer_cursor *cursor);
 /* Returns the next entry of the current run, which must have one left. */
-void footer_take(struct footer_cursor *cursor, struct footer_entry *ret_entry);
+void footer_next_entry(struct footer_cursor *cursor, struct footer_entry *ret_entry);
 /* Returns the fingerprint of the entry that is `ahead` entries further on, for prefetching. Returns
  * false if the current run has no such entry. */
 bool footer_peek(const struct footer_cursor *cursor, uint32_t ahead,

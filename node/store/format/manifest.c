@@ -12,7 +12,7 @@
 
 #include <errno.h>
 
-enum { AT_CHECKED = 32, AT_BASE_CHECKSUM = 144, AT_RESERVED = 160, AT_CHECKPOINT_SUM = 40 };
+enum { AT_CHECKSUMMED = 32, AT_BASE_CHECKSUM = 144, AT_RESERVED = 160, AT_CHECKPOINT_SUM = 40 };
 
 static uint32_t bitmap_bytes(uint32_t partitions)
 {
@@ -25,28 +25,28 @@ static uint32_t marker_bytes(uint32_t partitions)
 
 /* --- Lists ------------------------------------------------------------------------------------ */
 
-static void *list_add(struct shard_env *env, struct list *list, size_t item)
+static void *list_add(struct shard_env *env, struct list *list, size_t item_size)
 {
     KHO_ASSERT(list->count <= list->capacity);
     if (list->count == list->capacity) {
         uint32_t capacity = list->capacity == 0 ? 8 : list->capacity * 2;
-        void *items = env_allocate(env, capacity * item, 0);
+        void *items = env_allocate(env, capacity * item_size, 0);
         if (items == NULL)
             return NULL;
         if (list->count > 0)
-            memcpy(items, list->items, list->count * item);
-        env_release(env, list->items, list->capacity * item);
+            memcpy(items, list->items, list->count * item_size);
+        env_release(env, list->items, list->capacity * item_size);
         list->items = items;
         list->capacity = capacity;
     }
-    void *added = (uint8_t *)list->items + list->count++ * item;
-    memset(added, 0, item);
+    void *added = (uint8_t *)list->items + list->count++ * item_size;
+    memset(added, 0, item_size);
     return added;
 }
 
-static void list_fini(struct shard_env *env, struct list *list, size_t item)
+static void list_fini(struct shard_env *env, struct list *list, size_t item_size)
 {
-    env_release(env, list->items, list->capacity * item);
+    env_release(env, list->items, list->capacity * item_size);
     *list = (struct list){0};
 }
 
@@ -102,7 +102,7 @@ void manifest_unset_partitions(struct manifest *manifest)
 
 /* --- Segments --------------------------------------------------------------------------------- */
 
-int manifest_take_slot(struct manifest *manifest, uint32_t *ret_slot)
+int manifest_reserve_slot(struct manifest *manifest, uint32_t *ret_slot)
 {
     uint32_t slot = 0, count = manifest->segments.count;
     while (slot < count && manifest_segment(manifest, slot)->state != SEGMENT_FREE)
@@ -117,7 +117,7 @@ int manifest_take_slot(struct manifest *manifest, uint32_t *ret_slot)
     return 0;
 }
 
-void manifest_list(struct manifest *manifest, uint32_t slot, const struct segment *segment)
+void manifest_list_segment(struct manifest *manifest, uint32_t slot, const struct segment *segment)
 {
     uint32_t newest = manifest->newest;
     struct segment *listed = manifest_segment(manifest, slot);
@@ -139,9 +139,9 @@ void manifest_list(struct manifest *manifest, uint32_t slot, const struct segmen
 int manifest_add_segment(struct manifest *manifest, const struct segment *segment)
 {
     uint32_t slot;
-    int error = manifest_take_slot(manifest, &slot);
+    int error = manifest_reserve_slot(manifest, &slot);
     if (error == 0)
-        manifest_list(manifest, slot, segment);
+        manifest_list_segment(manifest, slot, segment);
     return error;
 }
 
@@ -160,13 +160,13 @@ static void unlist(struct manifest *manifest, struct segment *segment)
     KHO_ASSERT(segment->state == SEGMENT_LISTED && manifest->listed > 0);
     if (segment->older == MANIFEST_NO_SLOT) {
         manifest->oldest = segment->newer;
-        manifest->base = segment->last;
+        manifest->base = segment->last_sequence;
         manifest->base_checksum = segment->last_checksum;
     } else {
         struct segment *older = manifest_segment(manifest, segment->older);
-        KHO_ASSERT(older->sealed && older->last <= segment->last);
+        KHO_ASSERT(older->sealed && older->last_sequence <= segment->last_sequence);
         older->newer = segment->newer;
-        older->last = segment->last;
+        older->last_sequence = segment->last_sequence;
         older->last_checksum = segment->last_checksum;
     }
     if (segment->newer == MANIFEST_NO_SLOT)
@@ -320,7 +320,7 @@ bool manifest_cut_damage(struct manifest *manifest, uint64_t segment, uint64_t o
 
 /* --- Damage markers --------------------------------------------------------------------------- */
 
-static bool makes_unknown(const struct damage_marker *marker)
+static bool marker_hides_versions(const struct damage_marker *marker)
 {
     return marker->kind != WIRE_MARKER_SUSPECT && !marker->versions_known;
 }
@@ -360,7 +360,7 @@ struct damage_marker *manifest_open_marker(struct manifest *manifest, uint8_t ki
     e->epoch = epoch;
     e->opened_ms = now_ms;
     e->versions_known = versions_known;
-    manifest->unknown_markers += makes_unknown(e);
+    manifest->unknown_markers += marker_hides_versions(e);
     return e;
 }
 
@@ -371,7 +371,7 @@ void manifest_marker_set(struct manifest *manifest, struct damage_marker *marker
     if (manifest_marker_has(marker, partition))
         return;
     marker->bits[partition / 8] |= (uint8_t)(1u << (partition % 8));
-    marker->open++;
+    marker->partition_count++;
 }
 
 struct damage_marker *manifest_marker_find(const struct manifest *manifest, uint64_t id)
@@ -388,9 +388,9 @@ bool manifest_marker_clear(struct manifest *manifest, uint64_t id, uint32_t part
     if (e == NULL || partition >= manifest->partitions || !manifest_marker_has(e, partition))
         return false;
     e->bits[partition / 8] &= (uint8_t) ~(1u << (partition % 8));
-    if (--e->open > 0)
+    if (--e->partition_count > 0)
         return true;
-    manifest->unknown_markers -= makes_unknown(e);
+    manifest->unknown_markers -= marker_hides_versions(e);
     env_release(manifest->env, e->bits, bitmap_bytes(manifest->partitions));
     uint32_t at = (uint32_t)(e - (struct damage_marker *)manifest->markers.items);
     memmove(e, e + 1, (manifest->markers.count - at - 1) * sizeof *e);
@@ -404,7 +404,7 @@ uint64_t manifest_unknown_marker(const struct manifest *manifest, uint32_t parti
         return 0;
     for (uint32_t i = 0; i < manifest->markers.count; i++) {
         const struct damage_marker *e = manifest_marker(manifest, i);
-        if (makes_unknown(e) && manifest_marker_has(e, partition))
+        if (marker_hides_versions(e) && manifest_marker_has(e, partition))
             return e->id;
     }
     return 0;
@@ -431,7 +431,7 @@ bool manifest_suspect(const struct manifest *manifest)
 
 /* --- Encoding and decoding -------------------------------------------------------------------- */
 
-static uint32_t watermarks_set(const struct manifest *manifest)
+static uint32_t count_watermarks(const struct manifest *manifest)
 {
     uint32_t count = 0;
     for (uint32_t p = 0; p < manifest->partitions; p++)
@@ -445,7 +445,7 @@ size_t manifest_length(const struct manifest *manifest)
     return MANIFEST_HEADER + (size_t)manifest->listed * MANIFEST_SEGMENT +
            (size_t)manifest->markers.count * marker_bytes(manifest->partitions) +
            (size_t)manifest->damages.count * MANIFEST_DAMAGE +
-           (size_t)watermarks_set(manifest) * MANIFEST_WATERMARK +
+           (size_t)count_watermarks(manifest) * MANIFEST_WATERMARK +
            (size_t)manifest->reclaimed.count * MANIFEST_RECLAIMED;
 }
 
@@ -454,8 +454,8 @@ static struct kho_id manifest_checksum(const uint8_t *bytes, size_t length)
     struct kho_id id;
     XXH128_canonical_t canonical;
     uint64_t seed = XXH3_64bits(bytes, 16);
-    XXH128_canonicalFromHash(&canonical,
-                             XXH3_128bits_withSeed(bytes + AT_CHECKED, length - AT_CHECKED, seed));
+    XXH128_canonicalFromHash(
+        &canonical, XXH3_128bits_withSeed(bytes + AT_CHECKSUMMED, length - AT_CHECKSUMMED, seed));
     memcpy(id.bytes, canonical.digest, 16);
     return id;
 }
@@ -463,7 +463,7 @@ static struct kho_id manifest_checksum(const uint8_t *bytes, size_t length)
 /* Rounds down. Decoding rounds up, so a percentage survives any number of restarts. */
 static uint8_t copied_percent(const struct segment *s)
 {
-    return (uint8_t)(s->stored > 0 ? s->copied * 100 / s->stored : 0);
+    return (uint8_t)(s->stored > 0 ? s->copied_bytes * 100 / s->stored : 0);
 }
 
 static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
@@ -478,7 +478,7 @@ static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
         if (s->sealed) {
             p[21] = copied_percent(s);
             kho_store64(p + 24, s->end);
-            kho_store64(p + 32, s->last);
+            kho_store64(p + 32, s->last_sequence);
             kho_store32(p + 40, s->footer);
             kho_store32(p + 44, s->footer_bytes);
             memcpy(p + 48, s->last_checksum.bytes, 16);
@@ -540,7 +540,7 @@ void manifest_encode(const struct manifest *m, uint8_t *to)
     kho_store32(to + 116, m->listed);
     kho_store32(to + 120, m->markers.count);
     kho_store32(to + 124, m->damages.count);
-    kho_store32(to + 128, watermarks_set(m));
+    kho_store32(to + 128, count_watermarks(m));
     kho_store32(to + 132, m->reclaimed.count);
     kho_store64(to + 136, m->base);
     memcpy(to + AT_BASE_CHECKSUM, m->base_checksum.bytes, 16);
@@ -590,7 +590,7 @@ static bool footer_valid(const struct segment *s)
 
 static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_t count)
 {
-    uint64_t before = 0, last = manifest->base;
+    uint64_t previous_id = 0, last = manifest->base;
     for (uint32_t i = 0; i < count; i++, *p += MANIFEST_SEGMENT) {
         struct segment s = {
             .id = kho_load64(*p),
@@ -598,7 +598,7 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
             .alignment = kho_load32(*p + 16),
             .sealed = (*p)[20] == 1,
             .end = kho_load64(*p + 24),
-            .last = kho_load64(*p + 32),
+            .last_sequence = kho_load64(*p + 32),
             .footer = kho_load32(*p + 40),
             .footer_bytes = kho_load32(*p + 44),
             .stored = kho_load64(*p + 64),
@@ -606,9 +606,9 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
             .checked_ms = kho_load64(*p + 80),
             .file = -1,
         };
-        s.copied = (s.stored * kho_min((*p)[21], 100) + 99) / 100;
+        s.copied_bytes = (s.stored * kho_min((*p)[21], 100) + 99) / 100;
         memcpy(s.last_checksum.bytes, *p + 48, 16);
-        if (s.id <= before || s.id >= manifest->next_segment || (*p)[20] > 1 ||
+        if (s.id <= previous_id || s.id >= manifest->next_segment || (*p)[20] > 1 ||
             s.stored > UINT32_MAX || s.size > SEGMENT_BYTES_MAX || s.size < SEGMENT_UNIT ||
             s.size % SEGMENT_UNIT != 0 || s.alignment < SECTOR || s.alignment > 65536 ||
             (s.alignment & (s.alignment - 1)) != 0)
@@ -616,13 +616,14 @@ static int decode_segments(struct manifest *manifest, const uint8_t **p, uint32_
         if (s.sealed &&
             (s.end < segment_start(s.alignment) || s.end > s.size || s.end % s.alignment != 0))
             return KHO_EMALFORMED;
-        if (!footer_valid(&s) || (s.sealed && (s.last < last || s.last > MONOTONIC_MAX)))
+        if (!footer_valid(&s) ||
+            (s.sealed && (s.last_sequence < last || s.last_sequence > MONOTONIC_MAX)))
             return KHO_EMALFORMED;
-        last = s.sealed ? s.last : last;
+        last = s.sealed ? s.last_sequence : last;
         int error = manifest_add_segment(manifest, &s);
         if (error != 0)
             return error;
-        before = s.id;
+        previous_id = s.id;
     }
     return 0;
 }
@@ -640,14 +641,14 @@ static int decode_markers(struct manifest *manifest, const uint8_t **p, uint32_t
         e->opened_ms = kho_load64(*p + 24);
         memcpy(e->bits, *p + MANIFEST_MARKER, bytes);
         for (uint32_t b = 0; b < bytes; b++)
-            e->open += (uint32_t)__builtin_popcount(e->bits[b]);
+            e->partition_count += (uint32_t)__builtin_popcount(e->bits[b]);
         for (uint32_t b = manifest->partitions; b < bytes * 8; b++)
             if (manifest_marker_has(e, b))
                 return KHO_EMALFORMED;
-        if (e->id == 0 || e->id >= manifest->next_marker || e->open == 0 ||
+        if (e->id == 0 || e->id >= manifest->next_marker || e->partition_count == 0 ||
             e->kind < WIRE_MARKER_SUSPECT || e->kind > WIRE_MARKER_WIPED)
             return KHO_EMALFORMED;
-        manifest->unknown_markers += makes_unknown(e);
+        manifest->unknown_markers += marker_hides_versions(e);
         *p += MANIFEST_MARKER + bytes;
     }
     return 0;
@@ -667,8 +668,8 @@ static int decode_reclaimed(struct manifest *manifest, const uint8_t *p, uint32_
     return 0;
 }
 
-static int decode_rest(struct manifest *manifest, const uint8_t *p, uint32_t damages,
-                       uint32_t watermarks, uint32_t reclaimed)
+static int decode_remaining_lists(struct manifest *manifest, const uint8_t *p, uint32_t damages,
+                                  uint32_t watermarks, uint32_t reclaimed)
 {
     for (uint32_t i = 0; i < damages; i++, p += MANIFEST_DAMAGE) {
         struct damage d = {
@@ -719,11 +720,11 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
     uint32_t watermarks = kho_load32(from + 128), reclaimed = kho_load32(from + 132);
     m->base = kho_load64(from + 136);
     memcpy(m->base_checksum.bytes, from + AT_BASE_CHECKSUM, 16);
-    uint64_t wanted =
+    uint64_t expected_length =
         MANIFEST_HEADER + (uint64_t)segments * MANIFEST_SEGMENT +
         (uint64_t)markers * marker_bytes(partitions) + (uint64_t)damages * MANIFEST_DAMAGE +
         (uint64_t)watermarks * MANIFEST_WATERMARK + (uint64_t)reclaimed * MANIFEST_RECLAIMED;
-    if (partitions > KHO_PARTITIONS_MAX || wanted != length || m->shard_count == 0 ||
+    if (partitions > KHO_PARTITIONS_MAX || expected_length != length || m->shard_count == 0 ||
         markers > MANIFEST_MARKERS_MAX || damages > MANIFEST_DAMAGES_MAX ||
         !all_zero(from + AT_RESERVED, MANIFEST_HEADER - AT_RESERVED) ||
         m->generation > MONOTONIC_MAX || m->durable > MONOTONIC_MAX || m->base > MONOTONIC_MAX ||
@@ -744,5 +745,5 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
         error = decode_segments(m, &p, segments);
     if (error == 0)
         error = decode_markers(m, &p, markers);
-    return error != 0 ? error : decode_rest(m, p, damages, watermarks, reclaimed);
+    return error != 0 ? error : decode_remaining_lists(m, p, damages, watermarks, reclaimed);
 }

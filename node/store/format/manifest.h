@@ -139,12 +139,13 @@ struct segment {
     uint32_t alignment;
     bool sealed;
     uint64_t end;
-    uint64_t last;
+    uint64_t last_sequence; /* `last` in the layout above */
     struct kho_id last_checksum;
     uint32_t footer,
-        footer_bytes; /* the last footer known to be written; persisted only if sealed */
+        /* Offset and length of the last footer known to be written; persisted only if sealed. */
+        footer_bytes;
     uint64_t stored, logical_bytes; /* totals of everything written to it (usage.h) */
-    uint64_t copied; /* the part of `stored` that compaction wrote, sorted by partition */
+    uint64_t copied_bytes; /* the part of `stored` that compaction wrote, sorted by partition */
     uint64_t checked_ms;
     /* The remaining fields are not persisted. */
     uint64_t live_logical_bytes, live_records;
@@ -153,8 +154,9 @@ struct segment {
     uint32_t readers; /* scrub and stream reads in flight */
     /* The segment is damaged, so compaction must copy its intact records and its file is not
      * reused. */
-    bool rewrite;
-    bool unread;        /* startup could not read all of the segment */
+    bool needs_rewrite;
+    /* Startup could not read all of the segment, so it may hold records that the index lacks. */
+    bool partly_unread;
     bool read_retried;  /* compaction failed to read some live records; the next failure is final */
     bool uncompactable; /* compaction cannot empty the segment */
     /* Compaction skips the segment until this time, after a lack of memory or disk space, or a
@@ -167,25 +169,25 @@ struct segment {
     uint8_t state;         /* enum segment_state */
     uint32_t older, newer; /* slots of its listed neighbours by id, or MANIFEST_NO_SLOT */
     int32_t file;
-    bool open;     /* the file is open for reading */
-    bool foreign;  /* the file is open but has a different identity, so it is never read */
-    bool touched;  /* recovery found non-zero bytes after the header */
-    uint64_t used; /* offset at which those bytes end */
+    bool open;         /* the file is open for reading */
+    bool foreign;      /* the file is open but has a different identity, so it is never read */
+    bool has_data;     /* recovery found non-zero bytes after the header */
+    uint64_t data_end; /* offset at which those bytes end */
     struct first_commit_info {
         uint64_t sequence; /* 0 if no commit was seen */
         struct kho_id predecessor;
-    } first; /* the segment's first commit, according to that commit's header */
+    } first_commit; /* the segment's first commit, according to that commit's header */
     struct last_footer_info {
-        uint64_t last; /* the highest sequence that the footer covers */
+        uint64_t last_sequence; /* the highest sequence that the footer covers */
         uint32_t offset, length;
-    } seen; /* the last footer that recovery saw, whether durable or not */
+    } seen_footer; /* the last footer that recovery saw, whether durable or not */
 };
 
 /* Returns true if the segment must be compacted regardless of how much of it is dead. If it is the
  * current segment, the log then moves on to the next one. */
 static inline bool segment_must_compact(const struct segment *segment)
 {
-    return segment->rewrite || segment->has_shadowed;
+    return segment->needs_rewrite || segment->has_shadowed;
 }
 
 struct damage_marker {
@@ -194,7 +196,7 @@ struct damage_marker {
     uint64_t opened_ms;
     uint8_t kind; /* a marker kind of proto/wire.h */
     uint8_t *bits;
-    uint32_t open; /* number of marked partitions */
+    uint32_t partition_count; /* number of marked partitions */
     /* Not persisted. True if the index still has the versions of the damaged records, so that only
      * their values are unknown. After a restart, the whole partition is unknown. */
     bool versions_known;
@@ -221,7 +223,7 @@ struct watermark {
     /* The remaining fields are not persisted (purge_check.h). */
     uint64_t purgeable; /* tombstones up to this counter shadow nothing in the log */
     /* Lowest counter of a tombstone that the current purge check does not cover. */
-    uint64_t lowest_new;
+    uint64_t lowest_unchecked;
 };
 
 struct checkpoint {
@@ -249,7 +251,8 @@ struct manifest {
     struct list damages;          /* struct damage, in the order found */
     struct list reclaimed;        /* uint64_t segment ids */
     struct watermark *watermarks; /* one per partition, once `partitions` is known */
-    /* The number of open markers that make a partition unknown (manifest_unknown_marker()). */
+    /* The number of open markers whose partitions must respond "unknown" because they may have lost
+     * versions (manifest_unknown_marker()). */
     uint32_t unknown_markers;
     struct checkpoint checkpoint; /* the last one that was read or submitted for writing */
     /* Offset of the checkpoint in the file on disk; 0 if the file has none or the offset is
@@ -296,11 +299,11 @@ static inline struct damage *manifest_damage(const struct manifest *manifest, ui
 }
 /* Reserves a free slot for a new segment. Returns 0, -ENOMEM, or -ENOSPC if locations cannot
  * address more slots. The table may move, which invalidates all pointers to segments. */
-int manifest_take_slot(struct manifest *manifest, uint32_t *ret_slot);
+int manifest_reserve_slot(struct manifest *manifest, uint32_t *ret_slot);
 /* Lists a segment in the slot that was reserved for it. Its id must be higher than all listed
  * ids. */
-void manifest_list(struct manifest *manifest, uint32_t slot, const struct segment *segment);
-/* Calls manifest_take_slot(), then manifest_list(). */
+void manifest_list_segment(struct manifest *manifest, uint32_t slot, const struct segment *segment);
+/* Calls manifest_reserve_slot(), then manifest_list_segment(). */
 int manifest_add_segment(struct manifest *manifest, const struct segment *segment);
 /* Returns true if any slot holds a listed or reclaimed segment. */
 bool manifest_has_segments(const struct manifest *manifest);
@@ -311,7 +314,7 @@ uint32_t manifest_damage_count(const struct manifest *manifest);
 /* Removes all damaged ranges of the segment with this id. */
 void manifest_drop_damage(struct manifest *manifest, uint64_t segment);
 /* Removes a sealed segment without live records from the list, together with its damaged ranges.
- * Its `last` sequence passes to the preceding segment (or to `base` if there is none), so that
+ * Its `last_sequence` passes to the preceding segment (or to `base` if there is none), so that
  * recovery does not mistake the removed commits for lost ones. The slot stays reserved until
  * manifest_free_slot(). Returns 0, or -ENOMEM without changing anything. */
 int manifest_reclaim(struct manifest *manifest, uint32_t slot);

@@ -216,7 +216,7 @@ static bool check_blocks(const uint8_t *commit, const struct commit_header *head
     for (uint32_t i = 0; i < header->blocks; i++) {
         struct block_header block;
         uint32_t at = offset;
-        check->walked = at;
+        check->checked_end = at;
         if (commit_next_block(commit, header, identity, &offset, &block) != 1) {
             uint32_t end = at + BLOCK_HEADER < header->length ? at + BLOCK_HEADER : header->length;
             check->torn = check->torn && zero_sector_within(commit, at, end);
@@ -225,13 +225,13 @@ static bool check_blocks(const uint8_t *commit, const struct commit_header *head
         uint32_t body_end = at + BLOCK_HEADER + block.stored_len;
         uint32_t end = offset < header->length ? offset : header->length;
         commit_hash_block_header(&headers_hash, commit + at);
-        check->padding = check->padding && all_zero(commit + body_end, end - body_end);
+        check->padding_valid = check->padding_valid && all_zero(commit + body_end, end - body_end);
         if (!block_body_matches(&block, commit + at + BLOCK_HEADER)) {
             check->bad_blocks++;
             check->torn = check->torn && zero_sector_within(commit, at, body_end);
         }
     }
-    check->walked = offset < header->length ? offset : header->length;
+    check->checked_end = offset < header->length ? offset : header->length;
     if (!kho_id_equal(&headers_hash, &header->headers_hash)) {
         check->torn = false;
         return false;
@@ -242,12 +242,13 @@ static bool check_blocks(const uint8_t *commit, const struct commit_header *head
 void commit_check(const uint8_t *commit, const struct commit_header *header,
                   const struct identity *identity, struct commit_check *ret_check)
 {
-    struct commit_check check = {.padding = true, .torn = true};
-    check.headers = check_blocks(commit, header, identity, &check);
-    if (check.headers && !all_zero(commit + check.walked, header->length - check.walked))
-        check.padding = false;
-    check.intact = check.headers && check.bad_blocks == 0 && check.padding;
-    check.torn = !check.intact && check.torn && check.padding &&
+    struct commit_check check = {.padding_valid = true, .torn = true};
+    check.headers_valid = check_blocks(commit, header, identity, &check);
+    if (check.headers_valid &&
+        !all_zero(commit + check.checked_end, header->length - check.checked_end))
+        check.padding_valid = false;
+    check.intact = check.headers_valid && check.bad_blocks == 0 && check.padding_valid;
+    check.torn = !check.intact && check.torn && check.padding_valid &&
                  zero_sectors(commit, header->length) > header->zero_sectors;
     *ret_check = check;
 }

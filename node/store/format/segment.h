@@ -67,7 +67,7 @@ enum {
     SEGMENT_PAGE = 4096,
     /* Commits of at least this size are padded to a multiple of SEGMENT_PAGE. For them, filling the
      * file with zeros in advance costs more than it saves (prealloc.h). */
-    SEGMENT_LARGE = 32 << 10,
+    LARGE_COMMIT_BYTES = 32 << 10,
     SECTOR = 512,
     COMMIT_HEADER = 192,
     COMMIT_FORMAT = 1,
@@ -113,20 +113,19 @@ static inline uint64_t segment_start(uint32_t alignment)
  * write to part of an unwritten page is serialised with all other writes to the file. A small
  * commit is padded only to `alignment`, because most small commits go to pages that are already
  * written. */
-static inline uint64_t segment_unit_end(uint64_t offset, uint64_t bytes, uint32_t alignment,
-                                        bool large)
+static inline uint64_t segment_padded_end(uint64_t offset, uint64_t bytes, uint32_t alignment,
+                                          bool large)
 {
     return kho_round_up(offset + bytes, large ? kho_max(SEGMENT_PAGE, alignment) : alignment);
 }
-/* Returns the most padding that segment_unit_end() adds to a length that is already aligned. */
-static inline uint32_t segment_slack(uint32_t alignment)
+/* Returns the most padding that segment_padded_end() adds to a length that is already aligned. */
+static inline uint32_t segment_extra_padding(uint32_t alignment)
 {
     return alignment < SEGMENT_PAGE ? SEGMENT_PAGE - alignment : 0;
 }
 
 /* Writes the fields that segment, commit and footer headers have in common: magic, format,
- * identity, and the 8 bytes at offset 8 (`at8`), which are a commit's sequence or else the segment
- * id. */
+ * identity, and the 8 bytes at offset 8, which hold a commit's sequence or else the segment id. */
 void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t sequence_or_segment,
                        const struct identity *identity);
 /* Verifies the common fields and the checksum, which is at offset `checksum_at`. `format` is the
@@ -157,12 +156,12 @@ bool all_zero(const uint8_t *bytes, size_t len);
 
 /* The result of commit_check(). */
 struct commit_check {
-    bool intact;         /* all headers, bodies and padding are valid */
-    bool headers;        /* all block headers are valid, so any damage is in the bodies */
-    bool padding;        /* the padding between and after the blocks is zero */
-    bool torn;           /* not intact, and unwritten sectors explain all of the damage */
-    uint32_t bad_blocks; /* blocks found to have a damaged body */
-    uint32_t walked;     /* offset in the commit up to which block headers could be followed */
+    bool intact;          /* all headers, bodies and padding are valid */
+    bool headers_valid;   /* all block headers are valid, so any damage is in the bodies */
+    bool padding_valid;   /* the padding between and after the blocks is zero */
+    bool torn;            /* not intact, and unwritten sectors explain all of the damage */
+    uint32_t bad_blocks;  /* blocks found to have a damaged body */
+    uint32_t checked_end; /* offset in the commit up to which block headers could be followed */
 };
 /* Verifies all `header->length` bytes of a commit. `header` was decoded from the start of
  * `commit`. */

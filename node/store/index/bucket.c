@@ -36,7 +36,7 @@ static inline size_t entry_offset(const uint8_t *bucket, uint32_t i)
     return BUCKET_HASH_BYTES + bucket[BUCKET_CAPACITY] + (size_t)i * INDEX_ENTRY_BYTES;
 }
 
-static inline uint64_t fingerprint_rest(struct key_fingerprint fingerprint)
+static inline uint64_t fingerprint_low64(struct key_fingerprint fingerprint)
 {
     return fingerprint.high << 8 | fingerprint.low;
 }
@@ -48,7 +48,7 @@ static void entry_pack(const struct index_entry *entry, uint8_t *to)
     KHO_ASSERT(counter >= 1 && counter <= KHO_COUNTER_MAX);
     KHO_ASSERT(entry->location <= LOCATION_UNKNOWN);
     KHO_ASSERT(entry->value_bytes <= KHO_VALUE_MAX);
-    kho_store64(to, fingerprint_rest(entry->fingerprint));
+    kho_store64(to, fingerprint_low64(entry->fingerprint));
     kho_store64(to + ENTRY_VERSION, counter | (entry->tombstone ? TOMBSTONE_BIT : 0));
     kho_store32(to + ENTRY_WRITER, entry->version.writer);
     kho_store32(to + ENTRY_LOCATION, (uint32_t)entry->location);
@@ -95,11 +95,11 @@ void bucket_get(const uint8_t *bucket, uint32_t i, struct index_entry *ret_entry
 void bucket_set(uint8_t *bucket, uint32_t i, const struct index_entry *entry)
 {
     uint8_t *at = bucket + entry_offset(bucket, i);
-    KHO_ASSERT(i < bucket_count(bucket) && kho_load64(at) == fingerprint_rest(entry->fingerprint));
+    KHO_ASSERT(i < bucket_count(bucket) && kho_load64(at) == fingerprint_low64(entry->fingerprint));
     entry_pack(entry, at);
 }
 
-void bucket_repoint(uint8_t *bucket, uint32_t i, uint64_t location)
+void bucket_set_location(uint8_t *bucket, uint32_t i, uint64_t location)
 {
     uint8_t *at = bucket + entry_offset(bucket, i);
     KHO_ASSERT(i < bucket_count(bucket) && location <= LOCATION_UNKNOWN);
@@ -110,7 +110,7 @@ void bucket_repoint(uint8_t *bucket, uint32_t i, uint64_t location)
 /* --- Lookup ----------------------------------------------------------------------------------- */
 
 /* Compares eight hash bytes with `hash_byte`. Bit i of the result is set if byte i matches. */
-static inline uint64_t eight_equal(const uint8_t *hash_bytes, uint8_t hash_byte)
+static inline uint64_t match_8_hash_bytes(const uint8_t *hash_bytes, uint8_t hash_byte)
 {
     const uint64_t ones = UINT64_C(0x0101010101010101), low = 0x7F * ones;
     uint64_t x = kho_load64(hash_bytes) ^ (ones * hash_byte);
@@ -119,40 +119,41 @@ static inline uint64_t eight_equal(const uint8_t *hash_bytes, uint8_t hash_byte)
 }
 
 #ifdef __SSE2__
-static inline uint64_t sixteen_equal(const uint8_t *hash_bytes, uint8_t hash_byte)
+static inline uint64_t match_16_hash_bytes(const uint8_t *hash_bytes, uint8_t hash_byte)
 {
     __m128i equal =
         _mm_cmpeq_epi8(_mm_loadu_si128((const void *)hash_bytes), _mm_set1_epi8((char)hash_byte));
     return (uint64_t)_mm_movemask_epi8(equal);
 }
 #else
-static inline uint64_t sixteen_equal(const uint8_t *hash_bytes, uint8_t hash_byte)
+static inline uint64_t match_16_hash_bytes(const uint8_t *hash_bytes, uint8_t hash_byte)
 {
-    return eight_equal(hash_bytes, hash_byte) | eight_equal(hash_bytes + 8, hash_byte) << 8;
+    return match_8_hash_bytes(hash_bytes, hash_byte) | match_8_hash_bytes(hash_bytes + 8, hash_byte)
+                                                           << 8;
 }
 #endif
 
 /* Returns a mask in which bit i is set if entry i has this hash byte. If the object is long enough,
  * the function always compares 64 bytes, because the CPU would mispredict the end of a loop over
  * the count. */
-static inline uint64_t hash_bytes_equal(const uint8_t *bucket, uint8_t hash_byte)
+static inline uint64_t match_hash_bytes(const uint8_t *bucket, uint8_t hash_byte)
 {
     static_assert(8 * (1 + INDEX_ENTRY_BYTES) >= BUCKET_ENTRIES_MAX, "64 bytes stay in the object");
     const uint8_t *hash_bytes = bucket + BUCKET_HASH_BYTES;
     uint32_t count = bucket_count(bucket);
     if (count == 0)
         return 0;
-    uint64_t equal = count <= 8 ? eight_equal(hash_bytes, hash_byte)
-                                : sixteen_equal(hash_bytes, hash_byte) |
-                                      sixteen_equal(hash_bytes + 16, hash_byte) << 16 |
-                                      sixteen_equal(hash_bytes + 32, hash_byte) << 32 |
-                                      sixteen_equal(hash_bytes + 48, hash_byte) << 48;
+    uint64_t equal = count <= 8 ? match_8_hash_bytes(hash_bytes, hash_byte)
+                                : match_16_hash_bytes(hash_bytes, hash_byte) |
+                                      match_16_hash_bytes(hash_bytes + 16, hash_byte) << 16 |
+                                      match_16_hash_bytes(hash_bytes + 32, hash_byte) << 32 |
+                                      match_16_hash_bytes(hash_bytes + 48, hash_byte) << 48;
     return equal & UINT64_MAX >> (64 - count);
 }
 
 uint64_t bucket_matches(const uint8_t *bucket, struct key_fingerprint fingerprint)
 {
-    return hash_bytes_equal(bucket, fingerprint_bits(fingerprint, bucket[BUCKET_DEPTH]));
+    return match_hash_bytes(bucket, fingerprint_bits(fingerprint, bucket[BUCKET_DEPTH]));
 }
 
 uint32_t bucket_find_among(const uint8_t *bucket, struct key_fingerprint fingerprint,
@@ -160,7 +161,7 @@ uint32_t bucket_find_among(const uint8_t *bucket, struct key_fingerprint fingerp
 {
     for (; matches != 0; matches &= matches - 1) {
         uint32_t i = (uint32_t)__builtin_ctzll(matches);
-        if (kho_load64(bucket + entry_offset(bucket, i)) == fingerprint_rest(fingerprint))
+        if (kho_load64(bucket + entry_offset(bucket, i)) == fingerprint_low64(fingerprint))
             return i;
     }
     return bucket_count(bucket);
@@ -225,7 +226,7 @@ static uint8_t hash_byte_above(const uint8_t *bucket, uint8_t hash_byte)
 {
     const uint8_t *hash_bytes = bucket + BUCKET_HASH_BYTES;
     uint8_t count = bucket[BUCKET_COUNT];
-    /* The read stays within the object, as in hash_bytes_equal(). */
+    /* The read stays within the object, as in match_hash_bytes(). */
     return count <= 8 ? least_above(hash_bytes, count, count, hash_byte)
                       : least_above(hash_bytes, count, BUCKET_ENTRIES_MAX, hash_byte);
 }
@@ -237,7 +238,7 @@ static uint32_t least_with_hash_byte(const uint8_t *bucket, uint8_t hash_byte, u
 {
     uint32_t count = bucket_count(bucket), least = count;
     uint64_t least_rest = 0;
-    for (uint64_t matches = hash_bytes_equal(bucket, hash_byte); matches != 0;
+    for (uint64_t matches = match_hash_bytes(bucket, hash_byte); matches != 0;
          matches &= matches - 1) {
         uint32_t i = (uint32_t)__builtin_ctzll(matches);
         uint64_t rest = kho_load64(bucket + entry_offset(bucket, i));
@@ -254,7 +255,7 @@ static uint32_t least_with_hash_byte(const uint8_t *bucket, uint8_t hash_byte, u
 uint32_t bucket_next(const uint8_t *bucket, struct key_fingerprint from)
 {
     uint8_t hash_byte = fingerprint_bits(from, bucket[BUCKET_DEPTH]);
-    uint32_t i = least_with_hash_byte(bucket, hash_byte, fingerprint_rest(from));
+    uint32_t i = least_with_hash_byte(bucket, hash_byte, fingerprint_low64(from));
     if (i < bucket_count(bucket) || hash_byte == UINT8_MAX)
         return i;
     return least_with_hash_byte(bucket, hash_byte_above(bucket, hash_byte), 0);
@@ -365,7 +366,7 @@ void bucket_remove(struct slab_allocator *allocator, slab_ref ref, uint32_t i)
 
 /* Copies each entry to the half that its next fingerprint bit selects. Both halves have enough
  * capacity. The bit is unpredictable, so it is used as an index rather than in a branch. */
-static void halves_fill(const uint8_t *bucket, uint8_t *const halves[2])
+static void distribute_entries(const uint8_t *bucket, uint8_t *const halves[2])
 {
     uint32_t count = bucket_count(bucket), depth = bucket[BUCKET_DEPTH] + 1u, ones = 0;
     for (uint32_t i = 0; i < count; i++) {
@@ -382,7 +383,7 @@ static void halves_fill(const uint8_t *bucket, uint8_t *const halves[2])
     halves[1][BUCKET_COUNT] = (uint8_t)ones;
 }
 
-int bucket_split(struct slab_allocator *allocator, slab_ref ref, const uint32_t more[2],
+int bucket_split(struct slab_allocator *allocator, slab_ref ref, const uint32_t extra_capacity[2],
                  slab_ref ret_halves[2])
 {
     const uint8_t *bucket = slab_object(allocator, ref);
@@ -391,8 +392,9 @@ int bucket_split(struct slab_allocator *allocator, slab_ref ref, const uint32_t 
     KHO_ASSERT(depth < BUCKET_DEPTH_MAX);
     for (uint32_t i = 0; i < count; i++)
         ones += bucket[BUCKET_HASH_BYTES + i] >> 7;
-    uint32_t capacities[2] = {(uint32_t)kho_min(count - ones + more[0], BUCKET_ENTRIES_MAX),
-                              (uint32_t)kho_min(ones + more[1], BUCKET_ENTRIES_MAX)};
+    uint32_t capacities[2] = {
+        (uint32_t)kho_min(count - ones + extra_capacity[0], BUCKET_ENTRIES_MAX),
+        (uint32_t)kho_min(ones + extra_capacity[1], BUCKET_ENTRIES_MAX)};
     slab_ref first =
         bucket_make(allocator, slab_object_owner(bucket), depth + 1, low, capacities[0]);
     if (first == 0)
@@ -403,8 +405,8 @@ int bucket_split(struct slab_allocator *allocator, slab_ref ref, const uint32_t 
         bucket_destroy(allocator, first);
         return KHO_EFULL;
     }
-    halves_fill(bucket,
-                (uint8_t *[]){slab_object(allocator, first), slab_object(allocator, second)});
+    distribute_entries(
+        bucket, (uint8_t *[]){slab_object(allocator, first), slab_object(allocator, second)});
     bucket_destroy(allocator, ref);
     ret_halves[0] = first;
     ret_halves[1] = second;

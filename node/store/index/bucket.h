@@ -92,7 +92,7 @@ uint32_t bucket_next(const uint8_t *bucket, struct key_fingerprint from);
 void bucket_get(const uint8_t *bucket, uint32_t i, struct index_entry *ret_entry);
 /* Replaces entry i with one that has the same fingerprint. */
 void bucket_set(uint8_t *bucket, uint32_t i, const struct index_entry *entry);
-void bucket_repoint(uint8_t *bucket, uint32_t i, uint64_t location);
+void bucket_set_location(uint8_t *bucket, uint32_t i, uint64_t location);
 /* These two functions prefetch what bucket_find() reads: first the hash bytes, and once those are
  * cached, the first matching entry. */
 void bucket_prefetch_hash_bytes(const uint8_t *bucket);
@@ -117,7 +117,7 @@ void bucket_append(uint8_t *bucket, const struct index_entry *entry);
 /* Splits a bucket in two by the next fingerprint bit, and destroys it. The halves keep its owner,
  * which the caller must update. Half i gets capacity for more[i] additional entries, up to
  * BUCKET_ENTRIES_MAX. Returns 0, or KHO_EFULL without changing anything if there is no memory. */
-int bucket_split(struct slab_allocator *allocator, slab_ref ref, const uint32_t more[2],
+int bucket_split(struct slab_allocator *allocator, slab_ref ref, const uint32_t extra_capacity[2],
                  slab_ref ret_halves[2]);
 
 #endif

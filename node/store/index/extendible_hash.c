@@ -104,7 +104,7 @@ static void directory_free(struct slab_allocator *allocator, slab_ref ref)
 /* --- Moves ------------------------------------------------------------------------------------ */
 
 /* Makes the directory the owner of all objects that it refers to. */
-static void directory_own(const struct slab_allocator *allocator, slab_ref ref)
+static void directory_adopt_children(const struct slab_allocator *allocator, slab_ref ref)
 {
     const uint8_t *directory = slab_object(allocator, ref);
     for (uint32_t slot = 0; slot < slot_count(directory); slot++)
@@ -131,7 +131,7 @@ void extendible_hash_moved(const struct slab_allocator *allocator, struct extend
         slots_set(directory, first, count, to);
     }
     if (flag != 0)
-        directory_own(allocator, to);
+        directory_adopt_children(allocator, to);
 }
 
 /* --- Growing ---------------------------------------------------------------------------------- */
@@ -148,7 +148,7 @@ static int directory_insert(struct slab_allocator *allocator, struct extendible_
     uint8_t *directory = slab_object(allocator, ref);
     slot_set(directory, 0, bucket);
     slot_set(directory, 1, bucket);
-    directory_own(allocator, ref);
+    directory_adopt_children(allocator, ref);
     if ((owner & EXTENDIBLE_HASH_TABLE) != 0)
         *tree = (struct extendible_hash){.root = ref | EXTENDIBLE_HASH_DIRECTORY, .bits = 1};
     else
@@ -190,13 +190,13 @@ static int directory_ensure_bit(struct slab_allocator *allocator, struct extendi
 }
 
 int extendible_hash_split(struct slab_allocator *allocator, struct extendible_hash *tree,
-                          slab_ref ref, const uint32_t more[2])
+                          slab_ref ref, const uint32_t extra_capacity[2])
 {
     KHO_ASSERT(slab_object(allocator, ref)[OBJECT_KIND] != OBJECT_DIRECTORY);
     slab_ref halves[2];
     int rc = directory_ensure_bit(allocator, tree, ref);
     if (rc == 0)
-        rc = bucket_split(allocator, ref, more, halves);
+        rc = bucket_split(allocator, ref, extra_capacity, halves);
     if (rc != 0)
         return rc;
     uint8_t *directory =
@@ -219,9 +219,9 @@ int extendible_hash_create(struct slab_allocator *allocator, struct extendible_h
 int extendible_hash_add(struct slab_allocator *allocator, struct extendible_hash *tree,
                         slab_ref bucket, const struct index_entry *entry)
 {
-    static const uint32_t no_more[2];
+    static const uint32_t no_extra_capacity[2];
     while (bucket_count(slab_object(allocator, bucket)) == BUCKET_ENTRIES_MAX) {
-        int rc = extendible_hash_split(allocator, tree, bucket, no_more);
+        int rc = extendible_hash_split(allocator, tree, bucket, no_extra_capacity);
         if (rc != 0)
             return rc;
         bucket = extendible_hash_bucket(allocator, tree, entry->fingerprint);

@@ -100,7 +100,7 @@ int extendible_hash_add(struct slab_allocator *allocator, struct extendible_hash
 /* Splits a bucket whose depth is below BUCKET_DEPTH_MAX. more[i] is the spare capacity that half i
  * should get. Returns the same codes as extendible_hash_add(). */
 int extendible_hash_split(struct slab_allocator *allocator, struct extendible_hash *tree,
-                          slab_ref bucket, const uint32_t more[2]);
+                          slab_ref bucket, const uint32_t extra_capacity[2]);
 /* Frees all buckets and directories. */
 void extendible_hash_clear(struct slab_allocator *allocator, struct extendible_hash *tree);
 /* Finds the first entry at or after `from`. Returns false if there is none. */

@@ -31,7 +31,7 @@ enum {
 
 struct table {
     struct extendible_hash tree;
-    uint64_t ceiling; /* see index_ceiling() */
+    uint64_t counter_bound; /* see index_counter_bound() */
     struct index_digest digest;
 };
 
@@ -60,16 +60,16 @@ struct index {
 
 /* --- Digests ---------------------------------------------------------------------------------- */
 
-/* Adds `one` to a digest, or subtracts it. The sum is modulo 2^128, so subtraction is exact. */
-static inline void digest_change(struct index_digest *digest, const struct index_digest *one,
+/* Adds `delta` to a digest, or subtracts it. The sum is modulo 2^128, so subtraction is exact. */
+static inline void digest_change(struct index_digest *digest, const struct index_digest *delta,
                                  bool add)
 {
     uint64_t sign = add ? 1 : UINT64_MAX;
-    digest->count += sign * one->count;
-    digest->tombstones += sign * one->tombstones;
-    digest->bytes += sign * one->bytes;
+    digest->count += sign * delta->count;
+    digest->tombstones += sign * delta->tombstones;
+    digest->bytes += sign * delta->bytes;
     unsigned __int128 sum = (unsigned __int128)digest->sum_high << 64 | digest->sum_low;
-    unsigned __int128 part = (unsigned __int128)one->sum_high << 64 | one->sum_low;
+    unsigned __int128 part = (unsigned __int128)delta->sum_high << 64 | delta->sum_low;
     sum = add ? sum + part : sum - part;
     digest->sum_low = (uint64_t)sum;
     digest->sum_high = (uint64_t)(sum >> 64);
@@ -92,14 +92,14 @@ static void digest_hash(const struct index *index, struct index_digest *digest,
                         bool add)
 {
     XXH128_hash_t hash = XXH3_128bits_withSeed(bytes, DIGESTED_BYTES, index->seed);
-    struct index_digest one = {
+    struct index_digest delta = {
         .count = 1,
         .tombstones = entry->tombstone,
         .bytes = (uint64_t)KHO_RECORD_HEADER + kho_min(entry->value_bytes, INDEX_VALUE_MAX),
         .sum_low = hash.low64,
         .sum_high = hash.high64,
     };
-    digest_change(digest, &one, add);
+    digest_change(digest, &delta, add);
 }
 
 /* Adds an entry to a digest, or subtracts it. To subtract, pass the entry as bucket_get() returns
@@ -146,7 +146,7 @@ static struct collection *collection_find(const struct index *index, uint32_t id
 
 /* Returns the lowest unused ordinal. Table numbers have few bits, so the ordinals of dropped
  * collections are reused. */
-static uint32_t ordinal_free(const struct index *index)
+static uint32_t lowest_unused_ordinal(const struct index *index)
 {
     uint32_t ordinal = 0;
     for (uint32_t i = 0; i < index->collection_count; i++)
@@ -179,7 +179,7 @@ static struct collection *collection_make(struct index *index, uint32_t id)
     for (uint32_t i = 0; i < count; i++)
         collections[i < at ? i : i + 1] = index->collections[i];
     collections[at] =
-        (struct collection){.id = id, .ordinal = ordinal_free(index), .groups = groups};
+        (struct collection){.id = id, .ordinal = lowest_unused_ordinal(index), .groups = groups};
     slab_heap_release(allocator, index->collections,
                       index->collection_capacity * sizeof *collections);
     index->collections = collections;
@@ -212,32 +212,33 @@ static struct table *table_at(const struct index *index, const struct collection
 }
 
 /* Like table_at(), but returns NULL for an empty table. */
-static struct table *table_used(const struct index *index, const struct collection *c,
-                                uint32_t partition)
+static struct table *table_if_nonempty(const struct index *index, const struct collection *c,
+                                       uint32_t partition)
 {
     struct table *table = table_at(index, c, partition);
     return table != NULL && table->tree.root != 0 ? table : NULL;
 }
 
 /* Like table_at(), but takes a collection id. It does not read the table. */
-static struct table *table_named(const struct index *index, uint32_t collection, uint32_t partition)
+static struct table *table_by_collection_id(const struct index *index, uint32_t collection,
+                                            uint32_t partition)
 {
     KHO_ASSERT(partition < index->partitions);
     const struct collection *c = collection_find(index, collection);
     return c != NULL ? table_at(index, c, partition) : NULL;
 }
 
-/* Like table_named(), but returns NULL for an empty table. */
+/* Like table_by_collection_id(), but returns NULL for an empty table. */
 static struct table *table_get(const struct index *index, uint32_t collection, uint32_t partition)
 {
-    struct table *table = table_named(index, collection, partition);
+    struct table *table = table_by_collection_id(index, collection, partition);
     return table != NULL && table->tree.root != 0 ? table : NULL;
 }
 
 /* Returns the table and its collection, creating them if necessary. Returns NULL if the memory
  * limit is reached. */
-static struct table *table_make(struct index *index, uint32_t collection, uint32_t partition,
-                                struct collection **ret_collection)
+static struct table *table_get_or_create(struct index *index, uint32_t collection,
+                                         uint32_t partition, struct collection **ret_collection)
 {
     KHO_ASSERT(partition < index->partitions);
     struct collection *c = collection_find(index, collection);
@@ -321,7 +322,7 @@ void index_destroy(struct index *index)
         struct collection *c = &index->collections[i];
         struct table *table;
         for (uint32_t p = 0; p < index->partitions; p++)
-            if ((table = table_used(index, c, p)) != NULL)
+            if ((table = table_if_nonempty(index, c, p)) != NULL)
                 extendible_hash_clear(&index->allocator, &table->tree);
         collection_release(index, c);
     }
@@ -342,15 +343,15 @@ bool index_get(const struct index *index, uint32_t collection, uint32_t partitio
     return true;
 }
 
-uint64_t index_ceiling(const struct index *index, uint32_t collection, uint32_t partition)
+uint64_t index_counter_bound(const struct index *index, uint32_t collection, uint32_t partition)
 {
-    const struct table *table = table_named(index, collection, partition);
-    return table != NULL ? table->ceiling : 0;
+    const struct table *table = table_by_collection_id(index, collection, partition);
+    return table != NULL ? table->counter_bound : 0;
 }
 
 void index_prefetch_table(const struct index *index, uint32_t collection, uint32_t partition)
 {
-    const struct table *table = table_named(index, collection, partition);
+    const struct table *table = table_by_collection_id(index, collection, partition);
     if (table == NULL)
         return;
     kho_prefetch_write(table);
@@ -448,8 +449,8 @@ void index_prefetch_puts(const struct index *index, const struct index_key *keys
 /* --- One entry -------------------------------------------------------------------------------- */
 
 /* Creates the first bucket of an empty table. */
-static int table_begin(struct index *index, struct collection *c, struct table *table,
-                       uint32_t partition)
+static int table_create_root(struct index *index, struct collection *c, struct table *table,
+                             uint32_t partition)
 {
     slab_ref owner = EXTENDIBLE_HASH_TABLE | (c->ordinal * index->partitions + partition);
     int rc = extendible_hash_create(&index->allocator, &table->tree, owner);
@@ -467,26 +468,26 @@ static void table_finish_change(struct index *index, struct collection *c, struc
 
 /* Inserts a new entry. `bucket` is the bucket that table_find() found for it, or 0 if the table is
  * empty. */
-static int put_at(struct index *index, struct collection *c, struct table *table,
-                  uint32_t partition, slab_ref bucket, const struct index_entry *entry)
+static int insert_new_entry(struct index *index, struct collection *c, struct table *table,
+                            uint32_t partition, slab_ref bucket, const struct index_entry *entry)
 {
     struct index_digest change = {0};
-    uint8_t digested[DIGESTED_BYTES];
-    digest_encode(entry, digested);
-    int rc = bucket == 0 ? table_begin(index, c, table, partition) : 0;
+    uint8_t hash_input[DIGESTED_BYTES];
+    digest_encode(entry, hash_input);
+    int rc = bucket == 0 ? table_create_root(index, c, table, partition) : 0;
     if (rc == 0)
         rc = extendible_hash_add(&index->allocator, &table->tree,
                                  bucket != 0 ? bucket : table->tree.root, entry);
     if (rc == 0) {
-        digest_hash(index, &change, entry, digested, true);
+        digest_hash(index, &change, entry, hash_input, true);
         table_change(index, table, &change);
     }
     table_finish_change(index, c, table);
     return rc;
 }
 
-static void replace_at(struct index *index, struct table *table, slab_ref bucket, uint32_t i,
-                       const struct index_entry *old, const struct index_entry *entry)
+static void replace_entry(struct index *index, struct table *table, slab_ref bucket, uint32_t i,
+                          const struct index_entry *old, const struct index_entry *entry)
 {
     struct index_digest change = {0};
     if (!KHO_MUTATION(digest_not_updated))
@@ -496,46 +497,47 @@ static void replace_at(struct index *index, struct table *table, slab_ref bucket
     table_change(index, table, &change);
 }
 
-int index_put_higher(struct index *index, uint32_t collection, uint32_t partition,
-                     const struct index_entry *entry, bool *ret_existed,
-                     struct index_entry *ret_old)
+int index_put_if_newer(struct index *index, uint32_t collection, uint32_t partition,
+                       const struct index_entry *entry, bool *ret_existed,
+                       struct index_entry *ret_old)
 {
     struct collection *c;
-    struct table *table = table_make(index, collection, partition, &c);
+    struct table *table = table_get_or_create(index, collection, partition, &c);
     if (table == NULL)
         return KHO_EFULL;
     slab_ref bucket;
     uint32_t i;
-    table->ceiling = kho_max(table->ceiling, entry->version.counter);
+    table->counter_bound = kho_max(table->counter_bound, entry->version.counter);
     *ret_existed = table_find(index, table, entry->fingerprint, &bucket, &i);
     if (!*ret_existed) {
-        int rc = put_at(index, c, table, partition, bucket, entry);
+        int rc = insert_new_entry(index, c, table, partition, bucket, entry);
         return rc != 0 ? rc : 1;
     }
     bucket_get(slab_object(&index->allocator, bucket), i, ret_old);
     if (!index_replaces(entry, ret_old) && !KHO_MUTATION(lower_replaces))
         return 0;
-    replace_at(index, table, bucket, i, ret_old, entry);
+    replace_entry(index, table, bucket, i, ret_old, entry);
     return 1;
 }
 
 /* --- Many entries of one table ---------------------------------------------------------------- */
 
-/* The state of index_put_all(). */
-struct load {
+/* The state of index_put_all(), which inserts many sorted entries into one table. */
+struct bulk_load {
     struct index *index;
     struct extendible_hash *tree;
     const struct index_entry *entries;
     uint32_t count;
-    uint32_t at;             /* index of the next entry */
-    uint32_t headers, whole; /* how far bucket headers, and whole buckets, have been prefetched */
-    struct index_digest change;
-    int64_t unknown;
+    uint32_t next_entry; /* index of the next entry */
+    /* The entries up to which bucket headers, and whole buckets, have been prefetched. */
+    uint32_t headers_prefetched, buckets_prefetched;
+    struct index_digest digest_delta;
+    int64_t damaged_delta;
 };
 
 /* Returns true if entry i is probably in a different bucket than the previous entry, because they
  * have different slots in the root directory. */
-static bool load_starts_bucket(const struct load *load, uint32_t i)
+static bool load_starts_bucket(const struct bulk_load *load, uint32_t i)
 {
     const struct index_entry *entry = &load->entries[i];
     uint32_t bits = load->tree->bits;
@@ -543,7 +545,7 @@ static bool load_starts_bucket(const struct load *load, uint32_t i)
                       (entry[0].fingerprint.high ^ entry[-1].fingerprint.high) >> (64 - bits) != 0);
 }
 
-static const uint8_t *load_ahead(const struct load *load, uint32_t i)
+static const uint8_t *load_bucket_of_entry(const struct bulk_load *load, uint32_t i)
 {
     const struct slab_allocator *allocator = &load->index->allocator;
     return slab_object(allocator,
@@ -552,39 +554,40 @@ static const uint8_t *load_ahead(const struct load *load, uint32_t i)
 
 /* Prefetches upcoming buckets, so that their cache misses overlap with the work on the current one.
  * The headers come first, because they give the size of the rest. */
-static void load_prefetch(struct load *load)
+static void load_prefetch(struct bulk_load *load)
 {
     enum { HEADERS_AHEAD = 40, WHOLE_AHEAD = 16 };
-    uint32_t headers = (uint32_t)kho_min(load->at + HEADERS_AHEAD, load->count);
-    uint32_t whole = (uint32_t)kho_min(load->at + WHOLE_AHEAD, load->count);
-    for (; load->headers < headers; load->headers++)
-        if (load_starts_bucket(load, load->headers))
-            bucket_prefetch_hash_bytes(load_ahead(load, load->headers));
-    for (; load->whole < whole; load->whole++)
-        if (load_starts_bucket(load, load->whole))
-            bucket_prefetch_whole(load_ahead(load, load->whole));
+    uint32_t headers = (uint32_t)kho_min(load->next_entry + HEADERS_AHEAD, load->count);
+    uint32_t whole = (uint32_t)kho_min(load->next_entry + WHOLE_AHEAD, load->count);
+    for (; load->headers_prefetched < headers; load->headers_prefetched++)
+        if (load_starts_bucket(load, load->headers_prefetched))
+            bucket_prefetch_hash_bytes(load_bucket_of_entry(load, load->headers_prefetched));
+    for (; load->buckets_prefetched < whole; load->buckets_prefetched++)
+        if (load_starts_bucket(load, load->buckets_prefetched))
+            bucket_prefetch_whole(load_bucket_of_entry(load, load->buckets_prefetched));
 }
 
 /* Replaces the existing entry i if index_replaces() allows it. */
-static void load_replace(struct load *load, uint8_t *bucket, uint32_t i,
+static void load_replace(struct bulk_load *load, uint8_t *bucket, uint32_t i,
                          const struct index_entry *entry)
 {
     struct index_entry old;
     bucket_get(bucket, i, &old);
     if (!index_replaces(entry, &old))
         return;
-    digest_entry(load->index, &load->change, &old, false);
+    digest_entry(load->index, &load->digest_delta, &old, false);
     bucket_set(bucket, i, entry);
-    digest_entry(load->index, &load->change, entry, true);
-    load->unknown += (entry->location == LOCATION_UNKNOWN) - (old.location == LOCATION_UNKNOWN);
+    digest_entry(load->index, &load->digest_delta, entry, true);
+    load->damaged_delta +=
+        (entry->location == LOCATION_UNKNOWN) - (old.location == LOCATION_UNKNOWN);
 }
 
 /* Returns the end of the run of entries that belong to the same bucket as the next entry. */
-static uint32_t load_end(const struct load *load, const uint8_t *bucket)
+static uint32_t load_run_end(const struct bulk_load *load, const uint8_t *bucket)
 {
     struct key_fingerprint after;
-    uint32_t end = load->at + 1;
-    if (!extendible_hash_after(bucket, load->entries[load->at].fingerprint, &after))
+    uint32_t end = load->next_entry + 1;
+    if (!extendible_hash_after(bucket, load->entries[load->next_entry].fingerprint, &after))
         return load->count;
     while (end < load->count && key_fingerprint_compare(load->entries[end].fingerprint, after) < 0)
         end++;
@@ -593,41 +596,41 @@ static uint32_t load_end(const struct load *load, const uint8_t *bucket)
 
 /* Stores the next run of entries that belong to one bucket. If the bucket cannot hold the new ones,
  * it is split instead, and the caller tries again. */
-static int load_bucket(struct load *load)
+static int load_bucket(struct bulk_load *load)
 {
     struct slab_allocator *allocator = &load->index->allocator;
     slab_ref ref =
-        extendible_hash_bucket(allocator, load->tree, load->entries[load->at].fingerprint);
+        extendible_hash_bucket(allocator, load->tree, load->entries[load->next_entry].fingerprint);
     uint8_t *bucket = slab_object(allocator, ref);
-    const struct index_entry *fresh[BUCKET_ENTRIES_MAX];
-    uint8_t digested[BUCKET_ENTRIES_MAX][DIGESTED_BYTES];
-    uint32_t count = bucket_count(bucket), end = load_end(load, bucket), fresh_count = 0;
-    uint32_t more[2] = {0}; /* new entries per half, if the bucket is split */
-    for (uint32_t at = load->at; at < end; at++) {
+    const struct index_entry *new_entries[BUCKET_ENTRIES_MAX];
+    uint8_t hash_input[BUCKET_ENTRIES_MAX][DIGESTED_BYTES];
+    uint32_t count = bucket_count(bucket), end = load_run_end(load, bucket), new_count = 0;
+    uint32_t new_per_half[2] = {0}; /* new entries per half, if the bucket is split */
+    for (uint32_t at = load->next_entry; at < end; at++) {
         const struct index_entry *entry = &load->entries[at];
         uint32_t i = bucket_find(bucket, entry->fingerprint);
         if (i < count) {
             load_replace(load, bucket, i, entry);
             continue;
         }
-        more[fingerprint_bits(entry->fingerprint, bucket[BUCKET_DEPTH]) >> 7]++;
-        if (fresh_count < BUCKET_ENTRIES_MAX) {
-            digest_encode(entry, digested[fresh_count]);
-            fresh[fresh_count++] = entry;
+        new_per_half[fingerprint_bits(entry->fingerprint, bucket[BUCKET_DEPTH]) >> 7]++;
+        if (new_count < BUCKET_ENTRIES_MAX) {
+            digest_encode(entry, hash_input[new_count]);
+            new_entries[new_count++] = entry;
         }
     }
-    if (count + more[0] + more[1] > BUCKET_ENTRIES_MAX)
-        return extendible_hash_split(allocator, load->tree, ref, more);
-    int rc = bucket_reserve(allocator, &ref, count + fresh_count);
+    if (count + new_per_half[0] + new_per_half[1] > BUCKET_ENTRIES_MAX)
+        return extendible_hash_split(allocator, load->tree, ref, new_per_half);
+    int rc = bucket_reserve(allocator, &ref, count + new_count);
     if (rc != 0)
         return rc;
     bucket = slab_object(allocator, ref);
-    for (uint32_t i = 0; i < fresh_count; i++) {
-        bucket_append(bucket, fresh[i]);
-        digest_hash(load->index, &load->change, fresh[i], digested[i], true);
-        load->unknown += fresh[i]->location == LOCATION_UNKNOWN;
+    for (uint32_t i = 0; i < new_count; i++) {
+        bucket_append(bucket, new_entries[i]);
+        digest_hash(load->index, &load->digest_delta, new_entries[i], hash_input[i], true);
+        load->damaged_delta += new_entries[i]->location == LOCATION_UNKNOWN;
     }
-    load->at = end;
+    load->next_entry = end;
     return 0;
 }
 
@@ -636,20 +639,21 @@ int index_put_all(struct index *index, uint32_t collection, uint32_t partition,
 {
     *ret_unknown = 0;
     struct collection *c;
-    struct table *table = table_make(index, collection, partition, &c);
+    struct table *table = table_get_or_create(index, collection, partition, &c);
     if (table == NULL)
         return KHO_EFULL;
-    struct load load = {.index = index, .tree = &table->tree, .entries = entries, .count = count};
+    struct bulk_load load = {
+        .index = index, .tree = &table->tree, .entries = entries, .count = count};
     for (uint32_t i = 0; i < count; i++)
-        table->ceiling = kho_max(table->ceiling, entries[i].version.counter);
-    int rc = table->tree.root == 0 ? table_begin(index, c, table, partition) : 0;
-    while (rc == 0 && load.at < count) {
+        table->counter_bound = kho_max(table->counter_bound, entries[i].version.counter);
+    int rc = table->tree.root == 0 ? table_create_root(index, c, table, partition) : 0;
+    while (rc == 0 && load.next_entry < count) {
         load_prefetch(&load);
         rc = load_bucket(&load);
     }
-    table_change(index, table, &load.change);
+    table_change(index, table, &load.digest_delta);
     table_finish_change(index, c, table);
-    *ret_unknown = load.unknown;
+    *ret_unknown = load.damaged_delta;
     return rc;
 }
 
@@ -696,14 +700,14 @@ bool index_remove(struct index *index, uint32_t collection, uint32_t partition,
     return true;
 }
 
-bool index_repoint(struct index *index, uint32_t collection, uint32_t partition,
-                   struct key_fingerprint fingerprint, uint64_t location)
+bool index_set_location(struct index *index, uint32_t collection, uint32_t partition,
+                        struct key_fingerprint fingerprint, uint64_t location)
 {
     slab_ref bucket;
     uint32_t i;
     if (!table_find(index, table_get(index, collection, partition), fingerprint, &bucket, &i))
         return false;
-    bucket_repoint(slab_object(&index->allocator, bucket), i, location);
+    bucket_set_location(slab_object(&index->allocator, bucket), i, location);
     return true;
 }
 
@@ -711,7 +715,7 @@ void index_drop_partition(struct index *index, uint32_t partition)
 {
     KHO_ASSERT(partition < index->partitions);
     for (uint32_t i = 0; i < index->collection_count; i++) {
-        struct table *table = table_used(index, &index->collections[i], partition);
+        struct table *table = table_if_nonempty(index, &index->collections[i], partition);
         if (table == NULL)
             continue;
         digest_change(&index->totals, &table->digest, false);
@@ -726,7 +730,7 @@ void index_drop_collection(struct index *index, uint32_t collection)
     if (c == NULL)
         return;
     for (uint32_t p = 0; p < index->partitions; p++) {
-        struct table *table = table_used(index, c, p);
+        struct table *table = table_if_nonempty(index, c, p);
         if (table == NULL)
             continue;
         digest_change(&index->totals, &table->digest, false);
@@ -759,7 +763,8 @@ uint32_t index_collections(const struct index *index, uint32_t partition, uint32
     uint32_t count = 0;
     for (uint32_t i = 0; i < index->collection_count; i++) {
         const struct collection *c = &index->collections[i];
-        if (partition == KHO_ALL ? c->table_count == 0 : table_used(index, c, partition) == NULL)
+        if (partition == KHO_ALL ? c->table_count == 0
+                                 : table_if_nonempty(index, c, partition) == NULL)
             continue;
         if (count < max)
             ret_ids[count] = c->id;
@@ -784,7 +789,7 @@ static void table_scan(struct index *index, uint32_t collection, uint32_t partit
         for (uint32_t i = 0; i < bucket_count(bucket); i++) {
             bucket_get(bucket, i, &entry);
             if (each(arg, collection, partition, &entry))
-                bucket_repoint(bucket, i, entry.location);
+                bucket_set_location(bucket, i, entry.location);
         }
     } while (extendible_hash_after(bucket, from, &from));
 }
@@ -799,7 +804,7 @@ void index_scan(struct index *index, uint32_t collection, uint32_t partition, sc
         const struct collection *c = &index->collections[n];
         const struct table *table;
         for (uint32_t p = first; p < end && (collection == KHO_ALL || collection == c->id); p++)
-            if ((table = table_used(index, c, p)) != NULL)
+            if ((table = table_if_nonempty(index, c, p)) != NULL)
                 table_scan(index, c->id, p, table, each, arg);
     }
 }

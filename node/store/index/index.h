@@ -81,13 +81,13 @@ uint32_t index_get_group(const struct index *index, const struct index_key *keys
 /* Prefetches what index_get() will touch for these keys. This is for callers that look the keys up
  * later, when the index may have changed. */
 void index_prefetch(const struct index *index, const struct index_key *keys, uint32_t count);
-/* Prefetches what index_put_higher() will touch, including the whole bucket if a new key would make
- * it move. */
+/* Prefetches what index_put_if_newer() will touch, including the whole bucket if a new key would
+ * make it move. */
 void index_prefetch_puts(const struct index *index, const struct index_key *keys, uint32_t count);
 /* Returns an upper bound on the version counters in a table, or 0 if there is no such table. The
  * bound may come from a removed entry. The call reads no bucket. */
-uint64_t index_ceiling(const struct index *index, uint32_t collection, uint32_t partition);
-/* Prefetches what index_ceiling() reads, and the fields of the table that a put changes. */
+uint64_t index_counter_bound(const struct index *index, uint32_t collection, uint32_t partition);
+/* Prefetches what index_counter_bound() reads, and the fields of the table that a put changes. */
 void index_prefetch_table(const struct index *index, uint32_t collection, uint32_t partition);
 /* Returns true if `entry` should replace the key's existing entry `old`. That is so if its version
  * is higher, or if the versions are equal and its value is readable (its location is not
@@ -101,10 +101,10 @@ static inline bool index_replaces(const struct index_entry *entry, const struct 
  * lookup. Returns 1 if the entry was stored, and 0 if the existing one was kept. *ret_existed tells
  * whether the key already had an entry, and if so, *ret_old is that entry. Returns KHO_EFULL if the
  * key is new and the memory limit is reached; replacing never fails. */
-int index_put_higher(struct index *index, uint32_t collection, uint32_t partition,
-                     const struct index_entry *entry, bool *ret_existed,
-                     struct index_entry *ret_old);
-/* Does the same as index_put_higher() for many entries of one table, which must be sorted by
+int index_put_if_newer(struct index *index, uint32_t collection, uint32_t partition,
+                       const struct index_entry *entry, bool *ret_existed,
+                       struct index_entry *ret_old);
+/* Does the same as index_put_if_newer() for many entries of one table, which must be sorted by
  * fingerprint. All entries of a bucket are added together, so that the bucket grows once and can be
  * prefetched early. *ret_unknown is the change in the number of entries with LOCATION_UNKNOWN.
  * Returns 0, or KHO_EFULL if only some entries were stored; *ret_unknown then covers those. */
@@ -120,8 +120,8 @@ bool index_remove(struct index *index, uint32_t collection, uint32_t partition,
                   struct key_fingerprint fingerprint);
 /* Changes the location of an entry, but not its version or the digest. Returns false if there is no
  * such entry. */
-bool index_repoint(struct index *index, uint32_t collection, uint32_t partition,
-                   struct key_fingerprint fingerprint, uint64_t location);
+bool index_set_location(struct index *index, uint32_t collection, uint32_t partition,
+                        struct key_fingerprint fingerprint, uint64_t location);
 /* Drops all tables of a partition, because the node is no longer its replica (R5). */
 void index_drop_partition(struct index *index, uint32_t partition);
 /* Drops all tables of a deleted collection. */

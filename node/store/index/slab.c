@@ -27,7 +27,7 @@ enum {
     HEAP_OVERHEAD = 8,    /* what glibc adds to an allocation; not charged to the budget */
     USED_PER_FREE = 1024, /* one free object is allowed per this many in use, plus one slab */
     EVACUATION_CANDIDATES = 8,
-    SLABS_FIRST = 64,
+    SLAB_IDS_INITIAL = 64,
     OFFSET_NEXT = 4 /* offset of the free-list link in a free object */
 };
 static_assert(sizeof(struct slab) <= SLAB_HEADER, "objects begin after the header");
@@ -103,20 +103,20 @@ static slab_ref slab_object_ref(const struct slab *slab, uint32_t object)
  * the memory of released slabs. */
 static uint32_t next_slab_bytes(const struct slab_pool *pool)
 {
-    bool few = (uint64_t)pool->capacity * pool->size < SLAB_BYTES;
-    return (few ? SLAB_BYTES_MIN : SLAB_BYTES) - HEAP_OVERHEAD;
+    bool small_pool = (uint64_t)pool->capacity * pool->size < SLAB_BYTES;
+    return (small_pool ? SLAB_BYTES_MIN : SLAB_BYTES) - HEAP_OVERHEAD;
 }
 
 /* Returns a free slab id, or SLABS_MAX if all are in use or the id table cannot grow. */
-static uint32_t slab_id(struct slab_allocator *allocator)
+static uint32_t find_free_slab_id(struct slab_allocator *allocator)
 {
-    uint32_t id = allocator->slab_hint;
+    uint32_t id = allocator->lowest_free_id;
     while (id < allocator->slab_max && allocator->slabs[id] != NULL)
         id++;
-    allocator->slab_hint = id;
+    allocator->lowest_free_id = id;
     if (id < allocator->slab_max || id == SLABS_MAX)
         return id;
-    uint32_t max = (uint32_t)kho_max(allocator->slab_max * UINT64_C(2), SLABS_FIRST);
+    uint32_t max = (uint32_t)kho_max(allocator->slab_max * UINT64_C(2), SLAB_IDS_INITIAL);
     struct slab **slabs = slab_heap_allocate(allocator, max * sizeof *slabs);
     if (slabs == NULL)
         return SLABS_MAX;
@@ -131,7 +131,7 @@ static uint32_t slab_id(struct slab_allocator *allocator)
 
 static bool slab_add(struct slab_allocator *allocator, struct slab_pool *pool)
 {
-    uint32_t id = slab_id(allocator), bytes = next_slab_bytes(pool);
+    uint32_t id = find_free_slab_id(allocator), bytes = next_slab_bytes(pool);
     if (id == SLABS_MAX)
         return false;
     struct slab *slab = slab_heap_allocate(allocator, bytes);
@@ -154,11 +154,11 @@ static void slab_drop(struct slab_allocator *allocator, struct slab_pool *pool, 
 {
     KHO_ASSERT(slab->used == 0);
     queue_remove(&slab->link);
-    if (pool->evacuated == slab)
-        pool->evacuated = NULL;
+    if (pool->evacuating == slab)
+        pool->evacuating = NULL;
     pool->capacity -= slab->capacity;
     allocator->slabs[slab->id] = NULL;
-    allocator->slab_hint = (uint32_t)kho_min(allocator->slab_hint, slab->id);
+    allocator->lowest_free_id = (uint32_t)kho_min(allocator->lowest_free_id, slab->id);
     slab_heap_release(allocator, slab, slab->bytes);
 }
 
@@ -167,14 +167,14 @@ static void slab_drop(struct slab_allocator *allocator, struct slab_pool *pool, 
 /* Stops the evacuation, so that the slab can be used for allocations again. */
 static void evacuation_stop(struct slab_pool *pool)
 {
-    if (pool->evacuated != NULL)
-        queue_push(&pool->partial, &pool->evacuated->link);
-    pool->evacuated = NULL;
+    if (pool->evacuating != NULL)
+        queue_push(&pool->partial, &pool->evacuating->link);
+    pool->evacuating = NULL;
 }
 
-slab_ref slab_alloc(struct slab_allocator *allocator, uint32_t number, slab_ref owner)
+slab_ref slab_alloc(struct slab_allocator *allocator, uint32_t pool_index, slab_ref owner)
 {
-    struct slab_pool *pool = &allocator->pools[number];
+    struct slab_pool *pool = &allocator->pools[pool_index];
     KHO_ASSERT(owner != 0);
     if (queue_empty(&pool->partial))
         evacuation_stop(pool);
@@ -186,7 +186,7 @@ slab_ref slab_alloc(struct slab_allocator *allocator, uint32_t number, slab_ref 
         ref = slab_object_ref(slab, slab->free - 1u);
         slab->free = kho_load16(slab_object(allocator, ref) + OFFSET_NEXT);
     } else {
-        ref = slab_object_ref(slab, slab->fresh++);
+        ref = slab_object_ref(slab, slab->first_unused++);
     }
     kho_store32(slab_object(allocator, ref), owner);
     pool->used++;
@@ -201,18 +201,18 @@ static bool pool_fragmented(const struct slab_pool *pool)
            pool->used / USED_PER_FREE + next_slab_bytes(pool) / pool->size;
 }
 
-void slab_free(struct slab_allocator *allocator, slab_ref ref, uint32_t number)
+void slab_free(struct slab_allocator *allocator, slab_ref ref, uint32_t pool_index)
 {
-    struct slab_pool *pool = &allocator->pools[number];
+    struct slab_pool *pool = &allocator->pools[pool_index];
     struct slab *slab = slab_of(allocator, ref);
     uint8_t *object = slab_object(allocator, ref);
-    KHO_ASSERT(slab->pool == number && slab_object_owner(object) != 0);
+    KHO_ASSERT(slab->pool == pool_index && slab_object_owner(object) != 0);
     kho_store32(object, 0);
     kho_store16(object + OFFSET_NEXT, slab->free);
     slab->free = (uint16_t)((uint32_t)(object - (uint8_t *)slab - SLAB_HEADER) / pool->size + 1);
     pool->used--;
     allocator->freed++;
-    if (slab->used-- == slab->capacity && pool->evacuated != slab)
+    if (slab->used-- == slab->capacity && pool->evacuating != slab)
         queue_push_front(&pool->partial, &slab->link);
     if (slab->used == 0)
         slab_drop(allocator, pool, slab);
@@ -229,7 +229,7 @@ void slab_notify_moved(const struct slab_allocator *allocator, slab_ref from, sl
 
 /* Chooses the slab to evacuate: the emptiest of the last EVACUATION_CANDIDATES in the `partial`
  * list, which are those that have been in the list longest. */
-static struct slab *slab_choose(const struct slab_pool *pool)
+static struct slab *choose_slab_to_evacuate(const struct slab_pool *pool)
 {
     struct slab *chosen = NULL;
     const struct queue *link = pool->partial.prev;
@@ -244,20 +244,20 @@ static struct slab *slab_choose(const struct slab_pool *pool)
 
 static void evacuation_begin(struct slab_pool *pool)
 {
-    KHO_ASSERT(pool->evacuated == NULL && !queue_empty(&pool->partial));
-    struct slab *slab = slab_choose(pool);
+    KHO_ASSERT(pool->evacuating == NULL && !queue_empty(&pool->partial));
+    struct slab *slab = choose_slab_to_evacuate(pool);
     queue_remove(&slab->link);
-    pool->evacuated = slab;
-    pool->unmoved = slab->fresh;
+    pool->evacuating = slab;
+    pool->evacuation_index = slab->first_unused;
 }
 
 /* Returns the next object to move, which is the used object with the highest index. */
 static slab_ref evacuation_next(const struct slab_allocator *allocator, struct slab_pool *pool)
 {
-    KHO_ASSERT(pool->evacuated->used > 0);
+    KHO_ASSERT(pool->evacuating->used > 0);
     for (;;) {
-        KHO_ASSERT(pool->unmoved > 0);
-        slab_ref ref = slab_object_ref(pool->evacuated, --pool->unmoved);
+        KHO_ASSERT(pool->evacuation_index > 0);
+        slab_ref ref = slab_object_ref(pool->evacuating, --pool->evacuation_index);
         if (slab_object_owner(slab_object(allocator, ref)) != 0)
             return ref;
     }
@@ -267,19 +267,19 @@ static slab_ref evacuation_next(const struct slab_allocator *allocator, struct s
  * to gain. */
 static bool pool_defragment(struct slab_allocator *allocator, struct slab_pool *pool)
 {
-    bool wanted = pool_fragmented(pool);
-    if (wanted && pool->evacuated == NULL)
+    bool fragmented = pool_fragmented(pool);
+    if (fragmented && pool->evacuating == NULL)
         evacuation_begin(pool);
-    if (!wanted || queue_empty(&pool->partial)) {
+    if (!fragmented || queue_empty(&pool->partial)) {
         evacuation_stop(pool);
         return false;
     }
     slab_ref from = evacuation_next(allocator, pool);
-    slab_ref to = slab_alloc(allocator, pool->evacuated->pool,
+    slab_ref to = slab_alloc(allocator, pool->evacuating->pool,
                              slab_object_owner(slab_object(allocator, from)));
     KHO_ASSERT(to != 0); /* a partially used slab had a free object */
     memcpy(slab_object(allocator, to), slab_object(allocator, from), pool->size);
-    slab_free(allocator, from, pool->evacuated->pool);
+    slab_free(allocator, from, pool->evacuating->pool);
     slab_notify_moved(allocator, from, to);
     return true;
 }

@@ -40,8 +40,8 @@ struct slab {
     uint8_t pool;
     uint16_t capacity; /* in objects */
     uint16_t used;
-    uint16_t fresh; /* objects from this index on were never used */
-    uint16_t free;  /* index plus 1 of the first object in the free list; 0 if the list is empty */
+    uint16_t first_unused; /* objects from this index on were never used */
+    uint16_t free; /* index plus 1 of the first object in the free list; 0 if the list is empty */
 };
 
 /* All objects of one size. */
@@ -49,8 +49,8 @@ struct slab_pool {
     uint32_t size;
     struct queue partial; /* slabs with free objects; allocation uses the first */
     struct queue link;    /* in the `fragmented` list while the pool has too many free objects */
-    struct slab *evacuated;
-    uint32_t unmoved; /* objects of the evacuated slab from this index on are free */
+    struct slab *evacuating;
+    uint32_t evacuation_index; /* objects of the evacuated slab from this index on are free */
     uint32_t used;
     uint32_t capacity;
 };
@@ -59,12 +59,12 @@ struct slab_allocator {
     struct shard_env *env;
     void (*moved)(void *arg, slab_ref owner, slab_ref from, slab_ref to);
     void *arg;
-    struct slab **slabs;    /* indexed by id; NULL if the id is free */
-    uint32_t slab_max;      /* capacity of `slabs` */
-    uint32_t slab_hint;     /* all lower ids are in use */
-    bool may_exceed_budget; /* true while memory is reserved (index_reserve()) */
-    uint64_t bytes;         /* memory charged to the budget */
-    uint32_t freed;         /* objects freed since the last slab_defragment() */
+    struct slab **slabs;     /* indexed by id; NULL if the id is free */
+    uint32_t slab_max;       /* capacity of `slabs` */
+    uint32_t lowest_free_id; /* all lower ids are in use */
+    bool may_exceed_budget;  /* true while memory is reserved (index_reserve()) */
+    uint64_t bytes;          /* memory charged to the budget */
+    uint32_t freed;          /* objects freed since the last slab_defragment() */
     struct queue fragmented;
     struct slab_pool pools[SLAB_POOLS_MAX];
 };

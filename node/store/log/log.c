@@ -18,12 +18,13 @@
 
 #include <assert.h>
 
-static_assert(sizeof(struct pending) <= 80, "keep it small: 100,000 may be in flight");
+static_assert(sizeof(struct pending_record) <= 80, "keep it small: 100,000 may be in flight");
 
-static uint32_t commit_bytes(uint32_t slots)
+static uint32_t commit_slots_memory(uint32_t slots)
 {
-    return slots * (LOG_COMMIT_BUFFER + LOG_COMMIT_RECORDS * (uint32_t)sizeof(struct pending) +
-                    LOG_COMMIT_BLOCKS * (uint32_t)sizeof(struct commit_block));
+    return slots *
+           (LOG_COMMIT_BUFFER + LOG_COMMIT_RECORDS * (uint32_t)sizeof(struct pending_record) +
+            LOG_COMMIT_BLOCKS * (uint32_t)sizeof(struct commit_block));
 }
 
 /* --- Lifecycle -------------------------------------------------------------------------------- */
@@ -33,10 +34,11 @@ static int commit_init(struct log *log, struct commit *commit, uint32_t slot)
     struct shard_env *env = log->shared->env;
     *commit = (struct commit){.slot = slot};
     queue_push(&log->free, &commit->link);
-    commit->base = env_allocate(env, LOG_COMMIT_BUFFER, state_buffer_alignment(log->shared));
+    commit->permanent_buffer =
+        env_allocate(env, LOG_COMMIT_BUFFER, state_buffer_alignment(log->shared));
     commit->blocks = env_allocate(env, LOG_COMMIT_BLOCKS * sizeof *commit->blocks, 0);
     commit->entries = env_allocate(env, LOG_COMMIT_RECORDS * sizeof *commit->entries, 0);
-    bool ok = commit->base != NULL && commit->blocks != NULL && commit->entries != NULL;
+    bool ok = commit->permanent_buffer != NULL && commit->blocks != NULL && commit->entries != NULL;
     return ok ? 0 : -ENOMEM;
 }
 
@@ -46,7 +48,7 @@ int log_init(struct log *log, struct store_state *shared)
     uint32_t slots = shared->options.commits_max + 2;
     KHO_ASSERT(shared->options.commits_max >= 1 && slots <= LOG_SLOTS_MAX);
     /* Commit buffers may use at most a fifth of the memory. */
-    while (slots > 3 && commit_bytes(slots) > shared->options.memory_max / 5)
+    while (slots > 3 && commit_slots_memory(slots) > shared->options.memory_max / 5)
         slots--;
     *log = (struct log){.shared = shared,
                         .slots = slots,
@@ -77,7 +79,7 @@ int log_init(struct log *log, struct store_state *shared)
 
 void log_buffer_release(struct log *log, struct commit *commit)
 {
-    if (commit->buffer != NULL && commit->buffer != commit->base) {
+    if (commit->buffer != NULL && commit->buffer != commit->permanent_buffer) {
         log->shared->env->transient_bytes -= commit->buffer_bytes;
         env_release(log->shared->env, commit->buffer, commit->buffer_bytes);
     }
@@ -92,7 +94,7 @@ void log_fini(struct log *log)
     for (uint32_t i = 0; log->commits != NULL && i < log->slots; i++) {
         struct commit *c = &log->commits[i];
         log_buffer_release(log, c);
-        env_release(env, c->base, LOG_COMMIT_BUFFER);
+        env_release(env, c->permanent_buffer, LOG_COMMIT_BUFFER);
         env_release(env, c->blocks, LOG_COMMIT_BLOCKS * sizeof *c->blocks);
         env_release(env, c->entries, LOG_COMMIT_RECORDS * sizeof *c->entries);
     }
@@ -106,7 +108,7 @@ void log_fini(struct log *log)
 uint32_t log_areas(const struct log *log, struct io_area *ret_areas)
 {
     for (uint32_t i = 0; i < log->slots; i++)
-        ret_areas[i] = (struct io_area){log->commits[i].base, LOG_COMMIT_BUFFER};
+        ret_areas[i] = (struct io_area){log->commits[i].permanent_buffer, LOG_COMMIT_BUFFER};
     ret_areas[log->slots] = (struct io_area){log->footer.buffer, log->footer.bytes};
     return log->slots + 1;
 }
@@ -121,14 +123,14 @@ static void commit_open(struct log *log)
     c->state = COMMIT_FILLING;
     c->sequence = ++log->sequence;
     c->epoch = log->shared->epoch;
-    c->buffer = c->base;
+    c->buffer = c->permanent_buffer;
     c->buffer_bytes = LOG_COMMIT_BUFFER;
     c->used = COMMIT_HEADER;
     c->block_count = 0;
     c->entry_count = 0;
     c->applied = 0;
     c->logical_bytes = 0;
-    c->copied = 0;
+    c->copied_bytes = 0;
     log->filling = c;
 }
 
@@ -138,7 +140,7 @@ static int commit_grow(struct log *log, uint64_t bytes)
     struct shard_env *env = log->shared->env;
     uint32_t alignment = log->shared->options.alignment;
     struct commit *c = log->filling;
-    uint64_t needed = kho_round_up(c->used + bytes, alignment) + segment_slack(alignment);
+    uint64_t needed = kho_round_up(c->used + bytes, alignment) + segment_extra_padding(alignment);
     if (needed <= c->buffer_bytes)
         return 0;
     KHO_ASSERT(needed <= COMMIT_BYTES_MAX);
@@ -174,7 +176,7 @@ static void block_add(struct log *log, uint32_t collection, uint32_t raw_len, ui
 }
 
 /* Packs the open block into the filling commit. commit_add_record() has ensured that it fits. */
-static void raw_close(struct log *log)
+static void close_open_block(struct log *log)
 {
     struct commit *c = log->filling;
     uint8_t codec;
@@ -188,12 +190,12 @@ static void raw_close(struct log *log)
     log->raw_records = 0;
 }
 
-void log_cut(struct log *log)
+void log_close_commit(struct log *log)
 {
     struct commit *c = log->filling;
     if (c == NULL)
         return;
-    raw_close(log);
+    close_open_block(log);
     log->filling = NULL;
     c->state = COMMIT_READY;
     queue_push(&log->ready, &c->link);
@@ -209,7 +211,7 @@ static int commit_add_record(struct log *log, const struct record *record)
     if (error != 0)
         return error;
     if (log->raw_used + size > BLOCK_RAW_MAX)
-        raw_close(log);
+        close_open_block(log);
     if (size > BLOCK_RAW_MAX) {
         record_encode(record, c->buffer + c->used + BLOCK_HEADER);
         block_add(log, record->collection, size, size, 1, KHO_CODEC_NONE);
@@ -231,8 +233,8 @@ static struct commit *commit_for_append(struct log *log, uint32_t records, uint3
                                         struct kho_now now)
 {
     if (log->filling != NULL && log_filling_full(log, records, blocks)) {
-        log_cut(log);
-        log_pump(log, false, now);
+        log_close_commit(log);
+        log_start_writes(log, false, now);
     }
     if (log->filling == NULL) {
         if (queue_empty(&log->free))
@@ -246,7 +248,7 @@ static void pending_add(struct log *log, struct commit *c, uint32_t block, uint3
                         struct key_fingerprint fingerprint, const struct record *record,
                         bool reserved)
 {
-    c->entries[c->entry_count] = (struct pending){
+    c->entries[c->entry_count] = (struct pending_record){
         .collection = record->collection,
         .partition = partition,
         .fingerprint = fingerprint,
@@ -293,7 +295,7 @@ int log_append_block(struct log *log, const struct store_entry *entries, uint32_
     struct commit *c = commit_for_append(log, count, 2, now);
     if (c == NULL || commit_grow(log, block_span(BLOCK_RAW_MAX) + block_span(stored_len)) != 0)
         return -EAGAIN;
-    raw_close(log);
+    close_open_block(log);
     uint32_t collection = entries[0].record.collection;
     for (uint32_t i = 0; i < count; i++) {
         const struct store_entry *e = &entries[i];
@@ -331,38 +333,39 @@ int log_copy(struct log *log, uint32_t collection, const uint8_t *raw, uint32_t 
         return -EAGAIN;
     if (commit_grow(log, block_span(BLOCK_RAW_MAX) + block_span(raw_len)) != 0)
         return KHO_EFULL;
-    raw_close(log);
+    close_open_block(log);
     uint32_t stored = block_pack(raw, raw_len, c->buffer + c->used + BLOCK_HEADER, &codec);
     for (uint32_t i = 0; i < count; i++) {
         const struct log_copy *copy = &copies[i];
-        c->entries[c->entry_count++] = (struct pending){.collection = collection,
-                                                        .partition = copy->partition,
-                                                        .fingerprint = copy->fingerprint,
-                                                        .version = copy->version,
-                                                        .from = copy->from,
-                                                        .value_bytes = copy->value_bytes,
-                                                        .block = (uint16_t)c->block_count,
-                                                        .copy = true,
-                                                        .tombstone = copy->tombstone};
+        c->entries[c->entry_count++] = (struct pending_record){.collection = collection,
+                                                               .partition = copy->partition,
+                                                               .fingerprint = copy->fingerprint,
+                                                               .version = copy->version,
+                                                               .old_location = copy->old_location,
+                                                               .value_bytes = copy->value_bytes,
+                                                               .block = (uint16_t)c->block_count,
+                                                               .copy = true,
+                                                               .tombstone = copy->tombstone};
         c->logical_bytes += usage_logical_size(copy->value_bytes);
     }
     block_add(log, collection, raw_len, stored, count, codec);
-    c->copied += (uint32_t)block_span(stored);
+    c->copied_bytes += (uint32_t)block_span(stored);
     *ret_sequence = c->sequence;
     return 0;
 }
 
 /* --- Footers ---------------------------------------------------------------------------------- */
 
-/* Adds a commit whose segment and offset have been chosen to the footer builder,
- * store_state.tail. */
-static void tail_add_commit(struct log *log, const struct commit *c)
+/* Adds the records of a commit to the pending footer. The commit's segment and offset must have
+ * been chosen. */
+static void add_commit_to_footer(struct log *log, const struct commit *c)
 {
-    struct footer_builder *tail = &log->shared->tail;
-    footer_builder_commit(tail, c->offset, c->sequence, c->epoch);
-    footer_builder_stored(tail, c->used - COMMIT_HEADER);
+    KHO_ASSERT(c->segment == log->current);
+    struct footer_builder *pending_footer = &log->shared->pending_footer;
+    footer_builder_add_commit(pending_footer, c->offset, c->sequence, c->epoch);
+    footer_builder_add_stored_bytes(pending_footer, c->used - COMMIT_HEADER);
     for (uint32_t i = 0; i < c->entry_count; i++) {
-        const struct pending *p = &c->entries[i];
+        const struct pending_record *p = &c->entries[i];
         const struct commit_block *b = &c->blocks[p->block];
         uint64_t location = location_encode(0, c->offset + b->offset, BLOCK_HEADER + b->stored_len);
         struct footer_entry entry = {.collection = p->collection,
@@ -372,12 +375,12 @@ static void tail_add_commit(struct log *log, const struct commit *c)
                                      .value_bytes = p->value_bytes,
                                      .location = (uint32_t)location,
                                      .tombstone = p->tombstone};
-        footer_builder_add(tail, &entry);
+        footer_builder_add(pending_footer, &entry);
     }
 }
 
-/* Starts writing the footer for the records in store_state.tail, or skips it if the segment has no
- * space for it. Returns false if the previous footer is still in flight. */
+/* Starts writing the pending footer, or skips it if the segment has no space for it. Returns false
+ * if the previous footer is still in flight. */
 static bool footer_start(struct log *log)
 {
     KHO_ASSERT(log->current != LOG_NO_SEGMENT);
@@ -386,24 +389,26 @@ static bool footer_start(struct log *log)
     struct segment *segment = manifest_segment(&shared->manifest, log->current);
     /* There is normally space, because each commit reserves space for its footer. The exception is
      * a footer that a power cut interrupted: it has used its space, and recovery has put its
-     * entries back into the tail. If there is no space, the footer is skipped, and the next start
-     * reads the blocks instead. */
-    uint64_t most = footer_bytes(shared->tail.count, shared->tail.ref_count, segment->alignment);
-    if (shared->tail.ref_count == FOOTERS_MAX || log->position + most > segment->size) {
-        footer_builder_skip(&shared->tail);
+     * entries back into the pending footer. If there is no space, the footer is skipped, and the
+     * next start reads the blocks instead. */
+    uint64_t max_footer_bytes = footer_bytes(shared->pending_footer.count,
+                                             shared->pending_footer.ref_count, segment->alignment);
+    if (shared->pending_footer.ref_count == FOOTERS_MAX ||
+        log->position + max_footer_bytes > segment->size) {
+        footer_builder_abandon_range(&shared->pending_footer);
         return true;
     }
     if (f->in_flight && !KHO_MUTATION(footer_buffer_reused))
         return false;
     struct footer_header header = {.segment = segment->id,
                                    .offset = log->position,
-                                   .last = segment->last,
+                                   .last = segment->last_sequence,
                                    .predecessor = log->predecessor};
-    footer_encode(&shared->tail, &shared->manifest.identity, segment->alignment, &header,
+    footer_encode(&shared->pending_footer, &shared->manifest.identity, segment->alignment, &header,
                   f->buffer);
     f->in_flight = true;
     f->segment = log->current;
-    f->last = header.last;
+    f->after_sequence = header.last;
     f->op = (struct op){.flags = OP_WRITE_DURABLE,
                         .file = segment->file,
                         .conn = -1,
@@ -412,7 +417,7 @@ static bool footer_start(struct log *log)
                         .len = header.length};
     log->position += header.length;
     KHO_ASSERT(log->position <= segment->size);
-    state_push(shared, &f->op, OP_WRITE, PURPOSE_FOOTER, log);
+    state_push_op(shared, &f->op, OP_WRITE, PURPOSE_FOOTER, log);
     return true;
 }
 
@@ -421,7 +426,7 @@ static bool footer_start(struct log *log)
 static void switch_segment(struct log *log)
 {
     struct manifest *manifest = &log->shared->manifest;
-    KHO_ASSERT(log->next != LOG_NO_SEGMENT && !log->shared->tail.begun);
+    KHO_ASSERT(log->next != LOG_NO_SEGMENT && !log->shared->pending_footer.has_commits);
     if (log->current != LOG_NO_SEGMENT) {
         struct segment *old = manifest_segment(manifest, log->current);
         old->end = log->position;
@@ -430,8 +435,8 @@ static void switch_segment(struct log *log)
     log->current = log->next;
     log->next = LOG_NO_SEGMENT;
     log->position = segment_start(manifest_segment(manifest, log->current)->alignment);
-    log->bulk_bytes = 0;
-    footer_builder_reset(&log->shared->tail);
+    log->large_commit_bytes = 0;
+    footer_builder_reset(&log->shared->pending_footer);
 }
 
 /* Chooses the segment and offset of a commit, and first writes a footer if one is required. Returns
@@ -439,8 +444,8 @@ static void switch_segment(struct log *log)
 static bool choose_location(struct log *log, struct commit *c)
 {
     struct store_state *shared = log->shared;
-    const struct load load = log_load(log, c);
-    bool fits = log_fits_current(log, &load), next_fits = log_fits_next(log, &load);
+    const struct space_demand demand = log_commit_demand(log, c);
+    bool fits = log_fits_current(log, &demand), next_fits = log_fits_next(log, &demand);
     if (!fits && !next_fits)
         return false;
     /* If the current segment must be compacted, switch to the next one now, because compaction
@@ -448,23 +453,23 @@ static bool choose_location(struct log *log, struct commit *c)
      * a current one. */
     if (next_fits && segment_must_compact(manifest_segment(&shared->manifest, log->current)))
         fits = false;
-    if (shared->tail.begun &&
-        (!fits || !footer_builder_accepts(&shared->tail, c->epoch, c->entry_count)))
+    if (shared->pending_footer.has_commits &&
+        (!fits || !footer_builder_accepts(&shared->pending_footer, c->epoch, c->entry_count)))
         if (!footer_start(log))
             return false;
     if (!fits)
         switch_segment(log);
     c->segment = log->current;
     c->offset = log->position;
-    log->position =
-        segment_unit_end(c->offset, c->used, shared->options.alignment, c->used >= SEGMENT_LARGE);
+    log->position = segment_padded_end(c->offset, c->used, shared->options.alignment,
+                                       c->used >= LARGE_COMMIT_BYTES);
     c->length = (uint32_t)(log->position - c->offset);
     log_account_commit(log, c);
     struct segment *segment = manifest_segment(&shared->manifest, log->current);
     segment->stored += c->used - COMMIT_HEADER;
     segment->logical_bytes += c->logical_bytes;
-    segment->copied += c->copied;
-    segment->last = c->sequence;
+    segment->copied_bytes += c->copied_bytes;
+    segment->last_sequence = c->sequence;
     return true;
 }
 
@@ -518,22 +523,22 @@ static bool commit_start(struct log *log, struct commit *c, struct kho_now now)
                         .offset = c->offset,
                         .data = c->buffer,
                         .len = c->length};
-    state_push(log->shared, &c->op, OP_WRITE, PURPOSE_COMMIT, c);
-    tail_add_commit(log, c);
+    state_push_op(log->shared, &c->op, OP_WRITE, PURPOSE_COMMIT, c);
+    add_commit_to_footer(log, c);
     if (KHO_MUTATION(index_before_durable))
         log_apply_early(log, c);
-    if (footer_due(&log->shared->tail, log->position))
+    if (footer_due(&log->shared->pending_footer, log->position))
         footer_start(log);
     return true;
 }
 
-void log_pump(struct log *log, bool seal, struct kho_now now)
+void log_start_writes(struct log *log, bool include_filling, struct kho_now now)
 {
     while (!log->shared->read_only && log->in_flight_count < log->in_flight_max) {
         if (queue_empty(&log->ready)) {
-            if (!seal || log->filling == NULL)
+            if (!include_filling || log->filling == NULL)
                 return;
-            log_cut(log);
+            log_close_commit(log);
         }
         struct commit *c = KHO_CONTAINER_OF(log->ready.next, struct commit, link);
         queue_remove(&c->link);
@@ -553,7 +558,7 @@ bool log_idle(const struct log *log)
 
 /* Returns true if a purge is waiting for the current segment to be compacted, and the next segment
  * is available. */
-static bool leaves_segment(const struct log *log)
+static bool purge_needs_segment_switch(const struct log *log)
 {
     return log->next != LOG_NO_SEGMENT &&
            manifest_segment(&log->shared->manifest, log->current)->has_shadowed;
@@ -562,7 +567,7 @@ static bool leaves_segment(const struct log *log)
 bool log_wants_empty_commit(const struct log *log)
 {
     return log_idle(log) && !log->shared->read_only &&
-           (log->durable != log->empty_sequence || leaves_segment(log));
+           (log->durable != log->empty_sequence || purge_needs_segment_switch(log));
 }
 
 void log_write_empty_commit(struct log *log, struct kho_now now)
@@ -575,12 +580,12 @@ void log_write_empty_commit(struct log *log, struct kho_now now)
     }
     commit_open(log);
     log->empty_sequence = log->filling->sequence;
-    log_pump(log, true, now);
+    log_start_writes(log, true, now);
 }
 
 /* --- Segments --------------------------------------------------------------------------------- */
 
-void log_give_segment(struct log *log, uint32_t slot)
+void log_add_segment(struct log *log, uint32_t slot)
 {
     KHO_ASSERT(log->next == LOG_NO_SEGMENT);
     log->next = slot;

@@ -8,8 +8,8 @@
  *      free -> filling -> ready (waits for a write slot or a segment) -> in flight -> applied
  *
  * Between commits, and at the end of each segment, the log writes a footer (footer.h) for the
- * records that store_state.tail has collected. A segment is sealed once its footers are written and
- * its last commit is applied.
+ * records that store_state.pending_footer has collected. A segment is sealed once its footers are
+ * written and its last commit is applied.
  *
  * A failed or short write makes the shard read-only (R4). Neither that commit nor any later one is
  * applied. */
@@ -31,21 +31,22 @@ enum {
  * entry. If `copy` is set, compaction is relocating a record that is already in the index. The
  * entry is then updated only if it still points to the old location or has lost its value.
  * log_lookup() does not see such copies, because they bring no new version. */
-struct pending {
+struct pending_record {
     uint32_t next; /* handle of the next record in the hash bucket, or 0 */
     uint32_t collection, partition;
     struct key_fingerprint fingerprint;
     struct version version;
     union {
-        struct kho_id hash; /* for a write: the content hash (R6) */
-        uint64_t from;      /* for a copy: the old location */
+        struct kho_id hash;    /* for a write: the content hash (R6) */
+        uint64_t old_location; /* for a copy: the old location */
     };
     uint32_t value_bytes;
     uint16_t block;
     bool copy;
     bool tombstone;
     bool reserved; /* memory for an index entry was reserved */
-    bool dead;     /* its partition or collection has since been discarded */
+    /* Its partition or collection has since been discarded, so it must not be applied. */
+    bool dead;
 };
 
 struct commit_block {
@@ -62,18 +63,18 @@ struct commit {
     uint8_t state;
     uint32_t slot;
     uint64_t sequence, epoch;
-    uint8_t *buffer; /* `base`, or a temporary larger buffer for a large record */
+    uint8_t *buffer; /* `permanent_buffer`, or a temporary larger buffer for a large record */
     uint32_t buffer_bytes;
     uint32_t used; /* bytes of the header and the closed blocks */
-    uint8_t *base;
+    uint8_t *permanent_buffer;
     struct commit_block *blocks;
-    struct pending *entries;
+    struct pending_record *entries;
     uint32_t block_count, entry_count;
     /* The number of entries applied so far. If applying stopped early, the rest are waiting for
      * index memory. */
     uint32_t applied;
     uint64_t logical_bytes; /* total logical size of its records (usage.h) */
-    uint32_t copied;        /* bytes of the blocks that compaction wrote */
+    uint32_t copied_bytes;  /* bytes of the blocks that compaction wrote */
     uint32_t segment;       /* slot in the segment table */
     uint64_t offset;
     uint32_t length;
@@ -86,8 +87,8 @@ struct log_footer {
     uint8_t *buffer;
     uint32_t bytes; /* size of the buffer */
     bool in_flight;
-    uint32_t segment; /* slot in the segment table */
-    uint64_t last;    /* sequence of the commit that it follows */
+    uint32_t segment;        /* slot in the segment table */
+    uint64_t after_sequence; /* sequence of the commit that it follows */
     struct op op;
 };
 
@@ -113,12 +114,13 @@ struct log {
     uint64_t position;      /* write offset in the current segment */
     struct log_footer footer;
     uint32_t commit_bytes_mean; /* moving average of the commit size, excluding copies */
-    /* Bytes of the current segment that were written while that average was at least SEGMENT_LARGE.
-     * They do not count when zero-filling is paced (log_zeros_wanted()). */
-    uint64_t bulk_bytes;
+    /* Bytes of the current segment that were written while that average was at least
+     * LARGE_COMMIT_BYTES. They do not count when zero-filling is paced
+     * (log_prealloc_zero_target()). */
+    uint64_t large_commit_bytes;
     uint64_t idle_since_ns;
-    uint64_t awaited_ns;     /* when a write began to wait for the first segment, or 0 */
-    uint64_t apply_retry_ns; /* when to retry applying after a lack of memory, or 0 */
+    uint64_t first_segment_wait_ns; /* when a write began to wait for the first segment, or 0 */
+    uint64_t apply_retry_ns;        /* when to retry applying after a lack of memory, or 0 */
     uint64_t commits_applied, bytes_applied, records_applied, footer_bytes_written;
     /* Totals without compaction's copies. The bytes are counted as they are stored in commits. */
     uint64_t records_accepted, bytes_accepted;
@@ -150,10 +152,10 @@ struct log_copy {
     struct version version;
     uint32_t value_bytes;
     bool tombstone;
-    uint64_t from; /* its current location in the index */
+    uint64_t old_location; /* its current location in the index */
 };
-/* Returns true if a block of copies appended now would be submitted at the end of this step, so
- * that it would not delay any write. */
+/* Returns true if a block of compaction's copies appended now would be submitted at the end of this
+ * step, so that it would not delay any client write. */
 bool log_accepts_copies(const struct log *log);
 /* Appends `count` copies from one collection as a separate block. `raw` is borrowed, and holds
  * their records in `raw_len` bytes: either small records or one large record. Copies have the
@@ -165,10 +167,10 @@ int log_copy(struct log *log, uint32_t collection, const uint8_t *raw, uint32_t 
              uint64_t *ret_sequence);
 /* Closes the filling commit, so that later records go into a new one, for example when the epoch
  * changes. */
-void log_cut(struct log *log);
-/* Starts writing as many ready commits as possible. If `seal` is true, the filling commit is also
- * closed and written, provided that it can get a write slot. (This does not seal a segment.) */
-void log_pump(struct log *log, bool seal, struct kho_now now);
+void log_close_commit(struct log *log);
+/* Starts writing as many ready commits as options.commits_max allows. If `include_filling` is true
+ * and another write may still start after that, the filling commit is closed and written too. */
+void log_start_writes(struct log *log, bool include_filling, struct kho_now now);
 /* Returns true if no commit is filling, ready or in flight. Commits that a read-only shard has
  * abandoned do not count. */
 bool log_idle(const struct log *log);
@@ -179,7 +181,7 @@ bool log_wants_empty_commit(const struct log *log);
 /* Writes an empty commit, if there is space for one. */
 void log_write_empty_commit(struct log *log, struct kho_now now);
 /* Gives the log a preallocated segment. */
-void log_give_segment(struct log *log, uint32_t slot);
+void log_add_segment(struct log *log, uint32_t slot);
 /* Frees the commit's temporary large buffer, if it has one. */
 void log_buffer_release(struct log *log, struct commit *commit);
 

@@ -11,7 +11,7 @@
 
 /* Points the index at a copy, if the entry still points to the copy's source or has since lost its
  * value. */
-static void apply_copy(struct log *log, const struct commit *c, const struct pending *p)
+static void apply_copy(struct log *log, const struct commit *c, const struct pending_record *p)
 {
     struct index_entry old;
     struct manifest *manifest = &log->shared->manifest;
@@ -21,10 +21,10 @@ static void apply_copy(struct log *log, const struct commit *c, const struct pen
     if (!index_get(log->index, p->collection, p->partition, p->fingerprint, &old) ||
         (version_compare(old.version, p->version) != 0 &&
          !KHO_MUTATION(compact_repoints_blindly)) ||
-        (!KHO_MUTATION(compact_repoints_blindly) && old.location != p->from &&
+        (!KHO_MUTATION(compact_repoints_blindly) && old.location != p->old_location &&
          old.location != LOCATION_UNKNOWN))
         return;
-    index_repoint(log->index, p->collection, p->partition, p->fingerprint, location);
+    index_set_location(log->index, p->collection, p->partition, p->fingerprint, location);
     usage_remove(manifest, old.location, old.value_bytes);
     if (KHO_MUTATION(compact_drops_deletes) && p->tombstone &&
         index_remove(log->index, p->collection, p->partition, p->fingerprint))
@@ -38,7 +38,7 @@ static const uint64_t APPLY_RETRY_NS = 100000000ull;
 
 /* Enters a written record into the index. Returns false without changing anything if there is no
  * memory. */
-static bool apply_entry(struct log *log, const struct commit *c, const struct pending *p)
+static bool apply_entry(struct log *log, const struct commit *c, const struct pending_record *p)
 {
     struct index_entry old, entry = {.fingerprint = p->fingerprint,
                                      .version = p->version,
@@ -48,7 +48,7 @@ static bool apply_entry(struct log *log, const struct commit *c, const struct pe
     bool exists;
     entry.location =
         location_encode(c->segment, c->offset + b->offset, BLOCK_HEADER + b->stored_len);
-    int put = index_put_higher(log->index, p->collection, p->partition, &entry, &exists, &old);
+    int put = index_put_if_newer(log->index, p->collection, p->partition, &entry, &exists, &old);
     if (put < 0)
         return false; /* the budget was reserved, but the system is out of memory */
     const struct index_entry *newest = put == 1 ? &entry : &old;
@@ -86,7 +86,7 @@ static uint32_t apply_prefetch(const struct log *log, const struct commit *c)
     struct index_key keys[INDEX_GROUP];
     uint32_t count = (uint32_t)kho_min(INDEX_GROUP, c->entry_count - c->applied);
     for (uint32_t i = 0; i < count; i++) {
-        const struct pending *p = &c->entries[c->applied + i];
+        const struct pending_record *p = &c->entries[c->applied + i];
         keys[i] = (struct index_key){p->collection, p->partition, p->fingerprint};
         log_prefetch(log, p->collection, p->partition, p->fingerprint);
     }
@@ -109,10 +109,10 @@ static void advance_written_end(const struct log *log, uint32_t slot, uint64_t e
 static bool apply_commit(struct log *log, struct commit *c)
 {
     KHO_ASSERT(c->state == COMMIT_DONE && c->applied <= c->entry_count);
-    for (uint32_t fetched = c->applied; c->applied < c->entry_count; c->applied++) {
-        struct pending *p = &c->entries[c->applied];
-        if (c->applied == fetched)
-            fetched = apply_prefetch(log, c);
+    for (uint32_t prefetched = c->applied; c->applied < c->entry_count; c->applied++) {
+        struct pending_record *p = &c->entries[c->applied];
+        if (c->applied == prefetched)
+            prefetched = apply_prefetch(log, c);
         if (p->dead)
             continue;
         if (p->copy) {
@@ -139,7 +139,7 @@ static bool apply_commit(struct log *log, struct commit *c)
     return true;
 }
 
-static struct segment *footer_of(const struct log *log)
+static struct segment *segment_of_footer(const struct log *log)
 {
     return manifest_segment(&log->shared->manifest, log->footer.segment);
 }
@@ -154,7 +154,8 @@ static void seal_segments(struct log *log)
         s = manifest_segment(manifest, s->older);
         if (s->sealed)
             break;
-        if (s->last > log->durable || (log->footer.in_flight && footer_of(log) == s))
+        if (s->last_sequence > log->durable ||
+            (log->footer.in_flight && segment_of_footer(log) == s))
             continue;
         s->sealed = true;
         manifest->durable = log->durable;
@@ -162,7 +163,8 @@ static void seal_segments(struct log *log)
     }
 }
 
-/* Abandons the commit `from` and all later ones. Earlier commits can still be applied. */
+/* Abandons the commit `from` and all later ones, by moving them to the ready queue, from which a
+ * read-only shard starts no write. Earlier commits can still be applied. */
 static void commits_abandon(struct log *log, const struct commit *from)
 {
     while (!queue_empty(&log->in_flight)) {
@@ -194,12 +196,12 @@ static void apply_completed(struct log *log, struct kho_now now)
     seal_segments(log);
 }
 
-void log_apply_retry(struct log *log, bool last, struct kho_now now)
+void log_apply_retry(struct log *log, bool final_attempt, struct kho_now now)
 {
-    if (log->apply_retry_ns == 0 || (now.mono_ns < log->apply_retry_ns && !last))
+    if (log->apply_retry_ns == 0 || (now.mono_ns < log->apply_retry_ns && !final_attempt))
         return;
     apply_completed(log, now);
-    if (log->apply_retry_ns == 0 || !last)
+    if (log->apply_retry_ns == 0 || !final_attempt)
         return;
     env_log(log->shared->env, EVENT_WARNING,
             "the system is out of memory for the index: the last writes are on disk but were not "
@@ -219,7 +221,7 @@ void log_completed(struct log *log, struct op *op, struct kho_now now)
         int error = op->result < 0 ? op->result : -EIO;
         const struct segment *segment = manifest_segment(&log->shared->manifest, c->segment);
         if (!log->shared->read_only)
-            state_fail(log->shared, "a write to", segment->id, c->offset, error);
+            state_fail_read_only(log->shared, "a write to", segment->id, c->offset, error);
         commits_abandon(log, c);
         return;
     }
@@ -231,14 +233,14 @@ void log_completed(struct log *log, struct op *op, struct kho_now now)
 
 void log_footer_completed(struct log *log, struct op *op, struct kho_now now)
 {
-    struct segment *segment = footer_of(log);
+    struct segment *segment = segment_of_footer(log);
     KHO_ASSERT(log->footer.in_flight && op == &log->footer.op);
     log->idle_since_ns = now.mono_ns;
     log->footer.in_flight = false;
     if (op->result < 0 || (uint32_t)op->result != op->len) {
         int error = op->result < 0 ? op->result : -EIO;
         if (!log->shared->read_only)
-            state_fail(log->shared, "a write to", segment->id, op->offset, error);
+            state_fail_read_only(log->shared, "a write to", segment->id, op->offset, error);
         /* If the footer was the last item of its segment, the sealed segment ends before it. */
         if (log->current != log->footer.segment && segment->end == op->offset + op->len)
             segment->end = op->offset;

@@ -7,10 +7,10 @@
 
 /* Handles the completion of a commit's write, and applies all commits that can now be applied. */
 void log_completed(struct log *log, struct op *op, struct kho_now now);
-/* Retries applying after a lack of memory, if the retry is due. If `last` is true, this is the
- * final attempt: commits that still cannot be applied are left for the next start, which finds them
- * on disk. */
-void log_apply_retry(struct log *log, bool last, struct kho_now now);
+/* Retries applying after a lack of memory, if the retry is due. If `final_attempt` is true, it
+ * retries immediately, and commits that still cannot be applied are left for the next start, which
+ * finds them on disk. */
+void log_apply_retry(struct log *log, bool final_attempt, struct kho_now now);
 /* Handles the completion of a footer's write. */
 void log_footer_completed(struct log *log, struct op *op, struct kho_now now);
 

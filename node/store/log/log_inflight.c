@@ -12,7 +12,7 @@ static uint32_t *bucket_of(const struct log *log, uint32_t collection, uint32_t 
     return &log->buckets[kho_splitmix(&x) % LOG_BUCKETS];
 }
 
-static struct pending *pending_at(const struct log *log, uint32_t handle)
+static struct pending_record *pending_at(const struct log *log, uint32_t handle)
 {
     uint32_t i = handle - 1;
     return &log->commits[i / LOG_COMMIT_RECORDS].entries[i % LOG_COMMIT_RECORDS];
@@ -20,13 +20,13 @@ static struct pending *pending_at(const struct log *log, uint32_t handle)
 
 void log_pending_insert(struct log *log, struct commit *commit, uint32_t entry)
 {
-    struct pending *p = &commit->entries[entry];
+    struct pending_record *p = &commit->entries[entry];
     uint32_t *bucket = bucket_of(log, p->collection, p->partition, p->fingerprint);
     p->next = *bucket;
     *bucket = commit->slot * LOG_COMMIT_RECORDS + entry + 1;
 }
 
-void log_pending_remove(struct log *log, const struct pending *p)
+void log_pending_remove(struct log *log, const struct pending_record *p)
 {
     uint32_t *link = bucket_of(log, p->collection, p->partition, p->fingerprint);
     for (;;) {
@@ -50,7 +50,7 @@ void log_lookup(const struct log *log, uint32_t collection, uint32_t partition,
     struct log_lookup lookup = {0};
     uint32_t handle = *bucket_of(log, collection, partition, fingerprint);
     for (; handle != 0; handle = pending_at(log, handle)->next) {
-        const struct pending *p = pending_at(log, handle);
+        const struct pending_record *p = pending_at(log, handle);
         if (p->collection != collection || p->partition != partition ||
             key_fingerprint_compare(p->fingerprint, fingerprint) != 0)
             continue;
@@ -61,7 +61,7 @@ void log_lookup(const struct log *log, uint32_t collection, uint32_t partition,
         }
         lookup.found = true;
         if (version_compare(p->version, record->version) == 0) {
-            lookup.same = true;
+            lookup.same_version = true;
             lookup.same_sequence = sequence;
             lookup.same_conflict = p->tombstone != record_is_tombstone(record) ||
                                    !kho_id_equal(&p->hash, &record->hash);
@@ -76,7 +76,7 @@ void log_prefetch(const struct log *log, uint32_t collection, uint32_t partition
     kho_prefetch_write(bucket_of(log, collection, partition, fingerprint));
 }
 
-static void pending_discard(struct log *log, struct pending *p)
+static void pending_discard(struct log *log, struct pending_record *p)
 {
     if (p->dead)
         return;

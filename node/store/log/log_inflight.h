@@ -9,7 +9,7 @@
  * version" is that of its `record` argument. */
 struct log_lookup {
     bool found;
-    bool same;          /* a record with exactly the requested version is in flight */
+    bool same_version;  /* a record with exactly the requested version is in flight */
     bool same_conflict; /* that record has a different value */
     struct version version;
     uint64_t sequence;      /* of the commit that holds `version`, the highest version in flight */
@@ -29,6 +29,6 @@ void log_discard_collection(struct log *log, uint32_t collection);
 
 /* These two functions add a commit's entry to the hash table, and remove it. */
 void log_pending_insert(struct log *log, struct commit *commit, uint32_t entry);
-void log_pending_remove(struct log *log, const struct pending *pending);
+void log_pending_remove(struct log *log, const struct pending_record *pending_record);
 
 #endif

@@ -13,32 +13,33 @@ bool log_wants_segment(const struct log *log);
 /* Paces the zero-filling of the next segment (prealloc.h). Returns how many of its `size` bytes
  * should have been zeroed by now, or LOG_SEGMENT_AT_ONCE if the log needs the segment
  * immediately. */
-uint64_t log_zeros_wanted(const struct log *log, uint64_t size, struct kho_now now);
+uint64_t log_prealloc_zero_target(const struct log *log, uint64_t size, struct kho_now now);
 #define LOG_SEGMENT_AT_ONCE UINT64_MAX
 /* Returns the monotonic time from which the disk is considered available for background work,
  * unless another commit arrives, or UINT64_MAX if the log is busy. The log must have been idle for
  * options.write_idle_ms, because it is also briefly idle between commits when there are a few
  * hundred per second. */
-uint64_t log_quiet_from(const struct log *log);
+uint64_t log_idle_from_ns(const struct log *log);
 
 /* The space that some commits will need in a segment. */
-struct load {
+struct space_demand {
     uint64_t bytes;   /* total size of the commits */
     uint64_t records; /* total number of their records */
     uint32_t commits;
 };
 
 /* Returns an upper bound on the space that a waiting commit needs. */
-struct load log_load(const struct log *log, const struct commit *commit);
-/* These two functions return true if the load and its footers fit into the rest of the current
- * segment, or into the next segment. */
-bool log_fits_current(const struct log *log, const struct load *load);
-bool log_fits_next(const struct log *log, const struct load *load);
+struct space_demand log_commit_demand(const struct log *log, const struct commit *commit);
+/* These two functions return true if the commits described by `demand`, and their footers, fit into
+ * the rest of the current segment, or into the next segment. */
+bool log_fits_current(const struct log *log, const struct space_demand *demand);
+bool log_fits_next(const struct log *log, const struct space_demand *demand);
 /* Returns true if all waiting commits, plus `bytes` and `records` more, fit into preallocated
- * segments. If `copies` is true, the space reserved for compaction may be used. */
-bool log_has_space(const struct log *log, uint64_t bytes, uint32_t records, bool copies);
+ * segments. If `use_reserve` is true, the segment that is reserved for compaction on a full disk
+ * may be used. */
+bool log_has_space(const struct log *log, uint64_t bytes, uint32_t records, bool use_reserve);
 /* Like log_has_space(), but returns 0, -EAGAIN or KHO_ENOSPACE. */
-int log_check_space(const struct log *log, uint64_t bytes, uint32_t records, bool copies);
+int log_check_space(const struct log *log, uint64_t bytes, uint32_t records, bool use_reserve);
 /* Returns true if the filling commit cannot accept `records` more records in `blocks` more blocks,
  * in addition to the open block. */
 bool log_filling_full(const struct log *log, uint32_t records, uint32_t blocks);

@@ -39,7 +39,7 @@ void prealloc_fini(struct prealloc *prealloc)
         buffer_release(prealloc);
 }
 
-static void push(struct prealloc *prealloc, uint8_t step, enum op_kind kind)
+static void start_step(struct prealloc *prealloc, uint8_t step, enum op_kind kind)
 {
     struct op *op = &prealloc->op;
     bool final = step == STEP_SYNC_DIR;
@@ -51,9 +51,9 @@ static void push(struct prealloc *prealloc, uint8_t step, enum op_kind kind)
     };
     prealloc->step = step;
     if (step == STEP_REUSE)
-        op->name = (struct file_name){.kind = FILE_SEGMENT, .id = prealloc->recycled};
+        op->name = (struct file_name){.kind = FILE_SEGMENT, .id = prealloc->recycled_id};
     if (kind == OP_OPEN)
-        op->flags = OP_OPEN_DIRECT | (prealloc->recycled == 0 ? OP_OPEN_CREATE : 0);
+        op->flags = OP_OPEN_DIRECT | (prealloc->recycled_id == 0 ? OP_OPEN_CREATE : 0);
     if (kind == OP_WRITE) {
         op->data = prealloc->buffer;
         op->len = PREALLOC_CHUNK;
@@ -63,10 +63,11 @@ static void push(struct prealloc *prealloc, uint8_t step, enum op_kind kind)
         uint64_t size = prealloc->shared->options.segment_bytes;
         KHO_ASSERT(size <= UINT32_MAX);
         op->len = (uint32_t)size;
-        op->flags =
-            prealloc->recycled != 0 && !KHO_MUTATION(recycled_not_zeroed) ? OP_ALLOCATE_ZEROS : 0;
+        op->flags = prealloc->recycled_id != 0 && !KHO_MUTATION(recycled_not_zeroed)
+                        ? OP_ALLOCATE_ZEROS
+                        : 0;
     }
-    state_push(prealloc->shared, op, kind, PURPOSE_PREALLOC, prealloc);
+    state_push_op(prealloc->shared, op, kind, PURPOSE_PREALLOC, prealloc);
 }
 
 void prealloc_start(struct prealloc *prealloc)
@@ -76,7 +77,7 @@ void prealloc_start(struct prealloc *prealloc)
     prealloc->buffer = env_allocate(shared->env, PREALLOC_CHUNK, state_buffer_alignment(shared));
     if (prealloc->buffer == NULL)
         return;
-    if (manifest_take_slot(&shared->manifest, &prealloc->slot) != 0) {
+    if (manifest_reserve_slot(&shared->manifest, &prealloc->slot) != 0) {
         buffer_release(prealloc);
         return;
     }
@@ -88,17 +89,17 @@ void prealloc_start(struct prealloc *prealloc)
     prealloc->skip_zeros = false;
     prealloc->waiting = false;
     prealloc->error = 0;
-    prealloc->recycled = shared->recycling_fails ? 0 : shared->kept;
-    if (prealloc->recycled != 0)
-        shared->kept = 0;
-    if (prealloc->recycled != 0)
-        push(prealloc, STEP_REUSE, OP_RENAME);
+    prealloc->recycled_id = shared->recycling_fails ? 0 : shared->spare_segment_id;
+    if (prealloc->recycled_id != 0)
+        shared->spare_segment_id = 0;
+    if (prealloc->recycled_id != 0)
+        start_step(prealloc, STEP_REUSE, OP_RENAME);
     else
-        push(prealloc, STEP_OPEN, OP_OPEN);
+        start_step(prealloc, STEP_OPEN, OP_OPEN);
 }
 
 /* Ends an attempt that created no segment. */
-static void end(struct prealloc *prealloc)
+static void end_attempt(struct prealloc *prealloc)
 {
     buffer_release(prealloc);
     manifest_free_slot(&prealloc->shared->manifest, prealloc->slot);
@@ -113,12 +114,13 @@ static void reuse_failed(struct prealloc *prealloc, int error)
     char text[96];
     if (error != 0)
         env_log(shared->env, EVENT_WARNING, "cannot reuse segment-%016llx: %s; creating a new file",
-                (unsigned long long)prealloc->recycled, state_error_text(error, text, sizeof text));
-    if (error != 0 && error != -ENOENT && shared->kept == 0) {
-        shared->kept = prealloc->recycled;
+                (unsigned long long)prealloc->recycled_id,
+                state_error_text(error, text, sizeof text));
+    if (error != 0 && error != -ENOENT && shared->spare_segment_id == 0) {
+        shared->spare_segment_id = prealloc->recycled_id;
         shared->recycling_fails = true;
     }
-    end(prealloc);
+    end_attempt(prealloc);
 }
 
 /* Returns true if an error from zeroing a reused file in place means that the file system does not
@@ -138,7 +140,7 @@ static void abandon(struct prealloc *prealloc, int error)
         reuse_failed(prealloc, error);
         return;
     }
-    if (step == STEP_ALLOCATE && prealloc->recycled != 0 && zeroing_unsupported(error)) {
+    if (step == STEP_ALLOCATE && prealloc->recycled_id != 0 && zeroing_unsupported(error)) {
         shared->recycling_fails = true;
         error = 0;
     }
@@ -152,20 +154,20 @@ static void abandon(struct prealloc *prealloc, int error)
         shared->no_space = true;
         shared->no_space_logged = true;
     } else if (error != 0 && !shared->read_only) {
-        state_fail(shared, "creating", prealloc->id, prealloc->zeroed, error);
+        state_fail_read_only(shared, "creating", prealloc->id, prealloc->zeroed, error);
     }
     if (step == STEP_OPEN) {
-        end(prealloc);
+        end_attempt(prealloc);
         return;
     }
-    push(prealloc, STEP_CLOSE, OP_CLOSE_FILE);
+    start_step(prealloc, STEP_CLOSE, OP_CLOSE_FILE);
 }
 
 static const uint64_t RETRY_NS = 1000000000ull;
 
 /* Schedules a retry after a transient failure to open the file. A file that was going to be reused
  * is removed. */
-static void open_later(struct prealloc *prealloc, int error, struct kho_now now)
+static void retry_open_later(struct prealloc *prealloc, int error, struct kho_now now)
 {
     char text[96];
     prealloc->retry_ns = now.mono_ns + RETRY_NS;
@@ -173,10 +175,10 @@ static void open_later(struct prealloc *prealloc, int error, struct kho_now now)
         env_log(prealloc->shared->env, EVENT_WARNING, "cannot create segment-%016llx: %s; retrying",
                 (unsigned long long)prealloc->id, state_error_text(error, text, sizeof text));
     prealloc->open_error_logged = true;
-    if (prealloc->recycled != 0)
-        push(prealloc, STEP_UNLINK, OP_UNLINK);
+    if (prealloc->recycled_id != 0)
+        start_step(prealloc, STEP_UNLINK, OP_UNLINK);
     else
-        end(prealloc);
+        end_attempt(prealloc);
 }
 
 static void header_write(struct prealloc *prealloc, struct kho_now now)
@@ -189,22 +191,22 @@ static void header_write(struct prealloc *prealloc, struct kho_now now)
                                     .alignment = shared->options.alignment};
     prealloc->zeroed = 0;
     segment_header_encode(&header, &shared->manifest.identity, prealloc->buffer);
-    push(prealloc, STEP_HEADER, OP_WRITE);
+    start_step(prealloc, STEP_HEADER, OP_WRITE);
 }
 
 /* Writes the next chunk of zeros, writes the header, or pauses. The header contains the cluster id,
  * so it must wait for the first map. */
-static void zero_next(struct prealloc *prealloc, struct kho_now now)
+static void continue_zeroing(struct prealloc *prealloc, struct kho_now now)
 {
     bool zeros = !prealloc->skip_zeros &&
                  prealloc->zeroed < prealloc->shared->options.segment_bytes &&
-                 !(KHO_MUTATION(recycled_not_zeroed) && prealloc->recycled != 0);
+                 !(KHO_MUTATION(recycled_not_zeroed) && prealloc->recycled_id != 0);
     prealloc->waiting =
         zeros ? prealloc->zeroed >= prealloc->zeros_wanted : prealloc->shared->map.bytes == NULL;
     if (prealloc->waiting)
         return;
     if (zeros)
-        push(prealloc, STEP_ZERO, OP_WRITE);
+        start_step(prealloc, STEP_ZERO, OP_WRITE);
     else
         header_write(prealloc, now);
 }
@@ -215,26 +217,27 @@ void prealloc_throttle(struct prealloc *prealloc, uint64_t zeros_wanted, bool sk
     prealloc->zeros_wanted = zeros_wanted;
     prealloc->skip_zeros = prealloc->skip_zeros || skip_zeros;
     if (prealloc->waiting)
-        zero_next(prealloc, now);
+        continue_zeroing(prealloc, now);
 }
 
 static void step_after_close(struct prealloc *prealloc)
 {
     if (prealloc->step == STEP_CLOSE && !prealloc->stopping) {
-        push(prealloc, STEP_UNLINK, OP_UNLINK);
+        start_step(prealloc, STEP_UNLINK, OP_UNLINK);
         return;
     }
-    end(prealloc);
+    end_attempt(prealloc);
 }
 
-static void made(struct prealloc *prealloc, struct kho_now now, struct segment *ret_segment)
+static void finish_segment(struct prealloc *prealloc, struct kho_now now,
+                           struct segment *ret_segment)
 {
     struct store_state *shared = prealloc->shared;
     buffer_release(prealloc);
     prealloc->step = STEP_IDLE;
-    if (prealloc->recycled != 0)
-        manifest_reclaimed_file_gone(&shared->manifest, prealloc->recycled);
-    prealloc->recycled_segments += prealloc->recycled != 0;
+    if (prealloc->recycled_id != 0)
+        manifest_reclaimed_file_gone(&shared->manifest, prealloc->recycled_id);
+    prealloc->recycled_segments += prealloc->recycled_id != 0;
     *ret_segment = (struct segment){
         .id = prealloc->id,
         .size = shared->options.segment_bytes,
@@ -258,7 +261,7 @@ bool prealloc_completed(struct prealloc *prealloc, struct op *op, struct kho_now
     if (error == 0 && op->kind == OP_WRITE && (uint32_t)op->result != op->len)
         error = -EIO;
     if (prealloc->step == STEP_OPEN && state_open_error_transient(error)) {
-        open_later(prealloc, error, now);
+        retry_open_later(prealloc, error, now);
         return false;
     }
     if (error != 0 || prealloc->stopping) {
@@ -267,33 +270,33 @@ bool prealloc_completed(struct prealloc *prealloc, struct op *op, struct kho_now
     }
     switch (prealloc->step) {
     case STEP_REUSE:
-        push(prealloc, STEP_OPEN, OP_OPEN);
+        start_step(prealloc, STEP_OPEN, OP_OPEN);
         return false;
     case STEP_OPEN:
         prealloc->open_error_logged = false;
-        push(prealloc, STEP_ALLOCATE, OP_ALLOCATE);
+        start_step(prealloc, STEP_ALLOCATE, OP_ALLOCATE);
         return false;
     case STEP_ALLOCATE:
-        push(prealloc, STEP_ZERO, OP_WRITE);
+        start_step(prealloc, STEP_ZERO, OP_WRITE);
         return false;
     case STEP_ZERO:
         prealloc->zeroed += PREALLOC_CHUNK;
         prealloc->zeroed_bytes += PREALLOC_CHUNK;
-        zero_next(prealloc, now);
+        continue_zeroing(prealloc, now);
         return false;
     case STEP_HEADER:
-        push(prealloc, STEP_SYNC, OP_SYNC);
+        start_step(prealloc, STEP_SYNC, OP_SYNC);
         return false;
     case STEP_SYNC:
-        push(prealloc, STEP_RENAME, OP_RENAME);
+        start_step(prealloc, STEP_RENAME, OP_RENAME);
         return false;
     case STEP_RENAME:
-        push(prealloc, STEP_SYNC_DIR, OP_SYNC_DIR);
+        start_step(prealloc, STEP_SYNC_DIR, OP_SYNC_DIR);
         return false;
     default:
         KHO_ASSERT(prealloc->step == STEP_SYNC_DIR);
     }
-    made(prealloc, now, ret_segment);
+    finish_segment(prealloc, now, ret_segment);
     return true;
 }
 

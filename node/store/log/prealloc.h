@@ -29,7 +29,7 @@ struct prealloc {
     struct store_state *shared;
     uint8_t step; /* 0 if idle */
     uint64_t id;
-    uint64_t recycled;          /* id of the reclaimed segment whose file is reused, or 0 */
+    uint64_t recycled_id;       /* id of the reclaimed segment whose file is reused, or 0 */
     uint64_t recycled_segments; /* total since startup */
     uint32_t slot;              /* reserved in the segment table */
     int32_t file;

@@ -14,25 +14,26 @@ static const uint64_t CHECK_NS = 1000000000ull;
 static const uint64_t RETRY_NS = 10000000ull;
 static const uint64_t BURST_NS = 10000000ull;
 static const uint64_t MEMORY_WAIT_NS = 1000000000ull; /* how long to wait for memory */
-static const uint64_t LATER_NS = 60000000000ull;      /* how long a victim is postponed */
+static const uint64_t POSTPONE_NS = 60000000000ull;   /* how long a victim is postponed */
 enum {
-    SHORT_DEAD_PERCENT = 12,   /* minimum dead percentage of a victim if disk space is low */
-    URGENT_PERCENT = 15,       /* urgent at this many percentage points above the threshold */
-    BUSY_RECORDS_PER_S = 5000, /* above this client load, reclustering pauses */
-    CALM_RECORDS_PER_S = 100,  /* below this client load, compaction runs at the full rate */
-    CALM_FACTOR = 4,           /* divides the recluster rate while clients are active */
-    SLOWED_FACTOR = 16,        /* the slowed rate is at least compact_rate divided by this */
+    LOW_SPACE_DEAD_PERCENT = 12, /* minimum dead percentage of a victim if disk space is low */
+    URGENT_PERCENT = 15,         /* urgent at this many percentage points above the threshold */
+    BUSY_RECORDS_PER_S = 5000,   /* above this client load, reclustering pauses */
+    IDLE_RECORDS_PER_S = 100,    /* below this client load, compaction runs at the full rate */
+    RECLUSTER_SLOWDOWN = 4,      /* divides the recluster rate while clients are active */
+    SLOWED_FACTOR = 16,          /* the slowed rate is at least compact_rate divided by this */
     /* While slowed, the rate is this multiple of the rate that would free space just as fast as
      * clients write. The factor covers the costs of reading and packing, and a margin. */
     KEEP_UP_FACTOR = 4,
     PACKING_FACTOR = 2, /* cost of packing a byte, relative to reading one */
     COMMIT_SECTORS = 4, /* minimum size of a commit of copies, in alignment units */
-    SMALL_BYTES = 2048, /* a segment whose mean stored record size is below this is reclustered */
-    FOOTER_BYTES = 24   /* upper bound for a record's footer entry */
+    SMALL_RECORD_BYTES =
+        2048, /* a segment whose mean stored record size is below this is reclustered */
+    FOOTER_BYTES_PER_RECORD = 24 /* upper bound for a record's footer entry */
 };
 
-#define OUT_COPIES_BYTES (COMPACT_COPIES * sizeof(struct log_copy))
-#define MEMORY_BYTES     (COMPACT_OUTS * (OUT_COPIES_BYTES + BLOCK_RAW_MAX) + BLOCK_RAW_MAX)
+#define OUT_COPIES_BYTES (COMPACT_COPIES_PER_BLOCK * sizeof(struct log_copy))
+#define MEMORY_BYTES     (COMPACT_OUTPUTS * (OUT_COPIES_BYTES + BLOCK_RAW_MAX) + BLOCK_RAW_MAX)
 
 /* --- Setup and teardown ----------------------------------------------------------------------- */
 
@@ -60,16 +61,17 @@ void compaction_fini(struct compaction *compaction)
     compaction->shared = NULL;
 }
 
-static bool memory_take(struct compaction *compaction)
+static bool memory_allocate(struct compaction *compaction)
 {
     uint8_t *at = env_allocate(compaction->shared->env, MEMORY_BYTES, 64);
     if (at == NULL)
         return false;
     compaction->memory = at;
-    for (uint32_t i = 0; i < COMPACT_OUTS; i++, at += OUT_COPIES_BYTES)
-        compaction->outs[i] = (struct compaction_output){.copies = (struct log_copy *)(void *)at};
-    for (uint32_t i = 0; i < COMPACT_OUTS; i++, at += BLOCK_RAW_MAX)
-        compaction->outs[i].raw = at;
+    for (uint32_t i = 0; i < COMPACT_OUTPUTS; i++, at += OUT_COPIES_BYTES)
+        compaction->outputs[i] =
+            (struct compaction_output){.copies = (struct log_copy *)(void *)at};
+    for (uint32_t i = 0; i < COMPACT_OUTPUTS; i++, at += BLOCK_RAW_MAX)
+        compaction->outputs[i].raw = at;
     compaction->scratch = at;
     struct shard_env *env = compaction->shared->env;
     uint32_t partitions = compaction->shared->manifest.partitions;
@@ -100,9 +102,9 @@ void compaction_dead_bytes(const struct compaction *compaction, uint64_t *ret_de
     }
 }
 
-static bool copies_mostly(const struct segment *s)
+static bool mostly_written_by_compaction(const struct segment *s)
 {
-    return s->copied >= s->stored / 2;
+    return s->copied_bytes >= s->stored / 2;
 }
 
 /* Returns the part of a segment that a rewrite could shrink. If compaction filled the segment, the
@@ -111,28 +113,29 @@ static bool copies_mostly(const struct segment *s)
 static uint64_t shrinkable_bytes(const struct segment *s)
 {
     bool filled = s->size - s->end <= kho_min(s->size / 2, 2 * (uint64_t)COMMIT_BYTES_MAX);
-    return copies_mostly(s) && filled ? s->end : s->size;
+    return mostly_written_by_compaction(s) && filled ? s->end : s->size;
 }
 
 /* Returns the bytes that compacting a segment would free. If compaction wrote most of the segment,
  * most of its dead bytes may be footers. Those are not counted, because new copies would need
  * footers too. If they were counted, small records would be rewritten endlessly, and on a nearly
  * full disk all records would be. */
-static uint64_t gain(const struct segment *s)
+static uint64_t reclaimable_bytes(const struct segment *s)
 {
-    if (!copies_mostly(s))
+    if (!mostly_written_by_compaction(s))
         return usage_dead_bytes(s);
-    uint64_t again = usage_live_bytes(s) + s->live_records * FOOTER_BYTES;
-    return shrinkable_bytes(s) - kho_min(again, shrinkable_bytes(s));
+    uint64_t rewritten_bytes = usage_live_bytes(s) + s->live_records * FOOTER_BYTES_PER_RECORD;
+    return shrinkable_bytes(s) - kho_min(rewritten_bytes, shrinkable_bytes(s));
 }
 
 /* Returns true if a segment must be kept although the index does not point to its records. Data
  * that was unreadable at startup may be intact, for example after a brief disk outage or an
- * unfinished file copy. It is kept until repair has cleared the damage markers, unless disk space
- * is low. */
+ * unfinished file copy, and may be the only copy. The segment is therefore kept until repair has
+ * cleared the damage markers, unless disk space is low. */
 static bool held_for_repair(const struct store_state *shared, const struct segment *segment)
 {
-    return segment->unread && shared->manifest.unknown_markers > 0 && !state_disk_low(shared);
+    return segment->partly_unread && shared->manifest.unknown_markers > 0 &&
+           !state_disk_low(shared);
 }
 
 /* Returns true if a segment can be reclaimed without reading it. A readable segment with recorded
@@ -155,14 +158,14 @@ static double dead_percent(const struct compaction *compaction, struct kho_now n
         s = manifest_segment(manifest, i);
         if (!s->sealed || now.mono_ns < s->retry_ns || held_for_repair(compaction->shared, s))
             continue;
-        dead += gain(s);
+        dead += reclaimable_bytes(s);
         total += shrinkable_bytes(s);
     }
     return total > 0 ? (double)dead * 100 / (double)total : 0;
 }
 
 /* Returns true if disk space is low, or the dead percentage is far above the threshold. */
-static bool urgent(const struct compaction *compaction, struct kho_now now)
+static bool is_urgent(const struct compaction *compaction, struct kho_now now)
 {
     const struct store_state *shared = compaction->shared;
     return state_disk_low(shared) ||
@@ -190,7 +193,7 @@ static uint32_t choose_empty(const struct compaction *compaction, struct kho_now
 
 /* Returns the next victim, or MANIFEST_NO_SLOT if no compaction is due. Empty segments come first,
  * then those marked for rewriting, then the one with the most dead bytes. */
-static uint32_t choose(const struct compaction *compaction, struct kho_now now)
+static uint32_t choose_victim(const struct compaction *compaction, struct kho_now now)
 {
     const struct store_state *shared = compaction->shared;
     const struct manifest *manifest = &shared->manifest;
@@ -207,24 +210,25 @@ static uint32_t choose(const struct compaction *compaction, struct kho_now now)
             continue;
         if (segment_must_compact(s) && s->open)
             return i;
-        if (s->open && gain(s) > best_dead) {
+        if (s->open && reclaimable_bytes(s) > best_dead) {
             best = i;
-            best_dead = gain(s);
+            best_dead = reclaimable_bytes(s);
         }
     }
     if (best == MANIFEST_NO_SLOT)
         return best;
     if (dead_percent(compaction, now) >= shared->options.compact_dead_percent)
         return best;
-    uint64_t worth = manifest_segment(manifest, best)->size / 100 * SHORT_DEAD_PERCENT;
-    return state_disk_low(shared) && best_dead >= worth ? best : MANIFEST_NO_SLOT;
+    uint64_t min_dead_bytes = manifest_segment(manifest, best)->size / 100 * LOW_SPACE_DEAD_PERCENT;
+    return state_disk_low(shared) && best_dead >= min_dead_bytes ? best : MANIFEST_NO_SLOT;
 }
 
 /* Returns true if a segment holds small records that are mostly still in write order. */
 static bool is_unclustered(const struct segment *s)
 {
-    return s->sealed && !s->uncompactable && s->open && s->live_records > 0 && !copies_mostly(s) &&
-           usage_live_bytes(s) / s->live_records < SMALL_BYTES;
+    return s->sealed && !s->uncompactable && s->open && s->live_records > 0 &&
+           !mostly_written_by_compaction(s) &&
+           usage_live_bytes(s) / s->live_records < SMALL_RECORD_BYTES;
 }
 
 uint64_t compaction_unclustered_bytes(const struct compaction *compaction)
@@ -244,7 +248,7 @@ uint64_t compaction_unclustered_bytes(const struct compaction *compaction)
 static uint32_t choose_unclustered(const struct compaction *compaction, struct kho_now now)
 {
     const struct manifest *manifest = &compaction->shared->manifest;
-    if (compaction->busy || state_disk_low(compaction->shared) ||
+    if (compaction->clients_busy || state_disk_low(compaction->shared) ||
         compaction->shared->options.recluster_rate == 0)
         return MANIFEST_NO_SLOT;
     uint32_t i = manifest->oldest;
@@ -260,30 +264,31 @@ static uint32_t choose_unclustered(const struct compaction *compaction, struct k
 static void sample_load(struct compaction *compaction, struct kho_now now)
 {
     uint64_t requested = compaction->log->records_accepted + compaction->reclaim.reader->reads +
-                         compaction->shared->scanned;
+                         compaction->shared->scanned_records;
     double seconds = (double)(now.mono_ns - compaction->sampled_ns) / 1e9;
-    double rate = (double)(requested - compaction->requested) / seconds;
-    compaction->busy = rate > BUSY_RECORDS_PER_S;
-    compaction->calm = rate < CALM_RECORDS_PER_S;
+    double rate = (double)(requested - compaction->sampled_records) / seconds;
+    compaction->clients_busy = rate > BUSY_RECORDS_PER_S;
+    compaction->clients_idle = rate < IDLE_RECORDS_PER_S;
     compaction->write_rate =
-        (uint64_t)((double)(compaction->log->bytes_accepted - compaction->taken) / seconds);
-    compaction->requested = requested;
-    compaction->taken = compaction->log->bytes_accepted;
+        (uint64_t)((double)(compaction->log->bytes_accepted - compaction->sampled_write_bytes) /
+                   seconds);
+    compaction->sampled_records = requested;
+    compaction->sampled_write_bytes = compaction->log->bytes_accepted;
     compaction->sampled_ns = now.mono_ns;
 }
 
-static void begin(struct compaction *compaction, struct kho_now now)
+static void begin_compaction(struct compaction *compaction, struct kho_now now)
 {
     KHO_ASSERT(compaction->phase == PHASE_IDLE);
-    uint32_t victim = choose(compaction, now);
+    uint32_t victim = choose_victim(compaction, now);
     compaction->reclustering = victim == MANIFEST_NO_SLOT;
-    compaction->urgent = !compaction->reclustering && urgent(compaction, now);
+    compaction->urgent = !compaction->reclustering && is_urgent(compaction, now);
     if (compaction->reclustering)
         victim = choose_unclustered(compaction, now);
     compaction->choose_ns = now.mono_ns + CHECK_NS;
-    compaction->newest = compaction->shared->manifest.newest;
+    compaction->newest_at_choice = compaction->shared->manifest.newest;
     bool begins =
-        victim != MANIFEST_NO_SLOT && (compaction->memory != NULL || memory_take(compaction));
+        victim != MANIFEST_NO_SLOT && (compaction->memory != NULL || memory_allocate(compaction));
     /* Reclustering is pointless without the buffer that sorts records by partition. */
     if (!begins || (compaction->reclustering && compaction->recluster.memory == NULL)) {
         if (compaction->memory != NULL)
@@ -292,10 +297,10 @@ static void begin(struct compaction *compaction, struct kho_now now)
     }
     KHO_ASSERT(compaction->memory != NULL);
     compaction->victim = victim;
-    compaction->starved = false;
+    compaction->out_of_space = false;
     manifest_segment(&compaction->shared->manifest, victim)->retry_ns = 0;
-    compaction->shared->rewriting = ++compaction->begun;
-    compaction->resume = 0;
+    compaction->shared->running_compaction = ++compaction->started_count;
+    compaction->resume_offset = 0;
     compaction->sequence = 0;
     compaction->no_memory_since_ns = 0;
     compaction->phase = PHASE_FINISH;
@@ -310,8 +315,8 @@ static void begin(struct compaction *compaction, struct kho_now now)
 
 static bool may_copy(const struct compaction *compaction)
 {
-    return compaction->urgent ||
-           (log_accepts_copies(compaction->log) && !(compaction->reclustering && compaction->busy));
+    return compaction->urgent || (log_accepts_copies(compaction->log) &&
+                                  !(compaction->reclustering && compaction->clients_busy));
 }
 
 static void wait_for_memory(struct compaction *compaction, struct kho_now now)
@@ -330,7 +335,7 @@ static bool submit_block(struct compaction *compaction, uint32_t collection, con
         return false;
     int error = log_copy(compaction->log, collection, raw, raw_len, copies, count, now,
                          &compaction->sequence);
-    compaction->starved = error == KHO_ENOSPACE;
+    compaction->out_of_space = error == KHO_ENOSPACE;
     if (error == 0)
         compaction->bytes_out += raw_len;
     else
@@ -342,8 +347,8 @@ static bool submit_block(struct compaction *compaction, uint32_t collection, con
     return error == 0;
 }
 
-static bool out_flush(struct compaction *compaction, struct compaction_output *out,
-                      struct kho_now now)
+static bool output_flush(struct compaction *compaction, struct compaction_output *out,
+                         struct kho_now now)
 {
     if (out->count > 0 && !submit_block(compaction, out->collection, out->raw, out->used,
                                         out->copies, out->count, now))
@@ -355,23 +360,24 @@ static bool out_flush(struct compaction *compaction, struct compaction_output *o
 
 /* Returns the output block for a collection, with space for `size` more bytes. Returns NULL if a
  * block must be flushed first and the log cannot take it now. */
-static struct compaction_output *out_for(struct compaction *compaction, uint32_t collection,
-                                         uint32_t size, struct kho_now now)
+static struct compaction_output *output_for_collection(struct compaction *compaction,
+                                                       uint32_t collection, uint32_t size,
+                                                       struct kho_now now)
 {
-    struct compaction_output *fullest = &compaction->outs[0], *empty = NULL;
-    for (uint32_t i = 0; i < COMPACT_OUTS; i++) {
-        struct compaction_output *out = &compaction->outs[i];
+    struct compaction_output *fullest = &compaction->outputs[0], *empty = NULL;
+    for (uint32_t i = 0; i < COMPACT_OUTPUTS; i++) {
+        struct compaction_output *out = &compaction->outputs[i];
         if (out->count == 0) {
             empty = out;
         } else if (out->collection == collection) {
             if (out->used + size <= BLOCK_RAW_MAX)
                 return out;
-            return out_flush(compaction, out, now) ? out : NULL;
+            return output_flush(compaction, out, now) ? out : NULL;
         } else if (out->used > fullest->used) {
             fullest = out;
         }
     }
-    if (empty == NULL && !out_flush(compaction, fullest, now))
+    if (empty == NULL && !output_flush(compaction, fullest, now))
         return NULL;
     struct compaction_output *out = empty != NULL ? empty : fullest;
     out->collection = collection;
@@ -379,22 +385,22 @@ static struct compaction_output *out_for(struct compaction *compaction, uint32_t
 }
 
 /* Returns true if the index points to this record, or has its version but no value. */
-static bool wanted(const struct compaction *compaction, const struct record_liveness *found,
-                   const struct block_header *header)
+static bool needs_copy(const struct compaction *compaction, const struct record_liveness *found,
+                       const struct block_header *header)
 {
-    return found->current && (found->copy.from == LOCATION_UNKNOWN ||
+    return found->current && (found->copy.old_location == LOCATION_UNKNOWN ||
                               liveness_is_at(found, compaction->victim, header->offset));
 }
 
 /* Adds a record to the output block of its collection. Returns false if the caller must retry
  * later. */
-static bool pack(struct compaction *compaction, uint32_t collection, const uint8_t *bytes,
-                 uint32_t size, const struct log_copy *copy, struct kho_now now)
+static bool add_to_output(struct compaction *compaction, uint32_t collection, const uint8_t *bytes,
+                          uint32_t size, const struct log_copy *copy, struct kho_now now)
 {
-    struct compaction_output *out = out_for(compaction, collection, size, now);
+    struct compaction_output *out = output_for_collection(compaction, collection, size, now);
     if (out == NULL)
         return false;
-    KHO_ASSERT(out->count < COMPACT_COPIES);
+    KHO_ASSERT(out->count < COMPACT_COPIES_PER_BLOCK);
     out->copies[out->count++] = *copy;
     KHO_ASSERT(out->collection == collection);
     memcpy(out->raw + out->used, bytes, size);
@@ -405,8 +411,8 @@ static bool pack(struct compaction *compaction, uint32_t collection, const uint8
 /* Copies one record. A large record goes to the log directly. A small one goes to the recluster
  * buffer, or to an output block if there is no such buffer. Returns false if the caller must retry
  * later. */
-static bool found_copy(struct compaction *compaction, const struct record_liveness *found,
-                       const uint8_t *raw, const struct block_header *header, struct kho_now now)
+static bool copy_record(struct compaction *compaction, const struct record_liveness *found,
+                        const uint8_t *raw, const struct block_header *header, struct kho_now now)
 {
     uint32_t collection = found->record.collection;
     uint32_t size = (uint32_t)record_size(&found->record);
@@ -414,15 +420,15 @@ static bool found_copy(struct compaction *compaction, const struct record_livene
     if (header->raw_len > BLOCK_RAW_MAX)
         return submit_block(compaction, collection, raw, header->raw_len, &found->copy, 1, now);
     if (compaction->recluster.memory == NULL)
-        return pack(compaction, collection, bytes, size, &found->copy, now);
-    compaction->emptying =
+        return add_to_output(compaction, collection, bytes, size, &found->copy, now);
+    compaction->draining =
         !recluster_add(&compaction->recluster, collection, bytes, size, &found->copy);
-    return !compaction->emptying;
+    return !compaction->draining;
 }
 
-/* Copies the wanted records of a block, starting at `resume`. Returns false if the caller must
+/* Copies the live records of a block, starting at `resume_offset`. Returns false if the caller must
  * retry later. */
-static bool block_copy(struct compaction *compaction, const struct block_iter_item *block,
+static bool copy_block(struct compaction *compaction, const struct block_iter_item *block,
                        struct kho_now now)
 {
     const struct block_header *header = &block->header;
@@ -436,26 +442,26 @@ static bool block_copy(struct compaction *compaction, const struct block_iter_it
             return true;
         raw = compaction->scratch;
     }
-    while ((count = liveness_decode(compaction->shared, raw, header->raw_len, compaction->resume,
-                                    found)) > 0) {
+    while ((count = liveness_decode(compaction->shared, raw, header->raw_len,
+                                    compaction->resume_offset, found)) > 0) {
         liveness_lookup(compaction->shared, found, count);
-        for (uint32_t i = 0; i < count; compaction->resume = found[i++].end)
-            if (wanted(compaction, &found[i], header) &&
-                !found_copy(compaction, &found[i], raw, header, now))
+        for (uint32_t i = 0; i < count; compaction->resume_offset = found[i++].end)
+            if (needs_copy(compaction, &found[i], header) &&
+                !copy_record(compaction, &found[i], raw, header, now))
                 return false;
     }
-    compaction->resume = 0;
+    compaction->resume_offset = 0;
     return true;
 }
 
 /* Returns the current rate limit in bytes of the victim per second. Each slice adds to client
  * latency, so under load the rate is only what the clients' writes require. */
-static uint64_t rate(const struct compaction *compaction)
+static uint64_t current_rate(const struct compaction *compaction)
 {
     const struct shard_options *options = &compaction->shared->options;
     if (compaction->reclustering)
-        return options->recluster_rate / (compaction->calm ? 1 : CALM_FACTOR);
-    if (compaction->calm || state_disk_low(compaction->shared))
+        return options->recluster_rate / (compaction->clients_idle ? 1 : RECLUSTER_SLOWDOWN);
+    if (compaction->clients_idle || state_disk_low(compaction->shared))
         return options->compact_rate;
     uint64_t needed =
         compaction->write_rate * KEEP_UP_FACTOR * 100 / kho_max(options->compact_dead_percent, 1);
@@ -463,16 +469,17 @@ static uint64_t rate(const struct compaction *compaction)
 }
 
 /* Returns true if compaction runs below its configured rate to protect client latency. */
-static bool slowed(const struct compaction *compaction)
+static bool is_slowed(const struct compaction *compaction)
 {
-    return compaction->reclustering ? !compaction->calm
-                                    : rate(compaction) < compaction->shared->options.compact_rate;
+    return compaction->reclustering
+               ? !compaction->clients_idle
+               : current_rate(compaction) < compaction->shared->options.compact_rate;
 }
 
 static bool unthrottled(const struct compaction *compaction)
 {
-    bool outrun = compaction->write_rate > compaction->shared->options.compact_rate / 2;
-    return compaction->urgent && (outrun || state_disk_low(compaction->shared));
+    bool writes_outpace = compaction->write_rate > compaction->shared->options.compact_rate / 2;
+    return compaction->urgent && (writes_outpace || state_disk_low(compaction->shared));
 }
 
 static void throttle(struct compaction *compaction, double bytes, struct kho_now now)
@@ -480,27 +487,29 @@ static void throttle(struct compaction *compaction, double bytes, struct kho_now
     if (unthrottled(compaction))
         return;
     uint64_t from = kho_max(compaction->next_ns, now.mono_ns - kho_min(now.mono_ns, BURST_NS));
-    compaction->next_ns = from + (uint64_t)(bytes * 1e9 / (double)kho_max(rate(compaction), 1));
+    compaction->next_ns =
+        from + (uint64_t)(bytes * 1e9 / (double)kho_max(current_rate(compaction), 1));
 }
 
 /* Returns the bytes to read or pack in one step. A slowed compaction uses small slices, with two
  * exceptions. A busy shard has too few steps for small slices to reach the rate. Without a
  * recluster buffer, each small slice would become a commit of its own. */
-static uint64_t slice(const struct compaction *compaction)
+static uint64_t slice_bytes(const struct compaction *compaction)
 {
-    bool small = slowed(compaction) && !compaction->busy && compaction->recluster.memory != NULL;
+    bool small =
+        is_slowed(compaction) && !compaction->clients_busy && compaction->recluster.memory != NULL;
     return small ? SLOWED_SLICE : COMPACT_SLICE;
 }
 
-/* Returns true if this step has copied enough: COMPACT_SLICE bytes, or the smaller quota of slice()
- * if the commit is then not mostly padding. Padding counts as dead space, and would cause the
- * copies to be compacted again. */
+/* Returns true if this step has copied enough: COMPACT_SLICE bytes, or the smaller quota of
+ * slice_bytes() if the commit is then not mostly padding. Padding counts as dead space, and would
+ * cause the copies to be compacted again. */
 static bool packed_enough(const struct compaction *compaction, uint32_t packed)
 {
     const struct commit *commit = compaction->log->filling;
     if (packed >= COMPACT_SLICE)
         return true;
-    return packed >= slice(compaction) && commit != NULL &&
+    return packed >= slice_bytes(compaction) && commit != NULL &&
            commit->used >= COMMIT_SECTORS * compaction->shared->options.alignment;
 }
 
@@ -514,13 +523,13 @@ static bool packed_enough(const struct compaction *compaction, uint32_t packed)
 static double packing_cost(const struct compaction *compaction, uint32_t packed, uint32_t used)
 {
     double share = (double)compaction->buffered_source_bytes * packed / used;
-    if (slowed(compaction))
+    if (is_slowed(compaction))
         return (share < packed ? share : packed) * PACKING_FACTOR;
     return compaction->reclustering ? share : share / 4;
 }
 
 /* Packs one slice of the recluster buffer. Returns true if the buffer is now empty. */
-static bool empty(struct compaction *compaction, struct kho_now now)
+static bool drain_recluster_buffer(struct compaction *compaction, struct kho_now now)
 {
     struct recluster *recluster = &compaction->recluster;
     const struct recluster_item *item;
@@ -528,13 +537,13 @@ static bool empty(struct compaction *compaction, struct kho_now now)
     uint32_t packed = 0, used = recluster->used;
     while ((item = recluster_peek(recluster, &bytes)) != NULL &&
            !packed_enough(compaction, packed) &&
-           pack(compaction, item->collection, bytes, item->size, &item->copy, now)) {
+           add_to_output(compaction, item->collection, bytes, item->size, &item->copy, now)) {
         packed += item->size;
         recluster_pop(recluster);
     }
     if (packed > 0)
         throttle(compaction, packing_cost(compaction, packed, used), now);
-    compaction->emptying = item != NULL;
+    compaction->draining = item != NULL;
     if (item == NULL)
         compaction->buffered_source_bytes = 0;
     return item == NULL;
@@ -546,8 +555,8 @@ static void discard_buffered(struct compaction *compaction)
     const uint8_t *bytes;
     while (recluster_peek(&compaction->recluster, &bytes) != NULL)
         recluster_pop(&compaction->recluster);
-    for (uint32_t i = 0; i < COMPACT_OUTS; i++)
-        compaction->outs[i].used = compaction->outs[i].count = 0;
+    for (uint32_t i = 0; i < COMPACT_OUTPUTS; i++)
+        compaction->outputs[i].used = compaction->outputs[i].count = 0;
 }
 
 void compaction_restart(struct compaction *compaction)
@@ -555,7 +564,7 @@ void compaction_restart(struct compaction *compaction)
     if (compaction->phase != PHASE_COPY && compaction->phase != PHASE_FLUSH)
         return;
     discard_buffered(compaction);
-    /* A read may be in flight. Once it has completed, copy() restarts the victim. */
+    /* A read may be in flight. Once it has completed, copy_slice() restarts the victim. */
     compaction->block_iter.failed = true;
     compaction->phase = PHASE_COPY;
 }
@@ -583,7 +592,7 @@ static void postpone_for_memory(struct compaction *compaction, struct kho_now no
                 "the segment and cannot free its space; raise --memory",
                 (unsigned long long)segment->id);
     compaction->no_memory_logged = true;
-    postpone(compaction, now.mono_ns + LATER_NS);
+    postpone(compaction, now.mono_ns + POSTPONE_NS);
 }
 
 /* Returns true if compaction should postpone its victim, because the disk has no space for copies
@@ -591,27 +600,27 @@ static void postpone_for_memory(struct compaction *compaction, struct kho_now no
 static bool should_yield(const struct compaction *compaction, struct kho_now now)
 {
     bool copies = compaction->phase == PHASE_COPY || compaction->phase == PHASE_FLUSH;
-    if (!copies || !compaction->starved || compaction->block_iter.waits)
+    if (!copies || !compaction->out_of_space || compaction->block_iter.read_in_flight)
         return false;
     uint32_t other = choose_empty(compaction, now);
     return other != MANIFEST_NO_SLOT && other != compaction->victim;
 }
 
-static void copy(struct compaction *compaction, struct kho_now now)
+static void copy_slice(struct compaction *compaction, struct kho_now now)
 {
-    if (compaction->emptying && !empty(compaction, now))
+    if (compaction->draining && !drain_recluster_buffer(compaction, now))
         return;
-    uint64_t budget = slice(compaction), before = compaction->block_iter.passed;
+    uint64_t budget = slice_bytes(compaction), before = compaction->block_iter.bytes_traversed;
     struct block_iter_item block;
     enum block_iter_status found;
     while ((found = block_iter_peek(&compaction->block_iter, &budget, &block)) ==
            BLOCK_ITER_FOUND) {
-        if (!block_copy(compaction, &block, now))
+        if (!copy_block(compaction, &block, now))
             break;
         block_iter_advance(&compaction->block_iter, &block, &budget);
         compaction->no_memory_since_ns = 0;
     }
-    uint64_t passed = compaction->block_iter.passed - before;
+    uint64_t passed = compaction->block_iter.bytes_traversed - before;
     compaction->bytes_in += passed;
     compaction->buffered_source_bytes += passed;
     throttle(compaction, (double)passed, now);
@@ -622,24 +631,24 @@ static void copy(struct compaction *compaction, struct kho_now now)
     if (found != BLOCK_ITER_FAILED) {
         if (compaction->no_memory_since_ns != 0 &&
             now.mono_ns - compaction->no_memory_since_ns >= MEMORY_WAIT_NS &&
-            !compaction->block_iter.waits)
+            !compaction->block_iter.read_in_flight)
             postpone_for_memory(compaction, now);
         return;
     }
     /* Start the victim again. Records that were already copied are no longer live there, and are
      * skipped. */
     block_iter_open(&compaction->block_iter, compaction->victim);
-    compaction->resume = 0;
-    compaction->emptying = true;
+    compaction->resume_offset = 0;
+    compaction->draining = true;
     compaction->next_ns = now.mono_ns + CHECK_NS;
 }
 
-static void flush(struct compaction *compaction, struct kho_now now)
+static void flush_outputs(struct compaction *compaction, struct kho_now now)
 {
-    if (!empty(compaction, now))
+    if (!drain_recluster_buffer(compaction, now))
         return;
-    for (uint32_t i = 0; i < COMPACT_OUTS; i++)
-        if (!out_flush(compaction, &compaction->outs[i], now))
+    for (uint32_t i = 0; i < COMPACT_OUTPUTS; i++)
+        if (!output_flush(compaction, &compaction->outputs[i], now))
             return;
     block_iter_close(&compaction->block_iter);
     compaction->phase = PHASE_WAIT_DURABLE;
@@ -647,20 +656,20 @@ static void flush(struct compaction *compaction, struct kho_now now)
 
 /* --- Finishing -------------------------------------------------------------------------------- */
 
-static void end(struct compaction *compaction)
+static void end_compaction(struct compaction *compaction)
 {
     compaction->phase = PHASE_IDLE;
-    compaction->shared->rewriting = 0;
+    compaction->shared->running_compaction = 0;
 }
 
 /* Reclaims the victim once its copies are durable. Any record that is still live in it was
  * unreadable. */
-static void finish(struct compaction *compaction, struct kho_now now)
+static void reclaim_victim(struct compaction *compaction, struct kho_now now)
 {
     struct store_state *shared = compaction->shared;
     struct segment *segment = manifest_segment(&shared->manifest, compaction->victim);
     if (segment->retry_ns != 0) {
-        end(compaction);
+        end_compaction(compaction);
         compaction->choose_ns = now.mono_ns;
         return;
     }
@@ -669,20 +678,20 @@ static void finish(struct compaction *compaction, struct kho_now now)
     /* The read error may be transient, so try once more later before declaring records lost. */
     if (segment->live_records > 0 && !segment->read_retried && !KHO_MUTATION(compact_frees_early)) {
         segment->read_retried = true;
-        segment->retry_ns = now.mono_ns + LATER_NS;
-        end(compaction);
+        segment->retry_ns = now.mono_ns + POSTPONE_NS;
+        end_compaction(compaction);
         return;
     }
     if (segment->live_records > 0 &&
         !damage_record(shared, compaction->victim, 0, DAMAGE_TO_END, KHO_ECHECKSUM, now)) {
         segment->uncompactable = true;
-        end(compaction);
+        end_compaction(compaction);
         return;
     }
     if (reclaim_start(&compaction->reclaim, compaction->victim) != 0)
         return;
     compaction->segments++;
-    end(compaction);
+    end_compaction(compaction);
     compaction->choose_ns = now.mono_ns;
 }
 
@@ -690,7 +699,7 @@ static void finish(struct compaction *compaction, struct kho_now now)
 static bool choice_due(const struct compaction *compaction, struct kho_now now)
 {
     return now.mono_ns >= compaction->choose_ns ||
-           compaction->newest != compaction->shared->manifest.newest;
+           compaction->newest_at_choice != compaction->shared->manifest.newest;
 }
 
 void compaction_step(struct compaction *compaction, struct kho_now now)
@@ -705,8 +714,8 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
         /* Conditions may have changed since this compaction began. Reclustering becomes a normal
          * compaction if there is now space to free, and a normal compaction may become urgent. */
         if (compaction->reclustering && compaction->phase != PHASE_IDLE)
-            compaction->reclustering = choose(compaction, now) == MANIFEST_NO_SLOT;
-        compaction->urgent = !compaction->reclustering && urgent(compaction, now);
+            compaction->reclustering = choose_victim(compaction, now) == MANIFEST_NO_SLOT;
+        compaction->urgent = !compaction->reclustering && is_urgent(compaction, now);
         /* End the throttle's pause, which can last a minute after a large value. */
         if (unthrottled(compaction))
             compaction->next_ns = kho_min(compaction->next_ns, now.mono_ns);
@@ -714,17 +723,17 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
             postpone(compaction, now.mono_ns + MEMORY_WAIT_NS);
     }
     if (compaction->phase == PHASE_IDLE && choice_due(compaction, now))
-        begin(compaction, now);
+        begin_compaction(compaction, now);
     bool due = now.mono_ns >= compaction->next_ns && may_copy(compaction);
     if (compaction->phase == PHASE_COPY && due)
-        copy(compaction, now);
+        copy_slice(compaction, now);
     if (compaction->phase == PHASE_FLUSH && due)
-        flush(compaction, now);
+        flush_outputs(compaction, now);
     if (compaction->phase == PHASE_WAIT_DURABLE &&
         (compaction->log->durable >= compaction->sequence || KHO_MUTATION(compact_frees_early)))
         compaction->phase = PHASE_FINISH;
     if (compaction->phase == PHASE_FINISH)
-        finish(compaction, now);
+        reclaim_victim(compaction, now);
 }
 
 uint64_t compaction_deadline(const struct compaction *compaction)
@@ -738,9 +747,9 @@ uint64_t compaction_deadline(const struct compaction *compaction)
         return compaction->choose_ns;
     case PHASE_COPY:
     case PHASE_FLUSH:
-        if (compaction->reclustering && compaction->busy)
+        if (compaction->reclustering && compaction->clients_busy)
             return compaction->sampled_ns + CHECK_NS;
-        if (compaction->block_iter.waits || !may_copy(compaction))
+        if (compaction->block_iter.read_in_flight || !may_copy(compaction))
             return UINT64_MAX; /* an op completion will trigger the next step */
         return compaction->next_ns;
     default:

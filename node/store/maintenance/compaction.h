@@ -48,10 +48,10 @@
 #include "node/store/read/block_iter.h"
 
 enum {
-    COMPACT_OUTS = 8,          /* output blocks that can be open at once, one per collection */
+    COMPACT_OUTPUTS = 8,       /* output blocks that can be open at once, one per collection */
     COMPACT_SLICE = 128 << 10, /* bytes of the victim to read per step */
     SLOWED_SLICE = 16 << 10,   /* the same while slowed for client latency: one block */
-    COMPACT_COPIES = BLOCK_RAW_MAX / (KHO_RECORD_HEADER + 1)
+    COMPACT_COPIES_PER_BLOCK = BLOCK_RAW_MAX / (KHO_RECORD_HEADER + 1)
 };
 
 /* An output block that is being filled with copies. */
@@ -68,30 +68,31 @@ struct compaction {
     struct reclaim reclaim;
     struct block_iter block_iter;
     uint8_t phase;
-    bool urgent;        /* copies do not yield to client commits */
-    bool starved;       /* no segment has space for copies */
-    bool reclustering;  /* the victim is rewritten to sort its records, not to free space */
-    bool busy, calm;    /* in the last second, client load was high (busy) or near zero (calm) */
-    bool emptying;      /* the recluster buffer must be drained before reading continues */
-    uint32_t victim;    /* slot of the segment being compacted */
-    uint32_t resume;    /* offset of the first uncopied record in the current block */
-    uint64_t sequence;  /* sequence of the last commit that carries copies */
-    uint64_t choose_ns; /* when to choose the next victim */
-    uint32_t newest;    /* the newest segment at the last choice */
-    uint64_t next_ns;   /* when the next slice may be processed */
+    /* Disk space is short, so copies are written even while client commits are queued. */
+    bool urgent;
+    bool out_of_space; /* no segment has space for copies */
+    bool reclustering; /* the victim is rewritten to sort its records, not to free space */
+    bool clients_busy, clients_idle; /* client load in the last second: high, or near zero */
+    bool draining;               /* the recluster buffer must be drained before reading continues */
+    uint32_t victim;             /* slot of the segment being compacted */
+    uint32_t resume_offset;      /* offset of the first uncopied record in the current block */
+    uint64_t sequence;           /* sequence of the last commit that carries copies */
+    uint64_t choose_ns;          /* when to choose the next victim */
+    uint32_t newest_at_choice;   /* the newest segment at the last choice */
+    uint64_t next_ns;            /* when the next slice may be processed */
     uint64_t no_memory_since_ns; /* since when the current block has lacked memory, or 0 */
     bool no_memory_logged;       /* a warning about a lack of memory has been logged */
-    /* The last load sample: its time, the total records that clients had read or written
-     * (`requested`), and the total bytes that they had written (`taken`). */
-    uint64_t sampled_ns, requested, taken;
+    /* The last load sample: its time, and the totals at that time of the records that clients had
+     * read or written, and of the bytes that they had written. */
+    uint64_t sampled_ns, sampled_records, sampled_write_bytes;
     uint64_t write_rate; /* bytes per second written by clients, at the last sample */
     /* Bytes of the victim that were read to fill `recluster`, including dead records. */
     uint64_t buffered_source_bytes;
     struct recluster recluster;
-    uint8_t *memory;  /* backs `outs` and `scratch`; NULL while there is no work */
+    uint8_t *memory;  /* backs `outputs` and `scratch`; NULL while there is no work */
     uint8_t *scratch; /* holds one decompressed block */
-    struct compaction_output outs[COMPACT_OUTS];
-    uint64_t begun;                         /* compactions begun since startup */
+    struct compaction_output outputs[COMPACT_OUTPUTS];
+    uint64_t started_count;                 /* compactions begun since startup */
     uint64_t segments, bytes_in, bytes_out; /* totals since startup */
 };
 
@@ -100,7 +101,8 @@ void compaction_init(struct compaction *compaction, struct store_state *shared, 
 void compaction_fini(struct compaction *compaction);
 /* Returns the memory that a running compaction needs, not counting large values. */
 uint64_t compaction_memory(void);
-/* Makes progress. Call it at the end of a step, before log_pump() closes the filling commit. */
+/* Makes progress. Call it at the end of a step, before log_start_writes() closes the filling
+ * commit, so that the copies join that commit. */
 void compaction_step(struct compaction *compaction, struct kho_now now);
 /* Returns the time at which compaction next needs a step, or UINT64_MAX if it needs none. */
 uint64_t compaction_deadline(const struct compaction *compaction);

@@ -11,7 +11,7 @@ uint64_t purge_check_cutoff(const struct store_state *shared, struct kho_now now
 /* --- Records ---------------------------------------------------------------------------------- */
 
 static void check_record(struct store_state *shared, struct segment *segment,
-                         const struct record *record, uint64_t old)
+                         const struct record *record, uint64_t cutoff)
 {
     struct index_entry entry;
     struct key_hash hash =
@@ -20,7 +20,7 @@ static void check_record(struct store_state *shared, struct segment *segment,
     if (!index_get(shared->index, record->collection, partition, key_fingerprint(hash), &entry) ||
         !entry.tombstone || version_compare(record->version, entry.version) >= 0)
         return;
-    if (entry.version.counter <= old)
+    if (entry.version.counter <= cutoff)
         segment->has_shadowed = true;
     else
         usage_note_tombstone(&shared->manifest, partition, entry.version.counter);
@@ -34,14 +34,14 @@ void purge_check_commit(struct store_state *shared, uint32_t slot, const uint8_t
     struct block_header block;
     struct record record;
     uint8_t unpacked[BLOCK_RAW_MAX];
-    uint64_t old = purge_check_cutoff(shared, now);
-    uint32_t at = COMMIT_HEADER, begins = at;
+    uint64_t cutoff = purge_check_cutoff(shared, now);
+    uint32_t at = COMMIT_HEADER, block_start = at;
     index_totals(shared->index, &totals);
     if (totals.tombstones == 0)
         return; /* tombstones that arrive later are excluded from this pass */
     for (; commit_next_block(bytes, header, &shared->manifest.identity, &at, &block) == 1;
-         begins = at) {
-        const uint8_t *raw = bytes + begins + BLOCK_HEADER;
+         block_start = at) {
+        const uint8_t *raw = bytes + block_start + BLOCK_HEADER;
         uint32_t offset = 0;
         if (!block_body_matches(&block, raw))
             continue; /* compaction will rewrite the segment without this block */
@@ -51,7 +51,7 @@ void purge_check_commit(struct store_state *shared, uint32_t slot, const uint8_t
             raw = unpacked;
         }
         while (block_next(raw, block.raw_len, &offset, &record) == 1)
-            check_record(shared, segment, &record, old);
+            check_record(shared, segment, &record, cutoff);
     }
 }
 
@@ -79,28 +79,32 @@ static bool segments_checked(const struct manifest *manifest)
     return true;
 }
 
-void purge_check_step(struct purge_check *purge_check, struct store_state *shared, uint64_t taken,
-                      uint64_t durable)
+void purge_check_step(struct purge_check *purge_check, struct store_state *shared,
+                      uint64_t assigned_sequence, uint64_t durable_sequence)
 {
     struct manifest *manifest = &shared->manifest;
     if (shared->options.compact_rate == 0)
         return; /* without compaction, older versions are never removed */
     /* The manifest must be durable, so that a power cut cannot bring back a reclaimed segment. */
-    bool stable = !shared->manifest_dirty && shared->manifest_stable == manifest->generation;
-    if (purge_check->phase == PURGE_CHECK_SCANNING && stable && segments_checked(manifest)) {
+    bool manifest_durable =
+        !shared->manifest_dirty && shared->durable_generation == manifest->generation;
+    if (purge_check->phase == PURGE_CHECK_SCANNING && manifest_durable &&
+        segments_checked(manifest)) {
         for (uint32_t p = 0; p < manifest->partitions; p++)
-            manifest->watermarks[p].purgeable = manifest->watermarks[p].lowest_new - 1;
+            manifest->watermarks[p].purgeable = manifest->watermarks[p].lowest_unchecked - 1;
         purge_check->phase = PURGE_CHECK_IDLE;
     }
     if (purge_check->phase == PURGE_CHECK_IDLE) {
         for (uint32_t p = 0; p < manifest->partitions; p++)
-            manifest->watermarks[p].lowest_new = UINT64_MAX;
-        purge_check->sequence = taken;
-        purge_check->rewriting = shared->rewriting;
+            manifest->watermarks[p].lowest_unchecked = UINT64_MAX;
+        purge_check->sequence = assigned_sequence;
+        purge_check->running_compaction = shared->running_compaction;
         purge_check->phase = PURGE_CHECK_WAITING;
     }
-    bool copied = purge_check->rewriting == 0 || purge_check->rewriting != shared->rewriting;
-    if (purge_check->phase == PURGE_CHECK_WAITING && durable >= purge_check->sequence && copied) {
+    bool compaction_ended = purge_check->running_compaction == 0 ||
+                            purge_check->running_compaction != shared->running_compaction;
+    if (purge_check->phase == PURGE_CHECK_WAITING && durable_sequence >= purge_check->sequence &&
+        compaction_ended) {
         segments_mark(manifest);
         purge_check->phase = PURGE_CHECK_SCANNING;
     }

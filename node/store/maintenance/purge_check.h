@@ -26,14 +26,14 @@ enum purge_check_phase { PURGE_CHECK_IDLE, PURGE_CHECK_WAITING, PURGE_CHECK_SCAN
 
 struct purge_check {
     uint8_t phase;
-    uint64_t sequence;  /* the log's last assigned sequence when the pass began */
-    uint64_t rewriting; /* number of the compaction that was running then, or 0 */
+    uint64_t sequence;           /* the log's last assigned sequence when the pass began */
+    uint64_t running_compaction; /* serial number of the compaction that was running then, or 0 */
 };
 
-/* Starts or ends a pass if its conditions are met. `taken` is the log's last assigned sequence, and
- * `durable` its last durable one. */
-void purge_check_step(struct purge_check *purge_check, struct store_state *shared, uint64_t taken,
-                      uint64_t durable);
+/* Starts or ends a pass if its conditions are met. The last two arguments are the log's highest
+ * assigned sequence and its highest durable sequence. */
+void purge_check_step(struct purge_check *purge_check, struct store_state *shared,
+                      uint64_t assigned_sequence, uint64_t durable_sequence);
 /* Checks the records of a commit that the scrub has read from the segment in `slot`. */
 void purge_check_commit(struct store_state *shared, uint32_t slot, const uint8_t *bytes,
                         const struct commit_header *header, struct kho_now now);

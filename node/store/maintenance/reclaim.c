@@ -10,7 +10,7 @@
  * directory sync makes the shard read-only (R4). */
 #include "node/store/maintenance/reclaim.h"
 
-enum { STEP_IDLE, STEP_LISTED, STEP_CLOSE, STEP_UNLINK, STEP_SYNC_DIR };
+enum { STEP_IDLE, STEP_WAITING, STEP_CLOSE, STEP_UNLINK, STEP_SYNC_DIR };
 
 void reclaim_init(struct reclaim *reclaim, struct store_state *shared, struct reader *reader)
 {
@@ -23,13 +23,13 @@ int reclaim_start(struct reclaim *reclaim, uint32_t slot)
     const struct segment *segment = manifest_segment(&shared->manifest, slot);
     KHO_ASSERT(!reclaim_busy(reclaim) && segment->live_records == 0);
     reclaim->id = segment->id;
-    reclaim->intact = segment->open && !segment->rewrite &&
+    reclaim->intact = segment->open && !segment->needs_rewrite &&
                       segment->size == shared->options.segment_bytes &&
                       !manifest_has_damage(&shared->manifest, segment->id);
     int error = manifest_reclaim(&shared->manifest, slot);
     if (error != 0)
         return error;
-    reclaim->step = STEP_LISTED;
+    reclaim->step = STEP_WAITING;
     reclaim->slot = slot;
     reclaim->durable = false;
     reclaim->generation = shared->manifest.generation + 1;
@@ -39,67 +39,68 @@ int reclaim_start(struct reclaim *reclaim, uint32_t slot)
 
 void reclaim_manifest_durable(struct reclaim *reclaim, uint64_t generation)
 {
-    if (reclaim->step == STEP_LISTED && reclaim->generation <= generation)
+    if (reclaim->step == STEP_WAITING && reclaim->generation <= generation)
         reclaim->durable = true;
 }
 
-static void push(struct reclaim *reclaim, uint8_t step, enum op_kind kind)
+static void start_step(struct reclaim *reclaim, uint8_t step, enum op_kind kind)
 {
     reclaim->step = step;
     reclaim->op = (struct op){.file = state_segment_file(reclaim->slot),
                               .conn = -1,
                               .name = {.kind = FILE_SEGMENT, .id = reclaim->id}};
-    state_push(reclaim->shared, &reclaim->op, kind, PURPOSE_RECLAIM, reclaim);
+    state_push_op(reclaim->shared, &reclaim->op, kind, PURPOSE_RECLAIM, reclaim);
 }
 
 static bool worth_keeping(const struct reclaim *reclaim)
 {
     const struct store_state *shared = reclaim->shared;
-    return reclaim->intact && shared->kept == 0 && !shared->recycling_fails && !shared->read_only &&
-           !state_disk_low(shared);
+    return reclaim->intact && shared->spare_segment_id == 0 && !shared->recycling_fails &&
+           !shared->read_only && !state_disk_low(shared);
 }
 
 /* Frees the slot, which is no longer in use, and keeps or unlinks the file. Returns true if the
  * reclaim is complete. */
-static bool file_end(struct reclaim *reclaim)
+static bool keep_or_unlink_file(struct reclaim *reclaim)
 {
     manifest_free_slot(&reclaim->shared->manifest, reclaim->slot);
     KHO_ASSERT(reclaim_busy(reclaim));
     reclaim->segments++;
     if (!worth_keeping(reclaim)) {
-        push(reclaim, STEP_UNLINK, OP_UNLINK);
+        start_step(reclaim, STEP_UNLINK, OP_UNLINK);
         return false;
     }
-    reclaim->shared->kept = reclaim->id;
+    reclaim->shared->spare_segment_id = reclaim->id;
     reclaim->step = STEP_IDLE;
     return true;
 }
 
-static void kept_push(struct reclaim *reclaim, uint8_t step, enum op_kind kind)
+static void start_spare_step(struct reclaim *reclaim, uint8_t step, enum op_kind kind)
 {
-    reclaim->kept_step = step;
-    reclaim->kept_op =
-        (struct op){.file = -1, .conn = -1, .name = {.kind = FILE_SEGMENT, .id = reclaim->kept_id}};
-    state_push(reclaim->shared, &reclaim->kept_op, kind, PURPOSE_RECLAIM, reclaim);
+    reclaim->spare_step = step;
+    reclaim->spare_op = (struct op){
+        .file = -1, .conn = -1, .name = {.kind = FILE_SEGMENT, .id = reclaim->spare_id}};
+    state_push_op(reclaim->shared, &reclaim->spare_op, kind, PURPOSE_RECLAIM, reclaim);
 }
 
 /* Unlinks the kept file if disk space is low or the file cannot be reused. */
-static void kept_unlink(struct reclaim *reclaim)
+static void unlink_unwanted_spare(struct reclaim *reclaim)
 {
     struct store_state *shared = reclaim->shared;
     bool unwanted = state_disk_low(shared) || shared->recycling_fails;
-    if (shared->kept == 0 || shared->read_only || !unwanted || reclaim->kept_step != STEP_IDLE)
+    if (shared->spare_segment_id == 0 || shared->read_only || !unwanted ||
+        reclaim->spare_step != STEP_IDLE)
         return;
-    reclaim->kept_id = shared->kept;
-    shared->kept = 0;
-    kept_push(reclaim, STEP_UNLINK, OP_UNLINK);
+    reclaim->spare_id = shared->spare_segment_id;
+    shared->spare_segment_id = 0;
+    start_spare_step(reclaim, STEP_UNLINK, OP_UNLINK);
 }
 
 void reclaim_step(struct reclaim *reclaim)
 {
     struct reader *reader = reclaim->reader;
-    kept_unlink(reclaim);
-    if (reclaim->step != STEP_LISTED ||
+    unlink_unwanted_spare(reclaim);
+    if (reclaim->step != STEP_WAITING ||
         (!reclaim->durable && !KHO_MUTATION(reclaim_before_manifest)) ||
         reader_uses_segment(reader, reclaim->slot))
         return;
@@ -107,13 +108,13 @@ void reclaim_step(struct reclaim *reclaim)
     if (segment->readers > 0)
         return;
     /* The last reads may have found damage after the segment was removed from the manifest. */
-    reclaim->intact = reclaim->intact && !segment->rewrite;
+    reclaim->intact = reclaim->intact && !segment->needs_rewrite;
     cache_invalidate_segment(reader->cache, reclaim->slot);
     if (segment->open || segment->foreign) {
         segment->open = segment->foreign = false;
-        push(reclaim, STEP_CLOSE, OP_CLOSE_FILE);
+        start_step(reclaim, STEP_CLOSE, OP_CLOSE_FILE);
     } else {
-        file_end(reclaim);
+        keep_or_unlink_file(reclaim);
     }
 }
 
@@ -132,35 +133,35 @@ static void dir_synced(struct reclaim *reclaim, uint64_t id, int result)
     if (result == 0)
         manifest_reclaimed_file_gone(&shared->manifest, id);
     else if (!shared->read_only)
-        state_fail(shared, "syncing the directory after removing", id, 0, result);
+        state_fail_read_only(shared, "syncing the directory after removing", id, 0, result);
 }
 
-static bool kept_completed(struct reclaim *reclaim, int result)
+static bool spare_op_completed(struct reclaim *reclaim, int result)
 {
-    if (reclaim->kept_step == STEP_UNLINK && (result == 0 || result == -ENOENT)) {
-        kept_push(reclaim, STEP_SYNC_DIR, OP_SYNC_DIR);
+    if (reclaim->spare_step == STEP_UNLINK && (result == 0 || result == -ENOENT)) {
+        start_spare_step(reclaim, STEP_SYNC_DIR, OP_SYNC_DIR);
         return false;
     }
-    if (reclaim->kept_step == STEP_UNLINK)
-        unlink_failed(reclaim, reclaim->kept_id, result);
+    if (reclaim->spare_step == STEP_UNLINK)
+        unlink_failed(reclaim, reclaim->spare_id, result);
     else
-        dir_synced(reclaim, reclaim->kept_id, result);
-    reclaim->kept_step = STEP_IDLE;
+        dir_synced(reclaim, reclaim->spare_id, result);
+    reclaim->spare_step = STEP_IDLE;
     return true;
 }
 
 bool reclaim_completed(struct reclaim *reclaim, struct op *op)
 {
     int result = op->result;
-    if (op == &reclaim->kept_op)
-        return kept_completed(reclaim, result);
+    if (op == &reclaim->spare_op)
+        return spare_op_completed(reclaim, result);
     KHO_ASSERT(op == &reclaim->op);
     switch (reclaim->step) {
     case STEP_CLOSE:
-        return file_end(reclaim);
+        return keep_or_unlink_file(reclaim);
     case STEP_UNLINK:
         if (result == 0 || result == -ENOENT) {
-            push(reclaim, STEP_SYNC_DIR, OP_SYNC_DIR);
+            start_step(reclaim, STEP_SYNC_DIR, OP_SYNC_DIR);
             return false;
         }
         unlink_failed(reclaim, reclaim->id, result);

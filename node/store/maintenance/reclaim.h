@@ -28,9 +28,9 @@ struct reclaim {
     bool intact;         /* the file has the full size and no known damage */
     uint64_t segments;   /* segments reclaimed since startup */
     struct op op;
-    uint8_t kept_step; /* progress of unlinking the kept file; 0 if idle */
-    uint64_t kept_id;
-    struct op kept_op;
+    uint8_t spare_step; /* progress of unlinking the kept file; 0 if idle */
+    uint64_t spare_id;
+    struct op spare_op;
 };
 
 void reclaim_init(struct reclaim *reclaim, struct store_state *shared, struct reader *reader);

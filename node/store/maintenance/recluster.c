@@ -16,7 +16,7 @@ static size_t set_capacity(struct recluster *recluster, uint32_t raw_max)
            recluster->partitions * sizeof(uint32_t) + raw_max;
 }
 
-static uint32_t raw_most(const struct shard_env *env)
+static uint32_t raw_capacity_limit(const struct shard_env *env)
 {
     uint32_t raw = RAW_MAX;
     while (raw > RAW_MIN && raw > env->memory_max / 16)
@@ -27,13 +27,14 @@ static uint32_t raw_most(const struct shard_env *env)
 size_t recluster_memory(const struct shard_env *env, uint32_t partitions)
 {
     struct recluster recluster = {.partitions = partitions};
-    return set_capacity(&recluster, raw_most(env));
+    return set_capacity(&recluster, raw_capacity_limit(env));
 }
 
 void recluster_init(struct recluster *recluster, struct shard_env *env, uint32_t partitions)
 {
     *recluster = (struct recluster){.env = env, .partitions = partitions};
-    for (uint32_t raw = raw_most(env); raw >= RAW_MIN && recluster->memory == NULL; raw /= 2) {
+    for (uint32_t raw = raw_capacity_limit(env); raw >= RAW_MIN && recluster->memory == NULL;
+         raw /= 2) {
         recluster->bytes = set_capacity(recluster, raw);
         /* Leave an eighth of the memory free for allocations that cannot wait. */
         if (env->memory_bytes + recluster->bytes <= env->memory_max / 8 * 7)
@@ -80,9 +81,9 @@ static void item_prefetch(const struct recluster *recluster, const struct reclus
     /* Beyond BYTES_MAX, the hardware prefetcher takes over. */
     enum { LINE = 64, BYTES_MAX = 8 * LINE };
     if (item->next != 0) {
-        const uint8_t *behind = (const uint8_t *)&recluster->items[item->next - 1];
-        kho_prefetch(behind);
-        kho_prefetch(behind + sizeof *item - 1);
+        const uint8_t *following = (const uint8_t *)&recluster->items[item->next - 1];
+        kho_prefetch(following);
+        kho_prefetch(following + sizeof *item - 1);
     }
     for (uint32_t at = 0; at < item->size && at < BYTES_MAX; at += LINE)
         kho_prefetch(recluster->raw + item->offset + at);

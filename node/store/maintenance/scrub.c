@@ -30,7 +30,7 @@ static uint64_t scrub_limit(const struct segment *s)
     return s->open && end > segment_start(s->alignment) ? end : 0;
 }
 
-static uint64_t check_age(const struct segment *s, uint64_t now_ms)
+static uint64_t ms_since_check(const struct segment *s, uint64_t now_ms)
 {
     return s->checked_ms <= now_ms ? now_ms - s->checked_ms : UINT64_MAX;
 }
@@ -50,7 +50,7 @@ static uint32_t least_recently_checked(const struct store_state *shared, uint64_
             continue;
         *ret_total += scrub_limit(s);
         if (oldest == MANIFEST_NO_SLOT ||
-            check_age(s, now_ms) > check_age(manifest_segment(manifest, oldest), now_ms))
+            ms_since_check(s, now_ms) > ms_since_check(manifest_segment(manifest, oldest), now_ms))
             oldest = i;
     }
     return oldest;
@@ -62,7 +62,7 @@ uint64_t scrub_age(const struct scrub *scrub)
     uint32_t slot = least_recently_checked(scrub->shared, scrub->now_ms, &total);
     if (slot == MANIFEST_NO_SLOT)
         return 0;
-    uint64_t age = check_age(manifest_segment(&scrub->shared->manifest, slot), scrub->now_ms);
+    uint64_t age = ms_since_check(manifest_segment(&scrub->shared->manifest, slot), scrub->now_ms);
     return age == UINT64_MAX ? 0 : age / 1000;
 }
 
@@ -73,22 +73,22 @@ static void open_at(struct scrub *scrub, uint64_t position)
     read_window_open(&scrub->read_window, s->file, s->size);
 }
 
-static void begin(struct scrub *scrub, struct kho_now now)
+static void begin_segment(struct scrub *scrub, struct kho_now now)
 {
     struct store_state *shared = scrub->shared;
-    uint64_t total, half = shared->options.scrub_ms / 2;
+    uint64_t total, min_age_ms = shared->options.scrub_ms / 2;
     uint32_t slot = least_recently_checked(shared, now.wall_ms, &total);
     scrub->next_ns = now.mono_ns + POLL_NS;
     purge_check_step(&scrub->purge_check, shared, scrub->log->sequence, scrub->log->durable);
     if (slot == MANIFEST_NO_SLOT)
         return;
     const struct segment *s = manifest_segment(&shared->manifest, slot);
-    if (check_age(s, now.wall_ms) < half)
+    if (ms_since_check(s, now.wall_ms) < min_age_ms)
         return;
-    KHO_ASSERT(!scrub->active && !scrub->waits);
+    KHO_ASSERT(!scrub->active && !scrub->read_in_flight);
     scrub->slot = slot;
     scrub->segment = s->id;
-    scrub->broken = false;
+    scrub->found_corruption = false;
     scrub->checks_purge = s->purge_unchecked;
     scrub->active = true;
     scrub->end = scrub_limit(s);
@@ -112,10 +112,10 @@ static bool verify_commit(struct scrub *scrub, const uint8_t *bytes,
     if (check.intact)
         return true;
     for (uint32_t i = 0; i < header->blocks; i++) {
-        uint32_t begins = at;
+        uint32_t block_start = at;
         if (commit_next_block(bytes, header, &shared->manifest.identity, &at, &block) != 1)
             break;
-        if (block_body_matches(&block, bytes + begins + BLOCK_HEADER) ||
+        if (block_body_matches(&block, bytes + block_start + BLOCK_HEADER) ||
             manifest_damage_known(&shared->manifest, scrub->segment, block.offset, BLOCK_HEADER))
             continue;
         cache_invalidate_segment(*scrub->cache, scrub->slot);
@@ -136,9 +136,9 @@ static int verify_next(struct scrub *scrub, const struct segment *s, struct kho_
     struct kho_id checksum;
     const uint8_t *bytes;
     uint64_t length = s->alignment, left = scrub->end - scrub->position;
-    int there = read_window_need(&scrub->read_window, scrub->position, length, &bytes);
-    if (there != 1)
-        return there;
+    int available = read_window_need(&scrub->read_window, scrub->position, length, &bytes);
+    if (available != 1)
+        return available;
     bool is_commit = commit_header_decode(bytes, identity, &commit, &checksum) == 0 &&
                      commit.segment == s->id && commit.offset == scrub->position &&
                      commit.length % s->alignment == 0 && commit.length <= left;
@@ -147,9 +147,9 @@ static int verify_next(struct scrub *scrub, const struct segment *s, struct kho_
                      footer_header.length % s->alignment == 0 && footer_header.length <= left;
     if (is_commit || is_footer) {
         length = is_commit ? commit.length : footer_header.length;
-        there = read_window_need(&scrub->read_window, scrub->position, length, &bytes);
-        if (there != 1)
-            return there;
+        available = read_window_need(&scrub->read_window, scrub->position, length, &bytes);
+        if (available != 1)
+            return available;
     }
     bool good = false;
     if (is_commit && scrub->checks_purge)
@@ -158,25 +158,25 @@ static int verify_next(struct scrub *scrub, const struct segment *s, struct kho_
         good = verify_commit(scrub, bytes, &commit, now);
     else if (is_footer)
         good = footer_open(bytes, &footer_header, &footer) == 0;
-    scrub->broken |= !good;
+    scrub->found_corruption |= !good;
     scrub->position += length;
     scrub->bytes += length;
     return 1;
 }
 
-static void finish(struct scrub *scrub, struct segment *s, struct kho_now now)
+static void finish_segment(struct scrub *scrub, struct segment *s, struct kho_now now)
 {
     scrub->active = false;
     scrub->next_ns = now.mono_ns;
     s->checked_ms = now.wall_ms;
     scrub->shared->manifest_dirty = true;
-    if (scrub->checks_purge && !scrub->broken)
+    if (scrub->checks_purge && !scrub->found_corruption)
         s->purge_unchecked = false;
     /* If the segment is already flagged, do not warn again. With compaction disabled, every pass
      * would find the same corruption. */
-    if (!scrub->broken || s->rewrite)
+    if (!scrub->found_corruption || s->needs_rewrite)
         return;
-    s->rewrite = true;
+    s->needs_rewrite = true;
     env_log(scrub->shared->env, EVENT_WARNING, "segment-%016llx contains corrupt bytes: %s",
             (unsigned long long)s->id,
             scrub->shared->options.compact_rate > 0
@@ -188,11 +188,11 @@ void scrub_step(struct scrub *scrub, struct kho_now now)
 {
     struct store_state *shared = scrub->shared;
     scrub->now_ms = now.wall_ms;
-    if (shared->options.scrub_ms == 0 || shared->index == NULL || scrub->waits ||
+    if (shared->options.scrub_ms == 0 || shared->index == NULL || scrub->read_in_flight ||
         now.mono_ns < scrub->next_ns)
         return;
     if (!scrub->active)
-        begin(scrub, now);
+        begin_segment(scrub, now);
     if (!scrub->active)
         return;
     struct segment *s = manifest_segment(&shared->manifest, scrub->slot);
@@ -202,20 +202,20 @@ void scrub_step(struct scrub *scrub, struct kho_now now)
         return;
     }
     uint64_t from = scrub->position, total;
-    int went = 1;
-    while (went == 1 && scrub->position < scrub->end && scrub->position - from < SCRUB_SLICE)
-        went = verify_next(scrub, s, now);
-    scrub->waits = went == 0;
-    if (scrub->waits) {
+    int result = 1;
+    while (result == 1 && scrub->position < scrub->end && scrub->position - from < SCRUB_SLICE)
+        result = verify_next(scrub, s, now);
+    scrub->read_in_flight = result == 0;
+    if (scrub->read_in_flight) {
         s->readers++;
         return;
     }
     if (scrub->position >= scrub->end)
-        finish(scrub, s, now);
+        finish_segment(scrub, s, now);
     least_recently_checked(shared, now.wall_ms, &total);
     double pass_ns = (double)shared->options.scrub_ms * 1e6;
     double share = total > 0 ? (double)(scrub->position - from) / (double)total : 0;
-    scrub->next_ns = now.mono_ns + (went < 0 ? POLL_NS : (uint64_t)(pass_ns * share));
+    scrub->next_ns = now.mono_ns + (result < 0 ? POLL_NS : (uint64_t)(pass_ns * share));
     /* The next slice is not due for a while, so free the buffer until then. */
     read_window_fini(&scrub->read_window);
     read_window_init(&scrub->read_window, shared);
@@ -226,17 +226,17 @@ void scrub_step(struct scrub *scrub, struct kho_now now)
 uint64_t scrub_deadline(const struct scrub *scrub)
 {
     const struct store_state *shared = scrub->shared;
-    if (shared->options.scrub_ms == 0 || shared->index == NULL || scrub->waits)
+    if (shared->options.scrub_ms == 0 || shared->index == NULL || scrub->read_in_flight)
         return UINT64_MAX;
     return scrub->next_ns;
 }
 
 void scrub_completed(struct scrub *scrub, struct op *op)
 {
-    KHO_ASSERT(scrub->waits);
+    KHO_ASSERT(scrub->read_in_flight);
     scrub->failed = op->result < 0 && op->result != -EIO;
     if (!scrub->failed && !read_window_completed(&scrub->read_window, op))
         return;
-    scrub->waits = false;
+    scrub->read_in_flight = false;
     manifest_segment(&scrub->shared->manifest, scrub->slot)->readers--;
 }

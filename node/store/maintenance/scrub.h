@@ -28,15 +28,15 @@ struct scrub {
     struct cache **cache; /* the reader's block cache */
     struct purge_check purge_check;
     struct read_window read_window;
-    bool active, waits, failed;
+    bool active, read_in_flight, failed;
     uint32_t slot;
     uint64_t segment; /* segment id */
     uint64_t position, end;
-    bool broken;       /* corruption was found in this segment */
-    bool checks_purge; /* this check counts for the current purge check pass */
-    uint64_t next_ns;  /* when to continue reading, or to choose a segment */
-    uint64_t bytes;    /* bytes verified since startup */
-    uint64_t now_ms;   /* wall time of the last step */
+    bool found_corruption; /* corruption was found in this segment */
+    bool checks_purge;     /* this check counts for the current purge check pass */
+    uint64_t next_ns;      /* when to continue reading, or to choose a segment */
+    uint64_t bytes;        /* bytes verified since startup */
+    uint64_t now_ms;       /* wall time of the last step */
 };
 
 void scrub_init(struct scrub *scrub, struct store_state *shared, const struct log *log,

@@ -126,7 +126,7 @@ static void block_free(struct cache *cache, struct cache_block *block)
 
 /* Removes a published block from the hash table. The block is freed, or detached if it is
  * pinned. */
-static void withdraw(struct cache *cache, struct cache_block *block)
+static void remove_block(struct cache *cache, struct cache_block *block)
 {
     KHO_ASSERT(block->queue != QUEUE_NONE);
     struct cache_block **link = bucket_of(cache, block->location);
@@ -164,7 +164,7 @@ static bool evict_step(struct cache *cache, bool from_small)
     }
     if (from_small)
         ghost_add(cache, block->location);
-    withdraw(cache, block);
+    remove_block(cache, block);
     return true;
 }
 
@@ -200,14 +200,14 @@ static uint64_t headroom(const struct shard_env *env)
     return kho_max(env->memory_max / 8, HEADROOM_MIN);
 }
 /* Returns the memory that the cache may keep even if the shard is nearly full, so that reads can
- * continue. memory_left() still leaves the last thirty-second for essential allocations: the next
+ * continue. may_allocate() still leaves the last thirty-second for essential allocations: the next
  * segment, the manifest and a map. */
 static uint64_t guaranteed_bytes(const struct shard_env *env)
 {
     return env->memory_max / 32;
 }
 
-static bool memory_left(const struct cache *cache, size_t size)
+static bool may_allocate(const struct cache *cache, size_t size)
 {
     const struct shard_env *env = cache->env;
     uint64_t wanted = env->memory_bytes + size;
@@ -296,14 +296,14 @@ void cache_prefetch(const struct cache *cache, uint64_t location, int step)
     }
 }
 
-struct cache_block *cache_get(struct cache *cache, uint64_t location, bool sweep)
+struct cache_block *cache_get(struct cache *cache, uint64_t location, bool ignore_hit)
 {
     struct cache_block *block = find(cache, location);
     if (block == NULL)
         return NULL;
-    if (!sweep && location != cache->last_location && block->hits < HITS_MAX)
+    if (!ignore_hit && location != cache->last_location && block->hits < HITS_MAX)
         block->hits++;
-    if (!sweep)
+    if (!ignore_hit)
         cache->last_location = location;
     cache->unpinned -= block->pins == 0;
     block->pins++;
@@ -316,7 +316,7 @@ struct cache_block *cache_add(struct cache *cache, uint64_t location, uint32_t d
     size_t size = sizeof *block + data_bytes;
     while (cache->bytes + size > cache->bytes_max && evict(cache))
         ;
-    while (!memory_left(cache, size) || (block = env_allocate(cache->env, size, 0)) == NULL)
+    while (!may_allocate(cache, size) || (block = env_allocate(cache->env, size, 0)) == NULL)
         if (!evict(cache))
             return NULL;
     *block = (struct cache_block){
@@ -356,7 +356,7 @@ void cache_invalidate(struct cache *cache, uint64_t location)
 {
     struct cache_block *block = find(cache, location);
     if (block != NULL)
-        withdraw(cache, block);
+        remove_block(cache, block);
 }
 
 static void invalidate_in_queue(struct cache *cache, struct queue *queue, uint32_t slot)
@@ -364,7 +364,7 @@ static void invalidate_in_queue(struct cache *cache, struct queue *queue, uint32
     QUEUE_FOREACH_SAFE (link, queue) {
         struct cache_block *block = block_of(link);
         if (location_slot(block->location) == slot)
-            withdraw(cache, block);
+            remove_block(cache, block);
     }
 }
 

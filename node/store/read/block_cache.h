@@ -31,9 +31,9 @@ int cache_create(struct shard_env *env, uint64_t bytes_max, struct cache **ret_c
 void cache_destroy(struct cache *cache);
 /* Returns the block, pinned, or NULL on a miss. A hit increments the block's `hits`, which delays
  * its eviction, with two exceptions. It does not count if the previous hit was on the same block,
- * because consecutive reads of neighbouring records are one use. It does not count if `sweep` is
- * true, which is for reads that do not predict future reads, such as those of a full scan. */
-struct cache_block *cache_get(struct cache *cache, uint64_t location, bool sweep);
+ * because consecutive reads of neighbouring records are one use. It does not count if `ignore_hit`
+ * is true, which is for reads that do not predict future reads, such as those of a full scan. */
+struct cache_block *cache_get(struct cache *cache, uint64_t location, bool ignore_hit);
 /* Prefetches into the CPU cache what cache_get() will touch for this location. Call it with `step`
  * 0 to fetch the hash bucket, and later with `step` 1 to fetch the block's struct and the first
  * bytes of its data. */

@@ -22,7 +22,7 @@ enum { FETCH_GAP = 8 << 10 };
 
 /* --- Setup and teardown ----------------------------------------------------------------------- */
 
-static size_t span_of(const struct reader *reader, uint32_t block_bytes)
+static size_t read_span_bytes(const struct reader *reader, uint32_t block_bytes)
 {
     uint32_t alignment = reader->shared->options.alignment;
     uint32_t bound = location_class_bytes(location_class_of(block_bytes));
@@ -31,7 +31,7 @@ static size_t span_of(const struct reader *reader, uint32_t block_bytes)
 
 static size_t buffer_bytes(const struct reader *reader, const struct fetch *f)
 {
-    return f->wide ? READER_WIDE_BYTES : reader->small_bytes;
+    return f->wide ? READER_WIDE_BYTES : reader->fetch_buffer_bytes;
 }
 
 static void page_free(struct reader *reader, struct page *page)
@@ -47,16 +47,16 @@ int fetches_init(struct reader *reader)
 {
     struct shard_env *env = reader->shared->env;
     uint32_t alignment = reader->shared->options.alignment;
-    uint32_t count = READER_FETCHES + READER_WIDE;
-    reader->small_bytes = span_of(reader, BLOCK_HEADER + BLOCK_RAW_MAX);
-    KHO_ASSERT(reader->small_bytes <= READER_WIDE_BYTES);
-    reader->page.bytes = span_of(reader, BLOCK_HEADER + BLOCK_BODY_MAX);
-    reader->page.memory = env_allocate(env, reader->page.bytes, alignment);
-    reader->page.reserved = true;
+    uint32_t count = READER_FETCHES + READER_WIDE_FETCHES;
+    reader->fetch_buffer_bytes = read_span_bytes(reader, BLOCK_HEADER + BLOCK_RAW_MAX);
+    KHO_ASSERT(reader->fetch_buffer_bytes <= READER_WIDE_BYTES);
+    reader->reserved_page.bytes = read_span_bytes(reader, BLOCK_HEADER + BLOCK_BODY_MAX);
+    reader->reserved_page.memory = env_allocate(env, reader->reserved_page.bytes, alignment);
+    reader->reserved_page.reserved = true;
     reader->fetches = env_allocate(env, count * sizeof *reader->fetches, 0);
     if (reader->fetches != NULL)
         memset(reader->fetches, 0, count * sizeof *reader->fetches); /* fetches_fini() reads them */
-    if (reader->page.memory == NULL || reader->fetches == NULL)
+    if (reader->reserved_page.memory == NULL || reader->fetches == NULL)
         return -ENOMEM;
     for (uint32_t i = 0; i < count; i++) {
         struct fetch *f = &reader->fetches[i];
@@ -73,7 +73,7 @@ int fetches_init(struct reader *reader)
 void fetches_fini(struct reader *reader)
 {
     struct shard_env *env = reader->shared->env;
-    uint32_t count = READER_FETCHES + READER_WIDE;
+    uint32_t count = READER_FETCHES + READER_WIDE_FETCHES;
     for (uint32_t i = 0; reader->fetches != NULL && i < count; i++) {
         struct fetch *f = &reader->fetches[i];
         if (f->page != NULL)
@@ -86,7 +86,7 @@ void fetches_fini(struct reader *reader)
     while ((link = queue_pop(&reader->pages)) != NULL)
         page_free(reader, KHO_CONTAINER_OF(link, struct page, link));
     env_release(env, reader->fetches, count * sizeof *reader->fetches);
-    env_release(env, reader->page.memory, reader->page.bytes);
+    env_release(env, reader->reserved_page.memory, reader->reserved_page.bytes);
 }
 
 uint32_t reader_areas(const struct reader *reader, struct io_area *ret_areas)
@@ -106,16 +106,16 @@ void page_release(struct reader *reader, struct page *page)
     if (--page->refs > 0)
         return;
     if (page->reserved) {
-        KHO_ASSERT(page == &reader->page);
-        reader->page_taken = false;
-        reader->starved = false;
+        KHO_ASSERT(page == &reader->reserved_page);
+        reader->reserved_page_in_use = false;
+        reader->out_of_memory = false;
         return;
     }
     page_free(reader, page);
 }
 
 /* Returns a page from the heap, or else the reserved page. Returns NULL if the caller must wait. */
-static struct page *page_take(struct reader *reader, size_t bytes)
+static struct page *page_acquire(struct reader *reader, size_t bytes)
 {
     struct shard_env *env = reader->shared->env;
     struct page *page = env_allocate(env, sizeof *page, 0);
@@ -129,12 +129,12 @@ static struct page *page_take(struct reader *reader, size_t bytes)
         }
         env_release(env, page, sizeof *page);
     }
-    if (reader->page_taken)
+    if (reader->reserved_page_in_use)
         return NULL;
-    KHO_ASSERT(bytes <= reader->page.bytes);
-    reader->page_taken = true;
-    reader->page.refs = 1;
-    return &reader->page;
+    KHO_ASSERT(bytes <= reader->reserved_page.bytes);
+    reader->reserved_page_in_use = true;
+    reader->reserved_page.refs = 1;
+    return &reader->reserved_page;
 }
 
 /* --- Starting fetches ------------------------------------------------------------------------- */
@@ -186,13 +186,13 @@ static struct queue *extent_grow(const struct reader *reader, struct extent *ext
 {
     struct queue *link = reader->waiting.next->next;
     for (; link != &reader->waiting && read_of(link)->part == FETCH_SHARED; link = link->next) {
-        struct extent one = extent_of(reader, read_of(link));
-        uint64_t to = kho_max(one.to, extent->to);
-        if (one.slot != extent->slot || one.first < extent->last ||
-            one.from > extent->to + FETCH_GAP || one.to - one.from > reader->small_bytes ||
-            to - extent->from > bytes)
+        struct extent candidate = extent_of(reader, read_of(link));
+        uint64_t to = kho_max(candidate.to, extent->to);
+        if (candidate.slot != extent->slot || candidate.first < extent->last ||
+            candidate.from > extent->to + FETCH_GAP ||
+            candidate.to - candidate.from > reader->fetch_buffer_bytes || to - extent->from > bytes)
             break;
-        extent->last = one.last;
+        extent->last = candidate.last;
         extent->to = to;
     }
     return link;
@@ -207,7 +207,7 @@ static void read_fail(struct reader *reader, struct store_read *read, int error)
 
 /* Fails the sequential reads (those of listings) in `reads` with -ENOMEM. A listing continues
  * without the record instead of waiting for memory. */
-static void sweeps_fail(struct reader *reader, struct queue *reads)
+static void fail_sequential_reads(struct reader *reader, struct queue *reads)
 {
     QUEUE_FOREACH_SAFE (link, reads)
         if (read_of(link)->sequential)
@@ -215,29 +215,29 @@ static void sweeps_fail(struct reader *reader, struct queue *reads)
 }
 
 /* Starts a fetch for the first waiting reads. If a large read cannot get a page, it is moved to
- * `aside`. Returns false if no fetch is free. */
-static bool fetch_start(struct reader *reader, struct queue *aside)
+ * `deferred`. Returns false if no fetch is free. */
+static bool fetch_start(struct reader *reader, struct queue *deferred)
 {
     struct store_state *shared = reader->shared;
     struct queue *first = reader->waiting.next, *end = first->next;
     struct extent extent = extent_of(reader, read_of(first));
-    bool large = extent.to - extent.from > reader->small_bytes;
+    bool large = extent.to - extent.from > reader->fetch_buffer_bytes;
     if (!large && read_of(first)->part == FETCH_SHARED)
-        end =
-            extent_grow(reader, &extent,
-                        queue_empty(&reader->free_wide) ? reader->small_bytes : READER_WIDE_BYTES);
-    bool wide = !large && extent.to - extent.from > reader->small_bytes;
+        end = extent_grow(reader, &extent,
+                          queue_empty(&reader->free_wide) ? reader->fetch_buffer_bytes
+                                                          : READER_WIDE_BYTES);
+    bool wide = !large && extent.to - extent.from > reader->fetch_buffer_bytes;
     struct queue *free = wide || queue_empty(&reader->free) ? &reader->free_wide : &reader->free;
     if (queue_empty(free))
         return false;
     struct fetch *f = KHO_CONTAINER_OF(free->next, struct fetch, link);
     KHO_ASSERT(f->page == NULL && queue_empty(&f->reads) && extent.to > extent.from);
-    if (large && (f->page = page_take(reader, extent.to - extent.from)) == NULL) {
+    if (large && (f->page = page_acquire(reader, extent.to - extent.from)) == NULL) {
         struct store_read *read = read_of(first);
         if (read->sequential)
             read_fail(reader, read, -ENOMEM);
         else
-            queue_push(aside, queue_pop(&reader->waiting));
+            queue_push(deferred, queue_pop(&reader->waiting));
         return true;
     }
     queue_remove(&f->link);
@@ -253,7 +253,7 @@ static bool fetch_start(struct reader *reader, struct queue *aside)
                         .offset = extent.from,
                         .data = f->page != NULL ? f->page->memory : f->buffer,
                         .len = (uint32_t)(extent.to - extent.from)};
-    state_push(shared, &f->op, OP_READ, PURPOSE_FETCH, f);
+    state_push_op(shared, &f->op, OP_READ, PURPOSE_FETCH, f);
     reader->disk_reads++;
     return true;
 }
@@ -263,9 +263,9 @@ static bool fetch_start(struct reader *reader, struct queue *aside)
  * go first in the next step. */
 static void fetches_start(struct reader *reader)
 {
-    struct queue aside;
-    queue_init(&aside);
-    while (!queue_empty(&reader->waiting) && !reader->starved) {
+    struct queue deferred;
+    queue_init(&deferred);
+    while (!queue_empty(&reader->waiting) && !reader->out_of_memory) {
         struct store_read *read = read_of(reader->waiting.next);
         if (read_cached(reader, read)) {
             read_finish(reader, read);
@@ -274,11 +274,11 @@ static void fetches_start(struct reader *reader)
         struct fetch *f = fetch_find(reader, read);
         if (f != NULL)
             queue_push(&f->reads, queue_pop(&reader->waiting));
-        else if (!fetch_start(reader, &aside))
+        else if (!fetch_start(reader, &deferred))
             break;
     }
-    queue_append_all(&aside, &reader->waiting);
-    queue_append_all(&reader->waiting, &aside);
+    queue_append_all(&deferred, &reader->waiting);
+    queue_append_all(&reader->waiting, &deferred);
 }
 
 /* --- End of a step ---------------------------------------------------------------------------- */
@@ -327,12 +327,12 @@ static void reads_sort(struct queue *reads)
 
 void reader_step_end(struct reader *reader)
 {
-    reads_sort(&reader->fresh);
-    queue_append_all(&reader->waiting, &reader->fresh);
-    if (reader->shared->env->memory_bytes < reader->starved_bytes)
-        reader->starved = false;
-    if (reader->starved)
-        sweeps_fail(reader, &reader->waiting);
+    reads_sort(&reader->new_reads);
+    queue_append_all(&reader->waiting, &reader->new_reads);
+    if (reader->shared->env->memory_bytes < reader->out_of_memory_bytes)
+        reader->out_of_memory = false;
+    if (reader->out_of_memory)
+        fail_sequential_reads(reader, &reader->waiting);
     fetches_start(reader);
     cache_shrink(reader->cache);
 }
@@ -361,35 +361,35 @@ static void reads_fail(struct reader *reader, struct queue *reads, int error, bo
 
 /* Verifies the header of the fetched block at `location`. Returns 0, or an error that describes the
  * corruption. */
-static int fetch_header(const struct reader *reader, const struct fetch *f, uint64_t location,
-                        struct block_header *ret_header)
+static int verify_fetched_header(const struct reader *reader, const struct fetch *f,
+                                 uint64_t location, struct block_header *ret_header)
 {
     const struct store_state *shared = reader->shared;
     const struct segment *segment = manifest_segment(&shared->manifest, f->slot);
-    uint32_t got = (uint32_t)f->op.result,
+    uint32_t bytes_read = (uint32_t)f->op.result,
              skip = (uint32_t)(location_offset(location) - f->op.offset);
     const uint8_t *block = f->op.data + skip;
-    if (got < skip + BLOCK_HEADER)
+    if (bytes_read < skip + BLOCK_HEADER)
         return KHO_EMALFORMED;
     int error = block_header_decode(block, &shared->manifest.identity, ret_header);
     if (error != 0)
         return error;
-    bool here =
+    bool location_matches =
         ret_header->segment == segment->id && ret_header->offset == location_offset(location);
-    return here ? 0 : KHO_EMALFORMED;
+    return location_matches ? 0 : KHO_EMALFORMED;
 }
 
-/* Like fetch_header(), but also verifies the body. */
-static int fetch_check(const struct reader *reader, const struct fetch *f, uint64_t location,
-                       struct block_header *ret_header)
+/* Like verify_fetched_header(), but also verifies the body. */
+static int verify_fetched_block(const struct reader *reader, const struct fetch *f,
+                                uint64_t location, struct block_header *ret_header)
 {
-    uint32_t got = (uint32_t)f->op.result,
+    uint32_t bytes_read = (uint32_t)f->op.result,
              skip = (uint32_t)(location_offset(location) - f->op.offset);
     const uint8_t *block = f->op.data + skip;
-    int error = fetch_header(reader, f, location, ret_header);
+    int error = verify_fetched_header(reader, f, location, ret_header);
     if (error != 0)
         return error;
-    if (skip + BLOCK_HEADER + ret_header->stored_len > got)
+    if (skip + BLOCK_HEADER + ret_header->stored_len > bytes_read)
         return KHO_EMALFORMED;
     /* A block in a page is used in place, so it must not be compressed. */
     if (f->page != NULL && ret_header->codec != KHO_CODEC_NONE)
@@ -400,14 +400,14 @@ static int fetch_check(const struct reader *reader, const struct fetch *f, uint6
 /* Handles reads for which neither the cache, the heap nor the reserved page is available. They are
  * fetched again once memory has been released. Sequential reads fail instead, because the listing
  * that they belong to may itself be holding that memory. */
-static void reads_starve(struct reader *reader, struct queue *reads)
+static void wait_for_memory(struct reader *reader, struct queue *reads)
 {
-    sweeps_fail(reader, reads);
+    fail_sequential_reads(reader, reads);
     if (queue_empty(reads))
         return;
     queue_append_all(&reader->waiting, reads);
-    reader->starved = true;
-    reader->starved_bytes = reader->shared->env->memory_bytes;
+    reader->out_of_memory = true;
+    reader->out_of_memory_bytes = reader->shared->env->memory_bytes;
 }
 
 static void resolve_cached(struct reader *reader, struct queue *reads, struct cache_block *block)
@@ -450,9 +450,9 @@ static void resolve_large(struct reader *reader, struct queue *reads, struct fet
     }
     /* The record is large, but was small enough to be read into the fetch's own buffer. Copy it to
      * a page, because that buffer will be reused. */
-    struct page *page = page_take(reader, raw_len);
+    struct page *page = page_acquire(reader, raw_len);
     if (page == NULL) {
-        reads_starve(reader, reads);
+        wait_for_memory(reader, reads);
         return;
     }
     memcpy(page->memory, body, raw_len);
@@ -468,9 +468,9 @@ static void resolve_packed(struct reader *reader, struct queue *reads, uint64_t 
 {
     size_t bytes = block_lookup_bytes(header->records, header->raw_len);
     struct cache_block *block = cache_add(reader->cache, location_block(location), (uint32_t)bytes);
-    struct page *page = block == NULL ? page_take(reader, bytes) : NULL;
+    struct page *page = block == NULL ? page_acquire(reader, bytes) : NULL;
     if (block == NULL && page == NULL) {
-        reads_starve(reader, reads);
+        wait_for_memory(reader, reads);
         return;
     }
     struct block_lookup *lookup = block_lookup_init(block != NULL ? block->data : page->memory,
@@ -495,7 +495,7 @@ static void resolve_packed(struct reader *reader, struct queue *reads, uint64_t 
 }
 
 /* Completes the fetch's first read, and all its other reads of the same block. */
-static void fetch_block(struct reader *reader, struct fetch *f, struct kho_now now)
+static void complete_block_reads(struct reader *reader, struct fetch *f, struct kho_now now)
 {
     struct queue reads;
     struct block_header header;
@@ -514,7 +514,7 @@ static void fetch_block(struct reader *reader, struct fetch *f, struct kho_now n
         cache_unpin(reader->cache, block);
         return;
     }
-    int error = fetch_check(reader, f, location, &header);
+    int error = verify_fetched_block(reader, f, location, &header);
     const uint8_t *body = f->op.data + (location_offset(location) - f->op.offset) + BLOCK_HEADER;
     if (error != 0) {
         damage_found(reader, location, error, now);
@@ -528,8 +528,8 @@ static void fetch_block(struct reader *reader, struct fetch *f, struct kho_now n
 
 /* Puts the fetch's reads at the front of the waiting queue, to be retried with the narrower range
  * `part`. `bytes` is the length to read of each block; 0 keeps the current length. */
-static void fetch_again(struct reader *reader, struct fetch *f, enum fetch_part part,
-                        uint32_t bytes)
+static void requeue_reads(struct reader *reader, struct fetch *f, enum fetch_part part,
+                          uint32_t bytes)
 {
     QUEUE_FOREACH (link, &f->reads) {
         read_of(link)->part = (uint8_t)part;
@@ -542,17 +542,17 @@ static void fetch_again(struct reader *reader, struct fetch *f, enum fetch_part 
 
 /* Retries the reads with a narrower range after an I/O error, or after the header has revealed the
  * block's exact length. Returns false if there is nothing to retry. */
-static bool fetch_narrow(struct reader *reader, struct fetch *f)
+static bool retry_with_narrower_range(struct reader *reader, struct fetch *f)
 {
     struct block_header header;
     if (f->op.result == -EIO && f->first != f->last) {
-        fetch_again(reader, f, FETCH_ALONE, 0);
+        requeue_reads(reader, f, FETCH_ALONE, 0);
     } else if (f->op.result == -EIO && f->part < FETCH_HEADER) {
-        fetch_again(reader, f, FETCH_HEADER, BLOCK_HEADER);
+        requeue_reads(reader, f, FETCH_HEADER, BLOCK_HEADER);
     } else if (f->part == FETCH_HEADER && f->op.result >= 0) {
-        if (fetch_header(reader, f, read_of(f->reads.next)->location, &header) != 0)
+        if (verify_fetched_header(reader, f, read_of(f->reads.next)->location, &header) != 0)
             return false;
-        fetch_again(reader, f, FETCH_EXACT, BLOCK_HEADER + header.stored_len);
+        requeue_reads(reader, f, FETCH_EXACT, BLOCK_HEADER + header.stored_len);
     } else {
         return false;
     }
@@ -564,13 +564,13 @@ void reader_completed(struct reader *reader, struct op *op, struct kho_now now)
     struct fetch *f = op->context;
     KHO_ASSERT(&f->op == op);
     int result = op->result;
-    if (!fetch_narrow(reader, f) && result < 0) {
+    if (!retry_with_narrower_range(reader, f) && result < 0) {
         if (result == -EIO)
             damage_found(reader, read_of(f->reads.next)->location, result, now);
         reads_fail(reader, &f->reads, result, result == -EIO);
     }
-    while (!queue_empty(&f->reads) && (!reader->starved || f->page != NULL))
-        fetch_block(reader, f, now);
+    while (!queue_empty(&f->reads) && (!reader->out_of_memory || f->page != NULL))
+        complete_block_reads(reader, f, now);
     queue_append_all(&reader->waiting, &f->reads);
     if (f->page != NULL)
         page_release(reader, f->page);

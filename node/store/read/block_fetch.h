@@ -8,7 +8,7 @@ int fetches_init(struct reader *reader);
 void fetches_fini(struct reader *reader);
 /* reader_areas() stores the READER_AREAS_MAX fetch buffers in `ret_areas` and returns their
  * number. */
-enum { READER_AREAS_MAX = READER_FETCHES + READER_WIDE };
+enum { READER_AREAS_MAX = READER_FETCHES + READER_WIDE_FETCHES };
 uint32_t reader_areas(const struct reader *reader, struct io_area *ret_areas);
 /* Starts fetches for the waiting reads, as long as free fetches are available. */
 void reader_step_end(struct reader *reader);

@@ -17,40 +17,40 @@ void block_iter_fini(struct block_iter *iter)
 void block_iter_open(struct block_iter *iter, uint32_t slot)
 {
     const struct segment *segment = manifest_segment(&iter->shared->manifest, slot);
-    KHO_ASSERT(!iter->waits);
+    KHO_ASSERT(!iter->read_in_flight);
     read_window_open(&iter->read_window, segment->file, segment->size);
     iter->slot = slot;
     iter->segment = segment->id;
     iter->position = segment_start(segment->alignment);
     iter->end = segment->sealed ? segment->end : segment->written_end;
-    iter->passed = 0;
+    iter->bytes_traversed = 0;
     iter->failed = false;
 }
 
 void block_iter_close(struct block_iter *iter)
 {
-    KHO_ASSERT(!iter->waits);
+    KHO_ASSERT(!iter->read_in_flight);
     read_window_fini(&iter->read_window);
     read_window_init(&iter->read_window, iter->shared);
 }
 
-static void pass(struct block_iter *iter, uint64_t bytes, uint64_t *budget)
+static void skip_bytes(struct block_iter *iter, uint64_t bytes, uint64_t *budget)
 {
     iter->position += bytes;
-    iter->passed += bytes;
+    iter->bytes_traversed += bytes;
     *budget -= kho_min(*budget, bytes);
 }
 
 /* Requests `length` bytes at the current position. Returns BLOCK_ITER_FOUND and sets `*ret_bytes`,
  * or returns the reason why they are not available. */
-static enum block_iter_status need(struct block_iter *iter, size_t length,
-                                   const uint8_t **ret_bytes)
+static enum block_iter_status request_bytes(struct block_iter *iter, size_t length,
+                                            const uint8_t **ret_bytes)
 {
-    int there = read_window_need(&iter->read_window, iter->position, length, ret_bytes);
-    if (there < 0)
+    int available = read_window_need(&iter->read_window, iter->position, length, ret_bytes);
+    if (available < 0)
         return BLOCK_ITER_NO_MEMORY;
-    iter->waits = there == 0;
-    return there == 1 ? BLOCK_ITER_FOUND : BLOCK_ITER_WAITING;
+    iter->read_in_flight = available == 0;
+    return available == 1 ? BLOCK_ITER_FOUND : BLOCK_ITER_WAITING;
 }
 
 /* Returns true if `bytes` is a valid header for the current position, and its block ends inside the
@@ -68,19 +68,19 @@ enum block_iter_status block_iter_peek(struct block_iter *iter, uint64_t *budget
 {
     const uint8_t *bytes;
     enum block_iter_status found;
-    if (iter->waits)
+    if (iter->read_in_flight)
         return BLOCK_ITER_WAITING;
     if (iter->failed)
         return BLOCK_ITER_FAILED;
-    for (; iter->position + BLOCK_HEADER < iter->end; pass(iter, BLOCK_ALIGN, budget)) {
+    for (; iter->position + BLOCK_HEADER < iter->end; skip_bytes(iter, BLOCK_ALIGN, budget)) {
         if (*budget == 0)
             return BLOCK_ITER_PAUSED;
-        found = need(iter, BLOCK_HEADER, &bytes);
+        found = request_bytes(iter, BLOCK_HEADER, &bytes);
         if (found != BLOCK_ITER_FOUND)
             return found;
         if (!header_at(iter, bytes, &ret_block->header))
             continue;
-        found = need(iter, BLOCK_HEADER + (size_t)ret_block->header.stored_len, &bytes);
+        found = request_bytes(iter, BLOCK_HEADER + (size_t)ret_block->header.stored_len, &bytes);
         if (found != BLOCK_ITER_FOUND)
             return found;
         ret_block->body = bytes + BLOCK_HEADER;
@@ -94,14 +94,14 @@ void block_iter_advance(struct block_iter *iter, const struct block_iter_item *b
                         uint64_t *budget)
 {
     KHO_ASSERT(block->header.offset == iter->position);
-    pass(iter, block_span(block->header.stored_len), budget);
+    skip_bytes(iter, block_span(block->header.stored_len), budget);
 }
 
 void block_iter_completed(struct block_iter *iter, struct op *op)
 {
-    KHO_ASSERT(iter->waits);
+    KHO_ASSERT(iter->read_in_flight);
     /* Only EIO indicates damage. Other errors say nothing about the data. */
     if (op->result < 0 && op->result != -EIO)
         iter->failed = true;
-    iter->waits = !iter->failed && !read_window_completed(&iter->read_window, op);
+    iter->read_in_flight = !iter->failed && !read_window_completed(&iter->read_window, op);
 }

@@ -31,8 +31,8 @@ struct block_iter {
     uint32_t slot;
     uint64_t segment; /* segment id */
     uint64_t position, end;
-    uint64_t passed; /* bytes advanced since block_iter_open() */
-    bool waits, failed;
+    uint64_t bytes_traversed; /* bytes advanced since block_iter_open() */
+    bool read_in_flight, failed;
 };
 
 struct block_iter_item {

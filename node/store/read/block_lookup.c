@@ -76,23 +76,23 @@ struct block_lookup_search block_lookup_search(const struct block_lookup *lookup
     uint64_t hash = version_hash(version);
     return (struct block_lookup_search){.collection = collection,
                                         .version = version,
-                                        .at = slot_of(lookup, hash),
-                                        .left = lookup->mask + 1,
-                                        .mark = check_bits_of(hash)};
+                                        .slot = slot_of(lookup, hash),
+                                        .slots_left = lookup->mask + 1,
+                                        .check_bits = check_bits_of(hash)};
 }
 
 bool block_lookup_next(const struct block_lookup *lookup, struct block_lookup_search *search,
                        struct record *ret_record)
 {
     const uint8_t *raw = block_lookup_raw(lookup);
-    while (search->left > 0) {
-        uint32_t slot = lookup->slots[search->at];
+    while (search->slots_left > 0) {
+        uint32_t slot = lookup->slots[search->slot];
         if (slot == BLOCK_LOOKUP_UNUSED)
             return false;
-        search->at = (search->at + 1) & lookup->mask;
-        search->left--;
+        search->slot = (search->slot + 1) & lookup->mask;
+        search->slots_left--;
         uint32_t offset = slot & 0xFFFF;
-        if (slot >> 16 != search->mark)
+        if (slot >> 16 != search->check_bits)
             continue;
         const uint8_t *header = raw + offset; /* block_lookup_fill() checked that the header fits */
         if (kho_load32(header) == search->collection &&

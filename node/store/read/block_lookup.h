@@ -41,7 +41,7 @@ void block_lookup_fill(struct block_lookup *lookup);
 struct block_lookup_search {
     uint32_t collection;
     struct version version;
-    uint32_t at, left, mark;
+    uint32_t slot, slots_left, check_bits;
 };
 struct block_lookup_search block_lookup_search(const struct block_lookup *lookup,
                                                uint32_t collection, struct version version);

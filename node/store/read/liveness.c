@@ -3,7 +3,7 @@
 
 #include "node/store/format/block.h"
 
-static void fill(const struct store_state *shared, struct record_liveness *found)
+static void fill_copy_info(const struct store_state *shared, struct record_liveness *found)
 {
     const struct record *record = &found->record;
     struct key_hash hash =
@@ -21,7 +21,7 @@ uint32_t liveness_decode(const struct store_state *shared, const uint8_t *raw, u
     uint32_t count = 0;
     while (count < LIVENESS_BATCH_MAX &&
            block_next(raw, raw_len, &offset, &ret_found[count].record) == 1) {
-        fill(shared, &ret_found[count]);
+        fill_copy_info(shared, &ret_found[count]);
         ret_found[count++].end = offset;
     }
     return count;
@@ -36,10 +36,10 @@ void liveness_lookup(const struct store_state *shared, struct record_liveness *f
     for (uint32_t i = 0; i < count; i++)
         keys[i] = (struct index_key){found[i].record.collection, found[i].copy.partition,
                                      found[i].copy.fingerprint};
-    uint32_t there = count > 0 ? index_get_group(shared->index, keys, count, entries) : 0;
+    uint32_t found_mask = count > 0 ? index_get_group(shared->index, keys, count, entries) : 0;
     for (uint32_t i = 0; i < count; i++) {
-        found[i].current = (there >> i & 1) != 0 &&
+        found[i].current = (found_mask >> i & 1) != 0 &&
                            version_compare(entries[i].version, found[i].copy.version) == 0;
-        found[i].copy.from = found[i].current ? entries[i].location : LOCATION_UNKNOWN;
+        found[i].copy.old_location = found[i].current ? entries[i].location : LOCATION_UNKNOWN;
     }
 }

@@ -17,7 +17,7 @@ enum { LIVENESS_BATCH_MAX = INDEX_GROUP }; /* records per index lookup */
 
 struct record_liveness {
     struct record record; /* points into the block */
-    struct log_copy copy; /* identifies the index entry; liveness_lookup() sets `from` */
+    struct log_copy copy; /* identifies the index entry; liveness_lookup() sets `old_location` */
     uint32_t end;         /* offset of the record's end in the block */
     bool current;         /* the index has exactly this version of the key */
 };
@@ -26,8 +26,8 @@ struct record_liveness {
  * their number, which is 0 at the end. */
 uint32_t liveness_decode(const struct store_state *shared, const uint8_t *raw, uint32_t raw_len,
                          uint32_t offset, struct record_liveness *ret_found);
-/* Looks up the records in the index and sets `current`. Sets copy.from to the indexed location of a
- * current record, and to LOCATION_UNKNOWN for the others. */
+/* Looks up the records in the index and sets `current`. Sets copy.old_location to the indexed
+ * location of a current record, and to LOCATION_UNKNOWN for the others. */
 void liveness_lookup(const struct store_state *shared, struct record_liveness *found,
                      uint32_t count);
 
@@ -35,8 +35,9 @@ void liveness_lookup(const struct store_state *shared, struct record_liveness *f
 static inline bool liveness_is_at(const struct record_liveness *found, uint32_t slot,
                                   uint64_t offset)
 {
-    return found->copy.from != LOCATION_UNKNOWN && location_slot(found->copy.from) == slot &&
-           location_offset(found->copy.from) == offset;
+    return found->copy.old_location != LOCATION_UNKNOWN &&
+           location_slot(found->copy.old_location) == slot &&
+           location_offset(found->copy.old_location) == offset;
 }
 
 #endif

@@ -20,8 +20,8 @@ void read_window_open(struct read_window *window, int32_t file, uint64_t size)
     window->size = size;
     window->offset = 0;
     window->length = 0;
-    window->holes = false;
-    window->careful = false;
+    window->has_holes = false;
+    window->read_by_unit = false;
 }
 
 static int buffer_reserve(struct read_window *window, size_t needed)
@@ -41,17 +41,17 @@ static int buffer_reserve(struct read_window *window, size_t needed)
     return 0;
 }
 
-static void push(struct read_window *window)
+static void submit_read(struct read_window *window)
 {
-    size_t len = window->wanted - window->length;
-    if (window->careful)
+    size_t len = window->target_length - window->length;
+    if (window->read_by_unit)
         len = kho_min(len, window->shared->options.alignment);
     window->op = (struct op){.file = window->file,
                              .conn = -1,
                              .offset = window->offset + window->length,
                              .data = window->buffer + window->length,
                              .len = (uint32_t)len};
-    state_push(window->shared, &window->op, OP_READ, PURPOSE_WINDOW, window);
+    state_push_op(window->shared, &window->op, OP_READ, PURPOSE_WINDOW, window);
 }
 
 int read_window_need(struct read_window *window, uint64_t offset, size_t length,
@@ -78,9 +78,9 @@ int read_window_need(struct read_window *window, uint64_t offset, size_t length,
     int error = buffer_reserve(window, (size_t)(stop - start));
     if (error != 0)
         return error;
-    window->wanted = (size_t)(stop - start);
-    window->careful = false;
-    push(window);
+    window->target_length = (size_t)(stop - start);
+    window->read_by_unit = false;
+    submit_read(window);
     return 0;
 }
 
@@ -88,19 +88,19 @@ bool read_window_completed(struct read_window *window, struct op *op)
 {
     KHO_ASSERT(op == &window->op);
     if (op->result < 0 && op->len > window->shared->options.alignment) {
-        window->careful = true;
-        push(window);
+        window->read_by_unit = true;
+        submit_read(window);
         return false;
     }
-    size_t got = op->result < 0 ? 0 : (size_t)op->result;
-    if (got < op->len) {
-        memset(op->data + got, READ_WINDOW_HOLE, op->len - got);
-        window->holes = true;
+    size_t bytes_read = op->result < 0 ? 0 : (size_t)op->result;
+    if (bytes_read < op->len) {
+        memset(op->data + bytes_read, READ_WINDOW_HOLE, op->len - bytes_read);
+        window->has_holes = true;
     }
     window->bytes_read += op->len;
     window->length += op->len;
-    if (window->length < window->wanted) {
-        push(window);
+    if (window->length < window->target_length) {
+        submit_read(window);
         return false;
     }
     return true;

@@ -19,12 +19,12 @@ struct read_window {
     uint8_t *buffer;
     size_t capacity;
     int32_t file;
-    uint64_t size;   /* expected size of the file */
-    uint64_t offset; /* aligned file offset of buffer[0] */
-    size_t length;   /* valid bytes in the buffer */
-    size_t wanted;   /* value of `length` once the current read is complete */
-    bool careful;    /* after an error: read one alignment unit at a time */
-    bool holes;      /* a hole was filled since read_window_open() */
+    uint64_t size;        /* expected size of the file */
+    uint64_t offset;      /* aligned file offset of buffer[0] */
+    size_t length;        /* valid bytes in the buffer */
+    size_t target_length; /* value of `length` once the current read is complete */
+    bool read_by_unit;    /* after an error: read one alignment unit at a time */
+    bool has_holes;       /* a hole was filled since read_window_open() */
     uint64_t bytes_read;
     struct op op;
 };

@@ -18,15 +18,15 @@
 int reader_init(struct reader *reader, struct store_state *shared, struct queue *done)
 {
     *reader = (struct reader){.shared = shared, .done = done};
-    struct queue *heads[] = {&reader->free,  &reader->free_wide, &reader->active,
-                             &reader->fresh, &reader->waiting,   &reader->pages};
+    struct queue *heads[] = {&reader->free,      &reader->free_wide, &reader->active,
+                             &reader->new_reads, &reader->waiting,   &reader->pages};
     for (size_t i = 0; i < KHO_COUNT_OF(heads); i++)
         queue_init(heads[i]);
     int error = fetches_init(reader);
     if (error != 0)
         return error;
-    uint64_t most = shared->options.memory_max - shared->options.memory_max / 4;
-    return cache_create(shared->env, most, &reader->cache);
+    uint64_t cache_limit = shared->options.memory_max - shared->options.memory_max / 4;
+    return cache_create(shared->env, cache_limit, &reader->cache);
 }
 
 void reader_fini(struct reader *reader)
@@ -64,7 +64,7 @@ static void read_found(struct store_read *read, const struct record *r)
 
 /* Fails a read whose record is not in its block. `collides` means that the block has another key
  * with the same version and fingerprint. */
-static void read_lost(struct reader *reader, struct store_read *read, bool collides)
+static void fail_missing_record(struct reader *reader, struct store_read *read, bool collides)
 {
     struct store_state *shared = reader->shared;
     unsigned long long id = manifest_segment(&shared->manifest, location_slot(read->location))->id;
@@ -77,7 +77,7 @@ static void read_lost(struct reader *reader, struct store_read *read, bool colli
     else
         env_log(shared->env, EVENT_ERROR,
                 "segment-%016llx offset %llu: the block is intact but lacks a record that the "
-                "index points to; its value is reported as unknown",
+                "index points to; its value is reported as unknown; please report this",
                 id, offset);
     read->status = collides ? KHO_ECOLLISION : KHO_EUNKNOWN;
     read->state = WIRE_VALUE_UNKNOWN;
@@ -97,7 +97,7 @@ void read_resolve_packed(struct reader *reader, struct store_read *read,
         }
         collides = collides || fingerprint_matches(reader, &r, key_fingerprint(read->hash));
     }
-    read_lost(reader, read, collides);
+    fail_missing_record(reader, read, collides);
 }
 
 void read_resolve_large(struct reader *reader, struct store_read *read, const uint8_t *raw,
@@ -113,7 +113,7 @@ void read_resolve_large(struct reader *reader, struct store_read *read, const ui
         }
         collides = fingerprint_matches(reader, &r, key_fingerprint(read->hash));
     }
-    read_lost(reader, read, collides);
+    fail_missing_record(reader, read, collides);
 }
 
 void read_finish(struct reader *reader, struct store_read *read)
@@ -142,7 +142,8 @@ bool reader_uses_segment(const struct reader *reader, uint32_t slot)
     QUEUE_FOREACH (link, &reader->active)
         if (KHO_CONTAINER_OF(link, struct fetch, link)->slot == slot)
             return true;
-    return queue_uses_segment(&reader->fresh, slot) || queue_uses_segment(&reader->waiting, slot);
+    return queue_uses_segment(&reader->new_reads, slot) ||
+           queue_uses_segment(&reader->waiting, slot);
 }
 
 bool reader_cached_hash(struct reader *reader, uint64_t location,
@@ -192,15 +193,16 @@ static void read_unknown(struct store_read *read, uint8_t state, struct version 
 
 /* Returns an upper bound for the stored size of an entry's block. A large record has a block of its
  * own, so its value length gives a tighter bound than the location's size class. */
-static uint32_t read_bytes(const struct index_entry *entry)
+static uint32_t block_size_bound(const struct index_entry *entry)
 {
     uint32_t bytes = location_bytes(entry->location);
     if (entry->value_bytes < BLOCK_RAW_MAX)
         return bytes;
     /* Add 1 because the index stores a length of exactly 16 MiB as one less. Allow for the longest
      * key, because the stored key may be a different one with the same fingerprint. */
-    uint32_t alone = BLOCK_HEADER + KHO_RECORD_HEADER + KHO_KEY_MAX + entry->value_bytes + 1;
-    return (uint32_t)kho_min(bytes, alone);
+    uint32_t single_record_bytes =
+        BLOCK_HEADER + KHO_RECORD_HEADER + KHO_KEY_MAX + entry->value_bytes + 1;
+    return (uint32_t)kho_min(bytes, single_record_bytes);
 }
 
 /* Initialises a read from its index entry, which is NULL for an absent key. Leaves record_len at 0
@@ -232,7 +234,7 @@ static void read_apply_entry(struct reader *reader, struct store_read *read,
     }
     read->record.version = entry->version;
     read->location = entry->location;
-    read->bytes = read_bytes(entry);
+    read->bytes = block_size_bound(entry);
     read->record_len = index_record_len(entry);
 }
 
@@ -275,7 +277,7 @@ bool reader_read(struct reader *reader, struct store_read *read)
     if (read->record_len == 0 || read_cached(reader, read))
         return true;
     reader->pending++;
-    queue_push(&reader->fresh, &read->link);
+    queue_push(&reader->new_reads, &read->link);
     return false;
 }
 
@@ -317,7 +319,7 @@ uint32_t reader_read_cached(struct reader *reader, struct store_read *reads, uin
     return done;
 }
 
-void reader_end(struct reader *reader, struct store_read *read)
+void reader_release_read(struct reader *reader, struct store_read *read)
 {
     if (read->pin == NULL)
         return;
@@ -334,7 +336,7 @@ void *reader_retain_page(struct reader *reader, const struct store_read *read)
     KHO_ASSERT(read->paged && page != NULL);
     /* The reserved page is never retained, because a slow client would then block all other reads
      * that need it. */
-    if (page == &reader->page)
+    if (page == &reader->reserved_page)
         return NULL;
     page->refs++;
     return page;

@@ -17,7 +17,7 @@
 
 enum {
     READER_FETCHES = 64,          /* fetches whose buffer holds one block */
-    READER_WIDE = 16,             /* wide fetches, which hold several nearby blocks */
+    READER_WIDE_FETCHES = 16,     /* wide fetches, which hold several nearby blocks */
     READER_WIDE_BYTES = 128 << 10 /* buffer size of a wide fetch */
 };
 
@@ -27,16 +27,16 @@ struct page {
     uint32_t refs;
     size_t bytes;
     uint8_t *memory;
-    bool reserved; /* this is reader.page, which page_release() does not free */
+    bool reserved; /* this is reader.reserved_page, which page_release() does not free */
 };
 
 /* How much is read around a block. A block is first read together with its neighbours. Each I/O
  * error narrows the range, so that a bad sector affects only the data in it. */
 enum fetch_part {
-    FETCH_SHARED,
+    FETCH_SHARED, /* the block together with nearby blocks that other reads need */
     FETCH_ALONE,  /* only this block, up to the size bound from its index entry */
     FETCH_HEADER, /* only its header, which gives the exact length */
-    FETCH_EXACT
+    FETCH_EXACT   /* only this block, with the length from its header */
 };
 
 struct fetch {
@@ -58,20 +58,20 @@ struct reader {
     struct cache *cache;
     uint64_t seed; /* seed of the key hash */
     struct fetch *fetches;
-    size_t small_bytes; /* buffer size of a fetch that is not wide */
-    struct page page;   /* the reserved page */
-    struct queue pages; /* pages allocated from the heap */
-    /* page_taken: the reserved page is in use. starved: reads are waiting for that page or for
-     * other memory. */
-    bool page_taken, starved;
-    uint64_t starved_bytes;       /* starvation also ends when memory use falls below this */
+    size_t fetch_buffer_bytes; /* buffer size of a fetch that is not wide */
+    struct page reserved_page; /* the reserved page */
+    struct queue pages;        /* pages allocated from the heap */
+    /* `out_of_memory` means that reads are waiting for the reserved page or for other memory. */
+    bool reserved_page_in_use, out_of_memory;
+    /* Memory use when that wait began; it also ends when use falls below this. */
+    uint64_t out_of_memory_bytes;
     struct queue free, free_wide; /* idle fetches */
     struct queue active;          /* fetches in flight */
-    struct queue fresh;           /* reads started in this step that have no fetch yet */
+    struct queue new_reads;       /* reads started in this step that have no fetch yet */
     struct queue waiting;         /* reads from earlier steps that have no fetch yet */
     struct queue *done;           /* receives the completed reads */
     struct damage_list damaged;   /* damage found by the fetches of this step */
-    uint32_t pending;
+    uint32_t pending;             /* reads that have started but not completed */
     uint64_t reads, disk_reads, cache_hits;
 };
 
@@ -84,7 +84,7 @@ bool reader_read(struct reader *reader, struct store_read *read);
 /* Completes those of at most STORE_LOOKUP_BATCH reads that need no disk access. Returns a mask in
  * which bit i is set if reads[i] has completed. */
 uint32_t reader_read_cached(struct reader *reader, struct store_read *reads, uint32_t count);
-void reader_end(struct reader *reader, struct store_read *read);
+void reader_release_read(struct reader *reader, struct store_read *read);
 /* Returns an additional reference to the read's page, or NULL if that is the reserved page. */
 void *reader_retain_page(struct reader *reader, const struct store_read *read);
 /* Returns true if a pending read refers to a block of the segment in `slot`. */

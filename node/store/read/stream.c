@@ -15,10 +15,10 @@
 
 enum {
     FORWARD_MIN = BLOCK_RAW_MAX / 2, /* smaller blocks are repacked with others */
-    UNOPENED_UNITS = 4,              /* cost of a block that is not decompressed, in records */
+    UNOPENED_BLOCK_COST = 4,         /* cost of a block that is not decompressed, in records */
     STAGED_MAX = 2 * BLOCK_RAW_MAX,
     PACKED_MAX = LZ4_COMPRESSBOUND(BLOCK_RAW_MAX),
-    MEMORY = BLOCK_RAW_MAX + STAGED_MAX + PACKED_MAX
+    BUFFER_BYTES = BLOCK_RAW_MAX + STAGED_MAX + PACKED_MAX
 };
 static const uint64_t IDLE_NS = 1000000000ull;
 
@@ -32,21 +32,21 @@ void stream_fini(struct stream *stream)
 {
     if (stream->shared == NULL)
         return;
-    env_release(stream->shared->env, stream->memory, MEMORY);
+    env_release(stream->shared->env, stream->memory, BUFFER_BYTES);
     block_iter_fini(&stream->block_iter);
     stream->memory = NULL;
     stream->shared = NULL;
 }
 
-static uint8_t *unpacked(const struct stream *stream)
+static uint8_t *unpack_buffer(const struct stream *stream)
 {
     return stream->memory;
 }
-static uint8_t *staged(const struct stream *stream)
+static uint8_t *staging_buffer(const struct stream *stream)
 {
     return stream->memory + BLOCK_RAW_MAX;
 }
-static uint8_t *packed(const struct stream *stream)
+static uint8_t *compress_buffer(const struct stream *stream)
 {
     return stream->memory + BLOCK_RAW_MAX + STAGED_MAX;
 }
@@ -56,23 +56,24 @@ static uint8_t *packed(const struct stream *stream)
 int stream_begin(struct stream *stream, void *owner, const uint8_t *wanted,
                  const struct wire_stream_request *request)
 {
-    if (stream->owner != NULL || stream->block_iter.waits)
+    if (stream->owner != NULL || stream->block_iter.read_in_flight)
         return KHO_EBUSY;
     if (stream->memory == NULL)
-        stream->memory = env_allocate(stream->shared->env, MEMORY, 0);
+        stream->memory = env_allocate(stream->shared->env, BUFFER_BYTES, 0);
     if (stream->memory == NULL)
         return -ENOMEM;
     /* If this page continues the previous one, the read buffer may still hold the next blocks. */
-    if (request->from.segment != stream->at.segment || request->from.offset != stream->at.offset)
+    if (request->from.segment != stream->position.segment ||
+        request->from.offset != stream->position.offset)
         stream->open = false;
-    stream->at = request->from;
+    stream->position = request->from;
     stream->owner = owner;
     stream->wanted = wanted;
     stream->collection = request->collection;
-    stream->everywhere = request->all_partitions;
+    stream->all_partitions = request->all_partitions;
     stream->limit = request->limit;
-    stream->looked = stream->used = 0;
-    stream->woke = stream->done = stream->failed = false;
+    stream->scanned_bytes = stream->staged_bytes = 0;
+    stream->read_completed = stream->done = stream->failed = false;
     return 0;
 }
 
@@ -87,32 +88,33 @@ void stream_end(struct stream *stream, const void *owner, struct kho_now now)
 
 void stream_get_position(const struct stream *stream, struct wire_stream_header *ret)
 {
-    *ret = (struct wire_stream_header){.next = stream->at,
-                                       .scanned = (uint32_t)kho_min(stream->looked, UINT32_MAX),
-                                       .done = stream->done};
+    *ret =
+        (struct wire_stream_header){.next = stream->position,
+                                    .scanned = (uint32_t)kho_min(stream->scanned_bytes, UINT32_MAX),
+                                    .done = stream->done};
 }
 
 void *stream_take_woken(struct stream *stream)
 {
-    void *owner = stream->woke ? stream->owner : NULL;
-    stream->woke = false;
+    void *owner = stream->read_completed ? stream->owner : NULL;
+    stream->read_completed = false;
     return owner;
 }
 
 void stream_completed(struct stream *stream, struct op *op)
 {
     block_iter_completed(&stream->block_iter, op);
-    if (stream->block_iter.waits)
+    if (stream->block_iter.read_in_flight)
         return;
     manifest_segment(&stream->shared->manifest, stream->slot)->readers--;
-    stream->woke = true;
+    stream->read_completed = true;
 }
 
 void stream_step(struct stream *stream, struct kho_now now)
 {
     if (now.mono_ns < stream_deadline(stream))
         return;
-    env_release(stream->shared->env, stream->memory, MEMORY);
+    env_release(stream->shared->env, stream->memory, BUFFER_BYTES);
     stream->memory = NULL;
     stream->open = false;
     block_iter_close(&stream->block_iter);
@@ -120,32 +122,32 @@ void stream_step(struct stream *stream, struct kho_now now)
 
 uint64_t stream_deadline(const struct stream *stream)
 {
-    if (stream->memory == NULL || stream->owner != NULL || stream->block_iter.waits)
+    if (stream->memory == NULL || stream->owner != NULL || stream->block_iter.read_in_flight)
         return UINT64_MAX;
     return stream->idle_since_ns + IDLE_NS;
 }
 
 /* --- Segments --------------------------------------------------------------------------------- */
 
-/* Opens the first readable segment whose id is at least `at.segment`. Returns false if there is
- * none. */
+/* Opens the first readable segment whose id is at least `position.segment`. Returns false if there
+ * is none. */
 static bool segment_open(struct stream *stream)
 {
     const struct manifest *manifest = &stream->shared->manifest;
     const struct segment *s;
     for (uint32_t i = manifest->oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
         s = manifest_segment(manifest, i);
-        if (s->id < stream->at.segment || !s->open)
+        if (s->id < stream->position.segment || !s->open)
             continue;
         uint64_t start = segment_start(s->alignment);
         block_iter_open(&stream->block_iter, i);
         /* The offset comes from the client, so it must be validated. */
-        bool inside = s->id == stream->at.segment && stream->at.offset > start &&
-                      stream->at.offset <= stream->block_iter.end &&
-                      stream->at.offset % BLOCK_ALIGN == 0;
-        stream->block_iter.position = inside ? stream->at.offset : start;
-        stream->at.segment = s->id;
-        stream->at.offset = stream->block_iter.position;
+        bool inside = s->id == stream->position.segment && stream->position.offset > start &&
+                      stream->position.offset <= stream->block_iter.end &&
+                      stream->position.offset % BLOCK_ALIGN == 0;
+        stream->block_iter.position = inside ? stream->position.offset : start;
+        stream->position.segment = s->id;
+        stream->position.offset = stream->block_iter.position;
         stream->slot = i;
         stream->open = true;
         return true;
@@ -156,8 +158,8 @@ static bool segment_open(struct stream *stream)
 static void segment_leave(struct stream *stream)
 {
     stream->open = false;
-    stream->at.segment++;
-    stream->at.offset = 0;
+    stream->position.segment++;
+    stream->position.offset = 0;
 }
 
 /* Ensures that the iterator is open on a segment that still exists, and moves to the next segment
@@ -167,7 +169,7 @@ static bool segment_ready(struct stream *stream)
     const struct segment *s;
     if (stream->open) {
         s = manifest_segment(&stream->shared->manifest, stream->slot);
-        if (s->state == SEGMENT_LISTED && s->id == stream->at.segment && s->open)
+        if (s->state == SEGMENT_LISTED && s->id == stream->position.segment && s->open)
             return true;
         segment_leave(stream);
     }
@@ -200,7 +202,7 @@ static uint32_t keep_wanted(const struct stream *stream, struct record_liveness 
                             uint32_t count)
 {
     const struct map *map = &stream->shared->map;
-    uint32_t left = 0, collection = 0, replicas = 0;
+    uint32_t kept_count = 0, collection = 0, replicas = 0;
     for (uint32_t i = 0; i < count; i++) {
         const struct record *record = &found[i].record;
         if (record->collection != collection) {
@@ -208,9 +210,9 @@ static uint32_t keep_wanted(const struct stream *stream, struct record_liveness 
             replicas = may_want(stream, collection) ? replicas_of(map, collection) : 0;
         }
         if (record->codec == KHO_CODEC_NONE && stream->wanted[found[i].copy.partition] < replicas)
-            found[left++] = found[i];
+            found[kept_count++] = found[i];
     }
-    return left;
+    return kept_count;
 }
 
 /* Appends the wanted records of a decompressed block to the staging buffer. Returns their
@@ -228,8 +230,8 @@ static uint32_t stage_wanted(struct stream *stream, const struct block_header *h
             if (!liveness_is_at(&found[i], stream->slot, header->offset))
                 continue;
             uint32_t size = (uint32_t)record_size(&found[i].record);
-            memcpy(staged(stream) + stream->used, raw + found[i].end - size, size);
-            stream->used += size;
+            memcpy(staging_buffer(stream) + stream->staged_bytes, raw + found[i].end - size, size);
+            stream->staged_bytes += size;
             wanted++;
         }
     }
@@ -239,10 +241,10 @@ static uint32_t stage_wanted(struct stream *stream, const struct block_header *h
 /* Returns true if all records of a block are known to be wanted without decompressing it. This
  * holds if a scan wants all partitions of the block's collection and nothing in the segment was
  * overwritten, which is usual for append-only events. */
-static bool wanted_unopened(const struct stream *stream, const struct block_header *header)
+static bool whole_block_wanted(const struct stream *stream, const struct block_header *header)
 {
     const struct segment *segment = manifest_segment(&stream->shared->manifest, stream->slot);
-    return stream->everywhere && stream->collection != 0 &&
+    return stream->all_partitions && stream->collection != 0 &&
            header->collection == stream->collection &&
            segment->live_logical_bytes == segment->logical_bytes;
 }
@@ -250,76 +252,76 @@ static bool wanted_unopened(const struct stream *stream, const struct block_head
 /* Returns true if the block can be forwarded as stored. Otherwise stages its wanted records. Stores
  * the cost in `*ret_units`. */
 static bool process_block(struct stream *stream, const struct block_iter_item *block,
-                          uint32_t *ret_units)
+                          uint32_t *ret_cost)
 {
     const struct block_header *header = &block->header;
     const uint8_t *raw = block->body;
-    uint32_t before = stream->used;
-    *ret_units = UNOPENED_UNITS;
+    uint32_t before = stream->staged_bytes;
+    *ret_cost = UNOPENED_BLOCK_COST;
     if (!block->intact || header->raw_len > BLOCK_RAW_MAX || !may_want(stream, header->collection))
         return false;
-    if (header->codec == KHO_CODEC_LZ4 && wanted_unopened(stream, header))
+    if (header->codec == KHO_CODEC_LZ4 && whole_block_wanted(stream, header))
         return true;
-    *ret_units = header->records;
+    *ret_cost = header->records;
     if (header->codec != KHO_CODEC_NONE) {
-        if (block_unpack(header, block->body, unpacked(stream)) != 0)
+        if (block_unpack(header, block->body, unpack_buffer(stream)) != 0)
             return false;
-        raw = unpacked(stream);
+        raw = unpack_buffer(stream);
     }
     if (stage_wanted(stream, header, raw) < header->records || header->codec != KHO_CODEC_LZ4 ||
         header->raw_len < FORWARD_MIN)
         return false;
-    stream->used = before;
+    stream->staged_bytes = before;
     return true;
 }
 
 /* Compresses up to one block of staged records. Returns false if they do not compress, in which
  * case the stream omits them. */
-static bool pack(struct stream *stream, struct store_stream_block *ret)
+static bool compress_staged(struct stream *stream, struct store_stream_block *ret)
 {
     struct record record;
     uint32_t offset = 0, end = 0, records = 0;
-    while (block_next(staged(stream), stream->used, &offset, &record) == 1 &&
+    while (block_next(staging_buffer(stream), stream->staged_bytes, &offset, &record) == 1 &&
            offset <= BLOCK_RAW_MAX) {
         end = offset;
         records++;
     }
     KHO_ASSERT(records > 0);
-    uint32_t n = compress_block(staged(stream), end, packed(stream), PACKED_MAX);
-    KHO_ASSERT(end <= stream->used);
-    stream->used -= end;
-    memmove(staged(stream), staged(stream) + end, stream->used);
+    uint32_t n = compress_block(staging_buffer(stream), end, compress_buffer(stream), PACKED_MAX);
+    KHO_ASSERT(end <= stream->staged_bytes);
+    stream->staged_bytes -= end;
+    memmove(staging_buffer(stream), staging_buffer(stream) + end, stream->staged_bytes);
     if (n == 0 || n >= end)
         return false;
     *ret = (struct store_stream_block){
-        .stored = packed(stream), .stored_len = n, .raw_len = end, .records = records};
+        .stored = compress_buffer(stream), .stored_len = n, .raw_len = end, .records = records};
     return true;
 }
 
 /* Processes the next block of the log. */
-static enum store_stream_result next_block(struct stream *stream, uint32_t *units,
+static enum store_stream_result next_block(struct stream *stream, uint32_t *record_budget,
                                            struct store_stream_block *ret)
 {
     struct block_iter_item block;
-    uint64_t budget = UINT64_MAX, before = stream->block_iter.passed;
+    uint64_t budget = UINT64_MAX, before = stream->block_iter.bytes_traversed;
     enum block_iter_status found = block_iter_peek(&stream->block_iter, &budget, &block);
-    bool intact = false;
+    bool forward_as_stored = false;
     /* Sequences increase along the log, so all later blocks are beyond `until` too. */
-    stream->done = found == BLOCK_ITER_FOUND && block.header.sequence > stream->at.until;
+    stream->done = found == BLOCK_ITER_FOUND && block.header.sequence > stream->position.until;
     if (found == BLOCK_ITER_FOUND && !stream->done) {
         uint32_t cost;
-        intact = process_block(stream, &block, &cost);
-        if (intact)
+        forward_as_stored = process_block(stream, &block, &cost);
+        if (forward_as_stored)
             *ret = (struct store_stream_block){.stored = block.body,
                                                .stored_len = block.header.stored_len,
                                                .raw_len = block.header.raw_len,
                                                .records = block.header.records};
         block_iter_advance(&stream->block_iter, &block, &budget);
-        *units -= (uint32_t)kho_min(*units, cost);
-        stream->shared->scanned += stream->collection != 0 ? block.header.records : 0;
+        *record_budget -= (uint32_t)kho_min(*record_budget, cost);
+        stream->shared->scanned_records += stream->collection != 0 ? block.header.records : 0;
     }
-    stream->looked += stream->block_iter.passed - before;
-    stream->at.offset = stream->block_iter.position;
+    stream->scanned_bytes += stream->block_iter.bytes_traversed - before;
+    stream->position.offset = stream->block_iter.position;
     if (found == BLOCK_ITER_END)
         segment_leave(stream);
     if (found == BLOCK_ITER_WAITING)
@@ -328,25 +330,25 @@ static enum store_stream_result next_block(struct stream *stream, uint32_t *unit
         return STORE_STREAM_WAIT;
     if (found == BLOCK_ITER_NO_MEMORY || found == BLOCK_ITER_FAILED)
         return STORE_STREAM_FAILED;
-    return intact ? STORE_STREAM_BLOCK : STORE_STREAM_YIELD;
+    return forward_as_stored ? STORE_STREAM_BLOCK : STORE_STREAM_YIELD;
 }
 
-enum store_stream_result stream_next(struct stream *stream, uint32_t *units,
+enum store_stream_result stream_next(struct stream *stream, uint32_t *record_budget,
                                      struct store_stream_block *ret)
 {
-    if (stream->block_iter.waits)
+    if (stream->block_iter.read_in_flight)
         return STORE_STREAM_WAIT;
     for (;;) {
         stream->done = stream->done || !segment_ready(stream);
-        bool over = stream->done || stream->looked >= stream->limit;
-        while (stream->used > (over ? 0 : BLOCK_RAW_MAX))
-            if (pack(stream, ret))
+        bool page_complete = stream->done || stream->scanned_bytes >= stream->limit;
+        while (stream->staged_bytes > (page_complete ? 0 : BLOCK_RAW_MAX))
+            if (compress_staged(stream, ret))
                 return STORE_STREAM_BLOCK;
-        if (over)
+        if (page_complete)
             return STORE_STREAM_END;
-        if (*units == 0)
+        if (*record_budget == 0)
             return STORE_STREAM_YIELD;
-        enum store_stream_result result = next_block(stream, units, ret);
+        enum store_stream_result result = next_block(stream, record_budget, ret);
         if (result != STORE_STREAM_YIELD)
             return result;
     }

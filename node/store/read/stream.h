@@ -33,21 +33,22 @@ struct stream {
     struct store_state *shared;
     struct block_iter block_iter;
     void *owner; /* the requester; NULL if no page is being served */
-    /* Per partition, a replica index (wire.h). A record is selected if its collection has more
-     * replicas than that. Borrowed until stream_end(). */
+    /* For each partition, the replica index that the requester asked for (wire.h). A record is
+     * selected only if that index is below its collection's number of replicas, because otherwise
+     * that replica does not store the collection. Borrowed until stream_end(). */
     const uint8_t *wanted;
     uint32_t collection; /* the only wanted collection; 0 for all */
-    bool everywhere;     /* all partitions are wanted */
-    uint64_t limit, looked;
-    struct wire_stream_position at;
-    bool open; /* the iterator is open on the segment `at.segment` */
+    bool all_partitions; /* all partitions are wanted */
+    uint64_t limit, scanned_bytes;
+    struct wire_stream_position position;
+    bool open; /* the iterator is open on the segment `position.segment` */
     uint32_t slot;
-    bool woke; /* a read that the owner was waiting for has completed */
+    bool read_completed; /* a read that the owner was waiting for has completed */
     bool done, failed;
     /* One allocation for three buffers: a decompressed block, the staged records (wanted records
      * that wait to be packed) and a compressed block. NULL while idle. */
     uint8_t *memory;
-    uint32_t used;          /* bytes of staged records */
+    uint32_t staged_bytes;  /* bytes of staged records */
     uint64_t idle_since_ns; /* when the last page ended */
 };
 
@@ -59,9 +60,9 @@ void stream_fini(struct stream *stream);
  * from one, is in flight. */
 int stream_begin(struct stream *stream, void *owner, const uint8_t *wanted,
                  const struct wire_stream_request *request);
-/* Produces the next block, which is valid until the next call. `*units` is the number of records
- * that may still be examined in this step; the work done is subtracted from it. */
-enum store_stream_result stream_next(struct stream *stream, uint32_t *units,
+/* Produces the next block, which is valid until the next call. `*record_budget` is the number of
+ * records that may still be examined in this step; the work done is subtracted from it. */
+enum store_stream_result stream_next(struct stream *stream, uint32_t *record_budget,
                                      struct store_stream_block *ret);
 /* Fills in the response header with the position that the stream has reached. */
 void stream_get_position(const struct stream *stream, struct wire_stream_header *ret);

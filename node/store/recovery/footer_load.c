@@ -34,8 +34,8 @@ static void load_release(struct footer_load *loader)
 {
     struct footer_read *load = load_at(loader, 0);
     env_release(loader->shared->env, load->buffer, load->bytes);
-    KHO_ASSERT(loader->load_count > 0 && loader->held >= load->bytes);
-    loader->held -= load->bytes;
+    KHO_ASSERT(loader->load_count > 0 && loader->buffer_bytes >= load->bytes);
+    loader->buffer_bytes -= load->bytes;
     load->buffer = NULL;
     loader->first_load = (loader->first_load + 1) % FOOTER_LOAD_READS;
     loader->load_count--;
@@ -60,7 +60,7 @@ static const struct segment *segment_of(const struct footer_load *loader)
 void footer_load_start(struct footer_load *loader, uint32_t slot, uint32_t offset, uint32_t length,
                        uint64_t limit)
 {
-    KHO_ASSERT(loader->load_count == 0 && loader->reading == 0);
+    KHO_ASSERT(loader->load_count == 0 && loader->reads_in_flight == 0);
     loader->slot = slot;
     loader->limit = limit;
     loader->phase = length > 0 ? PHASE_LIST : PHASE_DONE;
@@ -89,14 +89,14 @@ static bool load_start(struct footer_load *loader)
                                  .buffer = buffer,
                                  .bytes = (uint32_t)(to - from)};
     loader->load_count++;
-    loader->held += load->bytes;
-    loader->reading++;
+    loader->buffer_bytes += load->bytes;
+    loader->reads_in_flight++;
     load->op = (struct op){.file = segment_of(loader)->file,
                            .conn = -1,
                            .offset = from,
                            .data = load->buffer,
                            .len = load->bytes};
-    state_push(loader->shared, &load->op, OP_READ, PURPOSE_FOOTER_LOAD, loader);
+    state_push_op(loader->shared, &load->op, OP_READ, PURPOSE_FOOTER_LOAD, loader);
     return true;
 }
 
@@ -106,7 +106,7 @@ static int loads_start(struct footer_load *loader)
     while (loader->next < loader->range_count && loader->load_count < FOOTER_LOAD_READS) {
         const struct footer_range *range = &loader->ranges[loader->next];
         if (loader->load_count > 0 &&
-            loader->held + (range->end - range->offset) > FOOTER_LOAD_BYTES)
+            loader->buffer_bytes + (range->end - range->offset) > FOOTER_LOAD_BYTES)
             break;
         if (!load_start(loader))
             return loader->load_count > 0 ? 0 : -ENOMEM;
@@ -117,8 +117,8 @@ static int loads_start(struct footer_load *loader)
 void footer_load_completed(struct footer_load *loader, struct op *op)
 {
     struct footer_read *load = KHO_CONTAINER_OF(op, struct footer_read, op);
-    KHO_ASSERT(load->state == LOAD_READING && loader->reading > 0);
-    loader->reading--;
+    KHO_ASSERT(load->state == LOAD_READING && loader->reads_in_flight > 0);
+    loader->reads_in_flight--;
     loader->bytes_read += op->len;
     load->state = LOAD_READY;
 }
@@ -130,7 +130,7 @@ static bool partitions_valid(const struct store_state *shared, const struct foot
 {
     struct footer_cursor cursor;
     footer_begin(&cursor, footer);
-    while (footer_run(&cursor))
+    while (footer_next_run(&cursor))
         if (cursor.partition >= shared->map.partitions)
             return false;
     return true;
@@ -157,7 +157,7 @@ static bool load_open(const struct footer_load *loader, struct footer_read *load
 }
 
 /* Fills `ranges` from the last footer, once it has been read. */
-static void list_take(struct footer_load *loader)
+static void ranges_from_last_footer(struct footer_load *loader)
 {
     struct footer_read *load = load_at(loader, 0);
     loader->next = 0;
@@ -203,24 +203,25 @@ static uint64_t table_lowest(struct footer_load *loader, uint32_t count, uint32_
 }
 
 /* Sorts the buffered entries and inserts them into the index. Their fingerprints have the first
- * `shared` bits in common. */
-static int merged_put(struct footer_load *loader, uint64_t table, uint32_t shared)
+ * `prefix_bits` bits in common. */
+static int flush_merge_buffer(struct footer_load *loader, uint64_t table, uint32_t prefix_bits)
 {
     uint32_t count;
     if (loader->footer_merge.count == 0)
         return 0;
-    const struct index_entry *entries = footer_merge_sort(&loader->footer_merge, shared, &count);
+    const struct index_entry *entries =
+        footer_merge_sort(&loader->footer_merge, prefix_bits, &count);
     return index_load_table(loader->index_load, (uint32_t)table, (uint32_t)(table >> 32), entries,
                             count);
 }
 
 /* Takes a footer's next entry, and buffers it unless it must be discarded (see index_load.h). */
-static void merged_add(struct footer_load *loader, struct footer_cursor *cursor)
+static void buffer_next_entry(struct footer_load *loader, struct footer_cursor *cursor)
 {
     struct footer_entry e;
-    footer_take(cursor, &e);
+    footer_next_entry(cursor, &e);
     uint64_t location = location_in_slot(loader->slot, e.location);
-    usage_found(&loader->shared->manifest, location, e.value_bytes);
+    usage_count_recovered(&loader->shared->manifest, location, e.value_bytes);
     loader->index_load->records++;
     if (!index_load_accepts(loader->index_load, e.collection, e.partition,
                             cursor->footer->header.epoch) ||
@@ -241,7 +242,8 @@ struct prefix_range {
     uint64_t value;
 };
 
-static bool range_has(const struct prefix_range *prefix, const struct footer_cursor *cursor)
+static bool next_entry_has_prefix(const struct prefix_range *prefix,
+                                  const struct footer_cursor *cursor)
 {
     struct key_fingerprint fingerprint;
     return footer_peek(cursor, 0, &fingerprint) &&
@@ -256,16 +258,16 @@ static int range_merge(struct footer_load *loader, uint32_t count, uint64_t tabl
         struct footer_cursor *cursor = &load_at(loader, i)->cursor;
         if (cursor->footer == NULL || table_of(cursor) != table)
             continue;
-        while (range_has(prefix, cursor)) {
-            merged_add(loader, cursor);
+        while (next_entry_has_prefix(prefix, cursor)) {
+            buffer_next_entry(loader, cursor);
             if (loader->footer_merge.count < FOOTER_MERGE_ENTRIES)
                 continue;
-            int error = merged_put(loader, table, prefix->bits);
+            int error = flush_merge_buffer(loader, table, prefix->bits);
             if (error != 0)
                 return error;
         }
     }
-    return merged_put(loader, table, prefix->bits);
+    return flush_merge_buffer(loader, table, prefix->bits);
 }
 
 /* Inserts the entries of the lowest table from the first `count` loads. Returns 1, 0 if no table is
@@ -287,7 +289,7 @@ static int table_merge(struct footer_load *loader, uint32_t count)
     }
     for (uint32_t i = 0; i < count; i++) {
         struct footer_cursor *cursor = &load_at(loader, i)->cursor;
-        if (cursor->footer != NULL && table_of(cursor) == table && !footer_run(cursor))
+        if (cursor->footer != NULL && table_of(cursor) == table && !footer_next_run(cursor))
             cursor->footer = NULL;
     }
     return 1;
@@ -301,9 +303,9 @@ static int loads_merge(struct footer_load *loader, uint32_t count)
         struct footer_read *load = load_at(loader, i);
         struct footer_range *range = &loader->ranges[load->range];
         const struct footer_header *header = &load->footer.header;
-        range->good = load_open(loader, load) && header->from == range->from;
+        range->loaded = load_open(loader, load) && header->from == range->from;
         load->cursor.footer = NULL;
-        if (!range->good)
+        if (!range->loaded)
             continue;
         range->first = header->first;
         range->last = header->last;
@@ -314,7 +316,7 @@ static int loads_merge(struct footer_load *loader, uint32_t count)
                                    : range->offset - range->from;
         range->entries = header->entries;
         footer_begin(&load->cursor, &load->footer);
-        if (!footer_run(&load->cursor))
+        if (!footer_next_run(&load->cursor))
             load->cursor.footer = NULL;
     }
     int state = 1;
@@ -349,7 +351,7 @@ int footer_load_run(struct footer_load *loader)
         } else if (count == 0) {
             return 1;
         } else if (loader->phase == PHASE_LIST) {
-            list_take(loader);
+            ranges_from_last_footer(loader);
             loader->phase = PHASE_LOADS;
         } else if ((error = loads_merge(loader, count)) != 0) {
             return error;

@@ -23,7 +23,7 @@ struct footer_range {
     uint64_t first, last;       /* sequences of the first and the last commit */
     struct kho_id predecessor;  /* predecessor hash that the next commit must have */
     uint32_t entries;
-    bool good; /* the footer is valid, and its entries are in the index */
+    bool loaded; /* the footer is valid, and its entries are in the index */
 };
 
 struct footer_read {
@@ -46,8 +46,8 @@ struct footer_load {
     uint32_t range_count;
     uint32_t next;                               /* next range whose footer is to be read */
     struct footer_read loads[FOOTER_LOAD_READS]; /* ring buffer */
-    uint32_t first_load, load_count, reading;
-    uint64_t held; /* bytes of read buffers allocated */
+    uint32_t first_load, load_count, reads_in_flight;
+    uint64_t buffer_bytes; /* bytes of read buffers allocated */
     uint64_t bytes_read;
     struct footer_merge footer_merge;
 };
@@ -67,7 +67,7 @@ void footer_load_completed(struct footer_load *loader, struct op *op);
 /* Returns true if no read is in flight, so that the memory can be freed. */
 static inline bool footer_load_idle(const struct footer_load *loader)
 {
-    return loader->reading == 0;
+    return loader->reads_in_flight == 0;
 }
 
 #endif

@@ -8,7 +8,7 @@
 #include <assert.h>
 #include <errno.h>
 
-enum { GROUPS_MAX = 1 << FOOTER_MERGE_BITS_MAX, INSERTED_MAX = 16 };
+enum { GROUPS_MAX = 1 << FOOTER_MERGE_BITS_MAX, INSERTION_SORT_MAX = 16 };
 static_assert(FOOTER_MERGE_ENTRIES <= UINT16_MAX, "group ends are stored in 16 bits");
 
 int footer_merge_init(struct footer_merge *merge, struct shard_env *env)
@@ -43,27 +43,28 @@ static uint32_t group_bits(uint32_t count)
     return bits;
 }
 
-static inline uint32_t group_of(const struct index_entry *entry, uint32_t shared, uint32_t bits)
+static inline uint32_t group_of(const struct index_entry *entry, uint32_t prefix_bits,
+                                uint32_t bits)
 {
-    return (uint32_t)(entry->fingerprint.high << shared >> (64 - bits));
+    return (uint32_t)(entry->fingerprint.high << prefix_bits >> (64 - bits));
 }
 
 /* Distributes the entries into `sorted` by group, keeping their order within a group. Afterwards,
  * ends[group] is the end of that group in `sorted`. */
-static void groups_sort(struct footer_merge *merge, uint32_t shared, uint32_t bits)
+static void groups_sort(struct footer_merge *merge, uint32_t prefix_bits, uint32_t bits)
 {
     uint16_t *ends = merge->ends;
     uint32_t at = 0;
     memset(ends, 0, (sizeof *ends) << bits);
     for (uint32_t i = 0; i < merge->count; i++)
-        ends[group_of(&merge->entries[i], shared, bits)]++;
+        ends[group_of(&merge->entries[i], prefix_bits, bits)]++;
     for (uint32_t group = 0; group < 1u << bits; group++) {
         uint32_t count = ends[group];
         ends[group] = (uint16_t)at;
         at += count;
     }
     for (uint32_t i = 0; i < merge->count; i++)
-        merge->sorted[ends[group_of(&merge->entries[i], shared, bits)]++] = merge->entries[i];
+        merge->sorted[ends[group_of(&merge->entries[i], prefix_bits, bits)]++] = merge->entries[i];
 }
 
 static void insertion_sort(struct index_entry *entries, uint32_t count)
@@ -88,7 +89,7 @@ static int fingerprint_order(const void *a, const void *b)
 }
 
 /* Keeps one entry per key. Returns the number of entries kept. */
-static uint32_t keys_once(struct index_entry *entries, uint32_t count)
+static uint32_t remove_duplicate_keys(struct index_entry *entries, uint32_t count)
 {
     uint32_t kept = 0;
     for (uint32_t i = 0; i < count; i++) {
@@ -101,21 +102,21 @@ static uint32_t keys_once(struct index_entry *entries, uint32_t count)
     return kept;
 }
 
-const struct index_entry *footer_merge_sort(struct footer_merge *merge, uint32_t shared,
+const struct index_entry *footer_merge_sort(struct footer_merge *merge, uint32_t prefix_bits,
                                             uint32_t *ret_count)
 {
     uint32_t bits = group_bits(merge->count), from = 0;
-    KHO_ASSERT(shared < 64);
-    groups_sort(merge, shared, bits);
+    KHO_ASSERT(prefix_bits < 64);
+    groups_sort(merge, prefix_bits, bits);
     for (uint32_t group = 0; group < 1u << bits; group++) {
         uint32_t end = merge->ends[group];
-        if (end - from > INSERTED_MAX)
+        if (end - from > INSERTION_SORT_MAX)
             qsort(merge->sorted + from, end - from, sizeof *merge->sorted, fingerprint_order);
         from = end;
     }
     /* No entry moves out of its group. A single pass avoids a mispredicted branch per group. */
     insertion_sort(merge->sorted, merge->count);
-    *ret_count = keys_once(merge->sorted, merge->count);
+    *ret_count = remove_duplicate_keys(merge->sorted, merge->count);
     merge->count = 0;
     return merge->sorted;
 }

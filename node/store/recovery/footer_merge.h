@@ -28,9 +28,9 @@ static inline struct index_entry *footer_merge_next(struct footer_merge *merge)
     return &merge->entries[merge->count++];
 }
 /* Sorts the buffered entries and empties the buffer. All fingerprints must have the same first
- * `shared` bits, with `shared` below 64. The result is valid until the next call. The sort takes
- * linear time unless the fingerprints were crafted to cluster. */
-const struct index_entry *footer_merge_sort(struct footer_merge *merge, uint32_t shared,
+ * `prefix_bits` bits, with `prefix_bits` below 64. The result is valid until the next call. The
+ * sort takes linear time unless the fingerprints were crafted to cluster. */
+const struct index_entry *footer_merge_sort(struct footer_merge *merge, uint32_t prefix_bits,
                                             uint32_t *ret_count);
 
 #endif

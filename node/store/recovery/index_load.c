@@ -10,8 +10,9 @@ struct index_load_damage {
 int index_load_init(struct index_load *loader, struct store_state *shared)
 {
     *loader = (struct index_load){.shared = shared};
-    loader->since = env_allocate(shared->env, KHO_PARTITIONS_MAX * sizeof *loader->since, 0);
-    return loader->since != NULL ? 0 : -ENOMEM;
+    loader->replica_since =
+        env_allocate(shared->env, KHO_PARTITIONS_MAX * sizeof *loader->replica_since, 0);
+    return loader->replica_since != NULL ? 0 : -ENOMEM;
 }
 
 void index_load_fini(struct index_load *loader)
@@ -19,7 +20,7 @@ void index_load_fini(struct index_load *loader)
     if (loader->shared == NULL)
         return;
     struct shard_env *env = loader->shared->env;
-    env_release(env, loader->since, KHO_PARTITIONS_MAX * sizeof *loader->since);
+    env_release(env, loader->replica_since, KHO_PARTITIONS_MAX * sizeof *loader->replica_since);
     env_release(env, loader->damages, loader->damage_capacity * sizeof *loader->damages);
     loader->shared = NULL;
 }
@@ -28,7 +29,7 @@ void index_load_start(struct index_load *loader)
 {
     const struct store_state *shared = loader->shared;
     for (uint32_t p = 0; p < shared->map.partitions; p++)
-        loader->since[p] = state_replica_since(shared, &shared->map, p);
+        loader->replica_since[p] = state_replica_since(shared, &shared->map, p);
 }
 
 /* Orders by offset. Among ranges with the same offset, the longest comes first. */
@@ -97,12 +98,12 @@ int index_load_record(struct index_load *loader, uint32_t collection, uint32_t p
     if (!index_load_accepts(loader, collection, partition, epoch) ||
         (KHO_MUTATION(deletes_not_restored) && entry->tombstone))
         return 0;
-    bool there;
-    int put = index_put_higher(shared->index, collection, partition, entry, &there, &old);
+    bool existed;
+    int put = index_put_if_newer(shared->index, collection, partition, entry, &existed, &old);
     if (put != 1)
         return put;
     shared->damaged_values += entry->location == LOCATION_UNKNOWN;
-    shared->damaged_values -= there && old.location == LOCATION_UNKNOWN;
+    shared->damaged_values -= existed && old.location == LOCATION_UNKNOWN;
     return 0;
 }
 

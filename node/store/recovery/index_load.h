@@ -13,9 +13,9 @@
 
 struct index_load {
     struct store_state *shared;
-    uint64_t *since;        /* per partition: the epoch since which this node is a replica */
-    uint32_t collection;    /* the collection last looked up in the map, or 0 */
-    bool collection_exists; /* the result of that lookup */
+    uint64_t *replica_since; /* per partition: the epoch since which this node is a replica */
+    uint32_t collection;     /* the collection last looked up in the map, or 0 */
+    bool collection_exists;  /* the result of that lookup */
     struct index_load_damage *damages; /* known damage in the segment, sorted by offset */
     uint32_t damage_count, damage_capacity;
     uint64_t records; /* number of records seen */
@@ -25,7 +25,7 @@ struct index_load {
 /* Returns 0 or -ENOMEM. Call index_load_fini() in either case. */
 int index_load_init(struct index_load *loader, struct store_state *shared);
 void index_load_fini(struct index_load *loader);
-/* Computes `since`. Call it once the map has been loaded. */
+/* Computes `replica_since`. Call it once the map has been loaded. */
 void index_load_start(struct index_load *loader);
 /* Selects the segment that the following records come from. Returns 0 or -ENOMEM. */
 int index_load_segment(struct index_load *loader, const struct segment *segment);
@@ -46,7 +46,7 @@ static inline bool index_load_accepts(struct index_load *loader, uint32_t collec
         loader->collection = collection;
         loader->collection_exists = map_collection_by_id(&loader->shared->map, collection) >= 0;
     }
-    return loader->collection_exists && epoch >= loader->since[partition];
+    return loader->collection_exists && epoch >= loader->replica_since[partition];
 }
 /* Inserts records of one table. They must have passed index_load_accepts() and be sorted by
  * fingerprint. Returns 0 or KHO_EFULL. */

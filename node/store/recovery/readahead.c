@@ -39,20 +39,20 @@ static struct readahead_chunk *chunk_of(struct readahead *readahead, uint64_t of
     return &readahead->chunks[offset / READAHEAD_CHUNK_BYTES % READAHEAD_CHUNKS];
 }
 
-static void push(struct readahead *readahead, struct readahead_chunk *chunk)
+static void submit_read(struct readahead *readahead, struct readahead_chunk *chunk)
 {
     KHO_ASSERT(chunk->state == CHUNK_READING);
-    uint32_t len = chunk->length - chunk->reached;
-    if (chunk->careful)
+    uint32_t len = chunk->length - chunk->filled;
+    if (chunk->read_by_unit)
         len = (uint32_t)kho_min(len, readahead->shared->options.alignment);
     chunk->op = (struct op){
         .file = readahead->file,
         .conn = -1,
-        .offset = chunk->offset + chunk->reached,
-        .data = readahead->ring + chunk->offset % RING_BYTES + chunk->reached,
+        .offset = chunk->offset + chunk->filled,
+        .data = readahead->ring + chunk->offset % RING_BYTES + chunk->filled,
         .len = len,
     };
-    state_push(readahead->shared, &chunk->op, OP_READ, PURPOSE_READAHEAD, readahead);
+    state_push_op(readahead->shared, &chunk->op, OP_READ, PURPOSE_READAHEAD, readahead);
 }
 
 /* Frees the chunks before the one that contains `offset`, and starts reads for all free chunks. */
@@ -74,11 +74,11 @@ static void start_reads(struct readahead *readahead, uint64_t offset)
         *p = (struct readahead_chunk){
             .offset = readahead->next,
             .length = (uint32_t)kho_min(READAHEAD_CHUNK_BYTES, end - readahead->next),
-            .reached = (uint32_t)(kho_max(readahead->begin, readahead->next) - readahead->next),
+            .filled = (uint32_t)(kho_max(readahead->begin, readahead->next) - readahead->next),
             .state = CHUNK_READING};
         readahead->next += READAHEAD_CHUNK_BYTES;
-        readahead->reading++;
-        push(readahead, p);
+        readahead->reads_in_flight++;
+        submit_read(readahead, p);
     }
 }
 
@@ -112,7 +112,7 @@ static int join_begin(struct readahead *readahead, uint64_t offset, size_t lengt
     }
     readahead->joined_offset = offset;
     readahead->joined_length = length;
-    readahead->joined_have = 0;
+    readahead->joined_filled = 0;
     return 0;
 }
 
@@ -120,15 +120,15 @@ static int join_begin(struct readahead *readahead, uint64_t offset, size_t lengt
 static void join_more(struct readahead *readahead)
 {
     for (;;) {
-        uint64_t at = readahead->joined_offset + readahead->joined_have;
-        size_t rest = readahead->joined_length - readahead->joined_have;
+        uint64_t at = readahead->joined_offset + readahead->joined_filled;
+        size_t rest = readahead->joined_length - readahead->joined_filled;
         /* Copy only up to the end of the chunk, because the next chunk may wrap around. */
         size_t n = (size_t)kho_min(rest, READAHEAD_CHUNK_BYTES - at % READAHEAD_CHUNK_BYTES);
         start_reads(readahead, at);
         if (rest == 0 || ready_bytes_from(readahead, at, n) < n)
             return;
-        memcpy(readahead->joined + readahead->joined_have, readahead->ring + at % RING_BYTES, n);
-        readahead->joined_have += n;
+        memcpy(readahead->joined + readahead->joined_filled, readahead->ring + at % RING_BYTES, n);
+        readahead->joined_filled += n;
     }
 }
 
@@ -155,32 +155,32 @@ int readahead_need(struct readahead *readahead, uint64_t offset, size_t length,
     }
     if (!joined && join_begin(readahead, offset, length) != 0)
         return -ENOMEM;
-    if (readahead->joined_have < length)
+    if (readahead->joined_filled < length)
         join_more(readahead);
     *ret_bytes = readahead->joined;
-    return readahead->joined_have >= length;
+    return readahead->joined_filled >= length;
 }
 
 void readahead_completed(struct readahead *readahead, struct op *op)
 {
     struct readahead_chunk *p = KHO_CONTAINER_OF(op, struct readahead_chunk, op);
-    KHO_ASSERT(p->state == CHUNK_READING && readahead->reading > 0);
-    if (!p->stale && op->result < 0 && !p->careful) {
-        p->careful = true;
-        push(readahead, p);
+    KHO_ASSERT(p->state == CHUNK_READING && readahead->reads_in_flight > 0);
+    if (!p->stale && op->result < 0 && !p->read_by_unit) {
+        p->read_by_unit = true;
+        submit_read(readahead, p);
         return;
     }
     if (!p->stale && op->result < 0 && op->result != -EIO)
         readahead->error = op->result;
-    size_t got = op->result < 0 ? 0 : (size_t)op->result;
-    if (got < op->len)
-        memset(op->data + got, READAHEAD_HOLE, op->len - got);
+    size_t bytes_read = op->result < 0 ? 0 : (size_t)op->result;
+    if (bytes_read < op->len)
+        memset(op->data + bytes_read, READAHEAD_HOLE, op->len - bytes_read);
     readahead->bytes_read += op->len;
-    p->reached += op->len;
-    if (!p->stale && p->reached < p->length) {
-        push(readahead, p);
+    p->filled += op->len;
+    if (!p->stale && p->filled < p->length) {
+        submit_read(readahead, p);
         return;
     }
-    readahead->reading--;
+    readahead->reads_in_flight--;
     p->state = p->stale || p->offset < readahead->from ? CHUNK_FREE : CHUNK_READY;
 }

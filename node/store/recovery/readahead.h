@@ -18,10 +18,10 @@ enum { READAHEAD_CHUNK_BYTES = 1 << 20, READAHEAD_CHUNKS = 8, READAHEAD_HOLE = 0
 
 struct readahead_chunk {
     uint64_t offset; /* file offset */
-    uint32_t length, reached;
+    uint32_t length, filled;
     uint8_t state;
-    bool careful; /* after an error: read one alignment unit at a time */
-    bool stale;   /* the read was started before the last readahead_open() */
+    bool read_by_unit; /* after an error: read one alignment unit at a time */
+    bool stale;        /* the read was started before the last readahead_open() */
     struct op op;
 };
 
@@ -34,9 +34,9 @@ struct readahead {
     uint64_t end;   /* end of the range to read */
     uint64_t from;  /* offset of the first chunk that is kept */
     uint64_t next;  /* offset of the next chunk to read */
-    uint32_t reading;
+    uint32_t reads_in_flight;
     uint8_t *joined; /* buffer for a range that is not contiguous in the ring */
-    size_t joined_capacity, joined_length, joined_have;
+    size_t joined_capacity, joined_length, joined_filled;
     uint64_t joined_offset;
     uint64_t bytes_read;
     int error; /* a read error other than EIO, which says nothing about the data */
@@ -57,7 +57,7 @@ void readahead_completed(struct readahead *readahead, struct op *op);
 /* Returns true if no read is in flight, so that the memory can be freed. */
 static inline bool readahead_idle(const struct readahead *readahead)
 {
-    return readahead->reading == 0;
+    return readahead->reads_in_flight == 0;
 }
 
 #endif

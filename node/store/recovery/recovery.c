@@ -5,7 +5,7 @@
  *      map           Read and check the map.
  *      segments      Open every segment, and sync the unsealed ones.
  *      sync dir      Sync the directory, which makes the manifest and the map durable.
- *      strays        Handle segments that are not in the manifest. Unlink those that were
+ *      unlisted      Handle segments that are not in the manifest. Unlink those that were
  *                    reclaimed or hold only zeros. Keep any other, and record it as damage.
  *      sync unlinks  Sync the directory again if files were unlinked.
  *      replay        Read the log (replay.c).
@@ -24,7 +24,7 @@ enum {
     PHASE_MAP,
     PHASE_SEGMENTS,
     PHASE_SYNC_DIR,
-    PHASE_STRAYS,
+    PHASE_UNLISTED_SEGMENTS,
     PHASE_SYNC_UNLINKS,
     PHASE_REPLAY,
     PHASE_DONE
@@ -100,8 +100,8 @@ static const struct file_found *file_find(const struct recovery *recovery, enum 
     return NULL;
 }
 
-static int push(struct recovery *recovery, enum op_kind kind, struct file_name name, int32_t file,
-                uint8_t step)
+static int start_step(struct recovery *recovery, enum op_kind kind, struct file_name name,
+                      int32_t file, uint8_t step)
 {
     uint8_t *data = recovery->buffer;
     uint32_t len = (uint32_t)recovery->buffer_bytes;
@@ -113,14 +113,15 @@ static int push(struct recovery *recovery, enum op_kind kind, struct file_name n
     }
     if (kind == OP_OPEN && name.kind == FILE_SEGMENT)
         recovery->op.flags = OP_OPEN_DIRECT;
-    state_push(recovery->shared, &recovery->op, kind, PURPOSE_RECOVER, recovery);
+    state_push_op(recovery->shared, &recovery->op, kind, PURPOSE_RECOVER, recovery);
     return 1;
 }
 
 static int phase_begin(struct recovery *recovery, uint8_t phase)
 {
     recovery->phase = phase;
-    recovery->at = 0;
+    recovery->file_index = 0;
+    recovery->read_failed = false;
     recovery->step = STEP_OPEN;
     return 0;
 }
@@ -142,7 +143,7 @@ static int buffer_make(struct recovery *recovery, uint64_t bytes)
     return 0;
 }
 
-static int manifest_use(struct recovery *recovery)
+static int load_manifest(struct recovery *recovery)
 {
     struct store_state *shared = recovery->shared;
     struct manifest *m = &shared->manifest;
@@ -162,7 +163,7 @@ static int manifest_use(struct recovery *recovery)
     return 0;
 }
 
-static int map_use(struct recovery *recovery)
+static int load_map(struct recovery *recovery)
 {
     struct store_state *shared = recovery->shared;
     const uint8_t *bytes = recovery->buffer;
@@ -174,7 +175,7 @@ static int map_use(struct recovery *recovery)
     if (length <= recovery->buffer_bytes)
         error = state_map_copy(shared, bytes, length, &map);
     if (error == 0) {
-        error = state_map_first(shared, &map);
+        error = state_prepare_first_map(shared, &map);
         if (error == 0)
             state_map_adopt(shared, &map);
         else
@@ -189,8 +190,8 @@ static int map_use(struct recovery *recovery)
     }
     if (shared->self < 0)
         env_log(shared->env, EVENT_WARNING,
-                "the map of epoch %llu does not include this data directory; no records are served "
-                "until a newer map does",
+                "the map of epoch %llu does not include this data directory; the node serves no "
+                "records until a newer map includes it",
                 (unsigned long long)shared->epoch);
     return 0;
 }
@@ -206,24 +207,24 @@ static int read_small_file(struct recovery *recovery, const struct file_found *f
         int error = buffer_make(recovery, found->size);
         if (error != 0)
             return error;
-        return push(recovery, OP_OPEN, found->name, file, STEP_OPEN);
+        return start_step(recovery, OP_OPEN, found->name, file, STEP_OPEN);
     }
     if (recovery->step == STEP_CLOSE)
-        return recovery->at != 0 ? -EIO : 0;
+        return recovery->read_failed ? -EIO : 0;
     if (recovery->step == STEP_OPEN)
-        return result < 0 ? result : push(recovery, OP_READ, found->name, file, STEP_READ);
+        return result < 0 ? result : start_step(recovery, OP_READ, found->name, file, STEP_READ);
     /* A power cut during an in-place update can leave the checkpoint, at the end of the manifest,
      * unreadable. The rest of the file is still valid, so read it again without the checkpoint. */
     if (result == -EIO && file == STORE_FILE_MANIFEST &&
         recovery->op.len == recovery->buffer_bytes && recovery->op.len > MANIFEST_CHECKPOINT) {
         memset(recovery->buffer, 0, recovery->buffer_bytes);
-        push(recovery, OP_READ, found->name, file, STEP_READ);
+        start_step(recovery, OP_READ, found->name, file, STEP_READ);
         recovery->op.len -= MANIFEST_CHECKPOINT;
         return 1;
     }
     if (result < 0)
-        recovery->at = 1; /* remember the error until the file is closed */
-    return push(recovery, OP_CLOSE_FILE, found->name, file, STEP_CLOSE);
+        recovery->read_failed = true; /* the error is reported once the file is closed */
+    return start_step(recovery, OP_CLOSE_FILE, found->name, file, STEP_CLOSE);
 }
 
 static int phase_manifest(struct recovery *recovery, bool completed)
@@ -236,7 +237,7 @@ static int phase_manifest(struct recovery *recovery, bool completed)
                                   -ENOENT,
                                   "restore it, or reinitialise the data directory with 'kho-node "
                                   "init' and run 'kho node readmit'");
-        recovery->fresh = true;
+        recovery->directory_empty = true;
         return phase_begin(recovery, PHASE_DONE);
     }
     int state = read_small_file(recovery, found, STORE_FILE_MANIFEST, completed);
@@ -244,7 +245,7 @@ static int phase_manifest(struct recovery *recovery, bool completed)
         return state;
     if (state < 0)
         return fail_start_file(recovery, "manifest", state, DISK_REMEDY);
-    int error = manifest_use(recovery);
+    int error = load_manifest(recovery);
     return error != 0 ? error : phase_begin(recovery, PHASE_MAP);
 }
 
@@ -261,7 +262,7 @@ static int phase_map(struct recovery *recovery, bool completed)
         return state;
     if (state < 0)
         return fail_start_file(recovery, "map", state, MAP_REMEDY);
-    int error = map_use(recovery);
+    int error = load_map(recovery);
     return error != 0 ? error : phase_begin(recovery, PHASE_SEGMENTS);
 }
 
@@ -269,14 +270,15 @@ static int phase_map(struct recovery *recovery, bool completed)
 
 static int phase_temporary(struct recovery *recovery, bool completed)
 {
-    recovery->at += completed;
-    for (; recovery->at < recovery->file_count; recovery->at++)
-        if (recovery->files[recovery->at].name.temporary)
-            return push(recovery, OP_UNLINK, recovery->files[recovery->at].name, -1, STEP_UNLINK);
+    recovery->file_index += completed;
+    for (; recovery->file_index < recovery->file_count; recovery->file_index++)
+        if (recovery->files[recovery->file_index].name.temporary)
+            return start_step(recovery, OP_UNLINK, recovery->files[recovery->file_index].name, -1,
+                              STEP_UNLINK);
     return phase_begin(recovery, PHASE_MANIFEST);
 }
 
-static bool listed(const struct recovery *recovery, uint64_t id)
+static bool segment_is_listed(const struct recovery *recovery, uint64_t id)
 {
     const struct manifest *manifest = &recovery->shared->manifest;
     for (uint32_t i = 0; i < manifest->segments.count; i++)
@@ -285,7 +287,8 @@ static bool listed(const struct recovery *recovery, uint64_t id)
     return false;
 }
 
-static int stray_step(struct recovery *recovery, const struct file_found *found, struct kho_now now)
+static int unlisted_segment_step(struct recovery *recovery, const struct file_found *found,
+                                 struct kho_now now)
 {
     struct store_state *shared = recovery->shared;
     uint64_t start = segment_start(shared->options.alignment);
@@ -294,18 +297,18 @@ static int stray_step(struct recovery *recovery, const struct file_found *found,
     case STEP_OPEN:
         if (result < 0)
             break;
-        return push(recovery, OP_READ, found->name, recovery->op.file, STEP_READ);
+        return start_step(recovery, OP_READ, found->name, recovery->op.file, STEP_READ);
     case STEP_READ:
-        /* If the file is unreadable or holds data after its header, it must be kept. A released
-         * buffer tells STEP_CLOSE that. (`at` cannot be the flag, as in read_small_file(), because
-         * here it is the file's index.) */
+        /* If the file is unreadable or holds data after its header, it must be kept. Releasing the
+         * buffer is the signal for that: STEP_CLOSE unlinks the file only if the buffer still
+         * exists. */
         if (result < 0 || (uint64_t)result <= start ||
             !all_zero(recovery->buffer + start, (size_t)result - start))
             buffer_release(recovery);
-        return push(recovery, OP_CLOSE_FILE, found->name, recovery->op.file, STEP_CLOSE);
+        return start_step(recovery, OP_CLOSE_FILE, found->name, recovery->op.file, STEP_CLOSE);
     case STEP_CLOSE:
         if (recovery->buffer != NULL)
-            return push(recovery, OP_UNLINK, found->name, -1, STEP_UNLINK);
+            return start_step(recovery, OP_UNLINK, found->name, -1, STEP_UNLINK);
         break;
     default:
         recovery->unlinked = true;
@@ -318,7 +321,7 @@ static int stray_step(struct recovery *recovery, const struct file_found *found,
             (unsigned long long)found->name.id);
     if (found->size <= start)
         return 0; /* the file is too short to hold a record */
-    recovery->unlisted = true;
+    recovery->found_unlisted_data = true;
     int error = replay_unlisted(&recovery->replay, found->name.id, now);
     return error != 0 ? fail_start(recovery, "reading the data directory", error,
                                    "raise the node's memory limit")
@@ -330,9 +333,9 @@ static void clear_unlisted_damage(struct recovery *recovery)
 {
     struct manifest *manifest = &recovery->shared->manifest;
     uint64_t checked = 0;
-    for (uint32_t i = 0; i < manifest->damages.count && !recovery->unlisted;) {
+    for (uint32_t i = 0; i < manifest->damages.count && !recovery->found_unlisted_data;) {
         uint64_t segment = manifest_damage(manifest, i)->segment;
-        if (segment == checked || listed(recovery, segment)) {
+        if (segment == checked || segment_is_listed(recovery, segment)) {
             checked = segment;
             i++;
         } else {
@@ -341,27 +344,28 @@ static void clear_unlisted_damage(struct recovery *recovery)
     }
 }
 
-static int phase_strays(struct recovery *recovery, bool completed, struct kho_now now)
+static int phase_unlisted_segments(struct recovery *recovery, bool completed, struct kho_now now)
 {
     struct store_state *shared = recovery->shared;
     if (completed) {
-        int state = stray_step(recovery, &recovery->files[recovery->at], now);
+        int state = unlisted_segment_step(recovery, &recovery->files[recovery->file_index], now);
         if (state != 0)
             return state;
-        recovery->at++;
+        recovery->file_index++;
     }
-    for (; recovery->at < recovery->file_count; recovery->at++) {
-        const struct file_found *f = &recovery->files[recovery->at];
-        if (f->name.temporary || f->name.kind != FILE_SEGMENT || listed(recovery, f->name.id))
+    for (; recovery->file_index < recovery->file_count; recovery->file_index++) {
+        const struct file_found *f = &recovery->files[recovery->file_index];
+        if (f->name.temporary || f->name.kind != FILE_SEGMENT ||
+            segment_is_listed(recovery, f->name.id))
             continue;
         if (manifest_is_reclaimed(&shared->manifest, f->name.id))
-            return push(recovery, OP_UNLINK, f->name, -1, STEP_UNLINK);
+            return start_step(recovery, OP_UNLINK, f->name, -1, STEP_UNLINK);
         shared->manifest.next_segment = kho_max(shared->manifest.next_segment, f->name.id + 1);
         int error = buffer_make(recovery, READAHEAD_CHUNK_BYTES);
         if (error != 0)
             return fail_start(recovery, "reading the data directory", error,
                               "raise the node's memory limit");
-        return push(recovery, OP_OPEN, f->name, STORE_FILE_STRAY, STEP_OPEN);
+        return start_step(recovery, OP_OPEN, f->name, STORE_FILE_STRAY, STEP_OPEN);
     }
     buffer_release(recovery);
     clear_unlisted_damage(recovery);
@@ -390,23 +394,24 @@ static int segment_completed(struct recovery *recovery, struct segment *s)
     }
     if (KHO_MUTATION(start_without_sync))
         return 0;
-    return s->sealed ? 0 : push(recovery, OP_SYNC, recovery->op.name, s->file, STEP_SYNC);
+    return s->sealed ? 0 : start_step(recovery, OP_SYNC, recovery->op.name, s->file, STEP_SYNC);
 }
 
 static int phase_segments(struct recovery *recovery, bool completed)
 {
     struct manifest *manifest = &recovery->shared->manifest;
     if (completed) {
-        int state = segment_completed(recovery, manifest_segment(manifest, (uint32_t)recovery->at));
+        int state =
+            segment_completed(recovery, manifest_segment(manifest, (uint32_t)recovery->file_index));
         if (state != 0)
             return state;
-        recovery->at++;
+        recovery->file_index++;
     }
-    if (recovery->at < manifest->segments.count) {
-        struct segment *s = manifest_segment(manifest, (uint32_t)recovery->at);
+    if (recovery->file_index < manifest->segments.count) {
+        struct segment *s = manifest_segment(manifest, (uint32_t)recovery->file_index);
         struct file_name name = {.kind = FILE_SEGMENT, .id = s->id};
-        s->file = state_segment_file((uint32_t)recovery->at);
-        return push(recovery, OP_OPEN, name, s->file, STEP_OPEN);
+        s->file = state_segment_file((uint32_t)recovery->file_index);
+        return start_step(recovery, OP_OPEN, name, s->file, STEP_OPEN);
     }
     return phase_begin(recovery, PHASE_SYNC_DIR);
 }
@@ -422,7 +427,7 @@ static void clear_reclaimed(struct store_state *shared)
 static int dir_sync(struct recovery *recovery, bool completed)
 {
     if (!completed)
-        return push(recovery, OP_SYNC_DIR, (struct file_name){0}, -1, STEP_SYNC);
+        return start_step(recovery, OP_SYNC_DIR, (struct file_name){0}, -1, STEP_SYNC);
     if (recovery->op.result < 0)
         return fail_start(recovery, "the data directory cannot be synced", recovery->op.result,
                           DISK_REMEDY);
@@ -432,7 +437,7 @@ static int dir_sync(struct recovery *recovery, bool completed)
 static int phase_sync_dir(struct recovery *recovery, bool completed)
 {
     int state = dir_sync(recovery, completed);
-    return state != 0 ? state : phase_begin(recovery, PHASE_STRAYS);
+    return state != 0 ? state : phase_begin(recovery, PHASE_UNLISTED_SEGMENTS);
 }
 
 static int phase_sync_unlinks(struct recovery *recovery, bool completed, struct kho_now now)
@@ -462,7 +467,7 @@ static int phase_replay(struct recovery *recovery, struct kho_now now)
 
 /* --- State machine ---------------------------------------------------------------------------- */
 
-static int run(struct recovery *recovery, bool completed, struct kho_now now)
+static int run_phases(struct recovery *recovery, bool completed, struct kho_now now)
 {
     int state = 0;
     while (state == 0) {
@@ -476,8 +481,8 @@ static int run(struct recovery *recovery, bool completed, struct kho_now now)
         case PHASE_MAP:
             state = phase_map(recovery, completed);
             break;
-        case PHASE_STRAYS:
-            state = phase_strays(recovery, completed, now);
+        case PHASE_UNLISTED_SEGMENTS:
+            state = phase_unlisted_segments(recovery, completed, now);
             break;
         case PHASE_SEGMENTS:
             state = phase_segments(recovery, completed);
@@ -511,7 +516,7 @@ int recovery_start(struct recovery *recovery, const struct file_found *files, si
         memcpy(recovery->files, files, size);
     recovery->file_count = count;
     phase_begin(recovery, PHASE_TEMPORARY);
-    return run(recovery, false, now);
+    return run_phases(recovery, false, now);
 }
 
 int recovery_completed(struct recovery *recovery, struct op *op, struct kho_now now)
@@ -522,10 +527,10 @@ int recovery_completed(struct recovery *recovery, struct op *op, struct kho_now 
             readahead_completed(&recovery->replay.readahead, op);
         else
             footer_load_completed(&recovery->replay.footer_load, op);
-        return run(recovery, false, now);
+        return run_phases(recovery, false, now);
     }
     KHO_ASSERT(op == &recovery->op);
-    return run(recovery, true, now);
+    return run_phases(recovery, true, now);
 }
 
 void recovery_progress(const struct recovery *recovery, uint64_t *ret_done, uint64_t *ret_total)

@@ -14,14 +14,16 @@ struct recovery {
     struct replay replay;
     uint8_t phase;
     struct file_found *files;
-    size_t file_count, at;
+    size_t file_count;
+    size_t file_index; /* the current element of `files`, or the slot while segments are opened */
+    bool read_failed;  /* reading the manifest or the map failed */
     uint8_t step;
     uint8_t *buffer;
     size_t buffer_bytes;
-    bool fresh; /* the directory was empty */
-    bool unlinked;
-    bool unlisted;      /* a segment that is not in the manifest holds data */
-    bool unlink_failed; /* an obsolete file could not be removed */
+    bool directory_empty; /* the directory was empty */
+    bool unlinked; /* an obsolete segment was unlinked, so the directory must be synced again */
+    bool found_unlisted_data; /* a segment that is not in the manifest holds data */
+    bool unlink_failed;       /* an obsolete file could not be removed */
     struct op op;
 };
 

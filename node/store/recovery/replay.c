@@ -18,7 +18,8 @@
 
 int replay_init(struct replay *replay, struct store_state *shared)
 {
-    *replay = (struct replay){.shared = shared, .gap = NO_GAP, .tail = MANIFEST_NO_SLOT};
+    *replay = (struct replay){
+        .shared = shared, .gap_start = NO_GAP, .pending_footer_slot = MANIFEST_NO_SLOT};
     readahead_init(&replay->readahead, shared);
     replay->scratch = env_allocate(shared->env, BLOCK_RAW_MAX, 0);
     int error = index_load_init(&replay->index_load, shared);
@@ -58,11 +59,11 @@ void replay_start(struct replay *replay, struct kho_now now)
     for (uint32_t i = 0; i < slot_count(replay); i++) {
         const struct segment *s = slot_segment(replay, i);
         if (s->sealed)
-            replay->durable = kho_max(replay->durable, s->last);
+            replay->durable = kho_max(replay->durable, s->last_sequence);
         /* Footers usually take less than an eighth of the range that they cover. */
         replay->total_bytes += !s->sealed ? s->size : s->footer != 0 ? s->end / 8 : s->end;
     }
-    replay->highest = replay->durable;
+    replay->highest_sequence = replay->durable;
     index_load_start(&replay->index_load);
 }
 
@@ -72,16 +73,16 @@ enum { SLOT_NEW, SLOT_HEADER, SLOT_FOOTERS, SLOT_BLOCKS };
 
 /* Converts an unsuccessful result of readahead_need() into the result of a step: 1 if a read is in
  * flight, or the error. */
-static int waits(int there)
+static int step_result_of_read(int available)
 {
-    return there == 0 ? 1 : there;
+    return available == 0 ? 1 : available;
 }
 
 static void gap_close(struct replay *replay)
 {
-    replay->gap = NO_GAP;
-    replay->gap_dirty = false;
-    replay->gap_footer = false;
+    replay->gap_start = NO_GAP;
+    replay->gap_has_data = false;
+    replay->gap_has_footer = false;
 }
 
 /* Starts reading the range [position, limit) of the current segment. */
@@ -127,14 +128,15 @@ static bool footer_at(const struct replay *replay, const uint8_t *bytes,
 
 /* --- Prescan ---------------------------------------------------------------------------------- */
 
-/* Makes the last footer that the prescan saw (`s->seen`) the segment's known last footer, but only
- * if all commits that it covers are known to be durable. */
-static void seen_confirm(const struct replay *replay, struct segment *s)
+/* Makes the last footer that the prescan saw (`s->seen_footer`) the segment's known last footer,
+ * but only if all commits that it covers are known to be durable. */
+static void confirm_seen_footer(const struct replay *replay, struct segment *s)
 {
-    if (s->seen.length == 0 || (s->seen.last > replay->durable && !KHO_MUTATION(footer_trusted)))
+    if (s->seen_footer.length == 0 ||
+        (s->seen_footer.last_sequence > replay->durable && !KHO_MUTATION(footer_trusted)))
         return;
-    s->footer = s->seen.offset;
-    s->footer_bytes = s->seen.length;
+    s->footer = s->seen_footer.offset;
+    s->footer_bytes = s->seen_footer.length;
 }
 
 /* Performs one step of the prescan. Returns 0 to continue, 1 if a read is in flight, or an
@@ -151,31 +153,32 @@ static int prescan_step(struct replay *replay)
         return 0;
     }
     if (replay->step == SLOT_NEW) {
-        s->used = segment_start(s->alignment);
-        range_begin(replay, s->used, s->size);
+        s->data_end = segment_start(s->alignment);
+        range_begin(replay, s->data_end, s->size);
         replay->step = SLOT_BLOCKS;
     }
-    int there = readahead_need(&replay->readahead, replay->position, s->alignment, &bytes);
-    if (there != 1)
-        return waits(there);
+    int available = readahead_need(&replay->readahead, replay->position, s->alignment, &bytes);
+    if (available != 1)
+        return step_result_of_read(available);
     uint64_t length = 0;
     if (header_at(replay, bytes, &header, &checksum)) {
         replay->durable = kho_max(replay->durable, header.durable);
-        replay->highest = kho_max(replay->highest, header.sequence);
+        replay->highest_sequence = kho_max(replay->highest_sequence, header.sequence);
         if (replay->position == segment_start(s->alignment))
-            s->first = (struct first_commit_info){header.sequence, header.predecessor};
+            s->first_commit = (struct first_commit_info){header.sequence, header.predecessor};
         length = header.length;
     } else if (footer_at(replay, bytes, &footer)) {
-        seen_confirm(replay, s);
-        s->seen = (struct last_footer_info){
-            .last = footer.last, .offset = (uint32_t)footer.offset, .length = footer.length};
+        confirm_seen_footer(replay, s);
+        s->seen_footer = (struct last_footer_info){.last_sequence = footer.last,
+                                                   .offset = (uint32_t)footer.offset,
+                                                   .length = footer.length};
         length = footer.length;
     } else if (!all_zero(bytes, s->alignment)) {
         length = s->alignment;
     }
     if (length > 0)
-        s->used = replay->position + length;
-    s->touched = s->touched || length > 0;
+        s->data_end = replay->position + length;
+    s->has_data = s->has_data || length > 0;
     replay->position += length > 0 ? length : s->alignment;
     return 0;
 }
@@ -183,81 +186,82 @@ static int prescan_step(struct replay *replay)
 /* --- The pending footer ----------------------------------------------------------------------- */
 
 /* Returns the pending footer, after resetting it if it belongs to an earlier segment. */
-static struct footer_builder *tail_of(struct replay *replay)
+static struct footer_builder *pending_footer_for_segment(struct replay *replay)
 {
-    if (replay->tail != replay->slot)
-        footer_builder_reset(&replay->shared->tail);
-    replay->tail = replay->slot;
-    return &replay->shared->tail;
+    if (replay->pending_footer_slot != replay->slot)
+        footer_builder_reset(&replay->shared->pending_footer);
+    replay->pending_footer_slot = replay->slot;
+    return &replay->shared->pending_footer;
 }
 
-/* Adds a commit to the pending footer if it is `whole`, that is, undamaged. A damaged commit
- * discards the pending entries instead. */
-static void commit_note(struct replay *replay, const struct commit_header *header, bool whole)
+/* Adds a commit to the pending footer if it is undamaged. A damaged commit discards the pending
+ * entries instead, because a footer must list every record of its range. */
+static void add_commit_to_footer(struct replay *replay, const struct commit_header *header,
+                                 bool undamaged)
 {
-    struct footer_builder *tail = tail_of(replay);
-    if (!whole || !footer_builder_accepts(tail, header->epoch, header->records))
-        footer_builder_skip(tail);
-    replay->noting = whole;
-    if (replay->noting)
-        footer_builder_commit(tail, header->offset, header->sequence, header->epoch);
+    struct footer_builder *pending_footer = pending_footer_for_segment(replay);
+    if (!undamaged || !footer_builder_accepts(pending_footer, header->epoch, header->records))
+        footer_builder_abandon_range(pending_footer);
+    replay->adding_to_footer = undamaged;
+    if (replay->adding_to_footer)
+        footer_builder_add_commit(pending_footer, header->offset, header->sequence, header->epoch);
 }
 
 /* Discards the entries of the pending footer, because they do not match the log exactly. */
 static void abandon_pending_footer(struct replay *replay)
 {
-    replay->noting = false;
-    footer_builder_skip(&replay->shared->tail);
+    replay->adding_to_footer = false;
+    footer_builder_abandon_range(&replay->shared->pending_footer);
 }
 
-static void record_note(struct replay *replay, uint32_t partition, const struct index_entry *entry,
-                        uint32_t collection)
+static void add_record_to_footer(struct replay *replay, uint32_t partition,
+                                 const struct index_entry *entry, uint32_t collection)
 {
-    struct footer_builder *tail = &replay->shared->tail;
-    if (!replay->noting)
+    struct footer_builder *pending_footer = &replay->shared->pending_footer;
+    if (!replay->adding_to_footer)
         return;
-    if (tail->count == FOOTER_ENTRIES_MAX) {
+    if (pending_footer->count == FOOTER_ENTRIES_MAX) {
         abandon_pending_footer(replay);
         return;
     }
-    const struct footer_entry noted = {.collection = collection,
-                                       .partition = partition,
-                                       .fingerprint = entry->fingerprint,
-                                       .version = entry->version,
-                                       .value_bytes = entry->value_bytes,
-                                       .location = location_in_segment(entry->location),
-                                       .tombstone = entry->tombstone};
-    footer_builder_add(tail, &noted);
+    const struct footer_entry footer_entry = {.collection = collection,
+                                              .partition = partition,
+                                              .fingerprint = entry->fingerprint,
+                                              .version = entry->version,
+                                              .value_bytes = entry->value_bytes,
+                                              .location = location_in_segment(entry->location),
+                                              .tombstone = entry->tombstone};
+    footer_builder_add(pending_footer, &footer_entry);
 }
 
 /* Records an existing valid footer. It already covers the pending entries, so they are
  * discarded. */
-static void footer_note(struct replay *replay, const struct footer_header *header)
+static void register_existing_footer(struct replay *replay, const struct footer_header *header)
 {
-    struct footer_builder *tail = tail_of(replay);
+    struct footer_builder *pending_footer = pending_footer_for_segment(replay);
     struct footer_ref ref = {.offset = (uint32_t)header->offset,
                              .length = header->length,
                              .from = (uint32_t)header->from,
                              .entries = header->entries};
-    footer_builder_ref(tail, &ref);
-    footer_builder_skip(tail);
+    footer_builder_add_ref(pending_footer, &ref);
+    footer_builder_abandon_range(pending_footer);
 }
 
 /* Stores the offset of the segment's last known footer, which the next start will read first. */
-static void footer_keep(const struct replay *replay, struct segment *s)
+static void store_last_footer_position(const struct replay *replay, struct segment *s)
 {
-    const struct footer_builder *tail = &replay->shared->tail;
-    bool some = replay->tail == replay->slot && tail->ref_count > 0;
-    s->footer = some ? tail->refs[tail->ref_count - 1].offset : 0;
-    s->footer_bytes = some ? tail->refs[tail->ref_count - 1].length : 0;
+    const struct footer_builder *pending_footer = &replay->shared->pending_footer;
+    bool has_footer = replay->pending_footer_slot == replay->slot && pending_footer->ref_count > 0;
+    s->footer = has_footer ? pending_footer->refs[pending_footer->ref_count - 1].offset : 0;
+    s->footer_bytes = has_footer ? pending_footer->refs[pending_footer->ref_count - 1].length : 0;
 }
 
 /* --- Damage ----------------------------------------------------------------------------------- */
 
 /* Records that durable records may be lost, and sets a damage marker on all partitions of the
  * shard. */
-static int note_loss(struct replay *replay, uint64_t segment, uint64_t offset, uint64_t length,
-                     const char *what)
+static int record_loss(struct replay *replay, uint64_t segment, uint64_t offset, uint64_t length,
+                       const char *item_name)
 {
     struct store_state *shared = replay->shared;
     uint64_t marker;
@@ -274,26 +278,26 @@ static int note_loss(struct replay *replay, uint64_t segment, uint64_t offset, u
                             .found_ms = replay->now.wall_ms};
     manifest_add_damage(&shared->manifest, &damage);
     /* Log only the first few, because thousands of lines would bury all other messages. */
-    if (replay->damages++ < 16)
+    if (replay->new_losses++ < 16)
         env_log(shared->env, EVENT_ERROR,
                 "segment-%016llx offset %llu: %s that was durable is damaged; all partitions of "
                 "the shard report unknown until 'kho repair' clears the damage marker",
-                (unsigned long long)segment, (unsigned long long)offset, what);
+                (unsigned long long)segment, (unsigned long long)offset, item_name);
     return 0;
 }
 
 /* Records corruption and sets a damage marker on the whole shard, unless the manifest already lists
  * the entire range as damaged. A partial overlap is not enough, because the damage may have grown.
- * (note_corrupt_block() compares only the block's header, because a block is lost as a whole.)
- * `what` names the damaged item in the log message. */
-static int note_corruption(struct replay *replay, uint64_t offset, uint64_t length,
-                           const char *what)
+ * (record_corrupt_block() compares only the block's header, because a block is lost as a whole.)
+ * `item_name` names the damaged item in the log message. */
+static int record_corruption(struct replay *replay, uint64_t offset, uint64_t length,
+                             const char *item_name)
 {
     struct segment *s = slot_segment(replay, replay->slot);
-    s->unread = true;
+    s->partly_unread = true;
     if (manifest_damage_known(&replay->shared->manifest, s->id, offset, length))
         return 0;
-    return note_loss(replay, s->id, offset, length, what);
+    return record_loss(replay, s->id, offset, length, item_name);
 }
 
 int replay_unlisted(struct replay *replay, uint64_t segment, struct kho_now now)
@@ -303,10 +307,10 @@ int replay_unlisted(struct replay *replay, uint64_t segment, struct kho_now now)
         return 0;
     replay->now = now;
     replay->end_unknown = true;
-    return note_loss(replay, segment, 0, DAMAGE_TO_END, "the manifest's entry for a segment");
+    return record_loss(replay, segment, 0, DAMAGE_TO_END, "the manifest's entry for a segment");
 }
 
-static void note_offset(struct replay *replay, uint64_t offset, uint64_t length)
+static void record_range_without_marker(struct replay *replay, uint64_t offset, uint64_t length)
 {
     struct damage damage = {.segment = slot_segment(replay, replay->slot)->id,
                             .offset = offset,
@@ -319,60 +323,60 @@ static void note_offset(struct replay *replay, uint64_t offset, uint64_t length)
 /* Handles damage to bytes that hold no record. The disk has changed durable bytes, so the shard
  * becomes suspect, unless the damage is already known. The range is recorded with a length of one
  * byte, so that no block counts as damaged. */
-static void metadata_damaged(struct replay *replay, uint64_t offset, const char *what)
+static void metadata_damaged(struct replay *replay, uint64_t offset, const char *item_name)
 {
     uint64_t segment = slot_segment(replay, replay->slot)->id;
     if (manifest_damage_known(&replay->shared->manifest, segment, offset, 1))
         return;
-    note_offset(replay, offset, 1);
+    record_range_without_marker(replay, offset, 1);
     replay->suspect = true;
     env_log(replay->shared->env, EVENT_WARNING,
             "segment-%016llx offset %llu: %s is damaged; the shard does not vote until 'kho "
             "repair' has run",
-            (unsigned long long)segment, (unsigned long long)offset, what);
+            (unsigned long long)segment, (unsigned long long)offset, item_name);
 }
 
-static int note_corrupt_block(struct replay *replay, uint64_t offset, uint64_t length)
+static int record_corrupt_block(struct replay *replay, uint64_t offset, uint64_t length)
 {
     abandon_pending_footer(replay);
     struct segment *s = slot_segment(replay, replay->slot);
-    s->unread = true;
+    s->partly_unread = true;
     if (manifest_damage_known(&replay->shared->manifest, s->id, offset,
                               kho_min(length, BLOCK_HEADER)))
         return 0;
-    return note_corruption(replay, offset, length, "a block");
+    return record_corruption(replay, offset, length, "a block");
 }
 
 /* Handles an invalid footer after the last accepted commit. That is damage only if the checkpoint
  * says that the footer's write had completed. Otherwise a crash interrupted the write. That is
  * recorded as a range of length 0, because a later checkpoint will be past this footer, and the
  * next start would then take it for damage. */
-static void footer_invalid(struct replay *replay, uint64_t offset)
+static void handle_invalid_footer(struct replay *replay, uint64_t offset)
 {
     const struct manifest *manifest = &replay->shared->manifest;
     const struct segment *s = slot_segment(replay, replay->slot);
     if (manifest_damage_known(manifest, s->id, offset, 0))
         return;
-    if (replay->expected <= manifest->checkpoint.footers) {
+    if (replay->expected_sequence <= manifest->checkpoint.footers) {
         metadata_damaged(replay, offset, "a footer");
         return;
     }
-    note_offset(replay, offset, 0);
+    record_range_without_marker(replay, offset, 0);
     env_log(replay->shared->env, EVENT_INFO,
             "segment-%016llx offset %llu: a footer was not completely written; its records are "
             "read from the blocks",
             (unsigned long long)s->id, (unsigned long long)offset);
 }
 
-/* Like footer_invalid(), but also keeps the next footer from covering the invalid bytes. */
-static void footer_invalid_skip(struct replay *replay, uint64_t offset)
+/* Like handle_invalid_footer(), but also keeps the next footer from covering the invalid bytes. */
+static void skip_invalid_footer(struct replay *replay, uint64_t offset)
 {
     abandon_pending_footer(replay);
-    footer_invalid(replay, offset);
+    handle_invalid_footer(replay, offset);
 }
 
-/* Removes a range that was read intact from the recorded damage, so that corruption there is
- * reported again if it recurs. */
+/* Removes a range that was read intact from the recorded damage. Known damage is not reported
+ * twice, so new corruption there would otherwise go unreported. */
 static void clear_stale_damage(struct replay *replay, uint64_t offset, uint64_t length)
 {
     struct store_state *shared = replay->shared;
@@ -394,9 +398,9 @@ static int truncate_log(struct replay *replay, uint64_t position, bool torn)
     replay->end_unknown |= !torn;
     s->sealed = !KHO_MUTATION(unsealed_after_cut);
     s->end = position;
-    s->last = replay->highest;
+    s->last_sequence = replay->highest_sequence;
     s->last_checksum = replay->predecessor;
-    footer_keep(replay, s);
+    store_last_footer_position(replay, s);
     shared->manifest_dirty = true;
     env_log(shared->env, torn ? EVENT_INFO : EVENT_WARNING,
             torn ? "segment-%016llx offset %llu: dropped a commit that was not completely written"
@@ -423,8 +427,8 @@ static int record_load(struct replay *replay, const struct record *r, uint64_t e
                                 .tombstone = record_is_tombstone(r),
                                 .location = location,
                                 .value_bytes = r->raw_len};
-    usage_found(&shared->manifest, location, r->raw_len);
-    record_note(replay, partition, &entry, r->collection);
+    usage_count_recovered(&shared->manifest, location, r->raw_len);
+    add_record_to_footer(replay, partition, &entry, r->collection);
     return index_load_record(&replay->index_load, r->collection, partition, &entry, epoch);
 }
 
@@ -440,11 +444,12 @@ static int block_load(struct replay *replay, const struct commit_header *commit,
     struct segment *segment = slot_segment(replay, replay->slot);
     if (!segment->sealed)
         segment->stored += block_span(block->stored_len);
-    if (replay->noting)
-        footer_builder_stored(&replay->shared->tail, (uint32_t)block_span(block->stored_len));
+    if (replay->adding_to_footer)
+        footer_builder_add_stored_bytes(&replay->shared->pending_footer,
+                                        (uint32_t)block_span(block->stored_len));
     if (block->codec != KHO_CODEC_NONE) {
         if (block_unpack(block, body, replay->scratch) != 0)
-            return note_corrupt_block(replay, block->offset, BLOCK_HEADER + block->stored_len);
+            return record_corrupt_block(replay, block->offset, BLOCK_HEADER + block->stored_len);
         raw = replay->scratch;
     }
     while ((more = block_next(raw, block->raw_len, &offset, &r)) == 1) {
@@ -454,7 +459,7 @@ static int block_load(struct replay *replay, const struct commit_header *commit,
         count++;
     }
     if (more < 0 || count != block->records)
-        return note_corrupt_block(replay, block->offset, BLOCK_HEADER + block->stored_len);
+        return record_corrupt_block(replay, block->offset, BLOCK_HEADER + block->stored_len);
     return 0;
 }
 
@@ -478,8 +483,8 @@ static bool block_search(const struct replay *replay, const uint8_t *bytes,
 
 /* In a commit with corrupt block headers, a gap is the bytes from a corrupt header to the next
  * valid one. Returns true if the commit's block count proves that each gap holds only one block. */
-static bool gaps_are_single(const struct replay *replay, const uint8_t *bytes,
-                            const struct commit_header *commit)
+static bool each_gap_is_one_block(const struct replay *replay, const uint8_t *bytes,
+                                  const struct commit_header *commit)
 {
     uint32_t offset = COMMIT_HEADER, good = 0, gaps = 0;
     struct block_header block;
@@ -508,14 +513,14 @@ static int commit_load(struct replay *replay, const uint8_t *bytes,
         at = offset;
         if (commit_next_block(bytes, commit, &replay->shared->manifest.identity, &offset, &block) !=
             1) {
-            bool single = gaps_are_single(replay, bytes, commit);
+            bool single = each_gap_is_one_block(replay, bytes, commit);
             bool more = block_search(replay, bytes, commit, &offset);
             uint32_t end = more ? offset : commit->length;
             /* If the gap may hold several blocks, compare its whole range with the known damage: a
              * neighbour of a known bad block may have been lost since. */
-            error = single ? note_corrupt_block(replay, commit->offset + at, end - at)
-                           : note_corruption(replay, commit->offset + at, end - at,
-                                             "a range of blocks");
+            error = single ? record_corrupt_block(replay, commit->offset + at, end - at)
+                           : record_corruption(replay, commit->offset + at, end - at,
+                                               "a range of blocks");
             if (error != 0 || !more)
                 return error;
             /* The gap accounts for at least one block. */
@@ -528,7 +533,7 @@ static int commit_load(struct replay *replay, const uint8_t *bytes,
             clear_stale_damage(replay, block.offset, block_span(block.stored_len));
             error = block_load(replay, commit, &block, body);
         } else {
-            error = note_corrupt_block(replay, block.offset, BLOCK_HEADER + block.stored_len);
+            error = record_corrupt_block(replay, block.offset, BLOCK_HEADER + block.stored_len);
         }
     }
     return error;
@@ -540,46 +545,47 @@ static int commit_load(struct replay *replay, const uint8_t *bytes,
  * read error, and a sequence must never be reused. */
 static void advance_sequence(struct replay *replay, uint64_t sequence)
 {
-    replay->expected = sequence + 1;
-    replay->highest = kho_max(replay->highest, sequence);
+    replay->expected_sequence = sequence + 1;
+    replay->highest_sequence = kho_max(replay->highest_sequence, sequence);
 }
 
-static void accept(struct replay *replay, const struct commit_header *header,
-                   struct kho_id checksum)
+static void accept_commit(struct replay *replay, const struct commit_header *header,
+                          struct kho_id checksum)
 {
     advance_sequence(replay, header->sequence);
     replay->predecessor = checksum;
-    replay->last_empty = header->blocks == 0;
+    replay->ends_with_empty_commit = header->blocks == 0;
     replay->position += header->length;
     gap_close(replay);
 }
 
 /* Checks whether the valid commit header at the current position continues the log. Returns 1 if it
  * does (possibly after corruption, which is recorded), 0 if the log was truncated, or an error. */
-static int continues(struct replay *replay, const struct commit_header *header)
+static int check_log_continues(struct replay *replay, const struct commit_header *header)
 {
-    uint64_t from = replay->gap != NO_GAP ? replay->gap : replay->position;
-    bool chained = header->sequence == replay->expected &&
+    uint64_t from = replay->gap_start != NO_GAP ? replay->gap_start : replay->position;
+    bool chained = header->sequence == replay->expected_sequence &&
                    kho_id_equal(&header->predecessor, &replay->predecessor);
-    if (chained && replay->gap == NO_GAP)
+    if (chained && replay->gap_start == NO_GAP)
         return 1;
-    if (!chained && (replay->expected > replay->durable || KHO_MUTATION(corruption_truncated))) {
+    if (!chained &&
+        (replay->expected_sequence > replay->durable || KHO_MUTATION(corruption_truncated))) {
         bool torn = KHO_MUTATION(corruption_truncated) ||
-                    (header->sequence > replay->expected && !replay->gap_dirty);
+                    (header->sequence > replay->expected_sequence && !replay->gap_has_data);
         int error = truncate_log(replay, from, torn);
         return error != 0 ? error : 0;
     }
     /* Only a footer can lie between two consecutive commits. */
     if (chained) {
-        if (replay->gap_dirty)
+        if (replay->gap_has_data)
             abandon_pending_footer(replay);
-        footer_invalid(replay, from);
+        handle_invalid_footer(replay, from);
         return 1;
     }
     /* Commits are missing before this one. If there is no gap in which they could have been, record
      * this commit's header as the damaged range, so that none of its blocks counts as damaged. */
-    int error =
-        note_corruption(replay, from, kho_max(replay->position - from, COMMIT_HEADER), "a commit");
+    int error = record_corruption(replay, from, kho_max(replay->position - from, COMMIT_HEADER),
+                                  "a commit");
     return error != 0 ? error : 1;
 }
 
@@ -588,26 +594,27 @@ static int commit_scan(struct replay *replay, const struct commit_header *header
 {
     struct commit_check check;
     const uint8_t *bytes;
-    int there = readahead_need(&replay->readahead, replay->position, header->length, &bytes);
-    if (there != 1)
-        return waits(there);
-    int go_on = continues(replay, header);
-    if (go_on != 1)
-        return go_on;
+    int available = readahead_need(&replay->readahead, replay->position, header->length, &bytes);
+    if (available != 1)
+        return step_result_of_read(available);
+    int continues = check_log_continues(replay, header);
+    if (continues != 1)
+        return continues;
     commit_check(bytes, header, &replay->shared->manifest.identity, &check);
     if (!check.intact &&
         (header->sequence > replay->durable || KHO_MUTATION(corruption_truncated)) &&
         !KHO_MUTATION(torn_tail_accepted))
-        return truncate_log(replay, replay->gap != NO_GAP ? replay->gap : replay->position,
+        return truncate_log(replay,
+                            replay->gap_start != NO_GAP ? replay->gap_start : replay->position,
                             check.torn || KHO_MUTATION(corruption_truncated));
-    if (!check.padding)
+    if (!check.padding_valid)
         metadata_damaged(replay, header->offset, "the padding between the blocks of a commit");
-    commit_note(replay, header, check.headers && check.bad_blocks == 0);
+    add_commit_to_footer(replay, header, check.headers_valid && check.bad_blocks == 0);
     if (check.intact)
         clear_stale_damage(replay, header->offset, header->length);
     int error = commit_load(replay, bytes, header);
     if (error == 0)
-        accept(replay, header, checksum);
+        accept_commit(replay, header, checksum);
     return error;
 }
 
@@ -617,19 +624,19 @@ static int footer_scan(struct replay *replay, const struct footer_header *header
 {
     struct footer footer;
     const uint8_t *bytes;
-    int there = readahead_need(&replay->readahead, replay->position, header->length, &bytes);
-    if (there != 1)
-        return waits(there);
+    int available = readahead_need(&replay->readahead, replay->position, header->length, &bytes);
+    if (available != 1)
+        return step_result_of_read(available);
     bool good = footer_open(bytes, header, &footer) == 0;
-    bool follows = replay->gap == NO_GAP && header->last + 1 == replay->expected &&
+    bool follows = replay->gap_start == NO_GAP && header->last + 1 == replay->expected_sequence &&
                    kho_id_equal(&header->predecessor, &replay->predecessor);
     if (!good)
-        footer_invalid_skip(replay, replay->position);
+        skip_invalid_footer(replay, replay->position);
     if (good && follows)
-        footer_note(replay, header);
+        register_existing_footer(replay, header);
     else
-        footer_builder_skip(tail_of(replay));
-    replay->gap_footer |= replay->gap != NO_GAP;
+        footer_builder_abandon_range(pending_footer_for_segment(replay));
+    replay->gap_has_footer |= replay->gap_start != NO_GAP;
     replay->position += header->length;
     return 0;
 }
@@ -642,39 +649,42 @@ static bool next_segment_continues(const struct replay *replay)
     if (replay->slot + 1 >= slot_count(replay))
         return false;
     const struct segment *next = slot_segment(replay, replay->slot + 1);
-    return next->open && !next->sealed && next->first.sequence == replay->expected &&
-           kho_id_equal(&next->first.predecessor, &replay->predecessor);
+    return next->open && !next->sealed &&
+           next->first_commit.sequence == replay->expected_sequence &&
+           kho_id_equal(&next->first_commit.predecessor, &replay->predecessor);
 }
 
 /* Finishes a segment whose commits have been replayed. */
 static int segment_end(struct replay *replay)
 {
     struct segment *s = slot_segment(replay, replay->slot);
-    uint64_t end = replay->gap != NO_GAP ? replay->gap : replay->limit;
+    uint64_t end = replay->gap_start != NO_GAP ? replay->gap_start : replay->limit;
     /* There are stray bytes after the last commit, so the log must not be appended to here. */
-    bool more = replay->gap != NO_GAP && (replay->gap_dirty || replay->gap_footer);
+    bool stray_bytes =
+        replay->gap_start != NO_GAP && (replay->gap_has_data || replay->gap_has_footer);
     int error = 0;
     if (s->sealed) {
         if (end < replay->limit && end == s->footer)
-            footer_invalid_skip(replay, end);
+            skip_invalid_footer(replay, end);
         else if (end < replay->limit)
-            error = note_corruption(replay, end, replay->limit - end, "the end of a segment");
-        replay->expected = s->last + 1;
+            error = record_corruption(replay, end, replay->limit - end, "the end of a segment");
+        replay->expected_sequence = s->last_sequence + 1;
         replay->predecessor = s->last_checksum;
-    } else if (more && replay->expected > replay->durable && !next_segment_continues(replay)) {
-        return truncate_log(replay, end, !replay->gap_dirty);
+    } else if (stray_bytes && replay->expected_sequence > replay->durable &&
+               !next_segment_continues(replay)) {
+        return truncate_log(replay, end, !replay->gap_has_data);
     } else {
         s->end = end;
-        s->last = replay->expected - 1;
+        s->last_sequence = replay->expected_sequence - 1;
         s->last_checksum = replay->predecessor;
-        if (more && next_segment_continues(replay)) {
-            footer_invalid_skip(replay, end);
+        if (stray_bytes && next_segment_continues(replay)) {
+            skip_invalid_footer(replay, end);
             s->sealed = true;
             replay->shared->manifest_dirty = true;
         }
-        footer_keep(replay, s);
-        if (more && !s->sealed) {
-            error = note_corruption(replay, end, replay->limit - end, "the end of the log");
+        store_last_footer_position(replay, s);
+        if (stray_bytes && !s->sealed) {
+            error = record_corruption(replay, end, replay->limit - end, "the end of the log");
             replay->end_unknown = true;
             s->sealed = true;
         }
@@ -687,16 +697,16 @@ static int segment_end(struct replay *replay)
 static int segment_missing(struct replay *replay)
 {
     struct segment *s = slot_segment(replay, replay->slot);
-    int error = note_corruption(replay, 0, DAMAGE_TO_END, "a whole segment file");
+    int error = record_corruption(replay, 0, DAMAGE_TO_END, "a whole segment file");
     if (s->sealed) {
-        replay->expected = s->last + 1;
+        replay->expected_sequence = s->last_sequence + 1;
         replay->predecessor = s->last_checksum;
     } else {
-        replay->missing = true;
+        replay->segment_missing = true;
         s->sealed = true;
         s->end = segment_start(s->alignment);
         s->footer = s->footer_bytes = 0;
-        s->last = replay->expected - 1;
+        s->last_sequence = replay->expected_sequence - 1;
         s->last_checksum = replay->predecessor;
         replay->shared->manifest_dirty = true;
     }
@@ -709,7 +719,7 @@ static int segment_missing(struct replay *replay)
 static void blocks_begin(struct replay *replay, uint64_t position)
 {
     const struct footer_load *footer_load = &replay->footer_load;
-    while (replay->range < footer_load->range_count && !footer_load->ranges[replay->range].good)
+    while (replay->range < footer_load->range_count && !footer_load->ranges[replay->range].loaded)
         replay->range++;
     range_begin(replay, position,
                 replay->range < footer_load->range_count ? footer_load->ranges[replay->range].from
@@ -720,8 +730,8 @@ static int footers_begin(struct replay *replay)
 {
     struct segment *s = slot_segment(replay, replay->slot);
     if (!s->sealed)
-        seen_confirm(replay, s);
-    replay->end = s->sealed ? s->end : s->used;
+        confirm_seen_footer(replay, s);
+    replay->end = s->sealed ? s->end : s->data_end;
     replay->step = SLOT_FOOTERS;
     int error = index_load_segment(&replay->index_load, s);
     /* If the file was missing at an earlier start, all of it was recorded as damaged, and so all
@@ -730,7 +740,7 @@ static int footers_begin(struct replay *replay)
     bool was_missing = error == 0 && index_load_damaged_up_to(&replay->index_load, replay->end);
     /* If the segment was unsealed when it went missing, its end is unknown and nothing in it is
      * read. Keep it until a repair has run. */
-    s->unread |= was_missing && s->end <= segment_start(s->alignment);
+    s->partly_unread |= was_missing && s->end <= segment_start(s->alignment);
     footer_load_start(&replay->footer_load, replay->slot, s->footer,
                       was_missing ? 0 : s->footer_bytes, replay->end);
     return error;
@@ -748,9 +758,9 @@ static int segment_begin(struct replay *replay)
     if (replay->step == SLOT_NEW)
         range_begin(replay, 0, SEGMENT_HEADER);
     replay->step = SLOT_HEADER;
-    int there = readahead_need(&replay->readahead, 0, SEGMENT_HEADER, &bytes);
-    if (there != 1)
-        return waits(there);
+    int available = readahead_need(&replay->readahead, 0, SEGMENT_HEADER, &bytes);
+    if (available != 1)
+        return step_result_of_read(available);
     int error = segment_header_decode(bytes, &shared->manifest.identity, &header);
     if (error == KHO_ECLUSTER || error == KHO_EINCARNATION || error == KHO_ESHARD ||
         (error == 0 && header.segment != s->id)) {
@@ -765,7 +775,7 @@ static int segment_begin(struct replay *replay)
     if (error != 0)
         metadata_damaged(replay, 0, "the segment header");
     if (error != 0 && !s->sealed) { /* it may have lost commits, so stop appending to it */
-        s->touched = true;
+        s->has_data = true;
         replay->end_unknown = true;
     }
     return footers_begin(replay);
@@ -788,22 +798,22 @@ static int footers_step(struct replay *replay)
 static int blocks_end(struct replay *replay)
 {
     const struct footer_range *m = &replay->footer_load.ranges[replay->range++];
-    uint64_t from = replay->gap != NO_GAP ? replay->gap : replay->position;
+    uint64_t from = replay->gap_start != NO_GAP ? replay->gap_start : replay->position;
     int error = 0;
-    if (replay->expected < m->first)
-        error =
-            note_corruption(replay, from, kho_max(replay->limit - from, COMMIT_HEADER), "a commit");
-    else if (replay->gap != NO_GAP)
-        footer_invalid_skip(replay, from);
+    if (replay->expected_sequence < m->first)
+        error = record_corruption(replay, from, kho_max(replay->limit - from, COMMIT_HEADER),
+                                  "a commit");
+    else if (replay->gap_start != NO_GAP)
+        skip_invalid_footer(replay, from);
     struct footer_ref ref = {.offset = (uint32_t)m->offset,
                              .length = (uint32_t)(m->end - m->offset),
                              .from = (uint32_t)m->from,
                              .entries = m->entries};
-    footer_builder_skip(tail_of(replay));
-    footer_builder_ref(tail_of(replay), &ref);
+    footer_builder_abandon_range(pending_footer_for_segment(replay));
+    footer_builder_add_ref(pending_footer_for_segment(replay), &ref);
     advance_sequence(replay, m->last);
     replay->predecessor = m->predecessor;
-    replay->last_empty = false;
+    replay->ends_with_empty_commit = false;
     blocks_begin(replay, m->end);
     return error;
 }
@@ -814,13 +824,13 @@ static int blocks_end(struct replay *replay)
 static int segment_skip(struct replay *replay)
 {
     struct segment *s = slot_segment(replay, replay->slot);
-    int error = s->open ? 0 : note_corruption(replay, 0, DAMAGE_TO_END, "a whole segment file");
+    int error = s->open ? 0 : record_corruption(replay, 0, DAMAGE_TO_END, "a whole segment file");
     if (!s->sealed) {
-        replay->missing |= !s->open;
-        s->sealed = s->touched || !s->open;
+        replay->segment_missing |= !s->open;
+        s->sealed = s->has_data || !s->open;
         s->end = segment_start(s->alignment);
         s->footer = s->footer_bytes = 0;
-        s->last = replay->highest;
+        s->last_sequence = replay->highest_sequence;
         s->last_checksum = replay->predecessor;
     }
     slot_next(replay);
@@ -845,27 +855,28 @@ static int replay_step(struct replay *replay)
     if (replay->position >= replay->limit)
         return replay->range < replay->footer_load.range_count ? blocks_end(replay)
                                                                : segment_end(replay);
-    int there = readahead_need(&replay->readahead, replay->position, s->alignment, &bytes);
-    if (there != 1)
-        return waits(there);
-    if (header_at(replay, bytes, &header, &checksum) && header.sequence >= replay->expected)
+    int available = readahead_need(&replay->readahead, replay->position, s->alignment, &bytes);
+    if (available != 1)
+        return step_result_of_read(available);
+    if (header_at(replay, bytes, &header, &checksum) &&
+        header.sequence >= replay->expected_sequence)
         return commit_scan(replay, &header, checksum);
     if (footer_at(replay, bytes, &footer))
         return footer_scan(replay, &footer);
-    if (replay->gap == NO_GAP)
-        replay->gap = replay->position;
-    replay->gap_dirty = replay->gap_dirty || !all_zero(bytes, s->alignment);
+    if (replay->gap_start == NO_GAP)
+        replay->gap_start = replay->position;
+    replay->gap_has_data = replay->gap_has_data || !all_zero(bytes, s->alignment);
     replay->position += s->alignment;
     return 0;
 }
 
 /* Returns the slot of the last segment that was ever written to. Returns 0 if all are unused, or
  * UINT32_MAX if there are no segments. */
-static uint32_t tail_slot(const struct replay *replay)
+static uint32_t last_written_slot(const struct replay *replay)
 {
     uint32_t slot = slot_count(replay);
     while (slot-- > 0)
-        if (slot_segment(replay, slot)->touched || slot_segment(replay, slot)->sealed)
+        if (slot_segment(replay, slot)->has_data || slot_segment(replay, slot)->sealed)
             return slot;
     return slot_count(replay) > 0 ? 0 : UINT32_MAX;
 }
@@ -875,12 +886,12 @@ static uint32_t tail_slot(const struct replay *replay)
  * reused. */
 static int replay_finish(struct replay *replay)
 {
-    uint32_t tail = tail_slot(replay);
+    uint32_t last_slot = last_written_slot(replay);
     int error = 0;
     replay->finished = true;
-    if (tail == UINT32_MAX)
+    if (last_slot == UINT32_MAX)
         return 0;
-    struct segment *s = slot_segment(replay, tail);
+    struct segment *s = slot_segment(replay, last_slot);
     struct store_state *shared = replay->shared;
     uint64_t marker;
     if (shared->manifest.checkpoint_damaged) {
@@ -892,12 +903,12 @@ static int replay_finish(struct replay *replay)
     /* The log ends below the durable sequence. Treat that as a new loss even if the manifest
      * already lists this range: the missing commits may have been in a later segment that now looks
      * unused. */
-    if (!replay->truncated && replay->expected <= replay->durable) {
-        s->unread = true;
-        error = note_loss(replay, s->id, s->end, DAMAGE_TO_END - s->end, "the end of the log");
+    if (!replay->truncated && replay->expected_sequence <= replay->durable) {
+        s->partly_unread = true;
+        error = record_loss(replay, s->id, s->end, DAMAGE_TO_END - s->end, "the end of the log");
         replay->end_unknown = true;
     }
-    if (error == 0 && replay->suspect && replay->damages == 0 &&
+    if (error == 0 && replay->suspect && replay->new_losses == 0 &&
         !KHO_MUTATION(damaged_metadata_votes))
         error = state_mark_all_partitions(shared, &shared->map, WIRE_MARKER_SUSPECT, replay->now,
                                           &marker);
@@ -905,14 +916,14 @@ static int replay_finish(struct replay *replay)
     /* The end of the log is unknown, so jump to a sequence that it cannot have reached. Otherwise,
      * clients that saw a higher sequence would reject the node once its damage marker is
      * cleared. */
-    if (replay->missing || replay->end_unknown)
-        replay->highest += 1ull << 32;
-    if (replay->missing) {
+    if (replay->segment_missing || replay->end_unknown)
+        replay->highest_sequence += 1ull << 32;
+    if (replay->segment_missing) {
         for (uint32_t i = 0; i < slot_count(replay); i++)
-            slot_segment(replay, i)->sealed |= slot_segment(replay, i)->touched;
+            slot_segment(replay, i)->sealed |= slot_segment(replay, i)->has_data;
     }
-    if (s->sealed && s->last < replay->highest) {
-        s->last = replay->highest;
+    if (s->sealed && s->last_sequence < replay->highest_sequence) {
+        s->last_sequence = replay->highest_sequence;
         replay->shared->manifest_dirty = true;
     }
     return error;
@@ -929,7 +940,7 @@ int replay_run(struct replay *replay, struct kho_now now)
             replay->prescanning = false;
             replay->slot = 0;
             replay->step = SLOT_NEW;
-            replay->expected = replay->shared->manifest.base + 1;
+            replay->expected_sequence = replay->shared->manifest.base + 1;
             replay->predecessor = replay->shared->manifest.base_checksum;
             state = 0;
         } else {

@@ -3,8 +3,8 @@
  * First, a prescan reads the commit headers of the unsealed segments to find the highest sequence
  * that is known to be durable. Then all segments are replayed in order. Valid footers are loaded
  * into the index. Commits that no valid footer covers are verified, and their records are inserted
- * into the index and into the pending footer (store_state.tail), which is the next footer that the
- * log will write.
+ * into the index and into the pending footer (store_state.pending_footer), which is the next footer
+ * that the log will write.
  *
  * A missing or invalid commit at or below the durable sequence is corruption. It is recorded in the
  * manifest and gets a damage marker, and the log is not truncated. Above that sequence, the first
@@ -32,24 +32,24 @@ struct replay {
     /* Index in footer_load.ranges of the next range that a valid footer covers. The blocks are read
      * up to its start. */
     uint32_t range;
-    uint64_t end;             /* end of the log in the current segment */
-    uint64_t position, limit; /* current offset and end of the blocks being read */
-    uint64_t durable;         /* highest sequence known to be durable */
-    uint64_t highest;         /* highest sequence seen or accounted for */
-    uint64_t expected;
-    struct kho_id predecessor;
-    uint64_t gap; /* start of the current run of bytes that are not a commit, or UINT64_MAX */
-    bool gap_dirty;
-    bool gap_footer;  /* the gap contains a footer, whose commits are therefore missing */
-    uint32_t tail;    /* slot of the segment that the pending footer belongs to */
-    bool noting;      /* the current commit's records are added to the pending footer */
-    bool truncated;   /* the log has ended; later segments are sealed or unused */
-    bool missing;     /* an unsealed segment is missing, so the end of the log is unknown */
-    bool end_unknown; /* the end of the log is damaged, and therefore unknown */
-    bool suspect;     /* new damage was found in bytes that hold no record */
-    bool last_empty;  /* the last commit is an empty commit */
-    uint8_t *scratch; /* BLOCK_RAW_MAX bytes for decompression */
-    uint32_t damages; /* number of new losses found by this replay */
+    uint64_t end;               /* end of the log in the current segment */
+    uint64_t position, limit;   /* current offset and end of the blocks being read */
+    uint64_t durable;           /* highest sequence known to be durable */
+    uint64_t highest_sequence;  /* highest sequence seen or accounted for */
+    uint64_t expected_sequence; /* the sequence that the next commit must have */
+    struct kho_id predecessor;  /* header checksum of the last accepted commit */
+    uint64_t gap_start; /* start of the current run of bytes that are not a commit, or UINT64_MAX */
+    bool gap_has_data;  /* the gap contains non-zero bytes */
+    bool gap_has_footer; /* the gap contains a footer, whose commits are therefore missing */
+    uint32_t pending_footer_slot; /* slot of the segment that the pending footer belongs to */
+    bool adding_to_footer;        /* the current commit's records are added to the pending footer */
+    bool truncated;               /* the log has ended; later segments are sealed or unused */
+    bool segment_missing; /* an unsealed segment is missing, so the end of the log is unknown */
+    bool end_unknown;     /* the end of the log is damaged, and therefore unknown */
+    bool suspect;         /* new damage was found in bytes that hold no record */
+    bool ends_with_empty_commit; /* the last commit is an empty commit */
+    uint8_t *scratch;            /* BLOCK_RAW_MAX bytes for decompression */
+    uint32_t new_losses;         /* number of new losses found by this replay */
     uint64_t total_bytes;
     struct kho_now now;
 };

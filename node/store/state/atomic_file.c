@@ -41,12 +41,12 @@ uint8_t *atomic_file_prepare(struct atomic_file *writer, size_t length)
     return writer->buffer;
 }
 
-static void push(struct atomic_file *writer, uint8_t step, enum op_kind kind)
+static void start_step(struct atomic_file *writer, uint8_t step, enum op_kind kind)
 {
     struct op *op = &writer->op;
     *op = (struct op){.file = writer->file, .conn = -1, .name = writer->name};
     writer->step = step;
-    writer->renaming |= kind == OP_RENAME;
+    writer->rename_started |= kind == OP_RENAME;
     op->name.temporary = !writer->in_place;
     if (kind == OP_OPEN && !writer->in_place)
         op->flags = OP_OPEN_CREATE;
@@ -60,34 +60,34 @@ static void push(struct atomic_file *writer, uint8_t step, enum op_kind kind)
         op->data = writer->buffer;
         op->len = (uint32_t)writer->length;
     }
-    state_push(writer->shared, op, kind, PURPOSE_ATOMIC_FILE, writer);
+    state_push_op(writer->shared, op, kind, PURPOSE_ATOMIC_FILE, writer);
 }
 
-static void start(struct atomic_file *writer, bool in_place, uint64_t offset)
+static void start_write(struct atomic_file *writer, bool in_place, uint64_t offset)
 {
     KHO_ASSERT(writer->buffer != NULL);
     KHO_ASSERT(!atomic_file_busy(writer));
     writer->error = 0;
     writer->in_place = in_place;
-    writer->renaming = false;
+    writer->rename_started = false;
     writer->offset = offset;
-    push(writer, STEP_OPEN, OP_OPEN);
+    start_step(writer, STEP_OPEN, OP_OPEN);
 }
 
 void atomic_file_start(struct atomic_file *writer)
 {
-    start(writer, false, 0);
+    start_write(writer, false, 0);
 }
 
 void atomic_file_overwrite(struct atomic_file *writer, uint64_t offset, size_t length)
 {
     KHO_ASSERT(length <= writer->length);
     writer->length = length;
-    start(writer, true, offset);
+    start_write(writer, true, offset);
 }
 
 /* Maps an error to the codes that atomic_file_completed() documents. */
-static int cause(struct atomic_file *writer, int error)
+static int classify_error(struct atomic_file *writer, int error)
 {
     char text[96];
     if (error == -EDQUOT)
@@ -104,15 +104,15 @@ static int cause(struct atomic_file *writer, int error)
     return -ENOMEM;
 }
 
-static int fail(struct atomic_file *writer, int error)
+static int fail_write(struct atomic_file *writer, int error)
 {
     if (writer->error == 0)
-        writer->error = cause(writer, error);
+        writer->error = classify_error(writer, error);
     if (writer->step == STEP_OPEN || writer->step == STEP_CLOSE || writer->step == STEP_SYNC_DIR) {
         writer->step = STEP_IDLE;
         return writer->error;
     }
-    push(writer, STEP_CLOSE, OP_CLOSE_FILE);
+    start_step(writer, STEP_CLOSE, OP_CLOSE_FILE);
     return 1;
 }
 
@@ -120,32 +120,32 @@ int atomic_file_completed(struct atomic_file *writer, struct op *op)
 {
     KHO_ASSERT(atomic_file_busy(writer) && op == &writer->op);
     if (op->result < 0 && !(KHO_MUTATION(failed_sync_ignored) && op->kind == OP_SYNC))
-        return fail(writer, op->result);
+        return fail_write(writer, op->result);
     if (op->kind == OP_WRITE && (uint32_t)op->result != op->len)
-        return fail(writer, -EIO);
+        return fail_write(writer, -EIO);
     switch (writer->step) {
     case STEP_OPEN:
         writer->open_error_logged = false;
-        push(writer, STEP_WRITE, OP_WRITE);
+        start_step(writer, STEP_WRITE, OP_WRITE);
         return 1;
     case STEP_WRITE:
         if (writer->in_place)
-            push(writer, STEP_CLOSE, OP_CLOSE_FILE);
+            start_step(writer, STEP_CLOSE, OP_CLOSE_FILE);
         else
-            push(writer, STEP_SYNC, OP_SYNC);
+            start_step(writer, STEP_SYNC, OP_SYNC);
         return 1;
     case STEP_SYNC:
-        push(writer, STEP_RENAME, OP_RENAME);
+        start_step(writer, STEP_RENAME, OP_RENAME);
         return 1;
     case STEP_RENAME:
-        push(writer, STEP_CLOSE, OP_CLOSE_FILE);
+        start_step(writer, STEP_CLOSE, OP_CLOSE_FILE);
         return 1;
     case STEP_CLOSE:
         if (writer->error != 0)
-            return fail(writer, writer->error);
+            return fail_write(writer, writer->error);
         if (writer->in_place || KHO_MUTATION(directory_not_synced))
             return writer->step = STEP_IDLE;
-        push(writer, STEP_SYNC_DIR, OP_SYNC_DIR);
+        start_step(writer, STEP_SYNC_DIR, OP_SYNC_DIR);
         return 1;
     default:
         KHO_ASSERT(writer->step == STEP_SYNC_DIR);

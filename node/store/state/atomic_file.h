@@ -18,7 +18,8 @@ struct atomic_file {
     int error;
     bool open_error_logged; /* a failure to open the file was logged */
     bool in_place;          /* the last write was started by atomic_file_overwrite() */
-    bool renaming; /* the last write got as far as the rename, so the file may be the new one */
+    bool rename_started; /* the last write got as far as the rename, so the file may be the new one
+                          */
     uint64_t offset;
     uint8_t *buffer;
     size_t buffer_bytes, length;

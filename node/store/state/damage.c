@@ -6,7 +6,8 @@
 
 #include <errno.h>
 
-struct sweep {
+/* The state of an index scan that finds the entries pointing into damaged ranges. */
+struct damage_scan {
     struct store_state *shared;
     struct damage_marker *marker;
     struct damage_found *found;
@@ -15,45 +16,45 @@ struct sweep {
     bool marker_failed; /* a marker was needed but could not be opened */
 };
 
-static bool found_before(const struct damage_found *found, uint32_t slot, uint64_t offset)
+static bool range_starts_before(const struct damage_found *found, uint32_t slot, uint64_t offset)
 {
     return found->slot != slot ? found->slot < slot : found->offset < offset;
 }
 
 /* Returns the damaged range that contains the block at `location`, or NULL. */
-static struct damage_found *found_at(const struct sweep *sweep, uint64_t location)
+static struct damage_found *range_containing(const struct damage_scan *scan, uint64_t location)
 {
-    uint32_t slot = location_slot(location), low = 0, high = sweep->count;
+    uint32_t slot = location_slot(location), low = 0, high = scan->count;
     uint64_t offset = location_offset(location);
     while (low < high) {
         uint32_t middle = (low + high) / 2;
-        if (found_before(&sweep->found[middle], slot, offset + 1))
+        if (range_starts_before(&scan->found[middle], slot, offset + 1))
             low = middle + 1;
         else
             high = middle;
     }
-    struct damage_found *found = low > 0 ? &sweep->found[low - 1] : NULL;
+    struct damage_found *found = low > 0 ? &scan->found[low - 1] : NULL;
     bool hit = found != NULL && found->slot == slot && offset - found->offset < found->length;
     return hit ? found : NULL;
 }
 
-static bool sweep_entry(void *arg, uint32_t collection, uint32_t partition,
-                        struct index_entry *entry)
+static bool mark_entry_if_damaged(void *arg, uint32_t collection, uint32_t partition,
+                                  struct index_entry *entry)
 {
-    struct sweep *sweep = arg;
-    struct store_state *shared = sweep->shared;
+    struct damage_scan *scan = arg;
+    struct store_state *shared = scan->shared;
     (void)collection;
     struct damage_found *found =
-        entry->location != LOCATION_UNKNOWN ? found_at(sweep, entry->location) : NULL;
+        entry->location != LOCATION_UNKNOWN ? range_containing(scan, entry->location) : NULL;
     if (found == NULL)
         return false;
-    if (sweep->marker == NULL && !sweep->marker_failed && !KHO_MUTATION(damage_without_marker))
-        sweep->marker = manifest_open_marker(&shared->manifest, WIRE_MARKER_CORRUPTION,
-                                             shared->epoch, sweep->now_ms, true);
-    if (sweep->marker != NULL)
-        manifest_marker_set(&shared->manifest, sweep->marker, partition);
+    if (scan->marker == NULL && !scan->marker_failed && !KHO_MUTATION(damage_without_marker))
+        scan->marker = manifest_open_marker(&shared->manifest, WIRE_MARKER_CORRUPTION,
+                                            shared->epoch, scan->now_ms, true);
+    if (scan->marker != NULL)
+        manifest_marker_set(&shared->manifest, scan->marker, partition);
     else
-        sweep->marker_failed = true;
+        scan->marker_failed = true;
     found->entries++;
     shared->damaged_values++;
     usage_remove(&shared->manifest, entry->location, entry->value_bytes);
@@ -108,7 +109,7 @@ int damage_ensure_markers(struct store_state *shared, struct kho_now now)
 }
 
 /* Logs a damaged range, and adds it to the manifest unless its marker could not be opened. */
-static void found_report(struct store_state *shared, const struct damage_found *found,
+static void report_range(struct store_state *shared, const struct damage_found *found,
                          uint64_t marker, bool marker_failed, uint64_t now_ms)
 {
     char text[96];
@@ -123,7 +124,7 @@ static void found_report(struct store_state *shared, const struct damage_found *
         manifest_add_damage(&shared->manifest, &damage);
     /* The segment is no longer listed, but its file must not be reused. */
     if (segment->state == SEGMENT_RECLAIMED)
-        segment->rewrite = true;
+        segment->needs_rewrite = true;
     env_log(shared->env, EVENT_ERROR,
             "segment-%016llx offset %llu: damaged block: %s; %u records have lost their value on "
             "this node (damage marker %llu); run 'kho repair'",
@@ -133,30 +134,32 @@ static void found_report(struct store_state *shared, const struct damage_found *
 }
 
 /* `found` is sorted by location, and its ranges do not overlap. */
-static bool found_record(struct store_state *shared, struct damage_found *found, uint32_t count,
-                         struct kho_now now)
+static bool record_ranges(struct store_state *shared, struct damage_found *found, uint32_t count,
+                          struct kho_now now)
 {
-    struct sweep sweep = {.shared = shared, .found = found, .count = count, .now_ms = now.wall_ms};
-    index_scan(shared->index, KHO_ALL, KHO_ALL, sweep_entry, &sweep);
-    uint64_t marker = sweep.marker != NULL ? sweep.marker->id : 0;
+    KHO_ASSERT(count > 0);
+    struct damage_scan scan = {
+        .shared = shared, .found = found, .count = count, .now_ms = now.wall_ms};
+    index_scan(shared->index, KHO_ALL, KHO_ALL, mark_entry_if_damaged, &scan);
+    uint64_t marker = scan.marker != NULL ? scan.marker->id : 0;
     for (uint32_t i = 0; i < count; i++)
-        found_report(shared, &found[i], marker, sweep.marker_failed && found[i].entries > 0,
+        report_range(shared, &found[i], marker, scan.marker_failed && found[i].entries > 0,
                      now.wall_ms);
     shared->manifest_dirty = true;
-    return !sweep.marker_failed;
+    return !scan.marker_failed;
 }
 
 bool damage_record(struct store_state *shared, uint32_t slot, uint64_t offset, uint64_t length,
                    int error, struct kho_now now)
 {
     struct damage_found found = {.slot = slot, .offset = offset, .length = length, .error = error};
-    return found_record(shared, &found, 1, now);
+    return record_ranges(shared, &found, 1, now);
 }
 
 void damage_record_list(struct store_state *shared, struct damage_list *list)
 {
     if (list->count > 0)
-        found_record(shared, list->found, list->count, list->now);
+        record_ranges(shared, list->found, list->count, list->now);
     list->count = 0;
 }
 
@@ -168,7 +171,7 @@ void damage_add(struct store_state *shared, struct damage_list *list, uint32_t s
         damage_record_list(shared, list);
     list->now = now;
     uint32_t at = 0;
-    while (at < list->count && found_before(&list->found[at], slot, offset))
+    while (at < list->count && range_starts_before(&list->found[at], slot, offset))
         at++;
     struct damage_found *found = &list->found[at];
     if (at < list->count && found->slot == slot && found->offset == offset)

@@ -67,7 +67,7 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
         return error == -ENOMEM || error == KHO_EVERSION ? error : KHO_EMAP;
     }
     if (shared->map.bytes == NULL && !manifest_has_segments(&shared->manifest))
-        state_map_undo(shared);
+        state_undo_first_map(shared);
     error = map_check(shared, &map_install->map, ret_done);
     uint8_t *copy = NULL;
     if (error == 0 && !*ret_done) {
@@ -78,7 +78,7 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
     }
     bool first = shared->index == NULL;
     if (error == 0 && !*ret_done && first) {
-        error = state_map_first(shared, &map_install->map);
+        error = state_prepare_first_map(shared, &map_install->map);
         shared->manifest_dirty = true;
     }
     if (error == 0 && !*ret_done &&
@@ -94,14 +94,14 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
     }
     memcpy(copy, bytes, length);
     map_install->busy = true;
-    map_install->manifest_first = shared->manifest_dirty;
+    map_install->awaiting_manifest = shared->manifest_dirty;
     map_install->generation = shared->manifest.generation + 1;
-    if (!map_install->manifest_first)
+    if (!map_install->awaiting_manifest)
         atomic_file_start(&map_install->file);
     return 0;
 }
 
-static bool ended(struct map_install *map_install, int status, int *ret_status)
+static bool finish_install(struct map_install *map_install, int status, int *ret_status)
 {
     KHO_ASSERT(map_install->busy);
     map_install->busy = false;
@@ -114,11 +114,12 @@ static bool ended(struct map_install *map_install, int status, int *ret_status)
 bool map_install_manifest_written(struct map_install *map_install, uint64_t generation, int status,
                                   int *ret_status)
 {
-    if (!map_install->busy || !map_install->manifest_first || generation < map_install->generation)
+    if (!map_install->busy || !map_install->awaiting_manifest ||
+        generation < map_install->generation)
         return false;
-    map_install->manifest_first = false;
+    map_install->awaiting_manifest = false;
     if (status != 0)
-        return ended(map_install, status, ret_status);
+        return finish_install(map_install, status, ret_status);
     atomic_file_start(&map_install->file);
     return false;
 }
@@ -127,5 +128,5 @@ bool map_install_completed(struct map_install *map_install, struct op *op, int *
 {
     int state = atomic_file_completed(&map_install->file, op);
     KHO_ASSERT(map_install->busy);
-    return state > 0 ? false : ended(map_install, state, ret_status);
+    return state > 0 ? false : finish_install(map_install, state, ret_status);
 }

@@ -10,7 +10,7 @@ struct map_install {
     struct store_state *shared;
     struct atomic_file file;
     bool busy;
-    bool manifest_first; /* waiting for manifest `generation` to be durable */
+    bool awaiting_manifest; /* waiting for manifest `generation` to be durable */
     uint64_t generation;
     struct map map; /* a copy of the new map */
 };

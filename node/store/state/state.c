@@ -27,7 +27,7 @@ void state_map_release(struct store_state *shared, const struct map *map)
     env_release(shared->env, bytes.own, map->length);
 }
 
-int state_map_first(struct store_state *shared, const struct map *map)
+int state_prepare_first_map(struct store_state *shared, const struct map *map)
 {
     struct index *index = NULL;
     int error = 0;
@@ -45,7 +45,7 @@ int state_map_first(struct store_state *shared, const struct map *map)
     return 0;
 }
 
-void state_map_undo(struct store_state *shared)
+void state_undo_first_map(struct store_state *shared)
 {
     struct manifest *manifest = &shared->manifest;
     KHO_ASSERT(shared->map.bytes == NULL && !manifest_has_segments(manifest));
@@ -63,9 +63,9 @@ void state_map_adopt(struct store_state *shared, const struct map *map)
     shared->map = *map;
     shared->epoch = map->epoch;
     shared->self = map_node_by_incarnation(map, &shared->options.incarnation);
-    shared->watermark_regressed = false;
+    shared->watermark_above_map = false;
     for (uint32_t p = 0; p < shared->manifest.partitions; p++)
-        shared->watermark_regressed |= shared->manifest.watermarks[p].counter > map->watermark;
+        shared->watermark_above_map |= shared->manifest.watermarks[p].counter > map->watermark;
 }
 
 uint64_t state_replica_since(const struct store_state *shared, const struct map *map,
@@ -75,11 +75,12 @@ uint64_t state_replica_since(const struct store_state *shared, const struct map 
     if (self < 0)
         return 0;
     return map_is_replica_in_any_placement(map, partition, map->width, (uint32_t)self)
-               ? map_listed_since(map, partition, (uint32_t)self)
+               ? map_node_replica_since(map, partition, (uint32_t)self)
                : STATE_NOT_REPLICA;
 }
 
-bool state_holds(const struct store_state *shared, const struct map *map, uint32_t partition)
+bool state_holds_partition(const struct store_state *shared, const struct map *map,
+                           uint32_t partition)
 {
     int self = map_node_by_incarnation(map, &shared->options.incarnation);
     if (partition % shared->options.shard_count != shared->options.shard)
@@ -115,7 +116,7 @@ bool state_handle_empty_directory(struct store_state *shared, const struct map *
     *ret_error = 0;
     for (uint32_t p = 0; p < map->partitions; p++) {
         uint64_t since = state_replica_since(shared, map, p);
-        if (!state_holds(shared, map, p) || since == 0 || since >= map->epoch)
+        if (!state_holds_partition(shared, map, p) || since == 0 || since >= map->epoch)
             continue;
         if (marker == NULL)
             marker = manifest_open_marker(&shared->manifest, WIRE_MARKER_WIPED, map->epoch,
@@ -148,7 +149,7 @@ int state_mark_all_partitions(struct store_state *shared, const struct map *map,
 {
     struct damage_marker *marker = NULL;
     for (uint32_t p = 0; p < map->partitions; p++) {
-        if (!state_holds(shared, map, p))
+        if (!state_holds_partition(shared, map, p))
             continue;
         if (marker == NULL)
             marker =
@@ -192,8 +193,8 @@ const char *state_error_text(int error, char *buffer, size_t size)
     return buffer;
 }
 
-void state_fail(struct store_state *shared, const char *what, uint64_t segment, uint64_t offset,
-                int error)
+void state_fail_read_only(struct store_state *shared, const char *what, uint64_t segment,
+                          uint64_t offset, int error)
 {
     char text[96], file[40] = "";
     if (segment != 0)

@@ -1,7 +1,7 @@
 /* state.h: the state that all modules of the store share: options, environment, manifest and
  * segment table, map, index, and the failure flags of R4.
  *
- * Every op of the store is queued with state_push(), which counts it as in flight.
+ * Every op of the store is queued with state_push_op(), which counts it as in flight.
  * store_completed() uncounts it and passes it to the module that `op.purpose` names. */
 #ifndef KHO_NODE_STORE_STATE_STATE_H
 #define KHO_NODE_STORE_STATE_STATE_H
@@ -43,36 +43,38 @@ struct store_state {
     struct shard_options options;
     struct shard_env *env;
     struct manifest manifest;
-    struct footer_builder tail; /* records of the current segment that no footer covers yet */
-    uint32_t ops;               /* ops in flight */
-    bool read_only;             /* a write or sync failed; permanent (R4) */
-    bool metadata_failed;       /* writing the manifest or map failed; neither is written again */
-    bool manifest_dirty;        /* the manifest has changes that no write includes yet */
-    uint64_t manifest_stable;   /* the highest generation made durable since startup */
-    uint64_t disk_free;         /* free bytes at the last check; UINT64_MAX before the first */
-    struct map map;             /* the current map; `bytes` is NULL if there is none */
-    int self;                   /* this node's index in the map, or -1 */
-    uint64_t epoch;             /* of the current map, or 0 */
-    /* Some partition's own purge watermark is above the map's. Writes are then checked against
-     * both. */
-    bool watermark_regressed;
+    struct footer_builder
+        pending_footer;          /* records of the current segment that no footer covers yet */
+    uint32_t ops_in_flight;      /* ops in flight */
+    bool read_only;              /* a write or sync failed; permanent (R4) */
+    bool metadata_failed;        /* writing the manifest or map failed; neither is written again */
+    bool manifest_dirty;         /* the manifest has changes that no write includes yet */
+    uint64_t durable_generation; /* the highest generation made durable since startup */
+    uint64_t disk_free;          /* free bytes at the last check; UINT64_MAX before the first */
+    struct map map;              /* the current map; `bytes` is NULL if there is none */
+    int self;                    /* this node's index in the map, or -1 */
+    uint64_t epoch;              /* of the current map, or 0 */
+    /* Some partition's own purge watermark is above the map's, which normally is the highest.
+     * Writes are then checked against both. */
+    bool watermark_above_map;
     struct index *index;  /* created with the first map */
     bool no_space;        /* the disk had no space for the next segment */
     bool no_space_logged; /* that was logged; reset when a segment is created */
     /* When a new key was last refused for lack of memory; 0 if not recently. */
     uint64_t memory_full_ns;
     uint64_t damaged_values;
-    uint64_t scanned;     /* records examined by scans, which count as foreground load like reads */
-    uint64_t rewriting;   /* the running compaction's serial number (compaction.begun), or 0 */
-    uint64_t kept;        /* id of a reclaimed segment whose file is kept for reuse, or 0 */
-    bool recycling_fails; /* the file system cannot zero a file in place */
+    uint64_t
+        scanned_records; /* records examined by scans, which count as foreground load like reads */
+    uint64_t running_compaction; /* the running compaction's serial number, or 0 */
+    uint64_t spare_segment_id;   /* id of a reclaimed segment whose file is kept for reuse, or 0 */
+    bool recycling_fails;        /* the file system cannot zero a file in place */
 };
 
 /* Returns true if the disk is so full that user writes are refused, or soon will be. */
 static inline bool state_disk_low(const struct store_state *shared)
 {
-    uint64_t near = shared->options.reserve_bytes + 2 * shared->options.segment_bytes;
-    return shared->no_space || shared->disk_free < near;
+    uint64_t threshold = shared->options.reserve_bytes + 2 * shared->options.segment_bytes;
+    return shared->no_space || shared->disk_free < threshold;
 }
 
 /* Returns the alignment for large I/O buffers. They start on a page boundary, because otherwise the
@@ -82,15 +84,15 @@ static inline uint32_t state_buffer_alignment(const struct store_state *shared)
     return (uint32_t)kho_max(shared->options.alignment, SEGMENT_PAGE);
 }
 
-static inline void state_push(struct store_state *shared, struct op *op, enum op_kind kind,
-                              enum store_purpose purpose, void *context)
+static inline void state_push_op(struct store_state *shared, struct op *op, enum op_kind kind,
+                                 enum store_purpose purpose, void *context)
 {
     op->kind = (uint8_t)kind;
     op->owner = OP_OWNER_STORE;
     op->purpose = (uint8_t)purpose;
     op->context = context;
     op->result = 0;
-    shared->ops++;
+    shared->ops_in_flight++;
     env_push_op(shared->env, op);
 }
 
@@ -101,10 +103,10 @@ int state_map_copy(struct store_state *shared, const uint8_t *bytes, size_t leng
 void state_map_release(struct store_state *shared, const struct map *map);
 /* Prepares the store for its first map: creates the index, sizes the manifest's per-partition data,
  * and sets the cluster id. Returns 0 or -ENOMEM. */
-int state_map_first(struct store_state *shared, const struct map *map);
-/* Undoes state_map_first() if the manifest was written but the map file could not be. No record was
- * accepted under that map, and the next map may belong to another cluster. */
-void state_map_undo(struct store_state *shared);
+int state_prepare_first_map(struct store_state *shared, const struct map *map);
+/* Undoes state_prepare_first_map() if the manifest was written but the map file could not be. No
+ * record was accepted under that map, and the next map may belong to another cluster. */
+void state_undo_first_map(struct store_state *shared);
 /* Makes a copied map the current one. The index must exist. */
 void state_map_adopt(struct store_state *shared, const struct map *map);
 /* If the map contains a readmission of this node that was not handled yet, opens a marker of the
@@ -120,7 +122,8 @@ bool state_handle_empty_directory(struct store_state *shared, const struct map *
                                   struct kho_now now, int *ret_error);
 /* Returns true if the partition belongs to this shard and this node is one of its replicas. A node
  * that is not in the map at all counts as a replica of every partition. */
-bool state_holds(const struct store_state *shared, const struct map *map, uint32_t partition);
+bool state_holds_partition(const struct store_state *shared, const struct map *map,
+                           uint32_t partition);
 /* The result of state_replica_since() for a node that is not a replica. */
 #define STATE_NOT_REPLICA UINT64_MAX
 /* Returns the epoch since which this node has been a replica of the partition, in the old or the
@@ -136,9 +139,10 @@ uint32_t state_partition(const struct store_state *shared, const struct record *
 int state_mark_all_partitions(struct store_state *shared, const struct map *map, uint8_t kind,
                               struct kho_now now, uint64_t *ret_id);
 
-/* Makes the shard read-only and logs the cause (R4). `what` describes the failed operation. */
-void state_fail(struct store_state *shared, const char *what, uint64_t segment, uint64_t offset,
-                int error);
+/* Makes the shard read-only and logs the cause (R4). `what` describes the failed operation.
+ * `segment` is the id of the segment that it concerned, or 0 for another file. */
+void state_fail_read_only(struct store_state *shared, const char *what, uint64_t segment,
+                          uint64_t offset, int error);
 /* Returns true if opening a file may be retried after this error, because a lack of file
  * descriptors or memory changed nothing on disk. For any other op, these errors are final (R4). */
 static inline bool state_open_error_transient(int error)

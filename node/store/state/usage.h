@@ -42,7 +42,8 @@ static inline void usage_remove(struct manifest *manifest, uint64_t location, ui
     segment->live_records--;
 }
 /* Adds a record that recovery found, live or not, to the total of an unsealed segment. */
-static inline void usage_found(struct manifest *manifest, uint64_t location, uint32_t value_bytes)
+static inline void usage_count_recovered(struct manifest *manifest, uint64_t location,
+                                         uint32_t value_bytes)
 {
     struct segment *segment = manifest_segment(manifest, location_slot(location));
     if (!segment->sealed)
@@ -72,7 +73,7 @@ static inline void usage_note_tombstone(struct manifest *manifest, uint32_t part
     struct watermark *watermark = &manifest->watermarks[partition];
     KHO_ASSERT(counter > 0);
     watermark->purgeable = kho_min(watermark->purgeable, counter - 1);
-    watermark->lowest_new = kho_min(watermark->lowest_new, counter);
+    watermark->lowest_unchecked = kho_min(watermark->lowest_unchecked, counter);
 }
 
 #endif

@@ -89,9 +89,9 @@ uint32_t cluster_rig_key_new(struct cluster_rig *t, const char *name, bool event
 static void write_record_result(struct cluster_rig *t, size_t op, const struct kho_result *r)
 {
     struct version version = {.counter = r->version.counter, .writer = r->version.writer};
-    enum history_end end = r->outcome == KHO_APPLIED       ? HISTORY_OK
-                           : r->outcome == KHO_NOT_APPLIED ? HISTORY_NOT
-                                                           : HISTORY_IN_DOUBT;
+    enum history_result end = r->outcome == KHO_APPLIED       ? HISTORY_OK
+                              : r->outcome == KHO_NOT_APPLIED ? HISTORY_NO_EFFECT
+                                                              : HISTORY_IN_DOUBT;
     failure_check_status(r->status, "a write");
     if ((end == HISTORY_OK) != (r->status == 0))
         failure_violation("a write ended with status %d and outcome %d", r->status,
@@ -129,7 +129,7 @@ void cluster_rig_write_many(struct cluster_rig *t, enum client_verb verb, uint32
         failure_violation("a batch of %u records has %zu results", count, a.count);
     for (uint32_t i = 0; i < count; i++) {
         if (!began) {
-            history_end(&t->history, ops[i], HISTORY_NOT, 0, (struct version){0});
+            history_end(&t->history, ops[i], HISTORY_NO_EFFECT, 0, (struct version){0});
             continue;
         }
         const struct kho_result *r = &a.results[i];
@@ -174,7 +174,7 @@ void cluster_rig_read_one(struct cluster_rig *t, uint32_t key, bool must)
     if (reported)
         version = (struct version){.counter = a.results[0].version.counter,
                                    .writer = a.results[0].version.writer};
-    history_end(&t->history, op, reported ? HISTORY_OK : HISTORY_NOT, value, version);
+    history_end(&t->history, op, reported ? HISTORY_OK : HISTORY_NO_EFFECT, value, version);
     call_result_fini(&a);
 }
 
@@ -190,7 +190,7 @@ void cluster_rig_list(struct cluster_rig *t, bool must)
         for (size_t i = 0; i < a.count && ok; i++)
             if (a.results[i].value != NULL && a.results[i].status == 0)
                 value_read(t, 0, a.results[i].value, a.results[i].value_len);
-        cursor = a.next;
+        cursor = a.next_cursor;
         done = a.list_done || !ok;
         call_result_fini(&a);
     }
@@ -347,7 +347,7 @@ struct cluster_rig *cluster_rig_begin(const struct cluster_options *given)
     options.footer_entries = 10;
     options.compact_dead_percent = 10;
     options.deadline_ms = 3000;
-    options.ops_fail = true;
+    options.external_io_failures = true;
     sim_init(&t->sim, 5, getenv("KHO_STORY") != NULL);
     history_init(&t->history, &t->sim);
     t->value_count = 1;

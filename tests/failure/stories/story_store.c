@@ -83,7 +83,7 @@ static void pass(struct fixture *d, uint32_t times)
 
 /* --- Starting and stopping -------------------------------------------------------------------- */
 
-static void drop(struct fixture *d)
+static void destroy_store(struct fixture *d)
 {
     struct rig *rig = &d->rig;
     store_destroy(rig->store);
@@ -100,7 +100,7 @@ static bool start(struct fixture *d, bool power)
 {
     struct rig *rig = &d->rig;
     struct file_found files[MEMORY_FILES];
-    drop(d);
+    destroy_store(d);
     if (power)
         memory_disk_crash(&rig->disk);
     else
@@ -112,7 +112,7 @@ static bool start(struct fixture *d, bool power)
     if (error != 0) {
         failure_check_status(error, "store_create");
         rig->store = NULL;
-        drop(d);
+        destroy_store(d);
         return false;
     }
     store_start(rig->store, files, count, rig->now);
@@ -344,7 +344,7 @@ static void end(struct fixture *d)
             failure_violation("writes fail after the failure ended: %s", d->rig.last_event);
     }
     stop(d);
-    drop(d);
+    destroy_store(d);
     memory_disk_fini(&d->rig.disk);
     free(d);
 }
@@ -404,7 +404,7 @@ void story_store_compacts(void)
 
 /* Stops expecting the acknowledged writes. A damage marker was cleared without a repair, so the
  * records that it stood for may be permanently lost. */
-static void acknowledged_forget(struct fixture *d)
+static void stop_expecting_acknowledged(struct fixture *d)
 {
     for (uint32_t i = 0; i < 2 * KEYS; i++)
         for (uint32_t k = 0; k < d->counts[i % 2][i / 2]; k++) {
@@ -452,7 +452,7 @@ void story_store_corruption(void)
         failure_check_status(
             store_marker_clear(d->rig.store, marker.id, marker.first_partition, d, 0),
             "store_marker_clear");
-        acknowledged_forget(d);
+        stop_expecting_acknowledged(d);
         catch_up(d);
     }
     while (store_next_done(d->rig.store, &done))

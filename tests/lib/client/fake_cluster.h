@@ -235,6 +235,7 @@ static struct fake_cluster *fake_create(void)
     return cluster;
 }
 
+/* Creates the nodes and a client with the default options. fake_create() creates only the nodes. */
 static inline struct fake_cluster *fake_open(void)
 {
     struct fake_cluster *cluster = fake_create();
@@ -268,6 +269,7 @@ static inline void fake_random_bytes(void *bytes, size_t len, uint64_t seed)
         ((uint8_t *)bytes)[i] = (uint8_t)kho_random_next(&random);
 }
 
+/* Submits a call on one record without running it. Its result will be stored in `done`. */
 static inline kho_call_id fake_submit(struct fake_cluster *cluster, enum client_verb verb,
                                       const char *collection, const char *key, const char *value,
                                       const struct kho_token *token, uint32_t deadline_ms,
@@ -298,6 +300,7 @@ static inline struct fake_done fake_call(struct fake_cluster *cluster, enum clie
     return done;
 }
 
+/* Returns the number of nodes that store this key with this value in the collection "people". */
 static inline uint32_t fake_holders(struct fake_cluster *cluster, const char *key,
                                     const char *value)
 {

@@ -91,7 +91,7 @@ struct fake_conn {
     uint64_t refused_id; /* request whose large value was refused at its first frame */
     bool large_copy;
     uint8_t *large_value;
-    uint32_t large_got;
+    uint32_t large_received;
 };
 
 struct fake_done {
@@ -102,7 +102,7 @@ struct fake_done {
     struct kho_node_status nodes[FAKE_NODES];
     uint64_t stats[FAKE_NODES][STAT_COUNT];
     size_t node_count;
-    /* If not NULL, this is called while the results of a page are still valid. */
+    /* If not NULL, this is called when the call completes, while its borrowed results are valid. */
     void (*listed)(struct fake_done *done);
     bool completed;
 };
@@ -120,7 +120,7 @@ struct fake_cluster {
     bool third_collection; /* new maps contain the collection "young" */
     bool names_swapped;    /* new maps swap the names of the first two collections */
     bool two_replicas;     /* new maps give "events" two replicas */
-    /* The next four fields are used for new maps. */
+    /* New maps get the next three values, and add `port_offset` to each node's port. */
     uint64_t etcd_id, etcd_since;
     uint16_t authority;
     uint16_t port_offset;
@@ -128,7 +128,7 @@ struct fake_cluster {
     bool (*run_etcd_ops)(struct fake_cluster *cluster);
     void *etcd_context;
     uint64_t features; /* features that the nodes advertise */
-    /* If not NULL, this handles digest and stream requests. */
+    /* If not NULL, this handles DIGEST and STREAM requests, playing the source node of a scan. */
     void (*source)(struct fake_cluster *cluster, struct fake_conn *conn,
                    const struct wire_header *header);
 };
@@ -581,7 +581,7 @@ static void fake_large(struct fake_cluster *cluster, struct fake_conn *conn,
         memcpy(conn->large_key, conn->large.key, conn->large.key_len);
         conn->large.key = conn->large_key;
         conn->large_id = header->request;
-        conn->large_got = 0;
+        conn->large_received = 0;
         if (node->write_status != 0) {
             uint8_t refusal[WIRE_STATUS_RESPONSE] = {0};
             kho_store32(refusal, (uint32_t)node->write_status);
@@ -596,11 +596,11 @@ static void fake_large(struct fake_cluster *cluster, struct fake_conn *conn,
     if (header->request == conn->refused_id)
         return;
     assert_int_equal(header->request, conn->large_id);
-    assert_true(len <= conn->large.stored_len - conn->large_got);
-    memcpy(conn->large_value + conn->large_got, body, len);
-    conn->large_got += (uint32_t)len;
+    assert_true(len <= conn->large.stored_len - conn->large_received);
+    memcpy(conn->large_value + conn->large_received, body, len);
+    conn->large_received += (uint32_t)len;
     bool last = (header->flags & KHO_FRAME_MORE) == 0;
-    assert_int_equal(last, conn->large_got == conn->large.stored_len);
+    assert_int_equal(last, conn->large_received == conn->large.stored_len);
     if (!last)
         return;
     uint8_t response[WIRE_STATUS_RESPONSE] = {0};

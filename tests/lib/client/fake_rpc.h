@@ -21,7 +21,7 @@ static struct kho_now now = {.mono_ns = 1000000000u};
 /* --- Replacements for session.c, request.c and routing.c -------------------------------------- */
 
 static struct session near_session;
-static uint32_t no_memory; /* requests to nodes below this index fail with -ENOMEM */
+static uint32_t enomem_below; /* requests to nodes below this index fail with -ENOMEM */
 
 uint32_t routing_shard(const struct client *client, uint32_t node, uint32_t partition)
 {
@@ -37,10 +37,10 @@ struct session *routing_session(struct client *client, uint32_t node, uint32_t s
     (void)client;
     (void)shard;
     (void)at;
-    return node < no_memory ? NULL : &near_session;
+    return node < enomem_below ? NULL : &near_session;
 }
 
-uint64_t session_out_since(const struct session *session)
+uint64_t session_not_serving_since(const struct session *session)
 {
     (void)session;
     return CLIENT_NEVER;
@@ -53,7 +53,7 @@ int request_send(struct client *client, struct request *request, uint32_t node, 
     (void)shard;
     (void)at;
     assert_true(node < REPLICAS);
-    if (node < no_memory)
+    if (node < enomem_below)
         return -ENOMEM;
     assert_null(inflight_to[node]);
     inflight_to[node] = request;

@@ -28,15 +28,16 @@ static inline int oracle_row_has(const struct targets *targets, const uint16_t *
     return has;
 }
 
-/* Returns true if the node may be added to the row as a replacement for the entry at index
- * `but`. */
-static inline bool oracle_may_join(const struct targets *targets, const uint16_t *row, uint32_t but,
-                                   uint32_t node)
+/* Returns true if `node` may replace the row's entry at index `replaced`: the row does not contain
+ * it yet, and the zone rules allow it. */
+static inline bool oracle_may_join(const struct targets *targets, const uint16_t *row,
+                                   uint32_t replaced, uint32_t node)
 {
     uint32_t zone = targets->zone[node], same = 0;
     for (uint32_t k = 0; k < targets->width; k++)
-        same += k != but && row[k] != PLACEMENT_NONE && targets->zone[row[k]] == zone;
-    return zone != UINT32_MAX && same < targets->per_row && !oracle_row_has(targets, row, node);
+        same += k != replaced && row[k] != PLACEMENT_NONE && targets->zone[row[k]] == zone;
+    return zone != UINT32_MAX && same < targets->zone_limit_per_row &&
+           !oracle_row_has(targets, row, node);
 }
 
 /* Looks for rows of `next` that would profit from exchanging one of their nodes for another. Lowers
@@ -63,12 +64,13 @@ static inline bool oracle_lower_prices(const struct targets *targets, const uint
     return lower;
 }
 
-/* Returns the node's target number of replicas, rounded down, and sets `ret_more` if it may hold
- * one more. */
-static inline int64_t oracle_target(const struct targets *targets, uint32_t node, bool *ret_more)
+/* Returns the node's target number of replicas, rounded down. Sets *ret_may_round_up if the target
+ * is fractional, so that the node may hold one more. */
+static inline int64_t oracle_target(const struct targets *targets, uint32_t node,
+                                    bool *ret_may_round_up)
 {
-    *ret_more = targets->node_parts[node] % TARGETS_ONE > 0;
-    return (int64_t)(targets->node_parts[node] / TARGETS_ONE);
+    *ret_may_round_up = targets->node_parts[node] % TARGETS_PARTS_PER_CELL > 0;
+    return (int64_t)(targets->node_parts[node] / TARGETS_PARTS_PER_CELL);
 }
 
 /* Computes the prices of all nodes from the table `next`. */
@@ -76,26 +78,27 @@ static inline void oracle_find_prices(const struct targets *targets, const uint1
                                       const uint16_t *next, int64_t *price)
 {
     uint32_t count = targets->node_count;
-    int64_t *load = calloc(count, sizeof *load), none = 0;
+    int64_t *load = calloc(count, sizeof *load), zero_price = 0;
     for (uint32_t i = 0; i < targets->partitions * targets->width; i++)
         load[next[i]]++;
     bool again = true;
     for (uint32_t round = 0; again && round <= count + 1; round++) {
         again = oracle_lower_prices(targets, now, next, price);
         /* A node that could hold one more replica must not have a positive price. A node that could
-         * hold one fewer must not have a negative price. */
+         * hold one fewer must not have a negative price. Prices are measured from `zero_price`,
+         * which is subtracted at the end. */
         for (uint32_t n = 0; n < count; n++) {
-            bool more;
-            int64_t low = oracle_target(targets, n, &more), before = price[n] + none;
-            if (load[n] < low + more && price[n] > none)
-                price[n] = none;
-            if (load[n] > low && price[n] < none)
-                none = price[n];
-            again |= price[n] + none != before;
+            bool may_round_up;
+            int64_t low = oracle_target(targets, n, &may_round_up), before = price[n] + zero_price;
+            if (load[n] < low + may_round_up && price[n] > zero_price)
+                price[n] = zero_price;
+            if (load[n] > low && price[n] < zero_price)
+                zero_price = price[n];
+            again |= price[n] + zero_price != before;
         }
     }
     for (uint32_t n = 0; n < count; n++)
-        price[n] -= none;
+        price[n] -= zero_price;
     free(load);
 }
 
@@ -132,13 +135,13 @@ static inline uint64_t oracle_min_moves(const struct targets *targets, const uin
     for (uint32_t row = 0; row < targets->partitions; row++)
         kept += oracle_best_profit(targets, now + (size_t)row * targets->width, price);
     for (uint32_t n = 0; n < targets->node_count; n++) {
-        bool more;
-        int64_t low = oracle_target(targets, n, &more);
-        kept += price[n] * (low + (more && price[n] > 0));
+        bool may_round_up;
+        int64_t low = oracle_target(targets, n, &may_round_up);
+        kept += price[n] * (low + (may_round_up && price[n] > 0));
     }
     free(price);
-    int64_t cells = (int64_t)targets->partitions * targets->width;
-    return kept < cells ? (uint64_t)(cells - kept) : 0;
+    int64_t entries = (int64_t)targets->partitions * targets->width;
+    return kept < entries ? (uint64_t)(entries - kept) : 0;
 }
 
 #endif

@@ -27,16 +27,16 @@ struct store {
     enum store_phase phase;
     struct fake_record records[FAKE_RECORDS_MAX];
     uint32_t count;
-    uint64_t durable, taken;
-    bool gathered;
-    bool hold_commits; /* If set, `durable` does not advance. */
+    uint64_t durable, taken; /* Sequence numbers of the last durable and the last begun commit. */
+    bool commit_open;        /* Further writes join commit `taken`. */
+    bool hold_commits;       /* If set, `durable` does not advance. */
     bool no_capacity;
     int failed;
     bool suspect;
     int write_status; /* The error that store_write() returns, or 0. */
     bool refuse_blocks;
-    uint32_t blocks;        /* Number of blocks that were stored unchanged. */
-    uint32_t copied_blocks; /* Number of blocks that were offered as copies. */
+    uint32_t blocks;        /* Number of compressed blocks that store_write_block() accepted. */
+    uint32_t copied_blocks; /* Number of blocks offered with `copies` set, as a backfill does. */
     void *stream_owner;
     const uint8_t *stream_wanted;
     struct wire_stream_request stream_request;
@@ -48,8 +48,9 @@ struct store {
     struct store_read *reads[FAKE_READS_MAX];
     uint32_t read_count, reads_most;
     uint64_t reads_begun;
+    /* Reads that await store_read_end(), and large values that await store_kept_end(). */
     uint32_t pinned, kept;
-    bool hold_map;
+    bool hold_map; /* If set, a new map is not stored until fake_map_end(). */
     void *map_owner;
     uint64_t map_context;
     uint8_t *map_bytes, *map_next;
@@ -75,7 +76,7 @@ static inline void fake_commit(void)
 {
     if (!fake->failed)
         fake->durable = fake->taken;
-    fake->gathered = false;
+    fake->commit_open = false;
 }
 
 static void fake_read_fill(struct store_read *read)
@@ -250,9 +251,9 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     r->record.value = r->bytes + record->key_len;
     r->partition = partition;
     r->hash = hash;
-    if (!store->gathered)
+    if (!store->commit_open)
         store->taken++;
-    store->gathered = true;
+    store->commit_open = true;
     r->sequence = *ret_sequence = store->taken;
     return 0;
 }
@@ -385,13 +386,13 @@ void store_read_end(struct store *store, struct store_read *read)
     read->pin = NULL;
     store->pinned--;
 }
-void *store_read_keep(struct store *store, const struct store_read *read)
+void *store_read_retain(struct store *store, const struct store_read *read)
 {
     KHO_ASSERT(read->pin == store && read->record.stored_len > 16 << 10);
     store->kept++;
     return store;
 }
-void store_kept_end(struct store *store, void *kept)
+void store_release_retained(struct store *store, void *kept)
 {
     KHO_ASSERT(kept == store && store->kept > 0);
     store->kept--;

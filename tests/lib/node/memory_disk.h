@@ -13,7 +13,7 @@ enum { MEMORY_FILES = 64, MEMORY_HANDLES = 256 };
 struct memory_file {
     bool named, stable_named; /* Whether the file exists now, and after a crash. */
     struct file_name name, stable_name;
-    uint8_t *data, *stable;
+    uint8_t *data, *stable; /* The contents now, and after a crash. */
     uint64_t size, used, stable_used, capacity;
 };
 
@@ -44,7 +44,8 @@ void memory_disk_crash(struct memory_disk *disk);
 /* Simulates a torn write: sector i of `op` becomes durable if bit i % 64 of `mask` is set. */
 void memory_disk_tear(struct memory_disk *disk, const struct op *op, uint64_t mask);
 size_t memory_disk_list(const struct memory_disk *disk, struct file_found *ret, size_t max);
-/* Returns the file with this name, or NULL. To simulate corruption, modify both of its copies. */
+/* Returns the file with this kind and id, or NULL. To simulate corruption, modify both `data` and
+ * `stable`, as the next two functions do. */
 struct memory_file *memory_disk_file(struct memory_disk *disk, enum file_kind kind, uint64_t id);
 void memory_disk_flip(struct memory_file *file, uint64_t offset, uint8_t mask);
 void memory_disk_fill(struct memory_file *file, uint64_t offset, uint64_t length, uint8_t byte);

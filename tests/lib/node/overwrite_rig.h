@@ -85,7 +85,7 @@ static inline void digests(const struct rig *rig, struct wire_digest_entry *ret)
         store_digest(rig->store, 1 + i % 2, i / 2, &ret[i]);
 }
 
-/* Enables compaction. */
+/* Sets a compaction rate of 1 GiB/s, both in the running store and for later restarts. */
 static inline void enable_compaction(struct rig *rig)
 {
     rig->options.compact_rate = 1ull << 30;

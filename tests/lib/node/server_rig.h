@@ -388,8 +388,8 @@ static inline struct key_hash serving_hash(const struct serving *s, uint32_t col
                       collection == 2 ? '/' : KHO_NO_SEPARATOR, s->map.partitions, hash);
     return hash;
 }
-/* Writes a key of collection 1 to `ret`. If `replica` is set, it is the n-th of the keys that this
- * node is a replica for. Otherwise it is the n-th of the other keys. */
+/* Writes the name of a key of collection 1 to `ret`. If `replica` is set, it is the n-th of the
+ * keys that the node under test is a replica for. Otherwise it is the n-th of the other keys. */
 static inline void serving_key(const struct serving *s, uint32_t n, bool replica, char *ret,
                                size_t size)
 {

@@ -5,6 +5,8 @@
 
 #include "tests/lib/node/store_fixture.h"
 
+/* Writes key `number` with the counter T0 + `version` and a generated value of `len` bytes. check()
+ * reads it back, and returns what rig_check() returns. */
 static inline void put(struct rig *rig, uint32_t collection, uint32_t number, uint64_t version,
                        uint32_t len)
 {

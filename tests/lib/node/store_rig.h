@@ -15,14 +15,15 @@ struct rig {
     struct kho_now now;
     bool reversed;     /* Complete the operations of a step in reverse order. */
     bool hold_commits; /* Delay durable writes until rig_release(). */
-    /* Likewise delay the block reads that record reads wait for. */
+    /* Delay the disk reads that store_read() starts until rig_release(). */
     bool hold_fetches;
-    /* Likewise delay the operations for which this returns true. NULL is allowed. */
+    /* If not NULL, delay the operations for which this returns true until rig_release(). */
     bool (*holds)(const struct op *op);
     bool packed; /* Compress values if that saves an eighth, as a client does. */
     struct op *held[RIG_OPS];
     uint32_t held_count;
-    uint64_t crash_at; /* Stop executing operations when the disk has executed this many. */
+    /* Simulate a crash: stop executing operations once the disk has executed this many. */
+    uint64_t crash_at;
     bool crashed;
     uint64_t watermark; /* Purge watermark of the maps built from now on (R7). */
     /* If not 0, those maps say that the node has been a replica of the odd-numbered partitions
@@ -67,8 +68,10 @@ struct rig_key {
 struct rig_key rig_key(uint32_t collection, uint32_t number);
 /* Returns a value of `len` bytes generated from `seed`. The caller frees it. */
 uint8_t *rig_value(uint64_t seed, uint32_t len);
-/* Writes rig_value(seed, len), or a tombstone if `len` is RIG_TOMBSTONE. Returns the store's
- * status. */
+/* Writes rig_value(seed, len), or a tombstone if `len` is RIG_TOMBSTONE, with the version counter
+ * `counter`. `copy` marks it as a write-back or repair copy rather than a new write. Returns the
+ * store's status. `ret_sequence` may be NULL, or receives the sequence number of the record's
+ * commit. */
 int rig_put(struct rig *rig, const struct rig_key *key, uint64_t counter, uint64_t seed,
             uint32_t len, bool copy, uint64_t *ret_sequence);
 /* Reads a record and compares it with rig_value(seed, len). Returns 0 if they match, 1 if the

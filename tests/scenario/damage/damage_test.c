@@ -4,9 +4,9 @@
 
 #include <errno.h>
 
-/* A block that no footer covers is corrupted. The next start finds it, and the node reports the
- * value as unknown. Readers get it from the other nodes. A repair restores it, after which another
- * node may fail. */
+/* A block that no footer lists is corrupted, so recovery reads it at the next start and finds the
+ * damage. The node reports the value as unknown, and readers get it from the other nodes. A repair
+ * restores it, after which reads succeed even with another node down. */
 static void test_corrupt_block(void **state)
 {
     (void)state;
@@ -35,9 +35,9 @@ static void test_corrupt_block(void **state)
     story_end(s);
 }
 
-/* A block that a footer covers is corrupted. The node starts without reading the block, and knows
- * the key and version. A read finds the damage and gets the record from another node. A repair
- * restores it. */
+/* A block that a footer lists is corrupted. Recovery takes the key and version from the footer and
+ * does not read the block. A later read finds the damage and gets the record from another node. A
+ * repair restores it. */
 static void test_corrupt_block_with_footer(void **state)
 {
     (void)state;
@@ -62,8 +62,8 @@ static void test_corrupt_block_with_footer(void **state)
     }
     assert_int_equal(probe.state, WIRE_VALUE_UNKNOWN);
     assert_int_equal(version_compare(probe.version, before.version), 0);
-    /* Other records of the block are also marked if they were read from this node, which depends on
-     * the order in which readers try the replicas. */
+    /* The node also marks other values of the block as damaged, but only those that were read from
+     * it. Their number depends on the order in which readers try the replicas, so count them. */
     unsigned unknown = 0;
     for (unsigned i = 0; i < 40; i++) {
         char key[8];
@@ -79,7 +79,7 @@ static void test_corrupt_block_with_footer(void **state)
     story_end(s);
 }
 
-/* The scrub finds corruption in data that nobody reads. The node stops voting for the affected
+/* The scrub finds corruption in data that no client reads. The node stops voting for the affected
  * records and shows that in its statistics. After a repair it votes again. */
 static void test_corruption_found_by_scrub(void **state)
 {
@@ -168,8 +168,8 @@ static void test_torn_tail(void **state)
 }
 
 /* Garbage after the end of the log makes a shard suspect, so that it does not vote. That is
- * harmless on its own, but reads fail if another node is down as well. A repair clears the
- * suspicion. */
+ * harmless on its own, but reads fail if another node is down as well. After a repair the shard is
+ * no longer suspect. */
 static void test_garbage_tail(void **state)
 {
     (void)state;
@@ -178,7 +178,7 @@ static void test_garbage_tail(void **state)
     story_flush(s);
     story_run_ms(s, 500);
     node_kill(&s->nodes[1]);
-    assert_true(damage_scribble(&s->sim, s->nodes[1].disk, 0, 6000));
+    assert_true(damage_garbage_after_log(&s->sim, s->nodes[1].disk, 0, 6000));
     story_start(s, 1);
     assert_int_equal(node_stat(&s->nodes[1], STAT_suspect), 1);
     story_expect_filled(s, s->client, "r", 10);
@@ -279,7 +279,8 @@ static void test_damaged_small_files(void **state)
         story_expect_filled(s, s->client, "r", 10);
         if (kind == FILE_MAP) {
             const struct map *map = shard_map(s->nodes[0].shards[0].shard);
-            vdisk_put(node->disk, (struct file_name){.kind = FILE_MAP}, map->bytes, map->length);
+            vdisk_put_file(node->disk, (struct file_name){.kind = FILE_MAP}, map->bytes,
+                           map->length);
             story_start(s, 1);
             story_expect_verified(s);
             assert_int_equal(story_probe(s, 1, "r7").state, WIRE_PRESENT);

@@ -33,8 +33,8 @@ static uint64_t used(const struct vdisk *disk)
 }
 
 /* Disks fill up until only their reserve is left, which is the space that puts may not use. With
- * two such disks a put is in doubt. With three it fails with KHO_ENOSPACE and is not applied. Reads
- * continue, and so do deletes, which may use the reserve. */
+ * two such disks a put is in doubt, because only the third node stores it. With three it fails with
+ * KHO_ENOSPACE and is not applied. Reads continue, and so do deletes, which may use the reserve. */
 static void test_two_full_disks(void **state)
 {
     (void)state;
@@ -146,7 +146,8 @@ static void test_read_error(void **state)
     story_end(s);
 }
 
-/* The first write to new nodes does not wait until slow disks have zeroed the first segment. */
+/* A node preallocates a segment by writing zeros to it. On new nodes with slow disks, the first put
+ * must not wait until a whole segment has been zeroed. */
 static void test_first_write(void **state)
 {
     (void)state;

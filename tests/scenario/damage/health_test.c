@@ -86,8 +86,8 @@ static void test_hung_disk(void **state)
     story_end(s);
 }
 
-/* A node that starts with a wrong clock learns of it from an ordinary client. It notices by itself
- * when the clock is corrected. */
+/* A node starts with a wrong clock. An ordinary client, which compares the nodes' clocks, reports
+ * that to the node. The node notices by itself when its clock is corrected. */
 static void test_clock_wrong_at_start(void **state)
 {
     (void)state;
@@ -141,8 +141,8 @@ static void test_clock_jumps(void **state)
 }
 
 /* A client's clock is wrong, and no node reports a clock problem. Then the client's clock is
- * correct and those of two nodes are wrong. These two report the problem, although they are the
- * majority. */
+ * correct and those of two nodes are wrong. These two report the problem although they are the
+ * majority, because the client's clock agrees with the third node. */
 static void test_clock_of_client(void **state)
 {
     (void)state;
@@ -192,8 +192,8 @@ static void test_outdated_map(void **state)
     story_end(s);
 }
 
-/* A client claims an epoch that does not exist, so the node reports its own map as outdated. The
- * next status call corrects that. */
+/* A client's HELLO claims an epoch that does not exist, so the node reports its own map as
+ * outdated. The next status call carries the true epoch, which ends that report. */
 static void test_false_epoch(void **state)
 {
     (void)state;

@@ -82,14 +82,15 @@ static void test_authority_unreachable(void **state)
     for (unsigned i = 0; i < 3; i++)
         story_start(s, i);
     story_run_ms(s, 5000); /* both clients reconnect to the authority */
-    /* The restarted nodes have forgotten the lease, so the first client to request it gets it. */
+    /* The lease is kept only in memory, so after the restart the first client to request it gets
+     * it. */
     assert_true(request_lease(second, "second", 5000).lease.held);
     assert_false(request_lease(first, "first", 5000).lease.held);
     story_end(s);
 }
 
-/* Two concurrent repairs do no harm. They can occur if neither client reaches the node that manages
- * the lease. */
+/* Two concurrent repairs do no harm. The lease does not rule them out, because clients that cannot
+ * reach the map authority request it from another node. */
 static void test_two_at_once(void **state)
 {
     (void)state;

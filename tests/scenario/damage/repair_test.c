@@ -46,7 +46,7 @@ static void test_node_that_was_down(void **state)
     for (size_t i = 0; i < 700000; i++)
         value[i] = (uint8_t)rng_below(&s->sim.rng, 256);
     story_fill(s, "r", 60);
-    story_flush(s); /* all three have them, not just a majority */
+    story_flush(s); /* wait until all three nodes have the records */
     node_kill(&s->nodes[2]);
     for (unsigned i = 0; i < 20; i++) {
         char key[8];
@@ -108,9 +108,9 @@ static void test_nothing_to_do(void **state)
     story_end(s);
 }
 
-/* Simulates a put of r2 that reaches only the first `nodes` nodes before its client dies. Its
- * version is one above that of node 0. The value is then corrupted on the first `corrupted`
- * nodes. */
+/* Simulates a put of the key "r2" that reaches only the first `nodes` nodes before its client dies.
+ * Its version counter is one above the one that node 0 has. The value is then corrupted on the
+ * first `corrupted` nodes. Returns the put's version. */
 static struct version partial_put(struct story *s, unsigned nodes, unsigned corrupted)
 {
     uint8_t value[64], body[256];
@@ -146,10 +146,10 @@ static struct version corrupted_put(struct story *s, unsigned nodes)
     return partial_put(s, nodes, nodes);
 }
 
-/* The newest value is corrupt on the only replica that has it. It was never acknowledged, so a
- * repair restores the previous version everywhere. This holds if the damaged replica still knows
- * its versions, and also if it reports them as unknown after a restart, with or without a footer
- * that names the version. */
+/* The newest value is corrupt on the only replica that has it. One replica is not a write quorum,
+ * so the put never succeeded, and a repair may restore the previous version everywhere. The test
+ * covers three cases: the damaged replica still knows the lost version; it reports the key as
+ * unknown after a restart; and it does so although a footer names the version. */
 static void test_unacknowledged_value_lost(void **state)
 {
     (void)state;
@@ -260,9 +260,10 @@ static void test_lost_record(void **state)
     story_end(s);
 }
 
-/* One replica has lost the value of an older version, and also another block, so that it reports
- * the key as unknown. The other replicas have lost the newest value. A repair discards both
- * versions, one after the other. */
+/* Node 2 has lost the value of an older version of a key. It has also lost another block, so that
+ * it reports the key as unknown. Nodes 0 and 1 have lost the value of the newest version. A repair
+ * that accepts losses discards both versions, one after the other, and the key is then not
+ * found. */
 static void test_two_lost_versions(void **state)
 {
     (void)state;
@@ -369,7 +370,7 @@ static void test_overlapping_damage_markers(void **state)
     story_start(s, 0);
     story_run_ms(s, 3000);
     assert_int_equal(accept(s, false, &repaired, &loss), KHO_EOVERLAP);
-    /* One per partition of 2 collections. */
+    /* One loss is reported for each partition of each of the two collections. */
     assert_int_equal(repaired.loss_count, 2 * s->cluster->options.partitions);
     assert_int_equal(loss.replicas_damaged, 2);
     assert_int_equal(loss.records_lost, 0);
@@ -423,15 +424,16 @@ static void test_backfill(void **state)
     story_end(s);
 }
 
-/* One replica is wiped and another is down, so the repair cannot clear any damage marker. Listing
- * an empty collection would serve only to clear markers. The repair must therefore skip the 100
- * empty collections, which the test checks by counting simulator steps. */
+/* One replica is wiped and another is down, so the repair cannot clear any damage marker. An empty
+ * collection has no records to copy, and a repair lists it only to prove that a marker can be
+ * cleared. This repair must therefore skip the 100 empty collections (`ballast`), which the test
+ * checks by counting simulator steps. */
 static void test_nothing_to_prove(void **state)
 {
     (void)state;
     struct cluster_options options;
     cluster_options_init(&options);
-    options.ballast = 100;
+    options.filler_collections = 100;
     struct story *s = story_begin(&options, 17);
     struct kho_repair_result result;
     story_fill(s, "r", 30);
@@ -443,7 +445,7 @@ static void test_nothing_to_prove(void **state)
     assert_int_equal(story_repair(s, &result), KHO_EUNAVAILABLE);
     assert_int_equal(result.records_copied, 30);
     assert_int_equal(result.markers_cleared, 0);
-    assert_true(s->sim.steps - before < (uint64_t)options.ballast * options.partitions);
+    assert_true(s->sim.steps - before < (uint64_t)options.filler_collections * options.partitions);
     story_start(s, 2);
     story_run_ms(s, 3000);
     assert_int_equal(story_repair(s, &result), 0);
@@ -571,9 +573,9 @@ static uint32_t partitions_repaired(uint64_t seed, uint32_t settle_ms)
     return partitions;
 }
 
-/* With settle_ms, a repair ignores differences that are caused by writes still in flight to the
- * last replica, so it works on far fewer partitions. It still copies records that a replica really
- * lacks. */
+/* With settle_ms, a repair waits that long and compares the replicas again. It thereby ignores
+ * differences that are caused by writes still in flight to the last replica, and works on far fewer
+ * partitions. It still copies records that a replica really lacks. */
 static void test_settled(void **state)
 {
     (void)state;

@@ -1,15 +1,15 @@
 /* zeroed_test.c: a replica whose log is overwritten with zeros causes no stale read.
  *
- * There is one exception, called the window (node/doc/durability.md): after a crash, the loss of
- * the last second's commits can go undetected, because no checkpoint covers them yet. The
- * simulator's ledger tracks which commits are in the window, and must tolerate the loss of only
- * those. */
+ * There is one exception (node/doc/durability.md): after a crash, the loss of the last second's
+ * commits can go undetected, because no checkpoint records them yet. These commits are said to be
+ * in the window. The simulator's ledger, its own record of each shard's commits, tracks which they
+ * are. It must tolerate the loss of only those. */
 #include "tests/scenario/lib/story.h"
 
 static void zero_log(struct story *s, unsigned node)
 {
     const struct file_name name = {.kind = FILE_SEGMENT, .id = 1};
-    size_t len = vdisk_used(s->nodes[node].disk, name) - 4096;
+    size_t len = vdisk_used_length(s->nodes[node].disk, name) - 4096;
     uint8_t *zeros = calloc(1, len);
     assert_non_null(zeros);
     assert_true(vdisk_poke(s->nodes[node].disk, name, 4096, zeros, len));
@@ -84,7 +84,7 @@ static void test_length_of_the_window(void **state)
     assert_int_equal(ledger.protected_sequence, 1);
     kho_store64(header + 8, 2);
     ledger_completed(&ledger, &commit);
-    ledger_ended(&ledger, true);
+    ledger_process_ended(&ledger, true);
     assert_int_equal(ledger.protected_sequence, 2);
     ledger_clear(&ledger);
 }

@@ -1,5 +1,6 @@
-/* story.h: helpers for scenarios. They create a cluster (by default three nodes and one client),
- * put and read records, and restart nodes. Each helper waits until its action has completed. */
+/* story.h: helpers for scenarios. A story is one scripted run on a simulated cluster, which by
+ * default has three nodes and one client. The helpers put and read records in the collection
+ * "records", and start nodes. Each helper runs the simulation until its action has completed. */
 #ifndef KHO_TESTS_SCENARIO_LIB_STORY_H
 #define KHO_TESTS_SCENARIO_LIB_STORY_H
 
@@ -20,7 +21,7 @@ struct story {
     struct sim_client *client; /* the first client */
 };
 
-/* The result for one record. */
+/* The result of a call on one record. */
 struct outcome {
     int status;
     enum kho_outcome outcome;
@@ -36,6 +37,8 @@ struct story *story_begin(const struct cluster_options *options, uint64_t seed);
 /* Checks that the simulation has found no violation, and frees everything. */
 void story_end(struct story *story);
 
+/* story_write() runs a put or a delete of one key, and story_read() a get or a stat. `token` is
+ * NULL unless the write retries one that was in doubt. A `deadline_ms` of 0 selects the default. */
 struct outcome story_write(struct story *s, struct sim_client *sim_client, enum client_verb verb,
                            const char *key, const char *value, const struct kho_token *token,
                            uint32_t deadline_ms);
@@ -53,13 +56,18 @@ void story_expect_filled(struct story *s, struct sim_client *sim_client, const c
                          unsigned count);
 /* Generates the 64-byte value that story_fill() writes for the key "<prefix><i>". */
 void story_fill_value(const char *prefix, unsigned i, uint8_t *ret_value);
+/* Waits until all replicas have the first client's writes. */
 void story_flush(struct story *s);
+/* Repairs all collections and returns the status. `ret_result` may be NULL. */
 int story_repair(struct story *s, struct kho_repair_result *ret_result);
 /* Checks that all replicas are equal and undamaged. */
 void story_expect_verified(struct story *s);
-/* Queries one node directly for the state of a key in "records". */
+/* Sends a PROBE request to one node, bypassing the client. Returns the state and version that the
+ * node reports for the key. */
 struct wire_probe_response story_probe(struct story *s, unsigned node, const char *key);
+/* Starts a node and waits until it serves requests. */
 void story_start(struct story *s, unsigned node);
+/* Runs the simulation for `ms` milliseconds of simulated time. */
 void story_run_ms(struct story *s, uint64_t ms);
 
 #endif

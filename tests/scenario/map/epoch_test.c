@@ -78,7 +78,8 @@ static void test_one_node_ahead(void **state)
     story_fill(s, "a", 20);
     size_t len;
     uint8_t *map = cluster_map_make(s->cluster, 2, &len);
-    static uint8_t large[100000]; /* incompressible, so a listing reads it separately */
+    /* Incompressible, so that a listing must fetch it with a separate read. */
+    static uint8_t large[100000];
     for (uint64_t i = 0, noise = 1; i < sizeof large; i += 8)
         kho_store64(large + i, kho_splitmix(&noise));
     struct call_result put = {0};
@@ -140,8 +141,8 @@ static void test_node_behind(void **state)
     story_end(s);
 }
 
-/* A node with a slow disk gets a new map later than the majority for which the change waits. A
- * verify directly after the change waits for that node. */
+/* A map change completes once a majority of the nodes has the new map, so a node with a slow disk
+ * may still lack it. A verify call directly after the change waits for that node. */
 static void test_verify_during_map_push(void **state)
 {
     (void)state;
@@ -245,7 +246,7 @@ static void test_one_version_one_value(void **state)
     record.value = (const uint8_t *)"two";
     assert_int_equal(write_raw(s, 0, &record), KHO_ECHECKSUM);
     for (int i = 0; i < 8; i++)
-        story_expect(s, "k", "one"); /* afterwards the first node has the hash cached */
+        story_expect(s, "k", "one"); /* so that node 0 caches the record and can compare its hash */
     record.hash = content_hash("two", 3);
     assert_int_equal(write_raw(s, 0, &record), KHO_ECONFLICT);
     record.version.counter = version_counter_at(1700000000000ull + 2 * KHO_COUNTER_AHEAD_MS);
@@ -291,8 +292,9 @@ static void test_malformed_input(void **state)
     story_end(s);
 }
 
-/* A node is readmitted while another is down, and first learns of it from the map of a later
- * change. The readmission has taken effect, and its admin sees success. */
+/* Node n1 is readmitted while n2 is down. The admin cannot reach n1, so n1 learns of its
+ * readmission only from the map of a later change by another admin. The readmission has still taken
+ * effect, and the first admin's call succeeds. */
 static void test_readmitted_by_newer_map(void **state)
 {
     (void)state;
@@ -325,14 +327,14 @@ static void test_readmitted_by_newer_map(void **state)
     story_end(s);
 }
 
-/* An admin requests a state that matches the client's outdated map, but another admin has changed
- * it since. The change must be made, not reported as already done. */
+/* One admin changes a node's weight from 1 to 2. A second admin, whose outdated map still says 1,
+ * then sets it to 1. That change must be made, not reported as already done. */
 static void test_change_with_outdated_map(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 10);
     struct sim_client *other = &s->cluster->clients[cluster_client_add(s->cluster)];
-    struct sim_client *ends[] = {other, s->client};
+    struct sim_client *clients[] = {other, s->client};
     story_fill(s, "a", 3);
     for (unsigned i = 0; i < 2; i++) {
         struct call_result a = {0};
@@ -340,10 +342,10 @@ static void test_change_with_outdated_map(void **state)
             .struct_size = sizeof change, .verb = KHO_NODE_SET, .name = "n1", .weight = 2 - i};
         struct map_node node;
         assert_int_equal(client_map(s->client->client)->epoch, 1);
-        assert_int_equal(submit_node_change(&a, ends[i], &change, 10000), 0);
-        assert_true(call_result_wait(&a, ends[i], 60 * SIM_S));
+        assert_int_equal(submit_node_change(&a, clients[i], &change, 10000), 0);
+        assert_true(call_result_wait(&a, clients[i], 60 * SIM_S));
         assert_int_equal(a.status, 0);
-        map_node(client_map(ends[i]->client), 1, &node);
+        map_node(client_map(clients[i]->client), 1, &node);
         assert_int_equal(node.weight, 2 - i);
         call_result_fini(&a);
     }

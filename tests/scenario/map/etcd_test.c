@@ -42,7 +42,7 @@ static int set_authority_of_dying_node(struct story *s, struct sim_client *sim_c
     char authority[8];
     snprintf(authority, sizeof authority, "n%u", node);
     assert_int_equal(submit_set_authority(&a, sim_client, authority, 10000), 0);
-    while (!vetcd_swapping(s->cluster->etcd))
+    while (!vetcd_swap_in_flight(s->cluster->etcd))
         assert_true(sim_step(&s->sim));
     node_kill(&s->nodes[node]);
     return wait_status(sim_client, &a, 0);
@@ -67,7 +67,7 @@ static void test_two_admins(void **state)
     struct sim_client *other = &s->cluster->clients[1];
     struct call_result a = {0}, b = {0};
     assert_int_equal(set_authority(s->client, NULL), 0);
-    vetcd_faults(s->cluster->etcd)->slow = 500000;
+    vetcd_faults(s->cluster->etcd)->slow_response = 500000;
     assert_int_equal(submit_collection_create(&a, s->client, "one", 60000), 0);
     assert_int_equal(submit_collection_create(&b, other, "two", 60000), 0);
     assert_int_equal(wait_status(s->client, &a, 0), 0);
@@ -117,9 +117,10 @@ static void test_former_authority_returns(void **state)
     story_end(s);
 }
 
-/* A node is reinitialised and readmitted, but gets no map, because it goes down and the admin dies
- * at that moment. The node is later made the map authority, and is down again when etcd commits
- * that. After its restart it receives the newest map and commits the next change. */
+/* A node is reinitialised and readmitted, but gets no map, because both it and the admin's client
+ * crash as soon as etcd has committed the readmission. The node is later made the map authority,
+ * and is down again when etcd commits that. After its restart it receives the newest map and
+ * commits the next change. */
 static void test_authority_without_map(void **state)
 {
     (void)state;
@@ -137,7 +138,7 @@ static void test_authority_without_map(void **state)
     sim_client_crash(admin);
     node_kill(&s->nodes[0]);
     call_result_fini(&a);
-    story_run_ms(s, 5000); /* the other client watches etcd */
+    story_run_ms(s, 5000); /* the other client learns of the new map from its etcd watch */
     story_start(s, 0);
     assert_int_equal(node_stat(&s->nodes[0], STAT_epoch), 0);
     assert_int_equal(set_authority_of_dying_node(s, other, 0), 0);
@@ -163,12 +164,12 @@ static void test_remove_with_lost_response(void **state)
     assert_int_equal(story_repair(s, NULL), 0);
     change.verb = KHO_NODE_REMOVE;
     assert_int_equal(submit_node_change(&a, admin, &change, 10000), 0);
-    while (!vetcd_swapping(s->cluster->etcd))
+    while (!vetcd_swap_in_flight(s->cluster->etcd))
         assert_true(sim_step(&s->sim));
-    vetcd_faults(s->cluster->etcd)->lost = 1000000;
-    while (vetcd_swapping(s->cluster->etcd))
+    vetcd_faults(s->cluster->etcd)->response_lost = 1000000;
+    while (vetcd_swap_in_flight(s->cluster->etcd))
         assert_true(sim_step(&s->sim));
-    vetcd_faults(s->cluster->etcd)->lost = 0;
+    vetcd_faults(s->cluster->etcd)->response_lost = 0;
     struct map map = etcd_map(s);
     assert_int_equal(map_node_by_name(&map, "n3"), -1);
     assert_int_equal(create_collection(other, "one"), 0);
@@ -183,13 +184,13 @@ static void test_authority_changed_concurrently(void **state)
 {
     (void)state;
     struct story *s = begin(3, 5);
-    struct call_result there = {0};
+    struct call_result to_etcd = {0};
     node_kill(&s->nodes[2]); /* the first call waits briefly for this node */
-    assert_int_equal(submit_set_authority(&there, s->client, NULL, 10000), 0);
+    assert_int_equal(submit_set_authority(&to_etcd, s->client, NULL, 10000), 0);
     while (client_map(s->client->client) == NULL || !map_in_etcd(client_map(s->client->client)))
         assert_true(sim_step(&s->sim));
     assert_int_equal(set_authority(s->client, "n1"), 0);
-    assert_int_equal(wait_status(s->client, &there, 0), 0);
+    assert_int_equal(wait_status(s->client, &to_etcd, 0), 0);
     assert_false(map_in_etcd(client_map(s->client->client)));
     assert_int_equal(create_collection(s->client, "one"), 0);
     story_end(s);
@@ -239,7 +240,7 @@ static void test_interrupted_switch_from_etcd(void **state)
 }
 
 /* All nodes go down right after etcd has committed a change, and the admin gets an error. When the
- * nodes return they receive the map, although etcd reports no new event. */
+ * nodes return, the client must push the map to them, although no new etcd event prompts it. */
 static void test_map_pushed_after_outage(void **state)
 {
     (void)state;

@@ -39,8 +39,9 @@ static int change_node(struct story *s, enum kho_node_verb verb, const char *nam
 
 static int replace(struct story *s, const char *name, const char *by, const char *address)
 {
-    return change(s, (struct kho_node_change){
-                         .verb = KHO_NODE_REPLACE, .name = name, .by = by, .address = address});
+    return change(
+        s, (struct kho_node_change){
+               .verb = KHO_NODE_REPLACE, .name = name, .replacement = by, .address = address});
 }
 
 static uint32_t partitions_rebalancing(const struct story *s)
@@ -72,7 +73,7 @@ static void test_authority_lost_during_drain(void **state)
     map_node(map, (authority + 2) % 4, &next);
     assert_int_equal(change_node(s, KHO_NODE_DRAIN, node.name, NULL, false), 0);
     assert_true(partitions_rebalancing(s) > 0);
-    /* While the node is still alive, replacing it during the drain is refused. */
+    /* The authority is still alive, so replacing it during the drain is refused. */
     assert_int_equal(replace(s, lost.name, "n4", address), KHO_EREBALANCING);
     node_kill(&s->nodes[authority]);
     story_run_ms(s, 3000);
@@ -221,8 +222,9 @@ static void test_both_lost(void **state)
     story_end(s);
 }
 
-/* A node is lost and replaced while another node has found corruption at run time. The damaged node
- * still reports the state of the other collections, including empty ones. */
+/* A node is lost and replaced after a read has found corruption on another node. The damaged node
+ * still reports the state of the collections that are not affected, including empty ones, so the
+ * rebalance can finish. */
 static void test_corruption_while_replacing(void **state)
 {
     (void)state;
@@ -286,15 +288,15 @@ static uint32_t undrain(struct story *s, const char *name)
     assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     assert_int_equal(a.status, 0);
     assert_int_equal(partitions_rebalancing(s), 0);
-    uint32_t left = a.member.partitions_left;
+    uint32_t left = a.node_change.partitions_left;
     call_result_fini(&a);
     return left;
 }
 
 /* A node's zone is changed, which starts a rebalance. Another node goes down, is drained, returns,
  * and is undrained. The undrain rolls back the moves of both the drain and the zone change. It must
- * report the moves of the zone change as still to be done, and a new rebalance makes them (seed
- * 3010416). */
+ * report the moves of the zone change as still to be done, and a new rebalance makes them.
+ * (Simulator seed 3010416 found this case.) */
 static void test_two_changes_rolled_back(void **state)
 {
     (void)state;
@@ -421,8 +423,8 @@ static void test_authority_and_another_wiped(void **state)
 }
 
 /* A wiped node is readmitted. The other nodes go down when only the map authority has the new map,
- * so no epoch has a majority. After they restart, repeating the command pushes the map to them
- * (seed 4004117). */
+ * so no epoch has a majority. After they restart, repeating the command pushes the map to them.
+ * (Simulator seed 4004117 found this case.) */
 static void test_readmit_interrupted(void **state)
 {
     (void)state;
@@ -519,8 +521,8 @@ static unsigned map_conflicts(struct story *s)
 }
 
 /* Two of three machines are permanently lost, including the map authority. Forcing a new authority
- * fails until the admin names the lost nodes, which would otherwise have to respond. New machines
- * at other addresses then take their names, and all records are readable. */
+ * needs responses from the other nodes, so it fails until the admin declares them lost. New
+ * machines at other addresses then take their names, and all records are readable. */
 static void test_new_addresses_with_lost_authority(void **state)
 {
     (void)state;
@@ -579,8 +581,8 @@ static void test_two_forced_authorities(void **state)
         story_fill(s, "r", 5);
         story_flush(s);
         uint32_t authority = client_map(s->client->client)->authority;
-        struct sim_client *ends[2] = {s->client,
-                                      &s->cluster->clients[cluster_client_add(s->cluster)]};
+        struct sim_client *clients[2] = {s->client,
+                                         &s->cluster->clients[cluster_client_add(s->cluster)]};
         story_run_ms(s, 1000);
         node_kill(&s->nodes[authority]);
         story_run_ms(s, 3000);
@@ -590,10 +592,10 @@ static void test_two_forced_authorities(void **state)
                                                    .verb = KHO_NODE_SET_AUTHORITY,
                                                    .name = nodes[i].name,
                                                    .force = true};
-            assert_int_equal(submit_node_change(&calls[i], ends[i], &wanted, 20000), 0);
+            assert_int_equal(submit_node_change(&calls[i], clients[i], &wanted, 20000), 0);
         }
         for (uint32_t i = 0; i < 2; i++)
-            assert_true(call_result_wait(&calls[i], ends[i], 60 * SIM_S));
+            assert_true(call_result_wait(&calls[i], clients[i], 60 * SIM_S));
         assert_true(calls[0].status == 0 || calls[1].status == 0);
         call_result_fini(&calls[0]);
         call_result_fini(&calls[1]);
@@ -625,7 +627,8 @@ static void test_replaced_authority_returns(void **state)
     story_start(s, authority);
     struct sim_client *other = &s->cluster->clients[cluster_client_add(s->cluster)];
     struct call_result a = {0};
-    for (int i = 0; i < 2; i++) { /* the forced change used two epochs */
+    /* Two changes, because the forced change raised the epoch twice. */
+    for (int i = 0; i < 2; i++) {
         assert_int_equal(submit_collection_create(&a, other, i == 0 ? "second" : "third", 5000), 0);
         assert_true(call_result_wait(&a, other, 60 * SIM_S));
         assert_int_not_equal(a.status, 0); /* no majority, but the old authority has the map */
@@ -644,8 +647,9 @@ static void test_replaced_authority_returns(void **state)
     story_end(s);
 }
 
-/* A client gets its first map from a node that was paused. That map names an authority that has
- * been wiped since. The other nodes tell the client which node is the authority now. */
+/* A client gets its first map from a node that was paused, so the map is outdated. It names an
+ * authority that has been replaced and wiped since. The client must learn the current authority
+ * from the other nodes. */
 static void test_old_map(void **state)
 {
     (void)state;

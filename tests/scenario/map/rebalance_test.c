@@ -30,7 +30,8 @@ static struct kho_rebalance_status rebalance_status(struct story *s)
     return status;
 }
 
-/* `address` is needed only for a node that is added. */
+/* Runs a membership change and returns its status. `address` is needed only for a node that is
+ * added. */
 static int change_node(struct story *s, enum kho_node_verb verb, const char *name,
                        const char *address)
 {
@@ -155,7 +156,8 @@ static void test_damaged(void **state)
     story_end(s);
 }
 
-/* The map authority is drained by a new client that has no connections to other nodes yet. */
+/* A new client, which has no connections yet, drains the node that is the map authority. Another
+ * node becomes the authority. */
 static void test_authority_drained(void **state)
 {
     (void)state;

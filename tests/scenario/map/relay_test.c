@@ -1,5 +1,5 @@
-/* relay_test.c: nodes that missed a map change, interrupted changes, and outdated maps of admins.
- */
+/* relay_test.c: clients relay committed maps, and only those, to nodes that missed a map change.
+ * The tests also cover interrupted changes, and admins with outdated maps. */
 #include "tests/scenario/lib/story.h"
 
 #include <proto/map.h>
@@ -105,7 +105,7 @@ static void test_missed_change(void **state)
         assert_int_equal(epoch_of(s, 2), etcd ? 2 : 1);
         node_kill(&s->nodes[run % 2]);
         /* The new client cannot use etcd, and must not need it. */
-        s->cluster->options.etcd_unknown = 1;
+        s->cluster->options.clients_without_etcd = 1;
         expect_service(s);
         assert_int_equal(epoch_of(s, 2), etcd ? 3 : 2);
         story_end(s);
@@ -124,15 +124,15 @@ static void test_interrupted_change(void **state)
             move_to_etcd(s);
         create_reaches_only(s, etcd ? 1 : 0);
         node_kill(&s->nodes[run % 3]);
-        s->cluster->options.etcd_unknown = 1;
+        s->cluster->options.clients_without_etcd = 1;
         expect_service(s);
         story_end(s);
     }
 }
 
-/* Of five nodes, only n0 has the committed map, and n1 dies. Partitions that have replicas on both
- * lack a quorum in either epoch. A new client must relay the map to the other nodes, and can then
- * read and write. */
+/* Of five nodes, only n0 has the committed map, and n1 dies. A partition with replicas on both n0
+ * and n1 then has one live replica in each epoch, which is no quorum. A new client must relay the
+ * map to the other nodes, and can then read and write. */
 static void test_interrupted_change_of_five(void **state)
 {
     (void)state;
@@ -166,9 +166,9 @@ static void test_uncommitted_map(void **state)
 }
 
 /* An admin was interrupted while forcing n1 to be the authority, and only n3 has that map. Three of
- * the five nodes are down, and they might hold a competing forced map. Neither a client nor an
- * admin tool may give the map to n1 until n1 would complete a majority that holds it. That happens
- * once n4 has restarted. */
+ * the five nodes are down, and they might hold a competing forced map. n1 would start to commit
+ * changes as soon as it had the map. So neither a client nor an admin tool may give it the map
+ * until n1 would complete a majority that holds it. That happens once n4 has restarted. */
 static void test_new_authority_is_last(void **state)
 {
     (void)state;
@@ -211,8 +211,8 @@ static void test_old_authority_returns(void **state)
     story_end(s);
 }
 
-/* n0 was replaced as the authority but kept committing maps, so it has a higher epoch with an older
- * term. Clients must not relay its map to the other nodes. */
+/* n0 was replaced as the authority but kept committing maps, so its map has a higher epoch but an
+ * older term (see inject_map()). Clients must not relay that map to the other nodes. */
 static void test_old_authority_is_not_reinstated(void **state)
 {
     (void)state;
@@ -244,7 +244,7 @@ static void test_refresh(void **state)
     move_to_etcd(s);
 
     assert_int_equal(submit_collection_create(&c, s->client, "more", 10000), 0);
-    while (!vetcd_swapping(s->cluster->etcd))
+    while (!vetcd_swap_in_flight(s->cluster->etcd))
         assert_true(sim_step(&s->sim));
     client_restart(s);
     call_result_fini(&c);

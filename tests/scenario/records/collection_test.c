@@ -42,7 +42,8 @@ static void expect_records(struct story *s, uint64_t count)
         assert_int_equal(node_stat(&s->nodes[i], STAT_records), count);
 }
 
-/* The records are removed and do not reappear under the same name, even after a restart. */
+/* The records of a dropped collection are removed. They do not reappear in a new collection of the
+ * same name, even after a restart. */
 static void test_gone(void **state)
 {
     (void)state;
@@ -172,8 +173,9 @@ static int name_collection(struct story *s, const char *name, const char *to, bo
     return status;
 }
 
-/* A new collection takes over the name of one that is in use. Reads find one or the other, a
- * listing does not mix them, and queued writes to one key all complete. */
+/* A new collection is renamed to "records", and takes that name from a collection that is in use. A
+ * read finds the record of one of the two, a listing does not mix them, and queued writes to one
+ * key all complete. */
 static void test_name_taken_over(void **state)
 {
     (void)state;
@@ -214,7 +216,7 @@ static void test_name_taken_over(void **state)
     assert_true(call_result_wait(&get, service, 60 * SIM_S));
     assert_int_equal(get.results[0].status, 0);
     call_result_fini(&get);
-    assert_int_equal(submit_list(&next, service, "records", &page.next, 5, 0, 10000), 0);
+    assert_int_equal(submit_list(&next, service, "records", &page.next_cursor, 5, 0, 10000), 0);
     assert_true(call_result_wait(&next, service, 60 * SIM_S));
     assert_int_equal(next.status, KHO_ECOLLECTIONGONE);
     call_result_fini(&page);

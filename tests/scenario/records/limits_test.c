@@ -5,7 +5,8 @@
 
 static const uint64_t DAY_MS = 86400000, CENTURY_MS = 3155760000000;
 
-static uint64_t ahead(struct story *s, uint64_t ms)
+/* Returns the version counter that is `ms` milliseconds ahead of node 0's clock. */
+static uint64_t counter_ahead(struct story *s, uint64_t ms)
 {
     return (node_now(&s->nodes[0]).wall_ms + ms) << 20;
 }
@@ -15,7 +16,9 @@ static const struct map *map_of(struct story *s, unsigned node)
     return shard_map(s->nodes[node].shards[0].shard);
 }
 
-static int push(struct story *s, unsigned node, uint64_t epoch, uint64_t watermark)
+/* Pushes a node's own map back to it, forged with this epoch and purge watermark. Returns the
+ * status. */
+static int push_forged_map(struct story *s, unsigned node, uint64_t epoch, uint64_t watermark)
 {
     uint8_t *bytes = raw_map_forge(map_of(s, node), epoch, watermark);
     int status = raw_map_push(&s->nodes[node], bytes, map_of(s, node)->length);
@@ -51,15 +54,15 @@ static void test_highest_counter_is_refused(void **state)
 }
 
 /* One replica has a version with the highest allowed counter, a century ahead of the clock, and
- * another replica is down. The key can still be written and deleted. Both read repair and repair
- * copy the result to the replica that missed everything. */
+ * another replica is down. The key can still be written and deleted. Afterwards either a read or a
+ * repair copies the tombstone to the replica that was down. */
 static void test_version_at_the_limit(void **state)
 {
     (void)state;
     for (int by_read = 0; by_read < 2; by_read++) {
         struct story *s = story_begin(NULL, 2);
         node_kill(&s->nodes[2]);
-        uint64_t limit = ahead(s, CENTURY_MS);
+        uint64_t limit = counter_ahead(s, CENTURY_MS);
         assert_int_equal(raw_write(&s->nodes[0], "k", "bad", limit, true), 0);
         put_and_delete(s, "k");
         sim_client_crash(s->client); /* so that it does not deliver the writes later */
@@ -78,14 +81,16 @@ static void test_version_at_the_limit(void **state)
     }
 }
 
-/* A key's counter on one replica is three days below the limit of a century ahead. Direct writes
- * (not copies) raise it by a day each. Three succeed, and the fourth is refused. The key can still
- * be put and deleted, although the quorum includes a replica that has none of these writes. */
+/* A write may raise a key's counter by a day, but repeated writes cannot take it more than a
+ * century ahead of the clock. The counter on one replica starts three days below that limit, and
+ * new writes (not repair copies) raise it by a day each. Three succeed, and the fourth is refused.
+ * The key can still be put and deleted, although the quorum includes a replica that has none of
+ * these writes. */
 static void test_ratchet_stops(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 3);
-    uint64_t counter = ahead(s, CENTURY_MS - 3 * DAY_MS);
+    uint64_t counter = counter_ahead(s, CENTURY_MS - 3 * DAY_MS);
     node_kill(&s->nodes[2]);
     assert_int_equal(raw_write(&s->nodes[0], "k", "bad", counter, true), 0);
     for (uint64_t days = 1; days <= 4; days++)
@@ -108,7 +113,7 @@ static void test_large_value_follows_far_version(void **state)
     for (size_t i = 0; i < BYTES; i++)
         value[i] = (char)(1 + kho_splitmix(&random) % 127);
     node_kill(&s->nodes[2]);
-    assert_int_equal(raw_write(&s->nodes[0], "k", "bad", ahead(s, 9 * DAY_MS), true), 0);
+    assert_int_equal(raw_write(&s->nodes[0], "k", "bad", counter_ahead(s, 9 * DAY_MS), true), 0);
     story_put(s, "k", value);
     assert_int_equal(story_probe(s, 1, "k").state, WIRE_PRESENT);
     free(value);
@@ -122,10 +127,10 @@ static void test_epochs_are_not_exhausted(void **state)
     (void)state;
     struct story *s = story_begin(NULL, 5);
     for (unsigned n = 0; n < 3; n++) {
-        assert_int_equal(push(s, n, UINT32_MAX, 0), KHO_EMAPLIMIT);
+        assert_int_equal(push_forged_map(s, n, UINT32_MAX, 0), KHO_EMAPLIMIT);
         int status = 0;
         while (status == 0)
-            status = push(s, n, map_of(s, n)->epoch + (1u << 20), 0);
+            status = push_forged_map(s, n, map_of(s, n)->epoch + (1u << 20), 0);
         assert_int_equal(status, KHO_EMAPLIMIT);
         assert_int_equal(map_of(s, n)->epoch, 1 + 818 * (1u << 20));
     }
@@ -142,7 +147,7 @@ static void test_lagging_node_catches_up(void **state)
     struct story *s = story_begin(NULL, 8);
     create_collection(s, "first");
     for (unsigned i = 0; i < 4; i++)
-        assert_int_equal(push(s, i % 2, map_of(s, i % 2)->epoch + (1u << 20), 0), 0);
+        assert_int_equal(push_forged_map(s, i % 2, map_of(s, i % 2)->epoch + (1u << 20), 0), 0);
     create_collection(s, "later");
     assert_int_equal(map_of(s, 2)->epoch, 3 + 2 * (1u << 20));
     node_kill(&s->nodes[1]);
@@ -150,20 +155,21 @@ static void test_lagging_node_catches_up(void **state)
     story_end(s);
 }
 
-/* Two replicas have a fresh tombstone and the third has the record. Even with a raised watermark, a
- * PURGE request does not remove the tombstone. */
+/* Two replicas have a recent tombstone and the third still has the record. A buggy client pushes a
+ * map with a far-future purge watermark and sends PURGE requests. The nodes must keep the
+ * tombstone. */
 static void test_fresh_tombstone_stays(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 6);
     story_put(s, "k", "old");
     story_flush(s);
-    uint64_t deleted = ahead(s, 1), watermark = ahead(s, CENTURY_MS / 2);
+    uint64_t deleted = counter_ahead(s, 1), watermark = counter_ahead(s, CENTURY_MS / 2);
     for (unsigned n = 0; n < 2; n++)
         assert_int_equal(raw_write(&s->nodes[n], "k", NULL, deleted, false), 0);
     for (unsigned n = 0; n < 3; n++) {
-        assert_int_equal(push(s, n, 2, KHO_COUNTER_MAX), KHO_EMAPLIMIT);
-        assert_int_equal(push(s, n, 2, watermark), 0);
+        assert_int_equal(push_forged_map(s, n, 2, KHO_COUNTER_MAX), KHO_EMAPLIMIT);
+        assert_int_equal(push_forged_map(s, n, 2, watermark), 0);
         assert_int_equal(raw_purge(&s->nodes[n], "k", deleted), KHO_ENOTPURGEABLE);
         assert_int_equal(raw_purge(&s->nodes[n], "k", watermark), KHO_ENOTPURGEABLE);
     }
@@ -174,6 +180,7 @@ static void test_fresh_tombstone_stays(void **state)
     story_end(s);
 }
 
+/* A lease that is requested for 49 days expires after one minute. */
 static void test_long_lease_is_shortened(void **state)
 {
     (void)state;

@@ -11,7 +11,7 @@ struct walk {
     int status;
     unsigned pages;
     unsigned count;
-    unsigned damaged; /* records without a value */
+    unsigned damaged; /* records that were reported with KHO_EDAMAGED */
     unsigned seen[1000];
     size_t value_bytes;
 };
@@ -58,7 +58,7 @@ static struct walk walk_all(struct story *s, const char *prefix, size_t limit, u
             }
         }
         done = a.list_done != 0 || a.status != 0;
-        cursor = a.next;
+        cursor = a.next_cursor;
         call_result_fini(&a);
     }
     return walk;

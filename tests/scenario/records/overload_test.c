@@ -61,12 +61,12 @@ static void test_slow_disks(void **state)
     story_put(s, "k", "old");
     story_flush(s);
     const struct session *session = s->client->client->endpoints[0]->sessions[0];
-    uint64_t connected_ns = session->since_ns;
+    uint64_t connected_ns = session->state_since_ns;
     set_disk_times(s, 10 * SIM_S);
     struct outcome put = story_write(s, s->client, CLIENT_PUT, "k", "new", NULL, 100000);
     assert_int_equal(put.status, 0);
     assert_true(put.took_ms > 4000);
-    assert_int_equal(session->since_ns, connected_ns);
+    assert_int_equal(session->state_since_ns, connected_ns);
     story_end(s);
 }
 

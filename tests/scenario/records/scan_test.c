@@ -1,5 +1,5 @@
-/* scan_test.c: a scan returns every record exactly once, and reads almost none of them
- * individually. */
+/* scan_test.c: a scan returns every record exactly once. It gets almost all of them by streaming
+ * the nodes' logs, and hardly any through READ requests. */
 #include "tests/scenario/lib/story.h"
 
 #include "client/scan/scan_internal.h"
@@ -73,10 +73,11 @@ static int page(struct scanning *scanning)
     return status;
 }
 
-/* Advances the scan until its pending sets are filled and no record has been streamed yet. */
-static void scan_enter(struct scanning *scanning)
+/* Advances the scan until it has filled its pending sets (the records that it has yet to return),
+ * but has not streamed any record. */
+static void scan_fill_pending(struct scanning *scanning)
 {
-    while (scanning->scan->part.at.partition < scanning->story->cluster->options.partitions)
+    while (scanning->scan->part.cursor.partition < scanning->story->cluster->options.partitions)
         assert_int_equal(page(scanning), 0);
     assert_int_equal(scanning->scan->phase, SCAN_INDEX);
 }
@@ -98,9 +99,10 @@ static uint64_t reads(const struct story *s)
     return sum;
 }
 
-/* All records are streamed from the logs: with three nodes or with five of several shards, in one
- * pass or in many, and next to another collection. Without memory for a pending set, the scan falls
- * back to a listing. */
+/* All records are streamed from the logs, and those of another collection are skipped. The test
+ * runs with three nodes of one shard and with five nodes of three shards. With enough memory the
+ * scan makes one pass over the logs, and with little memory many. Without memory for a pending set,
+ * it falls back to a listing. */
 static void test_passes(void **state)
 {
     (void)state;
@@ -132,15 +134,15 @@ static void test_passes(void **state)
     }
 }
 
-/* A record that is overwritten before the stream reaches it is read individually. If such records
- * have become large, they are spread over several pages. */
+/* A record that is overwritten before the stream reaches it is read individually. If the new values
+ * are large, the scan spreads them over several pages, so that a page's size stays bounded. */
 static void test_overwritten(void **state)
 {
     (void)state;
     struct story *s = story_begin(NULL, 2);
     write_keys(s, "records", 0, KEYS, 'a', SMALL);
     struct scanning scanning = scan_open(s, 0);
-    scan_enter(&scanning);
+    scan_fill_pending(&scanning);
     write_keys(s, "records", 0, 10, 0, SMALL);
     write_keys(s, "records", 10, 30, 'b', SMALL);
     write_keys(s, "records", 30, 60, 'c', 1 << 20);
@@ -162,7 +164,7 @@ static void test_source_lost(void **state)
         struct story *s = story_begin(NULL, 3);
         write_keys(s, "records", 0, KEYS, 'a', SMALL);
         struct scanning scanning = scan_open(s, 0);
-        scan_enter(&scanning);
+        scan_fill_pending(&scanning);
         int source = map_node_by_incarnation(client_map(s->client->client),
                                              &scanning.scan->source.incarnation);
         if (sleeps)
@@ -188,16 +190,16 @@ static void test_at_once(void **state)
     cluster_options_init(&options);
     options.clients = SCANS;
     struct story *s = story_begin(&options, 5);
-    struct sim_client *ends = s->cluster->clients;
+    struct sim_client *clients = s->cluster->clients;
     write_keys(s, "records", 0, KEYS, 'a', SMALL);
     for (int i = 0; i < SCANS; i++)
-        assert_int_equal(client_scan_open(ends[i].client, "records", 0, &scans[i]), 0);
+        assert_int_equal(client_scan_open(clients[i].client, "records", 0, &scans[i]), 0);
     uint64_t began_ns = s->sim.now_ns;
     for (int done = 0; done < SCANS;) {
         struct call_result pages[SCANS] = {0};
         done = 0;
         for (int i = 0; i < SCANS; i++)
-            assert_int_equal(submit_scan(&pages[i], &ends[i], scans[i], 0), 0);
+            assert_int_equal(submit_scan(&pages[i], &clients[i], scans[i], 0), 0);
         assert_true(call_results_wait_all(s->cluster, 60 * SIM_S));
         for (int i = 0; i < SCANS; i++) {
             assert_int_equal(pages[i].status, 0);
@@ -221,7 +223,7 @@ static void test_slow_link(void **state)
     struct story *s = story_begin(NULL, 6);
     write_keys(s, "records", 0, KEYS, 'a', 900);
     struct scanning scanning = scan_open(s, 0);
-    scan_enter(&scanning);
+    scan_fill_pending(&scanning);
     uint64_t began_ns = s->sim.now_ns;
     vnet_options(s->cluster->net)->chunk_bytes_max = 16;
     vnet_options(s->cluster->net)->delay_ns = 8 * SIM_MS;
@@ -240,7 +242,7 @@ static void test_collection_dropped(void **state)
     int status = 0;
     write_keys(s, "records", 0, 100, 'a', SMALL);
     struct scanning scanning = scan_open(s, 0);
-    scan_enter(&scanning);
+    scan_fill_pending(&scanning);
     assert_int_equal(submit_collection_drop(&a, s->client, "records", 0), 0);
     assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
     call_result_fini(&a);

@@ -7,7 +7,7 @@
 
 /* --- Sends ------------------------------------------------------------------------------------ */
 
-struct ends {
+struct send_rig {
     struct sim sim;
     struct vnet *net;
     struct client_op connect, send;
@@ -29,10 +29,10 @@ static int listens(void *owner, uint32_t node)
 }
 static void on_completed(void *owner, uint32_t client, struct client_op *op)
 {
-    struct ends *ends = owner;
+    struct send_rig *send_rig = owner;
     (void)client;
     (void)op;
-    ends->ended++;
+    send_rig->ended++;
 }
 static void on_disconnected(void *owner, uint32_t client, int32_t conn, int error)
 {
@@ -42,42 +42,44 @@ static void on_disconnected(void *owner, uint32_t client, int32_t conn, int erro
     (void)error;
 }
 
-/* Connects a client and starts a send, which stays in flight because the window is 0. */
-static void ends_begin(struct ends *ends)
+/* Connects a client and starts a send. The send stays in flight, because the simulated network's
+ * receive window is 0 bytes. */
+static void send_rig_begin(struct send_rig *send_rig)
 {
     static const struct vnet_callbacks callbacks = {.node_paused_until = never_paused,
                                                     .node_listening = listens,
                                                     .client_completed = on_completed,
                                                     .client_disconnected = on_disconnected};
     struct vnet_options options = {.delay_ns = SIM_MS, .connections_max = 4, .window_bytes = 0};
-    *ends = (struct ends){.connect = {.kind = CLIENT_OP_CONNECT, .host = "n0", .port = VNET_PORT},
-                          .send = {.kind = CLIENT_OP_SEND, .len = sizeof ends->bytes}};
-    sim_init(&ends->sim, 1, false);
-    ends->net = vnet_create(&ends->sim, &options, &callbacks, ends);
-    vnet_client_op(ends->net, 0, &ends->connect);
-    sim_run(&ends->sim, ends->sim.now_ns + SIM_S, NULL);
-    assert_int_equal(ends->ended, 1);
-    assert_int_equal(ends->connect.result, 0);
-    ends->send.data = ends->bytes;
-    vnet_client_op(ends->net, 0, &ends->send);
+    *send_rig =
+        (struct send_rig){.connect = {.kind = CLIENT_OP_CONNECT, .host = "n0", .port = VNET_PORT},
+                          .send = {.kind = CLIENT_OP_SEND, .len = sizeof send_rig->bytes}};
+    sim_init(&send_rig->sim, 1, false);
+    send_rig->net = vnet_create(&send_rig->sim, &options, &callbacks, send_rig);
+    vnet_client_op(send_rig->net, 0, &send_rig->connect);
+    sim_run(&send_rig->sim, send_rig->sim.now_ns + SIM_S, NULL);
+    assert_int_equal(send_rig->ended, 1);
+    assert_int_equal(send_rig->connect.result, 0);
+    send_rig->send.data = send_rig->bytes;
+    vnet_client_op(send_rig->net, 0, &send_rig->send);
 }
 
-/* Closes the connection, which ends the send, and checks the failure message. NULL expects no
- * failure. */
-static void ends_finish(struct ends *ends, const char *failure)
+/* Closes the connection, which ends the send. Checks that the simulator's failure message contains
+ * `failure` or, if that is NULL, that the simulator has not failed. */
+static void send_rig_finish(struct send_rig *send_rig, const char *failure)
 {
     struct client_op close = {.kind = CLIENT_OP_CLOSE};
-    if (!ends->sim.failed) {
-        assert_int_equal(ends->ended, 1);
-        vnet_client_op(ends->net, 0, &close);
-        sim_run(&ends->sim, ends->sim.now_ns + SIM_S, NULL);
+    if (!send_rig->sim.failed) {
+        assert_int_equal(send_rig->ended, 1);
+        vnet_client_op(send_rig->net, 0, &close);
+        sim_run(&send_rig->sim, send_rig->sim.now_ns + SIM_S, NULL);
     }
     if (failure == NULL)
-        assert_string_equal(ends->sim.failure, "");
-    else if (strstr(ends->sim.failure, failure) == NULL)
-        fail_msg("expected '%s', got '%s'", failure, ends->sim.failure);
-    vnet_destroy(ends->net);
-    sim_fini(&ends->sim);
+        assert_string_equal(send_rig->sim.failure, "");
+    else if (strstr(send_rig->sim.failure, failure) == NULL)
+        fail_msg("expected '%s', got '%s'", failure, send_rig->sim.failure);
+    vnet_destroy(send_rig->net);
+    sim_fini(&send_rig->sim);
 }
 
 /* An untouched buffer passes. A changed buffer, a changed operation and a send that is submitted
@@ -85,18 +87,18 @@ static void ends_finish(struct ends *ends, const char *failure)
 static void test_sends(void **state)
 {
     (void)state;
-    struct ends ends;
-    ends_begin(&ends);
-    ends_finish(&ends, NULL);
-    ends_begin(&ends);
-    ends.bytes[999] ^= 1;
-    ends_finish(&ends, "changed a send while it was in flight");
-    ends_begin(&ends);
-    ends.send.len--;
-    ends_finish(&ends, "changed a send while it was in flight");
-    ends_begin(&ends);
-    vnet_client_op(ends.net, 0, &ends.send);
-    ends_finish(&ends, "submitted again");
+    struct send_rig send_rig;
+    send_rig_begin(&send_rig);
+    send_rig_finish(&send_rig, NULL);
+    send_rig_begin(&send_rig);
+    send_rig.bytes[999] ^= 1;
+    send_rig_finish(&send_rig, "changed a send while it was in flight");
+    send_rig_begin(&send_rig);
+    send_rig.send.len--;
+    send_rig_finish(&send_rig, "changed a send while it was in flight");
+    send_rig_begin(&send_rig);
+    vnet_client_op(send_rig.net, 0, &send_rig.send);
+    send_rig_finish(&send_rig, "submitted again");
 }
 
 /* --- Calls ------------------------------------------------------------------------------------ */
@@ -192,7 +194,7 @@ static void test_large_response_at_a_crash(void **state)
     assert_true(grown > 0);
     for (unsigned i = 0; i < 3; i++)
         node_kill(&s->nodes[i]);
-    vnet_open_all(s->cluster->net);
+    vnet_heal(s->cluster->net);
     for (unsigned i = 0; i < 3; i++)
         story_start(s, i);
     assert_true(call_result_wait(&a, s->client, 60 * SIM_S));

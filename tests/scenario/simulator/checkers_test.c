@@ -30,7 +30,7 @@ static const struct medium_record *acknowledged(struct run *run, bool tombstone,
             for (size_t k = 0; k < run->w.history.count; k++) {
                 const struct history_op *op = &run->w.history.ops[k];
                 if (version_compare(op->version, scan->records[i].version) == 0 &&
-                    op->end == HISTORY_OK && op->kind == HISTORY_WRITE &&
+                    op->result == HISTORY_OK && op->kind == HISTORY_WRITE &&
                     scan->records[i].tombstone == tombstone && medium_scan_is_newest(scan, i))
                     return &scan->records[i];
             }
@@ -55,12 +55,13 @@ static void delete_first(struct run *run)
     call_result_fini(&a);
 }
 
-/* Returns true if the seed plans three nodes and values small enough to share blocks. */
+/* Returns true if the seed's plan, the random configuration of a run, suits these tests: only
+ * survivable faults, three nodes, several keys, and values small enough to share blocks. */
 static bool seed_fits(struct sim *sim)
 {
     struct plan plan;
     struct cluster_options options;
-    plan_draw(sim, &plan, &options);
+    plan_from_seed(sim, &plan, &options);
     return !plan.unsurvivable && options.nodes == 3 && plan.keys > 1 && plan.value_max < 10000;
 }
 
@@ -69,7 +70,7 @@ static struct run *run_begin(void)
 {
     struct limits limits = {.calls_max = 60, .rounds_max = 1, .keep_running = true};
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
-        limits.without[i] = true;
+        limits.fault_disabled[i] = true;
     for (uint64_t seed = 1; seed < 200; seed++) {
         struct run *run = calloc(1, sizeof *run);
         uint32_t shard;
@@ -80,7 +81,7 @@ static struct run *run_begin(void)
             assert_string_equal(run->sim.failure, "");
             delete_first(run);
             cluster_run(run->w.cluster, 5 * SIM_S); /* the delete also reaches the third replica */
-            medium_view_take(&run->w, &run->view);
+            medium_view_capture(&run->w, &run->view);
             medium_check_records(&run->w, &run->view, true);
             assert_string_equal(run->sim.failure, "");
             if (acknowledged(run, true, &shard) != NULL && acknowledged(run, false, &shard) != NULL)
@@ -103,7 +104,8 @@ static void run_end(struct run *run)
     free(run);
 }
 
-/* Checks that the simulation has failed with this text, and clears the failure. */
+/* Checks that the simulation has failed with a message that contains `part`, and clears the
+ * failure. */
 static void expect_failed(struct run *run, const char *part)
 {
     if (!run->sim.failed || strstr(run->sim.failure, part) == NULL)
@@ -138,7 +140,7 @@ static void block_damage(struct run *run, uint32_t node, uint32_t shard,
 static void view_again(struct run *run)
 {
     medium_view_fini(&run->view);
-    medium_view_take(&run->w, &run->view);
+    medium_view_capture(&run->w, &run->view);
 }
 
 /* --- Records on disks ------------------------------------------------------------------------- */
@@ -179,8 +181,8 @@ static void test_lost_before_repair(void **state)
     struct medium_record record = *r;
     uint8_t key[32];
     assert_int_equal(run->w.cluster->options.nodes, 3);
-    memcpy(key, run->view.scans[1][shard].keys + r->key_at, r->key_len);
-    run->w.weak = 0;
+    memcpy(key, run->view.scans[1][shard].keys + r->key_offset, r->key_len);
+    run->w.weak_node = 0;
     for (uint32_t n = 0; n < 3; n++) {
         const struct medium_record *copy =
             medium_scan_newest(&run->view.scans[n][shard], record.collection, key, record.key_len);
@@ -193,7 +195,7 @@ static void test_lost_before_repair(void **state)
             assert_false(run->sim.failed);
     }
     assert_int_equal(lost, 2);
-    expect_failed(run, "healed, key");
+    expect_failed(run, "after the faults ended, key");
     run_end(run);
 }
 
@@ -215,11 +217,11 @@ static void test_wrong_values(void **state)
     struct history_op *write = run->w.history.ops;
     while (write->kind != HISTORY_WRITE || write->value != value)
         write++;
-    uint8_t end = write->end;
-    write->end = HISTORY_NOT;
+    uint8_t end = write->result;
+    write->result = HISTORY_NO_EFFECT;
     medium_check_records(&run->w, &run->view, true);
     expect_failed(run, "not applied");
-    write->end = end;
+    write->result = end;
     write->version.writer++;
     medium_check_records(&run->w, &run->view, true);
     expect_failed(run, "different version");
@@ -292,7 +294,7 @@ static void test_digests(void **state)
             last->value_len++;
         else
             last->tombstone = !last->tombstone;
-        run->w.weak_ever = how % 2 == 0 ? 0 : UINT32_MAX;
+        run->w.ever_weak_mask = how % 2 == 0 ? 0 : UINT32_MAX;
         medium_check_digests(&run->w, &run->view);
         expect_failed(run, "its disk has");
         run_end(run);
@@ -304,7 +306,7 @@ static void read_raw(struct run *run, uint32_t shard, const struct medium_record
 {
     struct cluster *cluster = run->w.cluster;
     uint8_t body[WIRE_READ_REQUEST + 32];
-    const uint8_t *key = run->view.scans[1][shard].keys + r->key_at, *response;
+    const uint8_t *key = run->view.scans[1][shard].keys + r->key_offset, *response;
     struct raw raw;
     struct wire_header header;
     struct wire_read_request request = {
@@ -329,7 +331,7 @@ static void test_votes(void **state)
     struct run *run = run_begin();
     medium_check_votes(&run->w);
     assert_false(run->sim.failed);
-    run->w.remembered[1][0].durable += 1u << 20;
+    run->w.last_reports[1][0].durable += 1u << 20;
     medium_check_votes(&run->w);
     expect_failed(run, "went from");
     run->w.epoch++;
@@ -361,7 +363,7 @@ struct listed_story {
 };
 
 static void story_op(struct listed_story *s, uint32_t key, uint64_t value, uint64_t counter,
-                     enum history_end end)
+                     enum history_result end)
 {
     size_t op = history_begin(&s->w.history, key, 0, HISTORY_WRITE, value);
     s->sim.now_ns += 10;
@@ -447,15 +449,16 @@ static void test_listings(void **state)
     story_op(&s, 0, 0, 30, HISTORY_OK);
     story_check(&s, NULL);
     story_open(&s);
-    s.tracked_keys[0].event = true;
+    s.tracked_keys[0].in_events = true;
     story_listed(&s, "a", 10);
     story_check(&s, "another collection");
 }
 
 /* --- Histories -------------------------------------------------------------------------------- */
 
-/* This history is linearizable, but the search must backtrack and must not confuse different
- * states. After one read is changed to an older value, it is no longer linearizable. */
+/* This history is linearizable, but to find its order the checker must backtrack and must not
+ * confuse different search states. After one read is changed to an older value, it is no longer
+ * linearizable. */
 static void test_order(void **state)
 {
     static const struct {
@@ -488,7 +491,7 @@ static void test_order(void **state)
     for (size_t i = 0; i < KHO_COUNT_OF(rows); i++)
         ops[i] = (struct history_op){
             .kind = rows[i].kind == 'w' ? HISTORY_WRITE : HISTORY_READ,
-            .end = HISTORY_OK,
+            .result = HISTORY_OK,
             .value = rows[i].value,
             .begun_ns = rows[i].begun_us * SIM_US,
             .ended_ns = rows[i].ended_us * SIM_US,
@@ -499,14 +502,15 @@ static void test_order(void **state)
     assert_int_equal(check_linearizable(ops, KHO_COUNT_OF(rows)), CHECK_VIOLATED);
 }
 
-/* Admins drop or create a collection. The check accepts a map only if some call explains its
- * contents, and allows only one map per epoch. */
+/* Two admin calls drop and create the same collection, and the final map contains it. The check
+ * must fail if the last call was certainly the drop. It must also fail if two different maps have
+ * the same epoch. */
 static void test_map_changes(void **state)
 {
     static const struct {
-        /* The value that a successful call, running from 2 s to 4 s, sets: 0 drops, 1 creates. */
+        /* What the first call does: 0 drops, 1 creates. It runs from 2 s to 4 s and succeeds. */
         uint32_t value;
-        /* Times of a call that sets the opposite; ended_s is 0 if it is in doubt. */
+        /* When the second call, which does the opposite, runs. ended_s is 0 if it is in doubt. */
         uint64_t begun_s, ended_s;
         bool missing;
     } rows[] = {{0, 3, 5, false}, {0, 3, 0, false}, {0, 5, 0, false},
@@ -526,7 +530,7 @@ static void test_map_changes(void **state)
             map_changes_add(&d, MAP_FIELD_COLLECTION, "records", rows[i].value ^ k);
             sim.now_ns = (k == 0 ? 4 : rows[i].ended_s) * SIM_S;
             if (sim.now_ns != 0)
-                map_changes_done(&d, call);
+                map_changes_succeeded(&d, call);
         }
         map_changes_check(&d, &map, true);
         assert_int_equal(sim.failed, rows[i].missing);

@@ -8,20 +8,20 @@
 
 #include <cmocka.h>
 
-/* Runs one round without faults on nodes whose memory is already full. It uses the first seed from
- * `*seed` on that has such a plan. */
+/* Runs one round of the workload, without faults, on nodes whose memory is already full. It
+ * advances `*seed` to the first seed whose random plan asks for full nodes. */
 static void run_begin(struct sim *sim, struct workload *w, uint64_t *seed)
 {
     struct limits limits = {.calls_max = 60, .rounds_max = 1, .keep_running = true};
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
-        limits.without[i] = true;
+        limits.fault_disabled[i] = true;
     for (;; ++*seed) {
         struct plan plan;
         struct cluster_options options;
         assert_true(*seed < 1000);
         sim_init(sim, *seed, false);
-        plan_draw(sim, &plan, &options);
-        if (plan.full)
+        plan_from_seed(sim, &plan, &options);
+        if (plan.at_memory_limit)
             break;
         sim_fini(sim);
     }
@@ -35,8 +35,9 @@ static void run_end(struct sim *sim, struct workload *w)
     sim_fini(sim);
 }
 
-/* New keys are refused in at least one of three runs (each run has only a few). Updates and deletes
- * are accepted, and the memory is checked throughout. */
+/* Full nodes refuse new keys, but accept updates and deletes. A run writes only a few new keys, so
+ * the test requires a refusal in just one of three runs. It also requires that the simulator has
+ * checked the memory limit throughout. */
 static void test_full(void **state)
 {
     (void)state;

@@ -14,22 +14,26 @@
 
 /* --- The checker ------------------------------------------------------------------------------ */
 
+/* Operations on one key with value v that begin at time a and end at time b: W is a successful
+ * write, R a read, D a write in doubt, and N a write that was not applied. The value 0 means
+ * "absent". */
 #define W(v, a, b)                                                                                 \
     {                                                                                              \
-        .kind = HISTORY_WRITE, .end = HISTORY_OK, .value = v, .begun_ns = a, .ended_ns = b         \
+        .kind = HISTORY_WRITE, .result = HISTORY_OK, .value = v, .begun_ns = a, .ended_ns = b      \
     }
 #define R(v, a, b)                                                                                 \
     {                                                                                              \
-        .kind = HISTORY_READ, .end = HISTORY_OK, .value = v, .begun_ns = a, .ended_ns = b          \
+        .kind = HISTORY_READ, .result = HISTORY_OK, .value = v, .begun_ns = a, .ended_ns = b       \
     }
 #define D(v, a)                                                                                    \
     {                                                                                              \
-        .kind = HISTORY_WRITE, .end = HISTORY_IN_DOUBT, .value = v, .begun_ns = a,                 \
+        .kind = HISTORY_WRITE, .result = HISTORY_IN_DOUBT, .value = v, .begun_ns = a,              \
         .ended_ns = UINT64_MAX                                                                     \
     }
 #define N(v, a, b)                                                                                 \
     {                                                                                              \
-        .kind = HISTORY_WRITE, .end = HISTORY_NOT, .value = v, .begun_ns = a, .ended_ns = b        \
+        .kind = HISTORY_WRITE, .result = HISTORY_NO_EFFECT, .value = v, .begun_ns = a,             \
+        .ended_ns = b                                                                              \
     }
 #define EXPECT(result, ...)                                                                        \
     do {                                                                                           \
@@ -76,7 +80,7 @@ static void test_checker_at_random(void **state)
             bool write = kho_random_below(&random, 2) == 0;
             ops[i] = (struct history_op){
                 .kind = write ? HISTORY_WRITE : HISTORY_READ,
-                .end = HISTORY_OK,
+                .result = HISTORY_OK,
                 .begun_ns = at[i] - kho_random_below(&random, 60),
                 .ended_ns = at[i] + 1 + kho_random_below(&random, 60),
             };
@@ -84,7 +88,7 @@ static void test_checker_at_random(void **state)
                 value = i + 1;
             ops[i].value = value;
             if (write && kho_random_below(&random, 6) == 0) {
-                ops[i].end = HISTORY_IN_DOUBT;
+                ops[i].result = HISTORY_IN_DOUBT;
                 ops[i].ended_ns = UINT64_MAX;
             }
         }
@@ -139,7 +143,7 @@ static void ended(void *owner, struct op *op)
     rig->ended = true;
 }
 
-static int32_t carry_out(struct rig *rig, struct op op)
+static int32_t execute_op(struct rig *rig, struct op op)
 {
     struct op copy = op;
     rig->ended = false;
@@ -157,12 +161,12 @@ static void rig_begin(struct rig *rig, uint64_t seed)
     sim_init(&rig->sim, seed, false);
     rig->disk = vdisk_create(&rig->sim, "disk", 512, ended, rig);
     struct op open = {.kind = OP_OPEN, .flags = OP_OPEN_CREATE, .file = 1, .name = segment_new};
-    assert_int_equal(carry_out(rig, open), 0);
-    assert_int_equal(carry_out(rig, (struct op){.kind = OP_ALLOCATE, .file = 1, .len = 8192}), 0);
-    assert_int_equal(carry_out(rig, (struct op){.kind = OP_SYNC, .file = 1}), 0);
+    assert_int_equal(execute_op(rig, open), 0);
+    assert_int_equal(execute_op(rig, (struct op){.kind = OP_ALLOCATE, .file = 1, .len = 8192}), 0);
+    assert_int_equal(execute_op(rig, (struct op){.kind = OP_SYNC, .file = 1}), 0);
     assert_int_equal(
-        carry_out(rig, (struct op){.kind = OP_RENAME, .name = segment_new, .target = segment}), 0);
-    assert_int_equal(carry_out(rig, (struct op){.kind = OP_SYNC_DIR}), 0);
+        execute_op(rig, (struct op){.kind = OP_RENAME, .name = segment_new, .target = segment}), 0);
+    assert_int_equal(execute_op(rig, (struct op){.kind = OP_SYNC_DIR}), 0);
 }
 
 static void rig_end(struct rig *rig)
@@ -174,12 +178,12 @@ static void rig_end(struct rig *rig)
 
 static int32_t rig_write(struct rig *rig, uint8_t *bytes, uint64_t offset, uint8_t flags)
 {
-    return carry_out(rig, (struct op){.kind = OP_WRITE,
-                                      .file = 1,
-                                      .offset = offset,
-                                      .len = 1024,
-                                      .data = bytes,
-                                      .flags = flags});
+    return execute_op(rig, (struct op){.kind = OP_WRITE,
+                                       .file = 1,
+                                       .offset = offset,
+                                       .len = 1024,
+                                       .data = bytes,
+                                       .flags = flags});
 }
 
 /* Durable and synced writes survive every power cut. Other writes are kept, lost or torn. */
@@ -196,7 +200,7 @@ static void test_power_cut(void **state)
         assert_int_equal(rig_write(&rig, bytes, 0, OP_WRITE_DURABLE), 1024);
         memset(bytes, 2, 1024);
         assert_int_equal(rig_write(&rig, bytes, 1024, 0), 1024);
-        assert_int_equal(carry_out(&rig, (struct op){.kind = OP_SYNC, .file = 1}), 0);
+        assert_int_equal(execute_op(&rig, (struct op){.kind = OP_SYNC, .file = 1}), 0);
         memset(bytes, 3, 1024);
         assert_int_equal(rig_write(&rig, bytes, 2048, 0), 1024);
         vdisk_crash(rig.disk, VDISK_POWER);
@@ -241,16 +245,16 @@ static void test_failed_sync(void **state)
     for (int direct = 0; direct < 2; direct++) {
         struct rig rig = {0};
         rig_begin(&rig, 1);
-        assert_int_equal(carry_out(&rig, (struct op){.kind = OP_CLOSE_FILE, .file = 1}), 0);
+        assert_int_equal(execute_op(&rig, (struct op){.kind = OP_CLOSE_FILE, .file = 1}), 0);
         struct op open = {
             .kind = OP_OPEN, .flags = direct != 0 ? OP_OPEN_DIRECT : 0, .file = 1, .name = segment};
-        assert_int_equal(carry_out(&rig, open), 0);
+        assert_int_equal(execute_op(&rig, open), 0);
         memset(bytes, 7, 1024);
         assert_int_equal(rig_write(&rig, bytes, 0, 0), 1024);
         vdisk_faults(rig.disk)->sync_error = 1000000;
-        assert_int_equal(carry_out(&rig, (struct op){.kind = OP_SYNC, .file = 1}), -EIO);
+        assert_int_equal(execute_op(&rig, (struct op){.kind = OP_SYNC, .file = 1}), -EIO);
         vdisk_faults(rig.disk)->sync_error = 0;
-        assert_int_equal(carry_out(&rig, (struct op){.kind = OP_SYNC, .file = 1}), 0);
+        assert_int_equal(execute_op(&rig, (struct op){.kind = OP_SYNC, .file = 1}), 0);
         assert_int_equal(vdisk_peek(rig.disk, segment, 1023, &got, 1), 1);
         assert_int_equal(got, 7);
         vdisk_crash(rig.disk, VDISK_POWER);
@@ -285,7 +289,7 @@ static void test_lost_write(void **state)
 static void test_names(void **state)
 {
     (void)state;
-    unsigned there = 0;
+    unsigned survived = 0;
     for (uint64_t seed = 0; seed < 100; seed++) {
         struct rig rig = {0};
         struct file_found files[4];
@@ -294,14 +298,14 @@ static void test_names(void **state)
                           .flags = OP_OPEN_CREATE,
                           .file = 2,
                           .name = {.kind = FILE_MANIFEST, .temporary = true}};
-        assert_int_equal(carry_out(&rig, open), 0);
+        assert_int_equal(execute_op(&rig, open), 0);
         vdisk_crash(rig.disk, VDISK_POWER);
         size_t count = vdisk_list(rig.disk, files, 4);
         assert_true(count == 1 || count == 2);
-        there += count == 2;
+        survived += count == 2;
         rig_end(&rig);
     }
-    assert_true(there > 10 && there < 90);
+    assert_true(survived > 10 && survived < 90);
 }
 
 /* Allocating on a full disk fails, opening a missing file fails, and corruption changes what is
@@ -314,10 +318,10 @@ static void test_errors_and_corruption(void **state)
     struct rig rig = {0};
     rig_begin(&rig, 3);
     vdisk_faults(rig.disk)->space_max = 10000;
-    assert_int_equal(carry_out(&rig, (struct op){.kind = OP_ALLOCATE, .file = 1, .len = 1 << 20}),
+    assert_int_equal(execute_op(&rig, (struct op){.kind = OP_ALLOCATE, .file = 1, .len = 1 << 20}),
                      -ENOSPC);
     struct op open = {.kind = OP_OPEN, .file = 3, .name = {.kind = FILE_MAP}};
-    assert_int_equal(carry_out(&rig, open), -ENOENT);
+    assert_int_equal(execute_op(&rig, open), -ENOENT);
     for (unsigned i = 0; i < 1024; i++)
         bytes[i] = (uint8_t)(i * 37 + 1);
     assert_int_equal(rig_write(&rig, bytes, 0, OP_WRITE_DURABLE), 1024);

@@ -29,61 +29,61 @@ size_t history_begin(struct history *history, uint32_t key, uint32_t client, enu
     history->ops[history->count] = (struct history_op){.key = key,
                                                        .client = client,
                                                        .kind = (uint8_t)kind,
-                                                       .end = HISTORY_OPEN,
+                                                       .result = HISTORY_IN_FLIGHT,
                                                        .value = value,
                                                        .begun_ns = history->sim->now_ns,
                                                        .ended_ns = UINT64_MAX};
     return history->count++;
 }
 
-void history_end(struct history *history, size_t at, enum history_end end, uint64_t value,
+void history_end(struct history *history, size_t at, enum history_result result, uint64_t value,
                  struct version version)
 {
     KHO_ASSERT(at < history->count);
     struct history_op *op = &history->ops[at];
-    KHO_ASSERT(op->end == HISTORY_OPEN || op->end == HISTORY_IN_DOUBT);
-    op->end = (uint8_t)end;
+    KHO_ASSERT(op->result == HISTORY_IN_FLIGHT || op->result == HISTORY_IN_DOUBT);
+    op->result = (uint8_t)result;
     op->version = version;
     if (op->kind == HISTORY_READ)
         op->value = value;
-    op->ended_ns = end == HISTORY_IN_DOUBT ? UINT64_MAX : history->sim->now_ns;
-    if (op->excused)
-        history_excuse(history, at);
+    op->ended_ns = result == HISTORY_IN_DOUBT ? UINT64_MAX : history->sim->now_ns;
+    if (op->exempt)
+        history_exempt(history, at);
 }
 
-void history_excuse(struct history *history, size_t at)
+void history_exempt(struct history *history, size_t at)
 {
     KHO_ASSERT(at < history->count);
     struct history_op *op = &history->ops[at];
-    op->excused = true;
-    if (op->end != HISTORY_OK)
+    op->exempt = true;
+    if (op->result != HISTORY_OK)
         return;
-    op->end = op->kind == HISTORY_WRITE ? HISTORY_IN_DOUBT : HISTORY_NOT;
+    op->result = op->kind == HISTORY_WRITE ? HISTORY_IN_DOUBT : HISTORY_NO_EFFECT;
     if (op->kind == HISTORY_WRITE)
         op->ended_ns = UINT64_MAX;
 }
 
-struct version history_acknowledged(const struct history *history, uint32_t key)
+struct version history_highest_acknowledged(const struct history *history, uint32_t key)
 {
     struct version highest = {0};
     for (size_t i = 0; i < history->count; i++) {
         const struct history_op *op = &history->ops[i];
-        if (op->key == key && op->end == HISTORY_OK)
+        if (op->key == key && op->result == HISTORY_OK)
             highest = version_max(highest, op->version);
     }
     return highest;
 }
 
-bool history_deleted(const struct history *history, uint32_t key, struct version least,
-                     uint64_t most)
+bool history_maybe_deleted(const struct history *history, uint32_t key, struct version version_min,
+                           uint64_t counter_max)
 {
     for (size_t i = 0; i < history->count; i++) {
         const struct history_op *op = &history->ops[i];
-        if (op->key != key || op->value != 0 || op->end == HISTORY_NOT)
+        if (op->key != key || op->value != 0 || op->result == HISTORY_NO_EFFECT)
             continue;
         if (op->kind == HISTORY_WRITE && version_compare(op->version, (struct version){0}) == 0)
             return true;
-        if (version_compare(op->version, least) >= 0 && op->version.counter <= most)
+        if (version_compare(op->version, version_min) >= 0 && op->version.counter <= counter_max)
             return true;
     }
     return false;

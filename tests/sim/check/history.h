@@ -10,19 +10,19 @@
 #include <proto/version.h>
 
 enum history_kind { HISTORY_WRITE = 1, HISTORY_READ };
-enum history_end {
-    HISTORY_OPEN,    /* in flight; checked like a write in doubt */
-    HISTORY_OK,      /* an acknowledged write or a successful read */
-    HISTORY_NOT,     /* a write that was not applied, or a failed read */
-    HISTORY_IN_DOUBT /* a write with an unknown outcome */
+enum history_result {
+    HISTORY_IN_FLIGHT, /* in flight; checked like a write in doubt */
+    HISTORY_OK,        /* an acknowledged write or a successful read */
+    HISTORY_NO_EFFECT, /* a write that was not applied, or a failed read */
+    HISTORY_IN_DOUBT   /* a write with an unknown outcome */
 };
 
 struct history_op {
     uint32_t key;
     uint32_t client;
     uint8_t kind;
-    uint8_t end;
-    bool excused; /* see history_excuse() */
+    uint8_t result;
+    bool exempt; /* see history_exempt() */
     uint64_t value;
     uint64_t begun_ns, ended_ns;
     struct version version; /* zero if unknown */
@@ -45,20 +45,21 @@ uint32_t history_key(struct history *history);
 size_t history_begin(struct history *history, uint32_t key, uint32_t client, enum history_kind kind,
                      uint64_t value);
 /* Records that the operation ends now. A write in doubt may end again after a retry. */
-void history_end(struct history *history, size_t op, enum history_end end, uint64_t value,
+void history_end(struct history *history, size_t op, enum history_result result, uint64_t value,
                  struct version version);
 /* Exempts an operation from the checks, because a replica that it relied on may have lost data in
  * the one way that kho permits: within the window of undetected loss after a crash (ledger.h). If
  * the operation has succeeded, or succeeds later, a write counts as in doubt and a read as
  * failed. */
-void history_excuse(struct history *history, size_t op);
+void history_exempt(struct history *history, size_t op);
 /* Returns the highest version that was acknowledged or read. A read that begins now must see at
  * least this version. */
-struct version history_acknowledged(const struct history *history, uint32_t key);
-/* Returns true if the key may have been deleted with a version that is at least `least` and whose
- * counter is at most `most`. A delete in doubt whose version is unknown always qualifies. */
-bool history_deleted(const struct history *history, uint32_t key, struct version least,
-                     uint64_t most);
+struct version history_highest_acknowledged(const struct history *history, uint32_t key);
+/* Returns true if the key may have been deleted with a version that is at least `version_min` and
+ * whose counter is at most `counter_max`. A delete in doubt whose version is unknown always
+ * qualifies. */
+bool history_maybe_deleted(const struct history *history, uint32_t key, struct version version_min,
+                           uint64_t counter_max);
 
 /* --- linearizability.c ------------------------------------------------------------------------ */
 

@@ -18,9 +18,9 @@ static int value_order(const void *a, const void *b)
 int known_key_compare(uint32_t collection, const void *key, size_t len,
                       const struct tracked_key *tracked)
 {
-    uint32_t of = tracked->event ? 2 : 1;
-    if (collection != of)
-        return collection < of ? -1 : 1;
+    uint32_t tracked_collection = tracked->in_events ? 2 : 1;
+    if (collection != tracked_collection)
+        return collection < tracked_collection ? -1 : 1;
     int order = memcmp(key, tracked->bytes, kho_min(len, tracked->len));
     if (order != 0 || len == tracked->len)
         return order;
@@ -30,7 +30,7 @@ int known_key_compare(uint32_t collection, const void *key, size_t len,
 static int tracked_order(const void *a, const void *b)
 {
     const struct tracked_key *const *x = a, *const *y = b;
-    return known_key_compare((*x)->event ? 2 : 1, (*x)->bytes, (*x)->len, *y);
+    return known_key_compare((*x)->in_events ? 2 : 1, (*x)->bytes, (*x)->len, *y);
 }
 
 static void *alloc_array(size_t count, size_t size)
@@ -43,22 +43,23 @@ static void *alloc_array(size_t count, size_t size)
 void known_init(struct known *known, const struct workload *w)
 {
     const struct history *h = &w->history;
-    *known =
-        (struct known){.versions = alloc_array(h->count, sizeof *known->versions),
-                       .values = alloc_array(w->value_count, sizeof *known->values),
-                       .writes = alloc_array(w->value_count, sizeof *known->writes),
-                       .least = alloc_array(h->keys, sizeof *known->least),
-                       .tracked_keys = alloc_array(w->tracked_count, sizeof *known->tracked_keys)};
+    *known = (struct known){
+        .versions = alloc_array(h->count, sizeof *known->versions),
+        .values = alloc_array(w->value_count, sizeof *known->values),
+        .writes = alloc_array(w->value_count, sizeof *known->writes),
+        .highest_acknowledged = alloc_array(h->keys, sizeof *known->highest_acknowledged),
+        .tracked_keys = alloc_array(w->tracked_count, sizeof *known->tracked_keys)};
     for (size_t i = 0; i < h->count; i++) {
         const struct history_op *op = &h->ops[i];
         if (op->kind == HISTORY_WRITE && op->value != 0)
             known->writes[op->value] =
-                (struct known_write){.key = op->key, .end = op->end, .version = op->version};
-        if (op->end != HISTORY_OK || version_is_zero(op->version))
+                (struct known_write){.key = op->key, .result = op->result, .version = op->version};
+        if (op->result != HISTORY_OK || version_is_zero(op->version))
             continue;
         known->versions[known->version_count++] =
             (struct known_version){.key = op->key, .version = op->version, .value = op->value};
-        known->least[op->key] = version_max(known->least[op->key], op->version);
+        known->highest_acknowledged[op->key] =
+            version_max(known->highest_acknowledged[op->key], op->version);
     }
     for (uint64_t id = 1; id < w->value_count; id++)
         known->values[known->value_count++] =
@@ -75,7 +76,7 @@ void known_fini(struct known *known)
     free(known->versions);
     free(known->values);
     free(known->writes);
-    free(known->least);
+    free(known->highest_acknowledged);
     free(known->tracked_keys);
 }
 

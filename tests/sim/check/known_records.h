@@ -1,5 +1,5 @@
-/* known_records.h: what the history and the clients know about writes, indexed by key, version and
- * value. The disk checks compare the disks with these tables. */
+/* known_records.h: lookup tables of the keys, versions and values that clients have written or
+ * read. The disk checks compare the records on the disks with these tables. */
 #ifndef KHO_TESTS_SIM_CHECK_KNOWN_RECORDS_H
 #define KHO_TESTS_SIM_CHECK_KNOWN_RECORDS_H
 
@@ -19,7 +19,7 @@ struct known_value {
 /* The outcome of the write of one value. */
 struct known_write {
     uint32_t key;
-    uint8_t end;
+    uint8_t result;
     struct version version; /* zero if no client learned it */
 };
 
@@ -29,7 +29,7 @@ struct known {
     struct known_value *values; /* sorted by hash */
     size_t value_count;
     struct known_write *writes;              /* indexed by value id */
-    struct version *least;                   /* per key: the highest version acknowledged or read */
+    struct version *highest_acknowledged;    /* per key: the highest version acknowledged or read */
     const struct tracked_key **tracked_keys; /* sorted by collection and key */
     size_t tracked_count;
 };

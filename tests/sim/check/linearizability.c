@@ -10,13 +10,13 @@
  * excluded from the start, because any valid order remains valid without it. */
 #include "tests/sim/check/history.h"
 
-enum { OPS_MAX = 4096, WORDS = OPS_MAX / 64, TRIES_MAX = 2000000, HALVINGS = 4 };
+enum { OPS_MAX = 4096, WORDS = OPS_MAX / 64, TRIES_MAX = 2000000, HALVINGS_MAX = 4 };
 
 struct search {
     struct history_op *ops;
     size_t count;
     uint64_t placed[WORDS + 1]; /* a bit per operation, and a word for the register's value */
-    size_t must_left;
+    size_t unplaced_successes;
     uint64_t *seen; /* hash set of visited states; 0 marks a free entry */
     size_t seen_count, seen_capacity;
     uint64_t tries, tries_max;
@@ -30,18 +30,19 @@ static bool placed(const struct search *s, size_t i)
 {
     return s->placed[i / 64] >> (i % 64) & 1;
 }
-static void place(struct search *s, size_t i, bool in)
+static void set_placed(struct search *s, size_t i, bool now_placed)
 {
     s->placed[i / 64] ^= 1ull << (i % 64);
-    if (s->ops[i].end == HISTORY_OK)
-        s->must_left += in ? (size_t)-1 : 1;
+    if (s->ops[i].result == HISTORY_OK)
+        s->unplaced_successes += now_placed ? (size_t)-1 : 1;
 }
 
 /* Records the current state. Returns true if this is its first visit. */
-static bool remember(struct search *s, uint64_t value)
+static bool mark_visited(struct search *s, uint64_t value)
 {
-    /* The value is hashed as data, not used as the seed: for inputs this short, the hash does
-     * little more than add the seed to the data, which causes collisions. */
+    /* The value is appended to the hashed bytes and not passed as the hash's seed. For inputs this
+     * short, XXH3 does little more than add the seed to the data, so different states would
+     * collide. */
     size_t words = (s->count + 63) / 64;
     s->placed[words] = value;
     uint64_t fingerprint = XXH3_64bits(s->placed, (words + 1) * sizeof s->placed[0]) | 1;
@@ -73,7 +74,7 @@ static bool remember(struct search *s, uint64_t value)
 }
 
 /* Returns the index of the first unplaced operation. */
-static size_t first_left(const struct search *s)
+static size_t first_unplaced(const struct search *s)
 {
     size_t word = 0;
     while (word < WORDS && s->placed[word] == UINT64_MAX)
@@ -84,11 +85,11 @@ static size_t first_left(const struct search *s)
 /* Returns the earliest end time of an unplaced successful operation. Only an operation that began
  * by then may come next. `first` is the index of the first unplaced operation. The scan can stop
  * early, because operations are sorted by start time and none ends before it begins. */
-static uint64_t horizon(const struct search *s, size_t first)
+static uint64_t earliest_unplaced_end(const struct search *s, size_t first)
 {
     uint64_t at = UINT64_MAX;
     for (size_t i = first; i < s->count && s->ops[i].begun_ns <= at; i++)
-        if (!placed(s, i) && s->ops[i].end == HISTORY_OK)
+        if (!placed(s, i) && s->ops[i].result == HISTORY_OK)
             at = kho_min(at, s->ops[i].ended_ns);
     return at;
 }
@@ -113,35 +114,35 @@ static enum check_result search(struct search *s, uint64_t value)
     size_t first;
     for (bool again = true; again;) {
         again = false;
-        first = first_left(s);
-        until = horizon(s, first);
+        first = first_unplaced(s);
+        until = earliest_unplaced_end(s, first);
         for (size_t i = first; i < s->count && s->ops[i].begun_ns <= until; i++)
             if (!placed(s, i) && s->ops[i].kind == HISTORY_READ && s->ops[i].value == value) {
-                place(s, i, true);
+                set_placed(s, i, true);
                 s->reads[s->read_count++] = i;
                 again = true;
             }
     }
-    if (s->must_left == 0)
+    if (s->unplaced_successes == 0)
         return CHECK_OK; /* the remaining operations may stay unplaced */
     if (++s->tries > s->tries_max) {
         result = CHECK_GAVE_UP;
-    } else if (remember(s, value)) {
+    } else if (mark_visited(s, value)) {
         for (size_t i = next_write(s, first, until, 0); i < s->count;
              i = next_write(s, first, until, s->rank[i] + 1)) {
-            place(s, i, true);
+            set_placed(s, i, true);
             result = search(s, s->ops[i].value);
             if (result != CHECK_VIOLATED)
                 return result;
-            place(s, i, false);
+            set_placed(s, i, false);
         }
     }
     while (s->read_count > reads_before)
-        place(s, s->reads[--s->read_count], false);
+        set_placed(s, s->reads[--s->read_count], false);
     return result;
 }
 
-static int by_begin(const void *a, const void *b)
+static int compare_start_times(const void *a, const void *b)
 {
     const struct history_op *x = a, *y = b;
     if (x->begun_ns != y->begun_ns)
@@ -154,7 +155,7 @@ static int by_begin(const void *a, const void *b)
 static bool was_read(const struct history_op *ops, size_t count, uint64_t value)
 {
     for (size_t i = 0; i < count; i++)
-        if (ops[i].kind == HISTORY_READ && ops[i].end == HISTORY_OK && ops[i].value == value)
+        if (ops[i].kind == HISTORY_READ && ops[i].result == HISTORY_OK && ops[i].value == value)
             return true;
     return false;
 }
@@ -193,17 +194,17 @@ static enum check_result check_ops(const struct history_op *ops, size_t count, u
                        .rank = malloc((count + 1) * sizeof(size_t))};
     KHO_ASSERT(s.ops != NULL && s.reads != NULL && s.order != NULL && s.rank != NULL);
     for (size_t i = 0; i < count; i++) {
-        bool doubtful = ops[i].end == HISTORY_IN_DOUBT || ops[i].end == HISTORY_OPEN;
-        if (ops[i].end == HISTORY_NOT || (doubtful && ops[i].kind == HISTORY_READ) ||
-            (doubtful && !was_read(ops, count, ops[i].value)))
+        bool in_doubt = ops[i].result == HISTORY_IN_DOUBT || ops[i].result == HISTORY_IN_FLIGHT;
+        if (ops[i].result == HISTORY_NO_EFFECT || (in_doubt && ops[i].kind == HISTORY_READ) ||
+            (in_doubt && !was_read(ops, count, ops[i].value)))
             continue;
         s.ops[s.count] = ops[i];
-        s.must_left += ops[i].end == HISTORY_OK;
+        s.unplaced_successes += ops[i].result == HISTORY_OK;
         s.count++;
     }
     enum check_result result = CHECK_GAVE_UP;
     if (s.count <= OPS_MAX) {
-        qsort(s.ops, s.count, sizeof *s.ops, by_begin);
+        qsort(s.ops, s.count, sizeof *s.ops, compare_start_times);
         order_by_version(&s);
         result = search(&s, 0);
     }
@@ -225,11 +226,11 @@ enum check_result check_linearizable(const struct history_op *ops, size_t count)
 static void check_versions(struct history *h, const struct history_op *ops, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        if (ops[i].end != HISTORY_OK || version_is_zero(ops[i].version))
+        if (ops[i].result != HISTORY_OK || version_is_zero(ops[i].version))
             continue;
         for (size_t j = 0; j < count; j++) {
             const struct history_op *a = &ops[i], *b = &ops[j];
-            if (i == j || b->end == HISTORY_NOT)
+            if (i == j || b->result == HISTORY_NO_EFFECT)
                 continue;
             int order = version_compare(a->version, b->version);
             if (order == 0 && a->value != b->value) {
@@ -238,8 +239,8 @@ static void check_versions(struct history *h, const struct history_op *ops, size
                          (unsigned long long)a->value, (unsigned long long)b->value);
                 return;
             }
-            if (b->end == HISTORY_OK && !version_is_zero(b->version) && a->ended_ns < b->begun_ns &&
-                order > 0) {
+            if (b->result == HISTORY_OK && !version_is_zero(b->version) &&
+                a->ended_ns < b->begun_ns && order > 0) {
                 sim_fail(h->sim,
                          "key %u: %s of value %llu (version %llu.%u, client %u) ended at %.6f, but "
                          "a later %s by client %u, begun at %.6f, has value %llu (version %llu.%u)",
@@ -262,22 +263,22 @@ static void check_absence(struct history *h, const struct history_op *ops, size_
 {
     for (size_t i = 0; i < count; i++) {
         const struct history_op *read = &ops[i];
-        if (read->kind != HISTORY_READ || read->end != HISTORY_OK || read->value != 0)
+        if (read->kind != HISTORY_READ || read->result != HISTORY_OK || read->value != 0)
             continue;
-        bool deleted = false, there = false;
+        bool deleted = false, existed = false;
         struct version newest = {0};
         for (size_t j = 0; j < count; j++) {
-            bool before =
-                ops[j].end == HISTORY_OK && ops[j].value != 0 && ops[j].ended_ns < read->begun_ns;
-            there |= before;
+            bool before = ops[j].result == HISTORY_OK && ops[j].value != 0 &&
+                          ops[j].ended_ns < read->begun_ns;
+            existed |= before;
             newest = before ? version_max(newest, ops[j].version) : newest;
         }
         for (size_t j = 0; j < count; j++)
             deleted |=
-                ops[j].kind == HISTORY_WRITE && ops[j].value == 0 && ops[j].end != HISTORY_NOT &&
-                ops[j].begun_ns < read->ended_ns &&
+                ops[j].kind == HISTORY_WRITE && ops[j].value == 0 &&
+                ops[j].result != HISTORY_NO_EFFECT && ops[j].begun_ns < read->ended_ns &&
                 (version_is_zero(ops[j].version) || version_compare(ops[j].version, newest) > 0);
-        if (there && !deleted) {
+        if (existed && !deleted) {
             sim_fail(h->sim,
                      "key %u: read as absent at %.6f by client %u, though acknowledged "
                      "before and never deleted",
@@ -296,7 +297,7 @@ static void trace_history(struct history *h, const struct history_op *ops, size_
                   (unsigned long long)ops[i].value, (unsigned long long)ops[i].version.counter,
                   ops[i].version.writer, (double)ops[i].begun_ns / 1e9,
                   ops[i].ended_ns == UINT64_MAX ? -1 : (double)ops[i].ended_ns / 1e9,
-                  ends[ops[i].end]);
+                  ends[ops[i].result]);
 }
 
 void check_history(struct history *h)
@@ -314,10 +315,10 @@ void check_history(struct history *h)
             trace_history(h, ops, count);
             break;
         }
-        /* If the search gave up on a key, it will give up in the next round as well, and each
-         * attempt costs seconds. Every search that gave up therefore halves the limit on tries, up
-         * to HALVINGS times. */
-        uint64_t tries = TRIES_MAX >> kho_min(h->gave_up, HALVINGS);
+        /* The history is checked again after every round, and a search that gave up once gives up
+         * again, at a cost of seconds. Every search that gave up therefore halves the limit on
+         * tries, up to HALVINGS_MAX times. */
+        uint64_t tries = TRIES_MAX >> kho_min(h->gave_up, HALVINGS_MAX);
         enum check_result result = check_ops(ops, count, tries);
         if (result == CHECK_GAVE_UP) {
             /* Too many writes were in doubt at once. Versions and absences have still been

@@ -48,9 +48,9 @@ uint64_t map_changes_begin(struct map_changes *map_changes);
 void map_changes_add(struct map_changes *map_changes, enum map_field field, const char *name,
                      uint32_t value);
 /* Records that the call has succeeded. */
-void map_changes_done(struct map_changes *map_changes, uint64_t call);
+void map_changes_succeeded(struct map_changes *map_changes, uint64_t call);
 /* Returns true if no other call can have written any of this call's fields since it began. */
-bool map_changes_alone(const struct map_changes *map_changes, uint64_t call);
+bool map_changes_is_sole_writer(const struct map_changes *map_changes, uint64_t call);
 /* Checks a committed map: no other map may have its epoch. If `newest` is set, the map must also
  * contain every change that has succeeded so far. */
 void map_changes_check(struct map_changes *map_changes, const struct map *map, bool newest);

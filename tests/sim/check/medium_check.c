@@ -24,24 +24,24 @@ static uint32_t partition_of(const struct workload *w, uint32_t collection, cons
 static void exclude_discarded(const struct workload *w, const struct node *node,
                               struct medium_scan *scan)
 {
-    const struct map *map = workload_map(w);
-    int member = workload_member(w, map, node);
+    const struct map *map = workload_newest_map(w);
+    int member = workload_map_index(w, map, node);
     size_t kept = 0;
     for (size_t i = 0; i < scan->count; i++) {
         const struct medium_record *r = &scan->records[i];
-        uint32_t partition = partition_of(w, r->collection, scan->keys + r->key_at, r->key_len);
-        if (map == NULL || r->epoch >= map_listed_since(map, partition, (uint32_t)member))
+        uint32_t partition = partition_of(w, r->collection, scan->keys + r->key_offset, r->key_len);
+        if (map == NULL || r->epoch >= map_node_replica_since(map, partition, (uint32_t)member))
             scan->records[kept++] = *r;
     }
     scan->count = kept;
 }
 
-void medium_view_take(struct workload *w, struct medium_view *ret_view)
+void medium_view_capture(struct workload *w, struct medium_view *ret_view)
 {
     memset(ret_view, 0, sizeof *ret_view);
     for (uint32_t n = 0; n < w->cluster->options.nodes && !w->sim->failed; n++) {
         const struct node *node = &w->cluster->nodes[n];
-        if (workload_member(w, workload_map(w), node) < 0)
+        if (workload_map_index(w, workload_newest_map(w), node) < 0)
             continue; /* data left on a node outside the map does not count */
         for (uint32_t s = 0; s < node->shard_count && !w->sim->failed; s++) {
             struct medium_owner owner = {
@@ -74,36 +74,36 @@ static void record_check(struct workload *w, const struct known *known, const ch
     if (r->collection > CLUSTER_COLLECTIONS)
         return; /* filler collections (memory.c) are not in the history */
     const struct tracked_key *tracked =
-        known_key(known, r->collection, scan->keys + r->key_at, r->key_len);
+        known_key(known, r->collection, scan->keys + r->key_offset, r->key_len);
     uint64_t value = r->tombstone ? 0 : known_value(known, &r->hash);
     const struct known_write *write = &known->writes[value];
-    const char *fault = NULL;
+    const char *problem = NULL;
     if (!r->tombstone && value == 0)
-        fault = "a value that was never written";
+        problem = "a value that was never written";
     else if (value != 0 && tracked != NULL && write->key != tracked->history_key)
-        fault = "the value of another key";
-    else if (value != 0 && write->end == HISTORY_NOT)
-        fault = "the value of a write that ended as not applied";
-    else if (value != 0 && write->end == HISTORY_OK &&
+        problem = "the value of another key";
+    else if (value != 0 && write->result == HISTORY_NO_EFFECT)
+        problem = "the value of a write that ended as not applied";
+    else if (value != 0 && write->result == HISTORY_OK &&
              version_compare(write->version, r->version) != 0)
-        fault = "a value with a different version than its write";
-    if (tracked != NULL && fault == NULL) {
+        problem = "a value with a different version than its write";
+    if (tracked != NULL && problem == NULL) {
         bool known_to_clients;
         uint64_t expected =
             known_version(known, tracked->history_key, r->version, &known_to_clients);
         if (known_to_clients && expected != value)
-            fault = "a different value than clients saw";
+            problem = "a different value than clients saw";
     }
-    if (fault != NULL)
+    if (problem != NULL)
         sim_fail(w->sim, "on the disk of %s, key %d version %llu.%u has %s (%llu)", name,
                  tracked != NULL ? (int)tracked->history_key : -1,
-                 (unsigned long long)r->version.counter, r->version.writer, fault,
+                 (unsigned long long)r->version.counter, r->version.writer, problem,
                  (unsigned long long)value);
 }
 
 uint32_t medium_partition(const struct workload *w, const struct tracked_key *tracked)
 {
-    return partition_of(w, tracked->event ? 2 : 1, tracked->bytes, tracked->len);
+    return partition_of(w, tracked->in_events ? 2 : 1, tracked->bytes, tracked->len);
 }
 
 /* Returns how many of these nodes have the key on disk, at version `least` or newer. Unless
@@ -120,16 +120,16 @@ static uint32_t count_copies(struct workload *w, const struct medium_view *view,
         const struct node *node = nodes[k];
         const struct medium_record *r =
             medium_scan_newest(&view->scans[node->index][partition % o->shards],
-                               tracked->event ? 2 : 1, tracked->bytes, tracked->len);
+                               tracked->in_events ? 2 : 1, tracked->bytes, tracked->len);
         /* A disk without any record of the key also counts, if the key may have been deleted and
          * its tombstone purged. A disk with only an older version never counts. */
-        bool has = r != NULL ? version_compare(r->version, least) >= 0
-                             : workload_maybe_purged(w, tracked->history_key, least);
-        bool is_weak = !repaired && node_weak(w, node) &&
+        bool has_version = r != NULL ? version_compare(r->version, least) >= 0
+                                     : workload_maybe_purged(w, tracked->history_key, least);
+        bool is_weak = !repaired && node_is_weak(w, node) &&
                        vdisk_recently_damaged(node->shards[partition % o->shards].disk);
         *ret_weak += is_weak;
-        copies += has && !is_weak;
-        if (!has)
+        copies += has_version && !is_weak;
+        if (!has_version)
             sim_trace(w->sim, "the disk of %s has version %llu.%u of key %u", node->name,
                       (unsigned long long)(r != NULL ? r->version.counter : 0),
                       r != NULL ? r->version.writer : 0, tracked->history_key);
@@ -145,15 +145,15 @@ static void key_check(struct workload *w, const struct known *known, const struc
 {
     const struct cluster_options *o = &w->cluster->options;
     uint32_t partition = medium_partition(w, tracked);
-    struct version least = known->least[tracked->history_key];
-    const struct map *map = workload_map(w);
+    struct version least = known->highest_acknowledged[tracked->history_key];
+    const struct map *map = workload_newest_map(w);
     const uint8_t *row = map != NULL ? map_previous(map, partition) : NULL;
     struct node *nodes[KHO_MAP_REPLICAS_MAX];
     uint32_t weak;
     if (version_is_zero(least))
         return;
     for (uint32_t k = 0; k < o->replicas; k++)
-        nodes[k] = row != NULL ? workload_machine(w, map, map_row_replica(row, k))
+        nodes[k] = row != NULL ? workload_node_at(w, map, map_row_replica(row, k))
                                : workload_replica(w, partition, k);
     uint32_t copies = count_copies(w, view, tracked, least, nodes, repaired, &weak);
     uint32_t wanted = repaired ? o->replicas : o->write_quorum - weak;
@@ -162,7 +162,7 @@ static void key_check(struct workload *w, const struct known *known, const struc
         sim_fail(w->sim,
                  "%s, key %u at version %llu.%u or newer is intact on the disks of %u replicas, "
                  "but %u are required",
-                 repaired ? "after repair" : "healed", tracked->history_key,
+                 repaired ? "after repair" : "after the faults ended", tracked->history_key,
                  (unsigned long long)least.counter, least.writer, copies, wanted);
     if (repaired && row != NULL)
         sim_fail(w->sim, "after repair, partition %u is still being rebalanced", partition);
@@ -183,33 +183,33 @@ void medium_check_records(struct workload *w, const struct medium_view *view, bo
     known_fini(&known);
 }
 
-static bool keys_have(const struct medium_key *keys, size_t count, const struct medium_scan *scan,
-                      const struct medium_record *r)
+static bool keys_contain(const struct medium_key *keys, size_t count,
+                         const struct medium_scan *scan, const struct medium_record *r)
 {
     for (size_t i = 0; i < count; i++)
         if (keys[i].collection == r->collection && keys[i].len == r->key_len &&
-            memcmp(keys[i].bytes, scan->keys + r->key_at, r->key_len) == 0)
+            memcmp(keys[i].bytes, scan->keys + r->key_offset, r->key_len) == 0)
             return true;
     return false;
 }
 
-void medium_check_orphans(const struct workload *w, const struct medium_scan *scan,
-                          struct medium_key **keys, size_t *count)
+void medium_collect_unknown_keys(const struct workload *w, const struct medium_scan *scan,
+                                 struct medium_key **keys, size_t *count)
 {
     for (size_t i = 0; i < scan->count; i++) {
         const struct medium_record *r = &scan->records[i];
         bool known_to_clients = false;
         for (size_t k = 0; k < w->tracked_count && !known_to_clients; k++)
-            known_to_clients = known_key_compare(r->collection, scan->keys + r->key_at, r->key_len,
-                                                 &w->tracked_keys[k]) == 0;
+            known_to_clients = known_key_compare(r->collection, scan->keys + r->key_offset,
+                                                 r->key_len, &w->tracked_keys[k]) == 0;
         if (known_to_clients || !medium_scan_is_newest(scan, i) ||
-            r->key_len > sizeof(*keys)->bytes || keys_have(*keys, *count, scan, r))
+            r->key_len > sizeof(*keys)->bytes || keys_contain(*keys, *count, scan, r))
             continue;
         *keys = realloc(*keys, (*count + 1) * sizeof **keys);
         KHO_ASSERT(*keys != NULL);
         struct medium_key *key = &(*keys)[(*count)++];
         *key = (struct medium_key){.collection = r->collection, .len = r->key_len};
-        memcpy(key->bytes, scan->keys + r->key_at, r->key_len);
+        memcpy(key->bytes, scan->keys + r->key_offset, r->key_len);
     }
 }
 
@@ -218,16 +218,17 @@ void medium_check_orphans(const struct workload *w, const struct medium_scan *sc
 /* Reports a shard only if its dead fraction is more than halfway between the compaction threshold
  * and 100 %, so that the node must have noticed. Live bytes are estimated with the node's method,
  * but from the contents of the disk. */
-const struct node_shard *medium_check_space(struct workload *w, const struct medium_view *view)
+const struct node_shard *medium_find_unreclaimed_shard(struct workload *w,
+                                                       const struct medium_view *view)
 {
     const struct cluster_options *o = &w->cluster->options;
     uint64_t limit = (100 + o->compact_dead_percent) / 2;
     for (uint32_t n = 0; o->compact_rate > 0 && n < o->nodes * o->shards; n++) {
         const struct medium_scan *scan = &view->scans[n / o->shards][n % o->shards];
-        uint64_t dead = scan->sealed_bytes - kho_min(scan->sealed_wanted, scan->sealed_bytes);
-        w->checked.sealed += scan->sealed;
+        uint64_t dead = scan->sealed_bytes - kho_min(scan->sealed_live_bytes, scan->sealed_bytes);
+        w->checked.sealed += scan->sealed_segments;
         const struct node *node = &w->cluster->nodes[n / o->shards];
-        if (scan->sealed == 0 || dead * 100 <= scan->sealed_bytes * limit)
+        if (scan->sealed_segments == 0 || dead * 100 <= scan->sealed_bytes * limit)
             continue;
         const struct node_shard *shard = &node->shards[n % o->shards];
         sim_trace(
@@ -245,13 +246,13 @@ const struct node_shard *medium_check_space(struct workload *w, const struct med
 
 static void vote_check(struct workload *w, struct node *node, uint32_t shard, uint64_t epoch)
 {
-    struct remembered *last = &w->remembered[node->index][shard];
+    struct shard_report *last = &w->last_reports[node->index][shard];
     struct raw raw;
     int rc = raw_open_shard(&raw, node, shard, &w->cluster->id, 0);
     const struct wire_hello_node *hello = &raw.hello;
     if (rc != 0 || hello->status != 0)
-        sim_fail(w->sim, "%s.%u does not respond to HELLO: %d, %d", node->name, shard, rc,
-                 hello->status);
+        sim_fail(w->sim, "%s.%u does not respond to HELLO: error %d, status %d", node->name, shard,
+                 rc, hello->status);
     else if (hello->flags != 0)
         sim_fail(w->sim, "after repair, %s.%u sends HELLO with flags %u, so it does not vote",
                  node->name, shard, hello->flags);
@@ -262,7 +263,7 @@ static void vote_check(struct workload *w, struct node *node, uint32_t shard, ui
              hello->durable < last->durable)
         sim_fail(w->sim, "the durable sequence of %s.%u went from %llu back to %llu", node->name,
                  shard, (unsigned long long)last->durable, (unsigned long long)hello->durable);
-    *last = (struct remembered){.incarnation = hello->incarnation, .durable = hello->durable};
+    *last = (struct shard_report){.incarnation = hello->incarnation, .durable = hello->durable};
     w->checked.votes++;
     raw_close(&raw);
 }
@@ -275,7 +276,7 @@ void medium_check_votes(struct workload *w)
         epoch = kho_max(epoch,
                         shard_epoch(w->cluster->nodes[n / o->shards].shards[n % o->shards].shard));
     for (uint32_t n = 0; n < o->nodes * o->shards && !w->sim->failed; n++)
-        if (workload_member(w, workload_map(w), &w->cluster->nodes[n / o->shards]) >= 0)
+        if (workload_map_index(w, workload_newest_map(w), &w->cluster->nodes[n / o->shards]) >= 0)
             vote_check(w, &w->cluster->nodes[n / o->shards], n % o->shards, epoch);
     w->epoch = epoch;
 }

@@ -11,7 +11,7 @@ struct medium_view {
     struct medium_scan scans[VNET_NODES_MAX][NODE_SHARDS_MAX];
 };
 
-void medium_view_take(struct workload *workload, struct medium_view *ret_view);
+void medium_view_capture(struct workload *workload, struct medium_view *ret_view);
 void medium_view_fini(struct medium_view *view);
 
 /* Returns the partition of a key, computed from its bytes. */
@@ -31,14 +31,14 @@ struct medium_key {
 /* Finds the keys on the scanned disk that no client knows, such as those of appends whose client
  * crashed, and appends them to the array `*keys`. It reallocates the array and updates its length
  * `*count`. */
-void medium_check_orphans(const struct workload *workload, const struct medium_scan *scan,
-                          struct medium_key **keys, size_t *count);
+void medium_collect_unknown_keys(const struct workload *workload, const struct medium_scan *scan,
+                                 struct medium_key **keys, size_t *count);
 /* Checks that the digests that each shard reports match the records on its disk. */
 void medium_check_digests(struct workload *workload, const struct medium_view *view);
-/* Returns a shard whose sealed segments hold far more dead bytes than the compaction threshold.
- * Returns NULL if there is none, or if compaction is disabled. */
-const struct node_shard *medium_check_space(struct workload *workload,
-                                            const struct medium_view *view);
+/* Returns a shard whose sealed segments have a fraction of dead bytes far above the compaction
+ * threshold. Returns NULL if there is none, or if compaction is disabled. */
+const struct node_shard *medium_find_unreclaimed_shard(struct workload *workload,
+                                                       const struct medium_view *view);
 /* Checks that each shard's responses count as votes. The shard must have no damage marker, be
  * neither suspect nor read-only, and be in the newest epoch. Its durable sequence number must not
  * have decreased since the last check. */

@@ -7,7 +7,7 @@
 #include <base/hash.h>
 #include <proto/map.h>
 
-static void *zeros(size_t count, size_t size)
+static void *alloc_zeroed(size_t count, size_t size)
 {
     void *array = calloc(count + 1, size);
     KHO_ASSERT(array != NULL);
@@ -33,9 +33,9 @@ struct digest {
 
 /* Returns the number of collections whose digests are checked: those of the first map, which have
  * the lowest ids. Admins create and drop all other collections during the run (admin.c). */
-static uint32_t collections(const struct workload *w)
+static uint32_t checked_collection_count(const struct workload *w)
 {
-    return CLUSTER_COLLECTIONS + w->cluster->options.ballast;
+    return CLUSTER_COLLECTIONS + w->cluster->options.filler_collections;
 }
 
 /* Adds one record to the digest. The hash is seeded with the cluster's seed. It covers the upper 72
@@ -78,7 +78,8 @@ static void query_watermarks(struct workload *w, struct node *node, uint32_t sha
         ret_watermarks[p] = response.watermark;
     }
     if (rc != 0)
-        sim_fail(w->sim, "%s.%u does not report its purge watermarks: %d", node->name, shard, rc);
+        sim_fail(w->sim, "%s.%u does not report its purge watermarks: error %d", node->name, shard,
+                 rc);
     raw_close(&raw);
 }
 
@@ -87,7 +88,7 @@ struct table {
     const struct medium_scan *scan;
     uint32_t collection, partition;
     const struct known *known;
-    size_t *ends; /* per key: the index in the scan just after its newest version */
+    size_t *key_ends; /* per key: the index in the scan just after its newest version */
     size_t key_count;
     uint64_t tries;
 };
@@ -98,13 +99,14 @@ static XXH128_hash_t key_hash_of(const struct workload *w, const struct medium_s
     uint8_t bytes[4 + 1024];
     KHO_ASSERT(r->key_len <= 1024);
     kho_store32(bytes, r->collection);
-    memcpy(bytes + 4, scan->keys + r->key_at, r->key_len);
+    memcpy(bytes + 4, scan->keys + r->key_offset, r->key_len);
     return XXH3_128bits_withSeed(bytes, 4 + r->key_len, w->cluster->map_seed);
 }
 
 /* Computes the digests of one shard's disk. `ret` receives one per collection and partition. */
-static void digests_of(struct workload *w, const char *name, const struct medium_scan *scan,
-                       const uint64_t *watermarks, struct digest *ret)
+static void compute_disk_digests(struct workload *w, const char *name,
+                                 const struct medium_scan *scan, const uint64_t *watermarks,
+                                 struct digest *ret)
 {
     uint32_t partitions = w->cluster->options.partitions;
     for (size_t i = 0; i < scan->count && !w->sim->failed; i++) {
@@ -113,7 +115,7 @@ static void digests_of(struct workload *w, const char *name, const struct medium
             sim_fail(w->sim, "%s has a record with collection id 0", name);
             return;
         }
-        if (r->collection > collections(w) || !medium_scan_is_newest(scan, i))
+        if (r->collection > checked_collection_count(w) || !medium_scan_is_newest(scan, i))
             continue;
         XXH128_hash_t key = key_hash_of(w, scan, r);
         uint32_t partition = (uint32_t)(key.low64 % partitions);
@@ -131,72 +133,75 @@ static bool digest_equal(const struct digest *a, const struct digest *b)
  * `wanted`, and returns true if it finds one. `so_far` is the digest of the choices for the keys
  * before index `k`. No chosen version may be older than one that a client saw. A key may be omitted
  * if no client saw any version of it. */
-static bool choice_exists(struct workload *w, struct table *t, size_t k, struct digest so_far,
-                          const struct digest *wanted)
+static bool some_versions_match_digest(struct workload *w, struct table *t, size_t k,
+                                       struct digest so_far, const struct digest *wanted)
 {
     if (k == t->key_count)
         return digest_equal(&so_far, wanted);
     if (++t->tries > 100000 || so_far.count > wanted->count)
         return false;
-    const struct medium_record *newest = &t->scan->records[t->ends[k] - 1];
-    const uint8_t *key = t->scan->keys + newest->key_at;
+    const struct medium_record *newest = &t->scan->records[t->key_ends[k] - 1];
+    const uint8_t *key = t->scan->keys + newest->key_offset;
     const struct tracked_key *tracked = known_key(t->known, t->collection, key, newest->key_len);
-    struct version least =
-        tracked != NULL ? t->known->least[tracked->history_key] : (struct version){0};
+    struct version least = tracked != NULL ? t->known->highest_acknowledged[tracked->history_key]
+                                           : (struct version){0};
     XXH128_hash_t hash = key_hash_of(w, t->scan, newest);
-    for (size_t i = t->ends[k]; i-- > 0;) {
+    for (size_t i = t->key_ends[k]; i-- > 0;) {
         const struct medium_record *r = &t->scan->records[i];
-        if ((i + 1 < t->ends[k] && medium_scan_is_newest(t->scan, i)) ||
+        if ((i + 1 < t->key_ends[k] && medium_scan_is_newest(t->scan, i)) ||
             version_compare(r->version, least) < 0)
             break;
-        struct digest with = so_far;
-        digest_add(&with, w, r, hash);
-        if (choice_exists(w, t, k + 1, with, wanted))
+        struct digest extended = so_far;
+        digest_add(&extended, w, r, hash);
+        if (some_versions_match_digest(w, t, k + 1, extended, wanted))
             return true;
     }
-    return version_is_zero(least) && choice_exists(w, t, k + 1, so_far, wanted);
+    return version_is_zero(least) && some_versions_match_digest(w, t, k + 1, so_far, wanted);
 }
 
-/* The digest of the unreported records in one block. A record is unreported if no client has seen
+/* The digest of the unobserved records in one block. A record is unobserved if no client has seen
  * any version of its key. */
 struct block_sum {
     uint64_t segment, offset;
-    struct digest unreported;
+    struct digest unobserved;
 };
 
-/* Returns true if the disk's digest equals `wanted` once the unreported records of one or two
+/* Returns true if the disk's digest equals `wanted` once the unobserved records of one or two
  * blocks are excluded. A node may legitimately lack such records: if its disk returned wrong data
  * for the block during recovery, it did not index them, and if no other replica has them, a repair
  * cannot restore them. */
-static bool blocks_missing(struct workload *w, const struct table *t, const struct digest *wanted)
+static bool matches_without_some_blocks(struct workload *w, const struct table *t,
+                                        const struct digest *wanted)
 {
-    struct block_sum *blocks = zeros(t->key_count, sizeof *blocks);
+    struct block_sum *blocks = alloc_zeroed(t->key_count, sizeof *blocks);
     struct digest all = {0};
     size_t count = 0;
     bool found = false;
     for (size_t k = 0; k < t->key_count; k++) {
-        const struct medium_record *r = &t->scan->records[t->ends[k] - 1];
+        const struct medium_record *r = &t->scan->records[t->key_ends[k] - 1];
         const struct tracked_key *tracked =
-            known_key(t->known, t->collection, t->scan->keys + r->key_at, r->key_len);
+            known_key(t->known, t->collection, t->scan->keys + r->key_offset, r->key_len);
         XXH128_hash_t hash = key_hash_of(w, t->scan, r);
         digest_add(&all, w, r, hash);
-        if (tracked != NULL && !version_is_zero(t->known->least[tracked->history_key]))
+        if (tracked != NULL &&
+            !version_is_zero(t->known->highest_acknowledged[tracked->history_key]))
             continue;
         size_t b = 0;
         while (b < count && (blocks[b].segment != r->segment || blocks[b].offset != r->offset))
             b++;
         if (b == count)
             blocks[count++] = (struct block_sum){.segment = r->segment, .offset = r->offset};
-        digest_add(&blocks[b].unreported, w, r, hash);
+        digest_add(&blocks[b].unobserved, w, r, hash);
     }
     for (size_t a = 0; a < count && !found; a++)
         for (size_t b = a; b < count && !found; b++) {
-            const struct digest *x = &blocks[a].unreported, *y = &blocks[b].unreported;
-            struct digest rest = {all.count - x->count, all.bytes - x->bytes, all.sum - x->sum};
+            const struct digest *x = &blocks[a].unobserved, *y = &blocks[b].unobserved;
+            struct digest remainder = {all.count - x->count, all.bytes - x->bytes,
+                                       all.sum - x->sum};
             if (b > a)
-                rest = (struct digest){rest.count - y->count, rest.bytes - y->bytes,
-                                       rest.sum - y->sum};
-            found = digest_equal(&rest, wanted);
+                remainder = (struct digest){remainder.count - y->count, remainder.bytes - y->bytes,
+                                            remainder.sum - y->sum};
+            found = digest_equal(&remainder, wanted);
         }
     free(blocks);
     return found;
@@ -204,11 +209,12 @@ static bool blocks_missing(struct workload *w, const struct table *t, const stru
 
 /* Returns true if there is a legitimate reason why the shard's digest `reported` differs from the
  * digest of its disk. `at` is the index of the collection and partition in the array of digests.
- * One reason is described at blocks_missing(). The other is that a shard that discards a version
- * whose value is lost falls back to the version that the other replicas have. Its disk may still
- * hold versions between those two, from writes in doubt, which its digest does not include. */
-static bool digest_explained(struct workload *w, const struct medium_scan *scan, size_t at,
-                             const struct digest *reported)
+ * One reason is described at matches_without_some_blocks(). The other is that a shard that discards
+ * a version whose value is lost falls back to the version that the other replicas have. Its disk
+ * may still hold versions between those two, from writes in doubt, which its digest does not
+ * include. */
+static bool digest_difference_is_legitimate(struct workload *w, const struct medium_scan *scan,
+                                            size_t at, const struct digest *reported)
 {
     uint32_t partitions = w->cluster->options.partitions;
     struct known known;
@@ -216,31 +222,31 @@ static bool digest_explained(struct workload *w, const struct medium_scan *scan,
                       .collection = (uint32_t)(at / partitions) + 1,
                       .partition = (uint32_t)(at % partitions),
                       .known = &known,
-                      .ends = zeros(scan->count, sizeof *t.ends)};
+                      .key_ends = alloc_zeroed(scan->count, sizeof *t.key_ends)};
     known_init(&known, w);
     for (size_t i = 0; i < scan->count; i++)
         if (scan->records[i].collection == t.collection && medium_scan_is_newest(scan, i) &&
             key_hash_of(w, scan, &scan->records[i]).low64 % partitions == t.partition)
-            t.ends[t.key_count++] = i + 1;
-    bool explained =
-        blocks_missing(w, &t, reported) || choice_exists(w, &t, 0, (struct digest){0}, reported);
+            t.key_ends[t.key_count++] = i + 1;
+    bool explained = matches_without_some_blocks(w, &t, reported) ||
+                     some_versions_match_digest(w, &t, 0, (struct digest){0}, reported);
     known_fini(&known);
-    free(t.ends);
+    free(t.key_ends);
     return explained;
 }
 
-static void digest_take(struct workload *w, const char *name, const uint8_t *entry,
-                        struct digest *ret_reported)
+static void digest_entry_decode(struct workload *w, const char *name, const uint8_t *entry,
+                                struct digest *ret_reported)
 {
     uint32_t collection = kho_load32(entry + ENTRY_COLLECTION);
     uint32_t partition = kho_load32(entry + ENTRY_PARTITION);
-    if (map_collection_by_id(workload_map(w), collection) < 0 ||
+    if (map_collection_by_id(workload_newest_map(w), collection) < 0 ||
         partition >= w->cluster->options.partitions) {
         sim_fail(w->sim, "%s reports a digest for the unknown collection %u, partition %u", name,
                  collection, partition);
         return;
     }
-    if (collection > collections(w))
+    if (collection > checked_collection_count(w))
         return;
     ret_reported[(collection - 1) * w->cluster->options.partitions + partition] =
         (struct digest){.count = kho_load64(entry + ENTRY_COUNT),
@@ -268,10 +274,10 @@ static void query_digests(struct workload *w, struct node *node, uint32_t shard,
         rc = raw_receive(&raw, &header, &body);
         rc = rc == 0 ? header.status : rc;
         for (uint32_t i = 0; rc == 0 && i < header.count && !w->sim->failed; i++)
-            digest_take(w, node->name, body + (size_t)i * ENTRY_SIZE, ret_reported);
+            digest_entry_decode(w, node->name, body + (size_t)i * ENTRY_SIZE, ret_reported);
     }
     if (rc != 0)
-        sim_fail(w->sim, "%s.%u does not report its digests: %d", node->name, shard, rc);
+        sim_fail(w->sim, "%s.%u does not report its digests: error %d", node->name, shard, rc);
     raw_close(&raw);
 }
 
@@ -284,7 +290,7 @@ static void trace_disk(struct workload *w, const char *name, const struct medium
                   "disk of %s: collection %u key %.*s version %llu.%u%s, %u bytes, segment %llu "
                   "offset %llu%s",
                   name, r->collection, r->collection == 1 ? (int)r->key_len : 0,
-                  (const char *)scan->keys + r->key_at, (unsigned long long)r->version.counter,
+                  (const char *)scan->keys + r->key_offset, (unsigned long long)r->version.counter,
                   r->version.writer, r->tombstone ? ", deleted" : "", r->value_len,
                   (unsigned long long)r->segment, (unsigned long long)r->offset,
                   medium_scan_is_newest(scan, i) ? ": the newest" : "");
@@ -294,18 +300,18 @@ static void trace_disk(struct workload *w, const char *name, const struct medium
 static void shard_digests_check(struct workload *w, struct node *node, uint32_t shard,
                                 const struct medium_scan *scan)
 {
-    size_t count = (size_t)collections(w) * w->cluster->options.partitions;
-    const struct map *map = workload_map(w);
+    size_t count = (size_t)checked_collection_count(w) * w->cluster->options.partitions;
+    const struct map *map = workload_newest_map(w);
     KHO_ASSERT(map != NULL);
-    int self = workload_member(w, map, node);
+    int self = workload_map_index(w, map, node);
     if (self < 0)
         return;
-    struct digest *digests = zeros(count, sizeof *digests);
-    struct digest *reported = zeros(count, sizeof *reported);
-    uint64_t *watermarks = zeros(w->cluster->options.partitions, sizeof *watermarks);
+    struct digest *digests = alloc_zeroed(count, sizeof *digests);
+    struct digest *reported = alloc_zeroed(count, sizeof *reported);
+    uint64_t *watermarks = alloc_zeroed(w->cluster->options.partitions, sizeof *watermarks);
     query_watermarks(w, node, shard, watermarks);
     if (!w->sim->failed)
-        digests_of(w, node->name, scan, watermarks, digests);
+        compute_disk_digests(w, node->name, scan, watermarks, digests);
     free(watermarks);
     if (!w->sim->failed)
         query_digests(w, node, shard, reported);
@@ -313,7 +319,7 @@ static void shard_digests_check(struct workload *w, struct node *node, uint32_t 
         const struct digest *t = &reported[i], *d = &digests[i];
         w->checked.digests += t->count != 0 || d->count != 0;
         uint32_t partition = (uint32_t)(i % w->cluster->options.partitions);
-        uint64_t since = map_listed_since(map, partition, (uint32_t)self);
+        uint64_t since = map_node_replica_since(map, partition, (uint32_t)self);
         bool listed = map_is_replica_in_any_placement(map, partition, map->width, (uint32_t)self);
         if (digest_equal(t, d))
             continue;
@@ -323,15 +329,15 @@ static void shard_digests_check(struct workload *w, struct node *node, uint32_t 
          * seen. */
         if (!listed && t->count == 0)
             continue;
-        if (((w->weak_ever >> node->index & 1) != 0 || since > 1) &&
-            digest_explained(w, scan, i, t)) {
+        if (((w->ever_weak_mask >> node->index & 1) != 0 || since > 1) &&
+            digest_difference_is_legitimate(w, scan, i, t)) {
             w->checked.digests_older++;
             continue;
         }
         trace_disk(w, node->name, scan);
         sim_fail(w->sim,
                  "%s.%u reports for collection %zu, partition %zu: %llu records, %llu bytes, sum "
-                 "%016llx...; its disk has %llu, %llu, %016llx...",
+                 "%016llx...; its disk has %llu records, %llu bytes, sum %016llx...",
                  node->name, shard, i / w->cluster->options.partitions + 1,
                  i % w->cluster->options.partitions, (unsigned long long)t->count,
                  (unsigned long long)t->bytes, (unsigned long long)(t->sum >> 64),

@@ -3,7 +3,7 @@
 
 #include <proto/map.h>
 
-const struct map *workload_map(const struct workload *w)
+const struct map *workload_newest_map(const struct workload *w)
 {
     const struct map *newest = NULL;
     for (uint32_t n = 0; n < w->cluster->options.nodes; n++) {
@@ -19,11 +19,11 @@ const struct map *workload_map(const struct workload *w)
 
 bool workload_maybe_purged(const struct workload *w, uint32_t key, struct version newest)
 {
-    const struct map *map = workload_map(w);
-    return map != NULL && history_deleted(&w->history, key, newest, map->watermark);
+    const struct map *map = workload_newest_map(w);
+    return map != NULL && history_maybe_deleted(&w->history, key, newest, map->watermark);
 }
 
-int workload_member(const struct workload *w, const struct map *map, const struct node *machine)
+int workload_map_index(const struct workload *w, const struct map *map, const struct node *machine)
 {
     if (map == NULL)
         return machine->index < w->cluster->options.nodes - w->cluster->options.standbys
@@ -38,7 +38,7 @@ int workload_member(const struct workload *w, const struct map *map, const struc
     return -1;
 }
 
-struct node *workload_machine(const struct workload *w, const struct map *map, uint32_t index)
+struct node *workload_node_at(const struct workload *w, const struct map *map, uint32_t index)
 {
     struct map_node node;
     map_node(map, index, &node);
@@ -52,12 +52,12 @@ struct node *workload_machine(const struct workload *w, const struct map *map, u
 struct node *workload_replica(const struct workload *w, uint32_t partition, uint32_t k)
 {
     const struct cluster_options *o = &w->cluster->options;
-    const struct map *map = workload_map(w);
-    return map != NULL ? workload_machine(w, map, map_replica(map, partition, k))
+    const struct map *map = workload_newest_map(w);
+    return map != NULL ? workload_node_at(w, map, map_replica(map, partition, k))
                        : &w->cluster->nodes[cluster_map_replica(o, partition, k)];
 }
 
-bool node_weak(const struct workload *w, const struct node *node)
+bool node_is_weak(const struct workload *w, const struct node *node)
 {
-    return (int32_t)node->index == w->weak || (int32_t)node->index == w->second_weak;
+    return (int32_t)node->index == w->weak_node || (int32_t)node->index == w->second_weak_node;
 }

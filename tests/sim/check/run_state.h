@@ -13,38 +13,47 @@
 
 enum { WORKLOAD_BATCH_MAX = 80, WORKLOAD_CLIENTS_MAX = 4 };
 
-/* Restrictions on a run, used to find the shortest run that still fails. All zeros means none. */
+/* Restrictions on a run, used to find the shortest run that still fails. A zeroed struct restricts
+ * nothing. */
 struct limits {
-    bool without[SIM_FAULT_COUNT];
+    bool fault_disabled[SIM_FAULT_COUNT];
     uint32_t calls_max; /* per round; 0 keeps the planned number */
     uint32_t rounds_max;
-    /* Skips the final check, which kills a node and all clients. For tests that use them later. */
+    /* Skips the final check (map_loss.h), which kills a node and all clients. Set by tests that use
+     * the cluster after the run. */
     bool keep_running;
 };
 
 static inline bool limits_same(const struct limits *a, const struct limits *b)
 {
-    return memcmp(a->without, b->without, sizeof a->without) == 0 && a->calls_max == b->calls_max &&
-           a->rounds_max == b->rounds_max && a->keep_running == b->keep_running;
+    return memcmp(a->fault_disabled, b->fault_disabled, sizeof a->fault_disabled) == 0 &&
+           a->calls_max == b->calls_max && a->rounds_max == b->rounds_max &&
+           a->keep_running == b->keep_running;
 }
 
+/* The parameters of a run, which are derived from its seed. */
 struct plan {
     uint32_t rounds;
-    uint32_t clients, keys, calls, depth, batch_max;
+    uint32_t clients, keys;
+    uint32_t calls;            /* per round */
+    uint32_t calls_per_client; /* concurrent calls per client */
+    uint32_t batch_max;        /* keys per call */
     uint32_t deadline_ms;
-    uint64_t think_ns;
-    uint64_t rest_ns; /* pause between rounds */
-    uint32_t scale;   /* multiplies the intervals between faults and between calls */
+    uint64_t think_ns;       /* average pause between a call and the next one */
+    uint64_t round_pause_ns; /* pause between rounds */
+    uint32_t time_scale;     /* multiplies the intervals between faults and between calls */
     uint64_t value_max;
-    uint32_t read_ppm, delete_ppm, append_ppm, stat_ppm; /* the other calls are puts */
+    /* Shares of gets, deletes, appends and stats among the calls, in parts per million. The other
+     * calls are puts. */
+    uint32_t read_ppm, delete_ppm, append_ppm, stat_ppm;
     /* Chance that a write in doubt is retried with its token. */
     uint32_t retry_ppm;
     /* Chance that a call is a listing of many pages. */
     uint32_t list_ppm;
     /* Maximum number of concurrent admin calls. */
-    uint32_t admins;
-    bool full;  /* the nodes reach their memory limit */
-    bool churn; /* large values are overwritten, so segments are reclaimed and reused */
+    uint32_t admin_calls_max;
+    bool at_memory_limit; /* the nodes reach their memory limit */
+    bool churn;           /* large values are overwritten, so segments are reclaimed and reused */
     bool power_cut_on_reuse; /* a node loses power whenever it reuses a segment */
     bool rebalancing;        /* nodes join and leave all the time */
     /* Two nodes are weak, so the damage may exceed what replication can survive. */
@@ -56,7 +65,7 @@ struct tracked_key {
     uint8_t bytes[32];
     size_t len;
     uint32_t history_key;
-    bool event; /* created by an append to the collection "events" */
+    bool in_events; /* in the collection "events" (appends), not in "records" */
 };
 
 /* The state of one class of fault in a run: whether it is enabled, and when it fires. */
@@ -64,14 +73,15 @@ struct injector {
     struct workload *workload;
     enum sim_fault fault;
     struct kho_random rng;
-    bool on;
-    uint64_t every_ns; /* average interval */
-    uint32_t rate_ppm; /* Probability in parts per million, for a fault that has no schedule. */
-    uint64_t times;    /* attempts in this round */
-    uint64_t before;   /* occurrences before this round */
+    bool enabled;
+    uint64_t interval_ns;        /* average interval */
+    uint32_t rate_ppm;           /* probability in parts per million, if there is no schedule */
+    uint64_t attempts;           /* attempts in this round */
+    uint64_t count_before_round; /* occurrences before this round */
 };
 
-/* Counters of the checks other than the history check: X(name, description). */
+/* Counters of the checks other than the history check: X(name, description). The names are also
+ * keys in kho-sim's JSON output. */
 #define WORKLOAD_CHECKED(X)                                                                        \
     X(blocks, "blocks found on disks")                                                             \
     X(records, "records found on disks")                                                           \
@@ -87,7 +97,7 @@ struct injector {
     X(refused_full, "new keys refused as full")                                                    \
     X(updates_full, "writes at the memory limit")                                                  \
     X(map_losses, "nodes lost while the nodes' maps differed")                                     \
-    X(uncommitted, "uncommitted maps left alone")                                                  \
+    X(uncommitted, "uncommitted maps not relayed")                                                 \
     X(window_hits, "losses excused after a crash")                                                 \
     X(excused, "operations excused")                                                               \
     X(memory, "memory limit checks")
@@ -99,7 +109,7 @@ struct checked {
 };
 
 /* What a shard reported at the end of the previous round. */
-struct remembered {
+struct shard_report {
     struct kho_id incarnation;
     uint64_t durable;
 };
@@ -120,51 +130,53 @@ struct workload {
     uint64_t value_count, value_capacity;
     uint32_t calls_left, calls_in_flight;
     uint64_t calls_made;
-    uint64_t round;       /* counts from 1 */
-    bool faults_stopped;  /* no more faults are injected in this round */
-    bool idle;            /* all calls have completed */
-    uint32_t admin_calls; /* admin calls in flight (admin.c) */
-    uint32_t collections; /* collection creations and drops so far */
+    uint64_t round;              /* counts from 1 */
+    bool faults_stopped;         /* no more faults are injected in this round */
+    bool calls_completed;        /* all calls have completed */
+    uint32_t admin_calls;        /* admin calls in flight (admin.c) */
+    uint32_t collection_changes; /* collection creations and drops so far */
     /* How often the weak node was wiped, or its manifest or map damaged, in this round. */
-    uint32_t wiped;
-    bool readmit;              /* the weak node is waiting to be readmitted */
+    uint32_t wipe_count;
+    bool readmit_pending;      /* the weak node is waiting to be readmitted */
     uint8_t corrupt_file;      /* the file_kind that keeps the weak node from starting, or 0 */
     uint64_t corrupt_epoch;    /* The cluster's newest epoch when that file was damaged. */
-    int32_t weak;              /* the weak node: the one whose disks may be damaged */
-    int32_t second_weak;       /* a second weak node in an unsurvivable run, otherwise -1 */
-    int32_t clock;             /* the node whose clock may be far off */
+    int32_t weak_node;         /* the weak node: the one whose disks may be damaged */
+    int32_t second_weak_node;  /* a second weak node in an unsurvivable run, otherwise -1 */
+    int32_t skewed_node;       /* the node whose clock may be far off */
     uint64_t node_fault_count; /* node faults so far */
     int32_t faulty_node;       /* the node that is down, unreachable or failing, or -1 */
     bool outage;               /* a site or zone has no power, so no other node fault may begin */
-    int32_t swapped[2];        /* the nodes whose data directories are swapped, or -1 */
-    int32_t cloned;            /* the node that runs on a copy of another's directory, or -1 */
+    int32_t swapped_nodes[2];  /* the nodes whose data directories are swapped, or -1 */
+    int32_t cloned_node;       /* the node that runs on a copy of another's directory, or -1 */
     uint64_t paused_until;     /* the round lasts at least until this long pause ends */
-    uint64_t ops_ok, ops_failed, ops_doubtful;
-    uint64_t reads_damaged;       /* reads that failed with KHO_EDAMAGED */
-    uint64_t compacted, recycled; /* segments, since each node's last start */
+    uint64_t ops_ok, ops_failed, ops_in_doubt;
+    uint64_t reads_damaged; /* reads that failed with KHO_EDAMAGED */
+    /* Segments that were compacted and reused, counted since each node's last start. */
+    uint64_t compacted, recycled;
     struct checked checked;
-    struct remembered remembered[VNET_NODES_MAX][NODE_SHARDS_MAX];
-    uint64_t epoch;     /* the newest epoch of any node at the end of the last round */
-    uint32_t weak_ever; /* a bit per node that has been the weak node */
-    int32_t joiner;     /* the node that may be added in this round, or -1 */
+    struct shard_report last_reports[VNET_NODES_MAX][NODE_SHARDS_MAX];
+    uint64_t epoch;          /* the newest epoch of any node at the end of the last round */
+    uint32_t ever_weak_mask; /* a bit per node that has been the weak node */
+    int32_t joining_node;    /* the node that may be added in this round, or -1 */
     /* A bit per node that has been in a map since it was last reinitialised. */
-    uint32_t members;
-    uint64_t epoch_seen; /* epoch of the newest map that `members` reflects */
-    bool rolled_back;    /* a rebalance may have been rolled back with partitions left to move */
+    uint32_t member_mask;
+    uint64_t member_mask_epoch; /* epoch of the newest map that `member_mask` reflects */
+    bool rolled_back; /* a rebalance may have been rolled back with partitions left to move */
 };
 
-bool node_weak(const struct workload *workload, const struct node *node);
+/* Returns true if the disks of the node may be damaged in this round. */
+bool node_is_weak(const struct workload *workload, const struct node *node);
 /* Returns the newest map that a running node holds, or NULL if there is none. */
-const struct map *workload_map(const struct workload *workload);
+const struct map *workload_newest_map(const struct workload *workload);
 /* Returns true if the key may have been deleted at version `newest` or later, with a counter at or
  * below the map's purge watermark. Replicas may have purged such a tombstone. */
 bool workload_maybe_purged(const struct workload *workload, uint32_t key, struct version newest);
-/* workload_member() returns the index in the map of the simulated node `machine`, or -1 if the map
- * does not contain it. A NULL map stands for the cluster's first map. workload_machine() is the
+/* workload_map_index() returns the index in the map of the simulated node `machine`, or -1 if the
+ * map does not contain it. A NULL map stands for the cluster's first map. workload_node_at() is the
  * inverse: it returns the simulated node with that index in the map. */
-int workload_member(const struct workload *workload, const struct map *map,
-                    const struct node *machine);
-struct node *workload_machine(const struct workload *workload, const struct map *map,
+int workload_map_index(const struct workload *workload, const struct map *map,
+                       const struct node *machine);
+struct node *workload_node_at(const struct workload *workload, const struct map *map,
                               uint32_t index);
 /* Returns the node that the newest map names as replica `k` of the partition. */
 struct node *workload_replica(const struct workload *workload, uint32_t partition, uint32_t k);

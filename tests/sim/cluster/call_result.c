@@ -1,7 +1,7 @@
 /* call_result.c: submits calls and copies their results, which are valid for only one step. */
 #include "tests/sim/cluster/call_result.h"
 
-static void *copy_of(const void *bytes, size_t len)
+static void *copy_bytes(const void *bytes, size_t len)
 {
     uint8_t *copy = malloc(len + 1);
     KHO_ASSERT(copy != NULL);
@@ -11,9 +11,9 @@ static void *copy_of(const void *bytes, size_t len)
     return copy;
 }
 
-static char *text_of(const char *text)
+static char *copy_string(const char *text)
 {
-    return text != NULL ? copy_of(text, strlen(text)) : NULL;
+    return text != NULL ? copy_bytes(text, strlen(text)) : NULL;
 }
 
 void call_result_fini(struct call_result *result)
@@ -52,21 +52,21 @@ static void *alloc_array(size_t count, size_t size)
     return array;
 }
 
-static void copy_records(struct call_result *a, const struct client_done *done)
+static void copy_records(struct call_result *result, const struct client_done *done)
 {
-    a->count = done->records.count;
-    a->results = alloc_array(a->count, sizeof *a->results);
-    a->next = done->records.next;
-    a->list_done = done->records.done;
-    for (size_t i = 0; i < a->count; i++) {
-        a->results[i] = done->records.results[i];
+    result->count = done->records.count;
+    result->results = alloc_array(result->count, sizeof *result->results);
+    result->next_cursor = done->records.next;
+    result->list_done = done->records.done;
+    for (size_t i = 0; i < result->count; i++) {
+        result->results[i] = done->records.results[i];
         const struct kho_result *r = &done->records.results[i];
-        a->results[i].key = r->key != NULL ? copy_of(r->key, r->key_len) : NULL;
-        a->results[i].value = r->value != NULL ? copy_of(r->value, r->value_len) : NULL;
+        result->results[i].key = r->key != NULL ? copy_bytes(r->key, r->key_len) : NULL;
+        result->results[i].value = r->value != NULL ? copy_bytes(r->value, r->value_len) : NULL;
     }
 }
 
-static void copy_done(struct call_result *a, const struct client_done *done)
+static void copy_completion(struct call_result *result, const struct client_done *done)
 {
     switch (done->verb) {
     case CLIENT_PUT:
@@ -76,70 +76,71 @@ static void copy_done(struct call_result *a, const struct client_done *done)
     case CLIENT_STAT:
     case CLIENT_LIST:
     case CLIENT_SCAN:
-        copy_records(a, done);
+        copy_records(result, done);
         break;
     case CLIENT_VERIFY:
-        a->count = done->verify.count;
-        a->verify = alloc_array(a->count, sizeof *a->verify);
-        for (size_t i = 0; i < a->count; i++) {
-            a->verify[i] = done->verify.results[i];
-            a->verify[i].collection = text_of(a->verify[i].collection);
+        result->count = done->verify.count;
+        result->verify = alloc_array(result->count, sizeof *result->verify);
+        for (size_t i = 0; i < result->count; i++) {
+            result->verify[i] = done->verify.results[i];
+            result->verify[i].collection = copy_string(result->verify[i].collection);
         }
         break;
     case CLIENT_DIGESTS:
-        a->count = done->digests.count;
-        a->digests = alloc_array(a->count, sizeof *a->digests);
-        for (size_t i = 0; i < a->count; i++) {
-            a->digests[i] = done->digests.digests[i];
-            a->digests[i].collection = text_of(a->digests[i].collection);
-            a->digests[i].node = text_of(a->digests[i].node);
+        result->count = done->digests.count;
+        result->digests = alloc_array(result->count, sizeof *result->digests);
+        for (size_t i = 0; i < result->count; i++) {
+            result->digests[i] = done->digests.digests[i];
+            result->digests[i].collection = copy_string(result->digests[i].collection);
+            result->digests[i].node = copy_string(result->digests[i].node);
         }
         break;
     case CLIENT_STATUS:
-        a->count = done->node_status.count;
-        a->nodes = alloc_array(a->count, sizeof *a->nodes);
-        for (size_t i = 0; i < a->count; i++) {
-            a->nodes[i] =
-                (struct kho_node_status){.name = text_of(done->node_status.nodes[i].name),
+        result->count = done->node_status.count;
+        result->nodes = alloc_array(result->count, sizeof *result->nodes);
+        for (size_t i = 0; i < result->count; i++) {
+            result->nodes[i] =
+                (struct kho_node_status){.name = copy_string(done->node_status.nodes[i].name),
                                          .status = done->node_status.nodes[i].status,
                                          .epoch = done->node_status.nodes[i].epoch,
                                          .map_conflict = done->node_status.nodes[i].map_conflict};
-            a->nodes[i].stats =
-                copy_of(done->node_status.nodes[i].stats, STAT_COUNT * sizeof(uint64_t));
+            result->nodes[i].stats =
+                copy_bytes(done->node_status.nodes[i].stats, STAT_COUNT * sizeof(uint64_t));
         }
         break;
     case CLIENT_MEMBER:
-        a->member = done->member;
+        result->node_change = done->member;
         break;
     case CLIENT_REPAIR:
-        a->repair = done->repair;
+        result->repair = done->repair;
         if (done->repair.loss_count > 0)
-            a->loss = done->repair.losses[0];
-        a->repair.losses = &a->loss;
+            result->loss = done->repair.losses[0];
+        result->repair.losses = &result->loss;
         break;
     case CLIENT_REBALANCE_STATUS:
-        a->rebalance = done->rebalance;
-        if (a->rebalance.node != NULL)
-            snprintf(a->rebalance_node, sizeof a->rebalance_node, "%s", a->rebalance.node);
-        a->rebalance.node = a->rebalance.node != NULL ? a->rebalance_node : NULL;
+        result->rebalance = done->rebalance;
+        if (result->rebalance.node != NULL)
+            snprintf(result->rebalance_node, sizeof result->rebalance_node, "%s",
+                     result->rebalance.node);
+        result->rebalance.node = result->rebalance.node != NULL ? result->rebalance_node : NULL;
         break;
     case CLIENT_LEASE:
-        a->lease = done->lease;
-        snprintf(a->lease_name, sizeof a->lease_name, "%s", done->lease.name);
-        a->lease.name = a->lease_name;
+        result->lease = done->lease;
+        snprintf(result->lease_name, sizeof result->lease_name, "%s", done->lease.name);
+        result->lease.name = result->lease_name;
         break;
     default:
         break;
     }
 }
 
-static void call_result_complete(struct call_result *a, uint64_t now_ns)
+static void call_result_complete(struct call_result *result, uint64_t now_ns)
 {
-    queue_remove(&a->link);
-    a->ended_ns = now_ns;
-    a->done = true;
-    if (a->then != NULL)
-        a->then(a, a->arg);
+    queue_remove(&result->link);
+    result->ended_ns = now_ns;
+    result->done = true;
+    if (result->on_done != NULL)
+        result->on_done(result, result->arg);
 }
 
 /* Returns the call in flight that `done` completes, or NULL. It searches the list instead of
@@ -149,9 +150,10 @@ static struct call_result *call_result_find(struct sim_client *sim_client,
 {
     for (struct queue *link = sim_client->calls.next; link != &sim_client->calls;
          link = link->next) {
-        struct call_result *a = KHO_CONTAINER_OF(link, struct call_result, link);
-        if (a == done->context && a->verb == done->verb && a->call == done->call && !a->done)
-            return a;
+        struct call_result *result = KHO_CONTAINER_OF(link, struct call_result, link);
+        if (result == done->context && result->verb == done->verb && result->call == done->call &&
+            !result->done)
+            return result;
     }
     return NULL;
 }
@@ -159,27 +161,28 @@ static struct call_result *call_result_find(struct sim_client *sim_client,
 void call_result_deliver(struct sim_client *sim_client, const struct client_done *done)
 {
     struct sim *sim = sim_client->cluster->sim;
-    struct call_result *a = call_result_find(sim_client, done);
+    struct call_result *result = call_result_find(sim_client, done);
     if (done->verb == CLIENT_CLOSED && queue_empty(&sim_client->calls))
         return; /* the client has closed, and no call was left in flight */
     if (done->last)
-        sim_trace(sim, "client %u: verb %d ends: %d", sim_client->index, (int)done->verb,
-                  done->status);
-    if (a == NULL) {
+        sim_trace(sim, "client %u: call with verb %d ends with status %d", sim_client->index,
+                  (int)done->verb, done->status);
+    if (result == NULL) {
         sim_fail(sim, "client %u: call %llu completed but is not in flight", sim_client->index,
                  (unsigned long long)done->call);
         return;
     }
     if (!done->last)
         return;
-    a->status = done->status;
-    copy_done(a, done);
-    sim_mix(sim, (uint32_t)done->status);
-    for (size_t i = 0; a->results != NULL && i < a->count; i++) {
-        sim_mix(sim, (uint32_t)a->results[i].status);
-        sim_mix(sim, a->results[i].version.counter ^ XXH3_64bits(a->results[i].hash, 16));
+    result->status = done->status;
+    copy_completion(result, done);
+    sim_hash_add(sim, (uint32_t)done->status);
+    for (size_t i = 0; result->results != NULL && i < result->count; i++) {
+        sim_hash_add(sim, (uint32_t)result->results[i].status);
+        sim_hash_add(sim,
+                     result->results[i].version.counter ^ XXH3_64bits(result->results[i].hash, 16));
     }
-    call_result_complete(a, sim->now_ns);
+    call_result_complete(result, sim->now_ns);
 }
 
 void call_results_abandon(struct sim_client *sim_client)
@@ -188,10 +191,10 @@ void call_results_abandon(struct sim_client *sim_client)
     queue_init(&lost);
     queue_append_all(&lost, &sim_client->calls);
     while (!queue_empty(&lost)) {
-        struct call_result *a = KHO_CONTAINER_OF(lost.next, struct call_result, link);
-        a->crashed = true;
-        a->status = KHO_ECLOSED;
-        call_result_complete(a, sim_client->cluster->sim->now_ns);
+        struct call_result *result = KHO_CONTAINER_OF(lost.next, struct call_result, link);
+        result->crashed = true;
+        result->status = KHO_ECLOSED;
+        call_result_complete(result, sim_client->cluster->sim->now_ns);
     }
 }
 
@@ -210,23 +213,24 @@ bool call_results_wait_all(struct cluster *cluster, uint64_t ns)
 
 /* --- Submitting ------------------------------------------------------------------------------- */
 
-static void begin(struct call_result *a, struct sim_client *sim_client, enum client_verb verb)
+static void call_result_reset(struct call_result *result, struct sim_client *sim_client,
+                              enum client_verb verb)
 {
     KHO_ASSERT(sim_client->client != NULL);
-    void (*then)(struct call_result * result, void *arg) = a->then;
-    void *arg = a->arg;
-    memset(a, 0, sizeof *a);
-    a->then = then;
-    a->arg = arg;
-    a->verb = verb;
-    a->begun_ns = sim_client->cluster->sim->now_ns;
+    void (*then)(struct call_result * result, void *arg) = result->on_done;
+    void *arg = result->arg;
+    memset(result, 0, sizeof *result);
+    result->on_done = then;
+    result->arg = arg;
+    result->verb = verb;
+    result->begun_ns = sim_client->cluster->sim->now_ns;
 }
 
-static int submitted(struct call_result *a, struct sim_client *sim_client, int rc)
+static int finish_submit(struct call_result *result, struct sim_client *sim_client, int rc)
 {
     if (rc != 0)
         return rc;
-    queue_push(&sim_client->calls, &a->link);
+    queue_push(&sim_client->calls, &result->link);
     sim_client_step_soon(sim_client);
     return 0;
 }
@@ -259,7 +263,7 @@ static void release(struct borrowed *borrowed)
 /* The buffers that one item of a batch refers to. */
 enum { BORROWED_KEY, BORROWED_VALUE, BORROWED_TOKEN, BORROWED_PER_ITEM };
 
-int submit_records(struct call_result *a, struct sim_client *sim_client, enum client_verb verb,
+int submit_records(struct call_result *result, struct sim_client *sim_client, enum client_verb verb,
                    const char *collection, const struct kho_item *items, size_t count,
                    uint32_t deadline_ms)
 {
@@ -267,175 +271,179 @@ int submit_records(struct call_result *a, struct sim_client *sim_client, enum cl
         *borrowed = alloc_array(count * BORROWED_PER_ITEM, sizeof *borrowed);
     struct kho_item *copies = borrow(&batch, items, count * sizeof *items);
     for (size_t i = 0; i < count; i++) {
-        struct borrowed *of = &borrowed[i * BORROWED_PER_ITEM];
-        copies[i].key = borrow(&of[BORROWED_KEY], items[i].key, items[i].key_len);
-        copies[i].value = borrow(&of[BORROWED_VALUE], items[i].value, items[i].value_len);
-        copies[i].token = borrow(&of[BORROWED_TOKEN], items[i].token, sizeof *items[i].token);
+        struct borrowed *item_buffers = &borrowed[i * BORROWED_PER_ITEM];
+        copies[i].key = borrow(&item_buffers[BORROWED_KEY], items[i].key, items[i].key_len);
+        copies[i].value = borrow(&item_buffers[BORROWED_VALUE], items[i].value, items[i].value_len);
+        copies[i].token =
+            borrow(&item_buffers[BORROWED_TOKEN], items[i].token, sizeof *items[i].token);
     }
-    begin(a, sim_client, verb);
-    int rc =
-        client_records(sim_client->client, verb, borrow(&name, collection, strlen(collection) + 1),
-                       copies, count, deadline_ms, a, sim_client_now(sim_client), &a->call);
+    call_result_reset(result, sim_client, verb);
+    int rc = client_records(sim_client->client, verb,
+                            borrow(&name, collection, strlen(collection) + 1), copies, count,
+                            deadline_ms, result, sim_client_now(sim_client), &result->call);
     for (size_t i = 0; i < count * BORROWED_PER_ITEM; i++)
         release(&borrowed[i]);
     release(&batch);
     release(&name);
     free(borrowed);
-    return submitted(a, sim_client, rc);
+    return finish_submit(result, sim_client, rc);
 }
 
-int submit_list(struct call_result *a, struct sim_client *sim_client, const char *collection,
+int submit_list(struct call_result *result, struct sim_client *sim_client, const char *collection,
                 const struct kho_cursor *from, size_t limit, unsigned flags, uint32_t deadline_ms)
 {
     struct borrowed name, cursor;
-    begin(a, sim_client, CLIENT_LIST);
+    call_result_reset(result, sim_client, CLIENT_LIST);
     int rc = client_list(sim_client->client, borrow(&name, collection, strlen(collection) + 1),
-                         borrow(&cursor, from, sizeof *from), limit, flags, deadline_ms, a,
-                         sim_client_now(sim_client), &a->call);
+                         borrow(&cursor, from, sizeof *from), limit, flags, deadline_ms, result,
+                         sim_client_now(sim_client), &result->call);
     release(&name);
     release(&cursor);
-    return submitted(a, sim_client, rc);
+    return finish_submit(result, sim_client, rc);
 }
 
-int submit_scan(struct call_result *a, struct sim_client *sim_client, struct kho_scan *scan,
+int submit_scan(struct call_result *result, struct sim_client *sim_client, struct kho_scan *scan,
                 uint32_t deadline_ms)
 {
-    begin(a, sim_client, CLIENT_SCAN);
-    return submitted(a, sim_client,
-                     client_scan_next(sim_client->client, scan, deadline_ms, a,
-                                      sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, CLIENT_SCAN);
+    return finish_submit(result, sim_client,
+                         client_scan_next(sim_client->client, scan, deadline_ms, result,
+                                          sim_client_now(sim_client), &result->call));
 }
 
-int submit_verify(struct call_result *a, struct sim_client *sim_client, enum client_verb verb,
+int submit_verify(struct call_result *result, struct sim_client *sim_client, enum client_verb verb,
                   const char *collection, uint32_t deadline_ms)
 {
-    begin(a, sim_client, verb);
-    return submitted(a, sim_client,
-                     client_verify(sim_client->client, verb, collection, deadline_ms, a,
-                                   sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, verb);
+    return finish_submit(result, sim_client,
+                         client_verify(sim_client->client, verb, collection, deadline_ms, result,
+                                       sim_client_now(sim_client), &result->call));
 }
 
-int submit_status(struct call_result *a, struct sim_client *sim_client, uint32_t deadline_ms)
+int submit_status(struct call_result *result, struct sim_client *sim_client, uint32_t deadline_ms)
 {
-    begin(a, sim_client, CLIENT_STATUS);
-    return submitted(
-        a, sim_client,
-        client_status(sim_client->client, deadline_ms, a, sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, CLIENT_STATUS);
+    return finish_submit(result, sim_client,
+                         client_status(sim_client->client, deadline_ms, result,
+                                       sim_client_now(sim_client), &result->call));
 }
 
-int submit_repair_with(struct call_result *a, struct sim_client *sim_client,
+int submit_repair_with(struct call_result *result, struct sim_client *sim_client,
                        const struct kho_repair_options *options)
 {
-    begin(a, sim_client, CLIENT_REPAIR);
-    return submitted(
-        a, sim_client,
-        client_repair(sim_client->client, options, a, sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, CLIENT_REPAIR);
+    return finish_submit(result, sim_client,
+                         client_repair(sim_client->client, options, result,
+                                       sim_client_now(sim_client), &result->call));
 }
 
-int submit_repair(struct call_result *a, struct sim_client *sim_client, const char *collection)
+int submit_repair(struct call_result *result, struct sim_client *sim_client, const char *collection)
 {
     const struct kho_repair_options options = {.collection = collection};
-    return submit_repair_with(a, sim_client, &options);
+    return submit_repair_with(result, sim_client, &options);
 }
 
-int submit_flush(struct call_result *a, struct sim_client *sim_client, uint32_t deadline_ms)
+int submit_flush(struct call_result *result, struct sim_client *sim_client, uint32_t deadline_ms)
 {
-    begin(a, sim_client, CLIENT_FLUSH);
-    return submitted(
-        a, sim_client,
-        client_flush(sim_client->client, deadline_ms, a, sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, CLIENT_FLUSH);
+    return finish_submit(result, sim_client,
+                         client_flush(sim_client->client, deadline_ms, result,
+                                      sim_client_now(sim_client), &result->call));
 }
 
-int submit_map_push(struct call_result *a, struct sim_client *sim_client, uint32_t deadline_ms)
+int submit_map_push(struct call_result *result, struct sim_client *sim_client, uint32_t deadline_ms)
 {
-    begin(a, sim_client, CLIENT_MAP_PUSH);
-    return submitted(
-        a, sim_client,
-        client_map_push(sim_client->client, deadline_ms, a, sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, CLIENT_MAP_PUSH);
+    return finish_submit(result, sim_client,
+                         client_map_push(sim_client->client, deadline_ms, result,
+                                         sim_client_now(sim_client), &result->call));
 }
 
-int submit_map_refresh(struct call_result *a, struct sim_client *sim_client, uint32_t deadline_ms)
+int submit_map_refresh(struct call_result *result, struct sim_client *sim_client,
+                       uint32_t deadline_ms)
 {
-    begin(a, sim_client, CLIENT_MAP_REFRESH);
-    return submitted(a, sim_client,
-                     client_map_refresh(sim_client->client, deadline_ms, a,
-                                        sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, CLIENT_MAP_REFRESH);
+    return finish_submit(result, sim_client,
+                         client_map_refresh(sim_client->client, deadline_ms, result,
+                                            sim_client_now(sim_client), &result->call));
 }
 
-int submit_readmit(struct call_result *a, struct sim_client *sim_client, const char *node,
+int submit_readmit(struct call_result *result, struct sim_client *sim_client, const char *node,
                    uint32_t deadline_ms)
 {
-    begin(a, sim_client, CLIENT_READMIT);
-    return submitted(a, sim_client,
-                     client_readmit(sim_client->client, node, deadline_ms, a,
-                                    sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, CLIENT_READMIT);
+    return finish_submit(result, sim_client,
+                         client_readmit(sim_client->client, node, deadline_ms, result,
+                                        sim_client_now(sim_client), &result->call));
 }
 
-int submit_node_change(struct call_result *a, struct sim_client *sim_client,
+int submit_node_change(struct call_result *result, struct sim_client *sim_client,
                        const struct kho_node_change *change, uint32_t deadline_ms)
 {
-    begin(a, sim_client, CLIENT_MEMBER);
-    return submitted(a, sim_client,
-                     client_change_membership(sim_client->client, change, deadline_ms, a,
-                                              sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, CLIENT_MEMBER);
+    return finish_submit(result, sim_client,
+                         client_change_membership(sim_client->client, change, deadline_ms, result,
+                                                  sim_client_now(sim_client), &result->call));
 }
 
-int submit_set_authority(struct call_result *a, struct sim_client *sim_client,
+int submit_set_authority(struct call_result *result, struct sim_client *sim_client,
                          const char *authority, uint32_t deadline_ms)
 {
     const struct kho_set_authority wanted = {.struct_size = sizeof wanted, .node = authority};
-    begin(a, sim_client, CLIENT_SET_AUTHORITY);
-    return submitted(a, sim_client,
-                     client_set_authority(sim_client->client, &wanted, deadline_ms, a,
-                                          sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, CLIENT_SET_AUTHORITY);
+    return finish_submit(result, sim_client,
+                         client_set_authority(sim_client->client, &wanted, deadline_ms, result,
+                                              sim_client_now(sim_client), &result->call));
 }
 
-int submit_rebalance_status(struct call_result *a, struct sim_client *sim_client,
+int submit_rebalance_status(struct call_result *result, struct sim_client *sim_client,
                             uint32_t deadline_ms)
 {
-    begin(a, sim_client, CLIENT_REBALANCE_STATUS);
-    return submitted(a, sim_client,
-                     client_rebalance_status(sim_client->client, deadline_ms, a,
-                                             sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, CLIENT_REBALANCE_STATUS);
+    return finish_submit(result, sim_client,
+                         client_rebalance_status(sim_client->client, deadline_ms, result,
+                                                 sim_client_now(sim_client), &result->call));
 }
 
-int submit_lease(struct call_result *a, struct sim_client *sim_client, const char *name,
+int submit_lease(struct call_result *result, struct sim_client *sim_client, const char *name,
                  uint32_t ttl_ms, uint32_t deadline_ms)
 {
-    begin(a, sim_client, CLIENT_LEASE);
-    return submitted(a, sim_client,
-                     client_lease(sim_client->client, name, ttl_ms, deadline_ms, a,
-                                  sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, CLIENT_LEASE);
+    return finish_submit(result, sim_client,
+                         client_lease(sim_client->client, name, ttl_ms, deadline_ms, result,
+                                      sim_client_now(sim_client), &result->call));
 }
 
-int submit_collection_create(struct call_result *a, struct sim_client *sim_client, const char *name,
-                             uint32_t deadline_ms)
+int submit_collection_create(struct call_result *result, struct sim_client *sim_client,
+                             const char *name, uint32_t deadline_ms)
 {
-    begin(a, sim_client, CLIENT_COLLECTION_CREATE);
-    return submitted(a, sim_client,
-                     client_collection_create(sim_client->client, name, -1, 0, deadline_ms, a,
-                                              sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, CLIENT_COLLECTION_CREATE);
+    return finish_submit(result, sim_client,
+                         client_collection_create(sim_client->client, name, -1, 0, deadline_ms,
+                                                  result, sim_client_now(sim_client),
+                                                  &result->call));
 }
 
-int submit_collection_drop(struct call_result *a, struct sim_client *sim_client, const char *name,
-                           uint32_t deadline_ms)
+int submit_collection_drop(struct call_result *result, struct sim_client *sim_client,
+                           const char *name, uint32_t deadline_ms)
 {
-    begin(a, sim_client, CLIENT_COLLECTION_DROP);
-    return submitted(a, sim_client,
-                     client_collection_drop(sim_client->client, name, deadline_ms, a,
-                                            sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, CLIENT_COLLECTION_DROP);
+    return finish_submit(result, sim_client,
+                         client_collection_drop(sim_client->client, name, deadline_ms, result,
+                                                sim_client_now(sim_client), &result->call));
 }
 
-int submit_collection_rename(struct call_result *a, struct sim_client *sim_client, const char *name,
-                             const char *to, bool take_over, uint32_t deadline_ms)
+int submit_collection_rename(struct call_result *result, struct sim_client *sim_client,
+                             const char *name, const char *to, bool take_over, uint32_t deadline_ms)
 {
-    begin(a, sim_client, CLIENT_COLLECTION_RENAME);
-    return submitted(a, sim_client,
-                     client_collection_rename(sim_client->client, name, to, take_over, deadline_ms,
-                                              a, sim_client_now(sim_client), &a->call));
+    call_result_reset(result, sim_client, CLIENT_COLLECTION_RENAME);
+    return finish_submit(result, sim_client,
+                         client_collection_rename(sim_client->client, name, to, take_over,
+                                                  deadline_ms, result, sim_client_now(sim_client),
+                                                  &result->call));
 }
 
-bool call_result_wait(struct call_result *a, struct sim_client *sim_client, uint64_t ns)
+bool call_result_wait(struct call_result *result, struct sim_client *sim_client, uint64_t ns)
 {
-    return sim_run(sim_client->cluster->sim, sim_client->cluster->sim->now_ns + ns, &a->done);
+    return sim_run(sim_client->cluster->sim, sim_client->cluster->sim->now_ns + ns, &result->done);
 }

@@ -17,20 +17,20 @@ struct call_result {
     int status;
     size_t count;
     struct kho_result *results; /* keys and values are copies */
-    struct kho_cursor next;
+    struct kho_cursor next_cursor;
     int list_done;
     struct kho_verify_result *verify; /* `count` entries; names are copies */
     struct kho_digest *digests;
     struct kho_node_status *nodes; /* only name, status, epoch, map_conflict and stats */
     struct kho_repair_result repair;
-    struct kho_node_change_result member;
+    struct kho_node_change_result node_change;
     struct kho_loss loss; /* the first loss that a repair reported */
     struct kho_rebalance_status rebalance;
     char rebalance_node[33]; /* storage for rebalance.node */
     struct kho_lease lease;
     char lease_name[KHO_LEASE_NAME + 1]; /* storage for lease.name */
     /* Completion callback; it may free the result. */
-    void (*then)(struct call_result *result, void *arg);
+    void (*on_done)(struct call_result *result, void *arg);
     void *arg;
 };
 

@@ -1,9 +1,9 @@
 /* cluster.c: the simulated driver for nodes. cluster_client.c is the driver for clients, and
  * cluster_datadir.c manipulates data directories.
  *
- * Completions are queued and delivered in the next step, a moment later, so that a step collects
- * several inputs as a real one does. Each event carries the node's generation and is ignored if the
- * node has stopped or restarted since. */
+ * Completions are queued and delivered in the next step, up to 10 microseconds later, so that a
+ * step collects several inputs as a real one does. Each event carries the node's generation and is
+ * ignored if the node has stopped or restarted since. */
 #include "tests/sim/cluster/cluster.h"
 
 #include "tests/sim/cluster/cluster_internal.h"
@@ -13,7 +13,7 @@
 
 /* --- Time ------------------------------------------------------------------------------------- */
 
-uint64_t cluster_wall(const struct cluster *cluster, int64_t skew_ms)
+uint64_t cluster_wall_clock_ms(const struct cluster *cluster, int64_t skew_ms)
 {
     return (uint64_t)((int64_t)(cluster->wall_ms + cluster->sim->now_ns / SIM_MS) + skew_ms);
 }
@@ -23,10 +23,10 @@ struct kho_now node_now(const struct node *node)
     /* The monotonic clocks of different machines are unrelated. */
     return (struct kho_now){.mono_ns =
                                 node->cluster->sim->now_ns + UINT64_C(1000) * node->index * SIM_S,
-                            .wall_ms = cluster_wall(node->cluster, node->skew_ms)};
+                            .wall_ms = cluster_wall_clock_ms(node->cluster, node->skew_ms)};
 }
 
-uint64_t at_virtual(uint64_t mono_ns, struct kho_now now, uint64_t now_ns)
+uint64_t monotonic_to_virtual(uint64_t mono_ns, struct kho_now now, uint64_t now_ns)
 {
     return mono_ns <= now.mono_ns ? now_ns : now_ns + (mono_ns - now.mono_ns);
 }
@@ -43,9 +43,9 @@ static uint64_t paused_until(const struct node *node)
 
 static void node_step_soon(struct node *node)
 {
-    if (node->step_due || !node->up)
+    if (node->step_scheduled || !node->up)
         return;
-    node->step_due = true;
+    node->step_scheduled = true;
     sim_after(node->cluster->sim, rng_below(&node->rng, 10 * SIM_US), node_step, node,
               node->generation);
 }
@@ -59,17 +59,17 @@ static struct ledger *shard_ledger(const struct node_shard *s)
 }
 
 /* Delivers the completed operations to the shard. */
-static void shard_report(struct node_shard *s)
+static void deliver_completions(struct node_shard *s)
 {
     struct queue *link;
-    while ((link = queue_pop(&s->ended)) != NULL) {
+    while ((link = queue_pop(&s->completed_ops)) != NULL) {
         struct op *op = KHO_CONTAINER_OF(link, struct op, link);
         ledger_completed(shard_ledger(s), op);
         shard_completed(s->shard, op, node_now(s->node));
     }
 }
 
-static void shard_events(struct node_shard *s)
+static void drain_log_events(struct node_shard *s)
 {
     struct node *node = s->node;
     struct event event;
@@ -98,23 +98,23 @@ static bool zeroing_unsynced(struct node_shard *s, const struct op *op)
 }
 
 /* Returns true if a crash is planned after this operation. */
-static bool crash_wanted(struct node_shard *s, const struct op *op)
+static bool crash_is_planned(struct node_shard *s, const struct op *op)
 {
     struct node *node = s->node;
     bool zeros = zeroing_unsynced(s, op);
     if (node->cluster->may_crash == NULL)
         return false;
     if (zeros) {
-        node->crash_power = true;
+        node->crash_is_power_cut = true;
         return true;
     }
-    if (node->crash_after == 0 || (node->crash_kind != 0 && op->kind != node->crash_kind))
+    if (node->crash_after_ops == 0 || (node->crash_op_kind != 0 && op->kind != node->crash_op_kind))
         return false;
-    node->crash_after -= node->crash_after > 1;
-    return node->crash_after == 1;
+    node->crash_after_ops -= node->crash_after_ops > 1;
+    return node->crash_after_ops == 1;
 }
 
-static void shard_ops(struct node_shard *s)
+static void submit_queued_ops(struct node_shard *s)
 {
     struct node *node = s->node;
     struct cluster *cluster = node->cluster;
@@ -129,33 +129,33 @@ static void shard_ops(struct node_shard *s)
         }
         if (node->cluster->sim->failed)
             return;
-        if (crash_wanted(s, op) && cluster->may_crash(cluster->owner, node))
+        if (crash_is_planned(s, op) && cluster->may_crash(cluster->owner, node))
             node->crash_due = true;
     }
 }
 
-static void node_down(struct node *node, bool silent)
+static void node_tear_down(struct node *node, bool silent)
 {
     if (!node->up)
         return;
     for (uint32_t i = 0; i < node->shard_count; i++) {
         const struct node_shard *s = &node->shards[i];
-        ledger_ended(shard_ledger(s), shard_phase(s->shard) == SHARD_STOPPED);
+        ledger_process_ended(shard_ledger(s), shard_phase(s->shard) == SHARD_STOPPED);
     }
     node->up = false;
     node->generation++;
-    node->step_due = node->map_due = false;
+    node->step_scheduled = node->map_propagation_scheduled = false;
     node->stopping = false;
     node->crash_due = false;
-    node->crash_after = 0;
-    node->crash_kind = 0;
+    node->crash_after_ops = 0;
+    node->crash_op_kind = 0;
     node->paused_until = 0;
-    node->silent = silent;
-    vnet_node_gone(node->cluster->net, node->index, silent);
+    node->powered_off = silent;
+    vnet_node_crashed(node->cluster->net, node->index, silent);
     for (uint32_t i = 0; i < node->shard_count; i++) {
         struct node_shard *s = &node->shards[i];
-        shard_events(s);
-        queue_init(&s->ended);
+        drain_log_events(s);
+        queue_init(&s->completed_ops);
         s->zeroing_file = 0;
         shard_destroy(s->shard);
         s->shard = NULL;
@@ -183,7 +183,7 @@ static void node_map_propagate(void *owner, uint64_t generation)
     const struct map *newest = NULL;
     if (node->generation != generation || !node->up)
         return;
-    node->map_due = false;
+    node->map_propagation_scheduled = false;
     for (uint32_t i = 0; i < node->shard_count; i++) {
         const struct map *map = shard_map(node->shards[i].shard);
         if (map != NULL && (newest == NULL || map->epoch > newest->epoch))
@@ -197,21 +197,21 @@ static void node_map_propagate(void *owner, uint64_t generation)
     node_step_soon(node);
 }
 
-static void node_map_follow(struct node *node)
+static void node_track_map_propagation(struct node *node)
 {
     struct sim *sim = node->cluster->sim;
     uint64_t lowest, newest;
     node_epochs(node, &lowest, &newest);
     bool behind = lowest < newest;
     if (!behind)
-        node->map_spread_at = 0;
-    else if (node->map_spread_at == 0)
-        node->map_spread_at = sim->now_ns + SIM_S;
-    bool waited = behind && sim->now_ns >= node->map_spread_at;
+        node->map_ack_deadline_ns = 0;
+    else if (node->map_ack_deadline_ns == 0)
+        node->map_ack_deadline_ns = sim->now_ns + SIM_S;
+    bool waited = behind && sim->now_ns >= node->map_ack_deadline_ns;
     for (uint32_t i = 0; i < node->shard_count && node->shard_count > 1; i++)
         shard_map_propagated(node->shards[i].shard, waited ? newest : lowest, node_now(node));
-    if (behind && !node->map_due) {
-        node->map_due = true;
+    if (behind && !node->map_propagation_scheduled) {
+        node->map_propagation_scheduled = true;
         sim_after(sim, rng_below(&node->rng, 20 * SIM_MS), node_map_propagate, node,
                   node->generation);
     }
@@ -227,13 +227,13 @@ static uint64_t node_deadline(const struct node *node)
     return deadline;
 }
 
-static void node_tick_plan(struct node *node)
+static void node_schedule_tick(struct node *node)
 {
     uint64_t deadline = node_deadline(node);
     struct sim *sim = node->cluster->sim;
     if (deadline == UINT64_MAX)
         return;
-    uint64_t at = at_virtual(deadline, node_now(node), sim->now_ns);
+    uint64_t at = monotonic_to_virtual(deadline, node_now(node), sim->now_ns);
     if (node->tick_at > sim->now_ns && node->tick_at <= at)
         return;
     node->tick_at = kho_max(at, sim->now_ns + 1);
@@ -277,27 +277,27 @@ static void start_check(const struct node_shard *s, enum shard_phase phase)
                     [FILE_MAP] = {"cannot start: the file 'map'", "another node"}};
     struct sim *sim = s->node->cluster->sim;
     const char *message = s->node->failure;
-    uint8_t named = 0;
-    if (phase == SHARD_SERVING && s->broken != 0)
+    uint8_t reported_file = 0;
+    if (phase == SHARD_SERVING && s->corrupt_file != 0)
         sim_fail(sim, "%s.%u serves on a damaged %s", s->node->name, s->number,
-                 s->broken == FILE_MAP ? "map" : "manifest");
-    if (phase != SHARD_FAILED || s->node->cluster->options.ops_fail)
+                 s->corrupt_file == FILE_MAP ? "map" : "manifest");
+    if (phase != SHARD_FAILED || s->node->cluster->options.external_io_failures)
         return;
     for (uint8_t kind = FILE_MANIFEST; kind <= FILE_MAP; kind++)
         if (strstr(message, refusals[kind].file) != NULL &&
             strstr(message, refusals[kind].remedy) != NULL)
-            named = kind;
+            reported_file = kind;
     /* A start may also fail because of an I/O error on a damaged disk. That says nothing about
      * whether the manifest and the map are intact. */
     bool io_error =
         strstr(message, "cannot be") != NULL ||
         (strstr(message, "reading the log") != NULL && strstr(message, "repair the disk") != NULL);
-    bool unread = vdisk_ever_damaged(s->disk) && io_error;
-    if (named != s->broken && !unread)
+    bool disk_failed = vdisk_ever_damaged(s->disk) && io_error;
+    if (reported_file != s->corrupt_file && !disk_failed)
         sim_fail(sim, "%s.%u refuses to start on a %s: %s", s->node->name, s->number,
-                 s->broken == 0          ? "healthy data directory"
-                 : s->broken == FILE_MAP ? "damaged map"
-                                         : "damaged manifest",
+                 s->corrupt_file == 0          ? "healthy data directory"
+                 : s->corrupt_file == FILE_MAP ? "damaged map"
+                                               : "damaged manifest",
                  message);
 }
 
@@ -320,21 +320,22 @@ static void recovery_check(const struct node_shard *s)
     struct ledger *ledger = shard_ledger(s);
     uint64_t recovered = shard_stat(s->shard, STAT_durable_sequence), since_ns;
     if (recovered < ledger->protected_sequence)
-        sim_fail(
-            cluster->sim,
-            "%s.%u has forgotten commits: it recovered sequence %llu, but %llu was acknowledged "
-            "outside the window",
-            s->node->name, s->number, (unsigned long long)recovered,
-            (unsigned long long)ledger->protected_sequence);
+        sim_fail(cluster->sim,
+                 "%s.%u has lost commits: it recovered sequence %llu, but %llu was acknowledged "
+                 "outside the window of undetected loss",
+                 s->node->name, s->number, (unsigned long long)recovered,
+                 (unsigned long long)ledger->protected_sequence);
     if (s->damage_logged && shard_stat(s->shard, STAT_damage_markers) == 0 && shard_is_replica(s))
         sim_fail(cluster->sim, "%s.%u votes although its recovery found damage", s->node->name,
                  s->number);
-    if (ledger_window_hit(ledger, s->disk, &since_ns)) {
-        sim_trace(cluster->sim, "%s.%u: excused: commits since %.6f were zeroed within the window",
+    if (ledger_loss_in_window(ledger, s->disk, &since_ns)) {
+        sim_trace(cluster->sim,
+                  "%s.%u: permitted loss: commits since %.6f were zeroed within the "
+                  "window of undetected loss",
                   s->node->name, s->number, (double)since_ns / 1e9);
         cluster->window_hits++;
-        if (cluster->window_hit != NULL)
-            cluster->window_hit(cluster->owner, s, since_ns, ledger->ended_ns);
+        if (cluster->on_loss_in_window != NULL)
+            cluster->on_loss_in_window(cluster->owner, s, since_ns, ledger->ended_ns);
     }
     ledger_serving(ledger, recovered);
 }
@@ -342,12 +343,12 @@ static void recovery_check(const struct node_shard *s)
 static void run_shard_step(struct node_shard *s, struct kho_now now)
 {
     enum shard_phase before = shard_phase(s->shard);
-    shard_report(s);
+    deliver_completions(s);
     if (shard_deadline(s->shard) <= now.mono_ns)
         shard_tick(s->shard, now);
     shard_step_end(s->shard, now);
-    shard_ops(s);
-    shard_events(s);
+    submit_queued_ops(s);
+    drain_log_events(s);
     check_memory(s);
     enum shard_phase phase = shard_phase(s->shard);
     if (phase == SHARD_SERVING && !vdisk_ledger(s->disk)->serving)
@@ -361,7 +362,7 @@ static void run_shard_step(struct node_shard *s, struct kho_now now)
 }
 
 /* Takes the node down and returns true if one shard has failed to start or all have stopped. */
-static bool node_ended(struct node *node)
+static bool node_exit_if_finished(struct node *node)
 {
     struct sim *sim = node->cluster->sim;
     uint32_t stopped = 0;
@@ -377,7 +378,7 @@ static bool node_ended(struct node *node)
     if (!failed && stopped < node->shard_count)
         return false;
     node->failed_starts += failed;
-    node_down(node, false);
+    node_tear_down(node, false);
     for (uint32_t i = 0; i < node->shard_count; i++)
         vdisk_crash(node->shards[i].disk, VDISK_KILL);
     return true;
@@ -393,11 +394,11 @@ static void node_step(void *owner, uint64_t generation)
         sim_at(sim, paused_until(node), node_step, node, generation);
         return;
     }
-    node->step_due = false;
+    node->step_scheduled = false;
     bool more = false;
     for (uint32_t i = 0; i < node->shard_count && !sim->failed && !node->crash_due; i++) {
         run_shard_step(&node->shards[i], node_now(node));
-        more = more || !queue_empty(&node->shards[i].ended);
+        more = more || !queue_empty(&node->shards[i].completed_ops);
     }
     if (sim->failed)
         return;
@@ -405,18 +406,18 @@ static void node_step(void *owner, uint64_t generation)
         /* Operations that the shards queued after the crash point are never performed. */
         node->crash_on_zeroing = false;
         sim_fault(sim, SIM_FAULT_kill_step);
-        if (node->crash_power)
+        if (node->crash_is_power_cut)
             node_power_cut(node);
         else
             node_kill(node);
         return;
     }
-    if (node_ended(node))
+    if (node_exit_if_finished(node))
         return;
-    node_map_follow(node);
+    node_track_map_propagation(node);
     if (more)
         node_step_soon(node);
-    node_tick_plan(node);
+    node_schedule_tick(node);
 }
 
 static void node_tick(void *owner, uint64_t generation)
@@ -426,10 +427,10 @@ static void node_tick(void *owner, uint64_t generation)
         node_step_soon(node);
 }
 
-static void disk_ended(void *owner, struct op *op)
+static void on_disk_completion(void *owner, struct op *op)
 {
     struct node_shard *s = owner;
-    queue_push(&s->ended, &op->link);
+    queue_push(&s->completed_ops, &op->link);
     node_step_soon(s->node);
 }
 
@@ -455,7 +456,7 @@ static int net_node_listening(void *owner, uint32_t index)
 {
     struct node *node = node_of(owner, index);
     if (!node->up)
-        return node->silent ? -1 : 0;
+        return node->powered_off ? -1 : 0;
     if (paused_until(node) > 0)
         return -1;
     return node_serving(node);
@@ -467,7 +468,7 @@ static void net_node_accepted(void *owner, uint32_t index, int32_t conn,
     KHO_ASSERT(conn >= 0 && conn < VNET_CONNS_MAX);
     node->shard_of[conn] = (uint8_t)(hello->shard < node->shard_count ? hello->shard : 0);
     struct node_shard *s = shard_of(node, conn);
-    shard_report(s);
+    deliver_completions(s);
     shard_accepted(s->shard, conn, hello, node_now(node));
     node_step_soon(node);
 }
@@ -487,7 +488,7 @@ static void net_node_received(void *owner, uint32_t index, int32_t conn, const u
 {
     struct node *node = node_of(owner, index);
     struct node_shard *s = shard_of(node, conn);
-    shard_report(s);
+    deliver_completions(s);
     shard_received(s->shard, conn, bytes, len, node_now(node));
     node_step_soon(node);
 }
@@ -496,21 +497,21 @@ static void net_node_disconnected(void *owner, uint32_t index, int32_t conn, int
     (void)error;
     struct node *node = node_of(owner, index);
     struct node_shard *s = shard_of(node, conn);
-    shard_report(s);
+    deliver_completions(s);
     shard_disconnected(s->shard, conn, node_now(node));
     node_step_soon(node);
 }
 static void net_node_completed(void *owner, uint32_t index, struct op *op)
 {
     struct node *node = node_of(owner, index);
-    queue_push(&shard_of(node, op->conn)->ended, &op->link);
+    queue_push(&shard_of(node, op->conn)->completed_ops, &op->link);
     node_step_soon(node);
 }
 
 /* --- Starting and stopping nodes -------------------------------------------------------------- */
 
-static bool shard_begin(struct node_shard *s, const struct shard_options *common,
-                        struct kho_random *rng)
+static bool create_and_start_shard(struct node_shard *s, const struct shard_options *common,
+                                   struct kho_random *rng)
 {
     struct sim *sim = s->node->cluster->sim;
     struct shard_options options = *common;
@@ -519,7 +520,7 @@ static bool shard_begin(struct node_shard *s, const struct shard_options *common
     KHO_ASSERT(files != NULL);
     vdisk_list(s->disk, files, count);
     struct medium_owner owner = {.incarnation = s->node->incarnation, .shard = s->number};
-    s->broken = medium_broken(s->disk, &owner);
+    s->corrupt_file = medium_startup_blocking_file(s->disk, &owner);
     s->damage_logged = false;
     options.shard = s->number;
     options.seed = kho_random_next(rng);
@@ -560,25 +561,26 @@ void node_start(struct node *node)
     options.empty_commit_ms = cluster->options.empty_commit_ms;
     options.reserve_bytes = cluster->options.reserve_bytes;
     for (uint32_t i = 0; i < node->shard_count; i++)
-        if (!shard_begin(&node->shards[i], &options, &rng))
+        if (!create_and_start_shard(&node->shards[i], &options, &rng))
             return;
     node->up = true;
     node->generation++;
-    node->silent = false;
+    node->powered_off = false;
     node->stopping = false;
     node->paused_until = 0;
     node->tick_at = 0;
-    node->map_spread_at = 0;
+    node->map_ack_deadline_ns = 0;
     node->failure[0] = '\0';
-    /* Recovery finds the end of the log by reading until the data is no longer valid. It cannot
-     * tell a misdirected read from that end, so this fault is disabled at every start. */
+    /* Recovery finds the end of the log by reading until the data is no longer valid. A misdirected
+     * read also returns invalid data, so recovery would mistake it for the end of the log. This
+     * fault is therefore disabled at every start. */
     for (uint32_t i = 0; i < node->shard_count; i++)
         vdisk_faults(node->shards[i].disk)->misdirected_read = 0;
-    vnet_node_back(cluster->net, node->index);
+    vnet_node_restarted(cluster->net, node->index);
     node_step_soon(node);
 }
 
-static void disks_cut(struct node *node, enum vdisk_crash cut)
+static void crash_disks(struct node *node, enum vdisk_crash cut)
 {
     for (uint32_t i = 0; i < node->shard_count; i++)
         vdisk_crash(node->shards[i].disk, cut);
@@ -590,17 +592,17 @@ void node_kill(struct node *node)
         return;
     sim_trace(node->cluster->sim, "fault: %s is killed", node->name);
     sim_fault(node->cluster->sim, SIM_FAULT_kill);
-    disks_cut(node, VDISK_KILL);
-    node_down(node, false);
+    crash_disks(node, VDISK_KILL);
+    node_tear_down(node, false);
 }
 
 void node_power_cut(struct node *node)
 {
     sim_trace(node->cluster->sim, "fault: %s loses power", node->name);
     sim_fault(node->cluster->sim, SIM_FAULT_power);
-    disks_cut(node, VDISK_POWER);
-    node->silent = true;
-    node_down(node, true);
+    crash_disks(node, VDISK_POWER);
+    node->powered_off = true;
+    node_tear_down(node, true);
 }
 
 void node_stop(struct node *node)
@@ -617,14 +619,14 @@ void node_stop(struct node *node)
 
 void node_pause(struct node *node, uint64_t ns)
 {
-    bool slept = paused_until(node) > 0;
+    bool was_paused = paused_until(node) > 0;
     for (uint32_t i = 0; i < node->shard_count; i++)
         (void)shard_ledger(&node->shards[i]);
     node->paused_until = ns == 0 ? 0 : kho_max(node->paused_until, node->cluster->sim->now_ns + ns);
     if (ns == 0) {
         /* The node resumes early, so events must not wait for the original end of the pause. */
-        if (slept && node->up) {
-            node->step_due = false;
+        if (was_paused && node->up) {
+            node->step_scheduled = false;
             node_step_soon(node);
             vnet_node_resume(node->cluster->net, node->index);
         }
@@ -685,9 +687,9 @@ void cluster_options_init(struct cluster_options *options)
         .deadline_ms = 10000,
         .hedge_ms = 50,
         .inflight_bytes_max = 64ull << 20,
-        .holdback_bytes_max = 64ull << 20,
+        .retained_bytes_max = 64ull << 20,
         .net = {.delay_ns = 100 * SIM_US, .connections_max = 64, .window_bytes = 256 << 10},
-        .map = true,
+        .push_first_map = true,
     };
 }
 
@@ -718,19 +720,19 @@ static void push_first_map(struct cluster *cluster)
             continue;
         int rc = raw_map_push(node, cluster->map, cluster->map_len);
         if (rc != 0)
-            sim_fail(cluster->sim, "%s refuses the first map: %d", node->name, rc);
+            sim_fail(cluster->sim, "%s refuses the first map with error %d", node->name, rc);
     }
 }
 
-static void shard_slot_init(struct node *node, uint32_t number)
+static void node_shard_init(struct node *node, uint32_t number)
 {
     struct cluster *cluster = node->cluster;
     struct node_shard *s = &node->shards[number];
     char name[32];
     *s = (struct node_shard){.node = node, .number = number};
-    queue_init(&s->ended);
+    queue_init(&s->completed_ops);
     snprintf(name, sizeof name, "%s.%u", node->name, number);
-    s->disk = vdisk_create(cluster->sim, name, cluster->options.alignment, disk_ended, s);
+    s->disk = vdisk_create(cluster->sim, name, cluster->options.alignment, on_disk_completion, s);
 }
 
 struct cluster *cluster_create(struct sim *sim, const struct cluster_options *options)
@@ -756,7 +758,7 @@ struct cluster *cluster_create(struct sim *sim, const struct cluster_options *op
         node->incarnation = kho_random_id(&cluster->random);
         node->shard_count = options->shards;
         for (uint32_t k = 0; k < options->shards; k++)
-            shard_slot_init(node, k);
+            node_shard_init(node, k);
         node->disk = node->shards[0].disk;
         size_t len = strlen(cluster->seeds);
         snprintf(cluster->seeds + len, sizeof cluster->seeds - len, "%sn%u:%u", i > 0 ? "," : "", i,
@@ -765,7 +767,7 @@ struct cluster *cluster_create(struct sim *sim, const struct cluster_options *op
     }
     cluster->map =
         cluster_map_make(cluster, cluster_first_epoch(&cluster->options), &cluster->map_len);
-    if (options->map && !sim->failed)
+    if (options->push_first_map && !sim->failed)
         push_first_map(cluster);
     for (uint32_t i = 0; i < options->clients && !sim->failed; i++)
         cluster_client_add(cluster);
@@ -786,9 +788,9 @@ void cluster_destroy(struct cluster *cluster)
             vdisk_destroy(cluster->nodes[i].shards[k].disk);
         }
     }
-    for (size_t i = 0; i < cluster->retired_disk_count; i++)
-        vdisk_destroy(cluster->retired_disks[i]);
-    free(cluster->retired_disks);
+    for (size_t i = 0; i < cluster->unused_disk_count; i++)
+        vdisk_destroy(cluster->unused_disks[i]);
+    free(cluster->unused_disks);
     vnet_destroy(cluster->net);
     vetcd_destroy(cluster->etcd);
     free(cluster->map);

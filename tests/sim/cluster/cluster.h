@@ -23,7 +23,9 @@ struct cluster_options {
     uint32_t zones;    /* equal to `replicas`, or 0 to give each node its own zone */
     uint32_t shards;   /* per node, 1 to NODE_SHARDS_MAX */
     uint32_t partitions;
-    uint32_t ballast; /* number of filler collections "ballast-<i>" in the first map */
+    /* Number of collections "ballast-<i>" in the first map. They only serve to use up the nodes'
+     * memory (memory.c). */
+    uint32_t filler_collections;
     uint8_t replicas, write_quorum, read_quorum;
     uint32_t alignment;
     uint32_t clients_max; /* per shard, as in shard_options */
@@ -34,16 +36,16 @@ struct cluster_options {
     uint32_t compact_dead_percent;
     uint32_t deadline_ms; /* the clients' default deadline */
     uint32_t hedge_ms;
-    uint64_t inflight_bytes_max, holdback_bytes_max;
+    uint64_t inflight_bytes_max, retained_bytes_max;
     struct vnet_options net;
-    bool map; /* push a first map to the nodes at creation */
+    bool push_first_map; /* push a first map to the nodes at creation */
     /* Simulates an etcd. Its address is given to every client except those whose bit is set in
-     * `etcd_unknown`. */
+     * `clients_without_etcd`. */
     bool etcd;
-    uint64_t etcd_unknown;
+    uint64_t clients_without_etcd;
     /* Set by a test that makes disk operations fail by its own means. A node may then fail to start
      * although its simulated disks are undamaged. */
-    bool ops_fail;
+    bool external_io_failures;
 };
 
 struct cluster;
@@ -52,12 +54,13 @@ struct node_shard {
     struct node *node;
     uint32_t number;
     struct vdisk *disk;
-    struct shard *shard; /* NULL while the node is down */
-    struct queue ended;  /* completed operations to deliver */
+    struct shard *shard;        /* NULL while the node is down */
+    struct queue completed_ops; /* completed operations to deliver */
     uint64_t steps;
     int32_t zeroing_file; /* 1 + the handle of a file that is zeroed but not synced, or 0 */
-    /* The file_kind of a damaged file because of which the shard must refuse to start, or 0. */
-    uint8_t broken;
+    /* FILE_MANIFEST or FILE_MAP if that file is damaged, so that the shard must refuse to start.
+     * Otherwise 0. */
+    uint8_t corrupt_file;
     bool damage_logged; /* the shard has logged new damage since it started */
 };
 
@@ -71,24 +74,25 @@ struct node {
     struct vdisk *disk;               /* the first shard's disk */
     uint8_t shard_of[VNET_CONNS_MAX]; /* indexed by connection handle */
     bool up;
-    bool map_due; /* propagation of the newest map to lagging shards is scheduled */
+    bool map_propagation_scheduled; /* propagation of the newest map to lagging shards is scheduled
+                                     */
     /* While some shards lag behind the node's newest map: the time from which a map push is
      * acknowledged without waiting for them. Otherwise 0. */
-    uint64_t map_spread_at;
+    uint64_t map_ack_deadline_ns;
     /* Increases at every start and stop, so that stale events are ignored. */
     uint64_t generation;
     uint64_t memory_max; /* per shard, as configured at the last start */
-    bool silent;         /* down without power, so that it does not even refuse connections */
+    bool powered_off;    /* down without power, so that it does not even refuse connections */
     bool stopping;
-    uint32_t crash_after; /* crash after this many more operations; 0 disables the crash */
-    uint8_t crash_kind;   /* count only operations of this kind; 0 counts all */
-    bool crash_power;     /* the crash is a power cut rather than a kill */
+    uint32_t crash_after_ops; /* crash after this many more operations; 0 disables the crash */
+    uint8_t crash_op_kind;    /* count only operations of this kind; 0 counts all */
+    bool crash_is_power_cut;  /* the crash is a power cut rather than a kill */
     bool crash_due;
     /* Cuts the power between the zeroing of a file and its sync, if cluster.may_crash allows it. */
     bool crash_on_zeroing;
     uint64_t paused_until; /* the process is suspended until this time */
     int64_t skew_ms;
-    bool step_due;
+    bool step_scheduled;
     uint64_t tick_at;
     char failure[320];      /* the last error that the node logged */
     uint64_t failed_starts; /* number of starts that failed */
@@ -105,9 +109,9 @@ struct sim_client {
     struct client *client; /* NULL while the client is down */
     uint64_t generation;
     int64_t skew_ms;
-    bool step_due;
+    bool step_scheduled;
     uint64_t tick_at;
-    struct queue ended;
+    struct queue completed_ops;
     struct queue calls; /* calls in flight */
     struct kho_random rng;
 };
@@ -130,13 +134,13 @@ struct cluster {
     /* Reports a loss that kho permits: commits of this shard turned to zeros within the window of
      * undetected loss after a crash (ledger.h). The shard may have forgotten whatever it
      * acknowledged from `since_ns` to `until_ns`. NULL is allowed. */
-    void (*window_hit)(void *owner, const struct node_shard *shard, uint64_t since_ns,
-                       uint64_t until_ns);
+    void (*on_loss_in_window)(void *owner, const struct node_shard *shard, uint64_t since_ns,
+                              uint64_t until_ns);
     uint64_t window_hits;
     uint64_t memory_checks; /* number of checks that a shard is within its memory limit */
     void *owner;
-    struct vdisk **retired_disks; /* unused disk clones, kept because events may refer to them */
-    size_t retired_disk_count;
+    struct vdisk **unused_disks; /* unused disk clones, kept because events may refer to them */
+    size_t unused_disk_count;
     struct kho_id id;
     uint64_t map_seed;
     uint8_t *map; /* the first map, encoded */
@@ -145,8 +149,8 @@ struct cluster {
 };
 
 void cluster_options_init(struct cluster_options *options);
-/* Creates a cluster and starts its nodes. With options->map, it runs until all members hold the
- * first map. */
+/* Creates a cluster and starts its nodes. With options->push_first_map, it runs until all members
+ * hold the first map. */
 struct cluster *cluster_create(struct sim *sim, const struct cluster_options *options);
 void cluster_destroy(struct cluster *cluster);
 /* Returns the epoch of the first map. Collection ids are derived from epochs, so a first map with
@@ -154,7 +158,8 @@ void cluster_destroy(struct cluster *cluster);
 uint64_t cluster_first_epoch(const struct cluster_options *options);
 /* Encodes a map of this cluster with the nodes' current incarnations. The caller frees it. */
 uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_len);
-/* The zone name for node or client number `n`. It is empty if the cluster has no zones. */
+/* cluster_zone() returns the zone name for node or client number `n`. It is empty if the cluster
+ * has no zones. */
 struct cluster_zone {
     char name[8];
 };

@@ -4,9 +4,9 @@
 
 struct kho_now sim_client_now(const struct sim_client *sim_client)
 {
-    return (struct kho_now){.mono_ns = sim_client->cluster->sim->now_ns +
-                                       UINT64_C(77) * sim_client->index * SIM_S,
-                            .wall_ms = cluster_wall(sim_client->cluster, sim_client->skew_ms)};
+    return (struct kho_now){
+        .mono_ns = sim_client->cluster->sim->now_ns + UINT64_C(77) * sim_client->index * SIM_S,
+        .wall_ms = cluster_wall_clock_ms(sim_client->cluster, sim_client->skew_ms)};
 }
 
 /* --- Steps ------------------------------------------------------------------------------------ */
@@ -15,24 +15,24 @@ static void run_client_step(void *owner, uint64_t generation);
 
 void sim_client_step_soon(struct sim_client *sim_client)
 {
-    if (sim_client->step_due || sim_client->client == NULL)
+    if (sim_client->step_scheduled || sim_client->client == NULL)
         return;
-    sim_client->step_due = true;
+    sim_client->step_scheduled = true;
     sim_after(sim_client->cluster->sim, rng_below(&sim_client->rng, 10 * SIM_US), run_client_step,
               sim_client, sim_client->generation);
 }
 
-static void client_tick_arrives(void *owner, uint64_t generation)
+static void on_client_tick(void *owner, uint64_t generation)
 {
     struct sim_client *sim_client = owner;
     if (sim_client->generation == generation)
         sim_client_step_soon(sim_client);
 }
 
-static void client_report(struct sim_client *sim_client)
+static void deliver_completions(struct sim_client *sim_client)
 {
     struct queue *link;
-    while ((link = queue_pop(&sim_client->ended)) != NULL)
+    while ((link = queue_pop(&sim_client->completed_ops)) != NULL)
         client_completed(sim_client->client, KHO_CONTAINER_OF(link, struct client_op, link),
                          sim_client_now(sim_client));
 }
@@ -46,9 +46,9 @@ static void run_client_step(void *owner, uint64_t generation)
     struct etcd_op *etcd_op;
     if (sim_client->generation != generation || sim_client->client == NULL)
         return;
-    sim_client->step_due = false;
+    sim_client->step_scheduled = false;
     struct kho_now now = sim_client_now(sim_client);
-    client_report(sim_client);
+    deliver_completions(sim_client);
     if (client_deadline(sim_client->client) <= now.mono_ns)
         client_tick(sim_client->client, now);
     client_step_end(sim_client->client, now);
@@ -64,19 +64,19 @@ static void run_client_step(void *owner, uint64_t generation)
         call_result_deliver(sim_client, &done);
     if (sim_client->generation != generation)
         return; /* a callback has crashed this client */
-    if (!queue_empty(&sim_client->ended))
+    if (!queue_empty(&sim_client->completed_ops))
         sim_client_step_soon(sim_client);
     uint64_t deadline = client_deadline(sim_client->client);
     if (deadline == UINT64_MAX)
         return;
-    uint64_t at = at_virtual(deadline, now, sim->now_ns);
+    uint64_t at = monotonic_to_virtual(deadline, now, sim->now_ns);
     if (sim_client->tick_at > sim->now_ns && sim_client->tick_at <= at)
         return;
     sim_client->tick_at = kho_max(at, sim->now_ns + 1);
-    sim_at(sim, sim_client->tick_at, client_tick_arrives, sim_client, sim_client->generation);
+    sim_at(sim, sim_client->tick_at, on_client_tick, sim_client, sim_client->generation);
 }
 
-static struct sim_client *end_of(void *owner, uint32_t index)
+static struct sim_client *client_at(void *owner, uint32_t index)
 {
     return &((struct cluster *)owner)->clients[index];
 }
@@ -84,32 +84,32 @@ static struct sim_client *end_of(void *owner, uint32_t index)
 void sim_client_received(void *owner, uint32_t index, int32_t conn, const uint8_t *bytes,
                          size_t len)
 {
-    struct sim_client *sim_client = end_of(owner, index);
-    client_report(sim_client);
+    struct sim_client *sim_client = client_at(owner, index);
+    deliver_completions(sim_client);
     client_received(sim_client->client, conn, bytes, len, sim_client_now(sim_client));
     sim_client_step_soon(sim_client);
 }
 
 void sim_client_disconnected(void *owner, uint32_t index, int32_t conn, int error)
 {
-    struct sim_client *sim_client = end_of(owner, index);
-    client_report(sim_client);
+    struct sim_client *sim_client = client_at(owner, index);
+    deliver_completions(sim_client);
     client_disconnected(sim_client->client, conn, error, sim_client_now(sim_client));
     sim_client_step_soon(sim_client);
 }
 
 void sim_client_completed(void *owner, uint32_t index, struct client_op *op)
 {
-    struct sim_client *sim_client = end_of(owner, index);
-    queue_push(&sim_client->ended, &op->link);
+    struct sim_client *sim_client = client_at(owner, index);
+    queue_push(&sim_client->completed_ops, &op->link);
     sim_client_step_soon(sim_client);
 }
 
 void sim_client_etcd_reported(void *owner, uint32_t index, struct etcd_op *op,
                               const struct etcd_op_report *report)
 {
-    struct sim_client *sim_client = end_of(owner, index);
-    client_report(sim_client);
+    struct sim_client *sim_client = client_at(owner, index);
+    deliver_completions(sim_client);
     client_etcd_reported(sim_client->client, op, report, sim_client_now(sim_client));
     sim_client_step_soon(sim_client);
 }
@@ -128,7 +128,7 @@ void sim_client_start(struct sim_client *sim_client)
     options.unavailable_after_ms = 2000;
     options.hedge_ms = cluster->options.hedge_ms;
     options.inflight_bytes_max = cluster->options.inflight_bytes_max;
-    options.holdback_bytes_max = cluster->options.holdback_bytes_max;
+    options.retained_bytes_max = cluster->options.retained_bytes_max;
     /* Clients, and successive starts of one client, alternate between default compression, none,
      * and compressing everything. A node may therefore receive the same value in different
      * encodings. */
@@ -136,12 +136,13 @@ void sim_client_start(struct sim_client *sim_client)
     struct cluster_zone zone = cluster_zone(&cluster->options, sim_client->index);
     options.zone = zone.name;
     options.compress_min = compress_min[(sim_client->index + sim_client->generation) % 3];
-    if (cluster->etcd != NULL && (cluster->options.etcd_unknown >> sim_client->index & 1) == 0)
+    if (cluster->etcd != NULL &&
+        (cluster->options.clients_without_etcd >> sim_client->index & 1) == 0)
         options.etcd = "http://etcd:2379";
     sim_client->generation++;
-    sim_client->step_due = false;
+    sim_client->step_scheduled = false;
     sim_client->tick_at = 0;
-    queue_init(&sim_client->ended);
+    queue_init(&sim_client->completed_ops);
     struct kho_random rng;
     sim_rng(cluster->sim, "client boot", (uint64_t)sim_client->index << 32 | sim_client->generation,
             &rng);
@@ -161,11 +162,11 @@ void sim_client_crash(struct sim_client *sim_client)
     struct client *client = sim_client->client;
     sim_client->client = NULL;
     sim_client->generation++;
-    sim_client->step_due = false;
-    queue_init(&sim_client->ended);
-    vnet_client_gone(sim_client->cluster->net, sim_client->index,
-                     rng_below(&sim_client->rng, 2) == 0);
-    vetcd_client_gone(sim_client->cluster->etcd, sim_client->index);
+    sim_client->step_scheduled = false;
+    queue_init(&sim_client->completed_ops);
+    vnet_client_crashed(sim_client->cluster->net, sim_client->index,
+                        rng_below(&sim_client->rng, 2) == 0);
+    vetcd_client_crashed(sim_client->cluster->etcd, sim_client->index);
     client_destroy(client);
     call_results_abandon(sim_client);
 }
@@ -177,7 +178,7 @@ uint32_t cluster_client_add(struct cluster *cluster)
     struct sim_client *sim_client = &cluster->clients[index];
     *sim_client = (struct sim_client){.cluster = cluster, .index = index};
     sim_rng(cluster->sim, "client", index, &sim_client->rng);
-    queue_init(&sim_client->ended);
+    queue_init(&sim_client->completed_ops);
     queue_init(&sim_client->calls);
     sim_client_start(sim_client);
     return index;

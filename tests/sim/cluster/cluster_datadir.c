@@ -18,7 +18,7 @@ static void datadir_attach(struct node *node, struct vdisk *const *disks, struct
     node->incarnation = incarnation;
     for (uint32_t i = 0; i < node->shard_count; i++) {
         node->shards[i].disk = disks[i];
-        vdisk_owner(disks[i], &node->shards[i]);
+        vdisk_set_owner(disks[i], &node->shards[i]);
     }
     node->disk = node->shards[0].disk;
 }
@@ -62,12 +62,12 @@ void node_dir_restore(struct node *node)
 {
     KHO_ASSERT(!node->up && node->cloned);
     struct cluster *cluster = node->cluster;
-    size_t count = cluster->retired_disk_count + node->shard_count;
-    cluster->retired_disks = realloc(cluster->retired_disks, count * sizeof(struct vdisk *));
-    KHO_ASSERT(cluster->retired_disks != NULL);
+    size_t count = cluster->unused_disk_count + node->shard_count;
+    cluster->unused_disks = realloc(cluster->unused_disks, count * sizeof(struct vdisk *));
+    KHO_ASSERT(cluster->unused_disks != NULL);
     for (uint32_t i = 0; i < node->shard_count; i++) {
         vdisk_wipe(node->shards[i].disk);
-        cluster->retired_disks[cluster->retired_disk_count++] = node->shards[i].disk;
+        cluster->unused_disks[cluster->unused_disk_count++] = node->shards[i].disk;
     }
     datadir_attach(node, node->own_disks, node->own_incarnation);
     node->cloned = false;

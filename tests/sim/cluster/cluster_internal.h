@@ -5,10 +5,10 @@
 #include "tests/sim/cluster/cluster.h"
 
 /* Returns the wall clock of a machine that is `skew_ms` ahead. */
-uint64_t cluster_wall(const struct cluster *cluster, int64_t skew_ms);
+uint64_t cluster_wall_clock_ms(const struct cluster *cluster, int64_t skew_ms);
 /* Converts the time `mono_ns` on a core's monotonic clock to virtual time. `now` is the present on
  * that core's clocks, and `now_ns` is the present in virtual time. */
-uint64_t at_virtual(uint64_t mono_ns, struct kho_now now, uint64_t now_ns);
+uint64_t monotonic_to_virtual(uint64_t mono_ns, struct kho_now now, uint64_t now_ns);
 
 /* The network's callbacks for clients. `owner` is the cluster. */
 void sim_client_received(void *owner, uint32_t index, int32_t conn, const uint8_t *bytes,

@@ -33,7 +33,7 @@ static void map_table_fill(const struct cluster_options *o, uint16_t *table, uin
 
 uint64_t cluster_first_epoch(const struct cluster_options *options)
 {
-    return options->ballast > 0 ? CLUSTER_COLLECTIONS + options->ballast : 1;
+    return options->filler_collections > 0 ? CLUSTER_COLLECTIONS + options->filler_collections : 1;
 }
 
 uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_len)
@@ -41,10 +41,10 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
     const struct cluster_options *o = &cluster->options;
     struct map_node nodes[VNET_NODES_MAX] = {0};
     struct map_collection collections[CLUSTER_COLLECTIONS + CLUSTER_BALLAST_MAX] = {0};
-    uint32_t collection_count = CLUSTER_COLLECTIONS + o->ballast;
-    size_t cells = (size_t)o->partitions * o->replicas;
-    uint16_t *table = malloc(cells * sizeof *table);
-    uint32_t *since = malloc(cells * sizeof *since);
+    uint32_t collection_count = CLUSTER_COLLECTIONS + o->filler_collections;
+    size_t entry_count = (size_t)o->partitions * o->replicas;
+    uint16_t *table = malloc(entry_count * sizeof *table);
+    uint32_t *since = malloc(entry_count * sizeof *since);
     KHO_ASSERT(table != NULL && since != NULL);
     KHO_ASSERT(o->zones == 0 || (o->zones == o->replicas && o->nodes - o->standbys >= o->zones));
     map_table_fill(o, table, since);
@@ -60,7 +60,7 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
         nodes[i].since = cluster_first_epoch(o);
     }
     static const char *const names[CLUSTER_COLLECTIONS] = {"records", "events"};
-    KHO_ASSERT(o->ballast <= CLUSTER_BALLAST_MAX);
+    KHO_ASSERT(o->filler_collections <= CLUSTER_BALLAST_MAX);
     for (uint32_t i = 0; i < collection_count; i++) {
         if (i < CLUSTER_COLLECTIONS)
             snprintf(collections[i].name, sizeof collections[i].name, "%s", names[i]);

@@ -14,7 +14,8 @@
 #include <kho/error.h>
 
 static const uint64_t CONNECT_NS = 1000 * SIM_MS, REQUEST_NS = 3000 * SIM_MS;
-/* TCP_KEEPIDLE plus Linux's number of probes times TCP_KEEPINTVL. */
+/* The time that TCP keepalive needs to detect a dead peer: TCP_KEEPIDLE (10 s) plus 9 probes at
+ * intervals of TCP_KEEPINTVL (5 s). */
 static const uint64_t KEEPALIVE_NS = (10 + 9 * 5) * SIM_S;
 
 enum outage { REFUSES, SILENT, LEADERLESS, OUTAGE_KINDS };
@@ -30,7 +31,7 @@ struct request {
     size_t len;
     /* Scheduled simulator events that refer to this request. It is freed only after the last one
      * has run. */
-    uint32_t events;
+    uint32_t pending_events;
     struct etcd_op_report response;
     uint8_t *value; /* the value in the response */
     /* State of a WATCH. */
@@ -43,12 +44,12 @@ struct vetcd {
     struct kho_random rng, timing_rng;
     vetcd_on_report on_report;
     void *owner;
-    vetcd_put put;
-    void *put_owner;
+    vetcd_on_change on_change;
+    void *on_change_owner;
     struct vetcd_faults faults;
     /* etcd's cluster id, the store's current revision, and the revision up to which its history is
      * compacted. */
-    uint64_t id, now, compacted;
+    uint64_t id, store_revision, compacted;
     uint8_t *value;
     size_t len;
     uint64_t revision; /* revision of the value, or 0 if there is no value */
@@ -69,7 +70,7 @@ struct vetcd *vetcd_create(struct sim *sim, vetcd_on_report on_report, void *own
     sim_rng(sim, "etcd's store", 0, &etcd->rng);
     sim_rng(sim, "etcd latency", 0, &etcd->timing_rng);
     etcd->id = kho_random_next(&etcd->rng) | 1;
-    etcd->now = 1 + rng_below(&etcd->rng, 1000); /* the store has other users too */
+    etcd->store_revision = 1 + rng_below(&etcd->rng, 1000); /* the store has other users too */
     queue_init(&etcd->requests);
     return etcd;
 }
@@ -93,10 +94,10 @@ void vetcd_destroy(struct vetcd *etcd)
     free(etcd);
 }
 
-void vetcd_listen(struct vetcd *etcd, vetcd_put put, void *owner)
+void vetcd_listen(struct vetcd *etcd, vetcd_on_change on_change, void *owner)
 {
-    etcd->put = put;
-    etcd->put_owner = owner;
+    etcd->on_change = on_change;
+    etcd->on_change_owner = owner;
 }
 
 struct vetcd_faults *vetcd_faults(struct vetcd *etcd)
@@ -110,7 +111,7 @@ const uint8_t *vetcd_value(const struct vetcd *etcd, size_t *ret_len)
     return etcd->value;
 }
 
-bool vetcd_swapping(const struct vetcd *etcd)
+bool vetcd_swap_in_flight(const struct vetcd *etcd)
 {
     QUEUE_FOREACH (link, &etcd->requests) {
         if (KHO_CONTAINER_OF(link, struct request, link)->data != NULL)
@@ -121,20 +122,20 @@ bool vetcd_swapping(const struct vetcd *etcd)
 
 /* --- Reports ---------------------------------------------------------------------------------- */
 
-static void request_later(struct request *request, uint64_t ns, sim_call call)
+static void request_schedule(struct request *request, uint64_t ns, sim_callback call)
 {
-    request->events++;
+    request->pending_events++;
     sim_after(request->etcd->sim, ns, call, request, 0);
 }
 
 /* Accounts for an event that has fired. Returns false if the client no longer waits; the request
  * may then have been freed. */
-static bool request_event(struct request *request)
+static bool request_consume_event(struct request *request)
 {
-    request->events--;
+    request->pending_events--;
     if (request->op != NULL)
         return true;
-    if (request->events == 0)
+    if (request->pending_events == 0)
         request_free(request);
     return false;
 }
@@ -148,7 +149,7 @@ static void request_report(struct request *request, const struct etcd_op_report 
     if (report->last) {
         request->op = NULL;
         request->open = false;
-        if (request->events == 0)
+        if (request->pending_events == 0)
             request_free(request);
     }
     etcd->on_report(etcd->owner, client, op, report);
@@ -163,20 +164,20 @@ static void request_end(struct request *request, int status)
 static void on_unreachable(void *owner, uint64_t arg)
 {
     (void)arg;
-    if (request_event(owner))
+    if (request_consume_event(owner))
         request_end(owner, KHO_EETCDUNREACHABLE);
 }
 
-static void on_stream_over(void *owner, uint64_t arg)
+static void on_watch_closed(void *owner, uint64_t arg)
 {
     (void)arg;
-    if (request_event(owner))
+    if (request_consume_event(owner))
         request_end(owner, 0);
 }
 
-static struct etcd_op_report header_of(const struct vetcd *etcd)
+static struct etcd_op_report report_header(const struct vetcd *etcd)
 {
-    return (struct etcd_op_report){.etcd_id = etcd->id, .store_revision = etcd->now};
+    return (struct etcd_op_report){.etcd_id = etcd->id, .store_revision = etcd->store_revision};
 }
 
 static uint8_t *value_copy(const struct vetcd *etcd)
@@ -194,12 +195,12 @@ static void on_watch_event(void *owner, uint64_t arg)
     struct request *watch = owner;
     const struct vetcd *etcd = watch->etcd;
     (void)arg;
-    if (!request_event(watch))
+    if (!request_consume_event(watch))
         return;
     watch->event_pending = false;
     if (watch->broken || etcd->revision < watch->next)
         return;
-    struct etcd_op_report report = header_of(etcd);
+    struct etcd_op_report report = report_header(etcd);
     uint8_t *value = value_copy(etcd);
     report.revision = etcd->revision;
     report.value = value;
@@ -214,13 +215,13 @@ static void watch_notify_soon(struct request *watch)
     if (!watch->open || watch->event_pending || watch->etcd->revision < watch->next)
         return;
     watch->event_pending = true;
-    request_later(watch, rng_delay(&watch->etcd->timing_rng, 500 * SIM_US), on_watch_event);
+    request_schedule(watch, rng_delay(&watch->etcd->timing_rng, 500 * SIM_US), on_watch_event);
 }
 
 static void watch_begin(struct request *watch)
 {
     struct vetcd *etcd = watch->etcd;
-    struct etcd_op_report report = header_of(etcd);
+    struct etcd_op_report report = report_header(etcd);
     request_report(watch, &report); /* reports that the watch was created */
     if (watch->revision < etcd->compacted) {
         sim_trace(etcd->sim, "etcd: client %u watches from revision %llu, which is compacted",
@@ -240,10 +241,10 @@ static void watch_break(struct request *watch, enum outage outage)
 {
     watch->broken = true;
     if (outage == SILENT)
-        request_later(watch, KEEPALIVE_NS, on_stream_over);
+        request_schedule(watch, KEEPALIVE_NS, on_watch_closed);
     else
-        request_later(watch, rng_delay(&watch->etcd->timing_rng, SIM_MS),
-                      outage == LEADERLESS ? on_unreachable : on_stream_over);
+        request_schedule(watch, rng_delay(&watch->etcd->timing_rng, SIM_MS),
+                         outage == LEADERLESS ? on_unreachable : on_watch_closed);
 }
 
 /* --- The store -------------------------------------------------------------------------------- */
@@ -262,10 +263,10 @@ static bool store_swap(struct vetcd *etcd, struct request *request)
     etcd->value = request->data;
     etcd->len = request->len;
     request->data = NULL;
-    etcd->revision = ++etcd->now;
-    sim_mix(etcd->sim, XXH3_64bits(etcd->value, etcd->len));
-    if (etcd->put != NULL)
-        etcd->put(etcd->put_owner, before, before_len, etcd->value, etcd->len);
+    etcd->revision = ++etcd->store_revision;
+    sim_hash_add(etcd->sim, XXH3_64bits(etcd->value, etcd->len));
+    if (etcd->on_change != NULL)
+        etcd->on_change(etcd->on_change_owner, before, before_len, etcd->value, etcd->len);
     free(before);
     QUEUE_FOREACH (link, &etcd->requests) {
         watch_notify_soon(KHO_CONTAINER_OF(link, struct request, link));
@@ -277,7 +278,7 @@ static void on_response(void *owner, uint64_t arg)
 {
     struct request *request = owner;
     (void)arg;
-    if (!request_event(request))
+    if (!request_consume_event(request))
         return;
     struct etcd_op_report report = request->response;
     uint8_t *value = request->value;
@@ -286,11 +287,12 @@ static void on_response(void *owner, uint64_t arg)
     sim_free_poisoned(value, report.len);
 }
 
-/* Returns the latency of a response. With the fault `slow`, it may exceed the client's timeout. */
+/* Returns the latency of a response. With the fault `slow_response`, it may exceed the client's
+ * timeout. */
 static uint64_t response_delay(struct vetcd *etcd)
 {
     uint64_t ns = rng_delay(&etcd->timing_rng, 500 * SIM_US);
-    if (!rng_chance(&etcd->rng, etcd->faults.slow))
+    if (!rng_chance(&etcd->rng, etcd->faults.slow_response))
         return ns;
     sim_fault(etcd->sim, SIM_FAULT_etcd_slow);
     return ns + rng_between(&etcd->rng, 10 * SIM_MS, REQUEST_NS);
@@ -302,14 +304,14 @@ static void on_arrival(void *owner, uint64_t arg)
     struct request *request = owner;
     struct vetcd *etcd = request->etcd;
     (void)arg;
-    etcd->now += rng_below(&etcd->rng, 3);
-    request->response = header_of(etcd);
+    etcd->store_revision += rng_below(&etcd->rng, 3);
+    request->response = report_header(etcd);
     request->response.last = true;
     if (request->kind == ETCD_OP_SWAP) {
         if (request->op == NULL)
             sim_fault(etcd->sim, SIM_FAULT_etcd_late);
         request->response.swapped = store_swap(etcd, request);
-        request->response.store_revision = etcd->now;
+        request->response.store_revision = etcd->store_revision;
         free(request->data);
         request->data = NULL;
     } else if (request->kind == ETCD_OP_GET && etcd->revision != 0 && request->op != NULL) {
@@ -317,15 +319,15 @@ static void on_arrival(void *owner, uint64_t arg)
         request->response.value = request->value = value_copy(etcd);
         request->response.len = etcd->len;
     }
-    if (!request_event(request))
+    if (!request_consume_event(request))
         return;
     if (request->kind == ETCD_OP_WATCH) {
         watch_begin(request);
-    } else if (rng_chance(&etcd->rng, etcd->faults.lost)) {
+    } else if (rng_chance(&etcd->rng, etcd->faults.response_lost)) {
         sim_fault(etcd->sim, SIM_FAULT_etcd_lost);
-        request_later(request, rng_delay(&etcd->timing_rng, 500 * SIM_US), on_unreachable);
+        request_schedule(request, rng_delay(&etcd->timing_rng, 500 * SIM_US), on_unreachable);
     } else {
-        request_later(request, response_delay(etcd), on_response);
+        request_schedule(request, response_delay(etcd), on_response);
     }
 }
 
@@ -347,18 +349,19 @@ static void request_discard(struct request *request)
 static void request_unreachable(struct request *request)
 {
     struct vetcd *etcd = request->etcd;
-    uint64_t back = etcd->unreachable_until - etcd->sim->now_ns;
+    uint64_t outage_left_ns = etcd->unreachable_until - etcd->sim->now_ns;
     if (etcd->outage == REFUSES) {
-        request_later(request, rng_delay(&etcd->timing_rng, 500 * SIM_US), on_unreachable);
+        request_schedule(request, rng_delay(&etcd->timing_rng, 500 * SIM_US), on_unreachable);
     } else if (etcd->outage == SILENT) {
-        request_later(request, CONNECT_NS, on_unreachable);
+        request_schedule(request, CONNECT_NS, on_unreachable);
     } else {
         /* A member has accepted the request, and may forward it once there is a leader again. */
-        request_later(request, REQUEST_NS, on_unreachable);
+        request_schedule(request, REQUEST_NS, on_unreachable);
         if (rng_below(&etcd->rng, 2) == 0)
-            request_later(request, back + rng_delay(&etcd->timing_rng, SIM_MS), on_arrival);
+            request_schedule(request, outage_left_ns + rng_delay(&etcd->timing_rng, SIM_MS),
+                             on_arrival);
     }
-    if (request->events == 1)
+    if (request->pending_events == 1)
         request_discard(request);
 }
 
@@ -366,7 +369,7 @@ static void request_lost(struct request *request)
 {
     struct vetcd *etcd = request->etcd;
     sim_fault(etcd->sim, SIM_FAULT_etcd_lost);
-    request_later(request, rng_delay(&etcd->timing_rng, 500 * SIM_US), on_unreachable);
+    request_schedule(request, rng_delay(&etcd->timing_rng, 500 * SIM_US), on_unreachable);
     request_discard(request);
 }
 
@@ -395,20 +398,20 @@ void vetcd_submit(struct vetcd *etcd, uint32_t client, struct etcd_op *op)
         request_unreachable(request);
         return;
     }
-    if (rng_chance(&etcd->rng, etcd->faults.unsent)) {
+    if (rng_chance(&etcd->rng, etcd->faults.request_lost)) {
         request_lost(request);
         return;
     }
     if (op->kind != ETCD_OP_WATCH)
-        request_later(request, REQUEST_NS, on_unreachable);
-    bool late = op->kind == ETCD_OP_SWAP && rng_chance(&etcd->rng, etcd->faults.late);
-    request_later(request,
-                  late ? REQUEST_NS + rng_between(&etcd->rng, SIM_MS, 2 * REQUEST_NS)
-                       : rng_delay(&etcd->timing_rng, 500 * SIM_US),
-                  on_arrival);
+        request_schedule(request, REQUEST_NS, on_unreachable);
+    bool late = op->kind == ETCD_OP_SWAP && rng_chance(&etcd->rng, etcd->faults.late_swap);
+    request_schedule(request,
+                     late ? REQUEST_NS + rng_between(&etcd->rng, SIM_MS, 2 * REQUEST_NS)
+                          : rng_delay(&etcd->timing_rng, 500 * SIM_US),
+                     on_arrival);
 }
 
-void vetcd_client_gone(struct vetcd *etcd, uint32_t client)
+void vetcd_client_crashed(struct vetcd *etcd, uint32_t client)
 {
     if (etcd == NULL)
         return;
@@ -418,7 +421,7 @@ void vetcd_client_gone(struct vetcd *etcd, uint32_t client)
             continue;
         request->op = NULL;
         request->open = false;
-        if (request->events == 0)
+        if (request->pending_events == 0)
             request_free(request);
     }
 }
@@ -443,7 +446,7 @@ void vetcd_outage(struct vetcd *etcd, struct kho_random *rng, uint32_t client, u
     }
 }
 
-bool vetcd_break(struct vetcd *etcd, struct kho_random *rng)
+bool vetcd_break_watch(struct vetcd *etcd, struct kho_random *rng)
 {
     struct request *chosen = NULL;
     uint64_t count = 0;
@@ -461,8 +464,8 @@ bool vetcd_break(struct vetcd *etcd, struct kho_random *rng)
 
 void vetcd_compact(struct vetcd *etcd, struct kho_random *rng)
 {
-    etcd->now += rng_between(rng, 1, 1000);
-    etcd->compacted = etcd->now;
+    etcd->store_revision += rng_between(rng, 1, 1000);
+    etcd->compacted = etcd->store_revision;
     sim_trace(etcd->sim, "fault: etcd is compacted up to revision %llu",
               (unsigned long long)etcd->compacted);
 }

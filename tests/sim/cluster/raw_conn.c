@@ -16,8 +16,8 @@ static const uint8_t *wait_for(struct raw *raw, size_t len)
         const uint8_t *bytes;
         bool closed;
         size_t have = vnet_raw_received(raw->conn, &bytes, &closed);
-        if (have - raw->read >= len)
-            return bytes + raw->read;
+        if (have - raw->bytes_consumed >= len)
+            return bytes + raw->bytes_consumed;
         if (closed || sim->now_ns >= until || sim->failed)
             return NULL;
         sim_run(sim, sim->now_ns + WAIT_STEP_MS * SIM_MS, NULL);
@@ -41,7 +41,7 @@ int raw_open_shard(struct raw *raw, struct node *node, uint32_t shard, const str
     const uint8_t *response = wait_for(raw, KHO_HELLO_NODE_SIZE);
     if (response == NULL)
         return KHO_EUNAVAILABLE;
-    raw->read += KHO_HELLO_NODE_SIZE;
+    raw->bytes_consumed += KHO_HELLO_NODE_SIZE;
     return wire_hello_node_decode(response, &raw->hello);
 }
 
@@ -91,7 +91,7 @@ int raw_receive(struct raw *raw, struct wire_header *ret_header, const uint8_t *
     int rc = wire_frame_decode(bytes, ret_header);
     if (rc != 0)
         return rc;
-    raw->read += (size_t)length;
+    raw->bytes_consumed += (size_t)length;
     *ret_body = bytes + KHO_FRAME_HEADER;
     return 0;
 }

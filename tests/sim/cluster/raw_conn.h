@@ -8,7 +8,7 @@
 struct raw {
     struct cluster *cluster;
     struct vconn *conn;
-    size_t read; /* bytes of the inbox that have been consumed */
+    size_t bytes_consumed; /* bytes of the inbox that have been consumed */
     uint64_t requests;
     struct wire_hello_node hello;
 };

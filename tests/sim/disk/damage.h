@@ -13,20 +13,21 @@
 bool damage_flip(struct sim *sim, struct kho_random *rng, struct vdisk *disk);
 /* Does the same, but not in the newest segment. */
 bool damage_flip_sealed(struct sim *sim, struct kho_random *rng, struct vdisk *disk);
-/* Makes one or eight sectors of a segment unreadable. With `sealed`, it spares the newest
- * segment. */
-bool damage_unreadable(struct sim *sim, struct kho_random *rng, struct vdisk *disk, bool sealed);
+/* Makes one or eight sectors of a segment unreadable. With `sealed_only`, it never chooses the
+ * newest segment. */
+bool damage_unreadable(struct sim *sim, struct kho_random *rng, struct vdisk *disk,
+                       bool sealed_only);
 /* Flips a bit in the last `len` used bytes of the newest non-empty segment. */
-bool damage_flip_end(struct sim *sim, struct kho_random *rng, struct vdisk *disk, size_t len);
+bool damage_flip_log_end(struct sim *sim, struct kho_random *rng, struct vdisk *disk, size_t len);
 /* Flips a bit within the first occurrence of `bytes` in any segment. */
 bool damage_corrupt_bytes(struct sim *sim, struct vdisk *disk, const void *bytes, size_t len);
 /* Writes `len` random bytes beyond the end of the log, into the newest non-empty segment. Their
- * offset is the end of the used part, rounded up to a multiple of 4,096, plus `behind`. */
-bool damage_scribble(struct sim *sim, struct vdisk *disk, uint64_t behind, size_t len);
+ * offset is the end of the used part, rounded up to a multiple of 4,096, plus `gap_bytes`. */
+bool damage_garbage_after_log(struct sim *sim, struct vdisk *disk, uint64_t gap_bytes, size_t len);
 /* Zeroes the last `len` used bytes of the newest non-empty segment, as a torn write would. */
-bool damage_tear(struct sim *sim, struct vdisk *disk, size_t len);
-/* Zeroes a random range of the file's used part. The range is all of it, its end or a piece inside
- * it, and is usually aligned to sectors. */
+bool damage_tear_log_end(struct sim *sim, struct vdisk *disk, size_t len);
+/* Zeroes a random range of the file's used part. The range is the whole used part, its end or a
+ * range in its middle, and is usually aligned to sectors. */
 bool damage_zero(struct sim *sim, struct kho_random *rng, struct vdisk *disk,
                  struct file_name name);
 /* Applies damage_zero() to a random segment. In half of all cases, that is the segment in which the
@@ -41,15 +42,15 @@ bool damage_zero_checkpoint(struct sim *sim, struct vdisk *disk);
 bool damage_shorten(struct sim *sim, struct kho_random *rng, struct vdisk *disk, bool remove);
 /* The kinds of damage: a flipped bit, one or eight unreadable sectors, zeros as after a lost write,
  * or bytes from another file. */
-enum damage_kind { DAMAGE_BIT, DAMAGE_UNREADABLE, DAMAGE_ZEROS, DAMAGE_FOREIGN, DAMAGE_KINDS };
+enum damage_kind { DAMAGE_BIT, DAMAGE_UNREADABLE, DAMAGE_ZEROS, DAMAGE_OTHER_FILE, DAMAGE_KINDS };
 /* Damages the used part of the manifest or the map, but not the manifest's checkpoint. */
 bool damage_file(struct sim *sim, struct kho_random *rng, struct vdisk *disk, enum file_kind kind,
-                 enum damage_kind how);
+                 enum damage_kind damage);
 /* Flips a bit or zeroes a sector in one footer of a sealed segment. It does so only if all footers
  * of that segment are still intact. No record is affected. */
 bool damage_footer(struct sim *sim, struct kho_random *rng, struct vdisk *disk,
                    const struct medium_owner *owner);
 /* Returns the name of the newest non-empty segment and the end of its used part. */
-bool damage_end(const struct vdisk *disk, struct file_name *ret_name, uint64_t *ret_end);
+bool damage_find_log_end(const struct vdisk *disk, struct file_name *ret_name, uint64_t *ret_end);
 
 #endif

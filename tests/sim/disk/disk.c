@@ -8,16 +8,16 @@
 
 /* --- The directory ---------------------------------------------------------------------------- */
 
-void vdisk_change(struct vdisk *disk, struct change change)
+void vdisk_change_directory(struct vdisk *disk, struct change change)
 {
-    change.when = disk->clock;
+    change.when = disk->op_clock;
     if (disk->change_count == disk->change_capacity) {
         disk->change_capacity = disk->change_capacity * 2 + 32;
         disk->changes = realloc(disk->changes, disk->change_capacity * sizeof *disk->changes);
         KHO_ASSERT(disk->changes != NULL);
     }
     disk->changes[disk->change_count++] = change;
-    dir_change(&disk->seen, &change);
+    dir_change(&disk->visible, &change);
 }
 
 static void directory_sync(struct vdisk *disk, uint64_t when)
@@ -35,8 +35,8 @@ static void directory_sync(struct vdisk *disk, uint64_t when)
 uint64_t vdisk_space_used(const struct vdisk *disk)
 {
     uint64_t used = 0;
-    for (size_t i = 0; i < disk->seen.count; i++)
-        used += kho_round_up(disk->seen.entries[i].inode->size, 4096);
+    for (size_t i = 0; i < disk->visible.count; i++)
+        used += kho_round_up(disk->visible.entries[i].inode->size, 4096);
     return used;
 }
 static uint64_t space_free(const struct vdisk *disk)
@@ -78,19 +78,19 @@ int32_t vdisk_run_open(struct vdisk *disk, const struct op *op)
         sim_fail(disk->sim, "%s: handle %d opened twice", disk->name, op->file);
         return -EBADF;
     }
-    struct entry *entry = dir_find(&disk->seen, &op->name);
+    struct entry *entry = dir_find(&disk->visible, &op->name);
     if (op->flags & OP_OPEN_CREATE) {
         if (entry != NULL && !op->name.temporary)
             return -EEXIST;
         if (entry != NULL)
-            vdisk_change(disk, (struct change){.kind = CHANGE_UNLINK, .name = op->name});
+            vdisk_change_directory(disk, (struct change){.kind = CHANGE_UNLINK, .name = op->name});
         struct inode *inode = calloc(1, sizeof *inode);
         KHO_ASSERT(inode != NULL);
         inode->next = disk->inodes;
         disk->inodes = inode;
-        vdisk_change(disk,
-                     (struct change){.kind = CHANGE_CREATE, .name = op->name, .inode = inode});
-        entry = dir_find(&disk->seen, &op->name);
+        vdisk_change_directory(
+            disk, (struct change){.kind = CHANGE_CREATE, .name = op->name, .inode = inode});
+        entry = dir_find(&disk->visible, &op->name);
     }
     if (entry == NULL)
         return -ENOENT;
@@ -100,13 +100,13 @@ int32_t vdisk_run_open(struct vdisk *disk, const struct op *op)
 
 int32_t vdisk_run_rename(struct vdisk *disk, const struct op *op)
 {
-    struct entry *entry = dir_find(&disk->seen, &op->name);
+    struct entry *entry = dir_find(&disk->visible, &op->name);
     if (entry == NULL)
         return -ENOENT;
-    vdisk_change(disk, (struct change){.kind = CHANGE_RENAME,
-                                       .name = op->name,
-                                       .to = op->target,
-                                       .inode = entry->inode});
+    vdisk_change_directory(disk, (struct change){.kind = CHANGE_RENAME,
+                                                 .name = op->name,
+                                                 .to = op->target,
+                                                 .inode = entry->inode});
     return 0;
 }
 
@@ -117,13 +117,13 @@ int32_t vdisk_run_allocate(struct vdisk *disk, const struct op *op)
         sim_fault(disk->sim, SIM_FAULT_no_space);
         return -ENOSPC;
     }
-    inode_size(inode, op->len, false, disk->clock);
+    inode_grow(inode, op->len, false, disk->op_clock);
     if ((op->flags & OP_ALLOCATE_ZEROS) != 0)
-        inode_zero(inode, disk->clock);
+        inode_zero(inode, disk->op_clock);
     return 0;
 }
 
-static int32_t sync_fails(struct vdisk *disk)
+static int32_t inject_sync_error(struct vdisk *disk)
 {
     if (!rng_chance(&disk->rng[SIM_FAULT_sync_error], disk->faults.sync_error))
         return 0;
@@ -132,57 +132,58 @@ static int32_t sync_fails(struct vdisk *disk)
 }
 
 /* Performs an operation on an open file. */
-static int32_t run_file(struct vdisk *disk, struct io *io, struct inode *inode)
+static int32_t perform_file_op(struct vdisk *disk, struct io *io, struct inode *inode)
 {
-    switch (io->copy.kind) {
+    switch (io->submitted_op.kind) {
     case OP_ALLOCATE:
-        return vdisk_run_allocate(disk, &io->copy);
+        return vdisk_run_allocate(disk, &io->submitted_op);
     case OP_READ:
         return vdisk_read(disk, io, inode);
     case OP_WRITE:
-        if (io->copy.offset + io->copy.len > inode->size &&
-            io->copy.offset + io->copy.len - inode->size > space_free(disk)) {
+        if (io->submitted_op.offset + io->submitted_op.len > inode->size &&
+            io->submitted_op.offset + io->submitted_op.len - inode->size > space_free(disk)) {
             sim_fault(disk->sim, SIM_FAULT_no_space);
             return -ENOSPC;
         }
         return vdisk_write(disk, io, inode);
     default:
-        KHO_ASSERT(io->copy.kind == OP_SYNC);
-        if (sync_fails(disk) != 0) {
+        KHO_ASSERT(io->submitted_op.kind == OP_SYNC);
+        if (inject_sync_error(disk) != 0) {
             /* Linux reports the error once and then treats the dirty pages as written. Direct
              * writes bypass the page cache, so a later sync can still make them stable. */
-            if (!vdisk_handle(disk, &io->copy)->direct)
-                inode_sync_lost(inode, io->submitted);
+            if (!vdisk_handle(disk, &io->submitted_op)->direct)
+                inode_sync_failed(inode, io->submitted_at);
             return -EIO;
         }
-        inode_sync(inode, io->submitted);
+        inode_sync(inode, io->submitted_at);
         return 0;
     }
 }
 
-static int32_t run(struct vdisk *disk, struct io *io)
+static int32_t perform_op(struct vdisk *disk, struct io *io)
 {
     struct op *op = io->op;
-    switch (io->copy.kind) {
+    switch (io->submitted_op.kind) {
     case OP_OPEN:
-        return vdisk_run_open(disk, &io->copy);
+        return vdisk_run_open(disk, &io->submitted_op);
     case OP_RENAME:
-        return vdisk_run_rename(disk, &io->copy);
+        return vdisk_run_rename(disk, &io->submitted_op);
     case OP_SYNC_DIR:
-        if (sync_fails(disk) != 0)
+        if (inject_sync_error(disk) != 0)
             return -EIO;
-        directory_sync(disk, io->submitted);
+        directory_sync(disk, io->submitted_at);
         return 0;
     case OP_UNLINK:
-        if (dir_find(&disk->seen, &io->copy.name) == NULL)
+        if (dir_find(&disk->visible, &io->submitted_op.name) == NULL)
             return -ENOENT;
-        vdisk_change(disk, (struct change){.kind = CHANGE_UNLINK, .name = io->copy.name});
+        vdisk_change_directory(
+            disk, (struct change){.kind = CHANGE_UNLINK, .name = io->submitted_op.name});
         return 0;
     case OP_SPACE:
         op->offset = space_free(disk);
         return 0;
     default:
-        return run_file(disk, io, vdisk_handle(disk, &io->copy)->inode);
+        return perform_file_op(disk, io, vdisk_handle(disk, &io->submitted_op)->inode);
     }
 }
 
@@ -197,30 +198,30 @@ void vdisk_io_free(struct vdisk *disk, struct io *io)
 }
 
 /* Returns the latency of the next operation. */
-static uint64_t op_takes(struct vdisk *disk, uint8_t kind)
+static uint64_t op_latency(struct vdisk *disk, uint8_t kind)
 {
-    uint64_t takes = rng_delay(&disk->timing_rng,
-                               kind == OP_READ ? disk->faults.read_ns : disk->faults.write_ns);
+    uint64_t latency_ns = rng_delay(&disk->timing_rng,
+                                    kind == OP_READ ? disk->faults.read_ns : disk->faults.write_ns);
     struct kho_random *slow = &disk->rng[SIM_FAULT_slow_disk];
     if (rng_chance(slow, disk->faults.slow)) {
         sim_fault(disk->sim, SIM_FAULT_slow_disk);
-        takes += rng_between(slow, 10 * SIM_MS, 5 * SIM_S);
+        latency_ns += rng_between(slow, 10 * SIM_MS, 5 * SIM_S);
     }
     if (disk->faults.hung_until_ns > disk->sim->now_ns)
-        takes += disk->faults.hung_until_ns - disk->sim->now_ns;
-    return takes;
+        latency_ns += disk->faults.hung_until_ns - disk->sim->now_ns;
+    return latency_ns;
 }
 
-static void io_end(void *owner, uint64_t id);
+static void io_complete(void *owner, uint64_t id);
 
-static void close_end(struct vdisk *disk, struct handle *handle, struct op *op)
+static void close_complete(struct vdisk *disk, struct handle *handle, struct op *op)
 {
     *handle = (struct handle){0};
     op->result = 0;
     disk->done(disk->owner, op);
 }
 
-static void io_end(void *owner, uint64_t id)
+static void io_complete(void *owner, uint64_t id)
 {
     struct vdisk *disk = owner;
     struct io *io = disk->ios;
@@ -228,17 +229,17 @@ static void io_end(void *owner, uint64_t id)
         io = io->next;
     if (io == NULL)
         return; /* the node has crashed meanwhile */
-    disk->clock++;
+    disk->op_clock++;
     struct op *op = io->op;
-    uint8_t kind = io->copy.kind;
-    if ((kind == OP_READ || kind == OP_WRITE) && io->part == 0 &&
-        vdisk_part(disk, io, vdisk_handle(disk, &io->copy)->inode)) {
-        sim_after(disk->sim, op_takes(disk, kind), io_end, disk, io->id);
+    uint8_t kind = io->submitted_op.kind;
+    if ((kind == OP_READ || kind == OP_WRITE) && io->bytes_done == 0 &&
+        vdisk_try_short_io(disk, io, vdisk_handle(disk, &io->submitted_op)->inode)) {
+        sim_after(disk->sim, op_latency(disk, kind), io_complete, disk, io->id);
         return;
     }
     if (kind != OP_CLOSE_FILE)
-        op->result = run(disk, io);
-    struct handle *handle = uses_handle(kind) ? vdisk_handle(disk, &io->copy) : NULL;
+        op->result = perform_op(disk, io);
+    struct handle *handle = uses_handle(kind) ? vdisk_handle(disk, &io->submitted_op) : NULL;
     vdisk_io_free(disk, io);
     if (kind == OP_CLOSE_FILE) {
         handle->close = op;
@@ -251,14 +252,14 @@ static void io_end(void *owner, uint64_t id)
         disk->done(disk->owner, op);
     }
     if (handle != NULL && handle->close != NULL && handle->in_flight == 0)
-        close_end(disk, handle, handle->close);
+        close_complete(disk, handle, handle->close);
 }
 
-static void noise_fill(uint8_t *to, size_t len, uint64_t noise)
+static void guard_pattern_write(uint8_t *to, size_t len, uint64_t pattern)
 {
     if (len >= 16) {
-        kho_store64(to, noise);
-        kho_store64(to + len - 8, ~noise);
+        kho_store64(to, pattern);
+        kho_store64(to + len - 8, ~pattern);
     }
 }
 
@@ -276,8 +277,8 @@ void vdisk_submit(struct vdisk *disk, struct op *op)
         if (other->op == op)
             sim_fail(disk->sim, "%s: %s is submitted again while it is in flight", disk->name,
                      kind_names[op->kind]);
-    *io = (struct io){.next = disk->ios, .id = ++disk->ids, .op = op, .copy = *op};
-    io->submitted = disk->clock;
+    *io = (struct io){.next = disk->ios, .id = ++disk->last_io_id, .op = op, .submitted_op = *op};
+    io->submitted_at = disk->op_clock;
     disk->ios = io;
     if (uses_handle(op->kind)) {
         struct handle *handle = vdisk_handle(disk, op);
@@ -297,16 +298,16 @@ void vdisk_submit(struct vdisk *disk, struct op *op)
     if (op->kind == OP_READ) {
         /* Mark the buffer with a pattern, which the core must not change until the read
          * completes. */
-        io->noise = kho_random_next(&disk->timing_rng) | 1;
-        noise_fill(op->data, op->len, io->noise);
+        io->guard_pattern = kho_random_next(&disk->timing_rng) | 1;
+        guard_pattern_write(op->data, op->len, io->guard_pattern);
     }
     if (op->kind == OP_WRITE) {
         io->bytes = malloc(op->len > 0 ? op->len : 1);
         KHO_ASSERT(io->bytes != NULL);
         memcpy(io->bytes, op->data, op->len);
-        sim_mix(disk->sim, XXH3_64bits_withSeed(io->bytes, op->len, op->offset));
+        sim_hash_add(disk->sim, XXH3_64bits_withSeed(io->bytes, op->len, op->offset));
     }
-    sim_after(disk->sim, op_takes(disk, op->kind), io_end, disk, io->id);
+    sim_after(disk->sim, op_latency(disk, op->kind), io_complete, disk, io->id);
 }
 
 /* --- Creation and direct access --------------------------------------------------------------- */
@@ -321,7 +322,7 @@ struct vdisk *vdisk_create(struct sim *sim, const char *name, uint32_t alignment
     disk->alignment = alignment;
     disk->done = done;
     disk->owner = owner;
-    disk->clock = 1;
+    disk->op_clock = 1;
     sim_rng(sim, name, 0, &disk->timing_rng);
     sim_rng(sim, name, 1, &disk->crash_rng);
     for (int i = 0; i < SIM_FAULT_COUNT; i++) {
@@ -346,7 +347,7 @@ void vdisk_wipe(struct vdisk *disk)
     disk->ever_damaged = false;
     disk->recently_damaged = true; /* all its data is lost */
     ledger_clear(&disk->ledger);
-    disk->seen.count = disk->stable.count = disk->change_count = 0;
+    disk->visible.count = disk->stable.count = disk->change_count = 0;
     if (disk->handle_count > 0)
         memset(disk->handles, 0, disk->handle_count * sizeof *disk->handles);
 }
@@ -356,7 +357,7 @@ void vdisk_destroy(struct vdisk *disk)
     if (disk == NULL)
         return;
     vdisk_wipe(disk);
-    dir_free(&disk->seen);
+    dir_free(&disk->visible);
     dir_free(&disk->stable);
     free(disk->changes);
     free(disk->handles);
@@ -380,25 +381,25 @@ bool vdisk_busy(const struct vdisk *disk)
 
 size_t vdisk_list(const struct vdisk *disk, struct file_found *ret_files, size_t max)
 {
-    for (size_t i = 0; i < disk->seen.count && i < max; i++)
-        ret_files[i] = (struct file_found){.name = disk->seen.entries[i].name,
-                                           .size = disk->seen.entries[i].inode->size};
-    return disk->seen.count;
+    for (size_t i = 0; i < disk->visible.count && i < max; i++)
+        ret_files[i] = (struct file_found){.name = disk->visible.entries[i].name,
+                                           .size = disk->visible.entries[i].inode->size};
+    return disk->visible.count;
 }
 
 int64_t vdisk_peek(const struct vdisk *disk, struct file_name name, uint64_t offset, uint8_t *to,
                    size_t len)
 {
-    for (size_t i = 0; i < disk->seen.count; i++)
-        if (name_equal(&disk->seen.entries[i].name, &name))
-            return (int64_t)inode_read(disk->seen.entries[i].inode, offset, to, len);
+    for (size_t i = 0; i < disk->visible.count; i++)
+        if (name_equal(&disk->visible.entries[i].name, &name))
+            return (int64_t)inode_read(disk->visible.entries[i].inode, offset, to, len);
     return -1;
 }
 
-bool vdisk_scratch(struct vdisk *disk, struct file_name name, uint64_t offset, const uint8_t *bytes,
-                   size_t len)
+bool vdisk_poke_unmarked(struct vdisk *disk, struct file_name name, uint64_t offset,
+                         const uint8_t *bytes, size_t len)
 {
-    struct entry *entry = dir_find(&disk->seen, &name);
+    struct entry *entry = dir_find(&disk->visible, &name);
     if (entry == NULL || offset + len > entry->inode->size)
         return false;
     inode_poke(entry->inode, offset, bytes, len);
@@ -408,29 +409,30 @@ bool vdisk_scratch(struct vdisk *disk, struct file_name name, uint64_t offset, c
 bool vdisk_poke(struct vdisk *disk, struct file_name name, uint64_t offset, const uint8_t *bytes,
                 size_t len)
 {
-    if (!vdisk_scratch(disk, name, offset, bytes, len))
+    if (!vdisk_poke_unmarked(disk, name, offset, bytes, len))
         return false;
     vdisk_mark_damaged(disk);
     return true;
 }
 
-void vdisk_put(struct vdisk *disk, struct file_name name, const uint8_t *bytes, size_t len)
+void vdisk_put_file(struct vdisk *disk, struct file_name name, const uint8_t *bytes, size_t len)
 {
     struct inode *inode = calloc(1, sizeof *inode);
     KHO_ASSERT(inode != NULL && disk->ios == NULL);
     inode->next = disk->inodes;
     disk->inodes = inode;
-    inode_write(inode, 0, bytes, len, true, disk->clock);
-    vdisk_change(disk, (struct change){.kind = CHANGE_CREATE, .name = name, .inode = inode});
-    directory_sync(disk, disk->clock);
+    inode_write(inode, 0, bytes, len, true, disk->op_clock);
+    vdisk_change_directory(disk,
+                           (struct change){.kind = CHANGE_CREATE, .name = name, .inode = inode});
+    directory_sync(disk, disk->op_clock);
 }
 
 void vdisk_truncate(struct vdisk *disk, struct file_name name, uint64_t size)
 {
     static const uint8_t zeros[CHUNK];
-    struct inode *inode = dir_find(&disk->seen, &name)->inode;
+    struct inode *inode = dir_find(&disk->visible, &name)->inode;
     KHO_ASSERT(disk->ios == NULL && size <= inode->size);
-    for (uint64_t at = size, used = inode_used(inode); at < used; at += CHUNK)
+    for (uint64_t at = size, used = inode_used_length(inode); at < used; at += CHUNK)
         inode_poke(inode, at, zeros, (size_t)kho_min(CHUNK, used - at));
     inode->size = size;
     inode->stable_size = kho_min(inode->stable_size, size);
@@ -440,22 +442,22 @@ void vdisk_truncate(struct vdisk *disk, struct file_name name, uint64_t size)
 void vdisk_unlink(struct vdisk *disk, struct file_name name)
 {
     KHO_ASSERT(disk->ios == NULL);
-    vdisk_change(disk, (struct change){.kind = CHANGE_UNLINK, .name = name});
-    directory_sync(disk, disk->clock);
+    vdisk_change_directory(disk, (struct change){.kind = CHANGE_UNLINK, .name = name});
+    directory_sync(disk, disk->op_clock);
     vdisk_mark_damaged(disk);
 }
 
-uint64_t vdisk_used(const struct vdisk *disk, struct file_name name)
+uint64_t vdisk_used_length(const struct vdisk *disk, struct file_name name)
 {
-    for (size_t i = 0; i < disk->seen.count; i++)
-        if (name_equal(&disk->seen.entries[i].name, &name))
-            return inode_used(disk->seen.entries[i].inode);
+    for (size_t i = 0; i < disk->visible.count; i++)
+        if (name_equal(&disk->visible.entries[i].name, &name))
+            return inode_used_length(disk->visible.entries[i].inode);
     return 0;
 }
 
 bool vdisk_make_unreadable(struct vdisk *disk, struct file_name name, uint64_t offset, size_t len)
 {
-    struct entry *entry = dir_find(&disk->seen, &name);
+    struct entry *entry = dir_find(&disk->visible, &name);
     if (entry == NULL || offset + len > entry->inode->size)
         return false;
     if (name.kind == FILE_SEGMENT)
@@ -486,13 +488,13 @@ bool vdisk_ever_damaged(const struct vdisk *disk)
 
 bool vdisk_unreadable(const struct vdisk *disk, struct file_name name, uint64_t offset, size_t len)
 {
-    for (size_t i = 0; i < disk->seen.count; i++)
-        if (name_equal(&disk->seen.entries[i].name, &name))
-            return inode_unreadable(disk->seen.entries[i].inode, offset, len);
+    for (size_t i = 0; i < disk->visible.count; i++)
+        if (name_equal(&disk->visible.entries[i].name, &name))
+            return inode_unreadable(disk->visible.entries[i].inode, offset, len);
     return false;
 }
 
-void vdisk_owner(struct vdisk *disk, void *owner)
+void vdisk_set_owner(struct vdisk *disk, void *owner)
 {
     disk->owner = owner;
 }
@@ -504,13 +506,13 @@ struct vdisk *vdisk_clone(const struct vdisk *disk, const char *name)
     clone->recently_damaged = disk->recently_damaged;
     clone->faults.read_ns = disk->faults.read_ns;
     clone->faults.write_ns = disk->faults.write_ns;
-    for (size_t i = 0; i < disk->seen.count; i++) {
-        struct inode *inode = inode_copy(disk->seen.entries[i].inode);
+    for (size_t i = 0; i < disk->visible.count; i++) {
+        struct inode *inode = inode_copy(disk->visible.entries[i].inode);
         inode->next = clone->inodes;
         clone->inodes = inode;
         struct change change = {
-            .kind = CHANGE_CREATE, .name = disk->seen.entries[i].name, .inode = inode};
-        dir_change(&clone->seen, &change);
+            .kind = CHANGE_CREATE, .name = disk->visible.entries[i].name, .inode = inode};
+        dir_change(&clone->visible, &change);
         dir_change(&clone->stable, &change);
     }
     return clone;

@@ -27,7 +27,7 @@ struct vdisk_faults {
     uint32_t short_io;                      /* the driver must continue with the remainder */
     uint32_t slow;                          /* an operation takes up to several seconds */
     /* If set, a power cut tears at most one write, and a prefix of that write survives. */
-    bool gentle;
+    bool prefix_only;
     /* Chance that a power cut leaves random bytes in some sectors of a write in flight. */
     uint32_t garbage;
     bool full;          /* a fault has lowered space_max */
@@ -50,7 +50,7 @@ struct ledger *vdisk_ledger(struct vdisk *disk);
 void vdisk_submit(struct vdisk *disk, struct op *op);
 /* Simulates a crash of the node. Operations in flight never complete, and all handles are
  * closed. */
-void vdisk_crash(struct vdisk *disk, enum vdisk_crash cut);
+void vdisk_crash(struct vdisk *disk, enum vdisk_crash crash_kind);
 /* Lists the directory. Stores at most `max` entries, and returns the total number of files. */
 size_t vdisk_list(const struct vdisk *disk, struct file_found *ret_files, size_t max);
 /* Returns true while an operation is in flight. */
@@ -61,23 +61,23 @@ bool vdisk_busy(const struct vdisk *disk);
  * - vdisk_peek() returns the number of bytes read, or -1 if the file does not exist.
  * - vdisk_poke() changes both the visible and the stable bytes, and marks the disk as damaged. It
  *   returns false if the range does not exist.
- * - vdisk_scratch() is like vdisk_poke(), for bytes that belong to no record. It does not mark the
- *   disk as damaged, so the run still fails if the node reports damaged records. */
+ * - vdisk_poke_unmarked() is like vdisk_poke(), for bytes that belong to no record. It does not
+ * mark the disk as damaged, so the run still fails if the node reports damaged records. */
 int64_t vdisk_peek(const struct vdisk *disk, struct file_name name, uint64_t offset, uint8_t *to,
                    size_t len);
 bool vdisk_poke(struct vdisk *disk, struct file_name name, uint64_t offset, const uint8_t *bytes,
                 size_t len);
-bool vdisk_scratch(struct vdisk *disk, struct file_name name, uint64_t offset, const uint8_t *bytes,
-                   size_t len);
+bool vdisk_poke_unmarked(struct vdisk *disk, struct file_name name, uint64_t offset,
+                         const uint8_t *bytes, size_t len);
 /* Creates or replaces a file, as an admin would. The node must be down. */
-void vdisk_put(struct vdisk *disk, struct file_name name, const uint8_t *bytes, size_t len);
+void vdisk_put_file(struct vdisk *disk, struct file_name name, const uint8_t *bytes, size_t len);
 /* These shorten or remove a file, and mark the disk as damaged. The node must be down. */
 void vdisk_truncate(struct vdisk *disk, struct file_name name, uint64_t size);
 void vdisk_unlink(struct vdisk *disk, struct file_name name);
 
 uint64_t vdisk_space_used(const struct vdisk *disk);
 /* Returns the offset just after the last non-zero byte of the file. */
-uint64_t vdisk_used(const struct vdisk *disk, struct file_name name);
+uint64_t vdisk_used_length(const struct vdisk *disk, struct file_name name);
 /* Makes the sectors of this range unreadable until they are rewritten. For a segment, this marks
  * the disk as damaged. */
 bool vdisk_make_unreadable(struct vdisk *disk, struct file_name name, uint64_t offset, size_t len);
@@ -93,7 +93,7 @@ void vdisk_mark_damaged(struct vdisk *disk);
 bool vdisk_recently_damaged(const struct vdisk *disk);
 void vdisk_clear_recent_damage(struct vdisk *disk);
 /* Sends future completions to another owner. */
-void vdisk_owner(struct vdisk *disk, void *owner);
+void vdisk_set_owner(struct vdisk *disk, void *owner);
 /* Returns a new disk with a copy of this disk's contents. */
 struct vdisk *vdisk_clone(const struct vdisk *disk, const char *name);
 

@@ -4,9 +4,10 @@
 
 enum tear { TEAR_NOTHING, TEAR_ALL, TEAR_PREFIX, TEAR_RANDOM, TEAR_GARBAGE };
 
-/* Updates the fault counters for a write that a power cut interrupted. `kept` and `lost` count its
- * pieces of `unit` bytes. The write counts as torn only if it has both. */
-static void cut_count(struct sim *sim, uint64_t kept, uint64_t lost, uint64_t unit)
+/* Updates the fault counters for a write that a power cut interrupted. `kept` and `lost` are the
+ * numbers of its units, of `unit` bytes each, that survived and that were lost. The write counts as
+ * torn only if both are above 0. */
+static void count_interrupted_write(struct sim *sim, uint64_t kept, uint64_t lost, uint64_t unit)
 {
     if (kept > 0 && lost > 0)
         sim_fault(sim, unit == MEDIUM_SECTOR ? SIM_FAULT_torn_512 : SIM_FAULT_torn_4096);
@@ -14,25 +15,26 @@ static void cut_count(struct sim *sim, uint64_t kept, uint64_t lost, uint64_t un
         sim_fault(sim, kept > 0 ? SIM_FAULT_unsynced_kept : SIM_FAULT_unsynced_lost);
 }
 
-/* Decides which parts of a write in flight survive a power cut, in units of one or eight sectors.
- * The outcome is one of the values of enum tear up to `most`, or TEAR_GARBAGE if that fault fires.
- * Returns the outcome. */
-static enum tear write_cut(struct vdisk *disk, struct io *io, struct inode *inode, enum tear most)
+/* Chooses which parts of a write in flight survive a power cut, in units of one or eight sectors.
+ * The outcome is one of the values of enum tear up to `tear_max`, or TEAR_GARBAGE if that fault
+ * fires. Returns the outcome. */
+static enum tear interrupt_write(struct vdisk *disk, struct io *io, struct inode *inode,
+                                 enum tear tear_max)
 {
     struct sim *sim = disk->sim;
     struct kho_random rng, *garbage = &disk->rng[SIM_FAULT_garbage];
     /* Each write gets its own generator, so that the fault `garbage` does not shift the random
      * choices for other writes. */
     kho_random_init(&rng, kho_random_next(&disk->crash_rng));
-    enum tear tear = (enum tear)rng_below(&rng, (uint64_t)most + 1);
+    enum tear tear = (enum tear)rng_below(&rng, (uint64_t)tear_max + 1);
     /* Prefer torn writes to lost or complete ones, because they exercise recovery most. */
-    bool large = io->copy.len > 4096;
-    if (most >= TEAR_PREFIX && rng_below(&rng, large ? 8 : 4) > 0)
+    bool large = io->submitted_op.len > 4096;
+    if (tear_max >= TEAR_PREFIX && rng_below(&rng, large ? 8 : 4) > 0)
         tear = TEAR_PREFIX;
     /* A unit survives or is lost as a whole, so a write of at most one page needs sectors as units
      * to be torn. Larger writes are rarer, and mostly use pages. */
     uint64_t unit = !large || rng_below(&rng, 16) == 0 ? MEDIUM_SECTOR : 4096;
-    uint64_t units = io->copy.len / unit;
+    uint64_t units = io->submitted_op.len / unit;
     uint64_t prefix =
         unit * (units > 1 ? rng_between(&rng, 1, units - 1) : rng_below(&rng, units + 1));
     if (rng_chance(garbage, disk->faults.garbage)) {
@@ -41,24 +43,25 @@ static enum tear write_cut(struct vdisk *disk, struct io *io, struct inode *inod
         sim_fault(sim, SIM_FAULT_garbage);
     }
     sim_trace(sim, "%s: power cut during a write of %u bytes at %llu: outcome %d", disk->name,
-              io->copy.len, (unsigned long long)io->copy.offset, (int)tear);
+              io->submitted_op.len, (unsigned long long)io->submitted_op.offset, (int)tear);
     uint64_t kept = 0, lost = 0;
-    for (uint64_t at = 0; at < io->copy.len; at += unit) {
-        size_t len = (size_t)kho_min(unit, io->copy.len - at);
-        bool there = tear == TEAR_ALL || (tear == TEAR_PREFIX && at < prefix) ||
-                     (tear >= TEAR_RANDOM && rng_below(&rng, 2) == 0);
+    for (uint64_t at = 0; at < io->submitted_op.len; at += unit) {
+        size_t len = (size_t)kho_min(unit, io->submitted_op.len - at);
+        bool survives = tear == TEAR_ALL || (tear == TEAR_PREFIX && at < prefix) ||
+                        (tear >= TEAR_RANDOM && rng_below(&rng, 2) == 0);
         if (tear == TEAR_GARBAGE && rng_below(garbage, 3) == 0) {
             for (size_t i = 0; i < len; i++)
                 io->bytes[at + i] = (uint8_t)kho_random_next(garbage);
-            there = true;
+            survives = true;
         }
-        if (there)
-            inode_write(inode, io->copy.offset + at, io->bytes + at, len, true, disk->clock);
-        kept += there;
-        lost += !there;
+        if (survives)
+            inode_write(inode, io->submitted_op.offset + at, io->bytes + at, len, true,
+                        disk->op_clock);
+        kept += survives;
+        lost += !survives;
     }
     if (tear != TEAR_GARBAGE)
-        cut_count(sim, kept, lost, unit);
+        count_interrupted_write(sim, kept, lost, unit);
     return tear;
 }
 
@@ -72,18 +75,19 @@ static struct io *io_next(const struct vdisk *disk, uint64_t id)
     return next;
 }
 
-/* Applies the power cut to the writes in flight, oldest first. A gentle cut loses everything after
- * the first incomplete write. */
-static void writes_cut(struct vdisk *disk)
+/* Applies the power cut to the writes in flight, oldest first. With the setting `prefix_only`,
+ * everything after the first incomplete write is lost. */
+static void interrupt_writes(struct vdisk *disk)
 {
-    bool gentle = disk->faults.gentle;
-    enum tear most = gentle ? TEAR_PREFIX : TEAR_RANDOM;
+    bool prefix_only = disk->faults.prefix_only;
+    enum tear tear_max = prefix_only ? TEAR_PREFIX : TEAR_RANDOM;
     for (struct io *io = io_next(disk, 0); io != NULL; io = io_next(disk, io->id)) {
-        if (io->copy.kind != OP_WRITE)
+        if (io->submitted_op.kind != OP_WRITE)
             continue;
-        enum tear tear = write_cut(disk, io, vdisk_handle(disk, &io->copy)->inode, most);
-        if (gentle && tear != TEAR_ALL)
-            most = TEAR_NOTHING;
+        enum tear tear =
+            interrupt_write(disk, io, vdisk_handle(disk, &io->submitted_op)->inode, tear_max);
+        if (prefix_only && tear != TEAR_ALL)
+            tear_max = TEAR_NOTHING;
     }
 }
 
@@ -104,7 +108,7 @@ static void directory_crash(struct vdisk *disk)
     if (lost)
         sim_fault(sim, SIM_FAULT_dir_entry_lost);
     disk->change_count = 0;
-    dir_assign(&disk->seen, &disk->stable);
+    dir_assign(&disk->visible, &disk->stable);
 }
 
 /* When a process is killed, each operation in flight either runs or does not. */
@@ -112,35 +116,37 @@ static void io_kill(struct vdisk *disk, struct io *io)
 {
     if (rng_below(&disk->crash_rng, 2) == 0)
         return;
-    disk->clock++;
-    switch (io->copy.kind) {
+    disk->op_clock++;
+    switch (io->submitted_op.kind) {
     case OP_WRITE: {
         /* The data becomes visible but not stable, because even a durable write has not been
          * flushed yet. */
-        struct inode *inode = vdisk_handle(disk, &io->copy)->inode;
-        inode_write(inode, io->copy.offset, io->bytes, io->copy.len, false, disk->clock);
+        struct inode *inode = vdisk_handle(disk, &io->submitted_op)->inode;
+        inode_write(inode, io->submitted_op.offset, io->bytes, io->submitted_op.len, false,
+                    disk->op_clock);
         break;
     }
     case OP_ALLOCATE:
-        vdisk_run_allocate(disk, &io->copy);
+        vdisk_run_allocate(disk, &io->submitted_op);
         break;
     case OP_RENAME:
-        vdisk_run_rename(disk, &io->copy);
+        vdisk_run_rename(disk, &io->submitted_op);
         break;
     case OP_OPEN:
-        if (vdisk_handle(disk, &io->copy)->inode == NULL)
-            vdisk_run_open(disk, &io->copy);
+        if (vdisk_handle(disk, &io->submitted_op)->inode == NULL)
+            vdisk_run_open(disk, &io->submitted_op);
         break;
     case OP_UNLINK:
-        if (dir_find(&disk->seen, &io->copy.name) != NULL)
-            vdisk_change(disk, (struct change){.kind = CHANGE_UNLINK, .name = io->copy.name});
+        if (dir_find(&disk->visible, &io->submitted_op.name) != NULL)
+            vdisk_change_directory(
+                disk, (struct change){.kind = CHANGE_UNLINK, .name = io->submitted_op.name});
         break;
     default:
         break; /* the operation has no lasting effect */
     }
 }
 
-static bool changes_hold(const struct vdisk *disk, const struct inode *inode)
+static bool changes_refer_to(const struct vdisk *disk, const struct inode *inode)
 {
     for (size_t i = 0; i < disk->change_count; i++)
         if (disk->changes[i].inode == inode)
@@ -149,12 +155,12 @@ static bool changes_hold(const struct vdisk *disk, const struct inode *inode)
 }
 
 /* Frees the files that no directory entry refers to. No handle may be open. */
-static void sweep(struct vdisk *disk)
+static void free_unreferenced_inodes(struct vdisk *disk)
 {
     for (struct inode **link = &disk->inodes; *link != NULL;) {
         struct inode *inode = *link;
-        if (dir_holds(&disk->seen, inode) || dir_holds(&disk->stable, inode) ||
-            changes_hold(disk, inode)) {
+        if (dir_refers_to(&disk->visible, inode) || dir_refers_to(&disk->stable, inode) ||
+            changes_refer_to(disk, inode)) {
             link = &inode->next;
             continue;
         }
@@ -163,21 +169,21 @@ static void sweep(struct vdisk *disk)
     }
 }
 
-void vdisk_crash(struct vdisk *disk, enum vdisk_crash cut)
+void vdisk_crash(struct vdisk *disk, enum vdisk_crash crash_kind)
 {
-    if (cut == VDISK_POWER)
-        writes_cut(disk);
+    if (crash_kind == VDISK_POWER)
+        interrupt_writes(disk);
     while (disk->ios != NULL) {
-        if (cut == VDISK_KILL)
+        if (crash_kind == VDISK_KILL)
             io_kill(disk, disk->ios);
         vdisk_io_free(disk, disk->ios);
     }
-    if (cut == VDISK_POWER) {
+    if (crash_kind == VDISK_POWER) {
         directory_crash(disk);
         for (struct inode *inode = disk->inodes; inode != NULL; inode = inode->next)
-            inode_power_cut(inode, disk->sim, &disk->crash_rng, disk->faults.gentle);
+            inode_power_cut(inode, disk->sim, &disk->crash_rng, disk->faults.prefix_only);
     }
     if (disk->handle_count > 0)
         memset(disk->handles, 0, disk->handle_count * sizeof *disk->handles);
-    sweep(disk);
+    free_unreferenced_inodes(disk);
 }

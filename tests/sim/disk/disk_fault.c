@@ -9,29 +9,30 @@
 
 static bool is_segment(const struct vdisk *disk, const struct inode *inode)
 {
-    for (size_t i = 0; i < disk->seen.count; i++)
-        if (disk->seen.entries[i].inode == inode)
-            return disk->seen.entries[i].name.kind == FILE_SEGMENT &&
-                   !disk->seen.entries[i].name.temporary;
+    for (size_t i = 0; i < disk->visible.count; i++)
+        if (disk->visible.entries[i].inode == inode)
+            return disk->visible.entries[i].name.kind == FILE_SEGMENT &&
+                   !disk->visible.entries[i].name.temporary;
     return false;
 }
 
 static bool is_commit(const struct vdisk *disk, const struct io *io, const struct inode *inode)
 {
-    return io->copy.len >= 4 && kho_load32(io->bytes) == COMMIT_MAGIC && is_segment(disk, inode);
+    return io->submitted_op.len >= 4 && kho_load32(io->bytes) == COMMIT_MAGIC &&
+           is_segment(disk, inode);
 }
 
 /* Returns a random segment of the disk, or NULL. */
-static struct inode *segment_draw(const struct vdisk *disk, struct kho_random *rng)
+static struct inode *pick_segment(const struct vdisk *disk, struct kho_random *rng)
 {
     size_t count = 0;
-    struct inode *drawn = NULL;
-    for (size_t i = 0; i < disk->seen.count; i++) {
-        const struct file_name *name = &disk->seen.entries[i].name;
+    struct inode *chosen = NULL;
+    for (size_t i = 0; i < disk->visible.count; i++) {
+        const struct file_name *name = &disk->visible.entries[i].name;
         if (name->kind == FILE_SEGMENT && !name->temporary && rng_below(rng, ++count) == 0)
-            drawn = disk->seen.entries[i].inode;
+            chosen = disk->visible.entries[i].inode;
     }
-    return drawn;
+    return chosen;
 }
 
 /* --- Writes ----------------------------------------------------------------------------------- */
@@ -40,43 +41,44 @@ static struct inode *segment_draw(const struct vdisk *disk, struct kho_random *r
 static bool misdirect(struct vdisk *disk, const struct io *io)
 {
     struct kho_random *rng = &disk->rng[SIM_FAULT_misdirected_write];
-    struct inode *inode = segment_draw(disk, rng);
-    uint64_t used = inode != NULL ? inode_used(inode) : 0;
+    struct inode *inode = pick_segment(disk, rng);
+    uint64_t used = inode != NULL ? inode_used_length(inode) : 0;
     if (used < disk->alignment)
         return false;
     uint64_t at = rng_below(rng, used / disk->alignment) * disk->alignment;
-    size_t len = (size_t)kho_min(io->copy.len, inode->size - at);
-    inode_write(inode, at, io->bytes, len, true, disk->clock);
+    size_t len = (size_t)kho_min(io->submitted_op.len, inode->size - at);
+    inode_write(inode, at, io->bytes, len, true, disk->op_clock);
     sim_fault(disk->sim, SIM_FAULT_misdirected_write);
     return true;
 }
 
 /* Fails a write. Any prefix of it may have reached the disk. */
-static int32_t write_fails(struct vdisk *disk, const struct io *io, struct inode *inode)
+static int32_t inject_write_error(struct vdisk *disk, const struct io *io, struct inode *inode)
 {
-    uint64_t left = rng_below(&disk->rng[SIM_FAULT_write_error], io->copy.len / MEDIUM_SECTOR + 1) *
-                    MEDIUM_SECTOR;
-    inode_write(inode, io->copy.offset, io->bytes, (size_t)left, false, disk->clock);
+    uint64_t left =
+        rng_below(&disk->rng[SIM_FAULT_write_error], io->submitted_op.len / MEDIUM_SECTOR + 1) *
+        MEDIUM_SECTOR;
+    inode_write(inode, io->submitted_op.offset, io->bytes, (size_t)left, false, disk->op_clock);
     sim_fault(disk->sim, SIM_FAULT_write_error);
     return -EIO;
 }
 
 int32_t vdisk_write(struct vdisk *disk, const struct io *io, struct inode *inode)
 {
-    const struct op *op = &io->copy;
+    const struct op *op = &io->submitted_op;
     if (memcmp(io->bytes, io->op->data, op->len) != 0) {
         sim_fail(disk->sim, "%s: the buffer of a write at %llu changed while it was in flight",
                  disk->name, (unsigned long long)op->offset);
         return -EIO;
     }
     if (rng_chance(&disk->rng[SIM_FAULT_write_error], disk->faults.write_error))
-        return write_fails(disk, io, inode);
+        return inject_write_error(disk, io, inode);
     bool commit = is_commit(disk, io, inode);
     bool lost = commit && rng_chance(&disk->rng[SIM_FAULT_lost_write], disk->faults.lost_write);
-    bool elsewhere =
+    bool misdirected =
         commit && !lost &&
         rng_chance(&disk->rng[SIM_FAULT_misdirected_write], disk->faults.misdirected_write);
-    if (lost || elsewhere) {
+    if (lost || misdirected) {
         sim_trace(disk->sim, "%s: the commit at %llu is %s", disk->name,
                   (unsigned long long)op->offset, lost ? "lost" : "misdirected");
         vdisk_mark_damaged(disk);
@@ -85,23 +87,23 @@ int32_t vdisk_write(struct vdisk *disk, const struct io *io, struct inode *inode
         return (int32_t)op->len;
     }
     inode_write(inode, op->offset, io->bytes, op->len, (op->flags & OP_WRITE_DURABLE) != 0,
-                disk->clock);
+                disk->op_clock);
     return (int32_t)op->len;
 }
 
 /* --- Reads ------------------------------------------------------------------------------------ */
 
-static bool noise_kept(const struct io *io)
+static bool guard_pattern_intact(const struct io *io)
 {
-    const struct op *op = &io->copy;
-    return op->len < 16 ||
-           (kho_load64(op->data) == io->noise && kho_load64(op->data + op->len - 8) == ~io->noise);
+    const struct op *op = &io->submitted_op;
+    return op->len < 16 || (kho_load64(op->data) == io->guard_pattern &&
+                            kho_load64(op->data + op->len - 8) == ~io->guard_pattern);
 }
 
 int32_t vdisk_read(struct vdisk *disk, struct io *io, struct inode *inode)
 {
-    const struct op *op = &io->copy;
-    if (io->part == 0 && !noise_kept(io))
+    const struct op *op = &io->submitted_op;
+    if (io->bytes_done == 0 && !guard_pattern_intact(io))
         sim_fail(disk->sim, "%s: the buffer of a read at %llu changed while it was in flight",
                  disk->name, (unsigned long long)op->offset);
     if (rng_chance(&disk->rng[SIM_FAULT_read_error], disk->faults.read_error)) {
@@ -115,8 +117,8 @@ int32_t vdisk_read(struct vdisk *disk, struct io *io, struct inode *inode)
     }
     struct kho_random *rng = &disk->rng[SIM_FAULT_misdirected_read];
     if (is_segment(disk, inode) && rng_chance(rng, disk->faults.misdirected_read)) {
-        struct inode *other = segment_draw(disk, rng);
-        uint64_t used = kho_max(inode_used(other), op->len);
+        struct inode *other = pick_segment(disk, rng);
+        uint64_t used = kho_max(inode_used_length(other), op->len);
         uint64_t at = rng_below(rng, used / disk->alignment) * disk->alignment;
         int32_t right = (int32_t)inode_read(inode, op->offset, op->data, op->len);
         (void)inode_read(other, at, op->data, (size_t)right);
@@ -131,23 +133,23 @@ int32_t vdisk_read(struct vdisk *disk, struct io *io, struct inode *inode)
 
 /* --- Short results ---------------------------------------------------------------------------- */
 
-bool vdisk_part(struct vdisk *disk, struct io *io, struct inode *inode)
+bool vdisk_try_short_io(struct vdisk *disk, struct io *io, struct inode *inode)
 {
-    const struct op *op = &io->copy;
+    const struct op *op = &io->submitted_op;
     struct kho_random *rng = &disk->rng[SIM_FAULT_short_write];
     if (op->len < 2 * disk->alignment || !rng_chance(rng, disk->faults.short_io))
         return false;
-    io->part = (uint32_t)rng_between(rng, 1, op->len / disk->alignment - 1) * disk->alignment;
+    io->bytes_done = (uint32_t)rng_between(rng, 1, op->len / disk->alignment - 1) * disk->alignment;
     if (op->kind == OP_READ) {
-        (void)inode_read(inode, op->offset, op->data, io->part);
+        (void)inode_read(inode, op->offset, op->data, io->bytes_done);
         sim_fault(disk->sim, SIM_FAULT_short_read);
         return true;
     }
     /* If the write would extend the file, its first part is not written here. vdisk_write() later
      * writes all bytes, after the free space has been checked. */
     if (op->offset + op->len <= inode->size)
-        inode_write(inode, op->offset, io->bytes, io->part, (op->flags & OP_WRITE_DURABLE) != 0,
-                    disk->clock);
+        inode_write(inode, op->offset, io->bytes, io->bytes_done,
+                    (op->flags & OP_WRITE_DURABLE) != 0, disk->op_clock);
     sim_fault(disk->sim, SIM_FAULT_short_write);
     return true;
 }

@@ -16,11 +16,11 @@ struct io {
     struct io *next;
     uint64_t id;
     struct op *op;
-    struct op copy;     /* the operation as it was submitted */
-    uint8_t *bytes;     /* copy of the data of a write */
-    uint64_t submitted; /* value of the disk's `clock` at submission */
-    uint32_t part;      /* bytes transferred by a short result; the driver continues from there */
-    uint64_t noise;     /* the pattern in the buffer of a read in flight */
+    struct op submitted_op; /* the operation as it was submitted */
+    uint8_t *bytes;         /* copy of the data of a write */
+    uint64_t submitted_at;  /* value of the disk's `op_clock` at submission */
+    uint32_t bytes_done; /* bytes transferred by a short result; the driver continues from there */
+    uint64_t guard_pattern; /* the pattern in the buffer of a read in flight */
 };
 
 struct vdisk {
@@ -35,20 +35,20 @@ struct vdisk {
     struct vdisk_faults faults;
     bool ever_damaged, recently_damaged;
     struct inode *inodes;
-    struct dir seen, stable;
+    struct dir visible, stable;
     struct change *changes;
     size_t change_count, change_capacity;
     struct handle *handles;
     size_t handle_count;
     struct io *ios;
     struct ledger ledger;
-    uint64_t ids, clock;
+    uint64_t last_io_id, op_clock;
 };
 
 /* --- disk.c ----------------------------------------------------------------------------------- */
 
 struct handle *vdisk_handle(struct vdisk *disk, const struct op *op);
-void vdisk_change(struct vdisk *disk, struct change change);
+void vdisk_change_directory(struct vdisk *disk, struct change change);
 void vdisk_io_free(struct vdisk *disk, struct io *io);
 int32_t vdisk_run_open(struct vdisk *disk, const struct op *op);
 int32_t vdisk_run_rename(struct vdisk *disk, const struct op *op);
@@ -59,8 +59,8 @@ int32_t vdisk_run_allocate(struct vdisk *disk, const struct op *op);
 /* These perform a write or a read, subject to the enabled faults, and return its result. */
 int32_t vdisk_write(struct vdisk *disk, const struct io *io, struct inode *inode);
 int32_t vdisk_read(struct vdisk *disk, struct io *io, struct inode *inode);
-/* May perform only the first part of a read or write. Returns true if so; the driver must then
- * continue with the remainder. */
-bool vdisk_part(struct vdisk *disk, struct io *io, struct inode *inode);
+/* Injects a short read or write, if that fault fires: it transfers only the first part of the data
+ * and returns true. The caller must then continue with the remainder. */
+bool vdisk_try_short_io(struct vdisk *disk, struct io *io, struct inode *inode);
 
 #endif

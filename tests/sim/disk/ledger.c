@@ -26,7 +26,7 @@ static uint32_t count_zero_sectors(const uint8_t *bytes, size_t len)
 
 /* Moves the acknowledged commits that are at least `age_ns` old out of the window. From then on,
  * the shard must notice if it loses them. */
-static void protect(struct ledger *ledger, uint64_t age_ns)
+static void expire_from_window(struct ledger *ledger, uint64_t age_ns)
 {
     size_t old = 0;
     while (old < ledger->count && ledger->commits[old].sequence <= ledger->acknowledged_sequence &&
@@ -43,7 +43,7 @@ void ledger_advance(struct ledger *ledger, uint64_t now_ns, uint64_t suspended_u
     if (ledger->serving && ledger->manifest_ops == 0 && !ledger->io_failed && now_ns > from)
         ledger->clock_ns += now_ns - from;
     ledger->advanced_ns = now_ns;
-    protect(ledger, LEDGER_WINDOW_NS);
+    expire_from_window(ledger, LEDGER_WINDOW_NS);
 }
 
 void ledger_submitted(struct ledger *ledger, const struct op *op)
@@ -88,12 +88,12 @@ void ledger_completed(struct ledger *ledger, const struct op *op)
         add_commit(ledger, op);
 }
 
-void ledger_ended(struct ledger *ledger, bool clean)
+void ledger_process_ended(struct ledger *ledger, bool clean)
 {
     if (ledger->serving) {
         ledger->ended_ns = ledger->advanced_ns;
         if (clean && !ledger->io_failed)
-            protect(ledger, 0);
+            expire_from_window(ledger, 0);
     }
     while (ledger->count > 0 &&
            ledger->commits[ledger->count - 1].sequence > ledger->acknowledged_sequence)
@@ -102,25 +102,25 @@ void ledger_ended(struct ledger *ledger, bool clean)
     ledger->manifest_ops = 0;
 }
 
-static bool zeroed(const struct ledger_commit *commit, const struct vdisk *disk)
+static bool commit_was_zeroed(const struct ledger_commit *commit, const struct vdisk *disk)
 {
     struct file_name name = {.kind = FILE_SEGMENT, .id = commit->segment};
     uint8_t *bytes = malloc(commit->length);
     KHO_ASSERT(bytes != NULL);
     int64_t len = vdisk_peek(disk, name, commit->offset, bytes, commit->length);
-    bool more = len > 0 && count_zero_sectors(bytes, (size_t)len) > commit->zero_sectors;
+    bool has_more_zeros = len > 0 && count_zero_sectors(bytes, (size_t)len) > commit->zero_sectors;
     free(bytes);
-    return more;
+    return has_more_zeros;
 }
 
-bool ledger_window_hit(const struct ledger *ledger, const struct vdisk *disk,
-                       uint64_t *ret_since_ns)
+bool ledger_loss_in_window(const struct ledger *ledger, const struct vdisk *disk,
+                           uint64_t *ret_since_ns)
 {
     size_t end = ledger->count;
     while (end > 0 && !ledger->commits[end - 1].has_records)
         end--;
     for (size_t i = 0; i < end; i++) {
-        if (zeroed(&ledger->commits[i], disk)) {
+        if (commit_was_zeroed(&ledger->commits[i], disk)) {
             *ret_since_ns = ledger->commits[i].acknowledged_ns;
             return true;
         }

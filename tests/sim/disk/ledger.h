@@ -46,19 +46,19 @@ struct ledger {
 void ledger_clear(struct ledger *ledger);
 /* Advances the ledger to the virtual time `now_ns`. Time before `suspended_until_ns`, the end of
  * the process's pause, does not count. Call this before the end of the pause changes, and before
- * ledger_submitted(), ledger_completed() and ledger_ended(). */
+ * ledger_submitted(), ledger_completed() and ledger_process_ended(). */
 void ledger_advance(struct ledger *ledger, uint64_t now_ns, uint64_t suspended_until_ns);
 /* The shard has submitted a disk operation. */
 void ledger_submitted(struct ledger *ledger, const struct op *op);
 /* The shard is about to receive the result of an operation. */
 void ledger_completed(struct ledger *ledger, const struct op *op);
 /* The process has ended. A clean stop leaves no window. */
-void ledger_ended(struct ledger *ledger, bool clean);
+void ledger_process_ended(struct ledger *ledger, bool clean);
 /* Returns true if the shard may have lost records in the permitted way: sectors of a commit within
  * the window have turned to zeros, and that commit or a later one holds acknowledged records. It
  * then sets *ret_since_ns to the time at which the zeroed commit was acknowledged. */
-bool ledger_window_hit(const struct ledger *ledger, const struct vdisk *disk,
-                       uint64_t *ret_since_ns);
+bool ledger_loss_in_window(const struct ledger *ledger, const struct vdisk *disk,
+                           uint64_t *ret_since_ns);
 /* The shard has recovered its log up to `sequence` and serves. That closes the window. */
 void ledger_serving(struct ledger *ledger, uint64_t sequence);
 

@@ -36,16 +36,16 @@ static struct chunk *chunk_make(struct inode *inode, uint64_t offset)
     return inode->chunks[at];
 }
 
-void inode_size(struct inode *inode, uint64_t size, bool stable, uint64_t now)
+void inode_grow(struct inode *inode, uint64_t size, bool stable, uint64_t now)
 {
     if (size > inode->size) {
         inode->size = size;
-        inode->sized = now;
+        inode->resized_at = now;
     }
     if (stable && size > inode->stable_size)
         inode->stable_size = size;
     if (inode->stable_size >= inode->size)
-        inode->sized = 0;
+        inode->resized_at = 0;
 }
 
 /* Writes bytes within one sector. They become visible, and also stable if `stable` is set. */
@@ -55,9 +55,9 @@ static void sector_write(struct inode *inode, uint64_t offset, const uint8_t *by
     if (chunk_get(inode, offset) == NULL && all_zero(bytes, len))
         return;
     struct chunk *chunk = chunk_make(inode, offset);
-    memcpy(chunk->seen + offset % CHUNK, bytes, len);
-    chunk->bad &= ~(1u << offset % CHUNK / MEDIUM_SECTOR);
-    uint64_t *written = &chunk->written[offset % CHUNK / MEDIUM_SECTOR];
+    memcpy(chunk->visible + offset % CHUNK, bytes, len);
+    chunk->unreadable_mask &= ~(1u << offset % CHUNK / MEDIUM_SECTOR);
+    uint64_t *written = &chunk->written_at[offset % CHUNK / MEDIUM_SECTOR];
     if (stable) {
         memcpy(chunk->stable + offset % CHUNK, bytes, len);
         *written = 0;
@@ -82,7 +82,7 @@ static void chunk_write(struct inode *inode, uint64_t offset, const uint8_t *byt
 void inode_write(struct inode *inode, uint64_t offset, const uint8_t *bytes, size_t len,
                  bool stable, uint64_t now)
 {
-    inode_size(inode, offset + len, stable, now);
+    inode_grow(inode, offset + len, stable, now);
     while (len > 0) {
         size_t part = (size_t)kho_min(len, CHUNK - offset % CHUNK);
         chunk_write(inode, offset, bytes, part, stable, now);
@@ -112,7 +112,7 @@ size_t inode_read(const struct inode *inode, uint64_t offset, uint8_t *to, size_
         size_t part = (size_t)kho_min(len - done, CHUNK - at % CHUNK);
         const struct chunk *chunk = chunk_get(inode, at);
         if (chunk != NULL)
-            memcpy(to + done, chunk->seen + at % CHUNK, part);
+            memcpy(to + done, chunk->visible + at % CHUNK, part);
         else
             memset(to + done, 0, part);
         done += part;
@@ -125,37 +125,37 @@ void inode_sync(struct inode *inode, uint64_t when)
     for (size_t i = 0; i < inode->chunk_count; i++) {
         struct chunk *chunk = inode->chunks[i];
         for (size_t s = 0; chunk != NULL && s < CHUNK_SECTORS; s++)
-            if (chunk->written[s] != 0 && chunk->written[s] <= when) {
-                memcpy(chunk->stable + s * MEDIUM_SECTOR, chunk->seen + s * MEDIUM_SECTOR,
+            if (chunk->written_at[s] != 0 && chunk->written_at[s] <= when) {
+                memcpy(chunk->stable + s * MEDIUM_SECTOR, chunk->visible + s * MEDIUM_SECTOR,
                        MEDIUM_SECTOR);
-                chunk->written[s] = 0;
+                chunk->written_at[s] = 0;
             }
     }
     inode->zeroed = false;
-    if (inode->sized != 0 && inode->sized <= when) {
+    if (inode->resized_at != 0 && inode->resized_at <= when) {
         inode->stable_size = inode->size;
-        inode->sized = 0;
+        inode->resized_at = 0;
     }
 }
 
-void inode_sync_lost(struct inode *inode, uint64_t when)
+void inode_sync_failed(struct inode *inode, uint64_t when)
 {
     for (size_t i = 0; i < inode->chunk_count; i++)
         for (size_t s = 0; inode->chunks[i] != NULL && s < CHUNK_SECTORS; s++)
-            if (inode->chunks[i]->written[s] <= when)
-                inode->chunks[i]->written[s] = 0;
+            if (inode->chunks[i]->written_at[s] <= when)
+                inode->chunks[i]->written_at[s] = 0;
 }
 
-uint64_t inode_used(const struct inode *inode)
+uint64_t inode_used_length(const struct inode *inode)
 {
     for (size_t i = inode->chunk_count; i-- > 0;) {
         const struct chunk *chunk = inode->chunks[i];
-        if (chunk == NULL || all_zero(chunk->seen, CHUNK))
+        if (chunk == NULL || all_zero(chunk->visible, CHUNK))
             continue;
         size_t n = CHUNK;
-        while (all_zero(chunk->seen + n - MEDIUM_SECTOR, MEDIUM_SECTOR))
+        while (all_zero(chunk->visible + n - MEDIUM_SECTOR, MEDIUM_SECTOR))
             n -= MEDIUM_SECTOR;
-        while (chunk->seen[n - 1] == 0)
+        while (chunk->visible[n - 1] == 0)
             n--;
         return kho_min(i * CHUNK + n, inode->size);
     }
@@ -166,7 +166,7 @@ void inode_make_unreadable(struct inode *inode, uint64_t offset, size_t len)
 {
     uint64_t end = offset + len;
     for (uint64_t at = offset & ~(uint64_t)(MEDIUM_SECTOR - 1); at < end; at += MEDIUM_SECTOR)
-        chunk_make(inode, at)->bad |= 1u << at % CHUNK / MEDIUM_SECTOR;
+        chunk_make(inode, at)->unreadable_mask |= 1u << at % CHUNK / MEDIUM_SECTOR;
 }
 
 bool inode_unreadable(const struct inode *inode, uint64_t offset, size_t len)
@@ -174,39 +174,40 @@ bool inode_unreadable(const struct inode *inode, uint64_t offset, size_t len)
     uint64_t end = offset + len;
     for (uint64_t at = offset & ~(uint64_t)(MEDIUM_SECTOR - 1); at < end; at += MEDIUM_SECTOR) {
         const struct chunk *chunk = chunk_get(inode, at);
-        if (chunk != NULL && (chunk->bad >> at % CHUNK / MEDIUM_SECTOR & 1) != 0)
+        if (chunk != NULL && (chunk->unreadable_mask >> at % CHUNK / MEDIUM_SECTOR & 1) != 0)
             return true;
     }
     return false;
 }
 
-void inode_power_cut(struct inode *inode, struct sim *sim, struct kho_random *rng, bool whole)
+void inode_power_cut(struct inode *inode, struct sim *sim, struct kho_random *rng,
+                     bool all_or_nothing)
 {
-    bool all = rng_below(rng, 3) == 0, nothing = !all && (whole || rng_below(rng, 2) == 0);
+    bool all = rng_below(rng, 3) == 0, nothing = !all && (all_or_nothing || rng_below(rng, 2) == 0);
     size_t unit = rng_below(rng, 2) == 0 ? 1 : 8;
     uint64_t kept = 0, lost = 0;
-    if (inode->sized != 0 && (all || (!nothing && rng_below(rng, 2) == 0)))
+    if (inode->resized_at != 0 && (all || (!nothing && rng_below(rng, 2) == 0)))
         inode->stable_size = inode->size;
     for (size_t i = 0; i < inode->chunk_count; i++) {
         struct chunk *chunk = inode->chunks[i];
-        bool stays = false;
+        bool survives = false;
         for (size_t s = 0; chunk != NULL && s < CHUNK_SECTORS; s++) {
             if (s % unit == 0)
-                stays = all || (!nothing && rng_below(rng, 2) == 0);
-            if (chunk->written[s] == 0)
+                survives = all || (!nothing && rng_below(rng, 2) == 0);
+            if (chunk->written_at[s] == 0)
                 continue;
-            chunk->written[s] = 0;
-            kept += stays;
-            lost += !stays;
-            if (stays)
-                memcpy(chunk->stable + s * MEDIUM_SECTOR, chunk->seen + s * MEDIUM_SECTOR,
+            chunk->written_at[s] = 0;
+            kept += survives;
+            lost += !survives;
+            if (survives)
+                memcpy(chunk->stable + s * MEDIUM_SECTOR, chunk->visible + s * MEDIUM_SECTOR,
                        MEDIUM_SECTOR);
         }
         if (chunk != NULL)
-            memcpy(chunk->seen, chunk->stable, CHUNK);
+            memcpy(chunk->visible, chunk->stable, CHUNK);
     }
     inode->size = inode->stable_size;
-    inode->sized = 0;
+    inode->resized_at = 0;
     if (kept > 0)
         sim_fault(sim, SIM_FAULT_unsynced_kept);
     if (lost > 0)
@@ -310,7 +311,7 @@ void dir_free(struct dir *dir)
     *dir = (struct dir){0};
 }
 
-bool dir_holds(const struct dir *dir, const struct inode *inode)
+bool dir_refers_to(const struct dir *dir, const struct inode *inode)
 {
     for (size_t i = 0; i < dir->count; i++)
         if (dir->entries[i].inode == inode)
@@ -322,7 +323,7 @@ void inode_poke(struct inode *inode, uint64_t offset, const uint8_t *bytes, size
 {
     for (size_t i = 0; i < len; i++) {
         struct chunk *chunk = chunk_make(inode, offset + i);
-        chunk->seen[(offset + i) % CHUNK] = bytes[i];
+        chunk->visible[(offset + i) % CHUNK] = bytes[i];
         chunk->stable[(offset + i) % CHUNK] = bytes[i];
     }
 }

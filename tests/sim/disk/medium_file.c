@@ -7,7 +7,7 @@
 static const char manifest_magic[4] = "khoN", map_magic[4] = "khoM", footer_magic[4] = "khoF";
 
 enum {
-    SMALL_MAX = 256 << 10, /* exceeds the run of zeros at the end of any manifest or map */
+    TRAILING_ZEROS_MAX = 256 << 10, /* exceeds the run of zeros at the end of any manifest or map */
 
     MAP_CLUSTER = 8,
     MAP_HASH = 32,
@@ -33,17 +33,17 @@ void medium_hash(const uint8_t *bytes, size_t len, uint64_t seed, uint8_t ret[16
     memcpy(ret, canonical.digest, 16);
 }
 
-bool medium_hash_is(const uint8_t *bytes, size_t len, uint64_t seed, const uint8_t *expected)
+bool medium_hash_matches(const uint8_t *bytes, size_t len, uint64_t seed, const uint8_t *expected)
 {
     uint8_t hash[16];
     medium_hash(bytes, len, seed, hash);
     return memcmp(hash, expected, 16) == 0;
 }
 
-uint8_t *medium_bytes(const struct vdisk *disk, struct file_name name, size_t slack,
-                      size_t *ret_len)
+uint8_t *medium_read_file(const struct vdisk *disk, struct file_name name, size_t slack,
+                          size_t *ret_len)
 {
-    size_t len = vdisk_used(disk, name);
+    size_t len = vdisk_used_length(disk, name);
     uint8_t *bytes = calloc(1, len + slack);
     KHO_ASSERT(bytes != NULL);
     int64_t got = vdisk_peek(disk, name, 0, bytes, len);
@@ -61,8 +61,8 @@ static bool manifest_valid(const uint8_t *bytes, size_t len, const struct medium
 {
     uint64_t length = kho_load64(bytes + M_LENGTH);
     return memcmp(bytes, manifest_magic, 4) == 0 && length >= M_HEADER && length <= len &&
-           medium_hash_is(bytes + M_CLUSTER, length - M_CLUSTER, XXH3_64bits(bytes, M_CHECKSUM),
-                          bytes + M_CHECKSUM) &&
+           medium_hash_matches(bytes + M_CLUSTER, length - M_CLUSTER,
+                               XXH3_64bits(bytes, M_CHECKSUM), bytes + M_CHECKSUM) &&
            memcmp(bytes + M_INCARNATION, owner->incarnation.bytes, 16) == 0 &&
            kho_load32(bytes + M_SHARD) == owner->shard;
 }
@@ -71,16 +71,17 @@ static bool map_valid(const uint8_t *bytes, size_t len, const uint8_t *cluster)
 {
     uint32_t length = kho_load32(bytes + MAP_LENGTH);
     return memcmp(bytes, map_magic, 4) == 0 && length >= MAP_HEADER_BYTES && length <= len &&
-           medium_hash_is(bytes + MAP_HASHED, length - MAP_HASHED, XXH3_64bits(bytes, MAP_HASH),
-                          bytes + MAP_HASH) &&
+           medium_hash_matches(bytes + MAP_HASHED, length - MAP_HASHED,
+                               XXH3_64bits(bytes, MAP_HASH), bytes + MAP_HASH) &&
            memcmp(bytes + MAP_CLUSTER, cluster, 16) == 0;
 }
 
-uint8_t *medium_manifest(const struct vdisk *disk, const struct medium_owner *owner)
+uint8_t *medium_read_manifest(const struct vdisk *disk, const struct medium_owner *owner)
 {
     size_t len;
-    uint8_t *bytes = medium_bytes(disk, (struct file_name){.kind = FILE_MANIFEST}, SMALL_MAX, &len);
-    if (bytes != NULL && manifest_valid(bytes, len + SMALL_MAX, owner))
+    uint8_t *bytes =
+        medium_read_file(disk, (struct file_name){.kind = FILE_MANIFEST}, TRAILING_ZEROS_MAX, &len);
+    if (bytes != NULL && manifest_valid(bytes, len + TRAILING_ZEROS_MAX, owner))
         return bytes;
     free(bytes);
     return NULL;
@@ -93,17 +94,18 @@ uint64_t medium_manifest_length(const struct vdisk *disk)
     return kho_load64(length);
 }
 
-uint8_t medium_broken(const struct vdisk *disk, const struct medium_owner *owner)
+uint8_t medium_startup_blocking_file(const struct vdisk *disk, const struct medium_owner *owner)
 {
     static const struct file_name names[] = {{.kind = FILE_MANIFEST}, {.kind = FILE_MAP}};
-    uint8_t *manifest = medium_manifest(disk, owner), broken = 0;
+    uint8_t *manifest = medium_read_manifest(disk, owner), broken = 0;
     for (size_t i = 0; i < KHO_COUNT_OF(names) && broken == 0; i++) {
         size_t len;
-        uint8_t *bytes = medium_bytes(disk, names[i], SMALL_MAX, &len);
+        uint8_t *bytes = medium_read_file(disk, names[i], TRAILING_ZEROS_MAX, &len);
         if (bytes == NULL)
             continue;
-        bool valid = manifest != NULL && (names[i].kind == FILE_MANIFEST ||
-                                          map_valid(bytes, len + SMALL_MAX, manifest + M_CLUSTER));
+        bool valid =
+            manifest != NULL && (names[i].kind == FILE_MANIFEST ||
+                                 map_valid(bytes, len + TRAILING_ZEROS_MAX, manifest + M_CLUSTER));
         if (valid && names[i].kind == FILE_MANIFEST)
             len = kho_load64(manifest + M_LENGTH); /* a start does not need the checkpoint */
         if (!valid || vdisk_unreadable(disk, names[i], 0, len))
@@ -116,25 +118,25 @@ uint8_t medium_broken(const struct vdisk *disk, const struct medium_owner *owner
 
 /* --- Footers ---------------------------------------------------------------------------------- */
 
-static bool footer_at(const uint8_t *bytes, uint64_t segment, uint64_t offset)
+static bool is_valid_footer(const uint8_t *bytes, uint64_t segment, uint64_t offset)
 {
     return memcmp(bytes, footer_magic, 4) == 0 && kho_load64(bytes + F_SEGMENT) == segment &&
            kho_load64(bytes + F_OFFSET) == offset &&
-           medium_hash_is(bytes, F_CHECKSUM, 0, bytes + F_CHECKSUM);
+           medium_hash_matches(bytes, F_CHECKSUM, 0, bytes + F_CHECKSUM);
 }
 
 /* Chooses a footer of one segment. The last footer states how many precede it, which shows whether
  * all are intact. */
-static bool footer_of(const struct vdisk *disk, const uint8_t *segment, struct kho_random *rng,
-                      struct medium_footer *ret_footer)
+static bool pick_footer_of_segment(const struct vdisk *disk, const uint8_t *segment,
+                                   struct kho_random *rng, struct medium_footer *ret_footer)
 {
     struct file_name name = {.kind = FILE_SEGMENT, .id = kho_load64(segment + S_ID)};
     uint64_t last = 0, end = kho_load64(segment + S_END);
     uint32_t count = 0, earlier = 0;
     size_t len;
-    uint8_t *bytes = medium_bytes(disk, name, F_HEADER, &len);
+    uint8_t *bytes = medium_read_file(disk, name, F_HEADER, &len);
     for (uint64_t at = 0; bytes != NULL && at < len && at < end; at += 512) {
-        if (!footer_at(bytes + at, name.id, at))
+        if (!is_valid_footer(bytes + at, name.id, at))
             continue;
         last = at;
         earlier = kho_load32(bytes + at + F_FOOTERS);
@@ -148,18 +150,18 @@ static bool footer_of(const struct vdisk *disk, const uint8_t *segment, struct k
     return count > 0 && count == earlier + 1 && last == kho_load32(segment + S_FOOTER);
 }
 
-bool medium_footer_draw(const struct vdisk *disk, const struct medium_owner *owner,
+bool medium_pick_footer(const struct vdisk *disk, const struct medium_owner *owner,
                         struct kho_random *rng, struct medium_footer *ret_footer)
 {
-    uint8_t *manifest = medium_manifest(disk, owner);
-    const uint8_t *drawn = NULL;
+    uint8_t *manifest = medium_read_manifest(disk, owner);
+    const uint8_t *chosen = NULL;
     uint32_t sealed = 0;
     for (uint32_t i = 0; manifest != NULL && i < kho_load32(manifest + M_SEGMENTS); i++) {
         const uint8_t *segment = manifest + M_HEADER + (size_t)i * M_SEGMENT_SIZE;
         if (segment[S_SEALED] != 0 && rng_below(rng, ++sealed) == 0)
-            drawn = segment;
+            chosen = segment;
     }
-    bool found = drawn != NULL && footer_of(disk, drawn, rng, ret_footer);
+    bool found = chosen != NULL && pick_footer_of_segment(disk, chosen, rng, ret_footer);
     free(manifest);
     return found;
 }

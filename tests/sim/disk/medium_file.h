@@ -34,20 +34,20 @@ struct medium_owner {
 /* Reads a file up to its last non-zero byte, and stores that length in `*ret_len`. Returns a buffer
  * with those bytes followed by `slack` zeros, or NULL if the file does not exist. The caller frees
  * the buffer. */
-uint8_t *medium_bytes(const struct vdisk *disk, struct file_name name, size_t slack,
-                      size_t *ret_len);
+uint8_t *medium_read_file(const struct vdisk *disk, struct file_name name, size_t slack,
+                          size_t *ret_len);
 /* Computes XXH3-128 in canonical byte order. */
 void medium_hash(const uint8_t *bytes, size_t len, uint64_t seed, uint8_t ret[16]);
-bool medium_hash_is(const uint8_t *bytes, size_t len, uint64_t seed, const uint8_t *expected);
+bool medium_hash_matches(const uint8_t *bytes, size_t len, uint64_t seed, const uint8_t *expected);
 
 /* Returns the manifest if it is intact and belongs to `owner`, otherwise NULL. The cluster id is
  * not compared, because the shard may have no map yet. The caller frees the buffer. */
-uint8_t *medium_manifest(const struct vdisk *disk, const struct medium_owner *owner);
+uint8_t *medium_read_manifest(const struct vdisk *disk, const struct medium_owner *owner);
 /* Returns the length that the manifest's header states, without checking it; 0 if there is none. */
 uint64_t medium_manifest_length(const struct vdisk *disk);
 /* Returns FILE_MANIFEST or FILE_MAP if that file must prevent a start, because it exists but is
  * corrupt, is unreadable or belongs to another data directory. Otherwise returns 0. */
-uint8_t medium_broken(const struct vdisk *disk, const struct medium_owner *owner);
+uint8_t medium_startup_blocking_file(const struct vdisk *disk, const struct medium_owner *owner);
 
 struct medium_footer {
     struct file_name name; /* the footer's segment */
@@ -57,7 +57,7 @@ struct medium_footer {
 
 /* Chooses a random footer of a random sealed segment. Returns false if there is none, or if that
  * segment already has a damaged footer. */
-bool medium_footer_draw(const struct vdisk *disk, const struct medium_owner *owner,
+bool medium_pick_footer(const struct vdisk *disk, const struct medium_owner *owner,
                         struct kho_random *rng, struct medium_footer *ret_footer);
 
 #endif

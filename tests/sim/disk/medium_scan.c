@@ -51,7 +51,8 @@ enum {
     VALUE_BYTES_MAX = 16 << 20
 };
 
-static void error(struct medium_scan *scan, const char *what, uint64_t segment, uint64_t offset)
+static void note_inconsistency(struct medium_scan *scan, const char *what, uint64_t segment,
+                               uint64_t offset)
 {
     if (scan->error[0] == '\0')
         snprintf(scan->error, sizeof scan->error, "segment %llu offset %llu: %s",
@@ -105,7 +106,7 @@ static struct medium_record *record_add(struct medium_scan *scan, const uint8_t 
         KHO_ASSERT(scan->keys != NULL);
     }
     struct medium_record *r = &scan->records[scan->count++];
-    *r = (struct medium_record){.key_at = (uint32_t)scan->keys_len, .key_len = key_len};
+    *r = (struct medium_record){.key_offset = (uint32_t)scan->keys_len, .key_len = key_len};
     memcpy(scan->keys + scan->keys_len, key, key_len);
     scan->keys_len += key_len;
     return r;
@@ -113,8 +114,8 @@ static struct medium_record *record_add(struct medium_scan *scan, const uint8_t 
 
 /* Adds the record at the start of the `len` bytes. Returns its size, or 0 if there is no valid
  * record. */
-static size_t record_find(struct medium_scan *scan, const uint8_t *from, size_t len,
-                          uint32_t *ret_collection)
+static size_t record_parse(struct medium_scan *scan, const uint8_t *from, size_t len,
+                           uint32_t *ret_collection)
 {
     if (len < R_HEADER)
         return 0;
@@ -155,7 +156,7 @@ static bool header_valid(const uint8_t *header, const struct medium_owner *owner
                          uint64_t offset)
 {
     return memcmp(header, block_magic, 4) == 0 &&
-           medium_hash_is(header, B_CHECKSUM, 0, header + B_CHECKSUM) &&
+           medium_hash_matches(header, B_CHECKSUM, 0, header + B_CHECKSUM) &&
            kho_load16(header + B_FORMAT) == 1 &&
            memcmp(header + B_CLUSTER, owner->cluster.bytes, 16) == 0 &&
            memcmp(header + B_INCARNATION, owner->incarnation.bytes, 16) == 0 &&
@@ -169,22 +170,23 @@ static void body_scan(struct medium_scan *scan, const uint8_t *header, const uin
                       uint32_t raw_len)
 {
     uint64_t segment = kho_load64(header + B_SEGMENT), offset = kho_load64(header + B_OFFSET);
-    uint32_t collection = kho_load32(header + B_COLLECTION), found = 0, of;
+    uint32_t collection = kho_load32(header + B_COLLECTION), found = 0, record_collection;
     for (uint32_t at = 0; at < raw_len; found++) {
-        size_t size = record_find(scan, raw + at, raw_len - at, &of);
+        size_t size = record_parse(scan, raw + at, raw_len - at, &record_collection);
         if (size == 0) {
-            error(scan, "an intact block holds an invalid record", segment, offset);
+            note_inconsistency(scan, "an intact block holds an invalid record", segment, offset);
             return;
         }
-        if (collection != 0 && of != collection)
-            error(scan, "a block holds a record of another collection", segment, offset);
+        if (collection != 0 && record_collection != collection)
+            note_inconsistency(scan, "a block holds a record of another collection", segment,
+                               offset);
         at += (uint32_t)size;
         struct medium_record *r = &scan->records[scan->count - 1];
         r->segment = segment;
         r->offset = offset;
     }
     if (found != kho_load32(header + B_RECORDS))
-        error(scan, "a block's record count differs from its header", segment, offset);
+        note_inconsistency(scan, "a block's record count differs from its header", segment, offset);
 }
 
 /* Scans a block with a valid header, of which `left` bytes are available. Returns the number of
@@ -195,8 +197,8 @@ static size_t block_scan(struct medium_scan *scan, const uint8_t *header, size_t
     const uint8_t *body = header + B_HEADER;
     scan->blocks++;
     if (left - B_HEADER < stored_len ||
-        !medium_hash_is(body, stored_len, 0, header + B_BODY_HASH)) {
-        scan->broken++;
+        !medium_hash_matches(body, stored_len, 0, header + B_BODY_HASH)) {
+        scan->corrupt_blocks++;
         return B_ALIGN;
     }
     if (header[B_CODEC] != CODEC_LZ4) {
@@ -208,8 +210,8 @@ static size_t block_scan(struct medium_scan *scan, const uint8_t *header, size_t
             (int)raw_len)
             body_scan(scan, header, raw, raw_len);
         else
-            error(scan, "an intact block cannot be decompressed", kho_load64(header + B_SEGMENT),
-                  kho_load64(header + B_OFFSET));
+            note_inconsistency(scan, "an intact block cannot be decompressed",
+                               kho_load64(header + B_SEGMENT), kho_load64(header + B_OFFSET));
         free(raw);
     }
     return kho_round_up(B_HEADER + (size_t)stored_len, B_ALIGN);
@@ -217,22 +219,23 @@ static size_t block_scan(struct medium_scan *scan, const uint8_t *header, size_t
 
 /* Estimates each record's share of `stored`, the total size of a segment's blocks, in proportion to
  * its uncompressed size. The segment's records are those from index `first` on. */
-static void records_weigh(struct medium_scan *scan, size_t first, uint64_t stored, bool sealed)
+static void records_estimate_stored_bytes(struct medium_scan *scan, size_t first, uint64_t stored,
+                                          bool sealed)
 {
     uint64_t weight = 0;
     for (size_t i = first; i < scan->count; i++)
         weight += R_HEADER + scan->records[i].value_len;
     for (size_t i = first; i < scan->count; i++) {
         scan->records[i].sealed = sealed;
-        scan->records[i].stored = stored * (R_HEADER + scan->records[i].value_len) / weight;
+        scan->records[i].stored_bytes = stored * (R_HEADER + scan->records[i].value_len) / weight;
     }
 }
 
-static bool commit_begins(const uint8_t *header, uint64_t segment, uint64_t offset)
+static bool is_commit_header(const uint8_t *header, uint64_t segment, uint64_t offset)
 {
     return memcmp(header, commit_magic, 4) == 0 && kho_load64(header + C_SEGMENT) == segment &&
            kho_load64(header + C_OFFSET) == offset &&
-           medium_hash_is(header, C_CHECKSUM, 0, header + C_CHECKSUM);
+           medium_hash_matches(header, C_CHECKSUM, 0, header + C_CHECKSUM);
 }
 
 /* Scans the blocks of a segment. In a sealed segment it stops at the recorded end, because the node
@@ -246,7 +249,7 @@ static void segment_scan(struct medium_scan *scan, const struct vdisk *disk,
     struct file_name name = {.kind = FILE_SEGMENT, .id = id};
     size_t len;
     /* A block body may end with zeros, so the buffer needs slack. */
-    uint8_t *bytes = medium_bytes(disk, name, VALUE_BYTES_MAX / 64, &len);
+    uint8_t *bytes = medium_read_file(disk, name, VALUE_BYTES_MAX / 64, &len);
     if (bytes == NULL)
         return;
     size_t whole = len + VALUE_BYTES_MAX / 64, first = scan->count;
@@ -255,12 +258,12 @@ static void segment_scan(struct medium_scan *scan, const struct vdisk *disk,
      * unknown. */
     size_t without_header = first;
     scan->segments++;
-    scan->sealed += sealed;
+    scan->sealed_segments += sealed;
     scan->sealed_bytes += sealed ? kho_load64(segment + S_SIZE) : 0;
     for (size_t at = FIRST_BLOCK; at < len && at < end && whole - at >= B_HEADER;) {
         uint32_t stored_len = kho_load32(bytes + at + B_STORED);
         size_t before = scan->count;
-        if (commit_begins(bytes + at, id, at)) {
+        if (is_commit_header(bytes + at, id, at)) {
             epoch = kho_load64(bytes + at + C_EPOCH);
             sequence = kho_load64(bytes + at + C_SEQUENCE);
             /* Give records of unknown epoch the epoch of this commit, the next intact one. That is
@@ -282,7 +285,7 @@ static void segment_scan(struct medium_scan *scan, const struct vdisk *disk,
         while (before < scan->count)
             scan->records[before++].epoch = epoch;
     }
-    records_weigh(scan, first, stored, sealed);
+    records_estimate_stored_bytes(scan, first, stored, sealed);
     free(bytes);
 }
 
@@ -306,8 +309,8 @@ static int key_order(uint32_t collection_a, const uint8_t *a, size_t a_len, uint
 static int record_order(const void *a, const void *b)
 {
     const struct medium_record *x = a, *y = b;
-    int order = key_order(x->collection, sorted_keys + x->key_at, x->key_len, y->collection,
-                          sorted_keys + y->key_at, y->key_len);
+    int order = key_order(x->collection, sorted_keys + x->key_offset, x->key_len, y->collection,
+                          sorted_keys + y->key_offset, y->key_len);
     return order != 0 ? order : version_compare(x->version, y->version);
 }
 
@@ -331,7 +334,7 @@ static void records_sort(struct medium_scan *scan)
         }
         struct medium_record *same = &scan->records[kept - 1];
         same->sealed |= r->sealed;
-        same->stored = kho_max(same->stored, r->stored);
+        same->stored_bytes = kho_max(same->stored_bytes, r->stored_bytes);
         same->epoch = kho_max(same->epoch, r->epoch);
         if (!record_same_value(same, r) && scan->error[0] == '\0')
             snprintf(scan->error, sizeof scan->error,
@@ -346,7 +349,7 @@ static void records_sort(struct medium_scan *scan)
 bool medium_scan_disk(struct medium_scan *ret_scan, const struct vdisk *disk,
                       const struct medium_owner *owner)
 {
-    uint8_t *manifest = medium_manifest(disk, owner);
+    uint8_t *manifest = medium_read_manifest(disk, owner);
     memset(ret_scan, 0, sizeof *ret_scan);
     bool valid = manifest != NULL && memcmp(manifest + M_CLUSTER, owner->cluster.bytes, 16) == 0;
     for (uint32_t i = 0; valid && i < kho_load32(manifest + M_SEGMENTS); i++)
@@ -355,7 +358,7 @@ bool medium_scan_disk(struct medium_scan *ret_scan, const struct vdisk *disk,
     records_sort(ret_scan);
     for (size_t i = 0; i < ret_scan->count; i++)
         if (ret_scan->records[i].sealed && medium_scan_is_newest(ret_scan, i))
-            ret_scan->sealed_wanted += ret_scan->records[i].stored;
+            ret_scan->sealed_live_bytes += ret_scan->records[i].stored_bytes;
     return valid;
 }
 
@@ -370,8 +373,8 @@ bool medium_scan_is_newest(const struct medium_scan *scan, size_t i)
 {
     const struct medium_record *r = &scan->records[i], *next = r + 1;
     return i + 1 == scan->count ||
-           key_order(r->collection, scan->keys + r->key_at, r->key_len, next->collection,
-                     scan->keys + next->key_at, next->key_len) != 0;
+           key_order(r->collection, scan->keys + r->key_offset, r->key_len, next->collection,
+                     scan->keys + next->key_offset, next->key_len) != 0;
 }
 
 const struct medium_record *medium_scan_newest(const struct medium_scan *scan, uint32_t collection,
@@ -381,7 +384,7 @@ const struct medium_record *medium_scan_newest(const struct medium_scan *scan, u
     while (from < to) {
         size_t middle = from + (to - from) / 2;
         const struct medium_record *r = &scan->records[middle];
-        if (key_order(r->collection, scan->keys + r->key_at, r->key_len, collection, key,
+        if (key_order(r->collection, scan->keys + r->key_offset, r->key_len, collection, key,
                       key_len) <= 0)
             from = middle + 1;
         else
@@ -390,8 +393,8 @@ const struct medium_record *medium_scan_newest(const struct medium_scan *scan, u
     if (from == 0)
         return NULL;
     const struct medium_record *r = &scan->records[from - 1];
-    return key_order(r->collection, scan->keys + r->key_at, r->key_len, collection, key, key_len) ==
-                   0
+    return key_order(r->collection, scan->keys + r->key_offset, r->key_len, collection, key,
+                     key_len) == 0
                ? r
                : NULL;
 }

@@ -12,7 +12,7 @@
 
 struct medium_record {
     uint32_t collection;
-    uint32_t key_at, key_len; /* range in the scan's `keys` */
+    uint32_t key_offset, key_len; /* range in the scan's `keys` */
     bool tombstone;
     uint32_t value_len; /* uncompressed */
     struct version version;
@@ -21,7 +21,7 @@ struct medium_record {
     uint64_t epoch;           /* epoch of its commit; the highest if there are several copies */
     /* The record's estimated share of its segment's stored bytes, assuming that all records
      * compress equally. If there are several copies, this is the largest share. */
-    uint64_t stored;
+    uint64_t stored_bytes;
     bool sealed; /* some copy is in a sealed segment */
 };
 
@@ -31,11 +31,11 @@ struct medium_scan {
     uint8_t *keys;
     size_t keys_len, keys_capacity;
     uint64_t segments, blocks;
-    uint64_t broken; /* blocks with a valid header and a corrupt body */
-    uint64_t copies; /* records found, including duplicates */
+    uint64_t corrupt_blocks; /* blocks with a valid header and a corrupt body */
+    uint64_t copies;         /* records found, including duplicates */
     /* The number of sealed segments, the size of their files, and the bytes in them that belong to
      * the newest version of a key. */
-    uint64_t sealed, sealed_bytes, sealed_wanted;
+    uint64_t sealed_segments, sealed_bytes, sealed_live_bytes;
     /* Describes the first inconsistency found in data with valid checksums, which can only be a bug
      * of the node. It is an empty string if there is none. */
     char error[160];

@@ -21,7 +21,7 @@ void counts_fini(struct counts *c)
 
 /* --- Seeds ------------------------------------------------------------------------------------ */
 
-bool counts_has(const struct counts *c, uint64_t seed)
+bool counts_seed_finished(const struct counts *c, uint64_t seed)
 {
     if (seed < c->next)
         return true;
@@ -89,17 +89,17 @@ void counts_add(struct counts *c, const struct run_result *r)
     done_add(c, r->seed);
 }
 
-double counts_ratio(const struct counts *c)
+double counts_speedup(const struct counts *c)
 {
     return c->cpu_s > 0 ? c->simulated_s / c->cpu_s : 0;
 }
 
-unsigned counts_silent(const struct counts *c)
+unsigned counts_unfired_faults(const struct counts *c)
 {
-    unsigned silent = 0;
+    unsigned unfired = 0;
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
-        silent += c->faults[i] == 0;
-    return silent;
+        unfired += c->faults[i] == 0;
+    return unfired;
 }
 
 /* --- The state file --------------------------------------------------------------------------- */
@@ -121,7 +121,7 @@ unsigned counts_silent(const struct counts *c)
     X(memory_bytes)
 
 /* Identifies this build by its version and the hash of its executable. */
-static bool program_name(char *ret_name, size_t size)
+static bool build_identity(char *ret_name, size_t size)
 {
     uint8_t bytes[1 << 16];
     size_t len;
@@ -136,23 +136,23 @@ static bool program_name(char *ret_name, size_t size)
     return true;
 }
 
-static uint64_t number_of(const json_t *object, const char *name)
+static uint64_t json_get_number(const json_t *object, const char *name)
 {
     return (uint64_t)json_integer_value(json_object_get(object, name));
 }
 
-static void counts_from(struct counts *c, const json_t *root)
+static void counts_from_json(struct counts *c, const json_t *root)
 {
     size_t i;
     json_t *item;
-#define COUNTS_LOAD(name) c->name = number_of(root, #name);
+#define COUNTS_LOAD(name) c->name = json_get_number(root, #name);
     COUNTS_NUMBERS(COUNTS_LOAD)
 #undef COUNTS_LOAD
     const json_t *checked = json_object_get(root, "checked");
-#define CHECKED_LOAD(name, text) c->checked.name = number_of(checked, #name);
+#define CHECKED_LOAD(name, text) c->checked.name = json_get_number(checked, #name);
     WORKLOAD_CHECKED(CHECKED_LOAD)
 #undef CHECKED_LOAD
-    c->next = number_of(root, "next");
+    c->next = json_get_number(root, "next");
     c->simulated_s = json_number_value(json_object_get(root, "simulated_s"));
     c->cpu_s = json_number_value(json_object_get(root, "cpu_s"));
     c->real_s = json_number_value(json_object_get(root, "real_s"));
@@ -161,11 +161,11 @@ static void counts_from(struct counts *c, const json_t *root)
     json_array_foreach(json_object_get(root, "violations"), i, item)
     {
         const char *failure = json_string_value(json_object_get(item, "failure"));
-        violation_add(c, number_of(item, "seed"), failure != NULL ? failure : "");
+        violation_add(c, json_get_number(item, "seed"), failure != NULL ? failure : "");
     }
     for (int f = 0; f < SIM_FAULT_COUNT; f++)
         c->faults[f] =
-            number_of(json_object_get(root, "faults"), sim_fault_name((enum sim_fault)f));
+            json_get_number(json_object_get(root, "faults"), sim_fault_name((enum sim_fault)f));
 }
 
 int counts_load(struct counts *c, const char *path)
@@ -176,21 +176,21 @@ int counts_load(struct counts *c, const char *path)
     if (access(path, F_OK) != 0)
         return 0;
     json_t *root = json_load_file(path, 0, &error);
-    if (root == NULL || !program_name(program, sizeof program)) {
+    if (root == NULL || !build_identity(program, sizeof program)) {
         fprintf(stderr, "kho-sim: can't read %s: %s\n", path, root == NULL ? error.text : "/proc");
         goto out;
     }
-    const char *of = json_string_value(json_object_get(root, "program"));
-    if (of == NULL || strcmp(of, program) != 0) {
+    const char *saved_build = json_string_value(json_object_get(root, "program"));
+    if (saved_build == NULL || strcmp(saved_build, program) != 0) {
         fprintf(stderr, "kho-sim: %s belongs to another build; restarting the range\n", path);
         result = 0;
-    } else if (number_of(root, "from") != c->from) {
+    } else if (json_get_number(root, "from") != c->from) {
         fprintf(stderr,
                 "kho-sim: %s is for the range that starts at seed %llu; use that range or another "
                 "file\n",
-                path, (unsigned long long)number_of(root, "from"));
+                path, (unsigned long long)json_get_number(root, "from"));
     } else {
-        counts_from(c, root);
+        counts_from_json(c, root);
         result = 1;
     }
 out:
@@ -210,9 +210,9 @@ static json_t *violations_json(const struct counts *c)
 
 int counts_save(const struct counts *c, const char *path)
 {
-    char program[64], fresh[4096];
-    int len = snprintf(fresh, sizeof fresh, "%s.new", path);
-    if (!program_name(program, sizeof program) || len < 0 || (size_t)len >= sizeof fresh)
+    char program[64], temp_path[4096];
+    int len = snprintf(temp_path, sizeof temp_path, "%s.new", path);
+    if (!build_identity(program, sizeof program) || len < 0 || (size_t)len >= sizeof temp_path)
         return -1;
     json_t *done = json_array(), *faults = json_object();
     for (size_t i = 0; i < c->done_count; i++)
@@ -234,7 +234,7 @@ int counts_save(const struct counts *c, const char *path)
 #undef CHECKED_SAVE
     json_object_set_new(root, "checked", checked);
     /* The rename replaces the file atomically. */
-    int rc = json_dump_file(root, fresh, JSON_INDENT(1)) == 0 ? rename(fresh, path) : -1;
+    int rc = json_dump_file(root, temp_path, JSON_INDENT(1)) == 0 ? rename(temp_path, path) : -1;
     if (rc != 0)
         fprintf(stderr, "kho-sim: can't write %s: %s\n", path, strerror(errno));
     json_decref(root);
@@ -248,7 +248,7 @@ static const double month_s = 30 * 86400.0;
 static void print_count(FILE *to, const char *name, uint64_t value)
 {
     char text[32];
-    fprintf(to, "%-26s %16s\n", name, report_thousands(text, (double)value));
+    fprintf(to, "%-26s %16s\n", name, format_thousands(text, (double)value));
 }
 
 void counts_print(const struct counts *c, FILE *to)
@@ -259,7 +259,7 @@ void counts_print(const struct counts *c, FILE *to)
     fprintf(to, "%-26s %16.1f hours, %.3f cluster-months\n", "simulated", c->simulated_s / 3600,
             c->simulated_s / month_s);
     fprintf(to, "%-26s %16s per core\n", "simulated over real time",
-            report_thousands(text, counts_ratio(c)));
+            format_thousands(text, counts_speedup(c)));
     fprintf(to, "%-26s %16.0f MiB\n", "memory of the largest run",
             (double)c->memory_bytes / (1 << 20));
     print_count(to, "rounds", c->rounds);
@@ -291,7 +291,7 @@ int counts_report(const struct counts *c, const char *path)
     report_row(&report, "seeds", (double)c->seeds, "seeds");
     report_row(&report, "seeds.beyond", (double)c->unsurvivable, "seeds");
     report_row(&report, "rounds", (double)c->rounds, "rounds");
-    report_row(&report, "time.ratio", counts_ratio(c), "simulated s/s of a core");
+    report_row(&report, "time.ratio", counts_speedup(c), "simulated s/s of a core");
     report_row(&report, "time.hours", c->simulated_s / 3600, "hours");
     report_row(&report, "time.months", c->simulated_s / month_s, "months of 30 days");
     report_row(&report, "time.real", c->real_s, "s");

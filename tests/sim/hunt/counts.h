@@ -1,5 +1,6 @@
-/* counts.h: the totals and the violations of a hunt (hunt.h). They can be saved in a state file, so
- * that a later invocation of the program continues the same range of seeds.
+/* counts.h: the totals and the violations of a hunt, which is a run over a range of seeds (hunt.h).
+ * They can be saved in a state file, so that a later invocation of the program continues the same
+ * range.
  *
  * A state file is valid for only one build, because results from another build say nothing about
  * this one. A build is identified by its version and the hash of its executable. */
@@ -32,11 +33,11 @@ struct counts {
 void counts_init(struct counts *counts, uint64_t from);
 void counts_fini(struct counts *counts);
 void counts_add(struct counts *counts, const struct run_result *result);
-bool counts_has(const struct counts *counts, uint64_t seed);
+bool counts_seed_finished(const struct counts *counts, uint64_t seed);
 /* Returns the simulated time divided by the CPU time. */
-double counts_ratio(const struct counts *counts);
+double counts_speedup(const struct counts *counts);
 /* Returns the number of fault classes that never fired. */
-unsigned counts_silent(const struct counts *counts);
+unsigned counts_unfired_faults(const struct counts *counts);
 
 /* Loads a state file. Returns 1 on success, or 0 if the file is missing or belongs to another
  * build. Returns -1 and prints the reason to stderr if the file cannot be used. */

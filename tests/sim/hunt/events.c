@@ -9,14 +9,14 @@ void events_init(struct events *e, uint32_t key)
     e->key = key;
 }
 
-static bool begins(const char *line, const char *with)
+static bool starts_with(const char *line, const char *prefix)
 {
-    return strncmp(line, with, strlen(with)) == 0;
+    return strncmp(line, prefix, strlen(prefix)) == 0;
 }
 
 /* Parses a node name such as "n2", or a shard name such as "n2.1", at the start of `text`. Returns
  * its length, or 0 if there is none. */
-static size_t node_name(const char *text, unsigned *ret_node)
+static size_t parse_node_name(const char *text, unsigned *ret_node)
 {
     if (text[0] != 'n' || !isdigit((unsigned char)text[1]))
         return 0;
@@ -31,14 +31,14 @@ static size_t node_name(const char *text, unsigned *ret_node)
 static int node_of(const char *line)
 {
     unsigned node;
-    if (begins(line, "round ") || begins(line, "plan"))
+    if (starts_with(line, "round ") || starts_with(line, "plan"))
         return -1;
     for (const char *at = line; *at != '\0'; at++) {
         if (at != line && isalnum((unsigned char)at[-1]))
             continue;
-        if (node_name(at, &node) > 0)
+        if (parse_node_name(at, &node) > 0)
             return (int)node;
-        if (begins(at, "node ") && isdigit((unsigned char)at[5]))
+        if (starts_with(at, "node ") && isdigit((unsigned char)at[5]))
             return at[5] - '0';
     }
     return -1;
@@ -51,38 +51,38 @@ uint32_t events_key(const char *failure)
                                                        : EVENTS_NO_KEY;
 }
 
-static bool of_key(const struct events *e, const char *line)
+static bool mentions_key(const struct events *e, const char *line)
 {
     return e->key != EVENTS_NO_KEY && events_key(line) == e->key;
 }
 
 /* Selects among a node's own lines: starts, phases, warnings, errors and disk faults. */
-static bool node_matters(const char *line)
+static bool is_relevant_node_line(const char *line)
 {
     unsigned node;
-    size_t len = node_name(line, &node);
+    size_t len = parse_node_name(line, &node);
     if (len == 0)
         return false;
     const char *rest = line + len;
-    if (begins(rest, ": ["))
+    if (starts_with(rest, ": ["))
         return rest[3] != '1' || strstr(rest, "is ready") != NULL;
-    return begins(rest, ": starts") || begins(rest, ": phase") || begins(rest, ": the commit") ||
-           begins(rest, ": power cut") || begins(rest, ": a read at") ||
-           begins(rest, " has its own");
+    return starts_with(rest, ": starts") || starts_with(rest, ": phase") ||
+           starts_with(rest, ": the commit") || starts_with(rest, ": power cut") ||
+           starts_with(rest, ": a read at") || starts_with(rest, " has its own");
 }
 
-static bool matters(const char *line)
+static bool is_relevant(const char *line)
 {
     static const char *const beginnings[] = {
         "fault: ", "damage: ", "round ", "plan",    "everything is healed",
         "admin: ", "repair: ", "FAILED", "a node ", "the search"};
     for (size_t i = 0; i < sizeof beginnings / sizeof beginnings[0]; i++)
-        if (begins(line, beginnings[i]))
+        if (starts_with(line, beginnings[i]))
             return true;
-    return node_matters(line);
+    return is_relevant_node_line(line);
 }
 
-static void keep(struct event_line *line, uint64_t order, uint64_t now_ns, const char *text)
+static void store_line(struct event_line *line, uint64_t order, uint64_t now_ns, const char *text)
 {
     line->at_ns = now_ns;
     line->order = order;
@@ -92,18 +92,18 @@ static void keep(struct event_line *line, uint64_t order, uint64_t now_ns, const
 void events_listen(void *events, uint64_t now_ns, const char *line)
 {
     struct events *e = events;
-    if (matters(line)) {
-        keep(&e->lines[e->count % EVENTS_KEPT], e->count, now_ns, line);
+    if (is_relevant(line)) {
+        store_line(&e->lines[e->count % EVENTS_KEPT], e->count, now_ns, line);
         e->count++;
-    } else if (of_key(e, line)) {
-        bool history = begins(line, "history: ");
+    } else if (mentions_key(e, line)) {
+        bool history = starts_with(line, "history: ");
         if (history && !e->history) {
             e->history = true;
             e->key_count = 0;
         }
         if (e->history && !history)
             return;
-        keep(&e->key_lines[e->key_count % EVENTS_KEY_KEPT], e->key_count, now_ns, line);
+        store_line(&e->key_lines[e->key_count % EVENTS_KEY_KEPT], e->key_count, now_ns, line);
         e->key_count++;
     }
 }
@@ -120,7 +120,7 @@ static void print_section(const struct events *e, int node, FILE *to)
     bool any = false;
     for (uint64_t i = e->count - kho_min(e->count, EVENTS_KEPT); i < e->count; i++) {
         const struct event_line *line = &e->lines[i % EVENTS_KEPT];
-        if (node_of(line->text) != node || begins(line->text, "FAILED"))
+        if (node_of(line->text) != node || starts_with(line->text, "FAILED"))
             continue;
         if (!any && node < 0)
             fprintf(to, "cluster\n");

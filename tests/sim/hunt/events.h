@@ -30,7 +30,7 @@ struct events {
 };
 
 void events_init(struct events *events, uint32_t key);
-/* The callback for sim.listen. It keeps the trace line if it is relevant. */
+/* The callback for sim.on_trace. It keeps the trace line if it is relevant. */
 void events_listen(void *events, uint64_t now_ns, const char *line);
 /* Prints the events grouped by node, then the operations on the key. */
 void events_print(const struct events *events, FILE *to);

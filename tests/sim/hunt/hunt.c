@@ -13,17 +13,17 @@ struct hunt_state {
     const struct hunt_options *o;
     struct counts *counts;
     struct subprocess children[HUNT_JOBS_MAX];
-    uint64_t upcoming;
-    double begun_s, printed_s, saved_s, real_before_s;
+    uint64_t next_seed_to_start;
+    double begun_s, printed_s, saved_s, earlier_real_s;
     int signals; /* number of SIGINT and SIGTERM signals received */
-    struct run_result failed[HUNT_STORIES_MAX];
+    struct run_result failed[HUNT_REDUCTIONS_MAX];
     unsigned failed_count;
 };
 
 void hunt_options_init(struct hunt_options *options)
 {
     *options =
-        (struct hunt_options){.from = 1, .to = 1, .jobs = 1, .bound_s = 120, .run = run_seed};
+        (struct hunt_options){.from = 1, .to = 1, .jobs = 1, .cpu_limit_s = 120, .run = run_seed};
 }
 
 static double now_s(void)
@@ -33,7 +33,7 @@ static double now_s(void)
     return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
 
-static void progress(struct hunt_state *h, bool last)
+static void print_progress(struct hunt_state *h, bool last)
 {
     double now = now_s();
     if (!isatty(STDERR_FILENO) || (!last && now - h->printed_s < 0.5))
@@ -48,10 +48,10 @@ static void progress(struct hunt_state *h, bool last)
     fflush(stderr);
 }
 
-static int save(struct hunt_state *h)
+static int save_state(struct hunt_state *h)
 {
     h->saved_s = now_s();
-    h->counts->real_s = h->real_before_s + h->saved_s - h->begun_s;
+    h->counts->real_s = h->earlier_real_s + h->saved_s - h->begun_s;
     return h->o->state != NULL ? counts_save(h->counts, h->o->state) : 0;
 }
 
@@ -61,7 +61,7 @@ static void keep_failure(struct hunt_state *h, const struct run_result *r)
     for (unsigned i = 0; i < h->failed_count; i++)
         if (failure_same(h->failed[i].failure, r->failure))
             return;
-    if (h->failed_count < HUNT_STORIES_MAX)
+    if (h->failed_count < HUNT_REDUCTIONS_MAX)
         h->failed[h->failed_count++] = *r;
 }
 
@@ -70,7 +70,7 @@ static void record_result(struct hunt_state *h, const struct run_result *r)
     counts_add(h->counts, r);
     if (!r->failed)
         return;
-    progress(h, true);
+    print_progress(h, true);
     printf("seed %llu FAILED: %s\n", (unsigned long long)r->seed, r->failure);
     fflush(stdout);
     keep_failure(h, r);
@@ -80,12 +80,13 @@ static void record_result(struct hunt_state *h, const struct run_result *r)
  * stop. */
 static bool next_seed(struct hunt_state *h, uint64_t *ret_seed)
 {
-    bool over = h->o->minutes > 0 && now_s() - h->begun_s >= h->o->minutes * 60;
-    while (h->upcoming <= h->o->to && counts_has(h->counts, h->upcoming))
-        h->upcoming++;
-    if (over || h->signals > 0 || h->upcoming > h->o->to)
+    bool time_is_up = h->o->minutes > 0 && now_s() - h->begun_s >= h->o->minutes * 60;
+    while (h->next_seed_to_start <= h->o->to &&
+           counts_seed_finished(h->counts, h->next_seed_to_start))
+        h->next_seed_to_start++;
+    if (time_is_up || h->signals > 0 || h->next_seed_to_start > h->o->to)
         return false;
-    *ret_seed = h->upcoming++;
+    *ret_seed = h->next_seed_to_start++;
     return true;
 }
 
@@ -97,7 +98,7 @@ static unsigned poll_jobs(struct hunt_state *h)
         struct subprocess *subprocess = &h->children[i];
         struct run_result r;
         uint64_t seed;
-        if (subprocess_ended(subprocess, h->o->bound_s, &r))
+        if (subprocess_ended(subprocess, h->o->cpu_limit_s, &r))
             record_result(h, &r);
         if (subprocess->pid == 0 && next_seed(h, &seed) &&
             subprocess_start(subprocess, h->o->run, seed, &h->o->limits, EVENTS_NO_KEY) != 0) {
@@ -114,7 +115,7 @@ static void print_reductions(struct hunt_state *h)
 {
     for (unsigned i = 0; i < h->failed_count && h->signals < 2; i++) {
         struct reduction r;
-        if (reduce(&r, h->o->run, &h->failed[i], &h->o->limits, h->o->bound_s))
+        if (reduce(&r, h->o->run, &h->failed[i], &h->o->limits, h->o->cpu_limit_s))
             reduce_print(&r, stdout);
         else
             printf("\nseed %llu does not fail when it is run again: %s\n",
@@ -132,8 +133,8 @@ static int verdict_print(struct hunt_state *h)
     printf("seeds from %llu; all below %llu have finished\n", (unsigned long long)c->from,
            (unsigned long long)c->next);
     counts_print(c, stdout);
-    if (h->o->all_classes && counts_silent(c) > 0) {
-        printf("%u fault classes never fired\n", counts_silent(c));
+    if (h->o->all_classes && counts_unfired_faults(c) > 0) {
+        printf("%u fault classes never fired\n", counts_unfired_faults(c));
         code = 1;
     }
     if (h->o->json != NULL && counts_report(c, h->o->json) != 0)
@@ -143,14 +144,14 @@ static int verdict_print(struct hunt_state *h)
 
 int hunt(const struct hunt_options *options, struct counts *counts)
 {
-    struct hunt_state h = {.o = options, .counts = counts, .upcoming = options->from};
+    struct hunt_state h = {.o = options, .counts = counts, .next_seed_to_start = options->from};
     if (options->state != NULL && counts_load(counts, options->state) < 0)
         return 2;
     for (size_t i = 0; i < counts->violation_count; i++)
         printf("seed %llu FAILED before: %s\n", (unsigned long long)counts->violations[i].seed,
                counts->violations[i].failure);
     h.begun_s = h.saved_s = now_s();
-    h.real_before_s = counts->real_s;
+    h.earlier_real_s = counts->real_s;
     for (unsigned i = 0; i < options->jobs; i++)
         if (subprocess_init(&h.children[i]) != 0)
             return 2;
@@ -158,14 +159,14 @@ int hunt(const struct hunt_options *options, struct counts *counts)
     while (poll_jobs(&h) > 0 && h.signals < 2) {
         int number = subprocess_wait(0.5);
         h.signals += number == SIGINT || number == SIGTERM;
-        if (now_s() - h.saved_s > SAVE_EVERY_S && save(&h) != 0)
+        if (now_s() - h.saved_s > SAVE_EVERY_S && save_state(&h) != 0)
             code = 2;
-        progress(&h, false);
+        print_progress(&h, false);
     }
     for (unsigned i = 0; i < options->jobs; i++)
         subprocess_fini(&h.children[i]);
-    progress(&h, true);
-    if (save(&h) != 0)
+    print_progress(&h, true);
+    if (save_state(&h) != 0)
         code = 2;
     print_reductions(&h);
     return kho_max(code, verdict_print(&h));

@@ -5,7 +5,7 @@
 
 #include "tests/sim/hunt/counts.h"
 
-enum { HUNT_JOBS_MAX = 64, HUNT_STORIES_MAX = 3 };
+enum { HUNT_JOBS_MAX = 64, HUNT_REDUCTIONS_MAX = 3 };
 
 struct hunt_options {
     uint64_t from, to;
@@ -13,7 +13,7 @@ struct hunt_options {
     double minutes; /* no new seed starts after this time; 0 means no limit */
     /* CPU time limit per seed. A run that exceeds it, or takes 30 times as long in real time, is a
      * violation. */
-    double bound_s;
+    double cpu_limit_s;
     const char *state, *json;
     bool all_classes; /* fail if some fault class never fired */
     struct limits limits;

@@ -16,7 +16,7 @@ static const char help[] =
     "  --only FAULT,...         disables all other faults\n"
     "  --rounds N, --calls N    limits the rounds, or the calls per round\n"
     "with SEED:\n"
-    "  --story                  prints the whole trace\n"
+    "  --trace                  prints the whole trace\n"
     "with --seeds:\n"
     "  --jobs N                 number of processes (default: one per CPU)\n"
     "  --minutes N              starts no new seed after N minutes\n"
@@ -30,7 +30,7 @@ static const char help[] =
 
 struct options {
     struct hunt_options hunt;
-    bool story, replay, range;
+    bool print_trace, replay, range;
     uint64_t seed;
 };
 
@@ -62,10 +62,10 @@ static void print_result(const struct run_result *r)
 
 /* --- Modes ------------------------------------------------------------------------------------ */
 
-static int run_story_of(const struct options *o)
+static int run_and_print_trace(const struct options *o)
 {
     struct run_result r;
-    run_story(o->seed, &o->hunt.limits, &r);
+    run_seed_traced(o->seed, &o->hunt.limits, &r);
     print_result(&r);
     return r.failed;
 }
@@ -79,7 +79,7 @@ static void run_one(const struct options *o, struct run_result *ret)
         fprintf(stderr, "kho-sim: cannot start a process for the run\n");
         exit(2);
     }
-    while (!subprocess_ended(&subprocess, o->hunt.bound_s, ret)) {
+    while (!subprocess_ended(&subprocess, o->hunt.cpu_limit_s, ret)) {
         int signal = subprocess_wait(1);
         if (signal == SIGINT || signal == SIGTERM) {
             subprocess_fini(&subprocess);
@@ -97,7 +97,7 @@ static int run_and_reduce(const struct options *o)
     run_one(o, &found);
     if (!found.failed)
         return 0;
-    if (reduce(&r, run_seed, &found, &o->hunt.limits, o->hunt.bound_s))
+    if (reduce(&r, run_seed, &found, &o->hunt.limits, o->hunt.cpu_limit_s))
         reduce_print(&r, stdout);
     else
         printf("the seed does not fail when it is run again\n");
@@ -128,14 +128,14 @@ static int run_range(const struct options *o)
 
 /* --- Options ---------------------------------------------------------------------------------- */
 
-static int usage(const char *error, const char *what)
+static int usage_error(const char *error, const char *what)
 {
     fprintf(stderr, "kho-sim: %s '%s'; see kho-sim --help\n", error, what);
     return 2;
 }
 
 /* Parses a number. If `ret_rest` is NULL, no text may follow it. */
-static bool number(const char *text, uint64_t *ret_number, const char **ret_rest)
+static bool parse_number(const char *text, uint64_t *ret_number, const char **ret_rest)
 {
     char *end;
     errno = 0;
@@ -146,17 +146,17 @@ static bool number(const char *text, uint64_t *ret_number, const char **ret_rest
            (ret_rest != NULL || *end == '\0');
 }
 
-static bool positive(const char *text, double *ret_number)
+static bool parse_positive(const char *text, double *ret_number)
 {
     char *end;
     *ret_number = strtod(text, &end);
     return end != text && *end == '\0' && *ret_number > 0 && *ret_number < 1e9;
 }
 
-static bool small(const char *text, uint32_t *ret_number)
+static bool parse_count(const char *text, uint32_t *ret_number)
 {
     uint64_t value;
-    if (!number(text, &value, NULL) || value < 1 || value > UINT32_MAX)
+    if (!parse_number(text, &value, NULL) || value < 1 || value > UINT32_MAX)
         return false;
     *ret_number = (uint32_t)value;
     return true;
@@ -165,13 +165,13 @@ static bool small(const char *text, uint32_t *ret_number)
 static bool range(const char *text, struct hunt_options *o)
 {
     const char *rest;
-    if (!number(text, &o->from, &rest) || strncmp(rest, "..", 2) != 0)
+    if (!parse_number(text, &o->from, &rest) || strncmp(rest, "..", 2) != 0)
         return false;
     if (rest[2] == '\0') {
         o->to = UINT64_MAX - 1;
         return true;
     }
-    return number(rest + 2, &o->to, NULL) && o->to >= o->from;
+    return parse_number(rest + 2, &o->to, NULL) && o->to >= o->from;
 }
 
 static bool fault_by_name(const char *name, size_t len, int *ret_fault)
@@ -191,17 +191,17 @@ static bool fault_by_name(const char *name, size_t len, int *ret_fault)
 }
 
 /* Disables the named faults or, with `only`, all others. */
-static bool faults_take(const char *names, bool only, struct limits *limits)
+static bool parse_faults(const char *names, bool only, struct limits *limits)
 {
     bool all = strcmp(names, "all") == 0;
     int fault;
     for (int i = 0; i < SIM_FAULT_COUNT && (all || only); i++)
-        limits->without[i] = all ? !only : true;
+        limits->fault_disabled[i] = all ? !only : true;
     while (!all && *names != '\0') {
         size_t len = strcspn(names, ",");
         if (!fault_by_name(names, len, &fault))
             return false;
-        limits->without[fault] = !only;
+        limits->fault_disabled[fault] = !only;
         names += len + (names[len] == ',');
     }
     return true;
@@ -220,62 +220,62 @@ enum {
     ROUNDS,
     SEEDS,
     STATE,
-    STORY,
+    TRACE,
     WITHOUT
 };
 
-static const struct option longs[] = {{"all-classes", no_argument, NULL, ALL_CLASSES},
-                                      {"bound", required_argument, NULL, BOUND},
-                                      {"calls", required_argument, NULL, CALLS},
-                                      {"help", no_argument, NULL, HELP},
-                                      {"jobs", required_argument, NULL, JOBS},
-                                      {"json", required_argument, NULL, JSON},
-                                      {"minutes", required_argument, NULL, MINUTES},
-                                      {"only", required_argument, NULL, ONLY},
-                                      {"replay", no_argument, NULL, REPLAY},
-                                      {"rounds", required_argument, NULL, ROUNDS},
-                                      {"seeds", required_argument, NULL, SEEDS},
-                                      {"state", required_argument, NULL, STATE},
-                                      {"story", no_argument, NULL, STORY},
-                                      {"without", required_argument, NULL, WITHOUT},
-                                      {NULL, 0, NULL, 0}};
+static const struct option long_options[] = {{"all-classes", no_argument, NULL, ALL_CLASSES},
+                                             {"bound", required_argument, NULL, BOUND},
+                                             {"calls", required_argument, NULL, CALLS},
+                                             {"help", no_argument, NULL, HELP},
+                                             {"jobs", required_argument, NULL, JOBS},
+                                             {"json", required_argument, NULL, JSON},
+                                             {"minutes", required_argument, NULL, MINUTES},
+                                             {"only", required_argument, NULL, ONLY},
+                                             {"replay", no_argument, NULL, REPLAY},
+                                             {"rounds", required_argument, NULL, ROUNDS},
+                                             {"seeds", required_argument, NULL, SEEDS},
+                                             {"state", required_argument, NULL, STATE},
+                                             {"trace", no_argument, NULL, TRACE},
+                                             {"without", required_argument, NULL, WITHOUT},
+                                             {NULL, 0, NULL, 0}};
 
-static bool option_take(int option, const char *value, struct options *o)
+static bool parse_option(int option, const char *value, struct options *o)
 {
     struct hunt_options *h = &o->hunt;
     switch (option) {
     case ALL_CLASSES:
         return h->all_classes = true;
     case BOUND:
-        return positive(value, &h->bound_s);
+        return parse_positive(value, &h->cpu_limit_s);
     case CALLS:
-        return small(value, &h->limits.calls_max);
+        return parse_count(value, &h->limits.calls_max);
     case JOBS:
-        return small(value, &h->jobs) && h->jobs <= HUNT_JOBS_MAX;
+        return parse_count(value, &h->jobs) && h->jobs <= HUNT_JOBS_MAX;
     case JSON:
         h->json = value;
         return true;
     case MINUTES:
-        return positive(value, &h->minutes);
+        return parse_positive(value, &h->minutes);
     case REPLAY:
         return o->replay = true;
     case ROUNDS:
-        return small(value, &h->limits.rounds_max);
+        return parse_count(value, &h->limits.rounds_max);
     case SEEDS:
         return o->range = range(value, h);
     case STATE:
         h->state = value;
         return true;
-    case STORY:
-        return o->story = true;
+    case TRACE:
+        return o->print_trace = true;
     case ONLY:
-        return faults_take(value, true, &h->limits);
+        return parse_faults(value, true, &h->limits);
     default:
-        return faults_take(value, false, &h->limits);
+        return parse_faults(value, false, &h->limits);
     }
 }
 
-static bool limited(const struct limits *limits)
+static bool has_limits(const struct limits *limits)
 {
     static const struct limits none;
     return !limits_same(limits, &none);
@@ -287,26 +287,29 @@ static int options_parse(int argc, char **argv, struct options *o)
     hunt_options_init(&o->hunt);
     o->hunt.jobs = (unsigned)kho_min(kho_max(sysconf(_SC_NPROCESSORS_ONLN), 1), HUNT_JOBS_MAX);
     opterr = 0;
-    for (int option; (option = getopt_long(argc, argv, "", longs, NULL)) != -1;) {
+    for (int option; (option = getopt_long(argc, argv, "", long_options, NULL)) != -1;) {
         if (option == HELP) {
             fputs(help, stdout);
             return -1;
         }
         if (option == '?')
-            return usage("invalid option", argv[optind - 1]);
-        if (!option_take(option, optarg, o))
-            return usage("invalid value", optarg != NULL ? optarg : "");
+            return usage_error("invalid option", argv[optind - 1]);
+        if (!parse_option(option, optarg, o))
+            return usage_error("invalid option value", optarg != NULL ? optarg : "");
     }
     if (o->range)
-        return optind < argc ? usage("--seeds cannot be combined with", argv[optind])
-               : o->story    ? usage("--seeds cannot be combined with", "--story")
-               : o->replay   ? usage("--seeds cannot be combined with", "--replay")
-               : o->hunt.state != NULL && limited(&o->hunt.limits)
-                   ? usage("limits on faults, rounds or calls cannot be combined with", "--state")
+        return optind < argc    ? usage_error("--seeds cannot be combined with", argv[optind])
+               : o->print_trace ? usage_error("--seeds cannot be combined with", "--trace")
+               : o->replay      ? usage_error("--seeds cannot be combined with", "--replay")
+               : o->hunt.state != NULL && has_limits(&o->hunt.limits)
+                   ? usage_error("limits on faults, rounds or calls cannot be combined with",
+                                 "--state")
                    : 0;
     if (optind + 1 != argc)
-        return usage("expected exactly one seed, but got", optind < argc ? argv[optind + 1] : "");
-    return number(argv[optind], &o->seed, NULL) ? 0 : usage("invalid seed", argv[optind]);
+        return usage_error("expected exactly one seed, but got",
+                           optind < argc ? argv[optind + 1] : "");
+    return parse_number(argv[optind], &o->seed, NULL) ? 0
+                                                      : usage_error("invalid seed", argv[optind]);
 }
 
 int main(int argc, char **argv)
@@ -315,8 +318,8 @@ int main(int argc, char **argv)
     int code = options_parse(argc, argv, &o);
     if (code != 0)
         return kho_max(code, 0);
-    if (o.story)
-        return run_story_of(&o);
+    if (o.print_trace)
+        return run_and_print_trace(&o);
     subprocess_prepare();
     return o.range ? run_range(&o) : o.replay ? run_twice(&o) : run_and_reduce(&o);
 }

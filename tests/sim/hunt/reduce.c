@@ -54,7 +54,7 @@ static bool run_once(struct reduction *r, const struct limits *limits, struct ru
     if (subprocess_start(&r->subprocess, r->run, r->seed, limits, events_key(r->result.failure)) !=
         0)
         return false;
-    while (!subprocess_ended(&r->subprocess, r->bound_s, ret)) {
+    while (!subprocess_ended(&r->subprocess, r->cpu_limit_s, ret)) {
         int number = subprocess_wait(0.1);
         if (number == SIGINT || number == SIGTERM)
             r->until_ns = 0; /* stop with the best result so far */
@@ -63,11 +63,11 @@ static bool run_once(struct reduction *r, const struct limits *limits, struct ru
 }
 
 /* Keeps the limits if the run still fails with them. */
-static bool try(struct reduction *r, const struct limits *limits)
+static bool try_limits(struct reduction *r, const struct limits *limits)
 {
     struct run_result result;
     if (budget_spent(r) || !run_once(r, limits, &result) || !result.failed ||
-        !(r->any || failure_same(result.failure, r->first)))
+        !(r->accept_any_failure || failure_same(result.failure, r->original_failure)))
         return false;
     r->limits = *limits;
     r->result = result;
@@ -85,7 +85,7 @@ static void fewer_rounds(struct reduction *r)
         limits.rounds_max = ROUNDS_UNKNOWN;
     while (limits.rounds_max > 1) {
         limits.rounds_max--;
-        if (!try(r, &limits))
+        if (!try_limits(r, &limits))
             break;
     }
 }
@@ -96,61 +96,62 @@ static void fewer_faults(struct reduction *r)
     int fired[SIM_FAULT_COUNT], count = 0;
     bool died = r->result.steps == 0;
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
-        if ((r->result.faults[i] > 0 || died) && !r->limits.without[i])
+        if ((r->result.faults[i] > 0 || died) && !r->limits.fault_disabled[i])
             fired[count++] = i;
     r->runs_max = kho_min(r->runs + FAULT_RUNS_MAX, REDUCE_RUNS_MAX);
     for (int size = count; size > 0; size /= 2)
         for (int from = 0; from < count; from += size) {
             struct limits limits = r->limits;
-            int more = 0;
+            int newly_disabled = 0;
             for (int i = from; i < from + size && i < count; i++) {
-                more += !limits.without[fired[i]];
-                limits.without[fired[i]] = true;
+                newly_disabled += !limits.fault_disabled[fired[i]];
+                limits.fault_disabled[fired[i]] = true;
             }
-            if (more > 0)
-                (void)try(r, &limits);
+            if (newly_disabled > 0)
+                (void)try_limits(r, &limits);
         }
     r->runs_max = REDUCE_RUNS_MAX;
 }
 
 static void fewer_calls(struct reduction *r)
 {
-    uint32_t enough = r->result.calls_drawn, few = 0;
-    if (enough == 0)
-        enough = r->limits.calls_max > 0 ? r->limits.calls_max : CALLS_UNKNOWN;
-    while (enough > few + 1) {
+    uint32_t failing_calls = r->result.calls_per_round, passing_calls = 0;
+    if (failing_calls == 0)
+        failing_calls = r->limits.calls_max > 0 ? r->limits.calls_max : CALLS_UNKNOWN;
+    while (failing_calls > passing_calls + 1) {
         struct limits limits = r->limits;
-        limits.calls_max = few + (enough - few) / 2;
-        if (try(r, &limits))
-            enough = limits.calls_max;
+        limits.calls_max = passing_calls + (failing_calls - passing_calls) / 2;
+        if (try_limits(r, &limits))
+            failing_calls = limits.calls_max;
         else
-            few = limits.calls_max;
+            passing_calls = limits.calls_max;
     }
 }
 
 bool reduce(struct reduction *r, run_call run, const struct run_result *found,
-            const struct limits *limits, double bound_s)
+            const struct limits *limits, double cpu_limit_s)
 {
     struct limits none = {0};
     *r = (struct reduction){.seed = found->seed,
                             .run = run,
-                            .bound_s = bound_s,
+                            .cpu_limit_s = cpu_limit_s,
                             .runs_max = REDUCE_RUNS_MAX,
                             .limits = limits != NULL ? *limits : none,
                             .result = *found,
                             .until_ns = (uint64_t)((now_s() + REDUCE_SECONDS_MAX) * 1e9)};
     if (subprocess_init(&r->subprocess) != 0)
         return false;
-    snprintf(r->first, sizeof r->first, "%s", found->failure);
+    snprintf(r->original_failure, sizeof r->original_failure, "%s", found->failure);
     struct limits initial = r->limits, before;
     for (int pass = 0; pass < PASSES_MAX && !budget_spent(r); pass++) {
         before = r->limits;
         fewer_rounds(r);
         fewer_faults(r);
         fewer_calls(r);
-        r->any = memcmp(&initial.without, &r->limits.without, sizeof initial.without) == 0 &&
-                 initial.calls_max == r->limits.calls_max;
-        if (!r->any && limits_same(&before, &r->limits))
+        r->accept_any_failure = memcmp(&initial.fault_disabled, &r->limits.fault_disabled,
+                                       sizeof initial.fault_disabled) == 0 &&
+                                initial.calls_max == r->limits.calls_max;
+        if (!r->accept_any_failure && limits_same(&before, &r->limits))
             break;
     }
     /* Run once more to collect the events of the key that the final failure names. */

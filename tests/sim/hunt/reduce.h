@@ -20,17 +20,17 @@ struct reduction {
     /* The child process of the runs. At the end it holds the events of the shortest failing run. */
     struct subprocess subprocess;
     /* The remaining fields are private. */
-    double bound_s;
+    double cpu_limit_s;
     unsigned runs_max;
     uint64_t until_ns;
-    char first[512];
-    bool any;
+    char original_failure[512];
+    bool accept_any_failure; /* a shorter run may fail differently from the original */
 };
 
-/* Reduces the failing run `found`, which was made with `limits` and a CPU time limit of `bound_s`.
- * Returns false if the failure does not reproduce. */
+/* Reduces the failing run `found`, which was made with `limits` and a CPU time limit of
+ * `cpu_limit_s`. Returns false if the failure does not reproduce. */
 bool reduce(struct reduction *reduction, run_call run, const struct run_result *found,
-            const struct limits *limits, double bound_s);
+            const struct limits *limits, double cpu_limit_s);
 void reduce_print(const struct reduction *reduction, FILE *to);
 void reduce_fini(struct reduction *reduction);
 /* Returns true if two failure messages differ only in numbers, or if both report a violation in the

@@ -26,20 +26,20 @@ static void run_workload(struct sim *sim, const struct limits *limits, struct ru
                              .calls = w->calls_made,
                              .records_ok = w->ops_ok,
                              .records_failed = w->ops_failed,
-                             .records_doubtful = w->ops_doubtful,
+                             .records_doubtful = w->ops_in_doubt,
                              .records_damaged = w->reads_damaged,
                              .gave_up = w->history.gave_up,
                              .compacted = w->compacted,
                              .recycled = w->recycled,
                              .checked = w->checked,
                              .rounds = (uint32_t)w->round,
-                             .calls_drawn = w->plan.calls,
+                             .calls_per_round = w->plan.calls,
                              .unsurvivable = w->plan.unsurvivable,
                              .failed = sim->failed};
     memcpy(r->faults, sim->faults, sizeof r->faults);
     memcpy(r->failure, sim->failure, sizeof r->failure);
-    sim->story = false;
-    sim->listen = NULL;
+    sim->print_trace = false;
+    sim->on_trace = NULL;
     workload_fini(w);
     sim_fini(sim);
     free(w);
@@ -51,13 +51,13 @@ void run_seed(uint64_t seed, const struct limits *limits, struct events *events,
     struct sim sim;
     sim_init(&sim, seed, false);
     if (events != NULL) {
-        sim.listen = events_listen;
-        sim.listener = events;
+        sim.on_trace = events_listen;
+        sim.on_trace_arg = events;
     }
     run_workload(&sim, limits, ret_result);
 }
 
-void run_story(uint64_t seed, const struct limits *limits, struct run_result *ret_result)
+void run_seed_traced(uint64_t seed, const struct limits *limits, struct run_result *ret_result)
 {
     struct sim sim;
     sim_init(&sim, seed, true);
@@ -67,21 +67,21 @@ void run_story(uint64_t seed, const struct limits *limits, struct run_result *re
 /* Prints the shorter of the two lists: the disabled faults or the enabled ones. */
 static int faults_print(const struct limits *limits, char *to, size_t size)
 {
-    int out = 0, at = 0;
+    int disabled_count = 0, at = 0;
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
-        out += limits->without[i];
-    if (out == 0)
+        disabled_count += limits->fault_disabled[i];
+    if (disabled_count == 0)
         return 0;
-    if (out == SIM_FAULT_COUNT)
+    if (disabled_count == SIM_FAULT_COUNT)
         return snprintf(to, size, " --without all");
-    bool only = out > SIM_FAULT_COUNT / 2;
-    const char *before = only ? " --only " : " --without ";
+    bool only = disabled_count > SIM_FAULT_COUNT / 2;
+    const char *separator = only ? " --only " : " --without ";
     for (int i = 0; i < SIM_FAULT_COUNT && (size_t)at < size; i++) {
-        if (limits->without[i] == only)
+        if (limits->fault_disabled[i] == only)
             continue;
-        at +=
-            snprintf(to + at, size - (size_t)at, "%s%s", before, sim_fault_name((enum sim_fault)i));
-        before = ",";
+        at += snprintf(to + at, size - (size_t)at, "%s%s", separator,
+                       sim_fault_name((enum sim_fault)i));
+        separator = ",";
     }
     return at;
 }
@@ -119,7 +119,7 @@ static uint64_t mono_ns(void)
     return (uint64_t)t.tv_sec * SIM_S + (uint64_t)t.tv_nsec;
 }
 
-static void signals(sigset_t *ret_set)
+static void handled_signals(sigset_t *ret_set)
 {
     sigemptyset(ret_set);
     sigaddset(ret_set, SIGCHLD);
@@ -130,7 +130,7 @@ static void signals(sigset_t *ret_set)
 void subprocess_prepare(void)
 {
     sigset_t set;
-    signals(&set);
+    handled_signals(&set);
     sigprocmask(SIG_BLOCK, &set, NULL);
     /* The first backtrace() loads a library, which a signal handler must not do. */
     void *frames[1];
@@ -185,7 +185,7 @@ static _Noreturn void child_run(struct subprocess *subprocess, run_call run,
     signal(SIGINT, SIG_IGN); /* Ctrl-C is for the parent to handle */
     signal(SIGTERM, SIG_IGN);
     signal(SIGABRT, on_abort);
-    signals(&set);
+    handled_signals(&set);
     sigprocmask(SIG_UNBLOCK, &set, NULL);
     struct rlimit no_core = {0, 0}, memory = {MEMORY_MAX, MEMORY_MAX};
     setrlimit(RLIMIT_CORE, &no_core);
@@ -256,8 +256,8 @@ static void error_line(const struct subprocess *subprocess, char *ret_line, size
 }
 
 /* Fills in the result for a child that did not end normally. */
-static void died(const struct subprocess *subprocess, int status, double bound_s, bool late,
-                 struct run_result *r)
+static void report_abnormal_exit(const struct subprocess *subprocess, int status,
+                                 double cpu_limit_s, bool timed_out, struct run_result *r)
 {
     char line[400];
     if (r->failed)
@@ -265,8 +265,9 @@ static void died(const struct subprocess *subprocess, int status, double bound_s
     error_line(subprocess, line, sizeof line);
     r->seed = subprocess->seed;
     r->failed = true;
-    if (late)
-        snprintf(r->failure, sizeof r->failure, "has not ended after %.0f s of CPU time", bound_s);
+    if (timed_out)
+        snprintf(r->failure, sizeof r->failure, "has not ended after %.0f s of CPU time",
+                 cpu_limit_s);
     else if (WIFSIGNALED(status))
         snprintf(r->failure, sizeof r->failure, "crashed: %s%s", strsignal(WTERMSIG(status)), line);
     else
@@ -275,26 +276,27 @@ static void died(const struct subprocess *subprocess, int status, double bound_s
 
 /* Checks the time limit mainly by CPU time, because on a busy machine a run mostly waits for a
  * CPU. */
-static bool is_late(const struct subprocess *subprocess, double bound_s)
+static bool exceeded_time_limit(const struct subprocess *subprocess, double cpu_limit_s)
 {
     struct timespec cpu = {0};
     clockid_t clock;
     if (clock_getcpuclockid(subprocess->pid, &clock) == 0)
         (void)clock_gettime(clock, &cpu);
-    return (double)cpu.tv_sec + (double)cpu.tv_nsec / 1e9 > bound_s ||
-           (double)(mono_ns() - subprocess->begun_ns) / 1e9 > 30 * bound_s;
+    return (double)cpu.tv_sec + (double)cpu.tv_nsec / 1e9 > cpu_limit_s ||
+           (double)(mono_ns() - subprocess->begun_ns) / 1e9 > 30 * cpu_limit_s;
 }
 
-bool subprocess_ended(struct subprocess *subprocess, double bound_s, struct run_result *ret_result)
+bool subprocess_ended(struct subprocess *subprocess, double cpu_limit_s,
+                      struct run_result *ret_result)
 {
     int status;
     struct rusage usage;
-    bool late = false;
+    bool timed_out = false;
     if (subprocess->pid == 0)
         return false;
     pid_t pid = wait4(subprocess->pid, &status, WNOHANG, &usage);
-    if (pid == 0 && is_late(subprocess, bound_s)) {
-        late = true;
+    if (pid == 0 && exceeded_time_limit(subprocess, cpu_limit_s)) {
+        timed_out = true;
         kill(subprocess->pid, SIGKILL);
         pid = wait4(subprocess->pid, &status, 0, &usage);
     }
@@ -302,8 +304,8 @@ bool subprocess_ended(struct subprocess *subprocess, double bound_s, struct run_
         return false;
     subprocess->pid = 0;
     *ret_result = subprocess->shared->result;
-    if (!subprocess->shared->ended || late)
-        died(subprocess, status, bound_s, late, ret_result);
+    if (!subprocess->shared->ended || timed_out)
+        report_abnormal_exit(subprocess, status, cpu_limit_s, timed_out, ret_result);
     ret_result->cpu_ns = (uint64_t)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) * SIM_S +
                          (uint64_t)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) * SIM_US;
     ret_result->memory_bytes = (uint64_t)usage.ru_maxrss * 1024;
@@ -323,7 +325,7 @@ int subprocess_wait(double seconds)
 {
     sigset_t set;
     struct timespec t = {(time_t)seconds, (long)((seconds - (double)(time_t)seconds) * 1e9)};
-    signals(&set);
+    handled_signals(&set);
     int number = sigtimedwait(&set, NULL, &t);
     return number > 0 ? number : 0;
 }

@@ -18,8 +18,8 @@ struct run_result {
     uint64_t compacted, recycled;
     struct checked checked;
     uint64_t faults[SIM_FAULT_COUNT];
-    uint32_t rounds;      /* rounds started */
-    uint32_t calls_drawn; /* calls per round */
+    uint32_t rounds;          /* rounds started */
+    uint32_t calls_per_round; /* calls per round */
     bool unsurvivable;
     bool failed;
     char failure[512];
@@ -29,10 +29,10 @@ struct run_result {
 typedef void (*run_call)(uint64_t seed, const struct limits *limits, struct events *events,
                          struct run_result *ret_result);
 
-/* These run the simulator. run_story() also prints the whole trace. */
+/* These run the simulator in this process. run_seed_traced() also prints the whole trace. */
 void run_seed(uint64_t seed, const struct limits *limits, struct events *events,
               struct run_result *ret_result);
-void run_story(uint64_t seed, const struct limits *limits, struct run_result *ret_result);
+void run_seed_traced(uint64_t seed, const struct limits *limits, struct run_result *ret_result);
 /* Formats the command that reproduces the run, without a newline. */
 void run_command(uint64_t seed, const struct limits *limits, char *ret_text, size_t size);
 
@@ -58,8 +58,9 @@ void subprocess_fini(struct subprocess *subprocess);
 int subprocess_start(struct subprocess *subprocess, run_call run, uint64_t seed,
                      const struct limits *limits, uint32_t key);
 /* Returns true, and fills in `*ret_result`, if the run has ended. It does not wait for the run. A
- * run that has used more than `bound_s` seconds of CPU time is killed and counts as failed. */
-bool subprocess_ended(struct subprocess *subprocess, double bound_s, struct run_result *ret_result);
+ * run that has used more than `cpu_limit_s` seconds of CPU time is killed and counts as failed. */
+bool subprocess_ended(struct subprocess *subprocess, double cpu_limit_s,
+                      struct run_result *ret_result);
 void subprocess_kill(struct subprocess *subprocess);
 /* Waits for one of the blocked signals and returns it, or returns 0 after `seconds`. */
 int subprocess_wait(double seconds);

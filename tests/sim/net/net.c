@@ -4,7 +4,7 @@
 
 #include <errno.h>
 
-static void pump(void *owner, uint64_t side);
+static void deliver_next(void *owner, uint64_t side);
 
 static bool link_blocked(const struct vconn *c, int side)
 {
@@ -49,13 +49,13 @@ void vconn_push(struct flow *flow, const uint8_t *bytes, size_t len, uint64_t no
     flow->sent += len;
 }
 
-void vconn_pump_soon(struct vconn *c, int side, uint64_t delay_ns)
+void vconn_schedule_delivery(struct vconn *c, int side, uint64_t delay_ns)
 {
     struct flow *flow = &c->flow[side];
-    if (flow->pumping || c->dead)
+    if (flow->delivery_scheduled || c->dead)
         return;
-    flow->pumping = true;
-    sim_after(c->net->sim, delay_ns, pump, c, (uint64_t)side);
+    flow->delivery_scheduled = true;
+    sim_after(c->net->sim, delay_ns, deliver_next, c, (uint64_t)side);
 }
 
 /* --- Completions ------------------------------------------------------------------------------ */
@@ -93,7 +93,7 @@ static void send_check(struct vconn *c, int side, const struct send *send)
                  side == CLIENT ? "client" : "node");
 }
 
-void vconn_sends_end(struct vconn *c, int side, int32_t error)
+void vconn_complete_sends(struct vconn *c, int side, int32_t error)
 {
     struct flow *flow = &c->flow[side];
     uint64_t read = flow->delivered + c->net->options.window_bytes;
@@ -106,20 +106,20 @@ void vconn_sends_end(struct vconn *c, int side, int32_t error)
     }
 }
 
-static void sends_later(void *owner, uint64_t side)
+static void complete_sends_event(void *owner, uint64_t side)
 {
     struct vconn *c = owner;
     uint64_t paused_until =
         side == NODE ? c->net->callbacks.node_paused_until(c->net->owner, c->node) : 0;
     if (paused_until > 0) {
-        sim_at(c->net->sim, paused_until, sends_later, c, side);
+        sim_at(c->net->sim, paused_until, complete_sends_event, c, side);
         return;
     }
     if (c->open[side])
-        vconn_sends_end(c, (int)side, c->notified[side] ? -ECONNRESET : 0);
+        vconn_complete_sends(c, (int)side, c->notified[side] ? -ECONNRESET : 0);
 }
 
-static void send_take(struct vconn *c, int side, void *op, const uint8_t *bytes, size_t len)
+static void send_start(struct vconn *c, int side, void *op, const uint8_t *bytes, size_t len)
 {
     struct flow *flow = &c->flow[side];
     if (flow->send_count == flow->send_capacity) {
@@ -136,19 +136,19 @@ static void send_take(struct vconn *c, int side, void *op, const uint8_t *bytes,
     else
         flow->sent += len;
     uint64_t hash = XXH3_64bits(bytes, len);
-    sim_mix(c->net->sim, hash);
+    sim_hash_add(c->net->sim, hash);
     flow->sends[flow->send_count++] =
         (struct send){.op = op, .end = flow->sent, .bytes = bytes, .len = len, .hash = hash};
     if (side == CLIENT && c->dead && c->net->callbacks.node_listening(c->net->owner, c->node) >= 0)
         vconn_reset_soon(c, vnet_delay(c->net));
-    vconn_pump_soon(c, side, vconn_delay(c));
-    sim_after(c->net->sim, 1 + rng_below(&c->timing_rng, 20 * SIM_US), sends_later, c,
+    vconn_schedule_delivery(c, side, vconn_delay(c));
+    sim_after(c->net->sim, 1 + rng_below(&c->timing_rng, 20 * SIM_US), complete_sends_event, c,
               (uint64_t)side);
 }
 
 /* --- The node's side -------------------------------------------------------------------------- */
 
-void vconn_over(struct vconn *c)
+void vconn_free_if_closed(struct vconn *c)
 {
     if (c->open[CLIENT] || c->open[NODE])
         return;
@@ -157,7 +157,7 @@ void vconn_over(struct vconn *c)
     flow_free(&c->flow[NODE]);
 }
 
-static bool handle_take(struct vconn *c)
+static bool handle_allocate(struct vconn *c)
 {
     struct vconn **table = c->net->by_handle[c->node];
     for (uint32_t i = 0; i < c->net->options.connections_max; i++)
@@ -187,18 +187,18 @@ static void node_reject(struct vconn *c, const struct wire_hello_node *hello)
     }
     c->open[NODE] = false;
     c->flow[NODE].fin = true;
-    vconn_pump_soon(c, NODE, vnet_delay(c->net));
-    vconn_over(c);
+    vconn_schedule_delivery(c, NODE, vnet_delay(c->net));
+    vconn_free_if_closed(c);
 }
 
-static void hello_arrives(struct vconn *c)
+static void on_hello(struct vconn *c)
 {
     struct vnet *net = c->net;
     struct wire_hello_client hello;
     struct wire_hello_node response;
     int rc = wire_hello_client_decode(c->hello, &hello);
     sim_trace(net->sim, "net: %u hello to node %u: %d", c->id, c->node, rc);
-    if (rc == 0 && !handle_take(c))
+    if (rc == 0 && !handle_allocate(c))
         rc = KHO_ECONNLIMIT;
     if (rc == KHO_EMALFORMED) {
         node_reject(c, NULL);
@@ -215,14 +215,14 @@ static void hello_arrives(struct vconn *c)
 
 /* Delivers bytes to the node: to the driver until HELLO is complete, then to the core. Returns the
  * number of bytes consumed. */
-static size_t node_takes(struct vconn *c, const uint8_t *bytes, size_t len)
+static size_t deliver_to_node(struct vconn *c, const uint8_t *bytes, size_t len)
 {
     if (c->handle[NODE] < 0) {
         size_t part = (size_t)kho_min(len, sizeof c->hello - c->hello_len);
         memcpy(c->hello + c->hello_len, bytes, part);
         c->hello_len += part;
         if (c->hello_len == sizeof c->hello)
-            hello_arrives(c);
+            on_hello(c);
         return part;
     }
     if (c->net->callbacks.node_receive_max != NULL)
@@ -232,7 +232,7 @@ static size_t node_takes(struct vconn *c, const uint8_t *bytes, size_t len)
     return len;
 }
 
-static void raw_takes(struct vconn *c, const uint8_t *bytes, size_t len)
+static void deliver_to_raw(struct vconn *c, const uint8_t *bytes, size_t len)
 {
     if (c->inbox_len + len > c->inbox_capacity) {
         c->inbox_capacity = (c->inbox_len + len) * 2;
@@ -243,18 +243,18 @@ static void raw_takes(struct vconn *c, const uint8_t *bytes, size_t len)
     c->inbox_len += len;
 }
 
-static size_t side_takes(struct vconn *c, int side, const uint8_t *bytes, size_t len)
+static size_t deliver_to_side(struct vconn *c, int side, const uint8_t *bytes, size_t len)
 {
     if (side == NODE)
-        return node_takes(c, bytes, len);
+        return deliver_to_node(c, bytes, len);
     if (c->raw)
-        raw_takes(c, bytes, len);
+        deliver_to_raw(c, bytes, len);
     else
         c->net->callbacks.client_received(c->net->owner, c->client, c->handle[CLIENT], bytes, len);
     return len;
 }
 
-void vconn_side_ends(struct vconn *c, int side, int error)
+void vconn_notify_end(struct vconn *c, int side, int error)
 {
     if (!c->open[side] || c->notified[side])
         return;
@@ -263,7 +263,7 @@ void vconn_side_ends(struct vconn *c, int side, int error)
               error);
     if (side == NODE && c->handle[NODE] < 0) {
         c->open[NODE] = false; /* HELLO was incomplete */
-        vconn_over(c);
+        vconn_free_if_closed(c);
     } else if (side == NODE) {
         c->net->callbacks.node_disconnected(c->net->owner, c->node, c->handle[NODE], error);
     } else if (!c->raw) {
@@ -274,39 +274,39 @@ void vconn_side_ends(struct vconn *c, int side, int error)
 /* --- Delivery --------------------------------------------------------------------------------- */
 
 /* Delivers the next bytes of a flow to its receiver. */
-static void pump(void *owner, uint64_t from)
+static void deliver_next(void *owner, uint64_t from)
 {
     struct vconn *c = owner;
     struct vnet *net = c->net;
     int side = (int)from, to = !side;
     struct flow *flow = &c->flow[side];
-    flow->pumping = false;
+    flow->delivery_scheduled = false;
     if (c->dead || !c->open[to] || c->notified[to] || !c->established)
         return;
     uint64_t paused_until = to == NODE ? net->callbacks.node_paused_until(net->owner, c->node) : 0;
     if (paused_until > 0) {
-        vconn_pump_soon(c, side, paused_until - net->sim->now_ns);
+        vconn_schedule_delivery(c, side, paused_until - net->sim->now_ns);
         return;
     }
     if (link_blocked(c, side)) {
-        vconn_pump_soon(c, side, 20 * SIM_MS + vnet_delay(net));
+        vconn_schedule_delivery(c, side, 20 * SIM_MS + vnet_delay(net));
         return;
     }
     if (flow->len == 0) {
         if (flow->fin)
-            vconn_side_ends(c, to, 0);
+            vconn_notify_end(c, to, 0);
         return;
     }
     if (!flow->receiving)
         return; /* OP_RECEIVE restarts the delivery */
     if (flow->slow_until > net->sim->now_ns) {
-        vconn_pump_soon(c, side, flow->slow_until - net->sim->now_ns);
+        vconn_schedule_delivery(c, side, flow->slow_until - net->sim->now_ns);
         return;
     }
     size_t len = (size_t)kho_min(flow->len, 256 << 10);
     if (net->options.chunk_bytes_max > 0)
         len = (size_t)kho_min(len, rng_between(&c->timing_rng, 1, net->options.chunk_bytes_max));
-    if (rng_chance(&c->timing_rng, net->options.cut_ppm)) {
+    if (rng_chance(&c->timing_rng, net->options.short_delivery_ppm)) {
         len = (size_t)rng_between(&c->timing_rng, 1, kho_min(len, 64));
         sim_fault(net->sim, SIM_FAULT_cut);
     }
@@ -315,11 +315,11 @@ static void pump(void *owner, uint64_t from)
         sim_fault(net->sim, SIM_FAULT_reorder);
     *newest = kho_max(*newest, flow->pushed_ns);
     /* Deliver a private copy and poison it afterwards, to expose a core that keeps the pointer. */
-    uint8_t *piece = malloc(len);
-    KHO_ASSERT(piece != NULL);
-    memcpy(piece, flow->bytes + flow->start, len);
-    size_t taken = side_takes(c, to, piece, len);
-    sim_free_poisoned(piece, len);
+    uint8_t *copy = malloc(len);
+    KHO_ASSERT(copy != NULL);
+    memcpy(copy, flow->bytes + flow->start, len);
+    size_t taken = deliver_to_side(c, to, copy, len);
+    sim_free_poisoned(copy, len);
     /* The call may have closed the connection. */
     if (flow->bytes != NULL) {
         flow->start += taken;
@@ -328,9 +328,9 @@ static void pump(void *owner, uint64_t from)
     flow->delivered += taken;
     /* The send time of the remaining bytes is not tracked, so use the present as an upper bound. */
     flow->pushed_ns = net->sim->now_ns;
-    sim_after(net->sim, 1, sends_later, c, (uint64_t)side);
+    sim_after(net->sim, 1, complete_sends_event, c, (uint64_t)side);
     if (flow->len > 0 || flow->fin)
-        vconn_pump_soon(c, side, rng_below(&c->timing_rng, net->options.delay_ns / 4 + 1));
+        vconn_schedule_delivery(c, side, rng_below(&c->timing_rng, net->options.delay_ns / 4 + 1));
 }
 
 /* --- Operations of the client ----------------------------------------------------------------- */
@@ -363,7 +363,7 @@ static struct vconn *client_conn(struct vnet *net, uint32_t client, int32_t hand
     return NULL;
 }
 
-static void connect_arrives(void *owner, uint64_t tries)
+static void on_connect_attempt(void *owner, uint64_t tries)
 {
     struct vconn *c = owner;
     struct vnet *net = c->net;
@@ -377,7 +377,7 @@ static void connect_arrives(void *owner, uint64_t tries)
             complete(c, CLIENT, op, -ETIMEDOUT);
             return;
         }
-        sim_after(net->sim, SIM_S, connect_arrives, c, tries + 1);
+        sim_after(net->sim, SIM_S, on_connect_attempt, c, tries + 1);
         return;
     }
     c->connect = NULL;
@@ -411,10 +411,10 @@ static void client_connect(struct vnet *net, uint32_t client, struct client_op *
     struct vconn *c = vconn_make(net, client, node);
     c->handle[CLIENT] = op->conn;
     c->connect = op;
-    sim_after(net->sim, vnet_delay(net) * 2, connect_arrives, c, 0);
+    sim_after(net->sim, vnet_delay(net) * 2, on_connect_attempt, c, 0);
 }
 
-static void client_close_ends(void *owner, uint64_t arg)
+static void complete_client_close(void *owner, uint64_t arg)
 {
     struct vconn *c = owner;
     struct client_op *op = c->close_client;
@@ -427,13 +427,13 @@ static void client_close_ends(void *owner, uint64_t arg)
         c->connect = NULL;
         complete(c, CLIENT, connect, -ECANCELED);
     }
-    vconn_sends_end(c, CLIENT, -ECANCELED);
+    vconn_complete_sends(c, CLIENT, -ECANCELED);
     c->open[CLIENT] = false;
     c->flow[CLIENT].fin = true;
     if (!c->established)
         c->dead = true;
-    vconn_pump_soon(c, CLIENT, vnet_delay(c->net));
-    vconn_over(c);
+    vconn_schedule_delivery(c, CLIENT, vnet_delay(c->net));
+    vconn_free_if_closed(c);
     complete(c, CLIENT, op, 0);
 }
 
@@ -450,17 +450,17 @@ void vnet_client_op(struct vnet *net, uint32_t client, struct client_op *op)
         return;
     }
     if (op->kind == CLIENT_OP_SEND) {
-        send_take(c, CLIENT, op, op->data, op->len);
+        send_start(c, CLIENT, op, op->data, op->len);
         return;
     }
     KHO_ASSERT(op->kind == CLIENT_OP_CLOSE);
     c->close_client = op;
-    sim_after(net->sim, rng_below(&net->rng, 50 * SIM_US), client_close_ends, c, 0);
+    sim_after(net->sim, rng_below(&net->rng, 50 * SIM_US), complete_client_close, c, 0);
 }
 
 /* --- Operations of the node ------------------------------------------------------------------- */
 
-static void node_close_ends(void *owner, uint64_t arg)
+static void complete_node_close(void *owner, uint64_t arg)
 {
     struct vconn *c = owner;
     struct vnet *net = c->net;
@@ -470,19 +470,19 @@ static void node_close_ends(void *owner, uint64_t arg)
         return;
     uint64_t paused_until = net->callbacks.node_paused_until(net->owner, c->node);
     if (paused_until > 0) {
-        sim_at(net->sim, paused_until, node_close_ends, c, 0);
+        sim_at(net->sim, paused_until, complete_node_close, c, 0);
         return;
     }
     c->close_node = NULL;
-    vconn_sends_end(c, NODE, -ECANCELED);
+    vconn_complete_sends(c, NODE, -ECANCELED);
     c->open[NODE] = false;
     vconn_handle_free(c);
     c->flow[NODE].fin = true;
     /* Closing a socket with unread bytes resets the connection, so bytes in flight may be lost. */
     if (c->flow[CLIENT].len > 0 && rng_below(&net->rng, 3) == 0)
         c->flow[NODE].len = 0;
-    vconn_pump_soon(c, NODE, vnet_delay(net));
-    vconn_over(c);
+    vconn_schedule_delivery(c, NODE, vnet_delay(net));
+    vconn_free_if_closed(c);
     complete(c, NODE, op, 0);
 }
 
@@ -498,26 +498,26 @@ void vnet_node_op(struct vnet *net, uint32_t node, struct op *op)
     }
     switch (op->kind) {
     case OP_SEND:
-        send_take(c, NODE, op, op->data, op->len);
+        send_start(c, NODE, op, op->data, op->len);
         break;
     case OP_RECEIVE:
         c->flow[CLIENT].receiving = op->len != 0;
         if (op->len != 0)
-            vconn_pump_soon(c, CLIENT, 1);
+            vconn_schedule_delivery(c, CLIENT, 1);
         complete(c, NODE, op, 0);
         break;
     default:
         KHO_ASSERT(op->kind == OP_CLOSE);
         c->close_node = op;
-        sim_after(net->sim, rng_below(&net->rng, 50 * SIM_US), node_close_ends, c, 0);
+        sim_after(net->sim, rng_below(&net->rng, 50 * SIM_US), complete_node_close, c, 0);
     }
 }
 
 void vconn_wake(void *owner, uint64_t arg)
 {
     (void)arg;
-    sends_later(owner, NODE);
-    node_close_ends(owner, 0);
+    complete_sends_event(owner, NODE);
+    complete_node_close(owner, 0);
 }
 
 /* --- Creation and destruction ----------------------------------------------------------------- */

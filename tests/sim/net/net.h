@@ -47,11 +47,11 @@ struct vnet_callbacks {
 };
 
 struct vnet_options {
-    uint64_t delay_ns;        /* typical one-way delay */
-    uint32_t chunk_bytes_max; /* maximum bytes per delivery; 0 delivers all that is available */
-    uint32_t cut_ppm;         /* chance that a delivery is cut to a few bytes */
-    uint32_t connections_max; /* per node, at most VNET_CONNS_MAX */
-    uint64_t window_bytes;    /* a send completes once at most this many bytes are unread */
+    uint64_t delay_ns;           /* typical one-way delay */
+    uint32_t chunk_bytes_max;    /* maximum bytes per delivery; 0 delivers all that is available */
+    uint32_t short_delivery_ppm; /* chance that a delivery is cut to a few bytes */
+    uint32_t connections_max;    /* per node, at most VNET_CONNS_MAX */
+    uint64_t window_bytes;       /* a send completes once at most this many bytes are unread */
 };
 
 struct vnet *vnet_create(struct sim *sim, const struct vnet_options *options,
@@ -64,29 +64,30 @@ void vnet_client_op(struct vnet *net, uint32_t client, struct client_op *op);
 void vnet_node_op(struct vnet *net, uint32_t node, struct op *op);
 /* The node has crashed with all its operations. If `silent` is set, as after a power cut, its peers
  * notice only after a long time. Otherwise they notice soon. */
-void vnet_node_gone(struct vnet *net, uint32_t node, bool silent);
+void vnet_node_crashed(struct vnet *net, uint32_t node, bool silent);
 /* The node has restarted. Clients that still send on its old connections get a reset. */
-void vnet_node_back(struct vnet *net, uint32_t node);
+void vnet_node_restarted(struct vnet *net, uint32_t node);
 /* A paused node resumes earlier than it announced. */
 void vnet_node_resume(struct vnet *net, uint32_t node);
-void vnet_client_gone(struct vnet *net, uint32_t client, bool silent);
+void vnet_client_crashed(struct vnet *net, uint32_t client, bool silent);
 
 /* --- Faults ----------------------------------------------------------------------------------- */
 
 /* Each of these affects a random connection, and returns false if there is none.
  *
- * - vnet_drop() breaks it. With `half`, one end does not notice for a long time.
+ * - vnet_break_connection() breaks it. With `half_open`, one end does not notice for a long time.
  * - vnet_slow_reader() makes one end stop reading for the duration `ns`.
  * - vnet_lag() adds `lag_ns` to the delay of its deliveries. That lasts for the duration `ns`. */
-bool vnet_drop(struct vnet *net, struct kho_random *rng, bool half);
+bool vnet_break_connection(struct vnet *net, struct kho_random *rng, bool half_open);
 bool vnet_slow_reader(struct vnet *net, struct kho_random *rng, uint64_t ns);
 bool vnet_lag(struct vnet *net, struct kho_random *rng, uint64_t lag_ns, uint64_t ns);
 /* Opens `count` connections to a shard, which send only their HELLO and stay open for `ns`. */
-void vnet_crowd(struct vnet *net, uint32_t node, uint32_t shard, uint32_t count, uint64_t ns);
+void vnet_open_idle_connections(struct vnet *net, uint32_t node, uint32_t shard, uint32_t count,
+                                uint64_t ns);
 /* Blocks or opens one direction between a client (UINT32_MAX: all clients) and a node. */
 void vnet_block(struct vnet *net, uint32_t client, uint32_t node, bool to_node, bool blocked);
 /* Ends all blocked links, added delays and slow readers. */
-void vnet_open_all(struct vnet *net);
+void vnet_heal(struct vnet *net);
 
 /* --- Raw connections -------------------------------------------------------------------------- */
 

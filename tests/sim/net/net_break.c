@@ -7,7 +7,7 @@
 /* --- Breaks ----------------------------------------------------------------------------------- */
 
 /* One end learns that the connection has broken, and its sends fail. */
-static void break_arrives(void *owner, uint64_t side)
+static void on_break_noticed(void *owner, uint64_t side)
 {
     struct vconn *c = owner;
     if (!c->open[side] || c->notified[side])
@@ -15,31 +15,31 @@ static void break_arrives(void *owner, uint64_t side)
     uint64_t paused_until =
         side == NODE ? c->net->callbacks.node_paused_until(c->net->owner, c->node) : 0;
     if (paused_until > 0) {
-        sim_at(c->net->sim, paused_until, break_arrives, c, side);
+        sim_at(c->net->sim, paused_until, on_break_noticed, c, side);
         return;
     }
     if (c->raw && side == CLIENT)
         c->open[CLIENT] = false;
-    vconn_sends_end(c, (int)side, -ECONNRESET);
-    vconn_side_ends(c, (int)side, -ECONNRESET);
-    vconn_over(c);
+    vconn_complete_sends(c, (int)side, -ECONNRESET);
+    vconn_notify_end(c, (int)side, -ECONNRESET);
+    vconn_free_if_closed(c);
 }
 
 void vconn_reset_soon(struct vconn *c, uint64_t delay_ns)
 {
     if (c->open[CLIENT] && !c->notified[CLIENT])
-        sim_after(c->net->sim, delay_ns, break_arrives, c, CLIENT);
+        sim_after(c->net->sim, delay_ns, on_break_noticed, c, CLIENT);
 }
 
 static void conn_break(struct vconn *c, uint64_t client_after, uint64_t node_after)
 {
     c->dead = true;
-    sim_after(c->net->sim, client_after, break_arrives, c, CLIENT);
-    sim_after(c->net->sim, node_after, break_arrives, c, NODE);
+    sim_after(c->net->sim, client_after, on_break_noticed, c, CLIENT);
+    sim_after(c->net->sim, node_after, on_break_noticed, c, NODE);
 }
 
 /* Handles the crash of the process at one end. */
-static void side_gone(struct vconn *c, int side, bool silent)
+static void side_crashed(struct vconn *c, int side, bool silent)
 {
     c->open[side] = false;
     c->flow[side].send_count = 0;
@@ -56,24 +56,24 @@ static void side_gone(struct vconn *c, int side, bool silent)
         /* Bytes that were sent earlier may still arrive. */
         if (!silent && rng_below(&c->net->rng, 2) == 0) {
             c->flow[side].fin = true;
-            vconn_pump_soon(c, side, after);
+            vconn_schedule_delivery(c, side, after);
         } else {
             conn_break(c, after, after);
         }
     }
     if (!c->established)
         c->dead = true;
-    vconn_over(c);
+    vconn_free_if_closed(c);
 }
 
-void vnet_node_gone(struct vnet *net, uint32_t node, bool silent)
+void vnet_node_crashed(struct vnet *net, uint32_t node, bool silent)
 {
     for (size_t i = net->first_live; i < net->conn_count; i++)
         if (net->conns[i]->node == node && net->conns[i]->established && net->conns[i]->open[NODE])
-            side_gone(net->conns[i], NODE, silent);
+            side_crashed(net->conns[i], NODE, silent);
 }
 
-void vnet_node_back(struct vnet *net, uint32_t node)
+void vnet_node_restarted(struct vnet *net, uint32_t node)
 {
     for (size_t i = net->first_live; i < net->conn_count; i++) {
         struct vconn *c = net->conns[i];
@@ -89,54 +89,54 @@ void vnet_node_resume(struct vnet *net, uint32_t node)
         struct vconn *c = net->conns[i];
         if (c->node != node || !c->open[NODE])
             continue;
-        c->flow[CLIENT].pumping = false;
-        vconn_pump_soon(c, CLIENT, 1);
+        c->flow[CLIENT].delivery_scheduled = false;
+        vconn_schedule_delivery(c, CLIENT, 1);
         sim_after(net->sim, 1, vconn_wake, c, 0);
     }
 }
 
-void vnet_client_gone(struct vnet *net, uint32_t client, bool silent)
+void vnet_client_crashed(struct vnet *net, uint32_t client, bool silent)
 {
     for (size_t i = net->first_live; i < net->conn_count; i++)
         if (!net->conns[i]->raw && net->conns[i]->client == client && net->conns[i]->open[CLIENT])
-            side_gone(net->conns[i], CLIENT, silent);
+            side_crashed(net->conns[i], CLIENT, silent);
 }
 
 /* Returns a random established connection, or NULL. */
-static struct vconn *conn_draw(struct vnet *net, struct kho_random *rng)
+static struct vconn *pick_connection(struct vnet *net, struct kho_random *rng)
 {
-    struct vconn *drawn = NULL;
+    struct vconn *chosen = NULL;
     uint64_t count = 0;
     for (size_t i = net->first_live; i < net->conn_count; i++) {
         struct vconn *c = net->conns[i];
         if (c->established && !c->dead && !c->raw && c->open[CLIENT] && c->open[NODE] &&
             rng_below(rng, ++count) == 0)
-            drawn = c;
+            chosen = c;
     }
-    return drawn;
+    return chosen;
 }
 
-bool vnet_drop(struct vnet *net, struct kho_random *rng, bool half)
+bool vnet_break_connection(struct vnet *net, struct kho_random *rng, bool half_open)
 {
-    struct vconn *c = conn_draw(net, rng);
+    struct vconn *c = pick_connection(net, rng);
     if (c == NULL)
         return false;
     uint64_t soon = vnet_delay(net), late = rng_between(rng, SIM_S, 30 * SIM_S);
-    bool client_late = half && rng_below(rng, 2) == 0;
-    bool node_late = half && !client_late;
+    bool client_late = half_open && rng_below(rng, 2) == 0;
+    bool node_late = half_open && !client_late;
     sim_trace(net->sim, "fault: connection %u (client %u, node %u) breaks%s", c->id, c->client,
               c->node,
               client_late ? ", the client learns late"
               : node_late ? ", the node learns late"
                           : "");
-    sim_fault(net->sim, half ? SIM_FAULT_half_drop : SIM_FAULT_drop);
+    sim_fault(net->sim, half_open ? SIM_FAULT_half_drop : SIM_FAULT_drop);
     conn_break(c, client_late ? late : soon, node_late ? late : soon);
     return true;
 }
 
 bool vnet_slow_reader(struct vnet *net, struct kho_random *rng, uint64_t ns)
 {
-    struct vconn *c = conn_draw(net, rng);
+    struct vconn *c = pick_connection(net, rng);
     if (c == NULL)
         return false;
     int from = rng_below(rng, 2) == 0 ? CLIENT : NODE;
@@ -150,10 +150,10 @@ bool vnet_slow_reader(struct vnet *net, struct kho_random *rng, uint64_t ns)
 
 bool vnet_lag(struct vnet *net, struct kho_random *rng, uint64_t lag_ns, uint64_t ns)
 {
-    struct vconn *c = conn_draw(net, rng);
+    struct vconn *c = pick_connection(net, rng);
     if (c == NULL)
         return false;
-    sim_trace(net->sim, "fault: connection %u (client %u, node %u) is late by %llu ms", c->id,
+    sim_trace(net->sim, "fault: connection %u (client %u, node %u) is delayed by %llu ms", c->id,
               c->client, c->node, (unsigned long long)(lag_ns / SIM_MS));
     sim_fault(net->sim, SIM_FAULT_delay);
     c->lag_ns = lag_ns;
@@ -168,7 +168,7 @@ void vnet_block(struct vnet *net, uint32_t client, uint32_t node, bool to_node, 
             net->blocked[i][node][to_node ? CLIENT : NODE] = blocked;
 }
 
-void vnet_open_all(struct vnet *net)
+void vnet_heal(struct vnet *net)
 {
     memset(net->blocked, 0, sizeof net->blocked);
     for (size_t i = net->first_live; i < net->conn_count; i++) {
@@ -195,7 +195,7 @@ void vnet_raw_send(struct vnet *net, struct vconn *conn, const void *bytes, size
     if (conn->dead || !conn->open[NODE])
         return;
     vconn_push(&conn->flow[CLIENT], bytes, len, net->sim->now_ns);
-    vconn_pump_soon(conn, CLIENT, vnet_delay(net));
+    vconn_schedule_delivery(conn, CLIENT, vnet_delay(net));
 }
 
 size_t vnet_raw_received(const struct vconn *conn, const uint8_t **ret_bytes, bool *ret_closed)
@@ -211,18 +211,19 @@ void vnet_raw_close(struct vnet *net, struct vconn *conn)
         return;
     conn->open[CLIENT] = false;
     conn->flow[CLIENT].fin = true;
-    vconn_pump_soon(conn, CLIENT, vnet_delay(net));
-    vconn_over(conn);
+    vconn_schedule_delivery(conn, CLIENT, vnet_delay(net));
+    vconn_free_if_closed(conn);
 }
 
-static void crowd_leaves(void *owner, uint64_t arg)
+static void close_idle_connection(void *owner, uint64_t arg)
 {
     struct vconn *c = owner;
     (void)arg;
     vnet_raw_close(c->net, c);
 }
 
-void vnet_crowd(struct vnet *net, uint32_t node, uint32_t shard, uint32_t count, uint64_t ns)
+void vnet_open_idle_connections(struct vnet *net, uint32_t node, uint32_t shard, uint32_t count,
+                                uint64_t ns)
 {
     uint8_t bytes[KHO_HELLO_CLIENT_SIZE];
     struct wire_hello_client hello = {
@@ -236,6 +237,6 @@ void vnet_crowd(struct vnet *net, uint32_t node, uint32_t shard, uint32_t count,
     for (uint32_t i = 0; i < count; i++) {
         struct vconn *c = vnet_raw_connect(net, node);
         vnet_raw_send(net, c, bytes, sizeof bytes);
-        sim_after(net->sim, ns, crowd_leaves, c, 0);
+        sim_after(net->sim, ns, close_idle_connection, c, 0);
     }
 }

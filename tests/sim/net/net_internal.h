@@ -29,9 +29,9 @@ struct flow {
     uint64_t slow_until;      /* the receiver does not read until this time */
     struct send *sends;
     size_t send_count, send_capacity;
-    bool pumping;   /* a delivery is scheduled */
-    bool receiving; /* the receiver accepts bytes */
-    bool fin;       /* the sender has closed the flow */
+    bool delivery_scheduled; /* a delivery is scheduled */
+    bool receiving;          /* the receiver accepts bytes */
+    bool fin;                /* the sender has closed the flow */
 };
 
 struct vconn {
@@ -79,11 +79,11 @@ uint64_t vconn_delay(struct vconn *conn);
 struct vconn *vconn_make(struct vnet *net, uint32_t client, uint32_t node);
 void vconn_push(struct flow *flow, const uint8_t *bytes, size_t len, uint64_t now_ns);
 /* Schedules the next delivery of a flow after `delay_ns`, unless one is already scheduled. */
-void vconn_pump_soon(struct vconn *conn, int side, uint64_t delay_ns);
+void vconn_schedule_delivery(struct vconn *conn, int side, uint64_t delay_ns);
 /* Completes the sends of one side that have been read, or all of them if `error` is not 0. */
-void vconn_sends_end(struct vconn *conn, int side, int32_t error);
+void vconn_complete_sends(struct vconn *conn, int side, int32_t error);
 /* Notifies one side that the connection has ended. */
-void vconn_side_ends(struct vconn *conn, int side, int error);
+void vconn_notify_end(struct vconn *conn, int side, int error);
 void vconn_handle_free(struct vconn *conn);
 /* Completes the operations that waited for a paused node. */
 void vconn_wake(void *owner, uint64_t arg);
@@ -91,6 +91,6 @@ void vconn_wake(void *owner, uint64_t arg);
  * that the connection has ended. */
 void vconn_reset_soon(struct vconn *conn, uint64_t delay_ns);
 /* Frees the buffers of a connection if both sides are closed. */
-void vconn_over(struct vconn *conn);
+void vconn_free_if_closed(struct vconn *conn);
 
 #endif

@@ -32,13 +32,14 @@ static void readmit(struct workload *w, struct sim_client *sim_client, struct no
 {
     int status = KHO_EUNAVAILABLE;
     for (int tries = 0; tries < TRIES && status != 0 && !w->sim->failed; tries++) {
-        struct call_result a = {0};
-        int rc = submit_readmit(&a, sim_client, node->name, CALL_MS);
-        if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S))
-            sim_fail(w->sim, "unsurvivable damage: readmit of %s does not complete (%d)",
+        struct call_result result = {0};
+        int rc = submit_readmit(&result, sim_client, node->name, CALL_MS);
+        if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S))
+            sim_fail(w->sim,
+                     "unsurvivable damage: readmit of %s does not complete (submit returned %d)",
                      node->name, rc);
-        status = a.status == -EALREADY ? 0 : a.status;
-        call_result_fini(&a);
+        status = result.status == -EALREADY ? 0 : result.status;
+        call_result_fini(&result);
         /* KHO_EINCARNATION means that the node was readmitted by a map that was later superseded,
          * and has stored data since. It must be reinitialised before it can be readmitted again. */
         if (status == KHO_EINCARNATION)
@@ -51,8 +52,8 @@ static void readmit(struct workload *w, struct sim_client *sim_client, struct no
 
 static void readmit_if_needed(struct workload *w, struct sim_client *sim_client, struct node *node)
 {
-    const struct map *map = workload_map(w);
-    int index = workload_member(w, map, node);
+    const struct map *map = workload_newest_map(w);
+    int index = workload_map_index(w, map, node);
     struct map_node entry;
     if (map == NULL || index < 0)
         return;
@@ -70,19 +71,22 @@ static void accept_loss(struct workload *w, struct sim_client *sim_client)
     const struct kho_repair_options options = {.struct_size = sizeof options, .accept_loss = 1};
     int status = KHO_EUNAVAILABLE;
     for (int tries = 0; tries < TRIES && status != 0 && !w->sim->failed; tries++) {
-        struct call_result a = {0};
-        int rc = submit_repair_with(&a, sim_client, &options);
-        if (rc != 0 || !call_result_wait(&a, sim_client, 600 * SIM_S))
+        struct call_result result = {0};
+        int rc = submit_repair_with(&result, sim_client, &options);
+        if (rc != 0 || !call_result_wait(&result, sim_client, 600 * SIM_S))
             sim_fail(w->sim,
-                     "unsurvivable damage: a repair that accepts the loss does not complete (%d)",
+                     "unsurvivable damage: a repair that accepts the loss does not complete "
+                     "(submit returned %d)",
                      rc);
-        status = a.status;
-        sim_trace(w->sim, "accepted: %d, %llu damage markers, %llu versions discarded; %llu lost",
-                  status, (unsigned long long)a.repair.markers_accepted,
-                  (unsigned long long)a.repair.records_accepted,
-                  (unsigned long long)a.repair.records_lost);
-        w->checked.accepted += a.repair.markers_accepted;
-        call_result_fini(&a);
+        status = result.status;
+        sim_trace(w->sim,
+                  "repair accepts the loss: status %d, %llu damage markers and %llu discarded "
+                  "versions accepted, %llu records lost",
+                  status, (unsigned long long)result.repair.markers_accepted,
+                  (unsigned long long)result.repair.records_accepted,
+                  (unsigned long long)result.repair.records_lost);
+        w->checked.accepted += result.repair.markers_accepted;
+        call_result_fini(&result);
         cluster_run(w->cluster, SIM_S);
     }
     for (size_t i = 0; status != 0 && i < w->tracked_count; i++)
@@ -93,23 +97,25 @@ static void accept_loss(struct workload *w, struct sim_client *sim_client)
 }
 
 /* Checks that every get returns either a value that was written or KHO_ENOTFOUND. */
-static void read_left(struct workload *w, struct sim_client *sim_client)
+static void read_surviving_records(struct workload *w, struct sim_client *sim_client)
 {
     for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
         const struct tracked_key *tracked = &w->tracked_keys[i];
         struct kho_item item = {.key = tracked->bytes, .key_len = tracked->len};
-        struct call_result a = {0};
-        int rc = submit_records(&a, sim_client, CLIENT_GET, tracked->event ? "events" : "records",
-                                &item, 1, CALL_MS);
-        if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.count != 1)
-            sim_fail(w->sim, "accepted: get of key %u does not complete (%d)", tracked->history_key,
-                     rc);
-        else if (a.results[0].status == 0)
-            value_check(w, tracked, a.results[0].value, a.results[0].value_len);
-        else if (a.results[0].status != KHO_ENOTFOUND)
-            sim_fail(w->sim, "accepted: get of key %u fails: %d", tracked->history_key,
-                     a.results[0].status);
-        call_result_fini(&a);
+        struct call_result result = {0};
+        int rc = submit_records(&result, sim_client, CLIENT_GET,
+                                tracked->in_events ? "events" : "records", &item, 1, CALL_MS);
+        if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.count != 1)
+            sim_fail(
+                w->sim,
+                "after accepting the loss: get of key %u does not complete (submit returned %d)",
+                tracked->history_key, rc);
+        else if (result.results[0].status == 0)
+            value_check(w, tracked, result.results[0].value, result.results[0].value_len);
+        else if (result.results[0].status != KHO_ENOTFOUND)
+            sim_fail(w->sim, "after accepting the loss: get of key %u fails: %d",
+                     tracked->history_key, result.results[0].status);
+        call_result_fini(&result);
     }
 }
 
@@ -123,23 +129,23 @@ static void reset_history(struct workload *w)
         w->tracked_keys[i].history_key = history_key(&w->history);
 }
 
-void verdict_accepted(struct workload *w, struct sim_client *sim_client)
+void verdict_accept_loss(struct workload *w, struct sim_client *sim_client)
 {
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++)
         readmit_if_needed(w, sim_client, &w->cluster->nodes[i]);
     /* Repeat, because compaction may find more damage only now, and a map may arrive late. */
-    bool more = true;
-    for (int round = 0; round < TRIES && more && !w->sim->failed; round++) {
+    bool needs_repair = true;
+    for (int round = 0; round < TRIES && needs_repair && !w->sim->failed; round++) {
         accept_loss(w, sim_client);
         cluster_run(w->cluster, 30 * SIM_S);
-        more = !w->sim->failed && verdict_wants_repair(w, sim_client);
+        needs_repair = !w->sim->failed && verdict_needs_repair(w, sim_client);
     }
     if (!w->sim->failed)
         verdict_verify(w, sim_client);
     if (!w->sim->failed)
         medium_check_votes(w);
     if (!w->sim->failed)
-        read_left(w, sim_client);
+        read_surviving_records(w, sim_client);
     if (w->sim->failed)
         return;
     reset_history(w);

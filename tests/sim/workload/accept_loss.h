@@ -1,9 +1,10 @@
-/* accept_loss.h: checks the cluster after a data loss has been accepted. */
+/* accept_loss.h: makes an admin accept a data loss (`kho repair --accept-loss`), and checks that
+ * the cluster is healthy afterwards. */
 #ifndef KHO_TESTS_SIM_WORKLOAD_ACCEPT_LOSS_H
 #define KHO_TESTS_SIM_WORKLOAD_ACCEPT_LOSS_H
 
 #include "tests/sim/check/run_state.h"
 
-void verdict_accepted(struct workload *workload, struct sim_client *sim_client);
+void verdict_accept_loss(struct workload *workload, struct sim_client *sim_client);
 
 #endif

@@ -11,6 +11,6 @@ void inject_bad_request(struct injector *injector);
  * ended. Fails the run unless keys stay writable and deletable, deletes stay deleted, and the map
  * can still be changed. It leaves versions from the far future behind, so it runs after the last
  * round. */
-void buggy_finish(struct workload *workload, struct sim_client *sim_client);
+void buggy_client_final_check(struct workload *workload, struct sim_client *sim_client);
 
 #endif

@@ -8,9 +8,9 @@
 #include "tests/sim/workload/actions/membership.h"
 #include "tests/sim/workload/buggy_client.h"
 
-/* TIMES_MAX limits how often one fault fires in a round, because faults cause damage or take time.
- * LONG_MAX is that limit for long pauses. */
-enum { TIMES_MAX = 24, LONG_MAX = 3 };
+/* These limit how often one fault fires in a round, because faults cause damage or take time. Long
+ * pauses have their own, lower limit. */
+enum { FAULTS_PER_ROUND_MAX = 24, LONG_PAUSES_PER_ROUND_MAX = 3 };
 /* The interval between membership changes in a run with constant rebalancing. */
 static const uint64_t REBALANCE_INTERVAL_NS = 200 * SIM_MS;
 
@@ -19,7 +19,7 @@ static void injector_fire(void *owner, uint64_t round);
 /* The average interval between two attempts of a fault is proportional to its factor here, so a
  * larger factor makes the attempts rarer. A fault with 0 has no schedule: it has a probability per
  * operation, or is a consequence of other faults. */
-static const uint8_t rarity[SIM_FAULT_COUNT] = {
+static const uint8_t interval_factor[SIM_FAULT_COUNT] = {
     [SIM_FAULT_kill] = 12,
     [SIM_FAULT_kill_step] = 4,
     [SIM_FAULT_power] = 3,
@@ -126,50 +126,52 @@ static bool disables_node(enum sim_fault fault)
 }
 
 /* Chooses the probability of a fault that has no schedule, from occasional to very frequent. */
-static uint32_t rate_draw(struct injector *t)
+static uint32_t pick_rate(struct injector *injector)
 {
-    switch (t->fault) {
+    switch (injector->fault) {
     case SIM_FAULT_cut:
-        return (uint32_t)rng_between(&t->rng, 1, 40) * 10000;
+        return (uint32_t)rng_between(&injector->rng, 1, 40) * 10000;
     case SIM_FAULT_short_write:
-        return (uint32_t)rng_between(&t->rng, 1, 30) * 10000;
+        return (uint32_t)rng_between(&injector->rng, 1, 30) * 10000;
     case SIM_FAULT_garbage:
-        return (uint32_t)rng_between(&t->rng, 5, 10) * 100000;
+        return (uint32_t)rng_between(&injector->rng, 5, 10) * 100000;
     case SIM_FAULT_cancel:
-        return (uint32_t)rng_between(&t->rng, 1, 20) * 10000;
+        return (uint32_t)rng_between(&injector->rng, 1, 20) * 10000;
     default:
         return 0;
     }
 }
 
-void faults_draw(struct workload *w)
+void faults_choose(struct workload *w)
 {
     struct kho_random rng;
     sim_rng(w->sim, "faults", 0, &rng);
-    uint64_t in_ten = rng_between(&rng, 2, 8);
-    uint64_t interval = rng_between(&rng, 2, 60) * SIM_MS * w->plan.scale;
+    uint64_t enabled_per_ten = rng_between(&rng, 2, 8);
+    uint64_t interval = rng_between(&rng, 2, 60) * SIM_MS * w->plan.time_scale;
     bool none = rng_below(&rng, 16) == 0;
     for (int i = 0; i < SIM_FAULT_COUNT; i++) {
-        struct injector *t = &w->injectors[i];
-        *t = (struct injector){.workload = w, .fault = (enum sim_fault)i};
-        sim_rng(w->sim, sim_fault_name(t->fault), 0, &t->rng);
-        bool hard = hard_to_trigger(t->fault);
-        bool power_cut_on_reuse = w->plan.power_cut_on_reuse && t->fault == SIM_FAULT_stale;
-        t->on = (rng_below(&t->rng, 10) < (hard ? 8 : in_ten) || power_cut_on_reuse) && !none &&
-                !w->limits.without[i];
-        t->every_ns = interval * rarity[i] * rng_between(&t->rng, 1, 4) / (hard ? 3 : 2);
-        t->rate_ppm = rate_draw(t);
+        struct injector *injector = &w->injectors[i];
+        *injector = (struct injector){.workload = w, .fault = (enum sim_fault)i};
+        sim_rng(w->sim, sim_fault_name(injector->fault), 0, &injector->rng);
+        bool hard = hard_to_trigger(injector->fault);
+        bool power_cut_on_reuse = w->plan.power_cut_on_reuse && injector->fault == SIM_FAULT_stale;
+        injector->enabled =
+            (rng_below(&injector->rng, 10) < (hard ? 8 : enabled_per_ten) || power_cut_on_reuse) &&
+            !none && !w->limits.fault_disabled[i];
+        injector->interval_ns =
+            interval * interval_factor[i] * rng_between(&injector->rng, 1, 4) / (hard ? 3 : 2);
+        injector->rate_ppm = pick_rate(injector);
         if (power_cut_on_reuse)
-            t->every_ns = SIM_MS;
-        else if (w->plan.power_cut_on_reuse && disables_node(t->fault))
-            t->on = false; /* only one node may be faulty at a time */
-        if (w->plan.rebalancing && fault_is_damaging(t->fault))
+            injector->interval_ns = SIM_MS;
+        else if (w->plan.power_cut_on_reuse && disables_node(injector->fault))
+            injector->enabled = false; /* only one node may be faulty at a time */
+        if (w->plan.rebalancing && fault_is_damaging(injector->fault))
             /* With damaging faults, a joining node must be the weak node (membership_begin()), so
              * most nodes could never be added. */
-            t->on = false;
-        if (w->plan.rebalancing && t->fault == SIM_FAULT_member) {
-            t->on = !w->limits.without[i];
-            t->every_ns = REBALANCE_INTERVAL_NS;
+            injector->enabled = false;
+        if (w->plan.rebalancing && injector->fault == SIM_FAULT_member) {
+            injector->enabled = !w->limits.fault_disabled[i];
+            injector->interval_ns = REBALANCE_INTERVAL_NS;
         }
     }
 }
@@ -197,29 +199,30 @@ static void inject_client_crash(struct workload *w, struct kho_random *rng)
 
 /* Skews a clock. One node's clock may be far off, and all nodes' clocks may be off by seconds. A
  * client's clock may have any value. */
-static void inject_clock_fault(struct injector *t)
+static void inject_clock_fault(struct injector *injector)
 {
     static const int64_t hour = 3600 * 1000, year = 365 * 24 * hour;
-    struct workload *w = t->workload;
-    struct node *node = &w->cluster->nodes[w->clock];
+    struct workload *w = injector->workload;
+    struct node *node = &w->cluster->nodes[w->skewed_node];
     int64_t skew;
-    switch (t->fault) {
+    switch (injector->fault) {
     case SIM_FAULT_clock_hour:
-        skew = rng_below(&t->rng, 2) == 0 ? hour : -hour;
+        skew = rng_below(&injector->rng, 2) == 0 ? hour : -hour;
         break;
     case SIM_FAULT_clock_decade:
         skew = 10 * year;
         break;
     case SIM_FAULT_clock_back:
-        skew = -(int64_t)rng_between(&t->rng, 1, (uint64_t)(10 * year));
+        skew = -(int64_t)rng_between(&injector->rng, 1, (uint64_t)(10 * year));
         break;
     default:
-        node = &w->cluster->nodes[rng_below(&t->rng, w->cluster->options.nodes)];
-        skew = (int64_t)rng_below(&t->rng, 20001) - 10000;
+        node = &w->cluster->nodes[rng_below(&injector->rng, w->cluster->options.nodes)];
+        skew = (int64_t)rng_below(&injector->rng, 20001) - 10000;
     }
-    sim_fault(w->sim, t->fault);
-    if (rng_below(&t->rng, 4) == 0) {
-        struct sim_client *sim_client = &w->cluster->clients[rng_below(&t->rng, w->plan.clients)];
+    sim_fault(w->sim, injector->fault);
+    if (rng_below(&injector->rng, 4) == 0) {
+        struct sim_client *sim_client =
+            &w->cluster->clients[rng_below(&injector->rng, w->plan.clients)];
         sim_trace(w->sim, "fault: the clock of client %u is off by %lld ms", sim_client->index,
                   (long long)skew);
         sim_client->skew_ms = skew;
@@ -229,131 +232,136 @@ static void inject_clock_fault(struct injector *t)
     node->skew_ms = skew;
 }
 
-static void inject_net_fault(struct injector *t)
+static void inject_net_fault(struct injector *injector)
 {
-    const struct cluster_options *options = &t->workload->cluster->options;
-    struct vnet *net = t->workload->cluster->net;
-    uint64_t ns = rng_between(&t->rng, SIM_MS, 2 * SIM_S);
-    switch (t->fault) {
+    const struct cluster_options *options = &injector->workload->cluster->options;
+    struct vnet *net = injector->workload->cluster->net;
+    uint64_t ns = rng_between(&injector->rng, SIM_MS, 2 * SIM_S);
+    switch (injector->fault) {
     case SIM_FAULT_slow_reader:
-        vnet_slow_reader(net, &t->rng, ns);
+        vnet_slow_reader(net, &injector->rng, ns);
         break;
     case SIM_FAULT_crowd: {
-        uint32_t node = (uint32_t)rng_below(&t->rng, options->nodes);
-        uint32_t shard = (uint32_t)rng_below(&t->rng, options->shards);
-        vnet_crowd(net, node, shard, options->clients_max, ns);
+        uint32_t node = (uint32_t)rng_below(&injector->rng, options->nodes);
+        uint32_t shard = (uint32_t)rng_below(&injector->rng, options->shards);
+        vnet_open_idle_connections(net, node, shard, options->clients_max, ns);
         break;
     }
     case SIM_FAULT_delay:
-        vnet_lag(net, &t->rng, rng_between(&t->rng, SIM_MS, 500 * SIM_MS), ns);
+        vnet_lag(net, &injector->rng, rng_between(&injector->rng, SIM_MS, 500 * SIM_MS), ns);
         break;
     default:
-        vnet_drop(net, &t->rng, t->fault == SIM_FAULT_half_drop);
+        vnet_break_connection(net, &injector->rng, injector->fault == SIM_FAULT_half_drop);
     }
 }
 
 /* --- Scheduling ------------------------------------------------------------------------------- */
 
-static void injector_run(struct injector *t)
+static void injector_run(struct injector *injector)
 {
-    struct workload *w = t->workload;
-    switch (t->fault) {
+    struct workload *w = injector->workload;
+    switch (injector->fault) {
     case SIM_FAULT_lost_write:
     case SIM_FAULT_misdirected_write:
     case SIM_FAULT_misdirected_read:
     case SIM_FAULT_flip:
     case SIM_FAULT_latent:
     case SIM_FAULT_read_error:
-        inject_disk_fault(t);
+        inject_disk_fault(injector);
         break;
     case SIM_FAULT_zero:
-        inject_zeroing(t);
+        inject_zeroing(injector);
         break;
     case SIM_FAULT_manifest_corrupt:
     case SIM_FAULT_map_corrupt:
-        inject_file_damage(t);
+        inject_file_damage(injector);
         break;
     case SIM_FAULT_footer_corrupt:
-        inject_footer_damage(t);
+        inject_footer_damage(injector);
         break;
     case SIM_FAULT_delay:
     case SIM_FAULT_drop:
     case SIM_FAULT_half_drop:
     case SIM_FAULT_slow_reader:
     case SIM_FAULT_crowd:
-        inject_net_fault(t);
+        inject_net_fault(injector);
         break;
     case SIM_FAULT_client_crash:
-        inject_client_crash(w, &t->rng);
+        inject_client_crash(w, &injector->rng);
         break;
     case SIM_FAULT_bad_request:
-        inject_bad_request(t);
+        inject_bad_request(injector);
         break;
     case SIM_FAULT_clock_jump:
     case SIM_FAULT_clock_hour:
     case SIM_FAULT_clock_decade:
     case SIM_FAULT_clock_back:
-        inject_clock_fault(t);
+        inject_clock_fault(injector);
         break;
     case SIM_FAULT_garbage:
-        inject_garbage(t);
+        inject_garbage(injector);
         break;
     case SIM_FAULT_stale:
-        inject_stale_data(t);
+        inject_stale_data(injector);
         break;
     case SIM_FAULT_wipe:
-        admin_wipe(w);
+        admin_wipe_weak_node(w);
         break;
     case SIM_FAULT_repair:
         admin_repair(w);
         break;
     case SIM_FAULT_collection:
-        admin_collection(w);
+        admin_create_or_drop_collection(w);
         break;
     case SIM_FAULT_member:
-        admin_member(w);
+        admin_random_membership_change(w);
         break;
     case SIM_FAULT_authority_to_etcd:
     case SIM_FAULT_etcd_away:
     case SIM_FAULT_etcd_watch:
     case SIM_FAULT_etcd_stale:
-        inject_etcd_fault(t);
+        inject_etcd_fault(injector);
         break;
     default:
-        inject_node_fault(t);
+        inject_node_fault(injector);
     }
 }
 
-static bool damages(enum sim_fault fault)
+/* Returns true for the faults that corrupt data on a disk or make its I/O return wrong results. */
+static bool is_disk_damage(enum sim_fault fault)
 {
     return fault >= SIM_FAULT_lost_write && fault <= SIM_FAULT_read_error;
 }
 
 /* Schedules the next attempt. `soon` shortens the interval, for a fault that had to wait for
  * another one. */
-static void injector_schedule(struct injector *t, bool soon)
+static void injector_schedule(struct injector *injector, bool soon)
 {
-    uint64_t most = soon ? t->every_ns / 2 : t->every_ns * 2;
-    sim_after(t->workload->sim, rng_below(&t->rng, most) + 1, injector_fire, t, t->workload->round);
+    uint64_t limit = soon ? injector->interval_ns / 2 : injector->interval_ns * 2;
+    sim_after(injector->workload->sim, rng_below(&injector->rng, limit) + 1, injector_fire,
+              injector, injector->workload->round);
 }
 
 static void injector_fire(void *owner, uint64_t round)
 {
-    struct injector *t = owner;
-    struct workload *w = t->workload;
+    struct injector *injector = owner;
+    struct workload *w = injector->workload;
     if (w->faults_stopped || w->sim->failed || w->round != round)
         return;
-    bool waits =
-        (w->faulty_node >= 0 && disables_node(t->fault)) || t->fault == SIM_FAULT_long_pause;
-    injector_run(t);
+    bool was_blocked = (w->faulty_node >= 0 && disables_node(injector->fault)) ||
+                       injector->fault == SIM_FAULT_long_pause;
+    injector_run(injector);
     /* Stop at the round's limit. For disk damage, the limit applies to attempts, because damage may
      * be noticed late or never. For other faults, it applies to actual occurrences. */
-    uint64_t most = t->fault == SIM_FAULT_long_pause                            ? LONG_MAX
-                    : t->fault == SIM_FAULT_stale && w->plan.power_cut_on_reuse ? UINT32_MAX
-                    : t->fault == SIM_FAULT_member && w->plan.rebalancing       ? UINT32_MAX
-                                                                                : TIMES_MAX;
-    if ((damages(t->fault) ? ++t->times : w->sim->faults[t->fault] - t->before) < most)
-        injector_schedule(t, waits);
+    uint64_t limit = injector->fault == SIM_FAULT_long_pause ? LONG_PAUSES_PER_ROUND_MAX
+                     : injector->fault == SIM_FAULT_stale && w->plan.power_cut_on_reuse ? UINT32_MAX
+                     : injector->fault == SIM_FAULT_member && w->plan.rebalancing
+                         ? UINT32_MAX
+                         : FAULTS_PER_ROUND_MAX;
+    if ((is_disk_damage(injector->fault)
+             ? ++injector->attempts
+             : w->sim->faults[injector->fault] - injector->count_before_round) < limit)
+        injector_schedule(injector, was_blocked);
 }
 
 void faults_begin(struct workload *w)
@@ -361,18 +369,18 @@ void faults_begin(struct workload *w)
     node_faults_init(w);
     authority_faults_begin(w);
     for (int i = 0; i < SIM_FAULT_COUNT; i++) {
-        w->injectors[i].times = 0;
-        w->injectors[i].before = w->sim->faults[i];
-        if (w->injectors[i].on && rarity[i] > 0)
+        w->injectors[i].attempts = 0;
+        w->injectors[i].count_before_round = w->sim->faults[i];
+        if (w->injectors[i].enabled && interval_factor[i] > 0)
             injector_schedule(&w->injectors[i], false);
     }
     const struct injector *cut = &w->injectors[SIM_FAULT_cut];
-    const struct injector *parts = &w->injectors[SIM_FAULT_short_write];
-    vnet_options(w->cluster->net)->cut_ppm = cut->on ? cut->rate_ppm : 0;
+    const struct injector *short_io = &w->injectors[SIM_FAULT_short_write];
+    vnet_options(w->cluster->net)->short_delivery_ppm = cut->enabled ? cut->rate_ppm : 0;
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
         for (uint32_t k = 0; k < w->cluster->options.shards; k++)
             vdisk_faults(w->cluster->nodes[i].shards[k].disk)->short_io =
-                parts->on ? parts->rate_ppm : 0;
+                short_io->enabled ? short_io->rate_ppm : 0;
 }
 
 /* --- Healing ---------------------------------------------------------------------------------- */
@@ -382,26 +390,26 @@ static void node_heal(struct workload *w, struct node *node)
     node_pause(node, 0);
     disk_heal(node);
     node->skew_ms = 0;
-    node->crash_after = 0;
+    node->crash_after_ops = 0;
     node->crash_on_zeroing = false;
     for (int ms = 0; node->stopping && ms < 60000 && !w->sim->failed; ms++)
         cluster_run(w->cluster, SIM_MS);
     if (node->stopping)
         sim_fail(w->sim, "%s doesn't stop within a minute", node->name);
-    else if (node->up && (node_stat(node, STAT_readonly) != 0 || node_weak(w, node)))
+    else if (node->up && (node_stat(node, STAT_readonly) != 0 || node_is_weak(w, node)))
         node_kill(node); /* a restart finds corruption in blocks that no footer covers */
     if (!node->up && !w->sim->failed)
-        node_up(w, node);
+        node_bring_up(w, node);
 }
 
 /* Waits until the node serves. A start that began before the faults ended may still fail because of
- * a disk fault, and is then retried once (seed 6000324). `excused` identifies that start: it is the
- * generation that the node has if the start fails, or 0 if no start was in progress. */
-static void node_await(struct workload *w, struct node *node, uint64_t excused)
+ * a disk fault, and is then retried once (seed 6000324). `retry_generation` identifies that start:
+ * it is the generation that the node has if the start fails, or 0 if no start was in progress. */
+static void wait_until_serving(struct workload *w, struct node *node, uint64_t retry_generation)
 {
     bool serving = node_wait_serving(node, 900 * SIM_S);
-    if (!serving && !node->up && node->generation == excused && !w->sim->failed) {
-        node_up(w, node);
+    if (!serving && !node->up && node->generation == retry_generation && !w->sim->failed) {
+        node_bring_up(w, node);
         serving = node_wait_serving(node, 900 * SIM_S);
     }
     if (!serving)
@@ -410,22 +418,22 @@ static void node_await(struct workload *w, struct node *node, uint64_t excused)
 
 void faults_heal(struct workload *w)
 {
-    uint64_t excused[VNET_NODES_MAX] = {0};
+    uint64_t retry_generation[VNET_NODES_MAX] = {0};
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
         if (w->cluster->nodes[i].up && !node_serving(&w->cluster->nodes[i]))
-            excused[i] = w->cluster->nodes[i].generation + 1;
+            retry_generation[i] = w->cluster->nodes[i].generation + 1;
     sim_trace(w->sim, "everything is healed");
     w->faults_stopped = true;
     membership_update(w);
-    vnet_open_all(w->cluster->net);
-    vnet_options(w->cluster->net)->cut_ppm = 0;
+    vnet_heal(w->cluster->net);
+    vnet_options(w->cluster->net)->short_delivery_ppm = 0;
     authority_heal(w);
     datadirs_restore(w);
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++)
         node_heal(w, &w->cluster->nodes[i]);
     admin_restore(w);
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++)
-        node_await(w, &w->cluster->nodes[i], excused[i]);
+        wait_until_serving(w, &w->cluster->nodes[i], retry_generation[i]);
     for (uint32_t i = 0; i < w->cluster->client_count; i++) {
         w->cluster->clients[i].skew_ms = 0;
         client_start_later(&w->cluster->clients[i], 0);
@@ -433,7 +441,7 @@ void faults_heal(struct workload *w)
     w->faulty_node = -1;
     w->outage = false;
     w->node_fault_count++;
-    w->swapped[0] = w->swapped[1] = w->cloned = -1;
+    w->swapped_nodes[0] = w->swapped_nodes[1] = w->cloned_node = -1;
     if (!w->sim->failed)
         cluster_run(w->cluster, 5 * SIM_S); /* a node checks its free space only periodically */
     /* A write that was in flight may have failed since, which also requires a restart. */
@@ -442,7 +450,7 @@ void faults_heal(struct workload *w)
         if (!node->up || node_stat(node, STAT_readonly) == 0)
             continue;
         node_kill(node);
-        node_up(w, node);
-        node_await(w, node, 0);
+        node_bring_up(w, node);
+        wait_until_serving(w, node, 0);
     }
 }

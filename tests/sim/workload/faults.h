@@ -5,7 +5,7 @@
 #include "tests/sim/check/run_state.h"
 
 /* Chooses the enabled faults, once per run. */
-void faults_draw(struct workload *workload);
+void faults_choose(struct workload *workload);
 /* Starts injecting faults. */
 void faults_begin(struct workload *workload);
 /* Ends all faults and brings all nodes up. */

@@ -52,23 +52,23 @@ static void change_run(struct map_loss *loss, enum map_loss_change kind, bool ki
         .verb = KHO_NODE_SET_AUTHORITY,
         .name = loss->members[member_other_than(loss, loss->authority)]->name,
         .force = kind == LOSS_FORCED_AUTHORITY};
-    struct call_result a = {0};
+    struct call_result result = {0};
     uint32_t holders = (uint32_t)rng_between(&loss->rng, 0, 2);
     uint64_t until_ns =
         w->sim->now_ns + (holders > 0 ? 20 * SIM_S : rng_below(&loss->rng, 20 * SIM_MS));
     sim_trace(w->sim, "map loss: change %d, the admin is %s", (int)kind,
               killed ? "killed" : "not killed");
-    int rc = kind == LOSS_COLLECTION ? submit_collection_create(&a, admin, "last", 10000)
-                                     : submit_node_change(&a, admin, &change, 10000);
+    int rc = kind == LOSS_COLLECTION ? submit_collection_create(&result, admin, "last", 10000)
+                                     : submit_node_change(&result, admin, &change, 10000);
     if (rc != 0)
         sim_fail(w->sim, "map loss: the change does not start: %d", rc);
     if (rc == 0 && !killed)
-        (void)call_result_wait(&a, admin, 60 * SIM_S);
-    while (!a.done && !w->sim->failed && w->sim->now_ns < until_ns &&
+        (void)call_result_wait(&result, admin, 60 * SIM_S);
+    while (!result.done && !w->sim->failed && w->sim->now_ns < until_ns &&
            (holders == 0 || members_ahead(loss) < holders) && sim_step(w->sim))
         continue;
     sim_client_crash(admin);
-    call_result_fini(&a);
+    call_result_fini(&result);
 }
 
 /* Lets a client write while all nodes are up, and checks that it does not relay an uncommitted
@@ -76,9 +76,9 @@ static void change_run(struct map_loss *loss, enum map_loss_change kind, bool ki
 static void work_before_loss(struct map_loss *loss, struct sim_client *sim_client)
 {
     struct workload *w = loss->w;
-    const struct map *map = workload_map(w);
+    const struct map *map = workload_newest_map(w);
     const struct map *at_authority =
-        shard_map(workload_machine(w, map, map->authority)->shards[0].shard);
+        shard_map(workload_node_at(w, map, map->authority)->shards[0].shard);
     bool uncommitted =
         map_is_forced(map) && members_ahead(loss) == 1 && at_authority->epoch < map->epoch;
     workload_put_all(w, sim_client);
@@ -96,20 +96,20 @@ static bool map_loss_begin(struct map_loss *loss)
     for (uint32_t i = 0; i < w->cluster->client_count; i++)
         sim_client_crash(&w->cluster->clients[i]);
     cluster_run(w->cluster, SIM_S);
-    const struct map *map = workload_map(w);
-    if (map == NULL || map->replicas < 3 || w->plan.full)
+    const struct map *map = workload_newest_map(w);
+    if (map == NULL || map->replicas < 3 || w->plan.at_memory_limit)
         return false;
     loss->count = map->node_count;
     loss->authority = map->authority;
     loss->epoch = map->epoch;
     for (uint32_t i = 0; i < loss->count; i++)
-        loss->members[i] = workload_machine(w, map, i);
+        loss->members[i] = workload_node_at(w, map, i);
     return true;
 }
 
 /* Returns the node to lose. If a node's disk was ever damaged, it must be that node: it may have
  * damage that nobody has found yet, and losing another node would then be a second failure. */
-static struct node *victim_draw(struct map_loss *loss)
+static struct node *pick_victim(struct map_loss *loss)
 {
     for (uint32_t i = 0; i < loss->count; i++)
         for (uint32_t k = 0; k < loss->members[i]->shard_count; k++)
@@ -124,7 +124,7 @@ void map_loss_check(struct workload *w)
     sim_rng(w->sim, "map loss", 0, &loss.rng);
     if (!map_loss_begin(&loss))
         return;
-    enum map_loss_change kind = map_in_etcd(workload_map(w))
+    enum map_loss_change kind = map_in_etcd(workload_newest_map(w))
                                     ? LOSS_COLLECTION
                                     : (enum map_loss_change)rng_below(&loss.rng, 3);
     bool killed = rng_below(&loss.rng, 3) != 0;
@@ -147,7 +147,7 @@ void map_loss_check(struct workload *w)
         sim_client = &w->cluster->clients[cluster_client_add(w->cluster)];
         work_before_loss(&loss, sim_client);
     }
-    struct node *victim = victim_draw(&loss);
+    struct node *victim = pick_victim(&loss);
     uint32_t ahead = members_ahead(&loss);
     w->checked.map_losses += ahead > 0 && ahead < loss.count;
     sim_trace(w->sim, "map loss: %u of %u nodes have the change, and %s dies", ahead, loss.count,

@@ -11,14 +11,14 @@
 #include "tests/sim/workload/verdict.h"
 
 enum { FILL_KEYS = 4, FILL_KEYS_MAX = FILL_KEYS * VNET_NODES_MAX * NODE_SHARDS_MAX };
-static const uint64_t memory_ample = 128ull << 20;
+static const uint64_t ample_memory_bytes = 128ull << 20;
 
 void memory_plan(struct plan *plan, struct cluster_options *options)
 {
-    plan->full = true;
+    plan->at_memory_limit = true;
     plan->keys = (uint32_t)kho_max(plan->keys, 16);
     options->partitions = 1024;
-    options->ballast = 256;
+    options->filler_collections = 256;
     /* 64 MiB is the lowest limit that a node accepts. The buffers for three commits leave 2 MiB of
      * it for the index. */
     options->memory_max = 64ull << 20;
@@ -27,12 +27,12 @@ void memory_plan(struct plan *plan, struct cluster_options *options)
 
 /* Writes enough records to one more collection that every shard gets some. Returns true if at least
  * half were refused as full. */
-static bool fill_one(struct workload *w, struct sim_client *sim_client, uint32_t collection)
+static bool fill_collection(struct workload *w, struct sim_client *sim_client, uint32_t collection)
 {
     const struct cluster_options *o = &w->cluster->options;
     char name[24], keys[FILL_KEYS_MAX][12];
     struct kho_item items[FILL_KEYS_MAX];
-    struct call_result a = {0};
+    struct call_result result = {0};
     size_t count = (size_t)FILL_KEYS * o->nodes * o->shards, full = 0;
     memset(items, 0, sizeof items);
     snprintf(name, sizeof name, "ballast-%u", collection);
@@ -40,16 +40,16 @@ static bool fill_one(struct workload *w, struct sim_client *sim_client, uint32_t
         int len = snprintf(keys[i], sizeof keys[i], "b-%zu", i);
         items[i] = (struct kho_item){.key = keys[i], .key_len = (size_t)len};
     }
-    int rc = submit_records(&a, sim_client, CLIENT_PUT, name, items, count, 10000);
-    if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.count != count)
-        sim_fail(w->sim, "a put into %s does not complete (%d)", name, rc);
-    for (size_t i = 0; i < a.count && !w->sim->failed; i++) {
-        full += a.results[i].status == KHO_EFULL;
-        if (a.results[i].status != 0 && a.results[i].status != KHO_EFULL &&
-            a.results[i].status != KHO_EINDOUBT)
-            sim_fail(w->sim, "a put into %s fails: %d", name, a.results[i].status);
+    int rc = submit_records(&result, sim_client, CLIENT_PUT, name, items, count, 10000);
+    if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.count != count)
+        sim_fail(w->sim, "a put into %s does not complete (submit returned %d)", name, rc);
+    for (size_t i = 0; i < result.count && !w->sim->failed; i++) {
+        full += result.results[i].status == KHO_EFULL;
+        if (result.results[i].status != 0 && result.results[i].status != KHO_EFULL &&
+            result.results[i].status != KHO_EINDOUBT)
+            sim_fail(w->sim, "a put into %s fails: %d", name, result.results[i].status);
     }
-    call_result_fini(&a);
+    call_result_fini(&result);
     return full >= count / 2;
 }
 
@@ -60,23 +60,24 @@ void memory_fill(struct workload *w)
     /* Half of the keys exist before the memory is full. The others will be new keys. */
     for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i += 2)
         workload_put(w, sim_client, &w->tracked_keys[i], false);
-    for (uint32_t i = 0; i < w->cluster->options.ballast && !full && !w->sim->failed; i++)
-        full = fill_one(w, sim_client, i);
+    for (uint32_t i = 0; i < w->cluster->options.filler_collections && !full && !w->sim->failed;
+         i++)
+        full = fill_collection(w, sim_client, i);
     if (!full && !w->sim->failed)
         sim_fail(w->sim, "%u collections don't fill the memory of a node",
-                 w->cluster->options.ballast);
+                 w->cluster->options.filler_collections);
     sim_trace(w->sim, "the memory of the nodes is full");
 }
 
 /* --- At the limit ----------------------------------------------------------------------------- */
 
 /* Returns true if all replicas have an index entry for the key. */
-static bool everywhere(struct workload *w, const struct tracked_key *tracked)
+static bool on_all_replicas(struct workload *w, const struct tracked_key *tracked)
 {
     for (uint32_t k = 0; k < w->cluster->options.replicas; k++) {
-        struct wire_probe_response got;
-        if (verdict_probe(w, tracked, k, &got) != 0 ||
-            (got.state != WIRE_PRESENT && got.state != WIRE_TOMBSTONE))
+        struct wire_probe_response response;
+        if (verdict_probe(w, tracked, k, &response) != 0 ||
+            (response.state != WIRE_PRESENT && response.state != WIRE_TOMBSTONE))
             return false;
     }
     return true;
@@ -85,16 +86,16 @@ static bool everywhere(struct workload *w, const struct tracked_key *tracked)
 void memory_check(struct workload *w, struct sim_client *sim_client)
 {
     for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
-        if (!everywhere(w, &w->tracked_keys[i]))
+        if (!on_all_replicas(w, &w->tracked_keys[i]))
             continue;
         workload_put(w, sim_client, &w->tracked_keys[i], i % 3 == 0);
         w->checked.updates_full++;
     }
 }
 
-void memory_raise(struct workload *w)
+void memory_raise_limit(struct workload *w)
 {
-    w->cluster->options.memory_max = memory_ample;
+    w->cluster->options.memory_max = ample_memory_bytes;
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++) {
         struct node *node = &w->cluster->nodes[i];
         node_kill(node);

@@ -11,6 +11,6 @@ void memory_fill(struct workload *workload);
  */
 void memory_check(struct workload *workload, struct sim_client *sim_client);
 /* Restarts all nodes with a higher memory limit. */
-void memory_raise(struct workload *workload);
+void memory_raise_limit(struct workload *workload);
 
 #endif

@@ -16,9 +16,9 @@
 #include "tests/sim/workload/actions/membership.h"
 #include "tests/sim/workload/memory.h"
 
-/* READ_MS is generous, because a slow disk may need most of a second per operation, and that must
- * not make a record unavailable. */
-enum { REPAIR_TRIES = 8, SPACE_TRIES = 20, PAGE = 16, READ_MS = 10000 };
+/* READ_DEADLINE_MS is generous, because a slow disk may need most of a second per operation, and
+ * that must not make a record unavailable. */
+enum { REPAIR_TRIES = 8, SPACE_TRIES = 20, LIST_PAGE_RECORDS = 16, READ_DEADLINE_MS = 10000 };
 
 /* --- Queries of single replicas --------------------------------------------------------------- */
 
@@ -27,7 +27,7 @@ static int probe(struct raw *raw, const struct tracked_key *tracked, uint32_t pa
 {
     uint8_t body[WIRE_PROBE_REQUEST];
     struct wire_probe_request request = {
-        .collection = tracked->event ? 2 : 1, .partition = partition, .hash = hash};
+        .collection = tracked->in_events ? 2 : 1, .partition = partition, .hash = hash};
     struct wire_header header;
     const uint8_t *response;
     wire_probe_request_encode(&request, body);
@@ -45,7 +45,7 @@ int verdict_probe(struct workload *w, const struct tracked_key *tracked, uint32_
                   struct wire_probe_response *ret_response)
 {
     const struct cluster_options *o = &w->cluster->options;
-    uint32_t collection = tracked->event ? 2 : 1;
+    uint32_t collection = tracked->in_events ? 2 : 1;
     struct key_hash hash = key_hash(collection, tracked->bytes, tracked->len, w->cluster->map_seed);
     uint32_t partition = (uint32_t)(hash.low & (o->partitions - 1));
     struct raw raw;
@@ -64,25 +64,26 @@ int verdict_probe(struct workload *w, const struct tracked_key *tracked, uint32_
 /* Returns true if the key's newest version comes from an unacknowledged write that reached fewer
  * than W replicas, and all of those have lost its value. Such a key cannot be read until a repair
  * discards the version. */
-static bool orphaned(struct workload *w, const struct tracked_key *tracked)
+static bool newest_write_in_doubt_is_lost(struct workload *w, const struct tracked_key *tracked)
 {
     const struct cluster_options *o = &w->cluster->options;
     uint32_t holders = 0;
     struct version newest = {0};
-    bool whole = false;
+    bool value_intact = false;
     for (uint32_t k = 0; k < o->replicas; k++) {
-        struct wire_probe_response got;
-        if (verdict_probe(w, tracked, k, &got) != 0 || got.state == WIRE_UNKNOWN)
+        struct wire_probe_response probed;
+        if (verdict_probe(w, tracked, k, &probed) != 0 || probed.state == WIRE_UNKNOWN)
             return false;
-        int order = version_compare(got.version, newest);
-        if (got.state == WIRE_ABSENT || order < 0)
+        int order = version_compare(probed.version, newest);
+        if (probed.state == WIRE_ABSENT || order < 0)
             continue;
         holders = order > 0 ? 1 : holders + 1;
-        whole = (order == 0 && whole) || got.state != WIRE_VALUE_UNKNOWN;
-        newest = got.version;
+        value_intact = (order == 0 && value_intact) || probed.state != WIRE_VALUE_UNKNOWN;
+        newest = probed.version;
     }
-    return !whole && holders < o->write_quorum &&
-           version_compare(newest, history_acknowledged(&w->history, tracked->history_key)) > 0;
+    return !value_intact && holders < o->write_quorum &&
+           version_compare(newest,
+                           history_highest_acknowledged(&w->history, tracked->history_key)) > 0;
 }
 
 static int read_one(struct raw *raw, uint32_t collection, const uint8_t *key, size_t key_len,
@@ -104,21 +105,21 @@ static int read_one(struct raw *raw, uint32_t collection, const uint8_t *key, si
 }
 
 /* Returns all keys that are on some disk or known to a client. */
-static size_t all_keys(struct workload *w, struct medium_key **ret_keys)
+static size_t collect_all_keys(struct workload *w, struct medium_key **ret_keys)
 {
     struct medium_view view;
     size_t count = w->tracked_count;
     struct medium_key *keys = calloc(count + 1, sizeof *keys);
     KHO_ASSERT(keys != NULL);
     for (size_t i = 0; i < count; i++) {
-        keys[i] = (struct medium_key){.collection = w->tracked_keys[i].event ? 2 : 1,
+        keys[i] = (struct medium_key){.collection = w->tracked_keys[i].in_events ? 2 : 1,
                                       .len = w->tracked_keys[i].len};
         memcpy(keys[i].bytes, w->tracked_keys[i].bytes, w->tracked_keys[i].len);
     }
-    medium_view_take(w, &view);
+    medium_view_capture(w, &view);
     for (uint32_t n = 0; n < w->cluster->options.nodes && !w->sim->failed; n++)
         for (uint32_t k = 0; k < w->cluster->options.shards; k++)
-            medium_check_orphans(w, &view.scans[n][k], &keys, &count);
+            medium_collect_unknown_keys(w, &view.scans[n][k], &keys, &count);
     medium_view_fini(&view);
     *ret_keys = keys;
     return count;
@@ -126,15 +127,15 @@ static size_t all_keys(struct workload *w, struct medium_key **ret_keys)
 
 /* Reads each record on each replica to expose corruption that no reader has found. A repair fixes
  * only known damage. */
-static void read_each(struct workload *w)
+static void read_on_every_replica(struct workload *w)
 {
     const struct cluster_options *o = &w->cluster->options;
     struct medium_key *keys;
-    size_t count = all_keys(w, &keys);
+    size_t count = collect_all_keys(w, &keys);
     for (uint32_t n = 0; n < o->nodes * o->shards && !w->sim->failed; n++) {
         struct node *node = &w->cluster->nodes[n / o->shards];
         struct raw raw;
-        if (workload_member(w, workload_map(w), node) < 0)
+        if (workload_map_index(w, workload_newest_map(w), node) < 0)
             continue;
         int rc = raw_open_shard(&raw, node, n % o->shards, &w->cluster->id, 0);
         for (size_t i = 0; i < count && rc == 0; i++) {
@@ -156,42 +157,45 @@ static void read_each(struct workload *w)
  * write in doubt has lost its value. */
 void verdict_read_all(struct workload *w, struct sim_client *sim_client, bool repaired)
 {
-    const char *when = repaired ? "repaired" : "healed";
+    const char *when = repaired ? "after repair" : "after the faults ended";
     for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
         const struct tracked_key *tracked = &w->tracked_keys[i];
         struct kho_item item = {.key = tracked->bytes, .key_len = tracked->len};
-        struct call_result a = {0};
+        struct call_result result = {0};
         size_t op =
             history_begin(&w->history, tracked->history_key, sim_client->index, HISTORY_READ, 0);
-        int rc = submit_records(&a, sim_client, CLIENT_GET, tracked->event ? "events" : "records",
-                                &item, 1, READ_MS);
-        if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.count != 1) {
-            sim_fail(w->sim, "%s: get of key %u does not complete (%d)", when, tracked->history_key,
-                     rc);
+        int rc =
+            submit_records(&result, sim_client, CLIENT_GET,
+                           tracked->in_events ? "events" : "records", &item, 1, READ_DEADLINE_MS);
+        if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.count != 1) {
+            sim_fail(w->sim, "%s: get of key %u does not complete (submit returned %d)", when,
+                     tracked->history_key, rc);
             return;
         }
-        int status = a.results[0].status;
-        bool excused = status == KHO_EDAMAGED && !repaired && orphaned(w, tracked);
+        int status = result.results[0].status;
+        bool excused =
+            status == KHO_EDAMAGED && !repaired && newest_write_in_doubt_is_lost(w, tracked);
         if (status != 0 && status != KHO_ENOTFOUND && !excused) {
             for (uint32_t k = 0; k < w->cluster->options.replicas; k++)
                 (void)verdict_probe(w, tracked, k, &(struct wire_probe_response){0});
             sim_fail(w->sim, "%s: get of key %u fails: %s", when, tracked->history_key,
                      kho_error_name(status) != NULL ? kho_error_name(status) : "a system error");
         }
-        read_end(w, tracked, op, &a.results[0], false);
-        call_result_fini(&a);
+        record_read_result(w, tracked, op, &result.results[0], false);
+        call_result_fini(&result);
     }
 }
 
 static void flush(struct workload *w, struct sim_client *sim_client)
 {
-    struct call_result a = {0};
+    struct call_result result = {0};
     if (sim_client->client == NULL || w->sim->failed)
         return;
-    int rc = submit_flush(&a, sim_client, 20000);
-    if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S))
-        sim_fail(w->sim, "client %u: flush does not complete (%d)", sim_client->index, rc);
-    call_result_fini(&a);
+    int rc = submit_flush(&result, sim_client, 20000);
+    if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S))
+        sim_fail(w->sim, "client %u: flush does not complete (submit returned %d)",
+                 sim_client->index, rc);
+    call_result_fini(&result);
 }
 
 /* Pushes the newest map to the nodes that missed it. Until then those nodes serve no requests, and
@@ -200,18 +204,19 @@ static void push_map(struct workload *w, struct sim_client *sim_client)
 {
     int status = KHO_EUNAVAILABLE;
     for (int tries = 0; tries < REPAIR_TRIES && status != 0 && !w->sim->failed; tries++) {
-        struct call_result a = {0};
-        int rc = submit_map_push(&a, sim_client, 20000);
-        if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S)) {
-            sim_fail(w->sim, "map push does not complete (%d)", rc);
+        struct call_result result = {0};
+        int rc = submit_map_push(&result, sim_client, 20000);
+        if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S)) {
+            sim_fail(w->sim, "map push does not complete (submit returned %d)", rc);
             return;
         }
-        status = a.status;
-        call_result_fini(&a);
+        status = result.status;
+        call_result_fini(&result);
         if (status == KHO_EINCARNATION) {
-            /* The weak node was readmitted by a map that the cluster has since abandoned in favour
-             * of other successors of an older map. It must be readmitted again. */
-            w->readmit = true;
+            /* The map that readmitted the weak node never reached the other nodes, and they have
+             * since moved on to newer maps that lack the readmission. The node must be readmitted
+             * again. */
+            w->readmit_pending = true;
             admin_readmit(w, sim_client);
         }
         if (status != 0)
@@ -225,24 +230,24 @@ static void repair(struct workload *w, struct sim_client *sim_client)
 {
     int status = 0;
     for (int tries = 0; tries < REPAIR_TRIES && !w->sim->failed; tries++) {
-        struct call_result a = {0};
-        int rc = submit_repair(&a, sim_client, NULL);
-        if (rc != 0 || !call_result_wait(&a, sim_client, 600 * SIM_S)) {
-            sim_fail(w->sim, "repair does not complete (%d)", rc);
+        struct call_result result = {0};
+        int rc = submit_repair(&result, sim_client, NULL);
+        if (rc != 0 || !call_result_wait(&result, sim_client, 600 * SIM_S)) {
+            sim_fail(w->sim, "repair does not complete (submit returned %d)", rc);
             return;
         }
-        status = a.status;
+        status = result.status;
         sim_trace(w->sim,
-                  "repair: %d, copied %llu, lost %llu, discarded %llu, damage markers %llu, "
+                  "repair: status %d, copied %llu, lost %llu, discarded %llu, damage markers %llu, "
                   "cleared %llu, tombstones purged %llu",
-                  status, (unsigned long long)a.repair.records_copied,
-                  (unsigned long long)a.repair.records_lost,
-                  (unsigned long long)a.repair.records_discarded,
-                  (unsigned long long)a.repair.markers_found,
-                  (unsigned long long)a.repair.markers_cleared,
-                  (unsigned long long)a.repair.tombstones_purged);
-        w->checked.tombstones_purged += a.repair.tombstones_purged;
-        call_result_fini(&a);
+                  status, (unsigned long long)result.repair.records_copied,
+                  (unsigned long long)result.repair.records_lost,
+                  (unsigned long long)result.repair.records_discarded,
+                  (unsigned long long)result.repair.markers_found,
+                  (unsigned long long)result.repair.markers_cleared,
+                  (unsigned long long)result.repair.tombstones_purged);
+        w->checked.tombstones_purged += result.repair.tombstones_purged;
+        call_result_fini(&result);
         if (status == 0)
             return;
         cluster_run(w->cluster, SIM_S);
@@ -258,26 +263,26 @@ void verdict_repair(struct workload *w, struct sim_client *sim_client)
 }
 
 /* Returns true if some replica keeps tombstones that another one has purged. */
-static bool purge_lags(struct workload *w, struct sim_client *sim_client)
+static bool some_replica_lags_in_purging(struct workload *w, struct sim_client *sim_client)
 {
-    const struct map *map = workload_map(w);
-    struct call_result a = {0};
+    const struct map *map = workload_newest_map(w);
+    struct call_result result = {0};
     bool differ = false, lags = false;
     if (w->sim->failed || map == NULL || map->watermark == 0)
         return false;
-    if (submit_verify(&a, sim_client, CLIENT_VERIFY, NULL, 30000) != 0 ||
-        !call_result_wait(&a, sim_client, 60 * SIM_S))
-        sim_fail(w->sim, "verify does not end");
-    for (size_t i = 0; i < a.count; i++)
-        differ |= a.verify[i].partitions_differing != 0;
-    call_result_fini(&a);
+    if (submit_verify(&result, sim_client, CLIENT_VERIFY, NULL, 30000) != 0 ||
+        !call_result_wait(&result, sim_client, 60 * SIM_S))
+        sim_fail(w->sim, "verify does not complete");
+    for (size_t i = 0; i < result.count; i++)
+        differ |= result.verify[i].partitions_differing != 0;
+    call_result_fini(&result);
     for (size_t i = 0; differ && i < w->tracked_count; i++) {
         uint64_t purged = 0, kept = UINT64_MAX;
         for (uint32_t k = 0; k < w->cluster->options.replicas; k++) {
-            struct wire_probe_response got;
-            (void)verdict_probe(w, &w->tracked_keys[i], k, &got);
-            purged = kho_max(purged, got.watermark);
-            kept = got.state == WIRE_TOMBSTONE ? kho_min(kept, got.version.counter) : kept;
+            struct wire_probe_response probed;
+            (void)verdict_probe(w, &w->tracked_keys[i], k, &probed);
+            purged = kho_max(purged, probed.watermark);
+            kept = probed.state == WIRE_TOMBSTONE ? kho_min(kept, probed.version.counter) : kept;
         }
         lags |= kept <= purged;
     }
@@ -286,44 +291,45 @@ static bool purge_lags(struct workload *w, struct sim_client *sim_client)
 
 void verdict_verify(struct workload *w, struct sim_client *sim_client)
 {
-    struct call_result a = {0};
+    struct call_result result = {0};
     if (w->sim->failed)
         return;
-    int rc = submit_verify(&a, sim_client, CLIENT_VERIFY, NULL, 30000);
-    if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.status != 0)
-        sim_fail(w->sim, "verify fails (%d, %d)", rc, a.status);
-    for (size_t i = 0; i < a.count && !w->sim->failed; i++)
-        if (a.verify[i].partitions_differing != 0 || a.verify[i].partitions_unreached != 0 ||
-            a.verify[i].partitions_damaged != 0)
+    int rc = submit_verify(&result, sim_client, CLIENT_VERIFY, NULL, 30000);
+    if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.status != 0)
+        sim_fail(w->sim, "verify fails (submit returned %d, status %d)", rc, result.status);
+    for (size_t i = 0; i < result.count && !w->sim->failed; i++)
+        if (result.verify[i].partitions_differing != 0 ||
+            result.verify[i].partitions_unreached != 0 || result.verify[i].partitions_damaged != 0)
             sim_fail(w->sim, "after repair, %s: %u partitions differ, %u unreached, %u damaged",
-                     a.verify[i].collection, a.verify[i].partitions_differing,
-                     a.verify[i].partitions_unreached, a.verify[i].partitions_damaged);
-    call_result_fini(&a);
+                     result.verify[i].collection, result.verify[i].partitions_differing,
+                     result.verify[i].partitions_unreached, result.verify[i].partitions_damaged);
+    call_result_fini(&result);
 }
 
-bool verdict_wants_repair(struct workload *w, struct sim_client *sim_client)
+bool verdict_needs_repair(struct workload *w, struct sim_client *sim_client)
 {
-    struct call_result a = {0};
-    bool some = false;
-    int rc = submit_verify(&a, sim_client, CLIENT_VERIFY, NULL, 30000);
-    if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S))
-        sim_fail(w->sim, "verify does not complete (%d)", rc);
-    for (size_t i = 0; i < a.count; i++)
-        some |= a.verify[i].partitions_damaged != 0 || a.verify[i].partitions_unreached != 0;
-    call_result_fini(&a);
-    return some;
+    struct call_result result = {0};
+    bool needs_repair = false;
+    int rc = submit_verify(&result, sim_client, CLIENT_VERIFY, NULL, 30000);
+    if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S))
+        sim_fail(w->sim, "verify does not complete (submit returned %d)", rc);
+    for (size_t i = 0; i < result.count; i++)
+        needs_repair |=
+            result.verify[i].partitions_damaged != 0 || result.verify[i].partitions_unreached != 0;
+    call_result_fini(&result);
+    return needs_repair;
 }
 
 /* --- What all replicas report ----------------------------------------------------------------- */
 
-/* Checks with a fresh DIGEST whether this partition has a damage marker. A marker of another
- * partition would not make a repair examine this one. */
+/* Sends a DIGEST request, and returns true if this partition has a damage marker. Markers of other
+ * partitions do not count, because they would not make a repair examine this one. */
 static bool has_damage_marker(struct raw *raw, uint32_t partition)
 {
     struct wire_header header = {.flags = KHO_FRAME_MORE};
     uint8_t request[WIRE_DIGEST_REQUEST] = {0};
     const uint8_t *body;
-    bool open = false;
+    bool has_marker = false;
     kho_store32(request, KHO_ALL);
     kho_store32(request + 4, partition);
     kho_store32(request + 8, partition + 1);
@@ -335,10 +341,10 @@ static bool has_damage_marker(struct raw *raw, uint32_t partition)
         for (uint32_t i = 0; i < header.count; i++) {
             struct wire_digest_entry entry;
             wire_digest_entry_decode(body + (size_t)i * WIRE_DIGEST_ENTRY, &entry);
-            open |= entry.marker != 0;
+            has_marker |= entry.marker != 0;
         }
     }
-    return open;
+    return has_marker;
 }
 
 /* Probes every key on every replica. A damaged value must have a damage marker, or no repair would
@@ -351,19 +357,19 @@ static void probe_all(struct workload *w, bool repaired)
     uint32_t shards = o->shards, raw_count = o->nodes * shards;
     for (uint32_t n = 0; n < raw_count; n++) {
         struct node *node = &w->cluster->nodes[n / shards];
-        if (workload_member(w, workload_map(w), node) < 0)
+        if (workload_map_index(w, workload_newest_map(w), node) < 0)
             continue;
         int rc = raw_open_shard(&raws[n], node, n % shards, &w->cluster->id, 0);
         if (rc != 0 || raws[n].hello.status != 0) {
-            sim_fail(w->sim, "%s refuses a probe: %d, %d", node->name, rc,
+            sim_fail(w->sim, "%s refuses a probe: error %d, HELLO status %d", node->name, rc,
                      rc == 0 ? raws[n].hello.status : 0);
             return;
         }
     }
     for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
         const struct tracked_key *tracked = &w->tracked_keys[i];
-        struct version least = history_acknowledged(&w->history, tracked->history_key);
-        uint32_t collection = tracked->event ? 2 : 1;
+        struct version least = history_highest_acknowledged(&w->history, tracked->history_key);
+        uint32_t collection = tracked->in_events ? 2 : 1;
         struct key_hash hash =
             key_hash(collection, tracked->bytes, tracked->len, w->cluster->map_seed);
         uint32_t partition =
@@ -371,22 +377,22 @@ static void probe_all(struct workload *w, bool repaired)
                           KHO_NO_SEPARATOR, o->partitions, hash);
         for (uint32_t k = 0; k < o->replicas && !w->sim->failed; k++) {
             struct node *node = workload_replica(w, partition, k);
-            struct wire_probe_response got = {0};
+            struct wire_probe_response probed = {0};
             struct raw *raw = &raws[node->index * shards + partition % shards];
-            int rc = probe(raw, tracked, partition, hash, &got);
-            if (rc == 0 && got.state == WIRE_VALUE_UNKNOWN && !has_damage_marker(raw, partition))
+            int rc = probe(raw, tracked, partition, hash, &probed);
+            if (rc == 0 && probed.state == WIRE_VALUE_UNKNOWN && !has_damage_marker(raw, partition))
                 sim_fail(w->sim,
                          "%s lost the value of key %u and has no damage marker for its partition",
                          node->name, tracked->history_key);
-            bool purged =
-                got.state == WIRE_ABSENT && workload_maybe_purged(w, tracked->history_key, least);
-            if (repaired && (rc != 0 || got.state >= WIRE_VALUE_UNKNOWN ||
-                             (version_compare(got.version, least) < 0 && !purged)))
+            bool purged = probed.state == WIRE_ABSENT &&
+                          workload_maybe_purged(w, tracked->history_key, least);
+            if (repaired && (rc != 0 || probed.state >= WIRE_VALUE_UNKNOWN ||
+                             (version_compare(probed.version, least) < 0 && !purged)))
                 sim_fail(w->sim,
                          "after repair, %s has key %u in state %u, version %llu.%u (%d); "
                          "a client saw %llu.%u",
-                         node->name, tracked->history_key, got.state,
-                         (unsigned long long)got.version.counter, got.version.writer, rc,
+                         node->name, tracked->history_key, probed.state,
+                         (unsigned long long)probed.version.counter, probed.version.writer, rc,
                          (unsigned long long)least.counter, least.writer);
         }
     }
@@ -410,55 +416,56 @@ static const struct history_op *last_read(const struct workload *w, uint32_t key
 {
     for (size_t i = w->history.count; i-- > 0;)
         if (w->history.ops[i].key == key && w->history.ops[i].kind == HISTORY_READ &&
-            w->history.ops[i].end == HISTORY_OK)
+            w->history.ops[i].result == HISTORY_OK)
             return &w->history.ops[i];
     return NULL;
 }
 
-static void list_one(struct workload *w, const struct kho_result *r, uint32_t *times)
+static void check_listed_record(struct workload *w, const struct kho_result *r,
+                                uint32_t *return_counts)
 {
     struct tracked_key *tracked = tracked_key_of(w, r);
     if (tracked == NULL)
         return; /* an append in doubt whose key no client knows */
     const struct history_op *op = last_read(w, tracked->history_key);
     uint64_t value = r->value != NULL ? value_check(w, tracked, r->value, r->value_len) : 0;
-    times[tracked - w->tracked_keys]++;
+    return_counts[tracked - w->tracked_keys]++;
     if (op == NULL || op->value != value || value == 0)
         sim_fail(w->sim, "list returns value %llu of key %u, but get returned %llu",
                  (unsigned long long)value, tracked->history_key,
                  (unsigned long long)(op != NULL ? op->value : 0));
 }
 
-static void list_all(struct workload *w, struct sim_client *sim_client)
+static void check_listings(struct workload *w, struct sim_client *sim_client)
 {
-    uint32_t *times = calloc(w->tracked_count + 1, sizeof *times);
-    KHO_ASSERT(times != NULL);
+    uint32_t *return_counts = calloc(w->tracked_count + 1, sizeof *return_counts);
+    KHO_ASSERT(return_counts != NULL);
     for (int event = 0; event < 2; event++) {
         struct kho_cursor cursor = {{0}};
         for (int done = 0; !done && !w->sim->failed;) {
-            struct call_result a = {0};
-            int rc = submit_list(&a, sim_client, event ? "events" : "records", &cursor, PAGE,
-                                 KHO_LIST_WITH_VALUES, 30000);
-            if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.status != 0)
-                sim_fail(w->sim, "list fails (%d, %d)", rc, a.status);
-            for (size_t i = 0; i < a.count && !w->sim->failed; i++)
-                list_one(w, &a.results[i], times);
-            cursor = a.next;
-            done = a.list_done;
-            call_result_fini(&a);
+            struct call_result result = {0};
+            int rc = submit_list(&result, sim_client, event ? "events" : "records", &cursor,
+                                 LIST_PAGE_RECORDS, KHO_LIST_WITH_VALUES, 30000);
+            if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.status != 0)
+                sim_fail(w->sim, "list fails (submit returned %d, status %d)", rc, result.status);
+            for (size_t i = 0; i < result.count && !w->sim->failed; i++)
+                check_listed_record(w, &result.results[i], return_counts);
+            cursor = result.next_cursor;
+            done = result.list_done;
+            call_result_fini(&result);
         }
     }
     for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
         const struct history_op *op = last_read(w, w->tracked_keys[i].history_key);
-        if (times[i] != (op != NULL && op->value != 0))
+        if (return_counts[i] != (op != NULL && op->value != 0))
             sim_fail(w->sim, "list returns key %u %u times", w->tracked_keys[i].history_key,
-                     times[i]);
+                     return_counts[i]);
     }
-    free(times);
+    free(return_counts);
 }
 
 /* Checks that all calls complete, including repairs and other admin calls. */
-static void calls_over(struct workload *w)
+static void wait_for_all_calls(struct workload *w)
 {
     if (!call_results_wait_all(w->cluster, 600 * SIM_S) && !w->sim->failed)
         sim_fail(w->sim, "a call is still in flight ten minutes after the faults ended");
@@ -470,7 +477,7 @@ static void calls_over(struct workload *w)
 static void check_disks(struct workload *w, bool repaired)
 {
     struct medium_view view;
-    medium_view_take(w, &view);
+    medium_view_capture(w, &view);
     if (!w->sim->failed)
         medium_check_records(w, &view, repaired);
     if (!w->sim->failed && repaired)
@@ -486,8 +493,8 @@ static void check_space(struct workload *w)
         struct medium_view view;
         if (tries > 0)
             cluster_run(w->cluster, 30 * SIM_S);
-        medium_view_take(w, &view);
-        wasteful = medium_check_space(w, &view);
+        medium_view_capture(w, &view);
+        wasteful = medium_find_unreclaimed_shard(w, &view);
         medium_view_fini(&view);
         if (wasteful == NULL)
             return;
@@ -499,24 +506,24 @@ static void check_space(struct workload *w)
 
 void verdict(struct workload *w)
 {
-    sim_run(w->sim, w->sim->now_ns + 120 * SIM_S, &w->idle);
-    if (!w->sim->failed && !w->idle)
+    sim_run(w->sim, w->sim->now_ns + 120 * SIM_S, &w->calls_completed);
+    if (!w->sim->failed && !w->calls_completed)
         sim_fail(w->sim, "%u calls have not completed two minutes after the faults ended",
                  w->calls_in_flight);
     if (w->sim->failed)
         return;
     /* Let the scrub find corruption in unread data before the repair rather than after it. */
     cluster_run(w->cluster, 2 * w->cluster->options.scrub_ms * SIM_MS);
-    authority_settle(w);
+    authority_wait_for_nodes(w);
     struct sim_client *sim_client = &w->cluster->clients[cluster_client_add(w->cluster)];
     admin_readmit(w, sim_client);
-    authority_change(w, sim_client);
+    authority_check_can_commit(w, sim_client);
     push_map(w, sim_client);
     authority_check(w);
-    if (w->plan.full && w->round == 1 && !w->sim->failed)
+    if (w->plan.at_memory_limit && w->round == 1 && !w->sim->failed)
         memory_check(w, sim_client);
-    if (w->plan.full && w->round == 1 && !w->sim->failed)
-        memory_raise(w);
+    if (w->plan.at_memory_limit && w->round == 1 && !w->sim->failed)
+        memory_raise_limit(w);
     if (!w->sim->failed)
         probe_all(w, false);
     if (!w->sim->failed)
@@ -535,19 +542,19 @@ void verdict(struct workload *w)
     for (int round = 0; round < 2 && !w->sim->failed; round++) {
         repair(w, sim_client);
         if (!w->sim->failed)
-            read_each(w);
+            read_on_every_replica(w);
     }
-    if (!w->sim->failed && membership_balance(w, sim_client))
+    if (!w->sim->failed && membership_rebalance_if_needed(w, sim_client))
         repair(w, sim_client);
     if (!w->sim->failed)
         repair(w, sim_client);
     /* Compaction may find corruption that the caches hid from all reads. */
-    for (int round = 0; round < 2 && !w->sim->failed && verdict_wants_repair(w, sim_client);
+    for (int round = 0; round < 2 && !w->sim->failed && verdict_needs_repair(w, sim_client);
          round++)
         repair(w, sim_client);
     /* If some replicas have purged tombstones, another one does so only after its own scrub has
      * checked them. Wait for that and repair again. */
-    for (int round = 0; round < 3 && purge_lags(w, sim_client); round++) {
+    for (int round = 0; round < 3 && some_replica_lags_in_purging(w, sim_client); round++) {
         cluster_run(w->cluster, (2 * w->cluster->options.scrub_ms + 20000) * SIM_MS);
         repair(w, sim_client);
     }
@@ -565,44 +572,45 @@ void verdict(struct workload *w)
     if (!w->sim->failed)
         medium_check_votes(w);
     if (!w->sim->failed)
-        list_all(w, sim_client);
+        check_listings(w, sim_client);
     if (!w->sim->failed)
-        calls_over(w);
+        wait_for_all_calls(w);
     if (!w->sim->failed)
         check_history(&w->history);
 }
 
 /* Returns how many replicas of the key can vote: they serve the newest map, know the key's state
  * and are not suspect. */
-static uint32_t votes(struct workload *w, const struct tracked_key *tracked)
+static uint32_t count_voting_replicas(struct workload *w, const struct tracked_key *tracked)
 {
     const struct cluster_options *o = &w->cluster->options;
     uint32_t count = 0, partition = medium_partition(w, tracked);
     for (uint32_t k = 0; k < o->replicas && !w->sim->failed; k++) {
         struct node *node = workload_replica(w, partition, k);
-        const struct map *map = workload_map(w);
-        struct wire_probe_response got;
+        const struct map *map = workload_newest_map(w);
+        struct wire_probe_response probed;
         struct raw raw;
         int rc = raw_open_shard(&raw, node, partition % o->shards, &w->cluster->id, 0);
         raw_close(&raw);
         count += rc == 0 && raw.hello.status == 0 && map != NULL && raw.hello.epoch == map->epoch &&
                  (raw.hello.flags & KHO_HELLO_SUSPECT) == 0 &&
-                 verdict_probe(w, tracked, k, &got) == 0 && got.state != WIRE_UNKNOWN;
+                 verdict_probe(w, tracked, k, &probed) == 0 && probed.state != WIRE_UNKNOWN;
     }
     return count;
 }
 
 /* Checks the status of a read. It must return the record, KHO_ENOTFOUND or KHO_EDAMAGED. It may be
  * unavailable or time out only if no majority can vote. */
-static void unsurvivable_status(struct workload *w, const struct tracked_key *tracked, int status)
+static void unsurvivable_check_status(struct workload *w, const struct tracked_key *tracked,
+                                      int status)
 {
     if (status == 0 || status == KHO_ENOTFOUND || status == KHO_EDAMAGED)
         return;
     bool unreachable = status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
-    uint32_t there = votes(w, tracked);
-    if (!unreachable || there >= w->cluster->options.read_quorum)
+    uint32_t voters = count_voting_replicas(w, tracked);
+    if (!unreachable || voters >= w->cluster->options.read_quorum)
         sim_fail(w->sim, "unsurvivable damage: get of key %u fails though %u replicas can vote: %s",
-                 tracked->history_key, there,
+                 tracked->history_key, voters,
                  kho_error_name(status) != NULL ? kho_error_name(status) : "a system error");
 }
 
@@ -623,13 +631,13 @@ static void wait_disks_idle(struct workload *w)
 static void unsurvivable_heal(struct workload *w)
 {
     w->faults_stopped = true;
-    vnet_open_all(w->cluster->net);
+    vnet_heal(w->cluster->net);
     datadirs_restore(w);
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++) {
         struct node *node = &w->cluster->nodes[i];
         node_pause(node, 0);
         disk_heal(node);
-        node->crash_after = 0;
+        node->crash_after_ops = 0;
         for (int ms = 0; node->stopping && ms < 60000 && !w->sim->failed; ms++)
             cluster_run(w->cluster, SIM_MS);
         /* A node that is read-only after a failed write needs a restart, because a get may have to
@@ -648,17 +656,19 @@ static void unsurvivable_heal(struct workload *w)
     cluster_run(w->cluster, 2 * SIM_S);
 }
 
-/* Pushes the map to the nodes that missed it, as far as they accept it. */
-static void unsurvivable_map(struct workload *w, struct sim_client *sim_client)
+/* Pushes the map to the nodes that missed it. It is not a failure if some nodes keep refusing the
+ * map. */
+static void unsurvivable_push_map(struct workload *w, struct sim_client *sim_client)
 {
     int status = KHO_EUNAVAILABLE;
     for (int tries = 0; tries < REPAIR_TRIES && status != 0 && !w->sim->failed; tries++) {
-        struct call_result a = {0};
-        int rc = submit_map_push(&a, sim_client, 20000);
-        if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S))
-            sim_fail(w->sim, "unsurvivable damage: map push does not complete (%d)", rc);
-        status = a.status;
-        call_result_fini(&a);
+        struct call_result result = {0};
+        int rc = submit_map_push(&result, sim_client, 20000);
+        if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S))
+            sim_fail(w->sim, "unsurvivable damage: map push does not complete (submit returned %d)",
+                     rc);
+        status = result.status;
+        call_result_fini(&result);
     }
 }
 
@@ -668,35 +678,37 @@ static void unsurvivable_map(struct workload *w, struct sim_client *sim_client)
 void verdict_unsurvivable(struct workload *w)
 {
     unsurvivable_heal(w);
-    sim_run(w->sim, w->sim->now_ns + 120 * SIM_S, &w->idle);
-    if (!w->sim->failed && !w->idle)
+    sim_run(w->sim, w->sim->now_ns + 120 * SIM_S, &w->calls_completed);
+    if (!w->sim->failed && !w->calls_completed)
         sim_fail(w->sim, "%u calls have not completed two minutes after the faults",
                  w->calls_in_flight);
     if (w->sim->failed)
         return;
     struct sim_client *sim_client = &w->cluster->clients[cluster_client_add(w->cluster)];
-    unsurvivable_map(w, sim_client);
+    unsurvivable_push_map(w, sim_client);
     for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
         const struct tracked_key *tracked = &w->tracked_keys[i];
         struct kho_item item = {.key = tracked->bytes, .key_len = tracked->len};
-        struct call_result a = {0};
+        struct call_result result = {0};
         size_t op =
             history_begin(&w->history, tracked->history_key, sim_client->index, HISTORY_READ, 0);
-        int rc = submit_records(&a, sim_client, CLIENT_GET, tracked->event ? "events" : "records",
-                                &item, 1, READ_MS);
-        if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.count != 1)
-            sim_fail(w->sim, "unsurvivable damage: get of key %u does not complete (%d)",
+        int rc =
+            submit_records(&result, sim_client, CLIENT_GET,
+                           tracked->in_events ? "events" : "records", &item, 1, READ_DEADLINE_MS);
+        if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.count != 1)
+            sim_fail(w->sim,
+                     "unsurvivable damage: get of key %u does not complete (submit returned %d)",
                      tracked->history_key, rc);
         else
-            read_end(w, tracked, op, &a.results[0], false);
+            record_read_result(w, tracked, op, &result.results[0], false);
         if (!w->sim->failed)
-            unsurvivable_status(w, tracked, a.results[0].status);
-        call_result_fini(&a);
+            unsurvivable_check_status(w, tracked, result.results[0].status);
+        call_result_fini(&result);
     }
     if (!w->sim->failed)
-        calls_over(w);
+        wait_for_all_calls(w);
     if (!w->sim->failed)
         check_history(&w->history);
     if (!w->sim->failed)
-        verdict_accepted(w, sim_client);
+        verdict_accept_loss(w, sim_client);
 }

@@ -14,7 +14,7 @@ int verdict_probe(struct workload *workload, const struct tracked_key *tracked, 
 void verdict_read_all(struct workload *workload, struct sim_client *sim_client, bool repaired);
 /* Returns true if some replica reports damage or cannot be reached, for example because a map
  * arrived late. */
-bool verdict_wants_repair(struct workload *workload, struct sim_client *sim_client);
+bool verdict_needs_repair(struct workload *workload, struct sim_client *sim_client);
 /* Repairs until a repair succeeds. Fails the run if none does. */
 void verdict_repair(struct workload *workload, struct sim_client *sim_client);
 /* Checks that all replicas are equal. */

@@ -11,7 +11,8 @@
 #include "tests/sim/workload/verdict.h"
 
 /* Returns a number in [low, high] from the random stream with this name. */
-static uint64_t draw(const struct sim *sim, const char *name, uint64_t low, uint64_t high)
+static uint64_t random_in_range(const struct sim *sim, const char *name, uint64_t low,
+                                uint64_t high)
 {
     struct kho_random rng;
     sim_rng(sim, name, 0, &rng);
@@ -19,29 +20,29 @@ static uint64_t draw(const struct sim *sim, const char *name, uint64_t low, uint
 }
 static bool one_in(const struct sim *sim, const char *name, uint64_t n)
 {
-    return draw(sim, name, 1, n) == 1;
+    return random_in_range(sim, name, 1, n) == 1;
 }
 static uint64_t one_of(const struct sim *sim, const char *name, uint64_t a, uint64_t b, uint64_t c)
 {
-    uint64_t n = draw(sim, name, 0, 2);
+    uint64_t n = random_in_range(sim, name, 0, 2);
     return n == 0 ? a : n == 1 ? b : c;
 }
 
-static void shape_draw(const struct sim *sim, struct cluster_options *o)
+static void choose_cluster_options(const struct sim *sim, struct cluster_options *o)
 {
     cluster_options_init(o);
     o->nodes = one_in(sim, "four nodes", 4) ? 4 : 3;
     if (one_in(sim, "many nodes", 5)) {
-        o->nodes = (uint32_t)draw(sim, "nodes", 5, 7);
+        o->nodes = (uint32_t)random_in_range(sim, "nodes", 5, 7);
         if (one_in(sim, "five replicas", 2)) {
             o->replicas = 5;
             o->write_quorum = o->read_quorum = 3;
         }
     }
     o->shards = (uint32_t)one_of(sim, "shards", 1, 2, 3);
-    o->partitions = 1u << draw(sim, "partitions", 0, 4);
+    o->partitions = 1u << random_in_range(sim, "partitions", 0, 4);
     o->alignment = one_in(sim, "alignment", 3) ? 512 : 4096;
-    o->commits_max = (uint32_t)draw(sim, "commits", 1, 4);
+    o->commits_max = (uint32_t)random_in_range(sim, "commits", 1, 4);
     o->footer_entries = (uint32_t)one_of(sim, "footer entries", 1, 10, 100);
     o->empty_commit_ms = (uint32_t)one_of(sim, "empty commit", 5, 20, 100);
     o->compact_rate = one_in(sim, "no compaction", 8)
@@ -52,9 +53,9 @@ static void shape_draw(const struct sim *sim, struct cluster_options *o)
     o->tombstone_ms = one_of(sim, "tombstones", 1000, 10000, KHO_DEADLINE_MAX_MS);
     o->hedge_ms = (uint32_t)one_of(sim, "hedge", 1, 20, 50);
     if (one_in(sim, "narrow", 4)) {
-        o->inflight_bytes_max = draw(sim, "in flight", 1000, 200000);
-        o->holdback_bytes_max = draw(sim, "held back", 1000, 200000);
-        o->net.window_bytes = draw(sim, "window", 1000, 200000);
+        o->inflight_bytes_max = random_in_range(sim, "in flight", 1000, 200000);
+        o->retained_bytes_max = random_in_range(sim, "held back", 1000, 200000);
+        o->net.window_bytes = random_in_range(sim, "window", 1000, 200000);
     }
     /* Enough for the workload's clients, but the fault `crowd` fills this limit with idle
      * connections. */
@@ -70,58 +71,59 @@ static void rebalance_plan(const struct sim *sim, struct plan *p, struct cluster
     o->standbys = 1;
     o->replicas = 3;
     o->write_quorum = o->read_quorum = 2;
-    p->depth = 1;
-    p->think_ns = draw(sim, "rebalance think", 50, 300) * SIM_MS;
+    p->calls_per_client = 1;
+    p->think_ns = random_in_range(sim, "rebalance think", 50, 300) * SIM_MS;
 }
 
-void plan_draw(struct sim *sim, struct plan *ret_plan, struct cluster_options *ret_options)
+void plan_from_seed(struct sim *sim, struct plan *ret_plan, struct cluster_options *ret_options)
 {
     struct plan *p = ret_plan;
     struct cluster_options *o = ret_options;
-    shape_draw(sim, o);
+    choose_cluster_options(sim, o);
     *p = (struct plan){
-        .rounds = (uint32_t)draw(sim, "rounds", 1, 4),
-        .clients = (uint32_t)draw(sim, "clients", 1, WORKLOAD_CLIENTS_MAX),
-        .keys = (uint32_t)draw(sim, "keys", 1, 8),
-        .calls = (uint32_t)draw(sim, "calls", 40, 300),
-        .depth = (uint32_t)draw(sim, "depth", 1, 3),
-        .batch_max = (uint32_t)draw(sim, "batch", 1, 8),
+        .rounds = (uint32_t)random_in_range(sim, "rounds", 1, 4),
+        .clients = (uint32_t)random_in_range(sim, "clients", 1, WORKLOAD_CLIENTS_MAX),
+        .keys = (uint32_t)random_in_range(sim, "keys", 1, 8),
+        .calls = (uint32_t)random_in_range(sim, "calls", 40, 300),
+        .calls_per_client = (uint32_t)random_in_range(sim, "depth", 1, 3),
+        .batch_max = (uint32_t)random_in_range(sim, "batch", 1, 8),
         .deadline_ms = (uint32_t)one_of(sim, "deadline", 500, 3000, 10000),
-        .scale = (uint32_t)one_of(sim, "scale", 1, 1, one_of(sim, "long", 3, 10, 60)),
+        .time_scale = (uint32_t)one_of(sim, "scale", 1, 1, one_of(sim, "long", 3, 10, 60)),
         .value_max = one_of(sim, "value", 400, 60000, 700000),
-        .read_ppm = (uint32_t)draw(sim, "reads", 200000, 600000),
-        .delete_ppm = (uint32_t)draw(sim, "deletes", 0, 100000),
-        .append_ppm = (uint32_t)draw(sim, "appends", 0, 80000),
-        .stat_ppm = (uint32_t)draw(sim, "stats", 0, 60000),
-        .retry_ppm = (uint32_t)draw(sim, "retries", 0, 1000000),
+        .read_ppm = (uint32_t)random_in_range(sim, "reads", 200000, 600000),
+        .delete_ppm = (uint32_t)random_in_range(sim, "deletes", 0, 100000),
+        .append_ppm = (uint32_t)random_in_range(sim, "appends", 0, 80000),
+        .stat_ppm = (uint32_t)random_in_range(sim, "stats", 0, 60000),
+        .retry_ppm = (uint32_t)random_in_range(sim, "retries", 0, 1000000),
     };
     if (one_in(sim, "listings", 3))
-        p->list_ppm = (uint32_t)draw(sim, "listing rate", 10000, 120000);
-    p->think_ns = draw(sim, "think", 1, 60) * SIM_MS * p->scale;
-    p->rest_ns =
-        one_of(sim, "rest", 1, draw(sim, "minutes", 60, 600), draw(sim, "hour", 600, 3600)) * SIM_S;
+        p->list_ppm = (uint32_t)random_in_range(sim, "listing rate", 10000, 120000);
+    p->think_ns = random_in_range(sim, "think", 1, 60) * SIM_MS * p->time_scale;
+    p->round_pause_ns = one_of(sim, "rest", 1, random_in_range(sim, "minutes", 60, 600),
+                               random_in_range(sim, "hour", 600, 3600)) *
+                        SIM_S;
     /* Limit the scrub to about 20 passes per pause between rounds. */
     if (o->scrub_ms > 0)
-        o->scrub_ms = kho_max(o->scrub_ms, p->rest_ns / SIM_MS / 20);
+        o->scrub_ms = kho_max(o->scrub_ms, p->round_pause_ns / SIM_MS / 20);
     p->unsurvivable = one_in(sim, "beyond", 8);
     if (p->unsurvivable)
         p->rounds = 1;
     /* A bulk load has enough small records per batch that clients compress them together. */
     if (one_in(sim, "bulk", 4)) {
-        p->keys = (uint32_t)draw(sim, "bulk keys", 60, 120);
+        p->keys = (uint32_t)random_in_range(sim, "bulk keys", 60, 120);
         p->batch_max = WORKLOAD_BATCH_MAX;
-        p->calls = (uint32_t)draw(sim, "bulk calls", 20, 100);
+        p->calls = (uint32_t)random_in_range(sim, "bulk calls", 20, 100);
         p->value_max = 400;
         p->think_ns *= 4;
     }
     /* Plan many deletes that soon become old enough to be purged. */
     if (one_in(sim, "old deletes", 4)) {
-        p->delete_ppm = (uint32_t)draw(sim, "old delete rate", 50000, 120000);
+        p->delete_ppm = (uint32_t)random_in_range(sim, "old delete rate", 50000, 120000);
         o->tombstone_ms = 1000;
-        o->scrub_ms = kho_max(1000, p->rest_ns / SIM_MS / 20);
+        o->scrub_ms = kho_max(1000, p->round_pause_ns / SIM_MS / 20);
         o->compact_rate = 64ull << 20;
     }
-    p->admins = one_in(sim, "two admins", 3) ? 2 : 1;
+    p->admin_calls_max = one_in(sim, "two admins", 3) ? 2 : 1;
     p->power_cut_on_reuse = one_in(sim, "mill", 12);
     p->churn = p->power_cut_on_reuse || one_in(sim, "churn", 3);
     if (p->churn) {
@@ -141,10 +143,11 @@ void plan_draw(struct sim *sim, struct plan *ret_plan, struct cluster_options *r
     o->reserve_bytes = one_of(sim, "reserve", 0, o->segment_bytes, 64ull << 20);
     if (!p->unsurvivable && one_in(sim, "memory", 16))
         memory_plan(p, o);
-    if (o->ballast == 0 && !p->unsurvivable)
-        o->standbys = (uint32_t)draw(sim, "standbys", 0, kho_min(2, o->nodes - o->replicas));
-    p->rebalancing =
-        !p->unsurvivable && !p->churn && o->ballast == 0 && one_in(sim, "rebalancing", 8);
+    if (o->filler_collections == 0 && !p->unsurvivable)
+        o->standbys =
+            (uint32_t)random_in_range(sim, "standbys", 0, kho_min(2, o->nodes - o->replicas));
+    p->rebalancing = !p->unsurvivable && !p->churn && o->filler_collections == 0 &&
+                     one_in(sim, "rebalancing", 8);
     if (p->rebalancing)
         rebalance_plan(sim, p, o);
     if (o->nodes - o->standbys > o->replicas && !one_in(sim, "no zones", 4))
@@ -157,7 +160,7 @@ void plan_draw(struct sim *sim, struct plan *ret_plan, struct cluster_options *r
 /* Returns true if another node may become the weak node, which requires that no disk has ever been
  * damaged. The old weak node may have corruption that no scrub has found yet, so damaging another
  * node could leave a record with two damaged replicas. */
-static bool weak_moves(const struct workload *w)
+static bool weak_node_may_change(const struct workload *w)
 {
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
         for (uint32_t k = 0; k < w->cluster->options.shards; k++)
@@ -171,32 +174,32 @@ static void round_begin(struct workload *w)
     struct kho_random rng;
     uint32_t nodes = w->cluster->options.nodes;
     w->round++;
-    w->faults_stopped = w->idle = false;
-    w->wiped = 0;
+    w->faults_stopped = w->calls_completed = false;
+    w->wipe_count = 0;
     sim_rng(w->sim, "weak", w->round, &rng);
-    bool moves = w->round == 1 || weak_moves(w);
-    if (moves)
-        w->weak = (int32_t)rng_below(&rng, nodes);
-    membership_begin(w, moves);
-    w->weak_ever |= 1u << w->weak;
-    w->second_weak = -1;
+    bool may_change = w->round == 1 || weak_node_may_change(w);
+    if (may_change)
+        w->weak_node = (int32_t)rng_below(&rng, nodes);
+    membership_begin(w, may_change);
+    w->ever_weak_mask |= 1u << w->weak_node;
+    w->second_weak_node = -1;
     if (w->plan.unsurvivable)
-        w->second_weak = (int32_t)((w->weak + 1 + rng_below(&rng, nodes - 1)) % nodes);
+        w->second_weak_node = (int32_t)((w->weak_node + 1 + rng_below(&rng, nodes - 1)) % nodes);
     sim_rng(w->sim, "clock", w->round, &rng);
-    w->clock = (int32_t)rng_below(&rng, nodes);
-    sim_trace(w->sim, "round %llu: the weak node is n%d, the clock of n%d may be far off",
-              (unsigned long long)w->round, w->weak, w->clock);
+    w->skewed_node = (int32_t)rng_below(&rng, nodes);
+    sim_trace(w->sim, "round %llu: the weak node is n%d, the clock of n%d may be very wrong",
+              (unsigned long long)w->round, w->weak_node, w->skewed_node);
     for (uint32_t i = 0; i < nodes; i++)
         for (uint32_t k = 0; k < w->cluster->options.shards; k++)
             vdisk_clear_recent_damage(w->cluster->nodes[i].shards[k].disk);
-    workload_begin(w);
+    workload_start_calls(w);
     faults_begin(w);
 }
 
 static void round_run(struct workload *w)
 {
     round_begin(w);
-    sim_run(w->sim, w->sim->now_ns + 3600 * SIM_S, &w->idle);
+    sim_run(w->sim, w->sim->now_ns + 3600 * SIM_S, &w->calls_completed);
     if (w->paused_until > w->sim->now_ns && !w->sim->failed)
         sim_run(w->sim, w->paused_until, NULL);
     if (w->plan.unsurvivable && !w->sim->failed) {
@@ -211,7 +214,7 @@ static void round_run(struct workload *w)
         workload_put_all(w, &w->cluster->clients[w->cluster->client_count - 1]);
 }
 
-static void disks_draw(struct workload *w)
+static void choose_disk_speeds(struct workload *w)
 {
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++) {
         struct kho_random rng;
@@ -235,13 +238,14 @@ void workload_run(struct workload *w, struct sim *sim)
 void workload_run_limited(struct workload *w, struct sim *sim, const struct limits *limits)
 {
     struct cluster_options options;
-    *w = (struct workload){.sim = sim, .faulty_node = -1, .swapped = {-1, -1}, .cloned = -1};
+    *w = (struct workload){
+        .sim = sim, .faulty_node = -1, .swapped_nodes = {-1, -1}, .cloned_node = -1};
     if (limits != NULL)
         w->limits = *limits;
     history_init(&w->history, sim);
     map_changes_init(&w->map_changes, sim);
-    plan_draw(sim, &w->plan, &options);
-    faults_draw(w);
+    plan_from_seed(sim, &w->plan, &options);
+    faults_choose(w);
     for (uint32_t i = 0; i < WORKLOAD_CLIENTS_MAX; i++)
         sim_rng(sim, "calls", i, &w->rng[i]);
     sim_rng(sim, "admin", 0, &w->admin_rng);
@@ -257,17 +261,17 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
     if (!sim->failed)
         authority_begin(w);
     if (!sim->failed)
-        disks_draw(w);
-    workload_keys(w);
-    if (w->plan.full && !sim->failed)
+        choose_disk_speeds(w);
+    workload_create_keys(w);
+    if (w->plan.at_memory_limit && !sim->failed)
         memory_fill(w);
     for (uint32_t round = 0; round < w->plan.rounds && !sim->failed; round++) {
         if (round > 0)
-            cluster_run(w->cluster, w->plan.rest_ns);
+            cluster_run(w->cluster, w->plan.round_pause_ns);
         round_run(w);
     }
-    if (w->injectors[SIM_FAULT_bad_request].on && !w->plan.unsurvivable && !sim->failed)
-        buggy_finish(w, &w->cluster->clients[w->cluster->client_count - 1]);
+    if (w->injectors[SIM_FAULT_bad_request].enabled && !w->plan.unsurvivable && !sim->failed)
+        buggy_client_final_check(w, &w->cluster->clients[w->cluster->client_count - 1]);
     w->checked.window_hits = w->cluster->window_hits;
     w->checked.memory = w->cluster->memory_checks;
     for (uint32_t i = 0; i < options.nodes; i++) {

@@ -1,9 +1,10 @@
 /* workload.h: one seeded run: a cluster, clients that write and read, faults, and the final checks.
  *
- * The seed determines the plan: sizes, rates, and which faults are enabled. A few faults at a time
- * find more bugs than all at once. Each choice and each fault has its own random stream. A run has
- * a few rounds of two phases. While faults are injected, only safety is required. Then all faults
- * end, and the cluster must become available, intact and consistent before the next round.
+ * The seed determines the plan: sizes, rates, and which faults are enabled. Only some faults are
+ * enabled in a run, because that finds more bugs than enabling all of them. Each choice and each
+ * fault has its own random stream. A run has a few rounds of two phases. While faults are injected,
+ * calls may fail, but must not return wrong results. Then all faults end, and the cluster must
+ * become available, intact and consistent before the next round.
  *
  * The faults stay within what R = 3 must survive. At any time, at most one node is down,
  * unreachable or failing; or the whole site loses power, and its disks keep what they acknowledged.
@@ -18,7 +19,7 @@
 #include "tests/sim/check/run_state.h"
 
 /* Derives the plan and the cluster options from the seed. */
-void plan_draw(struct sim *sim, struct plan *ret_plan, struct cluster_options *ret_options);
+void plan_from_seed(struct sim *sim, struct plan *ret_plan, struct cluster_options *ret_options);
 /* These run all rounds. The result is in sim->failed. `limits` may be NULL. */
 void workload_run(struct workload *workload, struct sim *sim);
 void workload_run_limited(struct workload *workload, struct sim *sim, const struct limits *limits);

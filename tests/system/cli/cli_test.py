@@ -12,6 +12,7 @@ import time
 import uuid
 
 from harness import KHO, Cluster, check, done, path, run, say, wait_for
+from members import Member, free_ports
 
 say("a usage error names the remedy, and needs no cluster")
 for args, text in (
@@ -172,6 +173,21 @@ say("a path that is not UTF-8 is escaped in JSON")
 saved = cluster.kho("cluster", "map", "--export", path(os.fsdecode(b"\xff.map")), "--json").json()
 check(saved["code"] == "OK" and saved["map"].endswith("%FF.map"), "the saved map: %s" % saved)
 
+result = run(KHO, os.fsdecode(b"frobnicate\xff"), "--json", expect=2)
+check(result.json()["message"] == "unknown command 'frobnicate%FF'; 'kho help' lists the commands",
+      "only the invalid byte of a message is escaped: %s" % result)
+
+say("cluster init rejects an invalid etcd URL first, and says so if only the move to etcd fails")
+member = Member("single", "127.0.0.1:%d" % free_ports(1)[0]).start()
+init = (KHO, "cluster", "init", member.address, "--map", path("single.map"), "--deadline", "3s")
+result = run(*init, "--etcd", "ftp://garbage", expect=2)
+check("invalid endpoint" in result.text and not os.path.exists(path("single.map")),
+      "no cluster is created: %s" % result)
+result = run(*init, "--etcd", "127.0.0.1:1", expect=None)
+check(result.code != 0 and "the cluster was created" in result.text and
+      "kho cluster set-authority etcd" in result.text, "the next step is named: %s" % result)
+member.stop()
+
 say("an unknown name in --lost changes nothing")
 before = cluster.kho("cluster", "map", "--json").json()
 check(cluster.kho("cluster", "set-authority", "b", "--force", "--lost", "a,typo", "--json",
@@ -186,8 +202,8 @@ check("no record" in cluster.kho("get", "notes", "nope", expect=1).text,
 result = cluster.kho("stat", "notes", "argument", "nope", expect=1)
 check(b"argument" in result.out and b"nope" in result.err,
       "stat reports the existing and the missing key: %s" % result)
-check("create it first" in cluster.kho("get", "nope", "k", expect=7).text,
-      "a missing collection is reported")
+check("'kho ls' lists the collections" in cluster.kho("get", "nope", "k", expect=7).text,
+      "the error for a missing collection says how to list the collections")
 for args in (("verify", "nope"), ("repair", "nope")):
     result = cluster.kho(*args, expect=7)
     check("nope: the cluster has no such collection" in result.text and not result.out,

@@ -22,6 +22,6 @@ say("with two nodes dead, the services report the cause")
 cluster.kill("b")
 for program in ("example_service_uv", "example_service_blocking"):
     result = run(os.path.join(BIN, program), "--cluster", seeds, within=120, expect=1)
-    check("out of reach" in result.text or "deadline" in result.text,
+    check("replicas is unreachable" in result.text or "deadline" in result.text,
           "the error names the cause: %s" % result)
 done()

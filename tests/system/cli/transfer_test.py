@@ -107,6 +107,9 @@ cluster.kho("import", "padded", write("padded.csv", b"id, name\n1, Bo\n"), "--ke
             "--create")
 same(records("padded"), {"Bo": "1, Bo"})
 same(cluster.kho("export", "padded", "--format", "csv").err, b"")
+result = cluster.kho("export", "padded", path("padded.json"), expect=6)
+check("does not convert values; use --format csv" in result.text,
+      "an export of CSV rows as JSON names the right format: %s" % result)
 
 say("a JSON array with a nested key is stored unaltered, and exported as an array or as lines")
 element = '{\n  "doc": {"code": "a b"},\n  "n": 1e999, "big": 18446744073709551616\n}'

@@ -120,6 +120,11 @@ try:
              second.events().count("standing_by") == 2)
     third.stop()
     second.stop()
+    codes = {"watching": "OK", "standing_by": "OK", "node_unreachable": "EUNAVAILABLE",
+             "stopped": "OK"}
+    for line in first.lines() + second.lines() + third.lines():
+        check(line.get("code") and line["code"] == codes.get(line["event"], line["code"]),
+              "every event has a stable code: %s" % line)
     cluster.kho("repair")
     cluster.kho("verify")
 finally:

@@ -32,7 +32,7 @@ def puts_and_gets(expect):
     for number in range(20):
         result = ours.kho("put", "records", "key-%d" % number, "ours again", expect=expect,
                           within=20)
-        check(expect == 0 or "out of reach" in result.text or "another cluster" in result.text,
+        check(expect == 0 or "replicas is unreachable" in result.text or "another cluster" in result.text,
               "the error names the cause: %s" % result)
         result = ours.kho("get", "records", "key-%d" % number, expect=expect, within=20)
         check(expect != 0 or result.out == b"ours again",

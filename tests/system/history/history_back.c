@@ -20,7 +20,7 @@ struct known_key {
     uint8_t key[HISTORY_KEY_MAX];
     uint8_t len;
     bool was_read;
-    uint32_t listed;
+    uint32_t listed; /* how many times the listing returned the key */
 };
 
 struct keys {
@@ -81,7 +81,7 @@ static void keys_add(struct keys *keys, const uint8_t *key, size_t len)
  * unread. */
 static size_t read_pass(struct caller *caller, struct keys *keys)
 {
-    size_t left = 0;
+    size_t unread = 0;
     for (size_t at = 0; at < keys->count;) {
         struct call call = {.verb = HISTORY_GET};
         struct known_key *requested[CALL_ITEMS_MAX];
@@ -101,10 +101,10 @@ static size_t read_pass(struct caller *caller, struct keys *keys)
         for (size_t i = 0; i < call.count; i++) {
             int status = call.items[i].status;
             requested[i]->was_read = status == 0 || status == KHO_ENOTFOUND;
-            left += !requested[i]->was_read;
+            unread += !requested[i]->was_read;
         }
     }
-    return left;
+    return unread;
 }
 
 /* Lists the whole collection. Returns 0, or the error of the page that could not be read. */
@@ -131,7 +131,7 @@ static int list_all(struct caller *caller, struct keys *keys, uint64_t *ret_list
             }
             keys_add(keys, r->key, r->key_len); /* the key is new if its append never returned it */
             keys_find(keys, r->key, r->key_len)->listed++;
-            call_listed(caller, begun, r->key, r->key_len, r);
+            call_record_listed(caller, begun, r->key, r->key_len, r);
             (*ret_listed)++;
         }
         cursor = results->next;
@@ -140,29 +140,29 @@ static int list_all(struct caller *caller, struct keys *keys, uint64_t *ret_list
     }
     for (size_t i = 0; i < keys->count; i++)
         if (keys->keys[i].listed == 0)
-            call_listed(caller, begun, keys->keys[i].key, keys->keys[i].len, NULL);
+            call_record_listed(caller, begun, keys->keys[i].key, keys->keys[i].len, NULL);
     return 0;
 }
 
 static int run(struct caller *caller, struct keys *keys)
 {
-    uint64_t listed = 0, twice = 0;
-    size_t left = keys->count;
-    for (int tries = 0; left > 0 && tries < TRIES; tries++) {
+    uint64_t listed = 0, listed_twice = 0;
+    size_t unread = keys->count;
+    for (int tries = 0; unread > 0 && tries < TRIES; tries++) {
         if (tries > 0)
             call_sleep_ms(RETRY_MS);
-        left = read_pass(caller, keys);
+        unread = read_pass(caller, keys);
     }
-    int error = left == 0 ? list_all(caller, keys, &listed) : 0;
+    int error = unread == 0 ? list_all(caller, keys, &listed) : 0;
     if (error != 0)
-        fprintf(stderr, "list: %s\n", kho_strerror(error));
+        fprintf(stderr, "history_back: cannot list the collection: %s\n", kho_strerror(error));
     for (size_t i = 0; i < keys->count; i++)
-        twice += keys->keys[i].listed > 1;
+        listed_twice += keys->keys[i].listed > 1;
     printf("{\"keys\": %zu, \"unread\": %zu, \"listed\": %llu, \"twice\": %llu, ", keys->count,
-           left, (unsigned long long)listed, (unsigned long long)twice);
+           unread, (unsigned long long)listed, (unsigned long long)listed_twice);
     tally_print(&caller->tally);
     printf("}\n");
-    return left == 0 && error == 0 && twice == 0 && caller->tally.wrong == 0 &&
+    return unread == 0 && error == 0 && listed_twice == 0 && caller->tally.wrong == 0 &&
                    caller->tally.unexpected == 0
                ? 0
                : 1;

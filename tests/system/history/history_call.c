@@ -98,8 +98,8 @@ static bool is_read(enum history_verb verb)
     return verb == HISTORY_GET || verb == HISTORY_STAT || verb == HISTORY_LIST;
 }
 
-static struct history_line line_of(const struct caller *caller, enum history_verb verb,
-                                   const struct call_item *item, uint64_t at_ns)
+static struct history_line history_line_for(const struct caller *caller, enum history_verb verb,
+                                            const struct call_item *item, uint64_t at_ns)
 {
     struct history_line line = {.op = item->op,
                                 .at_ns = at_ns,
@@ -113,7 +113,7 @@ static struct history_line line_of(const struct caller *caller, enum history_ver
     return line;
 }
 
-static void begin(struct caller *caller, struct call *call)
+static void record_start(struct caller *caller, struct call *call)
 {
     struct history_line lines[CALL_ITEMS_MAX];
     for (size_t i = 0; i < call->count; i++) {
@@ -127,7 +127,7 @@ static void begin(struct caller *caller, struct call *call)
             item->value = history_value_make(item->value_id, caller->value_max, &item->value_len);
             item->hash = history_value_hash(item->value, item->value_len);
         }
-        lines[i] = line_of(caller, call->verb, item, call_clock_ns());
+        lines[i] = history_line_for(caller, call->verb, item, call_clock_ns());
     }
     history_file_append(caller->file, lines, call->count);
     caller->tally.operations += call->count;
@@ -175,7 +175,7 @@ static void record_write(struct caller *caller, struct history_line *line, struc
                          const struct kho_result *r)
 {
     struct tally *tally = &caller->tally;
-    bool before = item->retry;
+    bool was_in_doubt = item->retry;
     copy_result(line, r);
     item->status = r->status;
     item->retry = r->outcome == KHO_IN_DOUBT;
@@ -184,7 +184,7 @@ static void record_write(struct caller *caller, struct history_line *line, struc
                                                     : HISTORY_UNRESOLVED;
     if ((r->outcome == KHO_APPLIED) != (r->status == 0) ||
         (r->outcome == KHO_IN_DOUBT && r->status != KHO_EINDOUBT &&
-         !(r->status == KHO_ESTALE && before)))
+         !(r->status == KHO_ESTALE && was_in_doubt)))
         report_failure(caller, item, "the status contradicts the outcome", r->status);
     if (line->verb == HISTORY_APPEND && item->key_len == 0 && r->key != NULL && r->key_len == 16) {
         memcpy(item->key, r->key, 16);
@@ -199,9 +199,9 @@ static void record_write(struct caller *caller, struct history_line *line, struc
         item->token = r->token;
     tally->acknowledged += r->outcome == KHO_APPLIED;
     tally->refused += r->outcome == KHO_NOT_APPLIED;
-    tally->in_doubt += item->retry && !before;
-    tally->in_doubt -= !item->retry && before;
-    tally->resolved += !item->retry && before;
+    tally->in_doubt += item->retry && !was_in_doubt;
+    tally->in_doubt -= !item->retry && was_in_doubt;
+    tally->resolved += !item->retry && was_in_doubt;
     if (r->status != 0)
         count_status(tally, r->status, 1);
 }
@@ -214,7 +214,7 @@ static void call_refused(struct caller *caller, const struct call *call, int err
     for (size_t i = 0; i < call->count; i++) {
         if (call->items[i].retry)
             continue; /* the write remains in doubt */
-        lines[count] = line_of(caller, call->verb, &call->items[i], call_clock_ns());
+        lines[count] = history_line_for(caller, call->verb, &call->items[i], call_clock_ns());
         lines[count].outcome = HISTORY_REFUSED;
         lines[count++].status = error;
         caller->tally.refused += !is_read(call->verb);
@@ -227,7 +227,8 @@ static void call_refused(struct caller *caller, const struct call *call, int err
 
 /* --- Calls ------------------------------------------------------------------------------------ */
 
-static int call_make(struct caller *caller, const struct call *call, struct kho_results **results)
+static int call_execute(struct caller *caller, const struct call *call,
+                        struct kho_results **results)
 {
     typedef int (*verb_call)(struct kho_blocking *, const char *, const struct kho_item *, size_t,
                              uint32_t, struct kho_results **);
@@ -256,11 +257,11 @@ static bool attempt(struct caller *caller, struct call *call)
     struct history_line lines[CALL_ITEMS_MAX];
     struct kho_results *results = NULL;
     uint64_t begun = call_clock_ns();
-    int error = call_make(caller, call, &results);
+    int error = call_execute(caller, call, &results);
     uint64_t ended = call_clock_ns();
-    double took = (double)(ended - begun) / 1e9;
+    double seconds = (double)(ended - begun) / 1e9;
     caller->tally.calls++;
-    caller->tally.slowest = took > caller->tally.slowest ? took : caller->tally.slowest;
+    caller->tally.slowest = seconds > caller->tally.slowest ? seconds : caller->tally.slowest;
     if (error == 0 && results->count != call->count) {
         report_failure(caller, &call->items[0],
                        "the number of results differs from the number of items", 0);
@@ -272,7 +273,7 @@ static bool attempt(struct caller *caller, struct call *call)
         return false;
     }
     for (size_t i = 0; i < call->count; i++) {
-        lines[i] = line_of(caller, call->verb, &call->items[i], ended);
+        lines[i] = history_line_for(caller, call->verb, &call->items[i], ended);
         if (is_read(call->verb))
             record_read(caller, &lines[i], &call->items[i], &results->records[i]);
         else
@@ -301,7 +302,7 @@ static void keep_in_doubt(struct caller *caller, struct call *call)
 void call_run(struct caller *caller, struct call *call)
 {
     struct call retry;
-    begin(caller, call);
+    record_start(caller, call);
     bool accepted = attempt(caller, call);
     retry = *call;
     for (int tries = 0; accepted && tries < RETRIES_MAX; tries++) {
@@ -315,15 +316,15 @@ void call_run(struct caller *caller, struct call *call)
         free(retry.items[i].value);
 }
 
-void call_listed(struct caller *caller, uint64_t begun_ns, const uint8_t *key, size_t key_len,
-                 const struct kho_result *r)
+void call_record_listed(struct caller *caller, uint64_t begun_ns, const uint8_t *key,
+                        size_t key_len, const struct kho_result *r)
 {
     static const struct kho_result none = {.status = KHO_ENOTFOUND};
     struct call_item item = {.key_len = key_len, .op = atomic_fetch_add(caller->next_op, 1)};
     struct history_line lines[2];
     memcpy(item.key, key, key_len);
-    lines[0] = line_of(caller, HISTORY_LIST, &item, begun_ns);
-    lines[1] = line_of(caller, HISTORY_LIST, &item, call_clock_ns());
+    lines[0] = history_line_for(caller, HISTORY_LIST, &item, begun_ns);
+    lines[1] = history_line_for(caller, HISTORY_LIST, &item, call_clock_ns());
     record_read(caller, &lines[1], &item, r != NULL ? r : &none);
     history_file_append(caller->file, lines, 2);
     caller->tally.operations++;

@@ -19,10 +19,10 @@ struct tally {
     /* Writes in doubt whose outcome a retry with the token settled. */
     uint64_t resolved;
     uint64_t read, absent, failed_reads, wrong;
-    uint64_t unexpected; /* results that violate the contract in kho.h */
-    double slowest;
-    int statuses[STATUSES_MAX]; /* other than 0 and KHO_ENOTFOUND */
-    uint64_t times[STATUSES_MAX];
+    uint64_t unexpected;          /* results that violate the contract in kho.h */
+    double slowest;               /* duration of the slowest call, in seconds */
+    int statuses[STATUSES_MAX];   /* the statuses seen, other than 0 and KHO_ENOTFOUND */
+    uint64_t times[STATUSES_MAX]; /* how often each of `statuses` occurred */
 };
 void tally_add(struct tally *to, const struct tally *from);
 /* Prints the members of a JSON object, without the braces. */
@@ -65,7 +65,7 @@ void call_sleep_ms(uint64_t ms);
 void call_run(struct caller *caller, struct call *call);
 /* Records one record of a listing as a read that started at `begun_ns` and ends now. `r` is NULL if
  * the key was not listed. */
-void call_listed(struct caller *caller, uint64_t begun_ns, const uint8_t *key, size_t key_len,
-                 const struct kho_result *r);
+void call_record_listed(struct caller *caller, uint64_t begun_ns, const uint8_t *key,
+                        size_t key_len, const struct kho_result *r);
 
 #endif

@@ -48,7 +48,12 @@ struct key {
 
 struct totals {
     uint64_t ops, writes, acknowledged, refused, in_doubt, reads, absent, failed_reads;
-    uint64_t damaged, largest, judged, gave_up, violations, read_back;
+    uint64_t damaged; /* reads that failed with KHO_EDAMAGED */
+    uint64_t largest; /* the highest number of operations on one key */
+    uint64_t keys_checked;
+    uint64_t gave_up; /* keys for which the search exceeded its limit */
+    uint64_t violations;
+    uint64_t read_back; /* keys with an acknowledged write that were read after their last write */
 };
 
 struct checker {
@@ -69,38 +74,39 @@ static bool is_write(const struct op *op)
 
 /* --- Keys ------------------------------------------------------------------------------------- */
 
-static size_t table_slot(const struct checker *j, const uint8_t *bytes, size_t len)
+static size_t table_slot(const struct checker *checker, const uint8_t *bytes, size_t len)
 {
-    size_t at = XXH3_64bits(bytes, len) & (j->table_capacity - 1);
-    while (j->table[at] != 0) {
-        const struct key *key = &j->keys[j->table[at] - 1];
+    size_t at = XXH3_64bits(bytes, len) & (checker->table_capacity - 1);
+    while (checker->table[at] != 0) {
+        const struct key *key = &checker->keys[checker->table[at] - 1];
         if (key->len == len && memcmp(key->bytes, bytes, len) == 0)
             break;
-        at = (at + 1) & (j->table_capacity - 1);
+        at = (at + 1) & (checker->table_capacity - 1);
     }
     return at;
 }
 
-static uint32_t key_number(struct checker *j, const uint8_t *bytes, size_t len)
+static uint32_t key_number(struct checker *checker, const uint8_t *bytes, size_t len)
 {
-    if (j->key_count == j->key_capacity) {
-        j->key_capacity = j->key_capacity * 2 + 1024;
-        j->keys = realloc(j->keys, j->key_capacity * sizeof *j->keys);
-        free(j->table);
-        for (j->table_capacity = 2048; j->table_capacity < 2 * j->key_capacity;)
-            j->table_capacity *= 2;
-        j->table = calloc(j->table_capacity, sizeof *j->table);
-        KHO_ASSERT(j->keys != NULL && j->table != NULL);
-        for (size_t i = 0; i < j->key_count; i++)
-            j->table[table_slot(j, j->keys[i].bytes, j->keys[i].len)] = (uint32_t)i + 1;
+    if (checker->key_count == checker->key_capacity) {
+        checker->key_capacity = checker->key_capacity * 2 + 1024;
+        checker->keys = realloc(checker->keys, checker->key_capacity * sizeof *checker->keys);
+        free(checker->table);
+        for (checker->table_capacity = 2048; checker->table_capacity < 2 * checker->key_capacity;)
+            checker->table_capacity *= 2;
+        checker->table = calloc(checker->table_capacity, sizeof *checker->table);
+        KHO_ASSERT(checker->keys != NULL && checker->table != NULL);
+        for (size_t i = 0; i < checker->key_count; i++)
+            checker->table[table_slot(checker, checker->keys[i].bytes, checker->keys[i].len)] =
+                (uint32_t)i + 1;
     }
-    size_t at = table_slot(j, bytes, len);
-    if (j->table[at] == 0) {
-        j->keys[j->key_count] = (struct key){.len = (uint8_t)len};
-        memcpy(j->keys[j->key_count].bytes, bytes, len);
-        j->table[at] = (uint32_t)++j->key_count;
+    size_t at = table_slot(checker, bytes, len);
+    if (checker->table[at] == 0) {
+        checker->keys[checker->key_count] = (struct key){.len = (uint8_t)len};
+        memcpy(checker->keys[checker->key_count].bytes, bytes, len);
+        checker->table[at] = (uint32_t)++checker->key_count;
     }
-    return j->table[at] - 1;
+    return checker->table[at] - 1;
 }
 
 static void key_text(const struct key *key, char *text)
@@ -113,12 +119,12 @@ static void key_text(const struct key *key, char *text)
     *text = '\0';
 }
 
-static void violation(struct checker *j, const struct key *key, const char *what)
+static void violation(struct checker *checker, const struct key *key, const char *what)
 {
     char text[HISTORY_KEY_MAX * 2 + 1] = "?";
     if (key != NULL)
         key_text(key, text);
-    if (j->totals.violations++ < REPORTS_MAX)
+    if (checker->totals.violations++ < REPORTS_MAX)
         fprintf(stderr, "VIOLATION: key %s: %s\n", text, what);
 }
 
@@ -133,19 +139,19 @@ static bool file_open(struct file *file, const char *path)
     if (lines == NULL)
         return false;
     uint64_t ops_max = 0;
-    bool good = true;
+    bool valid = true;
     for (size_t i = 0; i < count; i++)
         ops_max = kho_max(ops_max, lines[i].op);
-    good = ops_max <= count;
+    valid = ops_max <= count;
     file->path = path;
-    file->count = good ? ops_max + 1 : 0;
+    file->count = valid ? ops_max + 1 : 0;
     file->ops = calloc(file->count + 1, sizeof *file->ops);
     KHO_ASSERT(file->ops != NULL);
-    for (size_t i = 0; i < count && good; i++) {
+    for (size_t i = 0; i < count && valid; i++) {
         const struct history_line *line = &lines[i];
         struct op *op = &file->ops[line->op];
         bool begins = line->outcome == HISTORY_BEGUN, retry = op->end.outcome == HISTORY_UNRESOLVED;
-        good =
+        valid =
             line->verb >= HISTORY_PUT && line->verb <= HISTORY_LIST &&
             line->outcome <= HISTORY_WRONG && line->key_len <= HISTORY_KEY_MAX &&
             (begins ? op->begin.verb == 0
@@ -155,22 +161,22 @@ static bool file_open(struct file *file, const char *path)
         else
             op->end = *line;
     }
-    if (!good)
+    if (!valid)
         fprintf(stderr, "%s: invalid history: a line is malformed or out of order\n", path);
     free(lines);
-    return good;
+    return valid;
 }
 
-/* Assigns each operation its key. find_appends() later handles the appends that have none. */
-static void find_keys(struct checker *j)
+/* Assigns each operation its key. find_append_keys() later handles the appends that have none. */
+static void find_keys(struct checker *checker)
 {
-    for (size_t f = 0; f < j->file_count; f++)
-        for (size_t i = 0; i < j->files[f].count; i++) {
-            struct op *op = &j->files[f].ops[i];
+    for (size_t f = 0; f < checker->file_count; f++)
+        for (size_t i = 0; i < checker->files[f].count; i++) {
+            struct op *op = &checker->files[f].ops[i];
             const struct history_line *line = op->end.key_len > 0 ? &op->end : &op->begin;
             op->key = UINT32_MAX;
             if (op->begin.verb != 0 && line->key_len > 0)
-                op->key = key_number(j, line->key, line->key_len);
+                op->key = key_number(checker, line->key, line->key_len);
         }
 }
 
@@ -180,59 +186,60 @@ static int op_by_value(const void *a, const void *b)
     return x->begin.value < y->begin.value ? -1 : x->begin.value > y->begin.value;
 }
 
-static void find_appends(struct op **ops, size_t count)
+/* Finds the keys of appends whose end was not recorded, by looking for their values in listings. */
+static void find_append_keys(struct op **ops, size_t count)
 {
-    struct op **lost = malloc((count + 1) * sizeof(struct op *));
-    size_t lost_count = 0;
-    KHO_ASSERT(lost != NULL);
+    struct op **keyless = malloc((count + 1) * sizeof(struct op *));
+    size_t keyless_count = 0;
+    KHO_ASSERT(keyless != NULL);
     for (size_t i = 0; i < count; i++)
         if (ops[i]->key == UINT32_MAX && ops[i]->begin.verb == HISTORY_APPEND)
-            lost[lost_count++] = ops[i];
-    qsort(lost, lost_count, sizeof(struct op *), op_by_value);
-    for (size_t i = 0; i < count && lost_count > 0; i++) {
+            keyless[keyless_count++] = ops[i];
+    qsort(keyless, keyless_count, sizeof(struct op *), op_by_value);
+    for (size_t i = 0; i < count && keyless_count > 0; i++) {
         if (ops[i]->begin.verb != HISTORY_LIST || ops[i]->end.value == 0)
             continue;
         struct op wanted = {.begin = {.value = ops[i]->end.value}}, *key = &wanted;
-        struct op **found = bsearch(&key, lost, lost_count, sizeof(struct op *), op_by_value);
+        struct op **found = bsearch(&key, keyless, keyless_count, sizeof(struct op *), op_by_value);
         if (found != NULL && (*found)->key == UINT32_MAX)
             (*found)->key = ops[i]->key;
     }
-    free(lost);
+    free(keyless);
 }
 
 /* Fills j->sorted with all operations that have a key, grouped by key. */
-static void sort_ops(struct checker *j)
+static void sort_ops(struct checker *checker)
 {
     size_t count = 0;
-    for (size_t f = 0; f < j->file_count; f++)
-        count += j->files[f].count;
+    for (size_t f = 0; f < checker->file_count; f++)
+        count += checker->files[f].count;
     struct op **ops = malloc((count + 1) * sizeof(struct op *));
-    j->sorted = malloc((count + 1) * sizeof(struct op *));
-    KHO_ASSERT(ops != NULL && j->sorted != NULL);
+    checker->sorted = malloc((count + 1) * sizeof(struct op *));
+    KHO_ASSERT(ops != NULL && checker->sorted != NULL);
     count = 0;
-    for (size_t f = 0; f < j->file_count; f++)
-        for (size_t i = 0; i < j->files[f].count; i++)
-            if (j->files[f].ops[i].begin.verb != 0)
-                ops[count++] = &j->files[f].ops[i];
-    j->totals.ops = count;
-    find_appends(ops, count);
+    for (size_t f = 0; f < checker->file_count; f++)
+        for (size_t i = 0; i < checker->files[f].count; i++)
+            if (checker->files[f].ops[i].begin.verb != 0)
+                ops[count++] = &checker->files[f].ops[i];
+    checker->totals.ops = count;
+    find_append_keys(ops, count);
     for (size_t i = 0; i < count; i++)
         if (ops[i]->key != UINT32_MAX)
-            j->keys[ops[i]->key].count++;
-    for (size_t k = 1; k < j->key_count; k++)
-        j->keys[k].first = j->keys[k - 1].first + j->keys[k - 1].count;
-    for (size_t k = 0; k < j->key_count; k++)
-        j->keys[k].count = 0;
+            checker->keys[ops[i]->key].count++;
+    for (size_t k = 1; k < checker->key_count; k++)
+        checker->keys[k].first = checker->keys[k - 1].first + checker->keys[k - 1].count;
+    for (size_t k = 0; k < checker->key_count; k++)
+        checker->keys[k].count = 0;
     for (size_t i = 0; i < count; i++) {
         if (ops[i]->key == UINT32_MAX)
             continue;
-        struct key *key = &j->keys[ops[i]->key];
-        j->sorted[key->first + key->count++] = ops[i];
+        struct key *key = &checker->keys[ops[i]->key];
+        checker->sorted[key->first + key->count++] = ops[i];
     }
     /* An acknowledged append must have a key. */
     for (size_t i = 0; i < count; i++)
         if (ops[i]->key == UINT32_MAX && ops[i]->end.outcome == HISTORY_DONE)
-            violation(j, NULL, "an operation that was acknowledged has no key");
+            violation(checker, NULL, "an operation that was acknowledged has no key");
     free(ops);
 }
 
@@ -255,8 +262,8 @@ static void count_op(struct totals *t, const struct op *op)
 
 /* Finds the write of this key whose value the read returned, and stores its value id, or 0 if the
  * read found no record. Returns false if there is no such write. */
-static bool value_of(const struct op *read, struct op *const *ops, size_t count,
-                     uint64_t *ret_value)
+static bool find_written_value(const struct op *read, struct op *const *ops, size_t count,
+                               uint64_t *ret_value)
 {
     *ret_value = 0;
     if (read->end.status != 0)
@@ -274,29 +281,30 @@ static bool value_of(const struct op *read, struct op *const *ops, size_t count,
 
 /* Converts the key's operations for the simulator's checker. Returns false if a read returned a
  * value that no write of the key wrote. */
-static bool history_of(struct checker *j, const struct key *key, struct history *history)
+static bool convert_history(struct checker *checker, const struct key *key, struct history *history)
 {
-    struct op *const *ops = &j->sorted[key->first];
+    struct op *const *ops = &checker->sorted[key->first];
     for (size_t i = 0; i < key->count; i++) {
         const struct op *op = ops[i];
         uint64_t value = op->begin.value;
-        enum history_end end = op->end.outcome == HISTORY_DONE      ? HISTORY_OK
-                               : op->end.outcome == HISTORY_REFUSED ? HISTORY_NOT
-                               : is_write(op)                       ? HISTORY_IN_DOUBT
-                                                                    : HISTORY_NOT;
-        count_op(&j->totals, op);
+        enum history_result end = op->end.outcome == HISTORY_DONE      ? HISTORY_OK
+                                  : op->end.outcome == HISTORY_REFUSED ? HISTORY_NO_EFFECT
+                                  : is_write(op)                       ? HISTORY_IN_DOUBT
+                                                                       : HISTORY_NO_EFFECT;
+        count_op(&checker->totals, op);
         if (op->end.outcome == HISTORY_WRONG) {
-            violation(j, key, "a read returned bytes that no client wrote");
+            violation(checker, key, "a read returned bytes that no client wrote");
             return false;
         }
-        if (!is_write(op) && end == HISTORY_OK && !value_of(op, ops, key->count, &value)) {
-            violation(j, key, "a value was read that no write of this key wrote");
+        if (!is_write(op) && end == HISTORY_OK &&
+            !find_written_value(op, ops, key->count, &value)) {
+            violation(checker, key, "a value was read that no write of this key wrote");
             return false;
         }
         history->ops[history->count++] =
             (struct history_op){.client = op->begin.client,
                                 .kind = is_write(op) ? HISTORY_WRITE : HISTORY_READ,
-                                .end = (uint8_t)end,
+                                .result = (uint8_t)end,
                                 .value = value,
                                 .begun_ns = op->begin.at_ns,
                                 .ended_ns = end == HISTORY_IN_DOUBT ? UINT64_MAX : op->end.at_ns,
@@ -307,11 +315,11 @@ static bool history_of(struct checker *j, const struct key *key, struct history 
 
 /* Checks that a key with an acknowledged write was read after its last write. Otherwise a loss
  * would go unnoticed. */
-static void check_read_back(struct checker *j, const struct key *key)
+static void check_read_back(struct checker *checker, const struct key *key)
 {
-    struct op *const *ops = &j->sorted[key->first];
+    struct op *const *ops = &checker->sorted[key->first];
     uint64_t last = 0;
-    bool acknowledged = false, back = false;
+    bool acknowledged = false, was_read_back = false;
     for (size_t i = 0; i < key->count; i++) {
         if (!is_write(ops[i]))
             continue;
@@ -319,75 +327,78 @@ static void check_read_back(struct checker *j, const struct key *key)
         last = kho_max(last, kho_max(ops[i]->begin.at_ns, ops[i]->end.at_ns));
     }
     for (size_t i = 0; i < key->count; i++)
-        back |= ops[i]->begin.verb == HISTORY_GET && ops[i]->end.outcome == HISTORY_DONE &&
-                ops[i]->begin.at_ns > last;
-    j->totals.read_back += acknowledged && back;
-    if (acknowledged && !back)
-        violation(j, key, "it has an acknowledged write and was not read back");
+        was_read_back |= ops[i]->begin.verb == HISTORY_GET && ops[i]->end.outcome == HISTORY_DONE &&
+                         ops[i]->begin.at_ns > last;
+    checker->totals.read_back += acknowledged && was_read_back;
+    if (acknowledged && !was_read_back)
+        violation(checker, key,
+                  "the key has an acknowledged write, but was not read back after its last write");
 }
 
 /* Checks the reads that failed with KHO_EDAMAGED. With corruption on only one disk, a value can be
  * unreadable only if it reached no other replica. Its write therefore cannot have completed before
  * the read started. */
-static void check_damaged(struct checker *j, const struct key *key)
+static void check_damaged(struct checker *checker, const struct key *key)
 {
-    struct op *const *ops = &j->sorted[key->first];
+    struct op *const *ops = &checker->sorted[key->first];
     for (size_t i = 0; i < key->count; i++) {
         const struct op *read = ops[i];
-        bool open = false;
+        bool write_overlaps = false;
         if (is_write(read) || read->end.status != KHO_EDAMAGED)
             continue;
         for (size_t k = 0; k < key->count; k++) {
             const struct history_line *end = &ops[k]->end;
             bool ended = end->outcome == HISTORY_DONE || end->outcome == HISTORY_REFUSED;
-            open |= is_write(ops[k]) && ops[k]->begin.at_ns < read->end.at_ns &&
-                    !(ended && end->at_ns < read->begin.at_ns);
+            write_overlaps |= is_write(ops[k]) && ops[k]->begin.at_ns < read->end.at_ns &&
+                              !(ended && end->at_ns < read->begin.at_ns);
         }
-        j->totals.damaged++;
-        if (!open)
-            violation(j, key, "a read found damage after all writes had ended");
+        checker->totals.damaged++;
+        if (!write_overlaps)
+            violation(checker, key,
+                      "a read failed with KHO_EDAMAGED, although no write of the key overlapped it "
+                      "or was in doubt");
     }
 }
 
-static void check_key(struct checker *j, const struct key *key, bool read_back)
+static void check_key(struct checker *checker, const struct key *key, bool read_back)
 {
     struct sim sim;
     sim_init(&sim, 0, false);
     struct history history = {.sim = &sim, .keys = 1};
     history.ops = malloc((key->count + 1) * sizeof *history.ops);
     KHO_ASSERT(history.ops != NULL);
-    j->totals.largest = kho_max(j->totals.largest, key->count);
-    bool known = history_of(j, key, &history);
-    check_damaged(j, key);
+    checker->totals.largest = kho_max(checker->totals.largest, key->count);
+    bool known = convert_history(checker, key, &history);
+    check_damaged(checker, key);
     if (known)
         check_history(&history);
     if (sim.failed)
-        violation(j, key, sim.failure);
+        violation(checker, key, sim.failure);
     else if (read_back && known)
-        check_read_back(j, key);
+        check_read_back(checker, key);
     if (history.gave_up > 0) {
         char text[HISTORY_KEY_MAX * 2 + 1];
         key_text(key, text);
         fprintf(stderr, "key %s is unchecked: the search exceeded its limit (%zu operations)\n",
                 text, key->count);
     }
-    j->totals.gave_up += history.gave_up > 0;
-    j->totals.judged += history.gave_up == 0;
+    checker->totals.gave_up += history.gave_up > 0;
+    checker->totals.keys_checked += history.gave_up == 0;
     history_fini(&history);
     sim_fini(&sim);
 }
 
-static void print_totals(const struct checker *j, bool json)
+static void print_totals(const struct checker *checker, bool json)
 {
-    const struct totals *t = &j->totals;
+    const struct totals *t = &checker->totals;
     const struct {
         const char *name;
         uint64_t count;
     } rows[] = {
-        {"histories", j->file_count},
+        {"histories", checker->file_count},
         {"operations", t->ops},
-        {"keys", j->key_count},
-        {"keys_judged", t->judged},
+        {"keys", checker->key_count},
+        {"keys_judged", t->keys_checked},
         {"largest", t->largest},
         {"writes", t->writes},
         {"refused", t->refused},
@@ -409,8 +420,8 @@ static void print_totals(const struct checker *j, bool json)
 
 int main(int argc, char **argv)
 {
-    struct checker j = {0};
-    bool json = false, read_back = false, good = true;
+    struct checker checker = {0};
+    bool json = false, read_back = false, valid = true;
     int i = 1;
     for (; i < argc && strncmp(argv[i], "--", 2) == 0; i++) {
         if (strcmp(argv[i], "--json") == 0)
@@ -424,24 +435,24 @@ int main(int argc, char **argv)
         fprintf(stderr, "usage: kho-history-check [--json] [--read-back] HISTORY…\n");
         return 2;
     }
-    j.files = calloc((size_t)(argc - i), sizeof *j.files);
-    KHO_ASSERT(j.files != NULL);
-    for (; i < argc && good; i++)
-        good = file_open(&j.files[j.file_count++], argv[i]);
-    if (good) {
-        find_keys(&j);
-        sort_ops(&j);
-        for (size_t k = 0; k < j.key_count; k++)
-            check_key(&j, &j.keys[k], read_back);
-        print_totals(&j, json);
+    checker.files = calloc((size_t)(argc - i), sizeof *checker.files);
+    KHO_ASSERT(checker.files != NULL);
+    for (; i < argc && valid; i++)
+        valid = file_open(&checker.files[checker.file_count++], argv[i]);
+    if (valid) {
+        find_keys(&checker);
+        sort_ops(&checker);
+        for (size_t k = 0; k < checker.key_count; k++)
+            check_key(&checker, &checker.keys[k], read_back);
+        print_totals(&checker, json);
     }
-    for (size_t f = 0; f < j.file_count; f++)
-        free(j.files[f].ops);
-    free(j.files);
-    free(j.keys);
-    free(j.table);
-    free(j.sorted);
-    if (!good)
+    for (size_t f = 0; f < checker.file_count; f++)
+        free(checker.files[f].ops);
+    free(checker.files);
+    free(checker.keys);
+    free(checker.table);
+    free(checker.sorted);
+    if (!valid)
         return 2;
-    return j.totals.violations > 0 ? 1 : j.totals.gave_up > 0 ? 3 : 0;
+    return checker.totals.violations > 0 ? 1 : checker.totals.gave_up > 0 ? 3 : 0;
 }

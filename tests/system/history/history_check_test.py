@@ -110,7 +110,7 @@ FAULTS = {
     "a deleted record comes back": lambda h: h.op(83, 84, GET, b"a", 2, 200),
     "a stat is stale": lambda h: h.op(200, 210, STAT, b"a", 1, 100),
     "a listing leaves a record out": lambda h: h.op(200, 210, LIST, b"b"),
-    "a value that nobody wrote": lambda h: h.op(200, 210, GET, b"b", 99, 500),
+    "a value that no client wrote": lambda h: h.op(200, 210, GET, b"b", 99, 500),
     "a value of another key": lambda h: h.op(200, 210, GET, b"b", 3, 500),
     "bytes that are not a valid value": lambda h: h.op(200, 210, GET, b"b", 0, 0, WRONG),
     "a value before it was written": lambda h: h.op(5, 6, GET, b"b", 5, 100),

@@ -73,14 +73,14 @@ static void cold_key(struct call_item *item, uint64_t process, uint64_t number)
 
 /* Counts an operation on a hot key. Returns false if the process has reached its limit for the
  * key. */
-static bool hot_count(struct load *load, uint64_t slot, uint64_t generation)
+static bool hot_key_try_use(struct load *load, uint64_t slot, uint64_t generation)
 {
-    uint64_t was = load->hot_ops[slot], is;
+    uint64_t previous = load->hot_ops[slot], updated;
     do {
-        is = was >> 32 == (uint32_t)generation ? was + 1 : generation << 32 | 1;
-        if ((uint32_t)is > HOT_OPS_MAX)
+        updated = previous >> 32 == (uint32_t)generation ? previous + 1 : generation << 32 | 1;
+        if ((uint32_t)updated > HOT_OPS_MAX)
             return false;
-    } while (!atomic_compare_exchange_weak(&load->hot_ops[slot], &was, is));
+    } while (!atomic_compare_exchange_weak(&load->hot_ops[slot], &previous, updated));
     return true;
 }
 
@@ -110,7 +110,7 @@ static void key_draw(struct worker *w, struct call_item *item, enum history_verb
     struct kho_random *random = &w->caller.random;
     uint64_t roll = kho_random_below(random, 100), slot = kho_random_below(random, load->hot);
     uint64_t generation = (call_clock_ns() - load->base_ns) / HOT_NS, cold_count = load->cold;
-    bool hot = roll < 50 && hot_count(load, slot, generation);
+    bool hot = roll < 50 && hot_key_try_use(load, slot, generation);
     if (roll < 50 && !hot)
         roll = 70; /* the hot key has reached its limit, so use a cold key */
     if (hot)
@@ -127,7 +127,7 @@ static void key_draw(struct worker *w, struct call_item *item, enum history_verb
 
 /* --- Threads ---------------------------------------------------------------------------------- */
 
-static bool over(const struct load *load)
+static bool should_stop(const struct load *load)
 {
     return stopped || call_clock_ns() >= load->end_ns ||
            (load->operations > 0 && load->used >= load->operations);
@@ -147,11 +147,11 @@ static void throttle(struct worker *w, size_t count)
     w->next_call_ns += count * load->clients * load->threads * 1000000000u / load->rate;
 }
 
-static void *work(void *arg)
+static void *worker_main(void *arg)
 {
     struct worker *w = arg;
     struct kho_random *random = &w->caller.random;
-    while (!over(w->load)) {
+    while (!should_stop(w->load)) {
         struct call call = {.count = 1};
         uint64_t roll = kho_random_below(random, 100);
         call.verb = roll < 42   ? HISTORY_PUT
@@ -183,13 +183,14 @@ static int run(struct load *load)
     struct tally tally = {0};
     int file = history_file_create(load->out);
     if (file < 0) {
-        fprintf(stderr, "%s: %s\n", load->out, kho_strerror(file));
+        fprintf(stderr, "history_load: cannot create %s: %s\n", load->out, kho_strerror(file));
         return 1;
     }
     for (size_t i = 0; i < load->clients; i++) {
         int error = kho_blocking_open(&load->options, &clients[i]);
         if (error != 0) {
-            fprintf(stderr, "open: %s\n", kho_strerror(error));
+            fprintf(stderr, "history_load: cannot connect to the cluster: %s\n",
+                    kho_strerror(error));
             return 1;
         }
     }
@@ -207,7 +208,7 @@ static int run(struct load *load)
                                                 .next_value = &load->next_value},
                                      .next_call_ns = begun};
         kho_random_init(&workers[i].caller.random, load->seed << 32 | load->number << 16 | i);
-        if (pthread_create(&threads[i], NULL, work, &workers[i]) != 0)
+        if (pthread_create(&threads[i], NULL, worker_main, &workers[i]) != 0)
             abort();
     }
     for (size_t i = 0; i < count; i++) {
@@ -260,14 +261,15 @@ int main(int argc, char **argv)
         while (at < KHO_COUNT_OF(options) &&
                (strncmp(argv[i], "--", 2) != 0 || strcmp(argv[i] + 2, options[at].name) != 0))
             at++;
-        bool good = at < KHO_COUNT_OF(options) && i + 1 < argc;
-        if (good && options[at].text != NULL) {
+        bool valid = at < KHO_COUNT_OF(options) && i + 1 < argc;
+        if (valid && options[at].text != NULL) {
             *options[at].text = argv[i + 1];
-        } else if (good) {
+        } else if (valid) {
             *options[at].number = strtoull(argv[i + 1], NULL, 10);
-            good = *options[at].number >= options[at].min && *options[at].number <= options[at].max;
+            valid =
+                *options[at].number >= options[at].min && *options[at].number <= options[at].max;
         }
-        if (!good) {
+        if (!valid) {
             fprintf(stderr, "history_load: %s: unknown option, or value missing or out of range\n",
                     argv[i]);
             return 2;

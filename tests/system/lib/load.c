@@ -52,12 +52,12 @@ struct batch {
     size_t count;
 };
 
-static atomic_bool over;
+static atomic_bool stopping;
 
 static void on_term(int number)
 {
     (void)number;
-    over = true;
+    stopping = true;
 }
 
 static double now(void)
@@ -67,10 +67,10 @@ static double now(void)
     return (double)t.tv_sec + (double)t.tv_nsec / 1e9;
 }
 
-static uint32_t draw(struct worker *w, uint32_t below)
+static uint32_t random_below(struct worker *w, uint32_t bound)
 {
     w->random = w->random * 6364136223846793005u + 1442695040888963407u;
-    return (uint32_t)((w->random >> 33) % below);
+    return (uint32_t)((w->random >> 33) % bound);
 }
 
 static void report_failure(struct worker *w, const char *what, const char *key, int status)
@@ -100,8 +100,8 @@ static void value_fill(int number, int key, uint32_t generation, char *to, size_
 /* Fills the batch with distinct random keys of this thread. */
 static void batch_draw(struct worker *w, struct batch *batch)
 {
-    uint32_t key = draw(w, KEYS);
-    batch->count = 1 + draw(w, BATCH);
+    uint32_t key = random_below(w, KEYS);
+    batch->count = 1 + random_below(w, BATCH);
     for (size_t i = 0; i < batch->count; i++) {
         batch->keys[i] = (int)((key + i * 7) % KEYS);
         int len = snprintf(batch->names[i], sizeof batch->names[i], "key-%d-%d", w->number,
@@ -211,7 +211,7 @@ static void append(struct worker *w)
 
 enum { SCAN_ENOUGH = 1 };
 
-static int scanned(const struct kho_result *results, size_t count, void *arg)
+static int on_scanned(const struct kho_result *results, size_t count, void *arg)
 {
     size_t *left = arg;
     *left -= count < *left ? count : *left;
@@ -222,7 +222,7 @@ static int scanned(const struct kho_result *results, size_t count, void *arg)
 static void scan(struct worker *w)
 {
     size_t left = w->number % 2 == 0 ? 1 : SIZE_MAX;
-    int status = kho_blocking_scan(w->client, w->collection, 0, 0, scanned, &left);
+    int status = kho_blocking_scan(w->client, w->collection, 0, 0, on_scanned, &left);
     if (status != (left == 0 ? SCAN_ENOUGH : 0))
         report_failure(w, "scan", "", status);
 }
@@ -237,12 +237,12 @@ static void list(struct worker *w)
         kho_results_free(results);
 }
 
-static void *work(void *arg)
+static void *worker_main(void *arg)
 {
     struct worker *w = arg;
     struct batch batch;
-    while (!over) {
-        uint32_t kind = draw(w, 100);
+    while (!stopping) {
+        uint32_t kind = random_below(w, 100);
         double begun = now();
         batch_draw(w, &batch);
         if (kind < 40)
@@ -257,8 +257,8 @@ static void *work(void *arg)
             append(w);
         else
             list(w);
-        double took = now() - begun;
-        w->slowest = took > w->slowest ? took : w->slowest;
+        double seconds = now() - begun;
+        w->slowest = seconds > w->slowest ? seconds : w->slowest;
         w->operations++;
     }
     for (int key = 0; key < KEYS; key++) { /* finally, check every key */
@@ -298,7 +298,7 @@ int main(int argc, char **argv)
     signal(SIGTERM, on_term);
     int error = kho_blocking_open(&options, &client);
     if (error != 0) {
-        fprintf(stderr, "open: %s\n", kho_strerror(error));
+        fprintf(stderr, "system_load: cannot connect to the cluster: %s\n", kho_strerror(error));
         return 1;
     }
     for (int i = 0; i < count; i++) {
@@ -306,7 +306,7 @@ int main(int argc, char **argv)
                                      .collection = collection,
                                      .number = i,
                                      .random = 88172645463325252u + (uint64_t)i};
-        if (pthread_create(&threads[i], NULL, work, &workers[i]) != 0)
+        if (pthread_create(&threads[i], NULL, worker_main, &workers[i]) != 0)
             abort();
     }
     uint64_t operations = 0, failures = 0;

@@ -113,6 +113,14 @@ open(path("empty", "node.new"), "w").close()
 created = run(NODE, "init", path("empty"), "--json").json()
 check(len(created["incarnation"]) == 32 and created["shards"] == 1,
       "init --json describes the new data directory")
+os.makedirs(path('other "files"/subdirectory'))
+for exit_code, error_code, args in ((1, "EEXIST", [path("empty")]),
+                                    (1, "ENOTEMPTY", [path('other "files"')]),
+                                    (1, "ENOENT", [path("no-parent/data")]),
+                                    (2, "EUSAGE", ["x", "--shards", "0"])):
+    failure = run(NODE, "init", *args, "--json", expect=exit_code).json()
+    check(failure["code"] == error_code and args[-1] in failure["message"],
+          "init --json reports the error %s as JSON: %s" % (error_code, failure))
 check(os.stat(path("empty")).st_mode & 0o777 == 0o700, "only the owner can access the directory")
 refused(1, "init", path("empty"), expected_texts=["is already a data directory"])
 if os.geteuid() == 0:

@@ -100,7 +100,7 @@ def refused(data, *options, code, expected_texts):
 
 
 refused(alone.data, "--shards", "1", code=2,
-        expected_texts=["--shards 1", "created with 2", "init --shards 1"])
+        expected_texts=["--shards 1", "created with a shard count of 2", "init --shards 1"])
 refused(alone.data, "--memory", "130M", code=2,
         expected_texts=["--memory 130 MiB", "2 shards", "144 MiB"])
 

@@ -58,7 +58,7 @@ static struct hunt_options options(run_call run, uint64_t to)
     hunt_options_init(&o);
     o.to = to;
     o.jobs = 2;
-    o.bound_s = 1;
+    o.cpu_limit_s = 1;
     o.run = run;
     memset(times_run, 0, SEEDS_MAX * sizeof *times_run);
     return o;
@@ -106,7 +106,7 @@ static void silent_classes(void **state)
     counts_init(&c, 1);
     o.all_classes = true;
     assert_int_equal(hunt(&o, &c), 1);
-    assert_int_equal(counts_silent(&c), SIM_FAULT_COUNT - 1);
+    assert_int_equal(counts_unfired_faults(&c), SIM_FAULT_COUNT - 1);
     counts_fini(&c);
 }
 
@@ -182,11 +182,11 @@ static void breaks_with_two_faults(uint64_t seed, const struct limits *limits,
 {
     uint32_t rounds = limits->rounds_max > 0 ? kho_min(limits->rounds_max, 4) : 4;
     uint32_t calls = limits->calls_max > 0 ? kho_min(limits->calls_max, 300) : 300;
-    *r = (struct run_result){.seed = seed, .steps = 1, .rounds = rounds, .calls_drawn = calls};
+    *r = (struct run_result){.seed = seed, .steps = 1, .rounds = rounds, .calls_per_round = calls};
     for (int i = 0; i < SIM_FAULT_COUNT; i += 2)
-        r->faults[i] = !limits->without[i];
-    r->faults[SIM_FAULT_latent] = !limits->without[SIM_FAULT_latent];
-    r->faults[SIM_FAULT_kill] = !limits->without[SIM_FAULT_kill];
+        r->faults[i] = !limits->fault_disabled[i];
+    r->faults[SIM_FAULT_latent] = !limits->fault_disabled[SIM_FAULT_latent];
+    r->faults[SIM_FAULT_kill] = !limits->fault_disabled[SIM_FAULT_kill];
     r->failed = rounds >= 2 && calls >= 17 && r->faults[SIM_FAULT_latent] > 0 &&
                 r->faults[SIM_FAULT_kill] > 0;
     if (!r->failed)
@@ -223,10 +223,10 @@ static void shortest(void **state)
         assert_true(r.result.failed);
         assert_true(r.runs <= REDUCE_RUNS_MAX + 1);
         assert_int_equal(r.limits.rounds_max, 2);
-        assert_false(r.limits.without[SIM_FAULT_kill]);
-        assert_false(r.limits.without[SIM_FAULT_latent]);
+        assert_false(r.limits.fault_disabled[SIM_FAULT_kill]);
+        assert_false(r.limits.fault_disabled[SIM_FAULT_latent]);
         for (int f = 0; f < SIM_FAULT_COUNT; f += 2)
-            assert_true(r.limits.without[f] || f == SIM_FAULT_kill || f == SIM_FAULT_latent);
+            assert_true(r.limits.fault_disabled[f] || f == SIM_FAULT_kill || f == SIM_FAULT_latent);
         assert_int_equal(r.limits.calls_max, 17);
         const struct events *e = subprocess_events(&r.subprocess);
         assert_int_equal(e->count, 1); /* reads are omitted */
@@ -284,14 +284,14 @@ static void commands(void **state)
     run_command(5, &l, text, sizeof text);
     assert_string_equal(text, "kho-sim 5 --rounds 2 --calls 17");
     l = (struct limits){0};
-    l.without[SIM_FAULT_kill] = l.without[SIM_FAULT_flip] = true;
+    l.fault_disabled[SIM_FAULT_kill] = l.fault_disabled[SIM_FAULT_flip] = true;
     run_command(5, &l, text, sizeof text);
     assert_string_equal(text, "kho-sim 5 --without kill,flip");
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
-        l.without[i] = i != SIM_FAULT_cut;
+        l.fault_disabled[i] = i != SIM_FAULT_cut;
     run_command(5, &l, text, sizeof text);
     assert_string_equal(text, "kho-sim 5 --only cut");
-    l.without[SIM_FAULT_cut] = true;
+    l.fault_disabled[SIM_FAULT_cut] = true;
     run_command(5, &l, text, sizeof text);
     assert_string_equal(text, "kho-sim 5 --without all");
 }

@@ -15,12 +15,12 @@ struct admin_call {
     enum kho_node_verb verb; /* for CLIENT_MEMBER */
     uint64_t change_id;      /* id of the call in map_changes.h */
     bool to_etcd;            /* for CLIENT_SET_AUTHORITY */
-    bool known;              /* for CLIENT_MEMBER: the client's map contains the node */
+    bool node_in_client_map; /* for CLIENT_MEMBER: the client's map contains the node */
 };
 
 static void readmit_soon(struct workload *w);
 
-struct sim_client *admin_client_draw(struct workload *w)
+struct sim_client *admin_pick_client(struct workload *w)
 {
     struct sim_client *sim_client = &w->cluster->clients[rng_below(&w->admin_rng, w->plan.clients)];
     return sim_client->client != NULL ? sim_client : NULL;
@@ -32,62 +32,66 @@ struct sim_client *admin_client_draw(struct workload *w)
  * - KHO_EEPOCHOLD is internal to the client.
  * - etcd never loses the map, so KHO_EETCDMAP is allowed only after a wipe: a wiped node may have
  *   handed the authority to etcd without any other node knowing. */
-static void admin_call_check(const struct admin_call *admin_call, const struct call_result *a)
+static void admin_call_check(const struct admin_call *admin_call, const struct call_result *result)
 {
     struct workload *w = admin_call->w;
-    bool made = a->verb == CLIENT_COLLECTION_CREATE && a->status == KHO_ECOLLECTIONEXISTS;
-    bool removed = a->verb == CLIENT_MEMBER && admin_call->verb == KHO_NODE_REMOVE &&
-                   admin_call->known && a->status == -ENOENT;
-    bool change = a->verb >= CLIENT_COLLECTION_CREATE && a->verb <= CLIENT_SET_AUTHORITY;
+    bool already_exists =
+        result->verb == CLIENT_COLLECTION_CREATE && result->status == KHO_ECOLLECTIONEXISTS;
+    bool already_removed = result->verb == CLIENT_MEMBER && admin_call->verb == KHO_NODE_REMOVE &&
+                           admin_call->node_in_client_map && result->status == -ENOENT;
+    bool change = result->verb >= CLIENT_COLLECTION_CREATE && result->verb <= CLIENT_SET_AUTHORITY;
     bool wiped = w->sim->faults[SIM_FAULT_wipe] + w->sim->faults[SIM_FAULT_manifest_corrupt] > 0;
-    bool lost = a->status == KHO_EETCDMAP && !wiped;
-    if (change && (a->status == KHO_EEPOCHOLD || lost))
-        sim_fail(w->sim, "an admin call fails with %s (verb %d)", kho_error_name(a->status),
-                 (int)a->verb);
-    if (!a->crashed && (made || removed) &&
-        map_changes_alone(&w->map_changes, admin_call->change_id))
+    bool lost = result->status == KHO_EETCDMAP && !wiped;
+    if (change && (result->status == KHO_EEPOCHOLD || lost))
+        sim_fail(w->sim, "an admin call fails with %s (verb %d)", kho_error_name(result->status),
+                 (int)result->verb);
+    if (!result->crashed && (already_exists || already_removed) &&
+        map_changes_is_sole_writer(&w->map_changes, admin_call->change_id))
         sim_fail(w->sim, "an admin's %s fails because the object is %s, but no other call did that",
-                 made ? "create" : "remove", made ? "already there" : "already gone");
+                 already_exists ? "create" : "remove",
+                 already_exists ? "already there" : "already gone");
 }
 
-/* Returns true if the call may have rolled back a rebalance and left partitions to move: it
- * reported that, or its outcome is unknown. */
-static bool may_leave_partitions(enum kho_node_verb verb, const struct call_result *a)
+/* Returns true if the call may have cancelled a rebalance in a way that needs a further rebalance.
+ * That is the case if it reported partitions that are still to be moved, or if its outcome is
+ * unknown. */
+static bool may_need_another_rebalance(enum kho_node_verb verb, const struct call_result *result)
 {
     if (verb != KHO_NODE_UNDRAIN && verb != KHO_NODE_REMOVE)
         return false;
-    if (a->crashed)
+    if (result->crashed)
         return true;
-    if (a->status == 0)
-        return a->member.partitions_left > 0;
-    return a->status != KHO_EREBALANCING && a->status != -EBUSY && a->status != -ENOENT &&
-           a->status != -EINVAL;
+    if (result->status == 0)
+        return result->node_change.partitions_left > 0;
+    return result->status != KHO_EREBALANCING && result->status != -EBUSY &&
+           result->status != -ENOENT && result->status != -EINVAL;
 }
 
-static void admin_call_done(struct call_result *a, void *arg)
+static void admin_call_done(struct call_result *result, void *arg)
 {
     struct admin_call *admin_call = arg;
     struct workload *w = admin_call->w;
-    bool readmit = a->verb == CLIENT_READMIT;
-    bool readmitted = !a->crashed && (a->status == 0 || a->status == -EALREADY);
-    bool member = a->verb == CLIENT_MEMBER && !a->crashed;
-    int status = a->status;
+    bool readmit = result->verb == CLIENT_READMIT;
+    bool readmitted = !result->crashed && (result->status == 0 || result->status == -EALREADY);
+    bool member = result->verb == CLIENT_MEMBER && !result->crashed;
+    int status = result->status;
     enum kho_node_verb verb = admin_call->verb;
     w->admin_calls--;
-    sim_trace(w->sim, "admin: verb %d ends: %d", (int)a->verb, a->status);
-    admin_call_check(admin_call, a);
-    if (!a->crashed && a->status == 0)
-        map_changes_done(&w->map_changes, admin_call->change_id);
-    if (a->verb == CLIENT_SET_AUTHORITY && !a->crashed && a->status == 0)
+    sim_trace(w->sim, "admin: call with verb %d ends with status %d", (int)result->verb,
+              result->status);
+    admin_call_check(admin_call, result);
+    if (!result->crashed && result->status == 0)
+        map_changes_succeeded(&w->map_changes, admin_call->change_id);
+    if (result->verb == CLIENT_SET_AUTHORITY && !result->crashed && result->status == 0)
         sim_fault(w->sim,
                   admin_call->to_etcd ? SIM_FAULT_authority_to_etcd : SIM_FAULT_authority_to_node);
-    w->rolled_back |= may_leave_partitions(verb, a);
-    call_result_fini(a);
+    w->rolled_back |= may_need_another_rebalance(verb, result);
+    call_result_fini(result);
     free(admin_call);
     if (member)
         membership_changed(w, verb, status);
     if (readmit && readmitted)
-        w->readmit = false;
+        w->readmit_pending = false;
     else if (readmit && !w->faults_stopped)
         readmit_soon(w);
 }
@@ -97,7 +101,7 @@ static struct admin_call *admin_call_make(struct workload *w)
     struct admin_call *admin_call = calloc(1, sizeof *admin_call);
     KHO_ASSERT(admin_call != NULL);
     admin_call->w = w;
-    admin_call->result.then = admin_call_done;
+    admin_call->result.on_done = admin_call_done;
     admin_call->result.arg = admin_call;
     admin_call->change_id = map_changes_begin(&w->map_changes);
     w->admin_calls++;
@@ -105,7 +109,7 @@ static struct admin_call *admin_call_make(struct workload *w)
 }
 
 /* Frees the call if its submission failed. Returns true if it has started. */
-static bool admin_call_begun(struct admin_call *admin_call, int rc)
+static bool admin_call_check_started(struct admin_call *admin_call, int rc)
 {
     if (rc == 0)
         return true;
@@ -116,26 +120,26 @@ static bool admin_call_begun(struct admin_call *admin_call, int rc)
 
 void admin_repair(struct workload *w)
 {
-    struct sim_client *sim_client = admin_client_draw(w);
-    if (sim_client == NULL || w->admin_calls >= w->plan.admins)
+    struct sim_client *sim_client = admin_pick_client(w);
+    if (sim_client == NULL || w->admin_calls >= w->plan.admin_calls_max)
         return;
     sim_trace(w->sim, "admin: client %u repairs", sim_client->index);
     sim_fault(w->sim, SIM_FAULT_repair);
     struct admin_call *admin_call = admin_call_make(w);
-    admin_call_begun(admin_call, submit_repair(&admin_call->result, sim_client, NULL));
+    admin_call_check_started(admin_call, submit_repair(&admin_call->result, sim_client, NULL));
 }
 
 /* Creates or drops a collection whose records are not in the history. A drop is preceded by some
  * puts, which may still be in flight when it takes effect. */
-void admin_collection(struct workload *w)
+void admin_create_or_drop_collection(struct workload *w)
 {
-    struct sim_client *sim_client = admin_client_draw(w);
+    struct sim_client *sim_client = admin_pick_client(w);
     char name[16];
-    if (sim_client == NULL || w->admin_calls >= w->plan.admins ||
-        w->collections == (w->cluster->etcd != NULL ? 96 : 24))
+    if (sim_client == NULL || w->admin_calls >= w->plan.admin_calls_max ||
+        w->collection_changes == (w->cluster->etcd != NULL ? 96 : 24))
         return;
-    bool drop = w->collections % 2 == 1;
-    snprintf(name, sizeof name, "more-%u", w->collections++ / 2);
+    bool drop = w->collection_changes % 2 == 1;
+    snprintf(name, sizeof name, "more-%u", w->collection_changes++ / 2);
     sim_trace(w->sim, "admin: client %u %s collection %s", sim_client->index,
               drop ? "drops" : "creates", name);
     sim_fault(w->sim, SIM_FAULT_collection);
@@ -145,25 +149,26 @@ void admin_collection(struct workload *w)
             items[i] = (struct kho_item){
                 .key = &"ABCDEFGH"[i], .key_len = 1, .value = "gone soon", .value_len = 9};
         struct admin_call *admin_call = admin_call_make(w);
-        admin_call_begun(admin_call,
-                         submit_records(&admin_call->result, sim_client, CLIENT_PUT, name, items,
-                                        KHO_COUNT_OF(items), w->plan.deadline_ms));
+        admin_call_check_started(admin_call,
+                                 submit_records(&admin_call->result, sim_client, CLIENT_PUT, name,
+                                                items, KHO_COUNT_OF(items), w->plan.deadline_ms));
     }
     struct admin_call *admin_call = admin_call_make(w);
     map_changes_add(&w->map_changes, MAP_FIELD_COLLECTION, name, !drop);
-    admin_call_begun(admin_call, drop ? submit_collection_drop(&admin_call->result, sim_client,
-                                                               name, w->plan.deadline_ms)
-                                      : submit_collection_create(&admin_call->result, sim_client,
-                                                                 name, w->plan.deadline_ms));
+    admin_call_check_started(
+        admin_call,
+        drop
+            ? submit_collection_drop(&admin_call->result, sim_client, name, w->plan.deadline_ms)
+            : submit_collection_create(&admin_call->result, sim_client, name, w->plan.deadline_ms));
 }
 
 /* Makes etcd the map authority. If it already is, this usually chooses a node instead. */
 void admin_set_authority(struct workload *w)
 {
-    struct sim_client *sim_client = admin_client_draw(w);
-    const struct map *map = workload_map(w);
+    struct sim_client *sim_client = admin_pick_client(w);
+    const struct map *map = workload_newest_map(w);
     struct map_node authority;
-    if (sim_client == NULL || map == NULL || w->admin_calls >= w->plan.admins)
+    if (sim_client == NULL || map == NULL || w->admin_calls >= w->plan.admin_calls_max)
         return;
     map_node(map, (uint32_t)rng_below(&w->admin_rng, map->node_count), &authority);
     bool to_etcd = !map_in_etcd(map) || rng_below(&w->admin_rng, 4) == 0;
@@ -172,50 +177,50 @@ void admin_set_authority(struct workload *w)
     struct admin_call *admin_call = admin_call_make(w);
     admin_call->to_etcd = to_etcd;
     map_changes_add(&w->map_changes, MAP_FIELD_ETCD, NULL, to_etcd);
-    admin_call_begun(admin_call,
-                     submit_set_authority(&admin_call->result, sim_client,
-                                          to_etcd ? NULL : authority.name, w->plan.deadline_ms));
+    admin_call_check_started(admin_call, submit_set_authority(&admin_call->result, sim_client,
+                                                              to_etcd ? NULL : authority.name,
+                                                              w->plan.deadline_ms));
 }
 
-static void member_wants(struct workload *w, const struct kho_node_change *change)
+static void record_membership_change(struct workload *w, const struct kho_node_change *change)
 {
-    struct map_changes *d = &w->map_changes;
-    const char *joining = change->verb == KHO_NODE_ADD ? change->name : change->by;
+    struct map_changes *changes = &w->map_changes;
+    const char *joining = change->verb == KHO_NODE_ADD ? change->name : change->replacement;
     switch (change->verb) {
     case KHO_NODE_ADD:
     case KHO_NODE_REPLACE:
-        map_changes_add(d, MAP_FIELD_NODE, joining, 1);
-        map_changes_add(d, MAP_FIELD_DRAINS, joining, 0);
-        map_changes_add(d, MAP_FIELD_WEIGHT, joining, change->weight);
+        map_changes_add(changes, MAP_FIELD_NODE, joining, 1);
+        map_changes_add(changes, MAP_FIELD_DRAINS, joining, 0);
+        map_changes_add(changes, MAP_FIELD_WEIGHT, joining, change->weight);
         if (change->verb == KHO_NODE_REPLACE)
-            map_changes_add(d, MAP_FIELD_DRAINS, change->name, 1);
+            map_changes_add(changes, MAP_FIELD_DRAINS, change->name, 1);
         break;
     case KHO_NODE_REMOVE:
-        map_changes_add(d, MAP_FIELD_NODE, change->name, 0);
+        map_changes_add(changes, MAP_FIELD_NODE, change->name, 0);
         break;
     case KHO_NODE_DRAIN:
     case KHO_NODE_UNDRAIN:
-        map_changes_add(d, MAP_FIELD_DRAINS, change->name, change->verb == KHO_NODE_DRAIN);
+        map_changes_add(changes, MAP_FIELD_DRAINS, change->name, change->verb == KHO_NODE_DRAIN);
         break;
     case KHO_NODE_SET:
-        map_changes_add(d, MAP_FIELD_WEIGHT, change->name, change->weight);
+        map_changes_add(changes, MAP_FIELD_WEIGHT, change->name, change->weight);
         break;
     default:
         break;
     }
 }
 
-void admin_change(struct workload *w, struct sim_client *sim_client,
-                  const struct kho_node_change *change)
+void admin_submit_node_change(struct workload *w, struct sim_client *sim_client,
+                              const struct kho_node_change *change)
 {
     struct admin_call *admin_call = admin_call_make(w);
     const struct map *map = client_map(sim_client->client);
     admin_call->verb = change->verb;
-    admin_call->known =
+    admin_call->node_in_client_map =
         map != NULL && change->name != NULL && map_node_by_name(map, change->name) >= 0;
-    member_wants(w, change);
-    admin_call_begun(admin_call, submit_node_change(&admin_call->result, sim_client, change,
-                                                    w->plan.deadline_ms));
+    record_membership_change(w, change);
+    admin_call_check_started(admin_call, submit_node_change(&admin_call->result, sim_client, change,
+                                                            w->plan.deadline_ms));
 }
 
 static void readmit_try(void *owner, uint64_t arg)
@@ -225,16 +230,17 @@ static void readmit_try(void *owner, uint64_t arg)
     if (w->faults_stopped || w->sim->failed)
         return;
     membership_update(w);
-    if (!w->readmit)
+    if (!w->readmit_pending)
         return;
-    struct sim_client *sim_client = admin_client_draw(w);
+    struct sim_client *sim_client = admin_pick_client(w);
     if (sim_client == NULL) {
         readmit_soon(w);
         return;
     }
     struct admin_call *admin_call = admin_call_make(w);
-    if (!admin_call_begun(admin_call, submit_readmit(&admin_call->result, sim_client,
-                                                     w->cluster->nodes[w->weak].name, 3000)))
+    if (!admin_call_check_started(admin_call,
+                                  submit_readmit(&admin_call->result, sim_client,
+                                                 w->cluster->nodes[w->weak_node].name, 3000)))
         readmit_soon(w);
 }
 
@@ -245,34 +251,34 @@ static void readmit_soon(struct workload *w)
 
 bool admin_may_wipe(const struct workload *w)
 {
-    const struct node *node = &w->cluster->nodes[w->weak];
-    return w->wiped < 3 && !w->readmit && w->corrupt_file == 0 && w->faulty_node < 0 &&
-           node_serving(node) && workload_member(w, workload_map(w), node) >= 0;
+    const struct node *node = &w->cluster->nodes[w->weak_node];
+    return w->wipe_count < 3 && !w->readmit_pending && w->corrupt_file == 0 && w->faulty_node < 0 &&
+           node_serving(node) && workload_map_index(w, workload_newest_map(w), node) >= 0;
 }
 
-void admin_wipe(struct workload *w)
+void admin_wipe_weak_node(struct workload *w)
 {
-    struct node *node = &w->cluster->nodes[w->weak];
+    struct node *node = &w->cluster->nodes[w->weak_node];
     if (!admin_may_wipe(w))
         return;
     node_kill(node);
     node_wipe(node);
     node_start(node);
     sim_fault(w->sim, SIM_FAULT_wipe);
-    w->wiped++;
-    w->readmit = true;
+    w->wipe_count++;
+    w->readmit_pending = true;
     readmit_soon(w);
 }
 
 /* --- A node that refuses to start --------------------------------------------------------------
  */
 
-const struct map *admin_map_elsewhere(const struct workload *w, uint64_t epoch)
+const struct map *admin_map_from_other_node(const struct workload *w, uint64_t epoch)
 {
     for (uint32_t n = 0; n < w->cluster->options.nodes; n++) {
         const struct node *node = &w->cluster->nodes[n];
-        for (uint32_t s = 0; (int32_t)n != w->weak && node_serving(node) && s < node->shard_count;
-             s++) {
+        for (uint32_t s = 0;
+             (int32_t)n != w->weak_node && node_serving(node) && s < node->shard_count; s++) {
             const struct map *map = shard_map(node->shards[s].shard);
             if (map != NULL && map->epoch >= epoch)
                 return map;
@@ -282,24 +288,24 @@ const struct map *admin_map_elsewhere(const struct workload *w, uint64_t epoch)
 }
 
 /* Replaces each damaged map file of the node. */
-static void map_put(struct node *node, const struct map *map)
+static void replace_damaged_maps(struct node *node, const struct map *map)
 {
     uint64_t len = kho_round_up(map->length, 4096);
     uint8_t *bytes = calloc(1, len);
     KHO_ASSERT(bytes != NULL);
     memcpy(bytes, map->bytes, map->length);
     for (uint32_t i = 0; i < node->shard_count; i++)
-        if (node->shards[i].broken == FILE_MAP)
-            vdisk_put(node->shards[i].disk, (struct file_name){.kind = FILE_MAP}, bytes, len);
+        if (node->shards[i].corrupt_file == FILE_MAP)
+            vdisk_put_file(node->shards[i].disk, (struct file_name){.kind = FILE_MAP}, bytes, len);
     free(bytes);
 }
 
 /* Applies the remedy to the weak node. Returns false if the node has not yet refused to start, or
  * if no serving node has a map to copy. */
-static bool restore(struct workload *w)
+static bool apply_remedy(struct workload *w)
 {
-    struct node *node = &w->cluster->nodes[w->weak];
-    const struct map *map = admin_map_elsewhere(w, w->corrupt_epoch);
+    struct node *node = &w->cluster->nodes[w->weak_node];
+    const struct map *map = admin_map_from_other_node(w, w->corrupt_epoch);
     if (node_serving(node)) { /* a power cut has undone the damage */
         w->corrupt_file = 0;
         return true;
@@ -308,10 +314,10 @@ static bool restore(struct workload *w)
         return false;
     sim_trace(w->sim, "admin: applies the remedy that %s names: %s", node->name, node->failure);
     if (w->corrupt_file == FILE_MAP) {
-        map_put(node, map);
+        replace_damaged_maps(node, map);
     } else {
         node_wipe(node);
-        w->readmit = true;
+        w->readmit_pending = true;
     }
     w->corrupt_file = 0;
     node_start(node);
@@ -323,15 +329,15 @@ static void restore_try(void *owner, uint64_t round)
     struct workload *w = owner;
     if (w->faults_stopped || w->sim->failed || w->round != round || w->corrupt_file == 0)
         return;
-    if (!restore(w))
+    if (!apply_remedy(w))
         sim_after(w->sim, 100 * SIM_MS, restore_try, w, round);
-    else if (w->readmit)
+    else if (w->readmit_pending)
         readmit_soon(w);
 }
 
 void admin_restore_soon(struct workload *w, enum file_kind kind, uint64_t epoch)
 {
-    w->wiped++;
+    w->wipe_count++;
     w->corrupt_file = (uint8_t)kind;
     w->corrupt_epoch = epoch;
     sim_after(w->sim, 500 * SIM_MS, restore_try, w, w->round);
@@ -340,33 +346,34 @@ void admin_restore_soon(struct workload *w, enum file_kind kind, uint64_t epoch)
 void admin_restore(struct workload *w)
 {
     for (int ms = 0; w->corrupt_file != 0 && ms < 900000 && !w->sim->failed; ms += 10)
-        if (!restore(w))
+        if (!apply_remedy(w))
             cluster_run(w->cluster, 10 * SIM_MS);
     if (w->corrupt_file != 0 && !w->sim->failed)
-        sim_fail(w->sim, "%s cannot be restored", w->cluster->nodes[w->weak].name);
+        sim_fail(w->sim, "%s has a damaged manifest or map, and was not restored within 15 minutes",
+                 w->cluster->nodes[w->weak_node].name);
 }
 
 void admin_readmit(struct workload *w, struct sim_client *sim_client)
 {
     int status = 0;
     membership_update(w);
-    for (int tries = 0; tries < 10 && w->readmit && !w->sim->failed; tries++) {
-        struct call_result a = {0};
-        int rc = submit_readmit(&a, sim_client, w->cluster->nodes[w->weak].name, 20000);
-        if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S)) {
-            sim_fail(w->sim, "readmit does not complete (%d)", rc);
+    for (int tries = 0; tries < 10 && w->readmit_pending && !w->sim->failed; tries++) {
+        struct call_result result = {0};
+        int rc = submit_readmit(&result, sim_client, w->cluster->nodes[w->weak_node].name, 20000);
+        if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S)) {
+            sim_fail(w->sim, "readmit does not complete (submit returned %d)", rc);
             return;
         }
-        status = a.status;
+        status = result.status;
         /* -EALREADY means that the node is already admitted, and -ENOENT that it has left the
          * cluster. */
-        w->readmit = status != 0 && status != -EALREADY && status != -ENOENT;
-        call_result_fini(&a);
+        w->readmit_pending = status != 0 && status != -EALREADY && status != -ENOENT;
+        call_result_fini(&result);
         if (status == KHO_EINCARNATION && tries == 4) {
             /* The node holds a map that readmitted it, but the other nodes never got that map,
              * because one of them was down. No other map accepts the node's data directory now, so
              * it must be reinitialised again. */
-            struct node *node = &w->cluster->nodes[w->weak];
+            struct node *node = &w->cluster->nodes[w->weak_node];
             node_kill(node);
             node_wipe(node);
             node_start(node);
@@ -374,6 +381,7 @@ void admin_readmit(struct workload *w, struct sim_client *sim_client)
         cluster_run(w->cluster, SIM_S);
         membership_update(w); /* a change in flight may have removed the node */
     }
-    if (w->readmit)
-        sim_fail(w->sim, "%s can't be readmitted: %d", w->cluster->nodes[w->weak].name, status);
+    if (w->readmit_pending)
+        sim_fail(w->sim, "%s can't be readmitted: %d", w->cluster->nodes[w->weak_node].name,
+                 status);
 }

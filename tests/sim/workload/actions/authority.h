@@ -15,13 +15,13 @@ void authority_faults_begin(struct workload *workload);
 void authority_heal(struct workload *workload);
 void inject_etcd_fault(struct injector *injector);
 /* Returns true if a change may still be committed, or if etcd has a map that no node knows. */
-bool authority_unsettled(const struct workload *workload);
+bool authority_change_pending(const struct workload *workload);
 
 /* After the faults have ended, waits until etcd's map has reached a node, even if the admin who
  * committed it has crashed. */
-void authority_settle(struct workload *workload);
+void authority_wait_for_nodes(struct workload *workload);
 /* Checks that the current authority can commit a change. */
-void authority_change(struct workload *workload, struct sim_client *sim_client);
+void authority_check_can_commit(struct workload *workload, struct sim_client *sim_client);
 /* After a map push, checks that all nodes hold the committed map and that it contains all
  * acknowledged changes. */
 void authority_check(struct workload *workload);

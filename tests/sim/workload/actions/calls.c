@@ -12,7 +12,7 @@ struct job_item {
     size_t op;
     uint64_t value;
     struct kho_token token;
-    bool again; /* this is a retry with the token */
+    bool is_retry; /* this is a retry with the token */
 };
 
 struct job {
@@ -34,25 +34,25 @@ static uint64_t mix(uint64_t id)
 
 uint8_t *value_make(const struct workload *w, uint64_t id, size_t *ret_len)
 {
-    uint64_t roll = mix(id ^ w->sim->seed);
-    uint64_t max = w->plan.churn     ? w->plan.value_max
-                   : roll % 100 < 70 ? 400
-                   : roll % 100 < 95 ? 8000
-                                     : w->plan.value_max;
-    size_t len = 8 + (size_t)((roll >> 8) % kho_max(kho_min(max, w->plan.value_max), 1));
+    uint64_t random_number = mix(id ^ w->sim->seed);
+    uint64_t max = w->plan.churn              ? w->plan.value_max
+                   : random_number % 100 < 70 ? 400
+                   : random_number % 100 < 95 ? 8000
+                                              : w->plan.value_max;
+    size_t len = 8 + (size_t)((random_number >> 8) % kho_max(kho_min(max, w->plan.value_max), 1));
     uint8_t *bytes = malloc(len);
     KHO_ASSERT(bytes != NULL);
     kho_store64(bytes, id);
     /* The number of random bytes per 128 bytes. A fully random value does not compress, a
      * half-random one still fills frames when compressed, and one without random bytes shrinks to
      * almost nothing. */
-    size_t noise = (roll & 128) == 0 ? 0 : (roll & 64) != 0 ? 128 : 64;
+    size_t random_bytes = (random_number & 128) == 0 ? 0 : (random_number & 64) != 0 ? 128 : 64;
     const uint64_t text = 0x206f686b206f686bull + (id & 1) * 0x0101010101010101ull; /* "kho kho " */
     uint64_t state = id;
     for (size_t i = 8; i < len; i += 8) {
         uint64_t random = kho_splitmix(&state);
         uint8_t word[8];
-        kho_store64(word, i % 128 < noise ? random : text);
+        kho_store64(word, i % 128 < random_bytes ? random : text);
         if (len - i >= sizeof word) /* a constant size compiles to one move instead of a call */
             memcpy(bytes + i, word, sizeof word);
         else
@@ -85,14 +85,14 @@ uint64_t value_check(struct workload *w, const struct tracked_key *tracked, cons
                      size_t len)
 {
     uint64_t id = len >= 8 ? kho_load64(bytes) : 0;
-    bool right = false;
+    bool valid = false;
     if (id > 0 && id < w->value_count) {
         size_t expected_len;
         uint8_t *expected = value_make(w, id, &expected_len);
-        right = expected_len == len && memcmp(expected, bytes, len) == 0;
+        valid = expected_len == len && memcmp(expected, bytes, len) == 0;
         free(expected);
     }
-    if (!right) {
+    if (!valid) {
         sim_fail(w->sim, "key %u: a value of %zu bytes was read that was never written",
                  tracked->history_key, len);
         return 0;
@@ -115,14 +115,14 @@ static struct version version_of(const struct kho_result *r)
     return (struct version){.counter = r->version.counter, .writer = r->version.writer};
 }
 
-void read_end(struct workload *w, const struct tracked_key *tracked, size_t op,
-              const struct kho_result *r, bool stat)
+void record_read_result(struct workload *w, const struct tracked_key *tracked, size_t op,
+                        const struct kho_result *r, bool stat)
 {
     uint64_t value = 0;
     if (r->status != 0 && r->status != KHO_ENOTFOUND) {
         w->ops_failed++;
         w->reads_damaged += r->status == KHO_EDAMAGED;
-        history_end(&w->history, op, HISTORY_NOT, 0, (struct version){0});
+        history_end(&w->history, op, HISTORY_NO_EFFECT, 0, (struct version){0});
         return;
     }
     if (r->status == 0 && !stat) {
@@ -153,7 +153,7 @@ static size_t track_key(struct workload *w, const void *key, size_t len, uint32_
         KHO_ASSERT(w->tracked_keys != NULL);
     }
     struct tracked_key *tracked = &w->tracked_keys[w->tracked_count];
-    *tracked = (struct tracked_key){.len = len, .history_key = history_key, .event = event};
+    *tracked = (struct tracked_key){.len = len, .history_key = history_key, .in_events = event};
     KHO_ASSERT(len <= sizeof tracked->bytes);
     memcpy(tracked->bytes, key, len);
     return w->tracked_count++;
@@ -170,49 +170,49 @@ static void version_check(struct workload *w, struct version version)
                  (unsigned long long)(ms - now_ms));
 }
 
-static void write_end(struct job *job, struct job_item *item, const struct kho_result *r)
+static void record_write_result(struct job *job, struct job_item *item, const struct kho_result *r)
 {
     struct workload *w = job->w;
-    enum history_end end = r->outcome == KHO_APPLIED       ? HISTORY_OK
-                           : r->outcome == KHO_NOT_APPLIED ? HISTORY_NOT
-                                                           : HISTORY_IN_DOUBT;
-    if ((end == HISTORY_OK) != (r->status == 0) ||
-        (end == HISTORY_IN_DOUBT && r->status != KHO_EINDOUBT && r->status != KHO_ECANCELED &&
-         !(r->status == KHO_ESTALE && item->again)))
+    enum history_result outcome = r->outcome == KHO_APPLIED       ? HISTORY_OK
+                                  : r->outcome == KHO_NOT_APPLIED ? HISTORY_NO_EFFECT
+                                                                  : HISTORY_IN_DOUBT;
+    if ((outcome == HISTORY_OK) != (r->status == 0) ||
+        (outcome == HISTORY_IN_DOUBT && r->status != KHO_EINDOUBT && r->status != KHO_ECANCELED &&
+         !(r->status == KHO_ESTALE && item->is_retry)))
         sim_fail(w->sim, "a write ended with status %d and outcome %d", r->status, (int)r->outcome);
     if (job->verb == CLIENT_APPEND && item->tracked == SIZE_MAX && r->key != NULL &&
         r->key_len == 16)
         item->tracked = track_key(w, r->key, r->key_len, item->history_key, true);
-    if (end == HISTORY_OK && item->tracked == SIZE_MAX)
+    if (outcome == HISTORY_OK && item->tracked == SIZE_MAX)
         sim_fail(w->sim, "an append was acknowledged without a key");
-    if (end == HISTORY_OK)
+    if (outcome == HISTORY_OK)
         version_check(w, version_of(r));
-    w->ops_ok += end == HISTORY_OK;
-    w->ops_failed += end == HISTORY_NOT;
+    w->ops_ok += outcome == HISTORY_OK;
+    w->ops_failed += outcome == HISTORY_NO_EFFECT;
     w->checked.refused_full += r->status == KHO_EFULL;
-    w->ops_doubtful += end == HISTORY_IN_DOUBT;
-    history_end(&w->history, item->op, end, 0, version_of(r));
+    w->ops_in_doubt += outcome == HISTORY_IN_DOUBT;
+    history_end(&w->history, item->op, outcome, 0, version_of(r));
     item->token = r->token;
 }
 
 /* --- Jobs ------------------------------------------------------------------------------------- */
 
 static void job_start(struct job *job);
-static void client_think(void *owner, uint64_t client);
+static void client_next_call(void *owner, uint64_t client);
 
-void workload_call_over(struct workload *w, uint32_t client)
+void workload_call_completed(struct workload *w, uint32_t client)
 {
     KHO_ASSERT(w->calls_in_flight > 0);
     w->calls_in_flight--;
-    w->idle = w->calls_left == 0 && w->calls_in_flight == 0;
+    w->calls_completed = w->calls_left == 0 && w->calls_in_flight == 0;
     if (w->calls_left > 0)
-        sim_after(w->sim, 1 + rng_below(&w->rng[client], w->plan.think_ns * 2 + 1), client_think, w,
-                  client);
+        sim_after(w->sim, 1 + rng_below(&w->rng[client], w->plan.think_ns * 2 + 1),
+                  client_next_call, w, client);
 }
 
-static void job_over(struct job *job)
+static void job_finish(struct job *job)
 {
-    workload_call_over(job->w, job->client);
+    workload_call_completed(job->w, job->client);
     call_result_fini(&job->result);
     free(job);
 }
@@ -223,24 +223,24 @@ static void job_over(struct job *job)
  * In a run at the memory limit, retries stop when the faults end. A write of a new key to a full
  * replica stays in doubt until the limit is raised, and that happens only after all calls have
  * ended, so the retries would go on forever. */
-static bool job_keep_doubtful(struct job *job)
+static bool job_keep_retries(struct job *job)
 {
-    const struct call_result *a = &job->result;
+    const struct call_result *result = &job->result;
     size_t kept = 0;
-    if (job->w->faults_stopped && job->w->plan.full)
+    if (job->w->faults_stopped && job->w->plan.at_memory_limit)
         return false;
     for (size_t i = 0; i < job->count; i++) {
-        if (a->results[i].outcome != KHO_IN_DOUBT || job->items[i].tracked == SIZE_MAX ||
+        if (result->results[i].outcome != KHO_IN_DOUBT || job->items[i].tracked == SIZE_MAX ||
             !rng_chance(&job->w->rng[job->client], job->w->plan.retry_ppm))
             continue;
         job->items[kept] = job->items[i];
-        job->items[kept++].again = true;
+        job->items[kept++].is_retry = true;
     }
     job->count = kept;
     return kept > 0;
 }
 
-static void job_again(void *owner, uint64_t arg)
+static void job_retry(void *owner, uint64_t arg)
 {
     struct job *job = owner;
     (void)arg;
@@ -249,38 +249,39 @@ static void job_again(void *owner, uint64_t arg)
 
 /* Ends a job that has no results. If `refused` is set, the call was not submitted and had no
  * effect. Otherwise the call was lost with its client. */
-static void job_lost(struct job *job, bool refused)
+static void job_abandon(struct job *job, bool refused)
 {
     for (size_t i = 0; i < job->count; i++) {
-        bool nothing = job->verb == CLIENT_GET || job->verb == CLIENT_STAT ||
-                       (refused && !job->items[i].again);
-        history_end(&job->w->history, job->items[i].op, nothing ? HISTORY_NOT : HISTORY_IN_DOUBT, 0,
-                    (struct version){0});
+        bool no_effect = job->verb == CLIENT_GET || job->verb == CLIENT_STAT ||
+                         (refused && !job->items[i].is_retry);
+        history_end(&job->w->history, job->items[i].op,
+                    no_effect ? HISTORY_NO_EFFECT : HISTORY_IN_DOUBT, 0, (struct version){0});
     }
-    job_over(job);
+    job_finish(job);
 }
 
-static void job_done(struct call_result *a, void *arg)
+static void job_done(struct call_result *result, void *arg)
 {
     struct job *job = arg;
     struct workload *w = job->w;
     bool read = job->verb == CLIENT_GET || job->verb == CLIENT_STAT;
-    if (a->crashed || w->sim->failed) {
-        job_lost(job, false);
+    if (result->crashed || w->sim->failed) {
+        job_abandon(job, false);
         return;
     }
-    uint64_t limit = a->begun_ns + job->deadline_ms * SIM_MS + 20 * SIM_MS;
-    if (a->ended_ns > limit)
+    uint64_t limit = result->begun_ns + job->deadline_ms * SIM_MS + 20 * SIM_MS;
+    if (result->ended_ns > limit)
         sim_fail(w->sim, "client %u: a call with a deadline of %u ms took %llu ms", job->client,
-                 job->deadline_ms, (unsigned long long)((a->ended_ns - a->begun_ns) / SIM_MS));
-    if (a->count != job->count) {
+                 job->deadline_ms,
+                 (unsigned long long)((result->ended_ns - result->begun_ns) / SIM_MS));
+    if (result->count != job->count) {
         sim_fail(w->sim, "client %u: a batch of %zu records has %zu results", job->client,
-                 job->count, a->count);
-        job_lost(job, false);
+                 job->count, result->count);
+        job_abandon(job, false);
         return;
     }
     for (size_t i = 0; i < job->count; i++) {
-        const struct kho_result *r = &a->results[i];
+        const struct kho_result *r = &result->results[i];
         struct job_item *item = &job->items[i];
         sim_trace(w->sim,
                   "client %u: verb %d key %u value %llu: status %d outcome %d version %llu.%u",
@@ -288,19 +289,20 @@ static void job_done(struct call_result *a, void *arg)
                   r->status, read ? 0 : (int)r->outcome, (unsigned long long)r->version.counter,
                   r->version.writer);
         if (read)
-            read_end(w, &w->tracked_keys[item->tracked], item->op, r, job->verb == CLIENT_STAT);
+            record_read_result(w, &w->tracked_keys[item->tracked], item->op, r,
+                               job->verb == CLIENT_STAT);
         else
-            write_end(job, item, r);
+            record_write_result(job, item, r);
     }
-    if (!read && !w->sim->failed && job_keep_doubtful(job)) {
-        call_result_fini(a);
-        sim_after(w->sim, 1 + rng_below(&w->rng[job->client], 300 * SIM_MS), job_again, job, 0);
+    if (!read && !w->sim->failed && job_keep_retries(job)) {
+        call_result_fini(result);
+        sim_after(w->sim, 1 + rng_below(&w->rng[job->client], 300 * SIM_MS), job_retry, job, 0);
         return;
     }
-    job_over(job);
+    job_finish(job);
 }
 
-static void cancel_later(void *owner, uint64_t call)
+static void on_cancel_timer(void *owner, uint64_t call)
 {
     struct sim_client *sim_client = owner;
     if (sim_client->client == NULL)
@@ -317,7 +319,7 @@ static void job_start(struct job *job)
     struct kho_item items[WORKLOAD_BATCH_MAX];
     uint8_t *values[WORKLOAD_BATCH_MAX] = {0};
     if (w->sim->failed || sim_client->client == NULL) {
-        job_lost(job, true);
+        job_abandon(job, true);
         return;
     }
     memset(items, 0, sizeof items);
@@ -327,48 +329,50 @@ static void job_start(struct job *job)
         if (item->tracked != SIZE_MAX) {
             items[i].key = w->tracked_keys[item->tracked].bytes;
             items[i].key_len = w->tracked_keys[item->tracked].len;
-            event = w->tracked_keys[item->tracked].event;
+            event = w->tracked_keys[item->tracked].in_events;
         }
         if (job->verb == CLIENT_PUT || job->verb == CLIENT_APPEND)
             items[i].value = values[i] = value_make(w, item->value, &items[i].value_len);
-        if (item->again)
+        if (item->is_retry)
             items[i].token = &item->token;
     }
     event |= job->verb == CLIENT_APPEND;
-    job->result = (struct call_result){.then = job_done, .arg = job};
+    job->result = (struct call_result){.on_done = job_done, .arg = job};
     int rc = submit_records(&job->result, sim_client, job->verb, event ? "events" : "records",
                             items, job->count, job->deadline_ms);
     for (size_t i = 0; i < job->count; i++)
         free(values[i]);
     if (rc == KHO_EBUSY || rc == KHO_ECLOSED) {
-        job_lost(job, true);
+        job_abandon(job, true);
     } else if (rc != 0) {
-        sim_fail(w->sim, "client %u: verb %d refused: %d", job->client, (int)job->verb, rc);
-        job_lost(job, true);
-    } else if (!w->faults_stopped && cancel->on && rng_chance(&cancel->rng, cancel->rate_ppm)) {
+        sim_fail(w->sim, "client %u: a call with verb %d was rejected with error %d", job->client,
+                 (int)job->verb, rc);
+        job_abandon(job, true);
+    } else if (!w->faults_stopped && cancel->enabled &&
+               rng_chance(&cancel->rng, cancel->rate_ppm)) {
         sim_fault(w->sim, SIM_FAULT_cancel);
-        sim_after(w->sim, rng_below(&cancel->rng, 5 * SIM_MS), cancel_later, sim_client,
+        sim_after(w->sim, rng_below(&cancel->rng, 5 * SIM_MS), on_cancel_timer, sim_client,
                   job->result.call);
     }
 }
 
-static enum client_verb verb_draw(struct workload *w, struct kho_random *rng)
+static enum client_verb pick_verb(struct workload *w, struct kho_random *rng)
 {
     const struct plan *p = &w->plan;
-    uint64_t roll = rng_below(rng, 1000000);
-    if (roll < p->read_ppm)
+    uint64_t random_number = rng_below(rng, 1000000);
+    if (random_number < p->read_ppm)
         return CLIENT_GET;
-    roll -= p->read_ppm;
-    if (roll < p->stat_ppm)
+    random_number -= p->read_ppm;
+    if (random_number < p->stat_ppm)
         return CLIENT_STAT;
-    roll -= p->stat_ppm;
-    if (roll < p->delete_ppm)
+    random_number -= p->stat_ppm;
+    if (random_number < p->delete_ppm)
         return CLIENT_DEL;
-    roll -= p->delete_ppm;
-    return roll < p->append_ppm ? CLIENT_APPEND : CLIENT_PUT;
+    random_number -= p->delete_ppm;
+    return random_number < p->append_ppm ? CLIENT_APPEND : CLIENT_PUT;
 }
 
-static void item_draw(struct workload *w, struct job *job, struct job_item *item, bool event)
+static void pick_item(struct workload *w, struct job *job, struct job_item *item, bool event)
 {
     bool read = job->verb == CLIENT_GET || job->verb == CLIENT_STAT;
     *item = (struct job_item){.tracked = SIZE_MAX};
@@ -387,13 +391,13 @@ static void item_draw(struct workload *w, struct job *job, struct job_item *item
                              read ? HISTORY_READ : HISTORY_WRITE, item->value);
 }
 
-static void client_think(void *owner, uint64_t client)
+static void client_next_call(void *owner, uint64_t client)
 {
     struct workload *w = owner;
     if (w->calls_left == 0 || w->sim->failed)
         return;
     if (w->cluster->clients[client].client == NULL) {
-        sim_after(w->sim, 10 * SIM_MS, client_think, w, client);
+        sim_after(w->sim, 10 * SIM_MS, client_next_call, w, client);
         return;
     }
     w->calls_left--;
@@ -407,17 +411,17 @@ static void client_think(void *owner, uint64_t client)
     KHO_ASSERT(job != NULL);
     job->w = w;
     job->client = (uint32_t)client;
-    job->verb = verb_draw(w, &w->rng[client]);
+    job->verb = pick_verb(w, &w->rng[client]);
     job->count = 1 + rng_below(&w->rng[client], w->plan.batch_max);
     job->deadline_ms = w->plan.deadline_ms;
     bool event = job->verb != CLIENT_PUT && job->verb != CLIENT_DEL &&
                  w->tracked_count > w->plan.keys && rng_below(&w->rng[client], 4) == 0;
     for (size_t i = 0; i < job->count; i++)
-        item_draw(w, job, &job->items[i], event);
+        pick_item(w, job, &job->items[i], event);
     job_start(job);
 }
 
-void workload_keys(struct workload *w)
+void workload_create_keys(struct workload *w)
 {
     for (uint32_t i = 0; i < w->plan.keys; i++) {
         char key[16];
@@ -426,34 +430,36 @@ void workload_keys(struct workload *w)
     }
 }
 
-void workload_begin(struct workload *w)
+void workload_start_calls(struct workload *w)
 {
     w->calls_left = w->plan.calls;
     for (uint32_t i = 0; i < w->plan.clients; i++)
-        for (uint32_t d = 0; d < w->plan.depth; d++)
-            sim_after(w->sim, rng_below(&w->rng[i], 10 * SIM_MS), client_think, w, i);
+        for (uint32_t d = 0; d < w->plan.calls_per_client; d++)
+            sim_after(w->sim, rng_below(&w->rng[i], 10 * SIM_MS), client_next_call, w, i);
 }
 
 void workload_put(struct workload *w, struct sim_client *sim_client,
                   const struct tracked_key *tracked, bool del)
 {
     struct kho_item item = {.key = tracked->bytes, .key_len = tracked->len};
-    struct call_result a = {0};
+    struct call_result result = {0};
     uint64_t value = del ? 0 : value_new(w);
     size_t op =
         history_begin(&w->history, tracked->history_key, sim_client->index, HISTORY_WRITE, value);
     uint8_t *bytes = del ? NULL : value_make(w, value, &item.value_len);
     item.value = bytes;
-    int rc = submit_records(&a, sim_client, del ? CLIENT_DEL : CLIENT_PUT,
-                            tracked->event ? "events" : "records", &item, 1, 10000);
-    if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.count != 1 ||
-        a.results[0].status != 0)
-        sim_fail(w->sim, "healed: a %s of key %u fails (%d, %d)", del ? "delete" : "put",
-                 tracked->history_key, rc, a.count == 1 ? a.results[0].status : 0);
+    int rc = submit_records(&result, sim_client, del ? CLIENT_DEL : CLIENT_PUT,
+                            tracked->in_events ? "events" : "records", &item, 1, 10000);
+    if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.count != 1 ||
+        result.results[0].status != 0)
+        sim_fail(w->sim,
+                 "after the faults ended: a %s of key %u fails (submit returned %d, status %d)",
+                 del ? "delete" : "put", tracked->history_key, rc,
+                 result.count == 1 ? result.results[0].status : 0);
     else
-        history_end(&w->history, op, HISTORY_OK, 0, version_of(&a.results[0]));
+        history_end(&w->history, op, HISTORY_OK, 0, version_of(&result.results[0]));
     free(bytes);
-    call_result_fini(&a);
+    call_result_fini(&result);
 }
 
 void workload_put_all(struct workload *w, struct sim_client *sim_client)

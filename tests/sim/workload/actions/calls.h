@@ -5,10 +5,10 @@
 #include "tests/sim/check/run_state.h"
 
 /* Creates the keys of the collection "records", once per run. */
-void workload_keys(struct workload *workload);
-void workload_begin(struct workload *workload);
+void workload_create_keys(struct workload *workload);
+void workload_start_calls(struct workload *workload);
 /* Records that a call has completed, and schedules the client's next call. */
-void workload_call_over(struct workload *workload, uint32_t client);
+void workload_call_completed(struct workload *workload, uint32_t client);
 /* Generates the `*ret_len` bytes of the value with this id. The caller frees them. */
 uint8_t *value_make(const struct workload *workload, uint64_t id, size_t *ret_len);
 /* Checks a value that was read against the value that was written with the id in its first bytes,
@@ -21,7 +21,7 @@ void workload_put(struct workload *workload, struct sim_client *sim_client,
 /* Puts each record once, after the faults have ended. Every put must succeed. */
 void workload_put_all(struct workload *workload, struct sim_client *sim_client);
 /* Records the result of one key of a get or stat in the history. */
-void read_end(struct workload *workload, const struct tracked_key *tracked, size_t op,
-              const struct kho_result *result, bool stat);
+void record_read_result(struct workload *workload, const struct tracked_key *tracked, size_t op,
+                        const struct kho_result *result, bool stat);
 
 #endif

@@ -32,93 +32,96 @@ static void disk_faults_end(void *owner, uint64_t index)
 
 /* The node is killed first, because a running node rewrites both files from time to time, which
  * would hide the damage. */
-void inject_file_damage(struct injector *t)
+void inject_file_damage(struct injector *injector)
 {
-    struct workload *w = t->workload;
-    struct node *node = &w->cluster->nodes[w->weak];
-    bool manifest = t->fault == SIM_FAULT_manifest_corrupt;
+    struct workload *w = injector->workload;
+    struct node *node = &w->cluster->nodes[w->weak_node];
+    bool manifest = injector->fault == SIM_FAULT_manifest_corrupt;
     enum file_kind kind = manifest ? FILE_MANIFEST : FILE_MAP;
-    const struct map *map = workload_map(w);
-    if (!admin_may_wipe(w) || map == NULL || admin_map_elsewhere(w, map->epoch) == NULL)
+    const struct map *map = workload_newest_map(w);
+    if (!admin_may_wipe(w) || map == NULL || admin_map_from_other_node(w, map->epoch) == NULL)
         return;
     uint64_t epoch = map->epoch;
-    struct node_shard *s = &node->shards[rng_below(&t->rng, node->shard_count)];
-    enum damage_kind how = (enum damage_kind)rng_below(&t->rng, DAMAGE_KINDS);
+    struct node_shard *s = &node->shards[rng_below(&injector->rng, node->shard_count)];
+    enum damage_kind damage = (enum damage_kind)rng_below(&injector->rng, DAMAGE_KINDS);
     node_kill(node);
-    damage_file(w->sim, &t->rng, s->disk, kind, how);
+    damage_file(w->sim, &injector->rng, s->disk, kind, damage);
     node_start(node);
-    if (s->broken == 0)
+    if (s->corrupt_file == 0)
         return; /* the changed bytes are irrelevant to the node */
-    sim_fault(w->sim, t->fault);
+    sim_fault(w->sim, injector->fault);
     admin_restore_soon(w, kind, epoch);
 }
 
-void inject_footer_damage(struct injector *t)
+void inject_footer_damage(struct injector *injector)
 {
-    struct workload *w = t->workload;
-    struct node *node = &w->cluster->nodes[w->weak];
-    if (node->cloned || w->swapped[0] >= 0)
+    struct workload *w = injector->workload;
+    struct node *node = &w->cluster->nodes[w->weak_node];
+    if (node->cloned || w->swapped_nodes[0] >= 0)
         return;
-    struct node_shard *s = &node->shards[rng_below(&t->rng, node->shard_count)];
+    struct node_shard *s = &node->shards[rng_below(&injector->rng, node->shard_count)];
     struct medium_owner owner = {.incarnation = node->incarnation, .shard = s->number};
-    if (damage_footer(w->sim, &t->rng, s->disk, &owner))
-        sim_fault(w->sim, t->fault);
+    if (damage_footer(w->sim, &injector->rng, s->disk, &owner))
+        sim_fault(w->sim, injector->fault);
 }
 
-static struct vdisk *disk_draw(struct injector *t, const struct node *node)
+static struct vdisk *pick_disk(struct injector *injector, const struct node *node)
 {
-    return node->shards[rng_below(&t->rng, node->shard_count)].disk;
+    return node->shards[rng_below(&injector->rng, node->shard_count)].disk;
 }
 
 /* Zeroes a part of the log, and sometimes also the checkpoint that records how far the log was
  * durable. Only the first weak node ever loses its checkpoint: if two replicas lost the same writes
  * and their checkpoints, no node could detect the loss. */
-static void zero_log(struct injector *t, const struct node *node)
+static void zero_log(struct injector *injector, const struct node *node)
 {
-    struct workload *w = t->workload;
-    struct vdisk *disk = disk_draw(t, node);
-    damage_zero_segment(w->sim, &t->rng, disk);
-    if ((int32_t)node->index == w->weak && rng_below(&t->rng, 8) == 0)
+    struct workload *w = injector->workload;
+    struct vdisk *disk = pick_disk(injector, node);
+    damage_zero_segment(w->sim, &injector->rng, disk);
+    if ((int32_t)node->index == w->weak_node && rng_below(&injector->rng, 8) == 0)
         damage_zero_checkpoint(w->sim, disk);
 }
 
-void inject_zeroing(struct injector *t)
+void inject_zeroing(struct injector *injector)
 {
-    struct workload *w = t->workload;
-    bool second = w->second_weak >= 0 && rng_below(&t->rng, 2) == 0;
-    struct node *node = &w->cluster->nodes[second ? w->second_weak : w->weak];
-    const struct map *map = workload_map(w);
-    uint64_t what = rng_below(&t->rng, 12);
-    if (node->cloned || w->swapped[0] >= 0)
+    struct workload *w = injector->workload;
+    bool second = w->second_weak_node >= 0 && rng_below(&injector->rng, 2) == 0;
+    struct node *node = &w->cluster->nodes[second ? w->second_weak_node : w->weak_node];
+    const struct map *map = workload_newest_map(w);
+    uint64_t choice = rng_below(&injector->rng, 12);
+    if (node->cloned || w->swapped_nodes[0] >= 0)
         return;
-    if (what < 6)
-        zero_log(t, node);
-    if (what < 4 || w->faulty_node >= 0 || !node_serving(node))
+    if (choice < 6)
+        zero_log(injector, node);
+    if (choice < 4 || w->faulty_node >= 0 || !node_serving(node))
         return;
     /* After this damage the node refuses to start, so an admin must be able to restore it. */
-    if (what == 11 && !second && admin_may_wipe(w) && map != NULL &&
-        admin_map_elsewhere(w, map->epoch) != NULL) {
-        struct file_name name = {.kind = rng_below(&t->rng, 2) == 0 ? FILE_MANIFEST : FILE_MAP};
+    if (choice == 11 && !second && admin_may_wipe(w) && map != NULL &&
+        admin_map_from_other_node(w, map->epoch) != NULL) {
+        struct file_name name = {.kind =
+                                     rng_below(&injector->rng, 2) == 0 ? FILE_MANIFEST : FILE_MAP};
         w->corrupt_epoch = map->epoch;
-        damage_zero(w->sim, &t->rng, disk_draw(t, node), name);
+        damage_zero(w->sim, &injector->rng, pick_disk(injector, node), name);
     }
-    inject_node_down(t, node);
+    inject_node_down(injector, node);
 }
 
 void inject_while_down(struct workload *w, struct node *node)
 {
     struct injector *zero = &w->injectors[SIM_FAULT_zero];
-    if (!node_weak(w, node) || node->cloned || w->swapped[0] >= 0)
+    if (!node_is_weak(w, node) || node->cloned || w->swapped_nodes[0] >= 0)
         return;
-    uint64_t what = zero->on ? rng_below(&zero->rng, 4) : 3;
-    if (what == 0)
+    uint64_t choice = zero->enabled ? rng_below(&zero->rng, 4) : 3;
+    if (choice == 0)
         zero_log(zero, node);
-    else if (what < 3)
-        damage_zero_tail(w->sim, &zero->rng, disk_draw(zero, node));
+    else if (choice < 3)
+        damage_zero_tail(w->sim, &zero->rng, pick_disk(zero, node));
     for (int fault = SIM_FAULT_truncate; fault <= SIM_FAULT_unlink; fault++) {
-        struct injector *t = &w->injectors[fault];
-        if (t->on && (int32_t)node->index == w->weak && rng_below(&t->rng, 8) == 0)
-            damage_shorten(w->sim, &t->rng, disk_draw(t, node), fault == SIM_FAULT_unlink);
+        struct injector *injector = &w->injectors[fault];
+        if (injector->enabled && (int32_t)node->index == w->weak_node &&
+            rng_below(&injector->rng, 8) == 0)
+            damage_shorten(w->sim, &injector->rng, pick_disk(injector, node),
+                           fault == SIM_FAULT_unlink);
     }
 }
 
@@ -132,43 +135,43 @@ static bool key_in_shard(const struct workload *w, uint32_t key, const struct no
     return true;
 }
 
-void excuse_window_loss(void *workload, const struct node_shard *s, uint64_t since_ns,
-                        uint64_t until_ns)
+void exempt_ops_in_loss_window(void *workload, const struct node_shard *s, uint64_t since_ns,
+                               uint64_t until_ns)
 {
     struct workload *w = workload;
     for (size_t i = 0; i < w->history.count; i++) {
         const struct history_op *op = &w->history.ops[i];
-        if (op->excused || op->begun_ns > until_ns || op->ended_ns < since_ns ||
+        if (op->exempt || op->begun_ns > until_ns || op->ended_ns < since_ns ||
             !key_in_shard(w, op->key, s))
             continue;
-        w->checked.excused += op->end == HISTORY_OK || op->end == HISTORY_OPEN;
-        history_excuse(&w->history, i);
+        w->checked.excused += op->result == HISTORY_OK || op->result == HISTORY_IN_FLIGHT;
+        history_exempt(&w->history, i);
     }
 }
 
-void inject_disk_fault(struct injector *t)
+void inject_disk_fault(struct injector *injector)
 {
-    struct workload *w = t->workload;
-    struct node *node = &w->cluster->nodes[w->weak];
-    if (w->second_weak >= 0 && rng_below(&t->rng, 2) == 0)
-        node = &w->cluster->nodes[w->second_weak];
+    struct workload *w = injector->workload;
+    struct node *node = &w->cluster->nodes[w->weak_node];
+    if (w->second_weak_node >= 0 && rng_below(&injector->rng, 2) == 0)
+        node = &w->cluster->nodes[w->second_weak_node];
     /* With two weak nodes, the newest segment is spared. Recovery discards a damaged end of the
      * log, and only intact replicas could restore it. */
-    bool sealed = w->second_weak >= 0;
-    struct vdisk *disk = node->shards[rng_below(&t->rng, node->shard_count)].disk;
+    bool sealed_only = w->second_weak_node >= 0;
+    struct vdisk *disk = node->shards[rng_below(&injector->rng, node->shard_count)].disk;
     struct vdisk_faults *faults = vdisk_faults(disk);
-    uint32_t rate = (uint32_t)rng_between(&t->rng, 10000, 300000);
-    if (node->cloned || w->swapped[0] >= 0)
+    uint32_t rate = (uint32_t)rng_between(&injector->rng, 10000, 300000);
+    if (node->cloned || w->swapped_nodes[0] >= 0)
         return;
-    switch (t->fault) {
+    switch (injector->fault) {
     case SIM_FAULT_flip:
-        if (sealed)
-            damage_flip_sealed(w->sim, &t->rng, disk);
+        if (sealed_only)
+            damage_flip_sealed(w->sim, &injector->rng, disk);
         else
-            damage_flip(w->sim, &t->rng, disk);
+            damage_flip(w->sim, &injector->rng, disk);
         return;
     case SIM_FAULT_latent:
-        damage_unreadable(w->sim, &t->rng, disk, sealed);
+        damage_unreadable(w->sim, &injector->rng, disk, sealed_only);
         return;
     case SIM_FAULT_lost_write:
         faults->lost_write = rate;
@@ -182,12 +185,13 @@ void inject_disk_fault(struct injector *t)
         faults->misdirected_read = 3 * rate; /* few reads get past the caches */
         break;
     default:
-        KHO_ASSERT(t->fault == SIM_FAULT_read_error);
+        KHO_ASSERT(injector->fault == SIM_FAULT_read_error);
         if (!node_serving(node))
             return;
         faults->read_error = rate;
     }
     sim_trace(w->sim, "fault: the disk of %s starts to misbehave (%s)", node->name,
-              sim_fault_name(t->fault));
-    sim_after(w->sim, rng_between(&t->rng, SIM_MS, 2 * SIM_S), disk_faults_end, w, node->index);
+              sim_fault_name(injector->fault));
+    sim_after(w->sim, rng_between(&injector->rng, SIM_MS, 2 * SIM_S), disk_faults_end, w,
+              node->index);
 }

@@ -15,11 +15,11 @@ void inject_zeroing(struct injector *injector);
 /* May zero, truncate or remove a file of `node`, which is about to start. Does nothing unless it is
  * a weak node. */
 void inject_while_down(struct workload *workload, struct node *node);
-/* The callback cluster.window_hit. It exempts from the checks all operations on the shard's keys
- * that overlap the period from `since_ns` to `until_ns`, because the shard may have lost what it
- * acknowledged then. */
-void excuse_window_loss(void *workload, const struct node_shard *shard, uint64_t since_ns,
-                        uint64_t until_ns);
+/* The callback cluster.on_loss_in_window. It exempts from the checks all operations on the shard's
+ * keys that overlap the period from `since_ns` to `until_ns`, because the shard may have lost what
+ * it acknowledged then. */
+void exempt_ops_in_loss_window(void *workload, const struct node_shard *shard, uint64_t since_ns,
+                               uint64_t until_ns);
 /* Disables the faults of a node's disks. Existing damage remains. */
 void disk_heal(struct node *node);
 

@@ -37,7 +37,7 @@ bool fault_is_damaging(enum sim_fault fault)
 bool damaging_fault_enabled(const struct workload *w)
 {
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
-        if (fault_is_damaging((enum sim_fault)i) && w->injectors[i].on)
+        if (fault_is_damaging((enum sim_fault)i) && w->injectors[i].enabled)
             return true;
     return false;
 }
@@ -46,27 +46,27 @@ bool damaging_fault_enabled(const struct workload *w)
  *
  * R = 3 does not survive two replicas that cannot vote at the same time. One such replica may
  * already exist if the weak node's disk may be damaged, or if a node is joining, because that node
- * may lose its first map. In those cases the other nodes get gentle cuts (disk.h), which never make
- * a shard suspect. */
-static void power_plan(struct workload *w, struct node *node)
+ * may lose its first map. In those cases the other nodes get the setting `prefix_only` (disk.h),
+ * with which a power cut never makes a shard suspect. */
+static void configure_power_cut(struct workload *w, struct node *node)
 {
     const struct injector *garbage = &w->injectors[SIM_FAULT_garbage];
-    bool weak = (int32_t)node->index == w->weak;
-    bool damaged = damaging_fault_enabled(w) || w->joiner >= 0;
+    bool weak = (int32_t)node->index == w->weak_node;
+    bool damaged = damaging_fault_enabled(w) || w->joining_node >= 0;
     for (uint32_t i = 0; i < node->shard_count; i++) {
         struct vdisk_faults *faults = vdisk_faults(node->shards[i].disk);
-        faults->garbage = weak && garbage->on ? garbage->rate_ppm : 0;
-        faults->gentle = !weak && damaged;
+        faults->garbage = weak && garbage->enabled ? garbage->rate_ppm : 0;
+        faults->prefix_only = !weak && damaged;
     }
 }
 
 static void power_cut(struct workload *w, struct node *node)
 {
-    power_plan(w, node);
+    configure_power_cut(w, node);
     node_power_cut(node);
 }
 
-void node_up(struct workload *w, struct node *node)
+void node_bring_up(struct workload *w, struct node *node)
 {
     struct injector *flip = &w->injectors[SIM_FAULT_flip];
     node_pause(node, 0);
@@ -74,94 +74,98 @@ void node_up(struct workload *w, struct node *node)
     if (!node->up) {
         /* Sometimes flip a bit at the very end of the log, where recovery cannot tell corruption
          * from a torn write. */
-        if (flip->on && (int32_t)node->index == w->weak && w->second_weak < 0 && !node->cloned &&
-            w->swapped[0] < 0 && one_in(&flip->rng, 2))
-            damage_flip_end(w->sim, &flip->rng,
-                            node->shards[rng_below(&flip->rng, node->shard_count)].disk, 4096);
+        if (flip->enabled && (int32_t)node->index == w->weak_node && w->second_weak_node < 0 &&
+            !node->cloned && w->swapped_nodes[0] < 0 && one_in(&flip->rng, 2))
+            damage_flip_log_end(w->sim, &flip->rng,
+                                node->shards[rng_below(&flip->rng, node->shard_count)].disk, 4096);
         inject_while_down(w, node);
         sim_fault(w->sim, SIM_FAULT_restart);
         node_start(node);
         /* If the weak node's manifest or map was zeroed, it will refuse to start and an admin must
          * restore it. */
         for (uint32_t i = 0; i < node->shard_count && w->corrupt_file == 0; i++)
-            if (node->shards[i].broken != 0 && (int32_t)node->index == w->weak)
-                admin_restore_soon(w, (enum file_kind)node->shards[i].broken, w->corrupt_epoch);
+            if (node->shards[i].corrupt_file != 0 && (int32_t)node->index == w->weak_node)
+                admin_restore_soon(w, (enum file_kind)node->shards[i].corrupt_file,
+                                   w->corrupt_epoch);
     }
 }
 
 /* --- Misplaced data directories --------------------------------------------------------------- */
 
-static struct node *node_draw(struct workload *w, struct kho_random *rng)
+static struct node *pick_node(struct workload *w, struct kho_random *rng)
 {
     return &w->cluster->nodes[rng_below(rng, w->cluster->options.nodes)];
 }
 
 void datadirs_restore(struct workload *w)
 {
-    if (w->swapped[0] >= 0) {
-        struct node *a = &w->cluster->nodes[w->swapped[0]], *b = &w->cluster->nodes[w->swapped[1]];
+    if (w->swapped_nodes[0] >= 0) {
+        struct node *a = &w->cluster->nodes[w->swapped_nodes[0]],
+                    *b = &w->cluster->nodes[w->swapped_nodes[1]];
         node_kill(a);
         node_kill(b);
         node_dirs_swap(a, b);
-        w->swapped[0] = w->swapped[1] = -1;
+        w->swapped_nodes[0] = w->swapped_nodes[1] = -1;
     }
-    if (w->cloned >= 0) {
-        struct node *node = &w->cluster->nodes[w->cloned];
+    if (w->cloned_node >= 0) {
+        struct node *node = &w->cluster->nodes[w->cloned_node];
         node_kill(node);
         node_dir_restore(node);
-        w->cloned = -1;
+        w->cloned_node = -1;
     }
 }
 
 static void datadir_fault_end(void *owner, uint64_t round)
 {
     struct workload *w = owner;
-    int32_t nodes[3] = {w->swapped[0], w->swapped[1], w->cloned};
+    int32_t nodes[3] = {w->swapped_nodes[0], w->swapped_nodes[1], w->cloned_node};
     if (w->faults_stopped || w->sim->failed || w->round != round)
         return;
     datadirs_restore(w);
     for (int i = 0; i < 3; i++)
         if (nodes[i] >= 0)
-            node_up(w, &w->cluster->nodes[nodes[i]]);
+            node_bring_up(w, &w->cluster->nodes[nodes[i]]);
     w->faulty_node = -1;
 }
 
 /* Swaps the data directories of two nodes, or gives one node a copy of the directory of another,
  * which keeps running. It avoids nodes that an admin may be adding or readmitting, because the map
  * would then record the wrong incarnation. */
-static void inject_datadir_fault(struct injector *t, uint64_t lasts)
+static void inject_datadir_fault(struct injector *injector, uint64_t duration_ns)
 {
-    struct workload *w = t->workload;
+    struct workload *w = injector->workload;
     uint32_t nodes = w->cluster->options.nodes;
-    struct node *a = node_draw(w, &t->rng);
-    struct node *b = &w->cluster->nodes[(a->index + 1 + rng_below(&t->rng, nodes - 1)) % nodes];
-    const struct map *map = workload_map(w);
-    if (!node_serving(a) || !node_serving(b) || w->readmit || workload_member(w, map, a) < 0 ||
-        workload_member(w, map, b) < 0)
+    struct node *a = pick_node(w, &injector->rng);
+    struct node *b =
+        &w->cluster->nodes[(a->index + 1 + rng_below(&injector->rng, nodes - 1)) % nodes];
+    const struct map *map = workload_newest_map(w);
+    if (!node_serving(a) || !node_serving(b) || w->readmit_pending ||
+        workload_map_index(w, map, a) < 0 || workload_map_index(w, map, b) < 0)
         return;
-    sim_fault(w->sim, t->fault);
+    sim_fault(w->sim, injector->fault);
     node_kill(b);
-    if (t->fault == SIM_FAULT_swap) {
+    if (injector->fault == SIM_FAULT_swap) {
         node_kill(a);
         node_dirs_swap(a, b);
         node_start(a);
-        w->swapped[0] = (int32_t)a->index;
-        w->swapped[1] = (int32_t)b->index;
+        w->swapped_nodes[0] = (int32_t)a->index;
+        w->swapped_nodes[1] = (int32_t)b->index;
     } else {
         node_dir_clone(b, a);
-        w->cloned = (int32_t)b->index;
+        w->cloned_node = (int32_t)b->index;
     }
     if (!w->sim->failed)
         node_start(b);
     w->faulty_node = (int32_t)b->index;
-    sim_after(w->sim, lasts, datadir_fault_end, w, w->round);
+    sim_after(w->sim, duration_ns, datadir_fault_end, w, w->round);
 }
 
 static void node_fault_end(void *owner, uint64_t number);
 
 /* --- Faults of one node ----------------------------------------------------------------------- */
 
-/* Marks the node as faulty for `ns`. Any earlier fault of the node ends at the same time. */
+/* Marks the node as faulty for `ns`. The scheduled end of any earlier fault is cancelled, so that
+ * fault lasts until this one ends. */
 static void node_fault_begin(struct workload *w, const struct node *node, uint64_t ns)
 {
     w->faulty_node = (int32_t)node->index;
@@ -184,7 +188,7 @@ static void node_fault_end(void *owner, uint64_t number)
         sim_after(w->sim, 10 * SIM_MS, node_fault_end, w, number);
         return;
     }
-    node_up(w, node);
+    node_bring_up(w, node);
     w->faulty_node = -1;
 }
 
@@ -195,79 +199,82 @@ static void outage_end(void *owner, uint64_t round)
         return;
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
         if (!w->cluster->nodes[i].up)
-            node_up(w, &w->cluster->nodes[i]);
+            node_bring_up(w, &w->cluster->nodes[i]);
     w->faulty_node = -1;
     w->outage = false;
 }
 
-static void site_power_cut(struct injector *t)
+static void site_power_cut(struct injector *injector)
 {
-    struct workload *w = t->workload;
+    struct workload *w = injector->workload;
     sim_fault(w->sim, SIM_FAULT_site_power);
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
         power_cut(w, &w->cluster->nodes[i]);
     w->faulty_node = 0;
     w->outage = true;
     sim_after(w->sim,
-              rng_between(&t->rng, 10 * SIM_MS, one_in(&t->rng, 4) ? 3 * SIM_S : 300 * SIM_MS),
+              rng_between(&injector->rng, 10 * SIM_MS,
+                          one_in(&injector->rng, 4) ? 3 * SIM_S : 300 * SIM_MS),
               outage_end, w, w->round);
 }
 
-/* Cuts the power of all nodes in the zone of `one`. If there are enough zones, no partition has two
- * replicas there. */
-static void zone_power_cut(struct injector *t, const struct node *one)
+/* Cuts the power of all nodes in the zone of `chosen`. If there are enough zones, no partition has
+ * two replicas there. */
+static void zone_power_cut(struct injector *injector, const struct node *chosen)
 {
-    struct workload *w = t->workload;
-    const struct map *map = workload_map(w);
-    int index = workload_member(w, map, one);
-    struct map_node of, node;
+    struct workload *w = injector->workload;
+    const struct map *map = workload_newest_map(w);
+    int index = workload_map_index(w, map, chosen);
+    struct map_node chosen_entry, node;
     if (w->cluster->options.zones == 0 || map == NULL || index < 0)
         return;
-    map_node(map, (uint32_t)index, &of);
-    sim_trace(w->sim, "fault: no power in zone %s", of.zone);
+    map_node(map, (uint32_t)index, &chosen_entry);
+    sim_trace(w->sim, "fault: no power in zone %s", chosen_entry.zone);
     sim_fault(w->sim, SIM_FAULT_zone_power);
     /* A bit per node in the zone. The set is collected before any power cut, because `map` may be
      * owned by one of these nodes and would be freed with it. */
-    uint32_t there = 0;
+    uint32_t zone_mask = 0;
     for (uint32_t i = 0; i < map->node_count; i++) {
         map_node(map, i, &node);
-        if (strcmp(node.zone, of.zone) == 0)
-            there |= 1u << workload_machine(w, map, i)->index;
+        if (strcmp(node.zone, chosen_entry.zone) == 0)
+            zone_mask |= 1u << workload_node_at(w, map, i)->index;
     }
     for (uint32_t i = 0; i < w->cluster->options.nodes; i++)
-        if ((there >> i & 1) != 0)
+        if ((zone_mask >> i & 1) != 0)
             power_cut(w, &w->cluster->nodes[i]);
-    w->faulty_node = (int32_t)one->index;
+    w->faulty_node = (int32_t)chosen->index;
     w->outage = true;
-    sim_after(w->sim, rng_between(&t->rng, 10 * SIM_MS, 3 * SIM_S), outage_end, w, w->round);
+    sim_after(w->sim, rng_between(&injector->rng, 10 * SIM_MS, 3 * SIM_S), outage_end, w, w->round);
 }
 
-static void partition(struct injector *t, struct node *node)
+static void inject_network_partition(struct injector *injector, struct node *node)
 {
-    struct workload *w = t->workload;
-    bool one_way = t->fault == SIM_FAULT_one_way, to = one_in(&t->rng, 2);
-    uint32_t client =
-        one_in(&t->rng, 2) ? UINT32_MAX : (uint32_t)rng_below(&t->rng, w->plan.clients);
+    struct workload *w = injector->workload;
+    bool one_way = injector->fault == SIM_FAULT_one_way, to_node = one_in(&injector->rng, 2);
+    uint32_t client = one_in(&injector->rng, 2)
+                          ? UINT32_MAX
+                          : (uint32_t)rng_below(&injector->rng, w->plan.clients);
     sim_trace(w->sim, "fault: %s is cut off from client %d%s", node->name, (int)client,
-              !one_way ? ""
-              : to     ? ", inwards"
-                       : ", outwards");
-    sim_fault(w->sim, t->fault);
-    if (!one_way || to)
+              !one_way  ? ""
+              : to_node ? ", only towards the node"
+                        : ", only towards the client");
+    sim_fault(w->sim, injector->fault);
+    if (!one_way || to_node)
         vnet_block(w->cluster->net, client, node->index, true, true);
-    if (!one_way || !to)
+    if (!one_way || !to_node)
         vnet_block(w->cluster->net, client, node->index, false, true);
 }
 
 /* Makes a disk of the node report errors, run out of space or become slow. */
-static void disk_fails(struct injector *t, struct node *node)
+static void inject_disk_failure(struct injector *injector, struct node *node)
 {
-    struct workload *w = t->workload;
-    struct vdisk *disk = node->shards[rng_below(&t->rng, node->shard_count)].disk;
+    struct workload *w = injector->workload;
+    struct vdisk *disk = node->shards[rng_below(&injector->rng, node->shard_count)].disk;
     struct vdisk_faults *faults = vdisk_faults(disk);
-    uint32_t rate = (uint32_t)rng_between(&t->rng, 10000, 1000000);
-    sim_trace(w->sim, "fault: the disk of %s fails (%s)", node->name, sim_fault_name(t->fault));
-    switch (t->fault) {
+    uint32_t rate = (uint32_t)rng_between(&injector->rng, 10000, 1000000);
+    sim_trace(w->sim, "fault: the disk of %s fails (%s)", node->name,
+              sim_fault_name(injector->fault));
+    switch (injector->fault) {
     case SIM_FAULT_write_error:
         faults->write_error = rate;
         break;
@@ -278,28 +285,29 @@ static void disk_fails(struct injector *t, struct node *node)
         faults->slow = kho_max(rate, 100000) / 2;
         break;
     default:
-        KHO_ASSERT(t->fault == SIM_FAULT_no_space);
+        KHO_ASSERT(injector->fault == SIM_FAULT_no_space);
         /* Leave no space for another segment, or not even for a small file. */
         faults->full = true;
-        faults->space_max =
-            vdisk_space_used(disk) + (one_in(&t->rng, 2)
-                                          ? rng_below(&t->rng, 4096)
-                                          : rng_below(&t->rng, w->cluster->options.segment_bytes));
+        faults->space_max = vdisk_space_used(disk) +
+                            (one_in(&injector->rng, 2)
+                                 ? rng_below(&injector->rng, 4096)
+                                 : rng_below(&injector->rng, w->cluster->options.segment_bytes));
     }
 }
 
 /* Plans a crash in the middle of a step, right after the node has submitted a random number of
  * operations of a random kind. Later operations are never performed. With `power`, the crash is a
  * power cut instead of a kill. */
-static void crash_plan(struct injector *t, struct node *node, bool power)
+static void schedule_crash(struct injector *injector, struct node *node, bool power)
 {
     static const uint8_t kinds[] = {0,       OP_WRITE,    OP_WRITE,  OP_WRITE,    OP_WRITE, OP_SEND,
                                     OP_SYNC, OP_ALLOCATE, OP_RENAME, OP_SYNC_DIR, OP_UNLINK};
-    node->crash_kind = kinds[rng_below(&t->rng, KHO_COUNT_OF(kinds))];
-    if (power && one_in(&t->rng, 2))
-        node->crash_kind = OP_WRITE; /* so that a write in flight is torn */
-    node->crash_after = (uint32_t)rng_between(&t->rng, 1, node->crash_kind == 0 ? 30 : 4);
-    node->crash_power = power;
+    node->crash_op_kind = kinds[rng_below(&injector->rng, KHO_COUNT_OF(kinds))];
+    if (power && one_in(&injector->rng, 2))
+        node->crash_op_kind = OP_WRITE; /* so that a write in flight is torn */
+    node->crash_after_ops =
+        (uint32_t)rng_between(&injector->rng, 1, node->crash_op_kind == 0 ? 30 : 4);
+    node->crash_is_power_cut = power;
 }
 
 /* The callback cluster.may_crash: decides whether the node may crash now, in the middle of a
@@ -307,72 +315,75 @@ static void crash_plan(struct injector *t, struct node *node, bool power)
 static bool may_crash(void *owner, struct node *node)
 {
     struct workload *w = owner;
-    struct injector *t = &w->injectors[SIM_FAULT_kill_step];
-    if (w->faults_stopped || w->outage || w->swapped[0] >= 0 || w->cloned >= 0 ||
+    struct injector *injector = &w->injectors[SIM_FAULT_kill_step];
+    if (w->faults_stopped || w->outage || w->swapped_nodes[0] >= 0 || w->cloned_node >= 0 ||
         (w->faulty_node >= 0 && w->faulty_node != (int32_t)node->index))
         return false;
-    if (node->crash_power)
-        power_plan(w, node);
-    node_fault_begin(w, node, rng_between(&t->rng, SIM_MS, 300 * SIM_MS));
+    if (node->crash_is_power_cut)
+        configure_power_cut(w, node);
+    node_fault_begin(w, node, rng_between(&injector->rng, SIM_MS, 300 * SIM_MS));
     return true;
 }
 
-void inject_stale_data(struct injector *t)
+void inject_stale_data(struct injector *injector)
 {
-    struct cluster *cluster = t->workload->cluster;
+    struct cluster *cluster = injector->workload->cluster;
     for (uint32_t i = 0; i < cluster->options.nodes; i++)
         cluster->nodes[i].crash_on_zeroing = true;
 }
 
-void inject_garbage(struct injector *t)
+void inject_garbage(struct injector *injector)
 {
-    struct node *node = &t->workload->cluster->nodes[t->workload->weak];
-    crash_plan(t, node, true);
-    node->crash_kind = OP_WRITE;
+    struct node *node = &injector->workload->cluster->nodes[injector->workload->weak_node];
+    schedule_crash(injector, node, true);
+    node->crash_op_kind = OP_WRITE;
 }
 
 void node_faults_init(struct workload *w)
 {
     w->cluster->may_crash = may_crash;
-    w->cluster->window_hit = excuse_window_loss;
+    w->cluster->on_loss_in_window = exempt_ops_in_loss_window;
     w->cluster->owner = w;
 }
 
-void inject_node_down(struct injector *t, struct node *node)
+void inject_node_down(struct injector *injector, struct node *node)
 {
-    uint64_t how = rng_below(&t->rng, 4);
+    uint64_t how = rng_below(&injector->rng, 4);
     if (how == 0)
         node_kill(node);
     else if (how == 1)
-        power_cut(t->workload, node);
+        power_cut(injector->workload, node);
     else
         node_stop(node);
-    node_fault_begin(t->workload, node, rng_between(&t->rng, SIM_MS, 300 * SIM_MS));
+    node_fault_begin(injector->workload, node, rng_between(&injector->rng, SIM_MS, 300 * SIM_MS));
 }
 
-void inject_node_fault(struct injector *t)
+void inject_node_fault(struct injector *injector)
 {
-    struct workload *w = t->workload;
-    struct node *node = node_draw(w, &t->rng);
-    uint64_t lasts = rng_between(&t->rng, SIM_MS, (one_in(&t->rng, 8) ? 4 * SIM_S : 300 * SIM_MS));
-    if (w->injectors[SIM_FAULT_garbage].on && one_in(&t->rng, 2))
-        node = &w->cluster->nodes[w->weak];
-    if (t->fault == SIM_FAULT_kill_step || (t->fault == SIM_FAULT_power && !one_in(&t->rng, 4))) {
-        crash_plan(t, node, t->fault == SIM_FAULT_power || one_in(&t->rng, 2));
+    struct workload *w = injector->workload;
+    struct node *node = pick_node(w, &injector->rng);
+    uint64_t duration_ns =
+        rng_between(&injector->rng, SIM_MS, (one_in(&injector->rng, 8) ? 4 * SIM_S : 300 * SIM_MS));
+    if (w->injectors[SIM_FAULT_garbage].enabled && one_in(&injector->rng, 2))
+        node = &w->cluster->nodes[w->weak_node];
+    if (injector->fault == SIM_FAULT_kill_step ||
+        (injector->fault == SIM_FAULT_power && !one_in(&injector->rng, 4))) {
+        schedule_crash(injector, node,
+                       injector->fault == SIM_FAULT_power || one_in(&injector->rng, 2));
         return;
     }
     if (w->faulty_node >= 0 || !node_serving(node))
         return;
-    switch (t->fault) {
+    switch (injector->fault) {
     case SIM_FAULT_site_power:
-        site_power_cut(t);
+        site_power_cut(injector);
         return;
     case SIM_FAULT_zone_power:
-        zone_power_cut(t, node);
+        zone_power_cut(injector, node);
         return;
     case SIM_FAULT_swap:
     case SIM_FAULT_clone:
-        inject_datadir_fault(t, lasts);
+        inject_datadir_fault(injector, duration_ns);
         return;
     case SIM_FAULT_kill:
         node_kill(node);
@@ -388,27 +399,27 @@ void inject_node_fault(struct injector *t)
          * round's calls have started. */
         if (w->calls_left > w->plan.calls / 4 * 3)
             return;
-        lasts = rng_between(&t->rng, 60, 120) * SIM_S;
+        duration_ns = rng_between(&injector->rng, 60, 120) * SIM_S;
         sim_fault(w->sim, SIM_FAULT_long_pause);
-        w->paused_until = w->sim->now_ns + lasts;
-        node_pause(node, lasts);
+        w->paused_until = w->sim->now_ns + duration_ns;
+        node_pause(node, duration_ns);
         break;
     case SIM_FAULT_pause:
-        node_pause(node, lasts);
+        node_pause(node, duration_ns);
         break;
     case SIM_FAULT_partition:
     case SIM_FAULT_one_way:
-        partition(t, node);
+        inject_network_partition(injector, node);
         break;
     default:
-        disk_fails(t, node);
-        lasts *= 4;
-        if (t->fault == SIM_FAULT_no_space || one_in(&t->rng, 2)) {
-            /* A restart does more writes and syncs than an hour of idling, so it is likely to hit
-             * the fault. */
+        inject_disk_failure(injector, node);
+        duration_ns *= 4;
+        if (injector->fault == SIM_FAULT_no_space || one_in(&injector->rng, 2)) {
+            /* Restart the node, because a start does more writes and syncs than an hour of idling,
+             * and is therefore likely to hit the disk fault. */
             node_kill(node);
             node_start(node);
         }
     }
-    node_fault_begin(w, node, lasts);
+    node_fault_begin(w, node, duration_ns);
 }

@@ -21,7 +21,7 @@ void inject_garbage(struct injector *injector);
 /* Takes a serving node down for a while. It chooses at random between a clean stop, a kill and a
  * power cut. */
 void inject_node_down(struct injector *injector, struct node *node);
-void node_up(struct workload *workload, struct node *node);
+void node_bring_up(struct workload *workload, struct node *node);
 /* Returns swapped and cloned data directories to their own nodes. These nodes are down
  * afterwards. */
 void datadirs_restore(struct workload *workload);

@@ -14,7 +14,7 @@
 /* What the listing returned for one key. listing.listed is an array of these, indexed by the key's
  * number in the history. */
 struct listed {
-    uint32_t times;
+    uint32_t return_count;
     uint64_t page_ns; /* when the page was requested */
     struct version version;
     uint64_t value; /* 0 if the listing returned no value */
@@ -24,7 +24,7 @@ struct listing {
     struct call_result result;
     struct workload *w;
     uint32_t client;
-    bool event; /* lists the collection "events" */
+    bool in_events; /* lists the collection "events" */
     uint64_t begun_ns, page_ns;
     size_t limit;
     unsigned flags;
@@ -37,7 +37,7 @@ struct listing {
     uint32_t damaged; /* records that were returned without a key because they are damaged */
 };
 
-/* Starts a listing as the client's next call. It ends with workload_call_over(). */
+/* Starts a listing as the client's next call. It ends with workload_call_completed(). */
 void listing_start(struct workload *workload, uint32_t client);
 /* Adds one result. */
 void listing_add(struct listing *listing, const struct kho_result *result);

@@ -32,13 +32,13 @@ static uint32_t zones_count(const struct map *map)
 }
 
 /* Returns a partition with two replicas in one zone although there are enough zones, or -1. */
-static int zone_shared(const struct workload *w)
+static int find_partition_with_shared_zone(const struct workload *w)
 {
-    const struct map *map = workload_map(w);
+    const struct map *map = workload_newest_map(w);
     if (map == NULL || w->cluster->options.zones == 0 || zones_count(map) < map->width)
         return -1;
-    for (uint32_t cell = 0; cell < map->partitions * map->width; cell++) {
-        uint32_t partition = cell / map->width, k = cell % map->width;
+    for (uint32_t entry_index = 0; entry_index < map->partitions * map->width; entry_index++) {
+        uint32_t partition = entry_index / map->width, k = entry_index % map->width;
         struct map_node node, other;
         map_node(map, map_replica(map, partition, k), &node);
         for (uint32_t j = 0; j < k && node.zone[0] != '\0'; j++) {
@@ -50,24 +50,27 @@ static int zone_shared(const struct workload *w)
     return -1;
 }
 
-bool membership_balance(struct workload *w, struct sim_client *sim_client)
+bool membership_rebalance_if_needed(struct workload *w, struct sim_client *sim_client)
 {
     const struct kho_node_change next = {.struct_size = sizeof next, .verb = KHO_NODE_REBALANCE};
-    struct call_result a = {0};
-    bool due = w->rolled_back && zone_shared(w) >= 0;
+    struct call_result result = {0};
+    bool due = w->rolled_back && find_partition_with_shared_zone(w) >= 0;
     w->rolled_back = false;
     if (!due)
         return false;
-    int rc = submit_node_change(&a, sim_client, &next, 30000);
-    if (rc != 0 || !call_result_wait(&a, sim_client, 60 * SIM_S) || a.status != 0)
-        sim_fail(w->sim, "healed: the next rebalance does not start (%d, %d)", rc, a.status);
-    call_result_fini(&a);
+    int rc = submit_node_change(&result, sim_client, &next, 30000);
+    if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.status != 0)
+        sim_fail(w->sim,
+                 "after the faults ended: the next rebalance does not start (submit returned %d, "
+                 "status %d)",
+                 rc, result.status);
+    call_result_fini(&result);
     return true;
 }
 
 void membership_zones_check(struct workload *w)
 {
-    int partition = zone_shared(w);
+    int partition = find_partition_with_shared_zone(w);
     if (partition >= 0)
         sim_fail(w->sim, "partition %d has two replicas in one zone", partition);
 }
@@ -76,90 +79,93 @@ void membership_zones_check(struct workload *w)
 
 void membership_update(struct workload *w)
 {
-    const struct map *map = workload_map(w);
+    const struct map *map = workload_newest_map(w);
     /* The map may be outdated: all nodes with a newer one may be down, or only etcd may have it. */
-    if (map == NULL || map->epoch < w->epoch_seen || authority_unsettled(w))
+    if (map == NULL || map->epoch < w->member_mask_epoch || authority_change_pending(w))
         return;
-    w->epoch_seen = map->epoch;
+    w->member_mask_epoch = map->epoch;
     for (uint32_t n = 0; n < w->cluster->options.nodes; n++) {
         struct node *node = &w->cluster->nodes[n];
-        if (workload_member(w, map, node) >= 0) {
-            w->members |= 1u << n;
+        if (workload_map_index(w, map, node) >= 0) {
+            w->member_mask |= 1u << n;
             continue;
         }
-        if (w->readmit && (int32_t)n == w->weak)
-            w->readmit = false;
+        if (w->readmit_pending && (int32_t)n == w->weak_node)
+            w->readmit_pending = false;
         /* The node may be running on another node's data directory. */
-        bool misplaced = w->swapped[0] >= 0 || w->cloned >= 0 || authority_unsettled(w);
-        if ((w->members >> n & 1) == 0 || w->faults_stopped || w->admin_calls > 0 || misplaced ||
-            w->faulty_node == (int32_t)n || !node_serving(node))
+        bool misplaced =
+            w->swapped_nodes[0] >= 0 || w->cloned_node >= 0 || authority_change_pending(w);
+        if ((w->member_mask >> n & 1) == 0 || w->faults_stopped || w->admin_calls > 0 ||
+            misplaced || w->faulty_node == (int32_t)n || !node_serving(node))
             continue;
         node_kill(node);
         node_wipe(node);
         node_start(node);
-        w->members &= ~(1u << n);
+        w->member_mask &= ~(1u << n);
         if (w->plan.rebalancing)
-            w->joiner = (int32_t)n;
+            w->joining_node = (int32_t)n;
         sim_trace(w->sim, "%s has left the cluster and is reinitialised", node->name);
     }
 }
 
-void membership_begin(struct workload *w, bool weak_moves)
+void membership_begin(struct workload *w, bool weak_node_may_change)
 {
     uint32_t nodes = w->cluster->options.nodes, standbys = 0;
     struct kho_random rng;
     bool damaging = damaging_fault_enabled(w);
     membership_update(w);
     sim_rng(w->sim, "joiner", w->round, &rng);
-    w->joiner = -1;
+    w->joining_node = -1;
     for (uint32_t n = 0; n < nodes; n++) {
-        bool standby = workload_member(w, workload_map(w), &w->cluster->nodes[n]) < 0;
-        if (standby && (!damaging || weak_moves || (int32_t)n == w->weak) &&
+        bool standby = workload_map_index(w, workload_newest_map(w), &w->cluster->nodes[n]) < 0;
+        if (standby && (!damaging || weak_node_may_change || (int32_t)n == w->weak_node) &&
             rng_below(&rng, ++standbys) == 0)
-            w->joiner = (int32_t)n;
+            w->joining_node = (int32_t)n;
     }
-    if (damaging && w->joiner >= 0 && w->joiner != w->weak) {
+    if (damaging && w->joining_node >= 0 && w->joining_node != w->weak_node) {
         if (rng_below(&rng, 2) == 0)
-            w->weak = w->joiner;
+            w->weak_node = w->joining_node;
         else
-            w->joiner = -1;
+            w->joining_node = -1;
     }
 }
 
 /* --- Changes ---------------------------------------------------------------------------------- */
 
-struct drawn {
-    const struct node *some, *draining, *standby;
-    uint32_t up;
+struct candidates {
+    const struct node *member, *draining, *standby;
+    uint32_t active_count;
 };
 
 /* Chooses any member, a draining member and a standby. Each is NULL if there is none. */
-static struct drawn machines_draw(struct workload *w, const struct map *map)
+static struct candidates pick_candidates(struct workload *w, const struct map *map)
 {
-    struct drawn drawn = {0};
+    struct candidates candidates = {0};
     uint32_t nodes = w->cluster->options.nodes;
     uint32_t first = (uint32_t)rng_below(&w->admin_rng, nodes);
     for (uint32_t i = 0; i < nodes; i++) {
         const struct node *node = &w->cluster->nodes[(first + i) % nodes];
-        int index = workload_member(w, map, node);
+        int index = workload_map_index(w, map, node);
         struct map_node entry;
-        if (index < 0 && (w->members >> node->index & 1) == 0 && (int32_t)node->index == w->joiner)
-            drawn.standby = node;
+        if (index < 0 && (w->member_mask >> node->index & 1) == 0 &&
+            (int32_t)node->index == w->joining_node)
+            candidates.standby = node;
         if (index < 0)
             continue;
         map_node(map, (uint32_t)index, &entry);
-        drawn.up += entry.state == MAP_NODE_UP;
-        if (entry.state == MAP_NODE_DRAINING && drawn.draining == NULL)
-            drawn.draining = node;
-        if (drawn.some == NULL)
-            drawn.some = node;
+        candidates.active_count += entry.state == MAP_NODE_UP;
+        if (entry.state == MAP_NODE_DRAINING && candidates.draining == NULL)
+            candidates.draining = node;
+        if (candidates.member == NULL)
+            candidates.member = node;
     }
-    return drawn;
+    return candidates;
 }
 
 /* Chooses the kind of change. In a run with constant rebalancing, it mostly chooses the next stage
  * of adding, draining and removing a node. */
-static enum kho_node_verb verb_draw(struct workload *w, const struct drawn *drawn, bool drainable)
+static enum kho_node_verb pick_verb(struct workload *w, const struct candidates *candidates,
+                                    bool drainable)
 {
     static const enum kho_node_verb any[] = {
         KHO_NODE_DRAIN,     KHO_NODE_DRAIN,  KHO_NODE_UNDRAIN, KHO_NODE_SET_AUTHORITY,
@@ -168,42 +174,42 @@ static enum kho_node_verb verb_draw(struct workload *w, const struct drawn *draw
     uint64_t n = rng_below(&w->admin_rng, KHO_COUNT_OF(any));
     if (!w->plan.rebalancing || n < 2)
         return any[n];
-    if (drawn->draining != NULL)
+    if (candidates->draining != NULL)
         return n == 2 ? KHO_NODE_REBALANCE : KHO_NODE_REMOVE;
-    return drawn->standby != NULL ? KHO_NODE_ADD : drainable ? KHO_NODE_DRAIN : KHO_NODE_SET;
+    return candidates->standby != NULL ? KHO_NODE_ADD : drainable ? KHO_NODE_DRAIN : KHO_NODE_SET;
 }
 
 /* Chooses a change. It never leaves fewer active nodes than replicas, because that would be
  * refused. */
-static struct kho_node_change change_draw(struct workload *w, const struct map *map)
+static struct kho_node_change pick_change(struct workload *w, const struct map *map)
 {
-    struct drawn drawn = machines_draw(w, map);
+    struct candidates candidates = pick_candidates(w, map);
     struct kho_node_change change = {.struct_size = sizeof change,
                                      .verb = KHO_NODE_SET,
-                                     .name = drawn.some->name,
+                                     .name = candidates.member->name,
                                      .weight = (unsigned)rng_between(&w->admin_rng, 1, 3)};
-    bool drainable = drawn.up > map->width;
-    enum kho_node_verb verb = verb_draw(w, &drawn, drainable);
+    bool drainable = candidates.active_count > map->width;
+    enum kho_node_verb verb = pick_verb(w, &candidates, drainable);
     switch (verb) {
     case KHO_NODE_DRAIN:
         change.verb = drainable ? KHO_NODE_DRAIN : KHO_NODE_UNDRAIN;
         break;
     case KHO_NODE_ADD:
-        if (drawn.standby != NULL) {
+        if (candidates.standby != NULL) {
             change.verb = KHO_NODE_ADD;
-            change.name = drawn.standby->name;
+            change.name = candidates.standby->name;
         }
         break;
     case KHO_NODE_REMOVE:
-        if (drawn.draining != NULL) {
+        if (candidates.draining != NULL) {
             change.verb = KHO_NODE_REMOVE;
-            change.name = drawn.draining->name;
+            change.name = candidates.draining->name;
         }
         break;
     case KHO_NODE_REPLACE:
-        if (drawn.standby != NULL) {
+        if (candidates.standby != NULL) {
             change.verb = KHO_NODE_REPLACE;
-            change.by = drawn.standby->name;
+            change.replacement = candidates.standby->name;
         }
         break;
     default:
@@ -212,36 +218,36 @@ static struct kho_node_change change_draw(struct workload *w, const struct map *
     return change;
 }
 
-void admin_member(struct workload *w)
+void admin_random_membership_change(struct workload *w)
 {
-    struct sim_client *sim_client = admin_client_draw(w);
-    const struct map *map = workload_map(w);
+    struct sim_client *sim_client = admin_pick_client(w);
+    const struct map *map = workload_newest_map(w);
     const struct cluster_options *o = &w->cluster->options;
     char address[32] = "";
     membership_update(w);
-    if (sim_client == NULL || map == NULL || w->admin_calls >= w->plan.admins ||
-        w->plan.unsurvivable || o->nodes <= o->replicas || o->ballast > 0)
+    if (sim_client == NULL || map == NULL || w->admin_calls >= w->plan.admin_calls_max ||
+        w->plan.unsurvivable || o->nodes <= o->replicas || o->filler_collections > 0)
         return;
     if (map->previous_count > 0 && rng_below(&w->admin_rng, 4) > 0) {
         admin_repair(w); /* the next change must wait until this rebalance has finished */
         return;
     }
-    struct kho_node_change change = change_draw(w, map);
+    struct kho_node_change change = pick_change(w, map);
     struct cluster_zone zone = cluster_zone(o, (uint64_t)atoi(change.name + 1));
     if (o->zones > 0 && change.verb == KHO_NODE_SET && rng_below(&w->admin_rng, 2) == 0)
         zone = cluster_zone(o, rng_below(&w->admin_rng, o->zones));
     if (o->zones > 0 && (change.verb == KHO_NODE_ADD || change.verb == KHO_NODE_SET))
         change.zone = zone.name;
-    const char *joining = change.verb == KHO_NODE_ADD ? change.name : change.by;
+    const char *joining = change.verb == KHO_NODE_ADD ? change.name : change.replacement;
     if (joining != NULL) {
         snprintf(address, sizeof address, "%s:%u", joining,
                  VNET_PORT + (unsigned)atoi(joining + 1));
         change.address = address;
     }
-    sim_trace(w->sim, "admin: client %u changes node %s: %d %s", sim_client->index, change.name,
-              (int)change.verb, address);
+    sim_trace(w->sim, "admin: client %u changes node %s: verb %d %s", sim_client->index,
+              change.name, (int)change.verb, address);
     sim_fault(w->sim, SIM_FAULT_member);
-    admin_change(w, sim_client, &change);
+    admin_submit_node_change(w, sim_client, &change);
 }
 
 void membership_changed(struct workload *w, enum kho_node_verb verb, int status)

@@ -6,19 +6,21 @@
 
 /* Submits a random change of the membership or the placement, if there are more nodes than
  * replicas. */
-void admin_member(struct workload *workload);
+void admin_random_membership_change(struct workload *workload);
 /* A rebalance that was rolled back may leave two replicas of a partition in one zone, and kho then
  * advises the admin to rebalance again. If that has happened, this function starts the rebalance
  * and returns true. */
-bool membership_balance(struct workload *workload, struct sim_client *sim_client);
+bool membership_rebalance_if_needed(struct workload *workload, struct sim_client *sim_client);
 /* Checks that no partition has two replicas in one zone, provided that there are enough zones. */
 void membership_zones_check(struct workload *workload);
 /* Records that a membership change has completed. */
 void membership_changed(struct workload *workload, enum kho_node_verb verb, int status);
-/* Chooses the node that may be added in this round, and may make it the weak node. That is allowed
- * only if `weak_moves` is set; otherwise the weak node must stay the same. */
-void membership_begin(struct workload *workload, bool weak_moves);
-/* While faults continue, reinitialises the nodes that have left the cluster. */
+/* Chooses the node that may be added in this round. If faults may damage disks, the joining node
+ * must also be the weak node. This function makes it the weak node only if `weak_node_may_change`
+ * is set. */
+void membership_begin(struct workload *workload, bool weak_node_may_change);
+/* Brings the set of members up to date with the newest map. While faults are being injected, it
+ * also reinitialises the nodes that have left the cluster. */
 void membership_update(struct workload *workload);
 
 #endif

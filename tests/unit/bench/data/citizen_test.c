@@ -150,7 +150,7 @@ static void citizens_consistent(void **state)
 }
 
 /* A change of address modifies only the residence and the revision. One citizen in a hundred moves,
- * and citizen_moves() is true for exactly those that citizen_mover() returns. */
+ * and citizen_moves() is true for exactly those that citizen_nth_mover() returns. */
 static void moves_consistent(void **state)
 {
     struct census census;
@@ -159,7 +159,7 @@ static void moves_consistent(void **state)
     assert_int_equal(census_init(&census, 5, 0.01), 0);
     assert_int_equal(census.updates, census.citizens / 100);
     for (uint64_t i = 0; i < census.citizens; i++) {
-        bool named = k < census.updates && citizen_mover(&census, k) == i;
+        bool named = k < census.updates && citizen_nth_mover(&census, k) == i;
         assert_int_equal(citizen_moves(&census, i), named);
         k += named;
     }

@@ -28,9 +28,9 @@ static void known_by_number(void **state)
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++)
         for (uint32_t revision = 0; revision < VALUE_REVISIONS; revision += 33333333) {
             uint32_t found = 7;
-            size_t len = value_make(&a, numbers[i], revision, value);
+            size_t len = value_generate(&a, numbers[i], revision, value);
             assert_in_range(len, 100, LARGE);
-            assert_int_equal(value_make(&b, numbers[i], revision, other), len);
+            assert_int_equal(value_generate(&b, numbers[i], revision, other), len);
             assert_memory_equal(value, other, len);
             assert_true(value_check(&b, numbers[i], value, len, &found));
             assert_int_equal(found, revision);
@@ -46,7 +46,7 @@ static void others_refused(void **state)
     uint32_t revision;
     (void)state;
     assert_int_equal(values_init(&values, 300, 300, true, 1), 0);
-    size_t len = value_make(&values, 42, 7, value);
+    size_t len = value_generate(&values, 42, 7, value);
     assert_int_equal(len, 300);
     assert_false(value_check(&values, 43, value, len, &revision));
     assert_false(value_check(&values, 42, value, len - 1, &revision));
@@ -69,7 +69,7 @@ static void lengths_drawn(void **state)
     (void)state;
     assert_int_equal(values_init(&values, 100, 4096, false, 1), 0);
     for (uint64_t i = 0; i < SOME; i++) {
-        size_t len = value_make(&values, i, 0, value);
+        size_t len = value_generate(&values, i, 0, value);
         low = len < low ? len : low;
         high = len > high ? len : high;
         sum += (double)len;
@@ -90,7 +90,7 @@ static double ratio_of(size_t len, bool compressible)
     size_t at = 0;
     assert_int_equal(values_init(&values, len, len, compressible, 1), 0);
     for (uint64_t i = 0; at < BLOCK; i++)
-        at += value_make(&values, i, 0, block + at);
+        at += value_generate(&values, i, 0, block + at);
     int packed_len = LZ4_compress_default(block, packed, (int)at, (int)sizeof packed);
     values_fini(&values);
     assert_true(packed_len > 0);

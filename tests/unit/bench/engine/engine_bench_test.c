@@ -65,10 +65,10 @@ static void names(void **state)
 {
     char text[24];
     (void)state;
-    assert_string_equal(count_name(10000000, text), "10m");
-    assert_string_equal(count_name(2500000, text), "2500k");
-    assert_string_equal(count_name(5000, text), "5k");
-    assert_string_equal(count_name(1234, text), "1234");
+    assert_string_equal(count_abbreviate(10000000, text), "10m");
+    assert_string_equal(count_abbreviate(2500000, text), "2500k");
+    assert_string_equal(count_abbreviate(5000, text), "5k");
+    assert_string_equal(count_abbreviate(1234, text), "1234");
 }
 
 static int options_of(const char *const *words, struct engine_options *ret, char *error)
@@ -90,7 +90,7 @@ static void options(void **state)
     assert_int_equal(o.rounds, 5);
     assert_int_equal(o.records, 10000000);
     assert_true(o.seconds == 1);
-    assert_true(engine_options_want(&o, "append.1m"));
+    assert_true(engine_row_selected(&o, "append.1m"));
     const char *const all[] = {"--rounds",  "3",   "--records", "2000",
                                "--seconds", "0.5", "--dir",     "/d",
                                "--json",    "f",   "--rows",    "append.300,append.1m",
@@ -101,10 +101,10 @@ static void options(void **state)
     assert_true(o.seconds == 0.5);
     assert_string_equal(o.dir, "/d");
     assert_string_equal(o.json, "f");
-    assert_true(engine_options_want(&o, "append.300.qd1"));
-    assert_true(engine_options_want(&o, "append.1m"));
-    assert_false(engine_options_want(&o, "append.1k"));
-    assert_false(engine_options_want(&o, "append.16k"));
+    assert_true(engine_row_selected(&o, "append.300.qd1"));
+    assert_true(engine_row_selected(&o, "append.1m"));
+    assert_false(engine_row_selected(&o, "append.1k"));
+    assert_false(engine_row_selected(&o, "append.16k"));
 }
 
 /* Each option error names the option, the given value and the allowed values. */
@@ -180,7 +180,7 @@ static void redraws(struct record_set *set)
     unsigned drawn[AMONG] = {0};
     for (uint64_t i = 0; i < AMONG; i++)
         citizen_number(&set->census, i, (char *)keys[i]);
-    record_set_resample(set, DRAWN, AMONG, 9);
+    record_set_fill_overwrites(set, DRAWN, AMONG, 9);
     assert_int_equal(set->count, DRAWN);
     for (size_t k = 0; k < DRAWN; k++) {
         const struct record *record = &set->records[k];

@@ -29,8 +29,8 @@ static void begin(enum load_command command, uint64_t records, uint64_t client, 
 {
     options = (struct load_options){.command = command,
                                     .records = records,
-                                    .pick = command == LOAD_GET ? KEY_CHOICE_UNIFORM
-                                                                : KEY_CHOICE_SEQUENTIAL,
+                                    .distribution = command == LOAD_GET ? KEY_CHOICE_UNIFORM
+                                                                        : KEY_CHOICE_SEQUENTIAL,
                                     .mix = ycsb_find("c"),
                                     .clients = clients,
                                     .value_min = 300,
@@ -56,8 +56,8 @@ static void preload_is_partitioned(void **state)
     (void)state;
     for (uint64_t client = 0; client < 3; client++) {
         begin(LOAD_GET, RECORDS, client, 3);
-        workload_begin(&w, PHASE_PRELOAD);
-        while (workload_draw(&w, BATCH, &work)) {
+        workload_start_phase(&w, PHASE_PRELOAD);
+        while (workload_choose_call(&w, BATCH, &work)) {
             assert_int_equal(work.op, OP_INSERT);
             for (size_t i = 0; i < work.count; i++, sum++) {
                 assert_true(numbers[i] < RECORDS && !seen[numbers[i]]);
@@ -75,24 +75,24 @@ static void revisions_rise(void **state)
 {
     (void)state;
     begin(LOAD_PUT, BATCH, 0, 1);
-    workload_begin(&w, PHASE_RUN);
+    workload_start_phase(&w, PHASE_RUN);
     for (uint32_t round = 1; round <= 3; round++) {
-        assert_true(workload_draw(&w, BATCH, &work));
-        assert_int_equal(workload_make(&w, &work, items, bytes), BATCH * (VALUE_KEY + 300));
+        assert_true(workload_choose_call(&w, BATCH, &work));
+        assert_int_equal(workload_build_items(&w, &work, items, bytes), BATCH * (VALUE_KEY + 300));
         for (size_t i = 0; i < BATCH; i++) {
             struct kho_result result = result_of(i);
             assert_int_equal(revisions[i], round);
-            assert_int_equal(workload_check(&w, &work, i, &result), WORK_RIGHT);
+            assert_int_equal(workload_check(&w, &work, i, &result), WORK_CORRECT);
         }
     }
-    workload_begin(&w, PHASE_READBACK);
-    assert_true(workload_draw(&w, BATCH, &work));
-    assert_int_equal(workload_make(&w, &work, items, bytes), BATCH * VALUE_KEY);
+    workload_start_phase(&w, PHASE_READBACK);
+    assert_true(workload_choose_call(&w, BATCH, &work));
+    assert_int_equal(workload_build_items(&w, &work, items, bytes), BATCH * VALUE_KEY);
     char value[300];
     struct kho_result result = {.value = value, .value_len = sizeof value};
-    value_make(&values, w.kept[0].number, 3, value);
-    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_RIGHT);
-    value_make(&values, w.kept[0].number, 2, value);
+    value_generate(&values, w.kept[0].number, 3, value);
+    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_CORRECT);
+    value_generate(&values, w.kept[0].number, 2, value);
     assert_int_equal(workload_check(&w, &work, 0, &result), WORK_WRONG);
     workload_fini(&w);
 }
@@ -103,9 +103,9 @@ static void sequential_keys_disjoint(void **state)
     (void)state;
     for (uint64_t client = 0; client < 3; client++) {
         begin(LOAD_PUT, RECORDS, client, 3);
-        workload_begin(&w, PHASE_RUN);
+        workload_start_phase(&w, PHASE_RUN);
         for (size_t call = 0; call < 10; call++) {
-            assert_true(workload_draw(&w, BATCH, &work));
+            assert_true(workload_choose_call(&w, BATCH, &work));
             for (size_t i = 0; i < BATCH; i++)
                 assert_true(numbers[i] % 3 == client && numbers[i] < RECORDS);
         }
@@ -117,10 +117,10 @@ static void begin_mix(const char *letter, uint64_t clients)
 {
     begin(LOAD_MIXED, RECORDS, 0, clients);
     options.mix = ycsb_find(letter);
-    options.pick = options.mix->pick;
+    options.distribution = options.mix->distribution;
     workload_fini(&w);
     assert_int_equal(workload_init(&w, &options, &values, 0, clients), 0);
-    workload_begin(&w, PHASE_RUN);
+    workload_start_phase(&w, PHASE_RUN);
 }
 
 /* Each operation occurs with the frequency that the YCSB workload specifies. */
@@ -133,7 +133,7 @@ static void operation_frequencies(void **state)
         begin_mix(letter, 1);
         w.cursor_count = 1;
         for (size_t i = 0; i < CALLS; i++) {
-            assert_true(workload_draw(&w, 1, &work));
+            assert_true(workload_choose_call(&w, 1, &work));
             found[work.op]++;
         }
         const struct ycsb_mix *mix = options.mix;
@@ -156,20 +156,20 @@ static void inserts_in_order(void **state)
     (void)state;
     begin_mix("d", 1);
     do
-        workload_draw(&w, 1, &work);
+        workload_choose_call(&w, 1, &work);
     while (work.op != OP_INSERT);
     first = numbers[0];
     assert_int_equal(first, RECORDS);
     do
-        workload_draw(&w, 1, &work);
+        workload_choose_call(&w, 1, &work);
     while (work.op != OP_INSERT);
     assert_int_equal(numbers[0], RECORDS + 1);
     struct kho_result result = {.key = "0123456789abcdef", .key_len = VALUE_KEY};
-    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_RIGHT);
-    assert_int_equal(w.pick.count, RECORDS);
+    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_CORRECT);
+    assert_int_equal(w.distribution.count, RECORDS);
     numbers[0] = first;
-    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_RIGHT);
-    assert_int_equal(w.pick.count, RECORDS + 2);
+    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_CORRECT);
+    assert_int_equal(w.distribution.count, RECORDS + 2);
     workload_fini(&w);
 }
 
@@ -181,20 +181,20 @@ static void modify_in_two(void **state)
     for (uint64_t clients = 1; clients <= 2; clients++) {
         begin_mix("f", clients);
         do
-            workload_draw(&w, 1, &work);
+            workload_choose_call(&w, 1, &work);
         while (work.op != OP_MODIFY);
         uint64_t number = numbers[0];
-        assert_int_equal(workload_make(&w, &work, items, bytes), VALUE_KEY);
-        assert_true(workload_continue(&w, &work));
+        assert_int_equal(workload_build_items(&w, &work, items, bytes), VALUE_KEY);
+        assert_true(workload_advance_to_write(&w, &work));
         assert_int_equal(numbers[0], number);
-        assert_int_equal(workload_make(&w, &work, items, bytes), VALUE_KEY + 300);
+        assert_int_equal(workload_build_items(&w, &work, items, bytes), VALUE_KEY + 300);
         struct kho_result result = result_of(0);
-        assert_int_equal(workload_check(&w, &work, 0, &result), WORK_RIGHT);
-        assert_false(workload_continue(&w, &work));
+        assert_int_equal(workload_check(&w, &work, 0, &result), WORK_CORRECT);
+        assert_false(workload_advance_to_write(&w, &work));
         uint32_t written = revisions[0];
         assert_int_equal(written, clients);
         do
-            workload_draw(&w, 1, &work);
+            workload_choose_call(&w, 1, &work);
         while (numbers[0] != number);
         assert_int_equal(revisions[0], clients == 1 ? written : 0);
         workload_fini(&w);
@@ -209,22 +209,22 @@ static void scans(void **state)
     char key[VALUE_KEY], value[300];
     (void)state;
     begin_mix("e", 1);
-    workload_begin(&w, PHASE_LIST);
-    assert_true(workload_draw(&w, 1, &work));
+    workload_start_phase(&w, PHASE_LIST);
+    assert_true(workload_choose_call(&w, 1, &work));
     assert_int_equal(work.op, OP_SCAN);
     assert_int_equal(work.from.bytes[0], 0);
-    workload_note_page(&w, &next, false);
-    assert_true(workload_draw(&w, 1, &work));
+    workload_save_cursor(&w, &next, false);
+    assert_true(workload_choose_call(&w, 1, &work));
     assert_int_equal(work.from.bytes[0], 1);
-    workload_note_page(&w, &next, true);
-    assert_false(workload_draw(&w, 1, &work));
+    workload_save_cursor(&w, &next, true);
+    assert_false(workload_choose_call(&w, 1, &work));
     assert_int_equal(w.cursor_count, 2);
     value_key(77, key);
     struct kho_result result = {.key = key,
                                 .key_len = VALUE_KEY,
                                 .value = value,
-                                .value_len = value_make(&values, 77, 5, value)};
-    assert_int_equal(workload_check_scanned(&w, &result), WORK_RIGHT);
+                                .value_len = value_generate(&values, 77, 5, value)};
+    assert_int_equal(workload_check_scanned(&w, &result), WORK_CORRECT);
     value[200] ^= 1;
     assert_int_equal(workload_check_scanned(&w, &result), WORK_WRONG);
     key[7] = 'x';
@@ -238,23 +238,23 @@ static void appended_read_back(void **state)
     static const char given[] = "0123456789abcdef";
     (void)state;
     begin(LOAD_APPEND, 0, 1, 2);
-    workload_begin(&w, PHASE_RUN);
-    assert_true(workload_draw(&w, 2, &work));
-    workload_make(&w, &work, items, bytes);
+    workload_start_phase(&w, PHASE_RUN);
+    assert_true(workload_choose_call(&w, 2, &work));
+    workload_build_items(&w, &work, items, bytes);
     assert_int_equal(items[0].key_len, 0);
     struct kho_result result = {.key = given, .key_len = VALUE_KEY};
-    assert_int_equal(workload_check(&w, &work, 1, &result), WORK_RIGHT);
+    assert_int_equal(workload_check(&w, &work, 1, &result), WORK_CORRECT);
     uint64_t number = numbers[1];
-    workload_begin(&w, PHASE_READBACK);
-    assert_true(workload_draw(&w, BATCH, &work));
+    workload_start_phase(&w, PHASE_READBACK);
+    assert_true(workload_choose_call(&w, BATCH, &work));
     assert_int_equal(work.count, 1);
-    workload_make(&w, &work, items, bytes);
+    workload_build_items(&w, &work, items, bytes);
     assert_memory_equal(items[0].key, given, VALUE_KEY);
     char value[300];
     result =
-        (struct kho_result){.value = value, .value_len = value_make(&values, number, 0, value)};
-    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_RIGHT);
-    assert_false(workload_draw(&w, BATCH, &work));
+        (struct kho_result){.value = value, .value_len = value_generate(&values, number, 0, value)};
+    assert_int_equal(workload_check(&w, &work, 0, &result), WORK_CORRECT);
+    assert_false(workload_choose_call(&w, BATCH, &work));
     workload_fini(&w);
 }
 
@@ -264,8 +264,8 @@ static void verdicts(void **state)
 {
     (void)state;
     begin(LOAD_GET, RECORDS, 0, 1);
-    workload_begin(&w, PHASE_RUN);
-    assert_true(workload_draw(&w, 1, &work));
+    workload_start_phase(&w, PHASE_RUN);
+    assert_true(workload_choose_call(&w, 1, &work));
     struct kho_result result = {.status = KHO_ENOTFOUND};
     assert_int_equal(workload_check(&w, &work, 0, &result), WORK_MISSING);
     result.status = KHO_EUNAVAILABLE;
@@ -274,9 +274,9 @@ static void verdicts(void **state)
     assert_int_equal(workload_check(&w, &work, 0, &result), WORK_WRONG);
     workload_fini(&w);
     begin(LOAD_PUT, 0, 0, 1);
-    workload_begin(&w, PHASE_RUN);
-    assert_true(workload_draw(&w, 1, &work));
-    workload_make(&w, &work, items, bytes);
+    workload_start_phase(&w, PHASE_RUN);
+    assert_true(workload_choose_call(&w, 1, &work));
+    workload_build_items(&w, &work, items, bytes);
     result = result_of(0);
     result.status = KHO_EINDOUBT;
     result.outcome = KHO_IN_DOUBT;

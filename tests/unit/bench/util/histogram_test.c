@@ -120,11 +120,11 @@ static void thousands(void **state)
 {
     char text[32];
     (void)state;
-    assert_string_equal(report_thousands(text, 0), "0");
-    assert_string_equal(report_thousands(text, 999), "999");
-    assert_string_equal(report_thousands(text, 1000), "1,000");
-    assert_string_equal(report_thousands(text, 6018769), "6,018,769");
-    assert_string_equal(report_thousands(text, -123456), "-123,456");
+    assert_string_equal(format_thousands(text, 0), "0");
+    assert_string_equal(format_thousands(text, 999), "999");
+    assert_string_equal(format_thousands(text, 1000), "1,000");
+    assert_string_equal(format_thousands(text, 6018769), "6,018,769");
+    assert_string_equal(format_thousands(text, -123456), "-123,456");
 }
 
 int main(void)

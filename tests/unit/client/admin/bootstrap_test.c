@@ -284,7 +284,7 @@ static void test_refusals(void **state)
     expect_refusal(&s, KHO_EDEADLINE, "b (host-b:7002)", "3000 ms");
     fixture_init(&s);
     s.nodes[0].hello.status = KHO_EVERSION;
-    expect_refusal(&s, KHO_EVERSION, "a (10.0.0.1:7001)", "refused HELLO");
+    expect_refusal(&s, KHO_EVERSION, "a (10.0.0.1:7001)", "refused the connection handshake");
     fixture_init(&s);
     s.nodes[0].hello.shard_count = 0;
     expect_refusal(&s, KHO_EMALFORMED, "a (10.0.0.1:7001)", "HELLO");

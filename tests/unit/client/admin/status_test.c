@@ -155,28 +155,28 @@ static void test_states(void **state)
     assert_string_equal(node_state(&shown->node, &mark), "up");
     assert_int_equal(mark, MARK_GOOD);
     assert_false(node_damaged(&shown->node));
-    assert_int_equal(node_exit(&shown->node), EXIT_OK);
+    assert_int_equal(node_exit_code(&shown->node), EXIT_OK);
     shown_set(shown, "disk_low", 1);
     assert_string_equal(node_state(&shown->node, &mark), "disk low");
     assert_int_equal(mark, MARK_BAD);
-    assert_int_equal(node_exit(&shown->node), EXIT_OTHER);
+    assert_int_equal(node_exit_code(&shown->node), EXIT_OTHER);
     shown_set(shown, "memory_full", 1);
     assert_string_equal(node_state(&shown->node, &mark), "memory full");
     shown_set(shown, "disk_full", 1);
     assert_string_equal(node_state(&shown->node, &mark), "disk full");
     assert_int_equal(mark, MARK_BAD);
     assert_false(node_damaged(&shown->node)); /* it needs capacity, not repair */
-    assert_int_equal(node_exit(&shown->node), EXIT_OTHER);
+    assert_int_equal(node_exit_code(&shown->node), EXIT_OTHER);
     for (size_t i = 0; i < KHO_COUNT_OF(worse); i++) {
         shown_set(shown, worse[i], 1);
         assert_string_equal(node_state(&shown->node, &mark), words[i]);
         assert_int_equal(mark, MARK_BAD);
         assert_true(node_damaged(&shown->node));
-        assert_int_equal(node_exit(&shown->node), EXIT_DAMAGE);
+        assert_int_equal(node_exit_code(&shown->node), EXIT_DAMAGE);
     }
     shown->node.status = KHO_EINCARNATION;
     assert_string_equal(node_state(&shown->node, &mark), "error");
-    assert_int_equal(node_exit(&shown->node), EXIT_UNAVAILABLE);
+    assert_int_equal(node_exit_code(&shown->node), EXIT_UNAVAILABLE);
     free(shown);
 }
 
@@ -204,16 +204,16 @@ static void test_conditions(void **state)
         char text[NODE_CONDITION_TEXT_MAX];
         enum table_mark mark;
         shown_set(shown, known[i].stat, known[i].value);
-        while (condition->code != NULL && !node_has(&shown->node, condition))
+        while (condition->code != NULL && !node_has_condition(&shown->node, condition))
             condition++;
         assert_string_equal(condition->code, known[i].code);
         assert_string_equal(node_state(&shown->node, &mark), condition->state);
         assert_int_equal(mark, MARK_BAD);
         node_condition_text(&shown->node, condition, text);
         assert_string_equal(text, known[i].text);
-        assert_int_equal(node_exit(&shown->node), EXIT_OTHER);
+        assert_int_equal(node_exit_code(&shown->node), EXIT_OTHER);
         shown_set(shown, "damage_markers", 1);
-        assert_int_equal(node_exit(&shown->node), EXIT_DAMAGE);
+        assert_int_equal(node_exit_code(&shown->node), EXIT_DAMAGE);
         free(shown);
     }
     for (const struct node_condition *c = node_conditions; c->code != NULL; c++)

@@ -109,7 +109,7 @@ static void majorities(void **state)
                 }
             bool both = now >= 2 && before >= 2;
             quorums += both;
-            assert_int_equal(placements_have(placements, (replica_mask_t)set, 2), both);
+            assert_int_equal(placements_have_quorum(placements, (replica_mask_t)set, 2), both);
             /* Without suspects the result is the same. If all are suspect, a quorum needs every
              * replica of both placements. */
             assert_int_equal(

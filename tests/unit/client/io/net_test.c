@@ -48,7 +48,7 @@ static struct client_op *queue_op(enum client_op_kind kind, int32_t conn)
     KHO_ASSERT(core.op_count < OPS_MAX);
     *op = (struct client_op){.kind = (uint8_t)kind, .conn = conn, .result = 1};
     queue_init(&op->link);
-    net_touch(&net);
+    net_request_step(&net);
     return op;
 }
 
@@ -348,7 +348,7 @@ static void silent_first_address(void **state)
     queue_send(1, chunk, CHUNK);
     while (core.received < CHUNK)
         uv_run(&loop, UV_RUN_ONCE);
-    assert_int_equal(net.live, 1); /* The attempt that lost has been closed. */
+    assert_int_equal(net.unreleased_count, 1); /* The attempt that lost has been closed. */
     run_until_ended(queue_op(CLIENT_OP_CLOSE, 1));
     peer_stop(&peer);
     close(filler);
@@ -473,7 +473,7 @@ static void ticks(void **state)
     uint64_t before_ns = os_now().mono_ns;
     (void)state;
     core.deadline_ns = before_ns + 30000000;
-    net_touch(&net);
+    net_request_step(&net);
     while (core.ticks == 0)
         uv_run(&loop, UV_RUN_ONCE);
     assert_in_range(os_now().mono_ns - before_ns, 30000000, 2000000000);
@@ -510,7 +510,7 @@ static void deliver_busily(void)
 {
     delivered++;
     if (delivered < 1000)
-        net_touch(&net);
+        net_request_step(&net);
 }
 
 /* Callbacks that keep requesting more steps do not starve the event loop. */
@@ -519,7 +519,7 @@ static void busy_callbacks(void **state)
     unsigned iterations = 0;
     (void)state;
     core.deliver = deliver_busily;
-    net_touch(&net);
+    net_request_step(&net);
     while (delivered < 1000) {
         uv_run(&loop, UV_RUN_NOWAIT);
         iterations++;

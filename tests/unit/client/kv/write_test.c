@@ -38,19 +38,46 @@ static void test_put_get_stat_del(void **state)
     fake_destroy(cluster);
 }
 
-/* An append generates its key, and needs no version query once the client knows the nodes'
- * times. */
+static uint8_t appended_key[16];
+
+/* Copies the key that an append generated, while the call's results are still valid. */
+static void save_appended_key(struct fake_done *append)
+{
+    const struct kho_result *result = &append->done.records.results[0];
+    assert_int_equal(result->status, 0);
+    assert_int_equal(result->key_len, sizeof appended_key);
+    memcpy(appended_key, result->key, sizeof appended_key);
+}
+
+/* An append generates its key, and needs no version query once the client knows the nodes' times.
+ * A get of that key returns the appended value and version. */
 static void test_append(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_open();
     fake_call(cluster, CLIENT_PUT, "warm", "up");
     uint32_t probes = cluster->nodes[0].probes;
-    struct fake_done append = fake_call(cluster, CLIENT_APPEND, NULL, "event");
+    struct fake_done append, get = {0};
+    fake_submit(cluster, CLIENT_APPEND, "people", NULL, "event", NULL, 0, &append);
+    append.listed = save_appended_key;
+    fake_run(cluster, 60000, &append);
+    fake_assert_succeeded(&append);
     assert_int_equal(append.first.status, 0);
     assert_int_equal(append.first.key_len, 16);
     assert_int_equal(cluster->nodes[0].probes, probes);
     assert_true(append.first.version.counter >= version_counter_at(1700000000000));
+    /* The key may contain zero bytes, so fake_call() cannot take it. */
+    struct kho_item item = {.key = appended_key, .key_len = sizeof appended_key};
+    kho_call_id call;
+    assert_int_equal(client_records(cluster->client, CLIENT_GET, "people", &item, 1, 0, &get,
+                                    cluster->now, &call),
+                     0);
+    fake_run(cluster, 60000, &get);
+    fake_assert_succeeded(&get);
+    assert_int_equal(get.first.status, 0);
+    assert_int_equal(get.first.value_len, 5);
+    assert_memory_equal(get.first_value, "event", 5);
+    assert_int_equal(get.first.version.counter, append.first.version.counter);
     fake_destroy(cluster);
 }
 
@@ -169,7 +196,7 @@ static void test_both_flushes_report(void **state)
     fake_destroy(cluster);
 }
 
-/* A single call is retained for a lagging replica even if it exceeds holdback_bytes_max. */
+/* A single call is retained for a lagging replica even if it exceeds retained_bytes_max. */
 static void test_large_call_is_retained(void **state)
 {
     (void)state;
@@ -178,7 +205,7 @@ static void test_large_call_is_retained(void **state)
     struct fake_done flush = {0};
     kho_call_id call;
     char value[300];
-    options.holdback_bytes_max = 100;
+    options.retained_bytes_max = 100;
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
     memset(value, 'x', sizeof value - 1);
     value[sizeof value - 1] = '\0';
@@ -234,7 +261,7 @@ static void test_retained_values_are_bounded(void **state)
     struct fake_cluster *cluster = fake_create();
     struct kho_options options = fake_options(cluster);
     char key[16], value[200];
-    options.holdback_bytes_max = 1000;
+    options.retained_bytes_max = 1000;
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
     fake_node_down(cluster, 0);
     memset(value, 'x', sizeof value - 1);

@@ -193,7 +193,7 @@ static void test_rules(void **state)
     (void)state;
     static const struct {
         enum etcd_cas_goal want;
-        bool seize;
+        bool overwrite_etcd;
         struct map force, there;
         bool absent;
         enum etcd_cas_verdict verdict;
@@ -331,7 +331,7 @@ static void test_rules(void **state)
         {ETCD_CAS_STAGE, false, {.epoch = 7, .etcd_since = 6}, {0}, true, ETCD_CAS_REFUSE},
     };
     for (size_t i = 0; i < KHO_COUNT_OF(cases); i++)
-        assert_int_equal(etcd_cas_evaluate(cases[i].want, cases[i].seize, &cases[i].force,
+        assert_int_equal(etcd_cas_evaluate(cases[i].want, cases[i].overwrite_etcd, &cases[i].force,
                                            cases[i].absent ? NULL : &cases[i].there, 0),
                          cases[i].verdict);
 }

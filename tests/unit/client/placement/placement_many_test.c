@@ -84,10 +84,10 @@ static void assert_rows(const struct fixture *s, const struct targets *targets)
                 assert_true(j == k || row[j] != row[k]);
                 same += targets->zone[row[j]] == targets->zone[row[k]];
             }
-            assert_true(same <= targets->per_row);
+            assert_true(same <= targets->zone_limit_per_row);
         }
     }
-    assert_true(targets->per_row == 1 || targets->zone_count < WIDTH);
+    assert_true(targets->zone_limit_per_row == 1 || targets->zone_count < WIDTH);
 }
 
 /* Computes a table from the current one, or from scratch, and checks all bounds. */
@@ -123,10 +123,12 @@ static void balance(struct fixture *s, bool from_scratch)
     assert_rows(s, &targets);
     uint32_t fullest = placement_fullest(s->nodes, s->count, s->partitions, WIDTH, s->table);
     for (uint32_t i = 0; i < s->count; i++)
-        if (targets.node_parts[i] < REPLICAS_PER_NODE * TARGETS_ONE) /* one replica is over 1 % */
-            assert_true(after[i] <= targets.node_parts[i] / TARGETS_ONE + 1);
+        if (targets.node_parts[i] <
+            REPLICAS_PER_NODE * TARGETS_PARTS_PER_CELL) /* one replica is over 1 % */
+            assert_true(after[i] <= targets.node_parts[i] / TARGETS_PARTS_PER_CELL + 1);
         else
-            assert_true(after[i] * UINT64_C(1000) * TARGETS_ONE <= 1030 * targets.node_parts[i]);
+            assert_true(after[i] * UINT64_C(1000) * TARGETS_PARTS_PER_CELL <=
+                        1030 * targets.node_parts[i]);
     if (!from_scratch) {
         bool few = s->count < FEW;
         assert_true(required >= forced);

@@ -62,7 +62,7 @@ static void merge_begin(struct client *client, struct merge *merge, uint8_t vote
     merge->limit = 100;
     merge->replicas = REPLICAS;
     merge->placements = (struct placements){(1u << REPLICAS) - 1, (1u << REPLICAS) - 1};
-    merge->votes = votes;
+    merge->votes_needed = votes;
     merge->deadline_ns = CLIENT_NEVER;
     merge->end = merged;
     for (uint16_t i = 0; i < REPLICAS; i++)
@@ -95,7 +95,7 @@ static void test_highest_wins(void **state)
     assert_int_equal(merge.entries[0].version.counter, 11);
     assert_int_equal(merge.entries[0].have, 2);
     assert_int_equal(merge.entries[1].have, 7);
-    assert_int_equal(merge.entries[1].whole, 2);
+    assert_int_equal(merge.entries[1].have_value, 2);
     assert_int_equal(merge.entries[1].state, WIRE_PRESENT);
     assert_int_equal(merge.entries[2].state, WIRE_TOMBSTONE);
     assert_int_equal(merge.entries[2].have, 1);
@@ -230,7 +230,7 @@ static void test_no_memory_for_requests(void **state)
     (void)state;
     struct client client;
     struct merge merge;
-    no_memory = 1;
+    enomem_below = 1;
     merge_begin(&client, &merge, 2);
     assert_null(inflight_to[0]);
     respond(&client, 1, 0, NULL, 0, NULL);
@@ -238,13 +238,13 @@ static void test_no_memory_for_requests(void **state)
     assert_int_equal(outcome.ended, 1);
     assert_int_equal(outcome.status, 0);
     merge_stop(&client, &merge);
-    no_memory = 2;
+    enomem_below = 2;
     memset(inflight_to, 0, sizeof inflight_to);
     assert_int_equal(merge_start(&client, &merge, now), -ENOMEM);
     assert_false(merge.active);
     assert_null(inflight_to[2]); /* its request was sent and then cancelled */
     assert_int_equal(outcome.ended, 1);
-    no_memory = 0;
+    enomem_below = 0;
     merge_stop(&client, &merge);
 }
 
@@ -296,7 +296,7 @@ static void test_records(void **state)
         /* Restart the merge, this time with records. */
         merge_stop(&client, &merge);
         memset(inflight_to, 0, sizeof inflight_to);
-        merge.records = true;
+        merge.with_records = true;
         assert_int_equal(merge_start(&client, &merge, now), 0);
         for (uint32_t node = 0; node < REPLICAS; node++) {
             respond_with_record(&client, node, 7, cases[i].len, cases[i].garbage);
@@ -404,7 +404,7 @@ static void test_random_responses(void **state)
         struct merge merge;
         uint8_t body[300];
         merge_begin(&client, &merge, (uint8_t)(round % 3));
-        merge.records = round % 2 == 0;
+        merge.with_records = round % 2 == 0;
         for (uint32_t node = 0; node < REPLICAS; node++) {
             for (size_t i = 0; i < sizeof body; i++)
                 body[i] = kho_random_below(&random, 3) == 0 ? (uint8_t)kho_random_next(&random) : 0;

@@ -150,7 +150,7 @@ static void test_gone_between_windows(void **state)
     start(&s);
     assert_non_null(inflight_to[2]);
     end_request(&s.client, 2, KHO_EUNAVAILABLE);
-    assert_int_equal(s.reconcile.gone, replica_bit(2));
+    assert_int_equal(s.reconcile.failed, replica_bit(2));
     end(&s);
     free(entries);
 }

@@ -13,14 +13,14 @@ static void test_fewest_copies_first(void **state)
     uint8_t copies[16] = {3, 2, 1, 2, 0, 3, 1, REPLICA_INDEXES_MAX, 2, 1, 3, 3, 2, 1, 0, 1};
     static const uint32_t order[15] = {4, 14, 2, 6, 9, 13, 1, 3, 8, 12, 0, 5, 10, 11, 7};
     struct repair repair = {
-        .work = work, .backfilling = backfills, .copies = copies, .partitions = 16};
+        .needs_work = work, .backfilling = backfills, .copies = copies, .partitions = 16};
     uint32_t partition = 0;
     for (size_t i = 0; i < KHO_COUNT_OF(order); i++) {
-        assert_true(repair_next(&repair, &partition));
+        assert_true(repair_next_partition(&repair, &partition));
         assert_int_equal(partition, order[i]);
     }
-    assert_false(repair_next(&repair, &partition));
-    assert_false(repair_next(&repair, &partition));
+    assert_false(repair_next_partition(&repair, &partition));
+    assert_false(repair_next_partition(&repair, &partition));
 }
 
 /* While a backfill is pending for partitions with one intact replica, the repair starts no
@@ -33,7 +33,7 @@ static void test_backfill_before_others(void **state)
     uint8_t copies[8] = {2, 1, 1, 1, 0, 3, 2, 1};
     static const uint32_t order[] = {4, 3, 7};
     uint8_t planned = 0;
-    struct repair repair = {.work = work,
+    struct repair repair = {.needs_work = work,
                             .backfilling = backfills,
                             .copies = copies,
                             .partitions = 8,
@@ -41,10 +41,10 @@ static void test_backfill_before_others(void **state)
                             .backfill_copies = 1};
     uint32_t partition = 0;
     for (size_t i = 0; i < KHO_COUNT_OF(order); i++) {
-        assert_true(repair_next(&repair, &partition));
+        assert_true(repair_next_partition(&repair, &partition));
         assert_int_equal(partition, order[i]);
     }
-    assert_false(repair_next(&repair, &partition));
+    assert_false(repair_next_partition(&repair, &partition));
 }
 
 int main(void)

@@ -124,21 +124,42 @@ static void test_lies(void **state)
     }
 }
 
-/* A get fails if the only reachable seed sends a refusal or a modified HELLO. */
+/* The client takes no map from a seed whose HELLO is invalid. Node 0 is the only seed, and all
+ * nodes are up and hold the record, so a get fails only if the client rejects the seed. */
 static void test_lying_seeds(void **state)
 {
+    /* The client cannot check the shard count before it has a map, so it accepts OTHER_SHARDS from
+     * a seed. It can check the cluster id because this test configures one. */
+    static const int errors[LIES] = {
+        [REFUSES] = KHO_ESTOPPING,
+        [OTHER_CLUSTER] = KHO_ECLUSTER,
+        [OTHER_PROTOCOL] = KHO_EVERSION,
+        [BAD_CHECKSUM] = KHO_EMALFORMED,
+    };
     (void)state;
-    for (enum lie lie = REFUSES; lie <= BAD_CHECKSUM; lie++) {
-        struct fake_cluster *cluster = fake_open();
+    for (enum lie lie = TRUTH; lie <= BAD_CHECKSUM; lie++) {
+        struct fake_cluster *cluster = fake_create();
+        struct kho_options options = fake_options(cluster);
         struct fake_done get;
-        fake_node_down(cluster, 1);
-        fake_node_down(cluster, 2);
+        struct map map;
+        assert_int_equal(map_decode(cluster->nodes[0].map, cluster->nodes[0].map_len, &map), 0);
+        options.cluster = "node-a:7000";
+        options.cluster_id = map.cluster.bytes;
+        assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
+        for (int node = 0; node < FAKE_NODES; node++)
+            fake_put_on_node(cluster, node, "a", "1", 100);
         fake_submit(cluster, CLIENT_GET, "people", "a", NULL, NULL, 4000, &get);
         run_lying(cluster, 0, lie, 4500);
         assert_true(get.completed);
-        /* Without a map, the client cannot check the shard count. It can check the cluster id only
-         * if one was configured. */
-        assert_true(get.done.status < 0 || get.first.status < 0);
+        if (errors[lie] == 0) {
+            fake_assert_succeeded(&get);
+            assert_int_equal(get.first.status, 0);
+            assert_memory_equal(get.first_value, "1", 1);
+        } else {
+            assert_true(get.done.status < 0 || get.first.status < 0);
+            assert_false(client_has_map(cluster->client));
+            assert_int_equal(cluster->client->map_error, errors[lie]);
+        }
         fake_destroy(cluster);
     }
 }

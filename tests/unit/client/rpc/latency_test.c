@@ -18,9 +18,9 @@ static void test_first_estimate(void **state)
     struct latency latency = {0};
     for (uint32_t i = 1; i < LATENCY_UPDATE_INTERVAL; i++)
         assert_false(latency_add(&latency, MS, i));
-    assert_int_equal(latency_high(&latency), 0);
+    assert_int_equal(latency_p99(&latency), 0);
     assert_true(latency_add(&latency, MS, LATENCY_UPDATE_INTERVAL));
-    assert_true(latency_high(&latency) > MS);
+    assert_true(latency_p99(&latency) > MS);
 }
 
 /* The estimate is above the sampled latency by at most a quarter. */
@@ -30,14 +30,14 @@ static void test_bounds(void **state)
     for (uint64_t took = 16384; took < UINT64_C(16) << 30; took += took / 7) {
         struct latency latency = {0};
         add_many(&latency, LATENCY_UPDATE_INTERVAL, took, 1);
-        assert_true(latency_high(&latency) > took);
-        assert_true(latency_high(&latency) <= took + took / 4 + 1);
+        assert_true(latency_p99(&latency) > took);
+        assert_true(latency_p99(&latency) <= took + took / 4 + 1);
     }
     struct latency fast = {0}, slow = {0};
     add_many(&fast, LATENCY_UPDATE_INTERVAL, 0, 1);
-    assert_int_equal(latency_high(&fast), 16384);
+    assert_int_equal(latency_p99(&fast), 16384);
     add_many(&slow, LATENCY_UPDATE_INTERVAL, UINT64_MAX, 1);
-    assert_int_equal(latency_high(&slow), UINT64_C(1) << 34);
+    assert_int_equal(latency_p99(&slow), UINT64_C(1) << 34);
 }
 
 /* The estimate ignores 1 % of slow samples, but not 2 %. */
@@ -47,11 +47,11 @@ static void test_one_in_a_hundred(void **state)
     struct latency latency = {0};
     for (uint32_t i = 1; i <= 800; i++)
         latency_add(&latency, i % 100 == 50 ? 900 * MS : MS, 1);
-    assert_in_range(latency_high(&latency), MS, 2 * MS);
+    assert_in_range(latency_p99(&latency), MS, 2 * MS);
     memset(&latency, 0, sizeof latency);
     for (uint32_t i = 1; i <= 800; i++)
         latency_add(&latency, i % 50 == 25 ? 900 * MS : MS, 1);
-    assert_true(latency_high(&latency) > 900 * MS);
+    assert_true(latency_p99(&latency) > 900 * MS);
 }
 
 /* Old samples decay, so a node that was slow for a long time is judged by its current latency. */
@@ -61,14 +61,14 @@ static void test_decay(void **state)
     struct latency latency = {0};
     add_many(&latency, 100000, 200 * MS, 1);
     uint32_t needed = 0;
-    while (latency_high(&latency) > 200 * MS) {
+    while (latency_p99(&latency) > 200 * MS) {
         latency_add(&latency, MS, 1);
         assert_true(++needed < 10000);
     }
     /* After 7 halvings, 1,024 samples of 200 ms are less than 1 % of the total. */
     assert_in_range(needed, 512, 7 * LATENCY_HALVED_AT);
     add_many(&latency, 64, 200 * MS, 1);
-    assert_true(latency_high(&latency) > 200 * MS);
+    assert_true(latency_p99(&latency) > 200 * MS);
 }
 
 /* The histogram is reset after five seconds without a sample, and no earlier. */
@@ -79,11 +79,11 @@ static void test_stale(void **state)
     add_many(&latency, 64, 200 * MS, 1);
     struct latency kept = latency;
     add_many(&kept, LATENCY_UPDATE_INTERVAL, MS, LATENCY_STALE_NS);
-    assert_true(latency_high(&kept) > 200 * MS);
+    assert_true(latency_p99(&kept) > 200 * MS);
     add_many(&latency, LATENCY_UPDATE_INTERVAL - 1, MS, 1 + LATENCY_STALE_NS);
-    assert_int_equal(latency_high(&latency), 0);
+    assert_int_equal(latency_p99(&latency), 0);
     latency_add(&latency, MS, 1 + LATENCY_STALE_NS);
-    assert_in_range(latency_high(&latency), MS, 2 * MS);
+    assert_in_range(latency_p99(&latency), MS, 2 * MS);
 }
 
 int main(void)

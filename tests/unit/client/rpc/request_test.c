@@ -166,7 +166,7 @@ static void test_behind(void **state)
     fake_run(cluster, 50, NULL);
     ended(&needs, KHO_EBEHIND);
     fake_run(cluster, 2500, NULL);
-    assert_true(session_of_node(cluster, 1)->given_up);
+    assert_true(session_of_node(cluster, 1)->unavailable);
     send_request(cluster, &needs, WIRE_DIGEST, 1, 0);
     send_request(cluster, &exempt, WIRE_MAP, 1, 0);
     fake_run(cluster, 100, NULL);
@@ -179,7 +179,7 @@ static void test_behind(void **state)
     send_request(cluster, &needs, WIRE_DIGEST, 1, 0);
     fake_run(cluster, 100, NULL);
     ended(&needs, 0);
-    assert_false(session_of_node(cluster, 1)->given_up);
+    assert_false(session_of_node(cluster, 1)->unavailable);
     fake_destroy(cluster);
 }
 
@@ -312,7 +312,7 @@ static void test_refusals(void **state)
          * requests it. */
         ended(&tracked, cases[i].status);
         assert_int_equal(session->state == SESSION_CLOSING, cases[i].breaks);
-        assert_int_equal(session->hold_until_ns != 0, cases[i].holds && !cases[i].breaks);
+        assert_int_equal(session->paused_until_ns != 0, cases[i].holds && !cases[i].breaks);
         fake_destroy(cluster);
     }
 }

@@ -303,8 +303,8 @@ static void test_previous_placement(void **state)
     assert_false(map_is_replica(&m, 9, 3, 0));
     for (uint32_t n = 0; n < 4; n++)
         assert_true(map_is_replica_in_any_placement(&m, 9, 3, n));
-    assert_int_equal(map_listed_since(&m, 9, 0), 2);
-    assert_int_equal(map_listed_since(&m, 9, 1), 1);
+    assert_int_equal(map_node_replica_since(&m, 9, 0), 2);
+    assert_int_equal(map_node_replica_since(&m, 9, 1), 1);
     /* For a collection with two replicas, node a is in neither placement. */
     assert_false(map_is_replica_in_any_placement(&m, 9, 2, 0));
     assert_false(map_is_replica_in_any_placement(&m, 8, 3, 3));

@@ -196,7 +196,7 @@ static void test_names(void **state)
     assert_false(key_name_valid("a/b", 3));
 }
 
-/* Every error code has a name, a message and a number below -1000. */
+/* Every error code has a name, a message and a unique number below -1000. */
 static void test_errors(void **state)
 {
     (void)state;
@@ -209,6 +209,8 @@ static void test_errors(void **state)
         assert_non_null(kho_error_sentence(codes[i]));
         assert_non_null(kho_error_name(codes[i]));
         assert_true(codes[i] < -1000);
+        for (size_t earlier = 0; earlier < i; earlier++)
+            assert_int_not_equal(codes[earlier], codes[i]);
     }
     assert_null(kho_error_sentence(-5));
     assert_null(kho_error_name(0));

@@ -99,7 +99,7 @@ static const struct kho_now NOW = {.mono_ns = 5000000000};
 static void expect_ended(struct fixture *b, struct op **ops, size_t count)
 {
     struct queue ended;
-    disk_ended(&b->done, &ended);
+    disk_take_completed(&b->done, &ended);
     for (size_t i = 0; i < count; i++)
         assert_ptr_equal(queue_pop(&ended), &ops[i]->link);
     assert_true(queue_empty(&ended));

@@ -103,7 +103,7 @@ static void test_nodes(void **state)
     nodes[1] = node("b", 0);
     assert_true(health_update(&health, nodes, 2, 9000));
     assert_true(health.nodes[1].changed);
-    assert_int_equal(health.nodes[1].before_ms, 1000);
+    assert_int_equal(health.nodes[1].previous_status_ms, 1000);
     /* New damage triggers a repair immediately. The repair reports it, so the node is not marked as
      * changed. */
     nodes[0].stats = (const uint64_t[]){1};
@@ -133,30 +133,30 @@ static void test_lost(void **state)
     check_health(&health, nodes, 5, 2000, 10000);
     nodes[3].status = KHO_EUNAVAILABLE;
     check_health(&health, nodes, 5, 12000, 18000);
-    assert_null(health_lost(&health, 10000));
+    assert_null(health_node_to_replace(&health, 10000));
     nodes[1].status = KHO_EDEADLINE;
     check_health(&health, nodes, 5, 20000, 22000);
-    assert_string_equal(health_lost(&health, 10000)->name, "d");
+    assert_string_equal(health_node_to_replace(&health, 10000)->name, "d");
     check_health(&health, nodes, 5, 24000, 40000);
-    assert_string_equal(health_lost(&health, 10000)->name, "d");
+    assert_string_equal(health_node_to_replace(&health, 10000)->name, "d");
     /* If a replacement is blocked, the daemon tries another lost node, which may be what blocks
      * it. */
-    health_tried(&health, "d", KHO_EREBALANCING, 40000);
-    assert_string_equal(health_lost(&health, 10000)->name, "b");
-    health_tried(&health, "b", KHO_EREBALANCING, 41000);
-    assert_string_equal(health_lost(&health, 10000)->name, "d");
-    assert_int_equal(health_lost(&health, 10000)->replace_status, KHO_EREBALANCING);
-    health_tried(&health, "b-2", 0, 41500);
-    assert_int_equal(health_lost(&health, 10000)->tried_ms, 0);
+    health_record_replace_attempt(&health, "d", KHO_EREBALANCING, 40000);
+    assert_string_equal(health_node_to_replace(&health, 10000)->name, "b");
+    health_record_replace_attempt(&health, "b", KHO_EREBALANCING, 41000);
+    assert_string_equal(health_node_to_replace(&health, 10000)->name, "d");
+    assert_int_equal(health_node_to_replace(&health, 10000)->replace_status, KHO_EREBALANCING);
+    health_record_replace_attempt(&health, "b-2", 0, 41500);
+    assert_int_equal(health_node_to_replace(&health, 10000)->replace_attempt_ms, 0);
     nodes[3].status = 0; /* reachable for one check */
     check_health(&health, nodes, 5, 42000, 42000);
     nodes[3].status = KHO_EUNAVAILABLE;
     check_health(&health, nodes, 5, 44000, 44000);
-    assert_string_equal(health_lost(&health, 10000)->name, "b");
+    assert_string_equal(health_node_to_replace(&health, 10000)->name, "b");
     /* A wiped node is reachable, so it is not lost. An admin must readmit it. */
     nodes[1].status = KHO_EINCARNATION;
     check_health(&health, nodes, 5, 46000, 46000);
-    assert_null(health_lost(&health, 10000));
+    assert_null(health_node_to_replace(&health, 10000));
     health_fini(&health);
 }
 
@@ -167,21 +167,21 @@ static void test_not_lost(void **state)
     struct health health = {.count = 0};
     struct kho_node_status nodes[] = {node("a", 0), node("b", 0), node("c", KHO_EDEADLINE)};
     check_health(&health, nodes, 3, 100000, 108000);
-    assert_null(health_lost(&health, 10000));
+    assert_null(health_node_to_replace(&health, 10000));
     check_health(&health, nodes, 3, 110000, 110000);
-    assert_non_null(health_lost(&health, 10000));
+    assert_non_null(health_node_to_replace(&health, 10000));
     check_health(&health, nodes, 3, 112000 + HEALTH_GAP_MS, 112000 + HEALTH_GAP_MS);
-    assert_null(health_lost(&health, 10000));
+    assert_null(health_node_to_replace(&health, 10000));
     check_health(&health, nodes, 3, 150000, 180000);
-    assert_non_null(health_lost(&health, 10000));
+    assert_non_null(health_node_to_replace(&health, 10000));
     nodes[1].status = KHO_EUNAVAILABLE;
     check_health(&health, nodes, 3, 182000, 300000);
-    assert_null(health_lost(&health, 10000));
+    assert_null(health_node_to_replace(&health, 10000));
     nodes[1].status = 0; /* the other nodes return first */
     check_health(&health, nodes, 3, 302000, 308000);
-    assert_null(health_lost(&health, 10000));
+    assert_null(health_node_to_replace(&health, 10000));
     check_health(&health, nodes, 3, 310000, 310000);
-    assert_string_equal(health_lost(&health, 10000)->name, "c");
+    assert_string_equal(health_node_to_replace(&health, 10000)->name, "c");
     health_fini(&health);
 }
 
@@ -198,15 +198,15 @@ static void test_lost_successor(void **state)
     nodes[3].status = 0;
     health_update(&health, nodes, 4, 1000);
     health_update(&health, nodes, 4, 11000);
-    assert_string_equal(health_lost(&health, 10000)->name, "c");
-    health_tried(&health, "c", KHO_EUNAVAILABLE, 11000);
+    assert_string_equal(health_node_to_replace(&health, 10000)->name, "c");
+    health_record_replace_attempt(&health, "c", KHO_EUNAVAILABLE, 11000);
     nodes[3].status = KHO_EUNAVAILABLE;
     nodes[1].zone = "a";
     struct kho_node_status five[5] = {nodes[0], nodes[1], nodes[2], nodes[3], node("d", 0)};
     five[4].zone = "d";
     health_update(&health, five, 5, 12000);
     health_update(&health, five, 5, 22000);
-    assert_string_equal(health_lost(&health, 10000)->name, "c-2");
+    assert_string_equal(health_node_to_replace(&health, 10000)->name, "c-2");
     health_fini(&health);
 }
 
@@ -222,10 +222,10 @@ static void test_lost_zone(void **state)
         nodes[i].zone = i < 2 ? "north" : "south";
     nodes[0].status = nodes[1].status = KHO_EUNAVAILABLE;
     check_health(&health, nodes, 5, 2000, 60000);
-    assert_null(health_lost(&health, 10000));
+    assert_null(health_node_to_replace(&health, 10000));
     nodes[1].status = 0;
     check_health(&health, nodes, 5, 62000, 62000);
-    assert_string_equal(health_lost(&health, 10000)->name, "a");
+    assert_string_equal(health_node_to_replace(&health, 10000)->name, "a");
     health_fini(&health);
 }
 

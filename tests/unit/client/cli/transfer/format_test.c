@@ -538,14 +538,14 @@ static void test_records(void **state)
     expect(&format_records, NULL, "", "");
     expect_with(&options, whole_records, WHOLE_RECORDS, all_three);
     expect(&format_records, NULL, "end 0\n", "");
-    uint8_t lead[FORMAT_LEAD_MAX];
+    uint8_t prefix[FORMAT_PREFIX_MAX];
     struct format_record record = {.key = (const uint8_t *)"key",
                                    .key_len = 3,
                                    .value = (const uint8_t *)"value",
                                    .value_len = 5};
-    size_t len = format_records.lead(&record, lead);
+    size_t len = format_records.write_prefix(&record, prefix);
     assert_int_equal(len, LAST_LINE - THIRD_RECORD - 6);
-    assert_memory_equal(lead, whole_records + THIRD_RECORD, len);
+    assert_memory_equal(prefix, whole_records + THIRD_RECORD, len);
 }
 
 /* Checks that the records before the damage are read, that one error follows, and that nothing
@@ -675,9 +675,10 @@ static void test_overlong_ends(void **state)
         for (size_t read_size = 1; read_size < 50; read_size++) {
             const char *file = "P:.........................................";
             split(&options, file, strlen(file), 0, read_size, &transcript);
-            assert_string_equal(transcript.text,
-                                "!f:1: the record that begins here exceeds the value size limit of "
-                                "8 bytes; split it, or store it by reference|");
+            assert_string_equal(
+                transcript.text,
+                "!f:1: the record that begins here exceeds the value size limit of "
+                "8 bytes; split it, or store the data elsewhere and keep only a reference to it|");
         }
     }
     struct splitter_options options = {.format = &format_deb822, .source = "f", .value_max = 24};
@@ -810,22 +811,22 @@ static void test_largest_records(void **state)
     (void)state;
     struct splitter_options options = {.format = &format_records, .source = "f"};
     struct splitter s;
-    uint8_t key[FORMAT_KEY_MAX], lead[FORMAT_LEAD_MAX], *value = malloc(FORMAT_VALUE_MAX + 1);
+    uint8_t key[FORMAT_KEY_MAX], prefix[FORMAT_PREFIX_MAX], *value = malloc(FORMAT_VALUE_MAX + 1);
     struct format_record got,
         record = {.key = key, .key_len = sizeof key, .value = value, .value_len = FORMAT_VALUE_MAX};
     assert_non_null(value);
     memset(key, '\n', sizeof key);
     for (size_t i = 0; i <= FORMAT_VALUE_MAX; i++)
         value[i] = i == FORMAT_VALUE_MAX ? '\n' : (uint8_t)(i * 7 >> 3);
-    size_t lead_len = format_records.lead(&record, lead);
+    size_t prefix_len = format_records.write_prefix(&record, prefix);
     splitter_init(&s, &options);
     for (int n = 0; n < 3; n++) {
         size_t capacity, records = 0;
-        for (size_t at = 0, len = lead_len + FORMAT_VALUE_MAX + 1; at < len;) {
+        for (size_t at = 0, len = prefix_len + FORMAT_VALUE_MAX + 1; at < len;) {
             uint8_t *to = splitter_reserve(&s, &capacity);
             assert_non_null(to);
-            const uint8_t *from = at < lead_len ? lead + at : value + at - lead_len;
-            size_t left = (at < lead_len ? lead_len : len) - at,
+            const uint8_t *from = at < prefix_len ? prefix + at : value + at - prefix_len;
+            size_t left = (at < prefix_len ? prefix_len : len) - at,
                    part = left < capacity ? left : capacity;
             memcpy(to, from, part);
             splitter_filled(&s, part);

@@ -188,7 +188,7 @@ static void test_list_advances_with_few_units(void **state)
     wire_list_request_encode(&query, frame_add(&frame, WIRE_LIST_REQUEST));
     serving_send(s, 0, &frame, WIRE_LIST, 0);
     for (int step = 0; step < 20; step++) {
-        server->units = 4;
+        server->work_units_left = 4;
         dispatch_jobs(server);
     }
     assert_int_equal(fake->read_count, 20);

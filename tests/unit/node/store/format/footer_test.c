@@ -78,7 +78,7 @@ static struct footer_entry entry_draw(struct fixture *b, const struct shape *s)
 
 static void footer_make(struct fixture *b, const struct shape *s)
 {
-    footer_builder_commit(&b->builder, FROM, 40, 6);
+    footer_builder_add_commit(&b->builder, FROM, 40, 6);
     for (uint32_t i = 0; i < s->count; i++) {
         b->noted[i] = entry_draw(b, s);
         footer_builder_add(&b->builder, &b->noted[i]);
@@ -141,14 +141,14 @@ static void footer_same(struct fixture *b, uint32_t count)
     assert_int_equal(footer.header.epoch, 6);
     assert_int_equal(footer.header.first, 40);
     footer_begin(&cursor, &footer);
-    while (footer_run(&cursor)) {
+    while (footer_next_run(&cursor)) {
         assert_int_equal(cursor.partition, sorted[at]->partition);
         assert_true(footer_peek(&cursor, cursor.left - 1, &fingerprint));
         assert_int_equal(
             key_fingerprint_compare(fingerprint, sorted[at + cursor.left - 1]->fingerprint), 0);
         assert_false(footer_peek(&cursor, cursor.left, &fingerprint));
         while (cursor.left > 0) {
-            footer_take(&cursor, &e);
+            footer_next_entry(&cursor, &e);
             entry_same(&e, sorted[at++]);
         }
     }
@@ -181,7 +181,7 @@ static void round_trips(void **state)
 static void extremes(void **state)
 {
     struct fixture *b = *state;
-    footer_builder_commit(&b->builder, FROM, 40, 6);
+    footer_builder_add_commit(&b->builder, FROM, 40, 6);
     for (uint32_t i = 0; i < 2; i++) {
         struct footer_entry *e = &b->noted[i];
         *e = (struct footer_entry){
@@ -208,7 +208,7 @@ static void nothing_overflows(void **state)
     struct footer footer;
     footer_make(b, &s);
     assert_int_equal(footer_read(b, &footer), 0);
-    footer_builder_commit(&b->builder, FROM, 40, 6);
+    footer_builder_add_commit(&b->builder, FROM, 40, 6);
     b->header = (struct footer_header){.segment = 9, .offset = AT, .last = UINT64_MAX};
     footer_encode(&b->builder, &OURS, ALIGNMENT, &b->header, b->bytes);
     assert_int_equal(footer_read(b, &footer), KHO_EMALFORMED);
@@ -223,7 +223,7 @@ static void lists_earlier_footers(void **state)
     struct footer footer;
     uint64_t from = FROM;
     for (uint32_t n = 0; n < 3; n++) {
-        footer_builder_commit(&b->builder, from, 40 + n, 6);
+        footer_builder_add_commit(&b->builder, from, 40 + n, 6);
         for (uint32_t i = 0; i < s.count; i++) {
             b->noted[i] = entry_draw(b, &s);
             b->noted[i].location = (uint32_t)location_encode(0, from + 192, 6000);
@@ -251,7 +251,7 @@ static void due(void **state)
     struct fixture *b = *state;
     struct shape s = {0, 1, 16, 1, 0, 1 << 20, 300};
     assert_true(footer_builder_accepts(&b->builder, 6, FOOTER_ENTRIES_MAX));
-    footer_builder_commit(&b->builder, FROM, 40, 6);
+    footer_builder_add_commit(&b->builder, FROM, 40, 6);
     assert_false(footer_due(&b->builder, FROM + FOOTER_RANGE_BYTES - 1));
     assert_true(footer_due(&b->builder, FROM + FOOTER_RANGE_BYTES));
     for (uint32_t i = 0; i < FOOTER_ENTRIES; i++) {
@@ -263,7 +263,7 @@ static void due(void **state)
     assert_true(footer_builder_accepts(&b->builder, 6, FOOTER_ENTRIES_MAX - FOOTER_ENTRIES));
     assert_false(footer_builder_accepts(&b->builder, 6, FOOTER_ENTRIES_MAX - FOOTER_ENTRIES + 1));
     assert_false(footer_builder_accepts(&b->builder, 7, 1));
-    footer_builder_skip(&b->builder);
+    footer_builder_abandon_range(&b->builder);
     assert_true(footer_builder_accepts(&b->builder, 7, 1));
 }
 
@@ -274,7 +274,7 @@ static void similar_keys(void **state)
 {
     struct fixture *b = *state;
     enum { ALIKE = 64 };
-    footer_builder_commit(&b->builder, FROM, 40, 6);
+    footer_builder_add_commit(&b->builder, FROM, 40, 6);
     for (uint32_t i = 0; i < ALIKE; i++) {
         struct footer_entry *e = &b->noted[i];
         *e = (struct footer_entry){
@@ -297,7 +297,7 @@ static void most_footers(void **state)
     struct fixture *b = *state;
     struct footer_ref ref = {.offset = 8192, .length = 4096, .from = 4096};
     for (uint32_t i = 0; i < FOOTERS_MAX + 2; i++)
-        footer_builder_ref(&b->builder, &ref);
+        footer_builder_add_ref(&b->builder, &ref);
     assert_int_equal(b->builder.ref_count, FOOTERS_MAX);
 }
 
@@ -340,8 +340,8 @@ static void hostile_refs(void **state)
     for (size_t i = 0; i <= KHO_COUNT_OF(bad); i++) {
         footer_builder_reset(&b->builder);
         for (int k = 0; k < 2; k++)
-            footer_builder_ref(&b->builder, &refs[k]);
-        footer_builder_commit(&b->builder, FROM + 16384, 40, 6);
+            footer_builder_add_ref(&b->builder, &refs[k]);
+        footer_builder_add_commit(&b->builder, FROM + 16384, 40, 6);
         b->header = (struct footer_header){.segment = 9, .offset = FROM + 20480, .last = 50};
         footer_encode(&b->builder, &OURS, ALIGNMENT, &b->header, b->bytes);
         assert_int_equal(footer_read(b, &footer), 0);
@@ -436,9 +436,9 @@ static void hostile(void **state)
         }
         taken++;
         footer_begin(&cursor, &footer);
-        while (footer_run(&cursor))
+        while (footer_next_run(&cursor))
             while (cursor.left > 0) {
-                footer_take(&cursor, &e);
+                footer_next_entry(&cursor, &e);
                 assert_true(e.version.counter >= 1 && e.version.counter <= KHO_COUNTER_MAX);
                 assert_true(e.value_bytes <= KHO_VALUE_MAX && e.partition < KHO_PARTITIONS_MAX);
             }

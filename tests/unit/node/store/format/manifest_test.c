@@ -31,7 +31,7 @@ static void make(struct encoded *encoded, uint64_t base, const uint64_t *lasts)
                                   .alignment = 4096,
                                   .sealed = true,
                                   .end = 8192,
-                                  .last = lasts[i],
+                                  .last_sequence = lasts[i],
                                   .file = -1};
         assert_int_equal(manifest_add_segment(&manifest, &segment), 0);
     }

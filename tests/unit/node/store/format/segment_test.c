@@ -159,7 +159,7 @@ static void flips(void **state)
     (void)state;
     commit_make(bytes, &header);
     commit_check(bytes, &header, &OURS, &check);
-    assert_true(check.intact && check.headers && check.padding && !check.torn);
+    assert_true(check.intact && check.headers_valid && check.padding_valid && !check.torn);
     for (uint32_t i = COMMIT_HEADER; i < LENGTH; i++) {
         bytes[i] ^= 0x04;
         commit_check(bytes, &header, &OURS, &check);

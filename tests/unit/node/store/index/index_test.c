@@ -116,10 +116,10 @@ static int put(struct index *index, uint32_t collection, uint32_t partition,
 {
     struct index_entry old;
     bool there;
-    int rc = index_put_higher(index, collection, partition, entry, &there, &old);
+    int rc = index_put_if_newer(index, collection, partition, entry, &there, &old);
     if (rc == 0) {
         assert_true(index_remove(index, collection, partition, entry->fingerprint));
-        rc = index_put_higher(index, collection, partition, entry, &there, &old);
+        rc = index_put_if_newer(index, collection, partition, entry, &there, &old);
     }
     return rc == 1 ? 0 : rc;
 }
@@ -179,7 +179,7 @@ static void step(struct fixture *f, unsigned spread, unsigned growth)
             *m = f->model[--f->count];
     } else if (choice < 90) {
         uint64_t location = below(f, LOCATION_UNKNOWN + 1);
-        assert_int_equal(index_repoint(f->index, collection, partition, fingerprint, location),
+        assert_int_equal(index_set_location(f->index, collection, partition, fingerprint, location),
                          m != NULL);
         if (m != NULL)
             m->entry.location = location;
@@ -225,7 +225,7 @@ static void assert_digest_equal(const struct index_digest *a, const struct index
 }
 
 /* Asserts that every table has the model's entries in order, that no version counter exceeds
- * index_ceiling(), and that the digests match a recomputation. */
+ * index_counter_bound(), and that the digests match a recomputation. */
 static void check_whole(struct fixture *f)
 {
     struct index_digest totals = {0}, got;
@@ -239,7 +239,7 @@ static void check_whole(struct fixture *f)
                 struct model_entry *m = model_find(f, collections[c], p, e.fingerprint);
                 assert_non_null(m);
                 assert_entry_equal(&e, &m->entry);
-                assert_true(e.version.counter <= index_ceiling(f->index, collections[c], p));
+                assert_true(e.version.counter <= index_counter_bound(f->index, collections[c], p));
                 if (table.count > 0)
                     assert_true(key_fingerprint_compare(before.fingerprint, e.fingerprint) < 0);
                 sum_add(&table, &e);
@@ -566,7 +566,7 @@ static void test_any_bound(void **state)
             bool there;
             int rc = i % 2 == 0
                          ? put(f->index, collection, partition, &e)
-                         : index_put_higher(f->index, collection, partition, &e, &there, &old);
+                         : index_put_if_newer(f->index, collection, partition, &e, &there, &old);
             assert_true(rc == KHO_EFULL || rc == (int)(i % 2));
             if (rc != KHO_EFULL)
                 f->model[f->count++] = (struct model_entry){collection, partition, e};
@@ -780,7 +780,7 @@ static void test_put_higher(void **state)
     bool there = true;
     e.version = (struct version){.counter = 100, .writer = 5};
     e.location = 640;
-    assert_int_equal(index_put_higher(f->index, 1, 0, &e, &there, &old), 1);
+    assert_int_equal(index_put_if_newer(f->index, 1, 0, &e, &there, &old), 1);
     assert_false(there);
     struct index_entry lower = e, unknown = e, again = e, higher = e;
     lower.version.writer = 4;
@@ -788,15 +788,15 @@ static void test_put_higher(void **state)
     again.location = 1280;
     higher.version.counter = 101;
     higher.location = LOCATION_UNKNOWN;
-    assert_int_equal(index_put_higher(f->index, 1, 0, &lower, &there, &old), 0);
+    assert_int_equal(index_put_if_newer(f->index, 1, 0, &lower, &there, &old), 0);
     assert_true(there);
-    assert_int_equal(index_put_higher(f->index, 1, 0, &unknown, &there, &old), 0);
+    assert_int_equal(index_put_if_newer(f->index, 1, 0, &unknown, &there, &old), 0);
     assert_true(index_get(f->index, 1, 0, e.fingerprint, &got));
     assert_int_equal(got.version.writer, 5);
     assert_int_equal(got.location, 640);
-    assert_int_equal(index_put_higher(f->index, 1, 0, &again, &there, &old), 1);
+    assert_int_equal(index_put_if_newer(f->index, 1, 0, &again, &there, &old), 1);
     assert_int_equal(old.location, 640);
-    assert_int_equal(index_put_higher(f->index, 1, 0, &higher, &there, &old), 1);
+    assert_int_equal(index_put_if_newer(f->index, 1, 0, &higher, &there, &old), 1);
     assert_int_equal(old.location, 1280);
     assert_true(index_get(f->index, 1, 0, e.fingerprint, &got));
     assert_int_equal(got.version.counter, 101);

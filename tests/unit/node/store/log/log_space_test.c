@@ -288,7 +288,7 @@ static void sealed_after_last_commit(void **state)
         memory_disk_execute(&rig->disk, op);
         store_completed(rig->store, op, rig->now);
         if (s->sealed && !sealed)
-            assert_true(store_durable(rig->store) >= s->last);
+            assert_true(store_durable(rig->store) >= s->last_sequence);
         sealed = s->sealed;
     }
     assert_true(sealed && ends >= 4);

@@ -145,9 +145,9 @@ static void footer_same(const uint8_t *bytes, const struct footer_header *header
     assert_int_equal(footer_open(bytes, header, &footer), 0);
     assert_int_equal(header->entries, count);
     footer_begin(&cursor, &footer);
-    while (footer_run(&cursor))
+    while (footer_next_run(&cursor))
         for (; cursor.left > 0; at++) {
-            footer_take(&cursor, &e);
+            footer_next_entry(&cursor, &e);
             assert_int_equal(entry_order(&e, &listed[at]), 0);
             assert_int_equal(version_compare(e.version, listed[at].version), 0);
             assert_int_equal(e.value_bytes, listed[at].value_bytes);
@@ -200,7 +200,7 @@ static uint32_t block_iter(struct rig *rig, uint64_t id, uint64_t *sequence,
         assert_true(check.intact);
         *predecessor = checksum;
         at += header.length;
-        if (header.length >= SEGMENT_LARGE + SEGMENT_PAGE)
+        if (header.length >= LARGE_COMMIT_BYTES + SEGMENT_PAGE)
             assert_int_equal(at % SEGMENT_PAGE, 0);
         commits++;
     }
@@ -312,7 +312,7 @@ static void same_key_in_flight(void **state)
  * large and must be padded to a page boundary. */
 static void capacity_includes_padding(void **state)
 {
-    enum { SIZE = SEGMENT_LARGE + 1000, BOTH = 2 * SIZE };
+    enum { SIZE = LARGE_COMMIT_BYTES + 1000, BOTH = 2 * SIZE };
     struct rig *rig = *state;
     uint32_t promised = 0, refused = 0;
     rig->options.alignment = SECTOR;

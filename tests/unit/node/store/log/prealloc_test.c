@@ -52,7 +52,7 @@ static uint8_t step_end(struct fixture *b, int error, struct op *ret_op)
     assert_true(queue_empty(&b->env.outbox));
     *ret_op = *op;
     op->result = error != 0 ? error : op->kind == OP_WRITE ? (int32_t)op->len : 0;
-    b->shared.ops--;
+    b->shared.ops_in_flight--;
     if (prealloc_completed(&b->prealloc, op, (struct kho_now){0}, &b->made))
         b->done = true;
     return ret_op->kind;
@@ -187,9 +187,9 @@ static void recycle(struct fixture *b, uint64_t id)
     b->done = false;
     assert_int_equal(manifest_add_segment(&b->shared.manifest, &segment), 0);
     assert_int_equal(manifest_reclaim(&b->shared.manifest, b->shared.manifest.newest), 0);
-    b->shared.kept = id;
+    b->shared.spare_segment_id = id;
     prealloc_start(&b->prealloc);
-    assert_int_equal(b->shared.kept, 0);
+    assert_int_equal(b->shared.spare_segment_id, 0);
 }
 
 /* The file of a reclaimed segment gets the new segment's temporary name, and is zeroed before
@@ -264,12 +264,12 @@ static void reuse_error_is_not_fatal(void **state)
     assert_int_equal(step_fail(b, -ENOSPC), OP_RENAME);
     assert_int_equal(step(b, &op), 0);
     assert_false(prealloc_busy(&b->prealloc));
-    assert_int_equal(b->shared.kept, 78);
+    assert_int_equal(b->shared.spare_segment_id, 78);
     assert_false(b->shared.read_only);
     prealloc_start(&b->prealloc);
     assert_int_equal(step(b, &op), OP_OPEN);
     assert_int_equal(op.flags, OP_OPEN_CREATE | OP_OPEN_DIRECT);
-    assert_int_equal(b->shared.kept, 78);
+    assert_int_equal(b->shared.spare_segment_id, 78);
 }
 
 /* If zeroing a reused file fails with a general disk error, the effect is the same as for a new
@@ -298,9 +298,9 @@ static void recycled_fails(void **state)
     setup(state);
     b = *state;
     recycle(b, 77);
-    b->shared.kept = 99;
+    b->shared.spare_segment_id = 99;
     assert_int_equal(step_fail(b, -EIO), OP_RENAME);
-    assert_int_equal(b->shared.kept, 99);
+    assert_int_equal(b->shared.spare_segment_id, 99);
     assert_false(b->shared.recycling_fails);
     prealloc_start(&b->prealloc);
     prealloc_stop(&b->prealloc);
@@ -436,7 +436,7 @@ static void no_memory_for_a_slot(void **state)
     struct fixture *b = *state;
     uint32_t begun = 0, slots = 0;
     teardown(state);
-    for (size_t spare = 0; spare < 4096; spare += 64) {
+    for (size_t headroom = 0; headroom < 4096; headroom += 64) {
         assert_int_equal(setup(state), 0);
         b = *state;
         prealloc_stop(&b->prealloc);
@@ -445,12 +445,12 @@ static void no_memory_for_a_slot(void **state)
         manifest_fini(&b->shared.manifest);
         manifest_init(&b->shared.manifest, &b->env);
         b->prealloc.stopping = false;
-        b->env.memory_max = b->env.memory_bytes + PREALLOC_CHUNK + spare;
+        b->env.memory_max = b->env.memory_bytes + PREALLOC_CHUNK + headroom;
         prealloc_start(&b->prealloc);
         begun += prealloc_busy(&b->prealloc);
         slots += b->shared.manifest.segments.count;
         if (!prealloc_busy(&b->prealloc))
-            assert_int_equal(b->env.memory_bytes + PREALLOC_CHUNK + spare, b->env.memory_max);
+            assert_int_equal(b->env.memory_bytes + PREALLOC_CHUNK + headroom, b->env.memory_max);
         b->env.memory_max = 64 << 20;
         if (!prealloc_busy(&b->prealloc))
             prealloc_start(&b->prealloc);

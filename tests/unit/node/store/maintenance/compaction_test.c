@@ -119,7 +119,7 @@ static void recycling_crashes(void **state)
                 rig_kill(rig);
             assert_int_equal(store_phase(rig->store), STORE_READY);
             assert_int_equal(store_markers(rig->store, NULL, 0), 0);
-            uint64_t kept = rig->store->shared.kept != 0;
+            uint64_t kept = rig->store->shared.spare_segment_id != 0;
             assert_int_equal(segment_files(rig), rig_stat(rig, STAT_segments) + kept);
             /* The write in flight may or may not have survived. */
             bool all = true;
@@ -443,12 +443,12 @@ static void kept_file_deleted(void **state)
     enable_compaction(rig);
     fill(rig, &model, 36);
     settle(rig);
-    assert_true(rig->store->shared.kept != 0);
+    assert_true(rig->store->shared.spare_segment_id != 0);
     assert_int_equal(segment_files(rig), rig_stat(rig, STAT_segments) + 1);
     rig->disk.free_bytes = 1u << 20;
     rig_pass(rig, 1100);
     settle(rig);
-    assert_true(rig->store->shared.kept == 0);
+    assert_true(rig->store->shared.spare_segment_id == 0);
     assert_int_equal(segment_files(rig), rig_stat(rig, STAT_segments));
     check_all(rig, &model);
     rig_crash(rig);
@@ -569,9 +569,9 @@ static uint32_t copies_buffered(const struct rig *rig)
     uint32_t odd = 0;
     for (uint32_t p = 1; recluster->memory != NULL && p < RIG_PARTITIONS; p += 2)
         odd += recluster->heads[p] != 0;
-    for (uint32_t i = 0; compaction->memory != NULL && i < COMPACT_OUTS; i++)
-        for (uint32_t k = 0; k < compaction->outs[i].count; k++)
-            odd += compaction->outs[i].copies[k].partition % 2;
+    for (uint32_t i = 0; compaction->memory != NULL && i < COMPACT_OUTPUTS; i++)
+        for (uint32_t k = 0; k < compaction->outputs[i].count; k++)
+            odd += compaction->outputs[i].copies[k].partition % 2;
     return odd;
 }
 
@@ -756,7 +756,7 @@ static uint32_t unread_segments(const struct rig *rig)
     uint32_t unread = 0;
     for (uint32_t i = 0; i < manifest->segments.count; i++) {
         const struct segment *s = manifest_segment(manifest, i);
-        unread += s->state == SEGMENT_LISTED && s->unread;
+        unread += s->state == SEGMENT_LISTED && s->partly_unread;
     }
     return unread;
 }

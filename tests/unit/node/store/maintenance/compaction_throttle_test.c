@@ -289,7 +289,7 @@ static void sealed_at_half(void **state)
         struct segment *s = manifest_segment(manifest, i);
         if (!s->sealed)
             continue;
-        s->copied = s->stored = s->end * 5 / 6 - s->live_records * 24;
+        s->copied_bytes = s->stored = s->end * 5 / 6 - s->live_records * 24;
         s->size = 2 * s->end;
     }
     enable_compaction(rig);

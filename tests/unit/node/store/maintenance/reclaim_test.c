@@ -67,7 +67,7 @@ static void whole(void **state)
     uint64_t id = rig->store->compaction.reclaim.id;
     read_ends(rig, &read);
     assert_int_equal(read.status, 0);
-    assert_int_equal(rig->store->shared.kept, id);
+    assert_int_equal(rig->store->shared.spare_segment_id, id);
     assert_int_equal(check(rig, 1, STAYS, 0, BIG), 0);
 }
 
@@ -83,7 +83,7 @@ static void corrupt(void **state)
     memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, id),
                      location_offset(location) + 300, 4);
     read_ends(rig, &read);
-    assert_int_equal(rig->store->shared.kept, 0);
+    assert_int_equal(rig->store->shared.spare_segment_id, 0);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, id));
     /* No record was lost, because the only live one had been copied. */
     assert_int_equal(store_markers(rig->store, NULL, 0), 0);
@@ -102,7 +102,7 @@ static void unreadable(void **state)
     rig->disk.bad_from = location_offset(location);
     rig->disk.bad_to = rig->disk.bad_from + 512;
     read_ends(rig, &read);
-    assert_int_equal(rig->store->shared.kept, 0);
+    assert_int_equal(rig->store->shared.spare_segment_id, 0);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, id));
     assert_int_equal(store_markers(rig->store, NULL, 0), 0);
     assert_int_equal(check(rig, 1, STAYS, 0, BIG), 0);

@@ -19,7 +19,7 @@ static uint32_t fill(struct recluster *recluster, struct kho_random *random, uin
         uint32_t size = 1 + (uint32_t)kho_random_below(random, SIZE_MAX_DRAWN);
         struct log_copy copy = {.partition = (uint32_t)kho_random_below(random, PARTITIONS),
                                 .value_bytes = size,
-                                .from = number};
+                                .old_location = number};
         memset(bytes, byte_of(number), size);
         if (!recluster_add(recluster, 1 + number % 3, bytes, size, &copy))
             return number - first;
@@ -33,7 +33,7 @@ static void check_all(struct recluster *recluster, uint32_t first, uint32_t coun
     uint32_t partition = 0, found = 0;
     uint64_t numbers = 0;
     while ((item = recluster_peek(recluster, &bytes)) != NULL) {
-        uint32_t number = (uint32_t)item->copy.from;
+        uint32_t number = (uint32_t)item->copy.old_location;
         assert_true(item->copy.partition >= partition);
         assert_true(number >= first && number < first + count);
         assert_int_equal(item->collection, 1 + number % 3);

@@ -39,8 +39,12 @@ static void block_put(struct fixture *b, uint64_t at, uint64_t segment, uint64_t
 static int setup(void **state)
 {
     struct fixture *b = calloc(1, sizeof *b);
-    struct segment segment = {
-        .id = 7, .size = SIZE, .alignment = ALIGNMENT, .sealed = true, .end = END, .last = 9};
+    struct segment segment = {.id = 7,
+                              .size = SIZE,
+                              .alignment = ALIGNMENT,
+                              .sealed = true,
+                              .end = END,
+                              .last_sequence = 9};
     assert_non_null(b);
     env_init(&b->env, 64u << 20, 1);
     b->file = calloc(1, SIZE);
@@ -83,7 +87,7 @@ static void read_end(struct fixture *b)
     struct queue *link = queue_pop(&b->env.outbox);
     assert_non_null(link);
     struct op *op = KHO_CONTAINER_OF(link, struct op, link);
-    b->shared.ops--;
+    b->shared.ops_in_flight--;
     memcpy(op->data, b->file + op->offset, op->len);
     op->result = b->error != 0 ? b->error : (int32_t)op->len;
     b->error = 0;
@@ -121,7 +125,7 @@ static void all_blocks(void **state)
         assert_int_equal(block.intact, i != 5);
     }
     assert_int_equal(next(b, &block), BLOCK_ITER_END);
-    assert_true(b->block_iter.passed <= END - ALIGNMENT);
+    assert_true(b->block_iter.bytes_traversed <= END - ALIGNMENT);
     block_iter_close(&b->block_iter);
     assert_int_equal(block_iter_peek(&b->block_iter, &(uint64_t){1}, &block), BLOCK_ITER_END);
 }
@@ -154,14 +158,14 @@ static void obeys_budget(void **state)
     uint32_t blocks = 0, pauses = 0;
     block_iter_open(&b->block_iter, 0);
     for (;;) {
-        uint64_t budget = 10000, before = b->block_iter.passed;
+        uint64_t budget = 10000, before = b->block_iter.bytes_traversed;
         enum block_iter_status found;
         while ((found = block_iter_peek(&b->block_iter, &budget, &block)) == BLOCK_ITER_FOUND) {
             assert_true(budget > 0);
             blocks++;
             block_iter_advance(&b->block_iter, &block, &budget);
         }
-        assert_true(b->block_iter.passed - before < 10000 + block_span(2u << 20));
+        assert_true(b->block_iter.bytes_traversed - before < 10000 + block_span(2u << 20));
         if (found == BLOCK_ITER_END)
             break;
         if (found == BLOCK_ITER_WAITING) {

@@ -58,7 +58,7 @@ static const uint8_t *need(struct fixture *b, uint64_t offset, size_t length, ui
             struct queue *link = queue_pop(&b->env.outbox);
             assert_non_null(link);
             struct op *op = KHO_CONTAINER_OF(link, struct op, link);
-            b->shared.ops--;
+            b->shared.ops_in_flight--;
             assert_int_equal(op->offset % ALIGNMENT, 0);
             uint64_t left = SIZE - op->offset;
             uint32_t len = (uint32_t)kho_min(kho_min(op->len, left), cut);
@@ -90,7 +90,7 @@ static void anywhere(void **state)
     for (size_t i = 0; i < KHO_COUNT_OF(requests); i++)
         assert_memory_equal(need(b, requests[i].offset, requests[i].length, UINT32_MAX),
                             b->file + requests[i].offset, requests[i].length);
-    assert_false(b->read_window.holes);
+    assert_false(b->read_window.has_holes);
 }
 
 /* An unreadable sector loses only the alignment unit that contains it. */
@@ -99,7 +99,7 @@ static void hole(void **state)
     struct fixture *b = *state;
     b->bad = 5 * ALIGNMENT + 17;
     const uint8_t *bytes = need(b, 0, READ_WINDOW_BYTES, UINT32_MAX);
-    assert_true(b->read_window.holes);
+    assert_true(b->read_window.has_holes);
     for (size_t at = 0; at < READ_WINDOW_BYTES; at += ALIGNMENT) {
         if (at / ALIGNMENT != 5)
             assert_memory_equal(bytes + at, b->file + at, ALIGNMENT);
@@ -114,7 +114,7 @@ static void short_read(void **state)
 {
     struct fixture *b = *state;
     const uint8_t *bytes = need(b, 0, 3 * ALIGNMENT, ALIGNMENT + 100);
-    assert_true(b->read_window.holes);
+    assert_true(b->read_window.has_holes);
     assert_memory_equal(bytes, b->file, ALIGNMENT + 100);
     assert_int_equal(bytes[ALIGNMENT + 100], READ_WINDOW_HOLE);
 }

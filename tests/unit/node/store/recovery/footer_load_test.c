@@ -406,7 +406,7 @@ static void no_space_for_a_lost_footer(void **state)
     assert_int_equal(rig->held_count, 1);
     rig->holds = NULL;
     rig_crash(rig);
-    assert_true(rig->store->shared.tail.count > 2200);
+    assert_true(rig->store->shared.pending_footer.count > 2200);
     for (uint32_t pass = 0; pass < 2; pass++) {
         rig_pass(rig, 60); /* Write an empty commit. */
         for (uint32_t i = 0; i < 20; i++)

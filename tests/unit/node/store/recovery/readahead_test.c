@@ -69,7 +69,7 @@ static void end(struct fixture *b, uint32_t which)
             op->result = -EIO;
     b->reads++;
     b->failed += op->result < 0;
-    b->shared.ops--;
+    b->shared.ops_in_flight--;
     readahead_completed(&b->readahead, op);
     collect(b);
 }
@@ -86,7 +86,7 @@ static int teardown(void **state)
 {
     struct fixture *b = *state;
     end_all(b);
-    assert_int_equal(b->shared.ops, 0);
+    assert_int_equal(b->shared.ops_in_flight, 0);
     readahead_fini(&b->readahead);
     assert_int_equal(b->env.memory_bytes, 0);
     for (int f = 0; f < FILES; f++)

@@ -40,7 +40,7 @@ static void manifest_fill(struct manifest *m)
                              .alignment = 4096,
                              .sealed = true,
                              .end = 8192,
-                             .last = 6,
+                             .last_sequence = 6,
                              .last_checksum = {{4}}};
     struct segment open = {.id = 8, .size = 4u << 20, .alignment = 512};
     assert_int_equal(manifest_add_segment(m, &sealed), 0);
@@ -151,29 +151,29 @@ static void manifest_reclaims(void **state)
                             .alignment = 4096,
                             .sealed = true,
                             .end = 8192,
-                            .last = i * 10,
+                            .last_sequence = i * 10,
                             .last_checksum = {{(uint8_t)i}}};
         struct damage damage = {.segment = i, .offset = 4096, .length = 192};
         assert_int_equal(manifest_add_segment(&m, &s), 0);
         manifest_add_damage(&m, &damage);
     }
     assert_int_equal(manifest_reclaim(&m, 1), 0);
-    assert_int_equal(manifest_segment(&m, 0)->last, 20);
+    assert_int_equal(manifest_segment(&m, 0)->last_sequence, 20);
     assert_int_equal(manifest_segment(&m, 0)->last_checksum.bytes[0], 2);
     assert_int_equal(m.damages.count, 3);
     assert_int_equal(manifest_reclaim(&m, 0), 0);
     assert_int_equal(m.base, 20);
     assert_int_equal(m.base_checksum.bytes[0], 2);
     assert_int_equal(manifest_reclaim(&m, 3), 0);
-    assert_int_equal(manifest_segment(&m, 2)->last, 40);
+    assert_int_equal(manifest_segment(&m, 2)->last_sequence, 40);
     assert_int_equal(m.newest, 2);
     manifest_free_slot(&m, 1);
     manifest_reclaimed_file_gone(&m, 2);
     struct segment next = {.id = 7, .size = 4u << 20, .alignment = 4096};
     uint32_t slot;
-    assert_int_equal(manifest_take_slot(&m, &slot), 0);
+    assert_int_equal(manifest_reserve_slot(&m, &slot), 0);
     assert_int_equal(slot, 1);
-    manifest_list(&m, slot, &next);
+    manifest_list_segment(&m, slot, &next);
     assert_int_equal(m.listed, 2);
     size_t length = manifest_length(&m);
     manifest_encode(&m, bytes);
@@ -447,37 +447,37 @@ static void strays(void **state)
     struct rig *rig = *state;
     rig_ready(rig);
     put_commits(rig, 0, 3);
-    struct memory_file *spare = NULL;
-    for (int i = 0; i < MEMORY_FILES && spare == NULL; i++)
+    struct memory_file *unused_file = NULL;
+    for (int i = 0; i < MEMORY_FILES && unused_file == NULL; i++)
         if (rig->disk.files[i].named == false)
-            spare = &rig->disk.files[i];
-    assert_non_null(spare);
+            unused_file = &rig->disk.files[i];
+    assert_non_null(unused_file);
     struct memory_file *segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
-    free(spare->data);
-    free(spare->stable);
-    *spare = *segment;
-    spare->data = calloc(1, segment->capacity);
-    spare->stable = calloc(1, segment->capacity);
-    spare->name.id = spare->stable_name.id = 70;
-    memcpy(spare->data, segment->data, 4096);
-    memcpy(spare->stable, segment->data, 4096);
+    free(unused_file->data);
+    free(unused_file->stable);
+    *unused_file = *segment;
+    unused_file->data = calloc(1, segment->capacity);
+    unused_file->stable = calloc(1, segment->capacity);
+    unused_file->name.id = unused_file->stable_name.id = 70;
+    memcpy(unused_file->data, segment->data, 4096);
+    memcpy(unused_file->stable, segment->data, 4096);
     rig_crash(rig);
     assert_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 70));
     assert_int_equal(check(rig, 1, 100), 0);
 
     for (int i = 0; i < MEMORY_FILES; i++)
         if (!rig->disk.files[i].named && !rig->disk.files[i].stable_named)
-            spare = &rig->disk.files[i];
+            unused_file = &rig->disk.files[i];
     segment = memory_disk_file(&rig->disk, FILE_SEGMENT, 1);
-    free(spare->data);
-    free(spare->stable);
-    *spare = *segment;
-    spare->data = calloc(1, segment->capacity);
-    spare->stable = calloc(1, segment->capacity);
-    spare->name.id = spare->stable_name.id = 71;
-    memcpy(spare->data, segment->data, 8192);
-    memcpy(spare->stable, segment->data, 8192);
-    spare->used = spare->stable_used = 8192;
+    free(unused_file->data);
+    free(unused_file->stable);
+    *unused_file = *segment;
+    unused_file->data = calloc(1, segment->capacity);
+    unused_file->stable = calloc(1, segment->capacity);
+    unused_file->name.id = unused_file->stable_name.id = 71;
+    memcpy(unused_file->data, segment->data, 8192);
+    memcpy(unused_file->stable, segment->data, 8192);
+    unused_file->used = unused_file->stable_used = 8192;
     rig_crash(rig);
     assert_non_null(memory_disk_file(&rig->disk, FILE_SEGMENT, 71));
     assert_int_equal(check(rig, 1, 100), KHO_EUNKNOWN);
