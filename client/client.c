@@ -201,7 +201,8 @@ void client_disconnected(struct client *client, int32_t conn, int error, struct 
 
 void client_tick(struct client *client, struct kho_now now)
 {
-    epoch_tick(client, now); /* first, so that calls that need the newest map start with it */
+    /* This runs first, so that the timers below see the newer map if a call needs it. */
+    epoch_tick(client, now);
     call_timers_run(client, now);
     etcd_watch_tick(client, now);
     relay_tick(client, now);

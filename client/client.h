@@ -76,8 +76,9 @@ struct client_op *client_next_op(struct client *client);
  * reason why there is none, or with KHO_EDEADLINE. */
 int client_opened(struct client *client, void *context, struct kho_now now, kho_call_id *ret_call);
 void client_cancel(struct client *client, kho_call_id call, struct kho_now now);
-/* Requests one CLIENT_CAPACITY result for when the bytes in flight have fallen to half of the
- * limit. */
+/* Requests a single CLIENT_CAPACITY result. It is delivered once at most half of
+ * `inflight_bytes_max` is in flight, and the smallest call that was refused for lack of capacity
+ * would be accepted. */
 void client_on_capacity(struct client *client, void *context);
 /* Starts to close the client, which first finishes its calls. The last result is CLIENT_CLOSED. */
 void client_close(struct client *client, void *context, struct kho_now now);

@@ -353,7 +353,8 @@ void session_flush(struct client *client, struct session *session, struct kho_no
                         has_replica_ops ? SEND_STREAM_BYTES : KHO_FRAME_MAX);
         send_requests(client, session, block, now);
         int status = key_ops ? send_key_ops(client, session, block, now) : 0;
-        /* Ops that did not fit beside the large value go first in the next buffer. */
+        /* If replica ops did not fit after the large value's DATA frame, they go before it in the
+         * next buffer. */
         session->stream_goes_last =
             has_replica_ops && !stream_after_ops && send_has_replica_ops(session);
         if (stream_after_ops)
@@ -367,6 +368,8 @@ void session_flush(struct client *client, struct session *session, struct kho_no
         }
         send_emit(client, session, block);
         if (send_has_compression_batch(client, block))
-            return; /* the completion of this send starts the next step */
+            /* Let this batch go out before the next is compressed. The completion of the send
+             * starts another step, which continues. */
+            return;
     }
 }

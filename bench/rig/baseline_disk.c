@@ -233,8 +233,13 @@ int baseline_run(struct baseline *baseline, const struct baseline_plan *plan,
         (struct baseline_figures){.requests = baseline->latency.count,
                                   .seconds = (double)(clock_ns() - began_ns) / 1e9,
                                   .p50_ns = histogram_percentile(&baseline->latency, 50)};
-    /* Closing the ring waits for the requests that an error left in flight. The buffers are freed
-     * only after that. */
+    /* After an error, requests may be in flight. They use the buffers until they complete. */
+    struct io_uring_cqe *cqe;
+    for (in_flight -= io_uring_sq_ready(&run.ring); in_flight > 0; in_flight--) {
+        while (io_uring_wait_cqe(&run.ring, &cqe) == -EINTR)
+            continue;
+        io_uring_cq_advance(&run.ring, 1);
+    }
     io_uring_queue_exit(&run.ring);
     free(run.memory);
     return error == 0 ? 0 : report_error("a read or write of the baseline file failed", error);

@@ -20,7 +20,8 @@ struct admin_kind {
     void (*finish)(struct client *client, struct admin_call *admin, int status, struct kho_now now);
     /* Returns the status of a call whose deadline has passed. `status` is the default. */
     int (*timeout_status)(struct admin_call *admin, int status);
-    /* Reacts to a new map. If the call is waiting afterwards, it is started at once. */
+    /* Reacts to a new map. If `waiting` is set when this returns, `start` runs without further
+     * delay. */
     void (*map_changed)(struct client *client, struct admin_call *admin, struct kho_now now);
     /* Frees the memory of the result, after the result has been delivered. */
     void (*free_result)(struct client *client, struct admin_call *admin);

@@ -2,8 +2,9 @@
  *
  * The call opens an ad hoc connection to every node. Each HELLO reports the node's incarnation and
  * shard count. When all nodes have responded, the call builds the map of epoch 1 and installs it in
- * the client. The first node becomes the map authority. It commits the map on condition that it has
- * none, so two admins cannot create two clusters with it. The other nodes get the map afterwards.
+ * the client. The first node becomes the map authority. It commits the map only if it has no map
+ * yet, so two admins cannot create two clusters with the same first node. The other nodes get the
+ * map afterwards.
  *
  * The call fails if the plan is invalid, or if a node cannot be reached, speaks another protocol,
  * already has a map, is listed twice, refuses the map or does not respond before the deadline. The
@@ -51,7 +52,7 @@ static void init_cancel_requests(struct client *client, struct cluster_init *ini
         request_drop(client, &init->nodes[i].push);
 }
 
-/* Ends the call. If `status` is an error, the message has been written. */
+/* Ends the call. If `status` is an error, the caller must already have written init->message. */
 static void init_end(struct client *client, struct cluster_init *init, int status,
                      struct kho_now now)
 {
@@ -125,7 +126,7 @@ static int init_node_error(struct cluster_init *init, uint32_t index, int status
     return status;
 }
 
-/* Reports why the session to a node broke. Returns the error. */
+/* Writes to init->message why the session to a node broke. Returns the error. */
 static int init_session_error(struct cluster_init *init, uint32_t index)
 {
     const struct session *session = init->nodes[index].adhoc->sessions[0];
@@ -313,7 +314,8 @@ static int init_check_node(struct cluster_init *init, uint32_t index)
     return session->state == SESSION_UP ? init_identify(init, index, &session->hello) : 0;
 }
 
-/* Reports the first node that the call is still waiting for. Returns the error. */
+/* Writes a timeout message to init->message, naming the first node that the call is still waiting
+ * for. Returns the error. */
 static int init_timeout_error(struct cluster_init *init)
 {
     uint32_t index = 0;

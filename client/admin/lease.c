@@ -8,7 +8,7 @@
  * the map authority, so that repair continues while etcd is down.
  *
  * For each node there are two phases:
- *   PROBE    An empty PROBE shows whether the node is up, and its HELLO whether it has leases.
+ *   PROBE    An empty PROBE shows whether the node is up, and its HELLO whether it supports leases.
  *   REQUEST  The client sends LEASE.
  *
  * A node is skipped if it is unreachable, has an outdated map, or is too old to support leases. */

@@ -7,8 +7,8 @@
  * and such differences are reported too.
  *
  * A node that cannot be queried gets an error status in DIGESTS, and its partitions count as
- * `unreached` in VERIFY. If a node does not have the current map yet, the call waits for it as long
- * as for an unavailable node. The call fails only if there is no map, memory runs out, the
+ * `unreached` in VERIFY. If a node does not have the current map yet, the call queries it again for
+ * up to client->unavailable_after_ns. The call fails only if there is no map, memory runs out, the
  * collection does not exist, or the deadline passes. */
 #include "client/admin/verify.h"
 

@@ -255,7 +255,8 @@ int submission_end(struct kho *client, const struct submission *s, kho_call_id *
     return 0;
 }
 
-/* The etcd client has run no op, so it closes synchronously and nothing remains to do. */
+/* Runs if kho_open() fails. The etcd client has then run no op, so etcd_close() calls this before
+ * it returns, and nothing remains to do. */
 static void on_unopened_closed(void *owner)
 {
     (void)owner;

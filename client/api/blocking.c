@@ -47,7 +47,8 @@ struct job {
     size_t count;          /* number of items, page size of a listing, or memory limit of a scan */
     struct kho_scan *scan; /* NULL until the scan is opened */
     const struct kho_cursor *from;
-    /* `count` is the array's capacity on input, and the number of errors on output. */
+    /* For JOB_PEER_ERRORS: the caller's array. The job's `count` is the array's capacity on input,
+     * and the number of errors on output. */
     struct kho_peer_error *errors;
     unsigned flags;
     int separator;
@@ -371,7 +372,8 @@ static int job_run(struct job *job, uint32_t deadline_ms)
     return status;
 }
 
-/* Runs a job that produces results. The caller owns them on success. */
+/* Runs a job that produces results. On success, the caller owns *ret_results. On failure, the
+ * results are freed. */
 static int job_run_for_results(struct job *job, uint32_t deadline_ms,
                                struct kho_results **ret_results)
 {
@@ -594,7 +596,7 @@ int kho_blocking_scan(struct kho_blocking *client, const char *collection, size_
             status = each(page->records, page->count, arg);
         os_release(&client->heap, job.results);
     }
-    /* If this fails, the scan is freed when the client closes. */
+    /* If closing the scan fails, the scan is freed when the client closes. */
     (void)job_run(&closing, KHO_DEADLINE_MAX_MS);
     return status;
 }

@@ -1,4 +1,5 @@
-/* cluster_info.h: the memory behind the result of kho_cluster. */
+/* cluster_info.h: a cache that holds the names and the collection list to which the result of
+ * kho_cluster() points. */
 #ifndef KHO_CLIENT_API_CLUSTER_INFO_H
 #define KHO_CLIENT_API_CLUSTER_INFO_H
 

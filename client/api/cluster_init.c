@@ -72,6 +72,7 @@ int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_plan *plan
     result->cb = cb;
     result->arg = arg;
     net_start(&client->net);
-    kho_close(client, on_init_closed, result); /* the client closes only after the call has ended */
+    /* kho_close() waits for the call submitted above, so it does not cancel that call. */
+    kho_close(client, on_init_closed, result);
     return 0;
 }

@@ -119,8 +119,9 @@ void call_end(struct client *client, struct call *call, int status)
     KHO_ASSERT(!call->ended);
     KHO_ASSERT(call->kind != NULL);
     call->ended = true;
-    /* To the application, KHO_EBUSY means that the client's own buffer is full. A KHO_EBUSY at this
-     * point came from a node, so it is reported as KHO_ENODEBUSY. */
+    /* To the application, KHO_EBUSY means that the client's own buffer is full. That error is only
+     * returned at submission. A call that ends with KHO_EBUSY got it from a node, so it is reported
+     * as KHO_ENODEBUSY. */
     call->done.status = status == KHO_EBUSY ? KHO_ENODEBUSY : status;
     call->done.last = true;
     call_timer_set(client, call, CLIENT_NEVER);

@@ -12,13 +12,15 @@ struct call_kind {
     /* Runs once at the time given to call_timer_set(), and may set the timer again. If the deadline
      * has passed, it must end the call. */
     void (*timer)(struct client *client, struct call *call, struct kho_now now);
-    /* Runs when the caller cancels. It must end the call with KHO_ECANCELED before it returns. */
+    /* Runs when the application cancels the call. It must end the call with KHO_ECANCELED before it
+     * returns. */
     void (*cancel)(struct client *client, struct call *call, struct kho_now now);
     /* Runs when a newer map has become current. Requests in flight have already ended with
      * KHO_EEPOCHOLD. */
     void (*map_changed)(struct client *client, struct call *call, struct kho_now now);
-    /* If set, the client need not adopt a newer map for this call. It may keep the current map
-     * while most nodes still serve it (rpc/epoch.h). */
+    /* A call with a `map_changed` callback normally makes the client adopt a newer map at once. If
+     * this is set, it does not: the client may keep the current map while most nodes still serve it
+     * (rpc/epoch.h). */
     bool accepts_older_map;
     /* Frees the call after its result was delivered, or when the client is destroyed. It must drop
      * the call's requests that are still in flight with request_drop(). */
@@ -44,8 +46,9 @@ struct call {
     uint64_t timer_ns;       /* CLIENT_NEVER if no timer is set */
     uint64_t deadline_ns;    /* CLIENT_NEVER if there is no deadline, as in a repair */
     bool ended;
-    /* If set, the call stays allocated after `release` has run, and its kind must call
-     * call_unregister() before it frees the call. */
+    /* If set, the call keeps its id and may stay allocated after its result was delivered and
+     * `release` has run. The code of its kind must then call call_unregister() before it frees the
+     * call. */
     bool outlives_result;
     struct client_done done; /* the result; the kind's code fills it in before call_end() */
 };
@@ -56,12 +59,13 @@ struct call {
  * and the caller frees the call. */
 int call_begin(struct client *client, struct call *call, const struct call_kind *kind,
                enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now);
-/* Like call_begin(), for a call that is the first member of a block from client_allocate(). Frees
- * the block on failure. On success, stores the id in `ret_call` unless that is NULL. */
+/* Like call_begin(), for a call that is the first member of a struct from client_allocate(). Frees
+ * that struct on failure. On success, stores the id in `ret_call` unless that is NULL. */
 int call_submit(struct client *client, struct call *call, const struct call_kind *kind,
                 enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now,
                 kho_call_id *ret_call);
-/* The `release` callback for a call that owns only its block from client_allocate(). */
+/* The `release` callback for a call that owns no memory except its own struct from
+ * client_allocate(). */
 void call_free(struct client *client, struct call *call);
 /* Sets the call's timer, or clears it if `mono_ns` is CLIENT_NEVER. It cannot fail, because
  * call_begin() has reserved the memory. */
@@ -69,8 +73,8 @@ void call_timer_set(struct client *client, struct call *call, uint64_t mono_ns);
 /* Ends the call with `status`. The result is delivered after the current step. Each call is ended
  * exactly once. */
 void call_end(struct client *client, struct call *call, int status);
-/* Frees the call's id and timer entry. The client does this before `release`, unless
- * `outlives_result` is set. */
+/* Releases the call's id for reuse and clears its timer. It does not free the call. The client does
+ * this before `release`, unless `outlives_result` is set. */
 void call_unregister(struct client *client, struct call *call);
 /* Cancels the call with this id. Does nothing if there is no such call, or if it has ended. */
 void call_cancel(struct client *client, kho_call_id id, struct kho_now now);

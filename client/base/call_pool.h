@@ -1,9 +1,9 @@
 /* call_pool.h: caches the memory of finished calls for reuse.
  *
- * A batched call occupies one block of a few hundred KiB. When several end at once, the C library
- * returns their memory to the system, and the next calls take a page fault for every four records.
- * The pool avoids this by keeping up to CALL_POOL_BLOCKS_MAX blocks of at most CALL_POOL_BYTES_MAX
- * each until the client is closed.
+ * A batched call occupies one block of heap memory of a few hundred KiB. When several end at once,
+ * the C library returns their memory to the system, and the next calls take a page fault for every
+ * four records. The pool avoids this by keeping up to CALL_POOL_BLOCKS_MAX blocks of at most
+ * CALL_POOL_BYTES_MAX each until the client is closed.
  *
  * Calls with one small record arrive at a rate of 100,000 or more per second. Their blocks all have
  * CALL_POOL_BYTES_SMALL bytes, and the pool keeps up to CALL_POOL_SMALL_MAX of them (1 MiB) in a

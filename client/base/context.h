@@ -27,8 +27,8 @@
 #define CLIENT_NEVER UINT64_MAX
 
 /* By default, a value of at least this many bytes is compressed on its own. Two or more smaller
- * values fit into one write block (kv/write_block.h), and compress better together. The gain is 25
- * % for values of 2 KiB, and 5 % for values of this size. */
+ * values fit into one write block (kv/write_block.h). Compared with compressing each alone, that
+ * gains 25 % for values of 2 KiB, but only 5 % for values of this size. */
 #define CLIENT_COMPRESS_MIN 8000u
 
 /* The request that a key op makes to one replica (kv/types.h). */
@@ -90,7 +90,8 @@ struct newer_map {
     uint64_t epoch, hash;
     uint64_t probe_ns; /* when to probe the nodes that have not responded recently */
     uint64_t wait_ns;  /* the current interval between probes */
-    bool reverted;     /* the client adopted this map too early, and went back */
+    /* The client had adopted this map too early, and has returned to an older one. */
+    bool reverted;
 };
 
 struct client {
@@ -102,7 +103,7 @@ struct client {
      * doubt, so that a later write cannot get the same version for another value (R6). */
     uint32_t writer;
     uint64_t version_serial;    /* supplies the low bits of our version counters */
-    bool has_written;           /* some write has begun to send its record */
+    bool has_written;           /* this client has started the write phase of at least one write */
     uint32_t update_serial;     /* numbers the maps that this client proposes */
     struct kho_id lease_holder; /* our identity as a lease holder; zero until first needed */
     uint32_t default_deadline_ms;
@@ -148,10 +149,11 @@ struct client {
     uint32_t rotation_reads_left; /* reads until `read_rotation` advances */
     int map_error;                /* the latest reason why there is no map yet */
     /* The epoch of a committed map that this client must still push to a majority of the nodes
-     * (map/etcd_watch.c). It has no effect unless it equals the current epoch. */
+     * (map/etcd_watch.c). The value is ignored unless it equals the epoch of the current map. */
     uint64_t undistributed_epoch;
     struct relay *relay; /* NULL until a node is found to be behind */
-    bool relay_enabled;  /* set by the first read, write or map refresh (relay.h) */
+    /* The client relays maps only after its first read, write or map refresh (relay.h). */
+    bool relay_enabled;
 
     /* A map refresh: the client requests a newer map, because a call names an unknown
      * collection. */
@@ -176,7 +178,8 @@ struct client {
     uint64_t inflight_bytes;
     uint64_t retained_bytes; /* bytes of ended calls that are retained for lagging replicas */
     struct queue retained;   /* the retained calls, oldest first */
-    /* Writes that the client abandoned before all R replicas had them. */
+    /* The number of writes that the client stopped sending before all R replicas had acknowledged
+     * them. */
     uint64_t writes_abandoned;
     uint64_t writes_abandoned_reported; /* how many of those a flush has reported */
     uint64_t write_serial;              /* serial number of the latest writing call */
@@ -189,7 +192,8 @@ struct client {
     struct call capacity_call;
     struct call closing_call;
     bool capacity_wanted;
-    /* Size of the smallest call that was refused because the buffer was full. */
+    /* Size of the smallest call that was refused for exceeding `inflight_bytes_max` since the last
+     * capacity notification, or 0. */
     uint64_t refused_bytes;
     bool closing;
     bool drained; /* all calls have ended, and the sessions are being closed */

@@ -67,7 +67,8 @@ void etcd_op_drop(struct etcd_op *op);
 /* Frees all ops. client_destroy() calls it when the driver no longer uses them. */
 void etcd_ops_destroy(struct client *client);
 
-/* For the driver, if options.etcd is set: take the next op from the outbox, and report a result. */
+/* For the driver, if options.etcd is set. client_next_etcd_op() takes the next op from the outbox,
+ * or returns NULL. client_etcd_reported() passes a result or an event of an op to the core. */
 struct etcd_op *client_next_etcd_op(struct client *client);
 void client_etcd_reported(struct client *client, struct etcd_op *op,
                           const struct etcd_op_report *report, struct kho_now now);

@@ -75,7 +75,7 @@ struct client_done {
         struct kho_lease lease;
         struct {
             const char *message; /* empty on success */
-            const uint8_t *map;  /* NULL unless the cluster exists */
+            const uint8_t *map;  /* the cluster's map; NULL unless the cluster exists */
             size_t map_len;
         } init;
     };

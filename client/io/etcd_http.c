@@ -200,8 +200,9 @@ static void on_timer(uv_timer_t *timer)
     long ms = -1;
     curl_multi_socket_action(etcd->multi, CURL_SOCKET_TIMEOUT, 0, &running);
     finish_all(etcd);
-    /* This module may have overwritten libcurl's timeout with its own. libcurl announces its
-     * timeout only when it changes, so restore it here. */
+    /* libcurl and this module share the timer, and this module starts it with no delay to report a
+     * failure. That overwrites libcurl's timeout. libcurl announces its timeout only when it
+     * changes, so restore it here. */
     if (!etcd->closing && !uv_is_active((const uv_handle_t *)timer) &&
         curl_multi_timeout(etcd->multi, &ms) == CURLM_OK && ms >= 0)
         uv_timer_start(timer, on_timer, (uint64_t)kho_max(ms, 1L), 0);
@@ -351,7 +352,8 @@ static bool set_options(struct etcd_request *request)
            (etcd->key == NULL || curl_easy_setopt(easy, CURLOPT_SSLKEY, etcd->key) == CURLE_OK);
 }
 
-/* Starts a request. If that fails, the timer's callback reports the failure. */
+/* Starts a request. If that fails, it stores the error and starts the timer, whose callback reports
+ * the failure later. */
 static void request_begin(struct etcd_request *request)
 {
     struct etcd *etcd = request->etcd;

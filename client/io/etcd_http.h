@@ -18,12 +18,13 @@ int etcd_create(uv_loop_t *loop, const struct kho_options *options, etcd_report_
                 void *owner, struct etcd **ret_etcd);
 /* Starts an op. It is reported later, or within this call if memory is exhausted. */
 void etcd_start(struct etcd *etcd, struct etcd_op *op);
-/* Appends the members whose latest request failed to the `count` entries of `errors`, as far as
- * `capacity` allows. Returns the new count, which includes the entries that did not fit. */
+/* Appends one entry to `errors` for each etcd member whose latest request failed. The array already
+ * has `count` entries, and has room for `capacity` in total. Returns the new count, which includes
+ * the entries that did not fit. */
 size_t etcd_peer_errors(const struct etcd *etcd, struct kho_peer_error *errors, size_t capacity,
                         size_t count);
 /* Abandons the ops in flight without reporting them. Once the loop has released all handles, this
- * frees the client and runs `closed`, possibly within the call. */
+ * frees `etcd` and runs `closed`, possibly before etcd_close() returns. */
 void etcd_close(struct etcd *etcd, void (*closed)(void *owner));
 
 #endif

@@ -156,7 +156,8 @@ static json_t *parse(long http, const char *text, size_t len, int *ret_status)
     return response;
 }
 
-/* Every successful response has a header, and a cluster id is never 0. */
+/* Reads the etcd cluster id and the revision from the response's header. Every successful response
+ * has a header, and a cluster id is never 0, so an id of 0 gives KHO_EMALFORMED. */
 static int parse_header(const json_t *response, struct etcd_op_report *report)
 {
     const json_t *header = json_object_get(response, "header");
@@ -223,8 +224,9 @@ char *etcd_json_token(long http, const char *text, size_t len, int *ret_status)
     return copy;
 }
 
-/* After any change to a user or role, etcd rejects older signed tokens as invalid arguments, so the
- * message text must be checked too. */
+/* etcd normally rejects an expired token with GRPC_UNAUTHENTICATED. After any change to a user or
+ * role, however, it rejects older signed tokens as invalid arguments. Only the message text
+ * identifies that case. */
 bool etcd_json_token_expired(long http, const char *text, size_t len)
 {
     static const char old[] = "revision of auth store is old";

@@ -6,8 +6,8 @@
 
 #include "client/base/etcd_op.h"
 
-/* Returns the request body for an op, which the caller frees with free(), or NULL without
- * memory. */
+/* Returns the request body for an op, which the caller frees with free(). Returns NULL if memory
+ * runs out. */
 char *etcd_json_request(const struct etcd_op *op);
 /* Returns the static URL path for this kind of op. */
 const char *etcd_json_path(enum etcd_op_kind kind);
@@ -19,8 +19,8 @@ char *etcd_json_authenticate(const char *user, const char *password);
  * ended the stream. */
 void etcd_json_response(enum etcd_op_kind kind, long http, const char *text, size_t len,
                         struct etcd_op_report *ret_report, uint8_t **ret_value, bool *ret_ended);
-/* Returns the token in a response, which the caller frees with free(). On failure it returns NULL
- * and sets *ret_status. */
+/* Returns the auth token in an authentication response. The caller frees it with free(). On failure
+ * it returns NULL and sets *ret_status. */
 char *etcd_json_token(long http, const char *text, size_t len, int *ret_status);
 /* Returns true if the response says that the token is no longer valid. */
 bool etcd_json_token_expired(long http, const char *text, size_t len);

@@ -58,7 +58,8 @@ struct sock {
 
 /* The lookup of a host name. It may outlast the core's connect timeout, because each dead name
  * server costs 5 s. It is therefore independent of any connection: a retry waits for the same
- * lookup or uses its result. An expired result is kept, and is used if no name server responds. */
+ * lookup or uses its result. A result older than LOOKUP_TTL_NS is kept, and is used if no name
+ * server responds to the next lookup. */
 struct lookup {
     uv_getaddrinfo_t request;
     struct net *net;
@@ -148,7 +149,8 @@ static void conn_free(struct conn *conn)
     os_release(&net->heap, conn);
 }
 
-/* Ends a failed connect and frees its handle. The core may still close the handle. */
+/* Ends a failed CONNECT op and the queued sends, and frees the connection. The core may still
+ * submit a CLOSE op for the handle, and that op succeeds. */
 static void conn_fail(struct conn *conn, int error)
 {
     KHO_ASSERT(conn->connect != NULL && conn->sock == NULL);
@@ -231,8 +233,8 @@ static void conn_record_error(struct conn *conn, int error)
         conn->error = error;
 }
 
-/* Starts an attempt at the next address. Fails the connection if none is left and none is pending.
- */
+/* Starts a connection attempt to the host's next address. If all addresses have been tried and no
+ * attempt is pending, the CONNECT op fails. */
 static void conn_try_next_address(struct conn *conn)
 {
     queue_remove(&conn->racing);
@@ -471,7 +473,8 @@ static void conn_resolved(struct conn *conn, int error)
     conn_begin(conn);
 }
 
-/* Translates the status of a look-up that returned no address. */
+/* Converts libuv's status of a lookup that returned no address into the error for the CONNECT
+ * op. */
 static int lookup_error(int status)
 {
     switch (status) {
@@ -510,7 +513,8 @@ static void on_lookup(uv_getaddrinfo_t *request, int status, struct addrinfo *in
         lookup_free(lookup);
 }
 
-/* Returns the lookup for the host, creating it if necessary, or NULL without memory. */
+/* Returns the lookup entry for the host, and creates it if necessary. It does not start the lookup.
+ * Returns NULL if memory runs out. */
 static struct lookup *lookup_get(struct net *net, const char *host)
 {
     QUEUE_FOREACH (link, &net->lookups) {
@@ -783,7 +787,8 @@ static void net_hook(struct net *net, bool after_poll)
             net_hooks_close(net);
         return;
     }
-    /* An expired deadline is handled in the step after the poll. */
+    /* Deadlines are checked only after a poll (net_may_tick()). If one has expired before the poll,
+     * request a step, so that the poll does not block. */
     net->polled_ns = os_now().mono_ns;
     if (!after_poll && net->polled_ns >= net->core->deadline(net->owner))
         net->step_due = true;

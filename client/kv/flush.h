@@ -9,7 +9,7 @@ int client_flush(struct client *client, uint32_t deadline_ms, void *context, str
 /* Notes that the write call with this serial number has settled: each of its writes has reached all
  * replicas, or the client has stopped sending it. */
 void flush_settled(struct client *client, uint64_t serial);
-/* Ends the flushes that have nothing left to wait for. The client calls it at the end of a step. */
+/* Ends the flushes that have nothing left to wait for. client_step_end() calls it. */
 void flushes_end(struct client *client);
 
 #endif

@@ -58,8 +58,8 @@ void hedge_frame_packed(struct session *session, struct request_frame *frame, st
         queue_push(&session->unhedged[frame->kind], &frame->unhedged);
 }
 
-/* Restarts the clock of the frames in this send. The step that packed them may have been long, and
- * that time must not count against the node. */
+/* Resets `sent_ns` of the frames in this send to now. The step that packed them may have been long,
+ * and that time must not count as the node's latency. */
 void hedge_sent(struct session *session, uint64_t send_serial, struct kho_now now)
 {
     for (size_t i = 0; i < KHO_COUNT_OF(hedge_kinds); i++) {
@@ -73,9 +73,9 @@ void hedge_sent(struct session *session, uint64_t send_serial, struct kho_now no
     }
 }
 
-/* Updates the running estimate of the median over all sessions. `p99` is one session's 99th
- * percentile. The estimate moves towards it by at most an eighth, so a minority of slow nodes
- * cannot move the estimate far. */
+/* Updates the running estimate of the median of the sessions' 99th percentiles. `p99` is one
+ * session's 99th percentile. The estimate moves towards it by at most an eighth of its own value,
+ * so a minority of slow nodes cannot move the estimate far. */
 static void hedge_update_median(struct client *client, enum replica_op_kind kind, uint64_t p99)
 {
     uint64_t *median = &client->hedge_after_ns[kind];
@@ -147,9 +147,9 @@ void hedge_session_broke(struct client *client, struct session *session, struct 
     hedge_move_waiting(client, session, now);
 }
 
-/* Returns true if reads are queued on the session and have not been moved since the node fell
- * silent. They are moved only once per silence, because a read that is queued here again had no
- * other replica to go to. */
+/* Returns true if reads wait to be sent on the session, and hedge_move_waiting() has not run since
+ * the node last responded. Reads are moved to other replicas only once per period of silence,
+ * because a read that is queued here again had no other replica to go to. */
 static bool hedge_waiting_stuck(const struct session *session)
 {
     return session->waiting_count[REPLICA_OP_READ] + session->waiting_count[REPLICA_OP_PROBE] > 0 &&

@@ -109,8 +109,9 @@ static bool key_op_choose_version(struct client *client, struct key_op *key_op, 
     return true;
 }
 
-/* Estimates the lowest clock among the replicas from their last reported times. Returns 0 if fewer
- * than a read quorum have reported a time. */
+/* Estimates the current time of the slowest clock among the replicas: each one's last reported time
+ * plus the time that has passed since. Returns 0 if fewer than a read quorum have reported a
+ * time. */
 static uint64_t key_op_estimate_node_time(const struct key_op *key_op, struct kho_now now)
 {
     uint64_t lowest = UINT64_MAX;
@@ -314,8 +315,9 @@ static void key_op_query_done(struct client *client, struct key_op *key_op, stru
 }
 
 /* Returns false if no correct node can have sent this response. Either its version is so high that
- * no write could follow it, or its purge watermark lies in the future. Such a response is not a
- * vote, so other replicas have to make up the quorum. */
+ * no write could follow it, or its purge watermark is both above the map's and more than
+ * KHO_COUNTER_AHEAD_MS ahead of the node's clock. Such a response is not a vote, so other replicas
+ * have to make up the quorum. */
 static bool key_op_query_plausible(const struct client *client,
                                    const struct wire_probe_response *response, uint64_t wall_ms)
 {
@@ -381,9 +383,9 @@ static void key_op_check_query(struct client *client, struct key_op *key_op, str
 
 /* --- Write ------------------------------------------------------------------------------------ */
 
-/* Returns true if this refusal proves that the replica does not have the version. A disk failure
- * does not, because a write in flight may reappear when the node restarts. Neither does an unknown
- * error. */
+/* Returns true if this refusal proves that the replica did not store the write. A disk failure does
+ * not prove it, because the record may have reached the disk and reappear when the node restarts.
+ * Neither does an error that is not listed here. */
 static bool key_op_refusal_is_certain(int status)
 {
     switch (status) {
@@ -425,15 +427,17 @@ static void key_op_refused(struct client *client, struct replica_op *replica_op,
     replica_op->stale = status == KHO_ESTALE;
     if (key_op_refusal_is_certain(status) && !replica_op->sent_twice)
         replica_op->maybe_stored = false;
-    /* A conflict means that R6 was violated somewhere, so it takes priority over other errors. */
+    /* A conflict means that one version names two values, which violates R6. No later refusal
+     * replaces that error. */
     if (key_op->refusal != KHO_ECONFLICT)
         key_op->refusal = status;
 }
 
-/* Returns true if a replica that refused the write with KHO_ETOOFAR should get it again as a
- * write-back. That is the case if the version did not come from a clock: it directly follows an
- * existing version, or it came with a token. Sending a write-back does not bypass R7's check for
- * stale writes, because KHO_ETOOFAR shows that the version is above the purge watermark. */
+/* Returns true if a replica that refused the write with KHO_ETOOFAR (the version is too far ahead
+ * of its clock) should get it again as a write-back, which is exempt from that check. That is the
+ * case if the version did not come from a clock: it directly follows an existing version, or it
+ * came with a token. Sending a write-back does not bypass R7's check for stale writes, because
+ * KHO_ETOOFAR shows that the version is above the purge watermark. */
 static bool key_op_resend_as_write_back(const struct replica_op *replica_op)
 {
     const struct key_op *key_op = replica_op->key_op;
@@ -467,9 +471,10 @@ void key_op_write_response(struct client *client, struct replica_op *replica_op,
         key_op_retained_end(client, key_op);
 }
 
-/* Handles a write that can no longer reach a quorum: ends it, or repeats the version query if R7
- * allows that. It first waits for requests in flight to reachable replicas, because their responses
- * distinguish "not applied" from "in doubt". */
+/* Handles a write that can no longer reach a quorum. It first waits for requests in flight to
+ * reachable replicas, because their responses distinguish "not applied" from "in doubt". If a
+ * replica refused the write as stale and none may have stored it, the version query is then
+ * repeated to choose a new version (R7). Otherwise the write ends. */
 static void key_op_write_failed(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     bool stale = false, pending = false;

@@ -10,7 +10,8 @@ bool key_queue_join(struct client *client, struct key_op *key_op);
 void key_queue_prefetch(const struct client *client, const struct key_op *key_op);
 /* Removes the write if it is at the front of its queue, and makes the next one ready. */
 void key_queue_leave(struct client *client, struct key_op *key_op);
-/* Makes the table large enough for `more` additional writes. Returns 0 or -ENOMEM. */
+/* Grows the hash table of key queues for `more` additional writes. Returns -ENOMEM only if there is
+ * no table yet and none can be allocated, and 0 otherwise. */
 int key_queue_reserve(struct client *client, uint32_t more);
 
 #endif

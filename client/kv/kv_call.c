@@ -1,6 +1,6 @@
 /* kv_call.c: one call of put, del, append, get or stat.
  *
- * It owns the block with the call's key ops, results, replica ops, keys and values. The block lives
+ * It owns one allocation with the call's key ops, results, replica ops, keys and values. That lives
  * until the result has been delivered and no lagging replica needs a value. client_records() copies
  * the caller's keys and values, and compresses the larger values. kv_call_resolve_and_start() finds
  * the collection and starts every key op. key_op.c and read.c end the key ops, and the last one
@@ -26,7 +26,7 @@
 
 #define KV_CALL_COUNT_MAX          65536u
 #define KV_CALL_GENERATED_KEY_SIZE 16u                 /* length of a key that append generates */
-#define KV_CALL_POLL_NS            (50 * CLIENT_MS_NS) /* polling interval of a call that waits for a map */
+#define KV_CALL_POLL_NS            (50 * CLIENT_MS_NS) /* how often to check for a map */
 #define KV_CALL_ARENA_MIN          (4u << 10)
 #define KV_CALL_ARENA_MAX          (256u << 10)
 
@@ -73,7 +73,8 @@ uint8_t *kv_call_allocate_value(struct client *client, struct kv_call *call, siz
 
 static void kv_call_free(struct client *client, struct kv_call *call)
 {
-    /* Until the call is resolved, no key op is in a write block, and some may be uninitialised. */
+    /* Until the call is resolved (its collection has been found in a map), no key op is in a write
+     * block, and some may be uninitialised. */
     for (uint32_t i = 0; call->resolved && i < call->count; i++)
         write_block_leave(client, &call->key_ops[i]);
     while (call->arenas != NULL) {
@@ -115,7 +116,8 @@ static int kv_call_check(enum client_verb verb, const char *collection,
     return 0;
 }
 
-/* Copies a value in the form in which it is sent to all replicas: compressed if that saves an
+/* Copies a value in the form in which it is sent to all replicas, and computes its content hash.
+ * The value is compressed if it has at least client->compress_min bytes and compression saves an
  * eighth. Returns the bytes written, which never exceed the value's length. */
 static uint32_t kv_call_copy_value(const struct client *client, struct key_op *key_op,
                                    const uint8_t *from, uint8_t *to)
@@ -309,8 +311,9 @@ static void kv_call_start_key_op(struct client *client, struct kv_call *call, st
         key_op_start(client, key_op, now);
 }
 
-/* Moves the replica ops to a separate allocation if the current map needs more of them than the
- * call's block holds. They must all be detached. Returns false if memory runs out. */
+/* Replaces the call's array of replica ops with a larger, zeroed one if the current map needs more
+ * of them, as during a rebalance. No replica op may be queued or in flight. Returns false if memory
+ * runs out. */
 static bool kv_call_grow_replica_ops(struct client *client, struct kv_call *call)
 {
     uint32_t width = call->replicas * (client->map.previous_count > 0 ? 2u : 1u);
@@ -327,8 +330,9 @@ static bool kv_call_grow_replica_ops(struct client *client, struct kv_call *call
     return true;
 }
 
-/* The collection may be newer than our map, so the call waits while the client refreshes
- * the map. */
+/* Handles a call whose collection is not in our map. The collection may be newer than that map, so
+ * the call waits while the client refreshes the map. If no refresh can start, for example because
+ * the last one was too recent, the call's key ops end with KHO_ENOCOLLECTION. */
 static void kv_call_await_refresh(struct client *client, struct kv_call *call, struct kho_now now)
 {
     if (!routing_refresh(client, now)) {
@@ -350,7 +354,7 @@ static void kv_call_resolve_and_start(struct client *client, struct kv_call *cal
     call_timer_set(client, &call->call,
                    call->call.deadline_ns +
                        (KHO_MUTATION(deadline_missed) ? 1000 * CLIENT_MS_NS : 0));
-    /* The block was sized at submission, and the map may have changed since. */
+    /* The array of replica ops was sized at submission, and the current map may need more. */
     if (!kv_call_grow_replica_ops(client, call)) {
         kv_call_abort(client, call, -ENOMEM, now);
         return;
@@ -402,9 +406,9 @@ void kv_calls_detach_all(struct client *client)
 /* The call's collection name now refers to another collection. Returns true if this unfinished key
  * op may restart in that collection.
  *
- * A read always may. A write may only if this client has never sent a write. No replica can have it
- * then, and the name may merely have been looked up in a seed's outdated map. A retry with a token
- * never may, because its first attempt may have been applied. */
+ * A read always may. A write may only if this client has never sent any write. In that case no
+ * replica can have this one, and the client may merely have looked up the name in a seed's outdated
+ * map. A retry with a token never may, because its first attempt may have been applied. */
 static bool kv_call_may_follow_name(const struct client *client, const struct key_op *key_op)
 {
     return !kv_call_is_write(key_op->call) || (!client->has_written && !key_op->has_token);
@@ -578,9 +582,10 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
 {
     struct kv_call *call = KHO_CONTAINER_OF(base, struct kv_call, call);
     if (!call->resolved && now.mono_ns < base->deadline_ns) {
-        /* The call waits for a map that has its collection. Without any map, it waits while some
-         * seed is usable. During a map refresh, it waits while at least two of the queried nodes
-         * have not responded, so that one dead node does not delay it. */
+        /* The call's collection has not been found in a map yet. If the client has no map, the call
+         * keeps waiting while some seed is usable. During a map refresh, it keeps waiting while at
+         * least two of the queried nodes have not responded. It does not wait for the last one,
+         * which may be dead. */
         bool has_map = client_has_map(client);
         if (has_map ? client->refreshes_pending > 1 : !routing_seeds_unusable(client))
             call_timer_set(client, base, kho_min(base->deadline_ns, now.mono_ns + KV_CALL_POLL_NS));

@@ -73,8 +73,9 @@ static struct reader_view reader_summarise(const struct key_op *key_op)
 
 /* --- Purge generations (R7) ------------------------------------------------------------------- */
 
-/* Sends a PROBE or a READ, and records which replicas have already reported their purge
- * generation. */
+/* Sends a PROBE or a READ to one replica, and records in `known_at_request` which replicas have
+ * reported their purge generation before this request. Only they may get a write-back of the
+ * version that the response shows (R7). */
 static void reader_request(struct client *client, struct replica_op *replica_op,
                            enum replica_op_kind kind, struct kho_now now)
 {
@@ -86,8 +87,9 @@ static void reader_request(struct client *client, struct replica_op *replica_op,
     replica_op_submit(client, replica_op, kind, now);
 }
 
-/* Records the purge generation that a replica has reported. If it has changed, records that were
- * read earlier may no longer be written back to this replica. */
+/* Records the purge generation that a replica has reported. If it differs from the one known
+ * before, a record may be written back to this replica only after a new request to a source has
+ * shown its version. */
 static void reader_note_purge_generation(struct replica_op *replica_op, uint64_t purge_generation)
 {
     struct key_op *key_op = replica_op->key_op;
@@ -117,7 +119,8 @@ static replica_mask_t reader_write_back_targets(const struct key_op *key_op, str
 
 #define READER_ROTATION_READS 64u /* consecutive reads that go to the same replica first */
 
-/* Returns true if the session is up, and has not been silent for so long that a hedge is due. */
+/* Returns true if the session is healthy: it is up and available, its key ops are not paused, and
+ * no request on it has gone without a response for client->hedge_ns. */
 static bool reader_session_healthy(const struct client *client, const struct session *session,
                                    struct kho_now now)
 {
@@ -227,8 +230,8 @@ static replica_mask_t reader_votes_expected(const struct client *client,
     return votes;
 }
 
-/* Stores the next replica to probe, or NULL, in `ret_next`. Returns false if some replica is not
- * healthy. */
+/* Stores the most preferred replica that has not been queried yet, or NULL, in `ret_next`. Returns
+ * false if the session of any replica is not healthy. */
 static bool reader_next_to_probe(const struct client *client, const struct key_op *key_op,
                                  struct kho_now now, struct replica_op **ret_next)
 {
@@ -339,8 +342,8 @@ void reader_start(struct client *client, struct key_op *key_op, struct kho_now n
 
 /* --- Advancing a read ------------------------------------------------------------------------- */
 
-/* Makes `version` the version of the record that the read holds, and cancels write-backs of any
- * other. */
+/* Marks the read as holding the record with this version. If it held another version before, the
+ * write-backs of that one are cancelled and their results are forgotten. */
 static void reader_set_version(struct client *client, struct key_op *key_op, struct version version)
 {
     key_op->have_record = true;
@@ -476,8 +479,8 @@ static bool reader_writing_back(const struct key_op *key_op)
     return false;
 }
 
-/* Ends a read that can no longer get a quorum. The status is KHO_EDAMAGED if damage is the only
- * cause. */
+/* Ends a read that can no longer get a quorum. The status is KHO_EUNAVAILABLE if any replica is
+ * unavailable. Otherwise the replicas responded but could not vote, and it is KHO_EDAMAGED. */
 static void reader_no_majority(struct client *client, struct key_op *key_op)
 {
     int status = KHO_EDAMAGED;
@@ -526,8 +529,8 @@ void reader_advance(struct client *client, struct key_op *key_op, struct kho_now
     }
     bool agreed = placements_have_quorum(key_op->placements, view.holders, need);
     if (!agreed && !key_op->want_value && !view.tombstone) {
-        /* A stat requests only the header. It must now write the record back, so it needs the value
-         * too. */
+        /* A stat requests only the record's header. Too few replicas have the highest version, so
+         * the stat must write the record back, and needs the value too. */
         key_op->want_value = true;
         key_op->have_record = false;
         have = false;
@@ -602,9 +605,10 @@ void reader_read_response(struct client *client, struct replica_op *replica_op, 
         return;
     }
     if (status != 0) {
-        /* This replica cannot supply the record. Its vote is requested separately. */
+        /* This replica cannot supply the record. If it has not voted, a PROBE requests its vote. */
         replica_op->no_value = true;
-        /* The replica may have lost the version that it reported, so it has to vote again. */
+        /* After KHO_EUNKNOWN, the replica may have lost the version that it reported earlier, so it
+         * has to vote again. */
         replica_op->replied &= status != KHO_EUNKNOWN;
         if (!replica_op->replied)
             reader_request(client, replica_op, REPLICA_OP_PROBE, now);

@@ -26,9 +26,12 @@ void reader_source_lost(struct client *client, struct replica_op *replica_op, st
 bool reader_needs_version(const struct key_op *key_op, struct version version);
 /* Probes every replica that has not been queried yet. */
 void reader_probe_all(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Requests the record from one more replica, and probes all others. */
+/* Requests the record from one more replica, unless the read already has the highest reported
+ * version. It also probes every replica that has not been queried yet. */
 void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Runs at the end of a step, so that the reads of the next step go to another replica first. */
+/* Advances client->read_rotation if any read has started since the last advance, so that further
+ * reads go to another replica first. It runs at the end of a step, and after a run of consecutive
+ * reads within a step. */
 void readers_rotate(struct client *client);
 
 #endif

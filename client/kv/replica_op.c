@@ -248,7 +248,8 @@ void request_frame_end(struct client *client, struct request *request, int statu
     }
     struct session *session = frame->session;
     client_release(client, frame);
-    /* The response ended without covering every entry. */
+    /* The node's response ended without an error, but left some entries unanswered. That is a
+     * protocol error. */
     if (broken)
         session_break(client, session, KHO_EMALFORMED, now);
 }
@@ -313,9 +314,10 @@ static bool request_frame_record_matches(const struct key_op *key_op, const stru
            memcmp(record->key, key_op->key, key_op->key_len) == 0;
 }
 
-/* Checks a record's value against its content hash. If the value is compressed, `wanted` is set and
- * the call is a get, it decompresses the value into the call's memory and points *ret_raw there.
- * Otherwise *ret_raw points to the record's own bytes. Returns 0, KHO_ECHECKSUM or -ENOMEM. */
+/* Checks a record's value against its content hash. `wanted` is true if the read will keep this
+ * record. If the value is compressed, `wanted` is set and the call is a get, it decompresses the
+ * value into the call's memory and points *ret_raw there. Otherwise *ret_raw points to the record's
+ * own bytes. Returns 0, KHO_ECHECKSUM or -ENOMEM. */
 static int request_frame_check_value(struct client *client, const struct key_op *key_op,
                                      const struct record *record, bool wanted,
                                      const uint8_t **ret_raw)
@@ -395,8 +397,9 @@ static int request_frame_read_entry(struct client *client, struct request_frame 
     return WIRE_READ_RESPONSE + (int)response.record_len;
 }
 
-/* Handles the first frame of a large value. The replica op stays in the request frame until the
- * value is complete. */
+/* Handles the first frame of a READ response whose value follows in DATA frames. The replica op
+ * stays in `frame->replica_ops` until the value is complete. Returns false if the response is
+ * malformed. */
 static bool request_frame_large_begin(struct client *client, struct request_frame *frame,
                                       bool suspect, const uint8_t *body, size_t len)
 {

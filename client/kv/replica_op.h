@@ -11,7 +11,8 @@ void replica_op_submit(struct client *client, struct replica_op *replica_op,
 void replica_op_detach(struct client *client, struct replica_op *replica_op);
 /* Notes that the op was packed as entry `index` of a frame. */
 void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame, uint32_t index);
-/* Notes that a WRITE_LARGE request was packed. It does nothing if the request is not a key op's. */
+/* Notes that a WRITE_LARGE request was packed into a send buffer, and marks its replica op as sent.
+ * It does nothing if the request does not belong to a key op. */
 void key_op_large_sent(struct request *request);
 /* Returns the record that a key op writes. */
 struct record key_op_record(const struct key_op *key_op);

@@ -7,9 +7,9 @@
  *   write   QUEUED -> QUERY -> WRITE -> ENDED (then retained until all R replicas have it)
  *   read    READ -> ENDED
  *
- * One block holds the struct kv_call with its key ops, results, replica ops, keys and values. Only
- * values that are read may need further allocations. The block lives until the result has been
- * delivered and no replica op is outstanding. */
+ * One allocation holds the struct kv_call with its key ops, results, replica ops, keys and values.
+ * Only values that are read may need further allocations. The memory lives until the result has
+ * been delivered and no replica op is outstanding. */
 #ifndef KHO_CLIENT_KV_TYPES_H
 #define KHO_CLIENT_KV_TYPES_H
 
@@ -43,7 +43,7 @@ struct replica_op {
     bool replied : 1;  /* `version` and `purge_generation` are known */
     bool suspect : 1;  /* the response is not a vote (R3) */
     bool unknown : 1;  /* the replica answered unknown (R2) */
-    bool no_value : 1; /* the replica cannot supply the value */
+    bool no_value : 1; /* the replica cannot supply the value, although it may still vote */
     /* The outcome of the write at this replica. */
     bool acked : 1;
     bool refused : 1;
@@ -96,18 +96,21 @@ struct key_op {
     replica_mask_t acks;
     bool queue_head : 1; /* at the front of its key queue */
     bool tombstone : 1;
-    bool has_version : 1;    /* `version` has been chosen */
-    bool has_token : 1;      /* a retry with a token, so replicas may already have the version */
-    bool skips_query : 1;    /* append: the version comes from node clocks, without a query */
+    bool has_version : 1; /* `version` has been chosen */
+    bool has_token : 1;   /* a retry with a token, so replicas may already have the version */
+    /* Append with a generated key: the version comes from node clocks, without a version query. */
+    bool skips_query : 1;
     bool sent_before : 1;    /* an attempt under an older epoch may have been stored */
     bool have_record : 1;    /* read: the value or header of `version` has arrived */
     bool want_value : 1;     /* read: a get, or a stat that must write back */
     bool confirming : 1;     /* read: a probe checks that the source still has `version` */
     bool queried_all : 1;    /* read: every replica has been queried, or is about to be */
-    bool retained : 1;       /* ended, but some replica ops are still outstanding */
+    bool retained : 1;       /* an applied write that is still being sent to lagging replicas */
     bool standalone : 1;     /* write: the record is not sent in a write block */
     uint8_t confirm_replica; /* read: index of the replica that is probed to confirm */
-    int refusal;             /* the latest refusal, but KHO_ECONFLICT is never overwritten */
+    /* The error of the latest refusal by a replica; in a write, KHO_ECONFLICT is never
+     * overwritten. */
+    int refusal;
     struct key_hash hash;
     struct kho_id content_hash; /* the content hash of the value */
     struct version version;
@@ -118,7 +121,7 @@ struct key_op {
     uint64_t lowest_wall_ms; /* the lowest clock among the replicas that responded */
 };
 
-/* One allocation from which the values of a read call are carved. */
+/* A buffer that holds the values that a read call has received. */
 struct value_arena {
     struct value_arena *next;
     size_t used, size;
@@ -147,11 +150,13 @@ struct kv_call {
     struct key_op *key_ops;
     struct kho_result *results;
     struct replica_op *replica_ops;
-    /* A separate allocation, if a map needed more replica ops than the block holds. */
+    /* Replaces the replica ops in the call's own allocation if a later map needed more of them, or
+     * NULL. */
     struct replica_op *replica_ops_allocated;
     struct value_arena *arenas;
     size_t block_bytes;
-    uint32_t free_bytes; /* unused bytes at the end of the block, for values that are read */
+    /* Unused bytes at the end of the call's allocation, for values that are read. */
+    uint32_t free_bytes;
     uint8_t *free_at;
 };
 
@@ -173,7 +178,9 @@ struct request_frame {
     int large_status; /* 0, or why the value is unusable */
     struct replica_op *large_replica_op;
     struct wire_read_response large_response;
-    struct record large;  /* its key pointer is NULL, because the key was checked on arrival */
+    /* The large record's header; its key pointer is NULL, because the key was checked on
+     * arrival. */
+    struct record large;
     uint8_t *large_bytes; /* in the call's memory */
     uint32_t large_received;
     struct replica_op *replica_ops[]; /* an entry is NULL once it is detached */

@@ -21,8 +21,9 @@
  * together, and each of the three stages would wait for the other two. If records for several
  * replica sets are interleaved, one batch may be started for each set. */
 enum { COMPRESSION_BATCH_MIN = 96 << 10, COMPRESSION_BATCH_MAX = 192 << 10 };
-/* Returns the size of a compression batch. Larger batches cost the nodes fewer steps and commits,
- * but three batches must be in flight to keep the three stages of the pipeline busy. */
+/* Returns the size of a compression batch: a third of the bytes in flight, within the limits above.
+ * Larger batches cost the nodes fewer steps and commits, but three batches must be in flight to
+ * keep the client, the nodes and the disks busy. */
 static inline uint32_t write_block_batch_bytes(const struct client *client)
 {
     uint64_t third = client->inflight_bytes / 3;

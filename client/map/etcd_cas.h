@@ -71,7 +71,7 @@ enum etcd_cas_verdict {
     ETCD_CAS_SWAP_NEXT = 1, /* store `next` in etcd */
     ETCD_CAS_SWAP_CURRENT,  /* store the current map in etcd */
     ETCD_CAS_INSTALL,       /* etcd's map is newer, so install it */
-    /* etcd's map has our epoch but differs; it is the committed one, so adopt it. */
+    /* etcd's map has our epoch but differs from ours. etcd's is the committed one, so adopt it. */
     ETCD_CAS_ADOPT,
     ETCD_CAS_DONE,
     ETCD_CAS_REFUSE

@@ -65,9 +65,9 @@ void etcd_watch_destroy(struct client *client)
     client_release(client, watch);
 }
 
-/* Returns true if this client still has to distribute the current map. That is also possible if the
- * map names a node as the authority: etcd committed the handover to that node, which may not have
- * the map yet. */
+/* Returns true if this client still has to push the current map to a majority of the nodes. That
+ * can be so even if the map names a node as the authority: etcd committed the handover to that
+ * node, which may not have the map yet. */
 static bool etcd_watch_must_distribute(const struct client *client)
 {
     return client_has_map(client) && client->undistributed_epoch == client->map.epoch;
@@ -140,7 +140,8 @@ static void etcd_watch_save_map(struct client *client, struct etcd_watch *watch,
 {
     uint8_t *bytes = client_allocate(client, len);
     if (bytes == NULL)
-        return; /* the next event, or another client, will distribute it */
+        /* Out of memory; the map is left to the next event from etcd, or to another client. */
+        return;
     memcpy(bytes, map, len);
     etcd_watch_clear_map(client, watch);
     watch->bytes = bytes;
@@ -196,7 +197,8 @@ void etcd_watch_tick(struct client *client, struct kho_now now)
     if (watch->bytes == NULL && etcd_watch_must_distribute(client)) {
         etcd_watch_save_map(client, watch, client->map.bytes, client->map.length, now);
         if (watch->bytes == NULL)
-            /* Out of memory; the next repair or map update distributes it. */
+            /* The map could not be copied for lack of memory. The next repair or map update
+             * distributes it. */
             client->undistributed_epoch = 0;
     }
     if (now.mono_ns >= watch->push_ns)

@@ -46,9 +46,9 @@ static void map_push_send_withheld(struct client *client, struct map_push *push,
         push->error = rc;
 }
 
-/* A node that lags by very many epochs refuses an ordinary push with KHO_EMAPLIMIT, and accepts
- * only a relayed map. If the map is marked as committed, this sends it again with KHO_PUSH_RELAY.
- * Returns true if it did. */
+/* Handles KHO_EMAPLIMIT, with which a node that lags by very many epochs refuses an ordinary push.
+ * Such a node accepts only a relayed map. If the map is marked as committed and is still our
+ * current one, this sends it once more with KHO_PUSH_RELAY. Returns true if it did. */
 static bool map_push_resend_relayed(struct client *client, struct map_push_node *node,
                                     struct kho_now now)
 {

@@ -25,7 +25,9 @@ struct map_push {
      * returns true. */
     bool (*relay_to)(struct client *client, const struct map *map, uint32_t node,
                      struct kho_now now);
-    bool committed; /* the owner knows that the map is committed, so it is withheld from no node */
+    /* The owner knows that the map is committed, so even a forced map goes to its authority at
+     * once. */
+    bool committed;
 
     struct map_push_node *nodes; /* indexed like the nodes of the current map */
     uint32_t node_count;

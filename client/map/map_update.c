@@ -1,16 +1,21 @@
-/* map_update.c: owns one update of the cluster map, from the edit to its distribution.
+/* map_update.c: owns one update of the cluster map, from the edit to its distribution. That
+ * includes the retries of a failed commit, whether the map authority is a node or etcd.
  *
  * The edit derives the next map, with the next epoch, from the current one. In the COMMIT phase,
  * that proposal goes to the map authority, which accepts it only if it still holds the map from
- * which the proposal was derived (compare-and-swap). If two admins race, the loser receives the
- * winner's map with KHO_EEPOCHOLD and edits again. In the DISTRIBUTE phase, the map is current in
+ * which the proposal was derived (compare-and-swap). If etcd is the authority (map.h), each attempt
+ * to commit is one exchange with etcd (etcd_cas.h). In the DISTRIBUTE phase, the map is current in
  * this client and is pushed to all nodes. The update is complete when a majority has this map or a
- * successor of it, and the other nodes have had a grace period. If etcd is the authority (map.h),
- * COMMIT is an exchange with etcd (etcd_cas.h), and the rest of this comment does not apply.
+ * successor of it, and the other nodes have had a grace period.
  *
- * If the authority is unreachable or its response is lost, the same proposal is sent again after a
- * pause, at most until the deadline. An authority that has already accepted it confirms that, or
- * responds with a newer map. An authority with an older map than ours is sent our map first.
+ * map_update_retry() handles a failed attempt for both kinds of authority. If two admins race, the
+ * loser receives the winner's map with KHO_EEPOCHOLD and edits again. If the authority is
+ * unreachable or its response is lost, the same proposal is tried again after a pause, at most
+ * until the deadline. If the authority had already accepted it, the retry finds that proposal or a
+ * newer map there.
+ *
+ * The rest of this comment applies only if the authority is a node. If that node has an older map
+ * than ours, it is sent our map first.
  *
  * If the authority has lost its map because its data directory was reinitialised, no
  * compare-and-swap is possible. `lost_authority` then names that node, and the edit chooses a new
@@ -317,8 +322,9 @@ static bool name_list_contains(const char *names, const char *name)
     return false;
 }
 
-/* Returns true if a node whose request ended with `status` has no vote, because it was
- * reinitialised or an admin has declared it permanently lost. */
+/* Returns true if a node whose request ended with `status` is left out when a majority is counted.
+ * That is the case if it was reinitialised, or if an admin has declared it permanently lost and it
+ * is indeed unreachable or replaced by another node. */
 static bool map_update_node_lost(struct client *client, const struct map_update *update,
                                  uint32_t index, int status, struct kho_now now)
 {
@@ -486,7 +492,8 @@ static void map_update_handed_over(struct client *client, struct request *reques
     update->in_flight = false;
     if (status != 0)
         map_update_retry(client, update, status, now);
-    /* No seal is needed: the map is newer than both conflicting maps. */
+    /* The update was forced because of two conflicting maps of one epoch. The new map is newer than
+     * both, so it need not be sealed with a further epoch. */
     else if (update->map_conflict)
         map_update_committed(client, update, now);
     else
@@ -515,8 +522,10 @@ static void map_update_hand_over(struct client *client, struct map_update *updat
         map_update_end(client, update, rc, now);
 }
 
-/* Counts the holders after the last response. A reinitialised node has no vote, because it holds no
- * map and accepts none until a map names its new incarnation. */
+/* After the last response of the SPREAD phase, moves on to HAND_OVER if the holders and the new
+ * authority together are a majority, and retries otherwise. Lost nodes are not counted. A
+ * reinitialised node is one of them, because it holds no map and accepts none until a map names its
+ * new incarnation. */
 static void map_update_spread_responded(struct client *client, struct map_push *push,
                                         struct kho_now now)
 {
@@ -551,7 +560,7 @@ static void map_update_spread(struct client *client, struct map_update *update, 
         0)
         map_update_end(client, update, -ENOMEM, now);
     else if (update->push.waiting == 0)
-        /* The new authority is the only node. */
+        /* The new authority is the only node left, so no response will arrive. */
         map_update_spread_responded(client, &update->push, now);
 }
 
@@ -757,7 +766,8 @@ static int map_update_commit_in_etcd(struct client *client, struct map_update *u
     return etcd_cas_start(client, &update->cas);
 }
 
-/* Sends the proposal to the authority, over the ad hoc connection if that leads to it. */
+/* Sends the proposal to the authority. It uses the ad hoc connection if the peer there has the
+ * authority's incarnation, and the address in the map otherwise. */
 static int map_update_send_to_authority(struct client *client, struct map_update *update,
                                         struct kho_now now)
 {
@@ -797,8 +807,9 @@ static void map_update_retry(struct client *client, struct map_update *update, i
     bool pause = false;
     update->cause = cause;
     update->authority_unreachable = cause == KHO_EUNAVAILABLE && update->phase == MAP_UPDATE_COMMIT;
-    /* A node that holds another map, or is busy storing one, has definitely refused the proposal.
-     * Any other failure leaves the outcome unknown. */
+    /* With the errors listed here, the authority has definitely refused the proposal: it holds
+     * another map or none, is busy storing one, or is not the authority. Any other failure leaves
+     * the outcome unknown. */
     update->in_doubt |= cause != 0 && cause != KHO_EEPOCHOLD && cause != KHO_EBUSY &&
                         cause != KHO_EBEHIND && cause != KHO_ENOMAP && cause != KHO_ENOTAUTHORITY;
     switch (cause) {
@@ -833,8 +844,9 @@ static void map_update_retry(struct client *client, struct map_update *update, i
         pause = true;
         break;
     case KHO_EINCARNATION:
-        /* The authority may have left the cluster, and our map may come from an outdated node.
-         * Query the others. */
+        /* Another incarnation responds at the authority's address. The authority may have left the
+         * cluster, and our map may come from an outdated node. Request a newer map from other
+         * nodes. */
         if (update->phase == MAP_UPDATE_COMMIT && update->tries < MAP_UPDATE_INCARNATION_TRIES) {
             (void)routing_refresh(client, now);
             pause = true;
@@ -884,8 +896,8 @@ static int map_update_try(struct client *client, struct map_update *update, stru
         map_update_distribute(client, update, now);
         return 0;
     }
-    /* The forced proposal is current because some node has it. That does not prove that it is
-     * committed, so count its holders again. */
+    /* The forced proposal has become our current map because the client received it from some node.
+     * That does not prove that it is committed, so count its holders again. */
     if (map_update_is_current(client, update))
         return map_update_gather(client, update, now);
     /* If the proposal was derived from the map that is still current, the same bytes are sent
@@ -893,7 +905,8 @@ static int map_update_try(struct client *client, struct map_update *update, stru
     bool same = update->body != NULL && kho_load64(update->body) == client->map.epoch &&
                 kho_load64(update->body + 8) == client->map.hash;
     /* Rebuild the proposal if the update has changed between regular and forced. A regular proposal
-     * is marked as committed, so it must never be spread before it is committed. */
+     * carries the committed mark (map.h) in advance, because only the authority sees it before the
+     * commit. It must therefore never be sent to the other nodes as a forced map. */
     if (same) {
         struct map proposal = map_update_proposal(update);
         same = map_is_forced(&proposal) == map_update_needs_force(client, update);

@@ -61,15 +61,15 @@ struct map_update {
     uint64_t deadline_ns;
     int lost_authority; /* index of the authority if it has lost its map, or -1 (map_update.c) */
     const char *lost_names; /* names of other permanently lost nodes, such as "b,d", or NULL */
-    /* Commit in the configured etcd, even if the current map names another etcd cluster, or etcd
-     * has lost data (etcd_cas.h). */
+    /* If set, the update commits in the configured etcd even if the current map names another etcd
+     * cluster, or etcd has lost data (etcd_cas.h). */
     bool overwrite_etcd;
     /* An ad hoc connection (routing.h) to the authority if its address in the map is outdated, or
      * NULL. */
     struct endpoint *adhoc;
-    /* The new map makes nodes discard records, so no node may see it before it is committed. The
-     * update is therefore not forced if it meets conflicting maps, and ends with KHO_EMAP
-     * instead. */
+    /* Set if the new map makes nodes discard records. No node may see such a map before it is
+     * committed. If the update finds two different maps of one epoch, it is therefore not forced
+     * (map_update.c), and ends with KHO_EMAP instead. */
     bool discards_records;
 
     /* When the owner must call map_update_tick(), or CLIENT_NEVER. */

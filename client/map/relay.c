@@ -20,10 +20,12 @@
 #define RELAY_DELAY_NS     (100 * CLIENT_MS_NS) /* delay of the first round; jitter can double it */
 #define RELAY_ROUND_NS     (200 * CLIENT_MS_NS)
 #define RELAY_PAUSE_MAX_NS (5000 * CLIENT_MS_NS)
-#define RELAY_RECENT_NS    (500 * CLIENT_MS_NS)  /* how long a reported epoch counts as recent */
-#define RELAY_SILENT_NS    (1200 * CLIENT_MS_NS) /* a busy node sends heartbeats more often */
-#define RELAY_PUSH_NS      (3000 * CLIENT_MS_NS)
-#define RELAY_DRAIN_NS     (200 * CLIENT_MS_NS) /* how long a closing client waits for responses */
+#define RELAY_RECENT_NS    (500 * CLIENT_MS_NS) /* how long a reported epoch counts as recent */
+/* A node that sends nothing for this long while a request is in flight counts as not serving. A
+ * node that is merely busy sends heartbeats more often. */
+#define RELAY_SILENT_NS (1200 * CLIENT_MS_NS)
+#define RELAY_PUSH_NS   (3000 * CLIENT_MS_NS)
+#define RELAY_DRAIN_NS  (200 * CLIENT_MS_NS) /* how long a closing client waits for responses */
 
 struct relay {
     uint64_t round_ns; /* when the next round is due, or CLIENT_NEVER */
@@ -82,8 +84,8 @@ static int relay_node_index(const struct client *client, const struct map *map, 
     return member.state != MAP_NODE_OUT ? index : -1;
 }
 
-/* Returns true if the map is known to be committed. *ret_one_short is true if one more node would
- * complete its majority. */
+/* Returns true if the map is known to be committed. *ret_one_short is true if the nodes that hold
+ * the map, plus one more, would be a majority. */
 static bool relay_is_committed(const struct client *client, const struct map *map,
                                bool *ret_one_short, struct kho_now now)
 {
@@ -117,7 +119,8 @@ static bool relay_serves_below(const struct client *client, uint32_t node, uint6
     return view.session != NULL && view.epoch != 0 && view.epoch < epoch;
 }
 
-/* Returns true if some partition has no quorum among the nodes that serve below `epoch`. */
+/* Returns true if, for some partition, the responding nodes with an epoch below `epoch` are too few
+ * for a quorum. Reads and writes then cannot continue under the older map. */
 static bool relay_quorum_is_blocked(const struct client *client, uint64_t epoch, struct kho_now now)
 {
     const struct map *map = &client->map;
@@ -153,7 +156,7 @@ bool relay_may_send_first_map(const struct client *client, const struct map *map
     return 2 * holders >= map->node_count;
 }
 
-/* Returns a session of the node if that node is behind `map` and accepts relays, else NULL. */
+/* Returns a session of the node if that node is behind `map` and may get it by relay, else NULL. */
 static struct session *relay_lagging(const struct client *client, const struct map *map,
                                      uint32_t node, struct kho_now now)
 {
@@ -161,7 +164,9 @@ static struct session *relay_lagging(const struct client *client, const struct m
     if (view.session == NULL || view.session->incarnation_mismatch || view.epoch >= map->epoch ||
         (view.session->hello.features & KHO_FEATURE_RELAY) == 0)
         return NULL;
-    /* An authority without a map has lost its files, and it may have committed a later map. */
+    /* Never relay to an authority that has no map. It has lost its files, and may have committed a
+     * later map than ours before that. Other nodes without a map get it only if
+     * relay_may_send_first_map() allows. */
     if (view.epoch == 0 && (relay_node_index(client, map, node) == map->authority ||
                             !relay_may_send_first_map(client, map, now)))
         return NULL;
@@ -186,7 +191,8 @@ static void relay_pushed(struct client *client, struct map_push *push, struct kh
 {
     struct relay *relay = push->owner;
     (void)client;
-    /* Now that more nodes hold a forced map, its authority may be allowed to get it. */
+    /* More nodes now hold the map. If it is a forced map, its authority may now be allowed to get
+     * it, so start the next round at once. */
     if (push->waiting == 0 && push->holders > 0)
         relay->round_ns = now.mono_ns;
 }
@@ -229,12 +235,14 @@ static enum relay_outcome relay_map(struct client *client, const struct map *map
         return RELAY_NOT_NEEDED;
     bool committed = relay_is_committed(client, map, &one_short, now);
     if (!committed) {
-        /* The decision needs the epochs of all nodes, so they get a few rounds to connect. */
+        /* The map is not known to be committed. Whether to relay it anyway depends on the epochs of
+         * all nodes, so connect to them, and wait two rounds before deciding. */
         for (uint32_t i = 0; i < client->endpoint_count && !relay->draining; i++)
             (void)routing_session(client, i, 0, now);
-        /* The client has adopted this map because at least half of the nodes hold it, and not
-         * because an admin call needed it. It will not return to the older map, so it relays this
-         * one even if no quorum is blocked. */
+        /* `adopted` is true if this is the current map and no admin call forces the client to use
+         * it. The client then uses it because at least half of the nodes hold it, and will not
+         * return to the older map. It therefore relays this map even if the nodes on the older one
+         * still form a quorum for every partition. */
         bool adopted = map == &client->map && client->newest_map_calls == 0;
         if (relay->rounds < 2 || KHO_MUTATION(forced_map_abandoned) ||
             (!adopted && !relay_quorum_is_blocked(client, map->epoch, now)))

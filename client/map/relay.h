@@ -11,8 +11,8 @@
 
 #include "client/base/context.h"
 
-/* Notes that the nodes hold maps of different epochs. The relay starts after a short random delay,
- * because the admin who committed the map is probably still distributing it. */
+/* Schedules a relay, because the nodes hold maps of different epochs. The relay starts after a
+ * short random delay, because the admin who committed the map is probably still distributing it. */
 void relay_schedule(struct client *client, struct kho_now now);
 void relay_tick(struct client *client, struct kho_now now);
 /* Returns when relay_tick() is due, or CLIENT_NEVER. */

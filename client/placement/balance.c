@@ -24,7 +24,9 @@ static uint32_t find_receiver(const struct placement *p, const uint16_t *cells, 
     return node != NO_INDEX && below_target(p, node) ? node : NO_INDEX;
 }
 
-/* Returns true if the cell has already moved. Moving it again transfers no additional data. */
+/* Returns true if the new table already assigns the cell to another node than the current table
+ * does, or if there is no current table. Such a cell counts as "moved". Reassigning it again
+ * transfers no additional data. */
 static bool cell_moved(const struct placement *p, const uint16_t *cell)
 {
     return p->current == NULL || p->current[cell - p->table] != *cell;
@@ -242,7 +244,8 @@ static int equalise_by_chains(struct placement *p)
     return 0;
 }
 
-/* Uses detours to pair the nodes that direct moves have left above and below their targets. */
+/* Direct moves may leave some nodes above their target and others below it. This function moves
+ * cells from the former to the latter through a third node (try_detour()). */
 static void equalise_by_detours(struct placement *p)
 {
     uint64_t steps = SEARCH_STEPS_MAX;

@@ -12,9 +12,9 @@
  * gain one. A cycle expresses that by passing through `slack_node`, an extra vertex that is not a
  * real node.
  *
- * A table larger than a map can hold is left unchanged. The search stops after EDGES_EXAMINED_MAX
- * steps, which take about a second. Only very large clusters reach that limit, and their number of
- * moves is already almost minimal. */
+ * If the table has more partitions or nodes than a cluster map allows, this optimisation is
+ * skipped. The search stops after EDGES_EXAMINED_MAX steps, which take about a second. Only very
+ * large clusters reach that limit, and their number of moves is already almost minimal. */
 #include "client/placement/min_moves.h"
 
 #include <errno.h>
@@ -41,8 +41,9 @@ struct cycles {
 
 /* --- Building the graph ----------------------------------------------------------------------- */
 
-/* Records giving `cell` to node `to` as the edge from the cell's holder to that node, if the move
- * is allowed and `cost` is lower than that of the present edge. */
+/* Considers the move of `cell` from its holder to node `to`. The move becomes the graph's edge
+ * between these two nodes, if the move is allowed and `cost` is lower than that of the present
+ * edge. */
 static void consider_edge(const struct placement *p, struct cycles *graph, uint32_t cell,
                           uint32_t to, int cost)
 {

@@ -1,9 +1,9 @@
 /* placement.c: computes the assignment table from the nodes' targets (targets.h), in four stages:
  *
  * - keep_valid_cells() copies the current table. It leaves empty the cells of ineligible nodes, and
- * those that break the zone rule.
+ *   those that break the zone rule.
  * - fill_empty_cells() gives each empty cell to the allowed zone that is furthest below its target,
- * and within it to the node that is furthest below its target.
+ *   and within it to the node that is furthest below its target.
  * - placement_equalise() takes cells from nodes above their target. A cell goes to another zone if
  *   its whole zone is above its target, and otherwise stays within the zone. The data of each cell
  *   moves at most once.

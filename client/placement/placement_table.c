@@ -4,8 +4,8 @@
 
 /* --- Heaps ------------------------------------------------------------------------------------ */
 
-/* Returns a heap key. The high half is the deficit, and the low half is a tie-break that changes
- * with the load. */
+/* Returns a heap key. The high half is the deficit (the target `cells` minus `load`), and the low
+ * half is a tie-break that changes with the load. */
 static uint64_t deficit_key(uint32_t item, uint32_t load, uint32_t cells)
 {
     uint64_t biased_deficit = (UINT64_C(1) << 31) + cells - load;

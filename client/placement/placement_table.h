@@ -46,7 +46,8 @@ static inline uint16_t *row_of(const struct placement *p, uint32_t row)
 bool row_allows(const struct placement *p, const uint16_t *cells, uint32_t except, uint32_t node);
 /* Assigns the cell to the node, and updates the loads and the heaps. */
 void cell_set(struct placement *p, uint16_t *cell, uint32_t node);
-/* Builds the heaps. `items` must have space for targets.eligible + targets.node_count entries. */
+/* Builds the heaps. `items` must have space for targets.eligible_count + targets.node_count
+ * entries. */
 void heaps_build(struct placement *p, uint32_t *items);
 /* These return the zone, or the node of `zone`, that has the largest deficit among those allowed in
  * cell `k` of the row. They return NO_INDEX if there is none. */

@@ -1,4 +1,5 @@
-/* targets.h: computes how many cells each node should hold, from the weights and zones alone. */
+/* targets.h: computes how many cells (replicas of partitions; see placement.h) each node should
+ * hold, from the weights and zones alone. */
 #ifndef KHO_CLIENT_PLACEMENT_TARGETS_H
 #define KHO_CLIENT_PLACEMENT_TARGETS_H
 

@@ -2,8 +2,9 @@
  *
  * All requests are sent at once. Entries are appended as they arrive, and sorted by (partition,
  * collection) at the end. A node's result is valid only if all its shards responded. Otherwise its
- * status gives the cause, and its entries are ignored. Every table with records takes 64 bytes,
- * which is about 800 KiB per collection for 3 nodes and 4,096 partitions.
+ * status gives the cause, and its entries are ignored. Every table (one partition of one collection
+ * on one node) with records takes 64 bytes of the client's memory, which is about 800 KiB per
+ * collection for 3 nodes and 4,096 partitions.
  *
  * The whole operation fails only if memory runs out or a newer map arrives (KHO_EEPOCHOLD). */
 #include "client/reconcile/digests.h"

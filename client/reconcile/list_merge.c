@@ -249,7 +249,8 @@ static bool merge_send_next(struct client *client, struct merge *merge, struct k
             uint32_t shard = routing_shard(client, merge->nodes[k], merge->from.partition);
             struct session *session = routing_session(client, merge->nodes[k], shard, now);
             uint64_t since = session != NULL ? session_not_serving_since(session) : 0;
-            /* A replica that has been silent only briefly still counts as reachable. */
+            /* A replica that stopped serving less than MERGE_SILENCE_NS ago still counts as
+             * reachable. */
             bool reachable = since == CLIENT_NEVER || now.mono_ns < since + MERGE_SILENCE_NS;
             if (!reachable && pass == 0)
                 continue;

@@ -1,14 +1,14 @@
-/* list_merge.h: lists one page of the index from several replicas, and merges the responses. For
- * each fingerprint, the result gives the highest version and the replicas that have it. Listing and
- * repair are both built on it. */
+/* list_merge.h: lists one page (a limited batch of consecutive index entries) from several
+ * replicas, and merges the responses. For each fingerprint, the result gives the highest version
+ * and the replicas that have it. Listing and repair are both built on it. */
 #ifndef KHO_CLIENT_RECONCILE_LIST_MERGE_H
 #define KHO_CLIENT_RECONCILE_LIST_MERGE_H
 
 #include "client/base/quorum.h"
 #include "client/rpc/session.h"
 
-/* Records included in a LIST response are kept up to this many bytes. The others must be fetched by
- * fingerprint. */
+/* The client keeps at most this many bytes in total of the records that one LIST response includes.
+ * Further records must be fetched by fingerprint. */
 #define MERGE_RECORD_BYTES_MAX (4u << 20)
 #define MERGE_LIMIT_MAX        4096u
 

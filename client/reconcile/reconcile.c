@@ -124,8 +124,8 @@ static int reconcile_no_source_status(const struct reconcile *reconcile,
                : KHO_EDAMAGED;
 }
 
-/* Returns true if Q replicas that are not suspect, or all R replicas, have reported the key
- * (R3). */
+/* Returns true if Q replicas that are not suspect, or all R replicas, have reported the key's
+ * version or its absence (R3). A response of "unknown" does not count. */
 static bool reconcile_has_quorum(const struct reconcile *reconcile,
                                  const struct reconcile_slot *slot)
 {
@@ -256,7 +256,8 @@ static void reconcile_probe_done(struct client *client, struct reconcile *reconc
     reconcile_next(client, reconcile, now);
 }
 
-/* Returns true if a probed replica has the value of the newest version, or if none has the key. */
+/* Returns true if a replica that responded to the probe has the value of the newest reported
+ * version, or if no replica reported a version. */
 static bool reconcile_has_source(const struct reconcile *reconcile,
                                  const struct reconcile_slot *slot)
 {
@@ -445,8 +446,10 @@ static bool reconcile_settle_stuck_keys(struct client *client, struct reconcile 
     return unsettled;
 }
 
-/* Uses the owner's listing, and its record if there is one, instead of a probe. Returns false if
- * the key must be probed. */
+/* Fills in the key's probe results from what the owner has already listed, so that no PROBE is
+ * needed. If that listing included a valid record, no READ is needed either. Returns false if the
+ * key must be probed after all, for example because it is a tombstone or a purge generation is
+ * unknown. */
 static bool reconcile_from_listing(struct client *client, struct reconcile *reconcile,
                                    struct reconcile_slot *slot)
 {

@@ -1,5 +1,5 @@
-/* reconcile.h: brings the replicas of some keys to the newest version. The keys belong to one
- * replica set and are identified by fingerprint.
+/* reconcile.h: brings the replicas of some keys to the newest version. All keys must have the same
+ * replicas, and are identified by fingerprint.
  *
  * A reconciliation queries the versions, reads the newest record, and copies it to the replicas
  * that lack it. A listing uses it for read repair, because a majority must have every record that
@@ -18,7 +18,8 @@
  * frame size. They are small, so that other requests are not delayed for long. */
 #define RECONCILE_THROTTLED_BYTES (256u << 10)
 #define RECONCILE_THROTTLED_FRAME (32u << 10)
-/* Maximum attempts for a key whose purge generation or version keeps changing. */
+/* Maximum number of times that a key is probed if its purge generation or version keeps changing.
+ */
 #define RECONCILE_PROBES_MAX 4u
 
 struct reconcile;

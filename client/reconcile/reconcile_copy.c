@@ -25,8 +25,8 @@ static uint64_t reconcile_bytes_max(const struct reconcile *reconcile)
                : RECONCILE_BYTES_MAX;
 }
 
-/* Handles a record that is newer than every probed version. Only replica `k` is known to have
- * it. */
+/* Handles a read from replica `k` that returned a newer version than any probe reported. That
+ * version becomes the one to copy, and only replica `k` is known to have it. */
 static void reconcile_adopt_newer(const struct reconcile *reconcile, struct reconcile_slot *slot,
                                   uint32_t k, const struct record *record)
 {
@@ -77,7 +77,8 @@ static void reconcile_fetched(struct client *client, struct fetch *fetch, uint32
     struct reconcile_slot *slot = &reconcile->slots[tag];
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     if (status != 0 || record == NULL || version_compare(record->version, entry->version) < 0) {
-        /* This source is damaged, so the next one is tried. */
+        /* This source returned an error, no record or an older version, so the next source is
+         * tried. */
         slot->sources &= (replica_mask_t)~replica_bit(k);
         return;
     }

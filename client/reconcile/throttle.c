@@ -9,17 +9,17 @@
 /* The rate is reduced at most once per this interval, because a response may reflect traffic sent
  * before the last reduction. */
 #define THROTTLE_REDUCE_INTERVAL_NS 50000000ull
-#define THROTTLE_MIN_DIVISOR        64.0 /* the minimum rate is the limit divided by this */
-#define THROTTLE_START_DIVISOR      16.0 /* the initial rate is the limit divided by this */
-/* Each probe response that is not late raises the rate by the limit divided by this. */
+#define THROTTLE_MIN_DIVISOR        64.0 /* the minimum rate is `max_rate` divided by this */
+#define THROTTLE_START_DIVISOR      16.0 /* the initial rate is `max_rate` divided by this */
+/* Each probe response that is not late raises the rate by `max_rate` divided by this. */
 #define THROTTLE_STEP_DIVISOR 1024.0
 /* Replaces THROTTLE_STEP_DIVISOR while there is no application traffic. */
 #define THROTTLE_IDLE_STEP_DIVISOR 128.0
 /* Near the rate that last caused overload (`overload_rate`), a step is this many times smaller. */
 #define THROTTLE_NEAR_OVERLOAD_DIVISOR 16.0
-/* Absolute minimum in bytes per second, unless the limit is lower. */
+/* The rate never falls below this many bytes per second, unless `max_rate` is lower. */
 #define THROTTLE_RATE_MIN 1048576.0
-#define THROTTLE_BURST_NS 20000000ull /* the balance accumulates for at most this long */
+#define THROTTLE_BURST_NS 20000000ull /* the balance is at most the rate times this */
 /* After this long without application traffic, the cluster counts as idle. */
 #define THROTTLE_QUIET_NS 1000000000ull
 

@@ -4,8 +4,8 @@
  * is set, and no rebalance is in progress. For the candidate partitions (purge_find.c), it has
  * three phases:
  *   SURVEY     Each replica reports the version counter up to which its tombstones are old
- *              enough and shadow no older version (purge_check.h on the node). Record the
- *              lowest of these counters, and a summary of the tombstones up to it.
+ *              enough and shadow no older version (purge_check.h on the node). The client records
+ *              the lowest of these counters, and a summary of the tombstones up to it.
  *   WATERMARK  Commit a map whose purge watermark is the highest counter of all partitions. No
  *              node can then mistake a delayed write at or below it for a new one. A copy that
  *              was read earlier cannot be written afterwards, because its epoch is older.
@@ -202,8 +202,8 @@ static void unit_choose_counter(struct client *client, struct purge_unit *unit, 
             unit_send_purge(client, unit, k, watermark, now);
 }
 
-/* Adds the counts of the current batch to the summary. Returns false if the replicas differ, or can
- * no longer purge up to the chosen counter. */
+/* Adds the counts of the current batch to the summary. Returns false if the replicas have different
+ * tombstones, or if one of them can no longer purge up to the chosen counter. */
 static bool unit_add_counts(struct purge_unit *unit)
 {
     struct purge_summary *summary = &unit->summary;

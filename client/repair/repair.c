@@ -17,8 +17,8 @@
  *
  * Each pass starts with a new comparison. The repair ends if that finds nothing to do, if the
  * previous pass changed nothing, or after three passes, not counting those with a backfill. The
- * limit is needed because writes in flight always cause some differences. If all replicas are
- * equal, old tombstones are purged at the end (purge.c).
+ * limit of three is needed because writes in flight always cause some differences. If all replicas
+ * are equal, old tombstones are purged at the end (purge.c).
  *
  * Unreachable nodes are skipped and counted. A newer map from another admin restarts the pass,
  * because listings from an older epoch prove nothing. The call has no deadline, except that the
@@ -233,8 +233,8 @@ bool repair_handle_interruption(struct client *client, struct repair *repair, in
     return true;
 }
 
-/* Returns a hash of the nodes and both placements. The proof that a partition has moved is valid
- * only while this hash is unchanged. */
+/* Returns a hash of the nodes and both placements. A proof that a partition's new replicas have all
+ * its records (repair->moved) is valid only while this hash is unchanged. */
 static uint64_t repair_placement_hash(const struct client *client)
 {
     const struct map *map = &client->map;
@@ -252,8 +252,8 @@ static bool repair_is_updating_map(const struct repair *repair)
 
 /* --- Phases ----------------------------------------------------------------------------------- */
 
-/* Determines the final status when no further pass is useful. Then starts the purge, or ends the
- * repair. */
+/* Determines the final status when no further pass is useful. Starts the purge if that status is 0
+ * and the repair covers all collections. Otherwise ends the repair. */
 static void repair_conclude(struct client *client, struct repair *repair, struct kho_now now)
 {
     int status = 0;

@@ -14,10 +14,11 @@
  * target does not store a record again if it has received it in the meantime.
  *
  * A backfill is worthwhile only if the target needs enough of what the source reads
- * (BACKFILL_WANTED_DIVISOR). The partitions with the fewest complete copies have priority, and get
- * a backfill of their own if that is worthwhile. A partition that needs only a normal repair is
- * repaired before the backfill if it has no more copies than the backfill's partitions, and
- * otherwise after it (repair_next_partition()). */
+ * (BACKFILL_WANTED_DIVISOR). The partitions are grouped by their number of complete copies, and the
+ * backfill covers the group with the fewest copies for which it is worthwhile. If it is worthwhile
+ * for no single group, all groups are considered together. A partition that needs only a normal
+ * repair is repaired before the backfill if it has no more copies than the backfill's partitions,
+ * and otherwise after it (repair_next_partition()). */
 #include "client/repair/repair_backfill.h"
 
 #include "client/repair/repair_clear.h"
@@ -25,17 +26,18 @@
 #define BACKFILL_STREAMS_MAX    128u /* maximum number of streams */
 #define BACKFILL_ACTIVE_MAX     16u  /* maximum number of streams that run at once */
 #define BACKFILL_WANTED_DIVISOR 8u   /* the target must need at least 1/N of the source's bytes */
-/* A cluster with more nodes gets no backfill, because no node there holds enough of what another
- * lacks. */
+/* A cluster with more nodes than this gets no backfill, because no node there holds enough of what
+ * another lacks. */
 #define BACKFILL_NODES_MAX 64u
 /* A replica is backfilled only if it has at most 1/N of the partition's records, because the
  * backfill also sends the records that it already has. */
 #define BACKFILL_NEARLY_EMPTY_DIVISOR 16u
-/* Limit on the average record size; larger records are copied as fast one by one. */
+/* A partition is not backfilled if its average record size exceeds this many bytes, because copying
+ * such records one by one is just as fast. */
 #define BACKFILL_RECORD_MAX 4096u
 /* Used instead of a copy count for a partition that is not backfilled. */
 #define BACKFILL_NONE       255u
-#define BACKFILL_PAGE_BYTES (4u << 20) /* log bytes that a source scans per request */
+#define BACKFILL_PAGE_BYTES (4u << 20) /* log bytes that a source scans per request (one page) */
 /* Reading pauses while more bytes than this are in flight to the target. */
 #define BACKFILL_IN_FLIGHT_BYTES (2u << 20)
 /* When throttled, pages and frames are smaller, so that other requests are not delayed for long.
@@ -157,7 +159,7 @@ static void view_build(const struct client *client, const struct repair *repair,
     }
 }
 
-/* Returns the complete replica that can supply the most partitions. */
+/* Returns the node index of the complete replica that can supply the most partitions. */
 static uint32_t view_choose_source(const struct repair_backfill *backfill,
                                    const struct backfill_view *view)
 {

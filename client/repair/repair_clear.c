@@ -2,10 +2,11 @@
  * pass, go to all nodes in parallel, and cover up to 1,024 partitions each.
  *
  * The repair does not know exactly which partitions a marker covers, because a digest names only
- * one of a partition's markers. Each marker is therefore cleared in all partitions of its shard
- * that are proved complete. If the marker is not set there, the node returns -ENOENT, which is not
- * a failure. KHO_EDAMAGEMARKER means that the marker was set in the current epoch and cannot be
- * cleared yet. The next pass raises the epoch and tries again. */
+ * one of a partition's markers. The repair therefore requests the clearing of each marker in all
+ * partitions of its shard in which the node is proved complete (repair.c). If the marker is not set
+ * there, the node returns -ENOENT, which is not a failure. KHO_EDAMAGEMARKER means that the marker
+ * was set in the current epoch and cannot be cleared yet. The next pass raises the epoch and tries
+ * again. */
 #include "client/repair/repair_clear.h"
 
 #define CLEAR_PARTITIONS_MAX 1024u

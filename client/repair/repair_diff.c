@@ -10,7 +10,8 @@
  * which partitions have a marker, but name only one marker per partition. If the digests do not
  * show all partitions of a marker, it is assumed to cover its whole shard. That is safe, because
  * clearing a marker that is not set has no effect. A node cannot lack records in a partition of
- * which it is not a replica, so such partitions count as proved from the start. */
+ * which it is not a replica, so its markers in such partitions may be cleared without any copying
+ * (`proved`). */
 #include "client/repair/repair_diff.h"
 
 #define DIFF_MARKERS_MAX 4096u /* maximum number of markers per node and pass */
@@ -273,8 +274,8 @@ static bool repair_partition_damaged(const struct client *client, const struct r
 }
 
 /* Returns the number of complete copies of the partition, for the collection that has the fewest. A
- * replica is complete if it is reachable, has no damage marker, and has as many records as any
- * other such replica. The result is 0 if all replicas with records are damaged. */
+ * replica is complete if it is reachable, has no damage marker, and has at least as many records as
+ * every other such replica. The result is 0 if all replicas with records are damaged. */
 static uint8_t repair_count_copies(const struct client *client, const struct repair *repair,
                                    uint32_t partition)
 {
@@ -306,7 +307,8 @@ static uint8_t repair_count_copies(const struct client *client, const struct rep
     return (uint8_t)fewest;
 }
 
-/* Marks the partitions that need work. Returns the number of partitions that differ. */
+/* Sets the bits in repair->needs_work for the partitions that differ, may have a damage marker, or
+ * are being rebalanced. Returns the number of partitions that differ. */
 static uint32_t repair_mark_work(const struct client *client, struct repair *repair)
 {
     uint32_t differing = 0;

@@ -4,12 +4,15 @@
  * can be neither read nor copied. Gets of the key would fail, and the damage marker could never be
  * cleared.
  *
- * A version was never acknowledged if fewer than W replicas have it. A page proves this if all
- * replicas were listed, none has the value, and those that lack the version are neither damaged nor
- * suspect. All listings must come from the epoch of this pass, which is later than the damage.
- * During a rebalance, the previous placement is counted, because every acknowledgement has needed a
- * majority there. If the replica refuses the discard (store_discard.c), the record counts as lost
- * until a later pass.
+ * A version was never acknowledged if fewer than W replicas have it. The repair compares the
+ * replicas by listing their keys and versions, one batch (a page) at a time. This proves that fewer
+ * than W replicas ever had the version if all replicas responded, and at least R - W + 1 of them
+ * lack the version. None of those that lack it may be damaged or suspect, because such a replica
+ * could have lost it. The version is then discarded if no replica has its value. All listings must
+ * come from the epoch of this pass, which is later than the damage. During a rebalance, only
+ * replicas of the previous placement count towards the R - W + 1, because every acknowledgement has
+ * needed a majority there. If the replica refuses the discard (store_discard.c), the record counts
+ * as lost until a later pass.
  *
  * If an admin accepts data loss (accept_loss in admin.h), versions that may have been acknowledged
  * are discarded too, provided that all replicas were listed and none has the value.

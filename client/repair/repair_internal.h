@@ -13,8 +13,9 @@
 #define REPAIR_UNITS_LARGE     16u
 #define REPAIR_UNITS_THROTTLED 4u /* replaces REPAIR_UNITS when throttled */
 #define REPAIR_TIMEOUT_NS      (30000 * CLIENT_MS_NS)
-/* With settle_ms, the digests are compared up to this many times. A difference that remains is not
- * attributed to writes in flight. */
+/* Writes in flight make digests differ briefly. If the caller sets the option settle_ms, the
+ * digests are therefore compared up to this many times. Only a difference that appears in every
+ * comparison is repaired. */
 #define REPAIR_DIFFS_MAX 4u
 
 enum repair_phase {
@@ -60,7 +61,8 @@ struct repair_node {
     uint64_t best_latency_ns; /* the node's latency without load (throttle.h) */
 };
 
-/* The discard request to one replica, for the current page. */
+/* The request that tells one replica to discard versions whose value is lost (repair_discard.c). It
+ * covers one page, which is one batch of listed keys. */
 struct repair_discard {
     struct repair_unit *unit;
     struct request request;
@@ -88,7 +90,7 @@ struct repair_unit {
     uint32_t collection; /* index in the map */
     uint8_t replicas;    /* the collection's replica count, R */
     uint8_t write_quorum, read_quorum;
-    replica_mask_t listed;  /* replicas that have returned every page */
+    replica_mask_t listed;  /* replicas that have returned every page of the listing so far */
     replica_mask_t damaged; /* replicas that reported a damage marker in some page */
     replica_mask_t suspects;
     replica_mask_t incomplete; /* replicas that still lack a record */
@@ -150,7 +152,7 @@ struct repair {
     uint64_t marker_epoch;       /* the highest epoch in which any current damage marker was set */
     uint64_t damaged_partitions; /* partitions that the markers cover, summed over all markers */
     uint32_t work_count;         /* number of partitions that need work */
-    uint64_t placement_hash;     /* hash of the placements for which `moved` is valid */
+    uint64_t placement_hash; /* `moved` is valid only while repair_placement_hash() equals this */
 
     uint32_t node_count, partitions; /* the sizes of the arrays below, taken from the map */
     struct repair_node *nodes;
@@ -169,9 +171,10 @@ struct repair {
     uint8_t *backfilling; /* bitmap of the partitions that the planned backfill covers */
     uint8_t *backfilled;  /* bitmap of the partitions that have had a backfill */
     uint32_t backfill_count;
-    /* The number of complete copies that the partitions in the backfill have, or
-     * REPLICA_INDEXES_MAX if the backfill is not limited to one such number. Partitions with more
-     * copies are repaired after the backfill. */
+    /* A backfill normally covers only partitions that all have the same number of complete copies,
+     * and this is that number. Partitions with more copies are less urgent, and are repaired after
+     * the backfill. If the backfill mixes partitions with different numbers of copies, or none is
+     * planned, this is REPLICA_INDEXES_MAX, so that no partition is postponed. */
     uint32_t backfill_copies;
     uint64_t digest_epoch; /* the epoch in which the digests were collected */
     struct map_push push;
@@ -190,14 +193,14 @@ struct repair {
     bool probing;
     struct repair_unit *units;
     uint32_t next_partition;
-    /* Partitions are started in order of their number of complete copies. This is the current
-     * number. */
+    /* Partitions with the fewest complete copies are repaired first. The repair is now starting the
+     * partitions that have this many copies. */
     uint32_t next_copies;
     bool scheduling;    /* repair_work() is running; prevents recursion */
     bool small_records; /* the most recently copied records were small */
     struct purge_find *purge_find;
     struct repair_purge *purge;
-    uint64_t purge_epoch; /* the epoch in which the purgeable tombstones were recorded */
+    uint64_t purge_epoch; /* the epoch in which the SURVEY phase (purge.c) ended */
 };
 
 static inline bool repair_bit(const uint8_t *bits, uint32_t i)
@@ -233,7 +236,7 @@ void repair_work_done(struct client *client, struct repair *repair, struct kho_n
 void repair_clear_done(struct client *client, struct repair *repair, struct kho_now now);
 
 /* Returns true if the partition is being rebalanced, and its new placement is not yet proved
- * complete. */
+ * complete. A repair of a single collection does not rebalance, so it always gets false. */
 static inline bool repair_is_rebalancing(const struct client *client, const struct repair *repair,
                                          uint32_t partition)
 {

@@ -8,7 +8,8 @@
  * `too_many_damaged` means that too few replicas of the partition are undamaged to rule out a loss.
  * If memory runs out, it ends the repair and returns false. */
 bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_many_damaged);
-/* Returns true if all reachable nodes support accepting data loss. */
+/* Returns false if the HELLO of a reachable node shows that it is too old to support the option
+ * accept_loss, and otherwise true. */
 bool repair_nodes_support_accept_loss(struct client *client, const struct repair *repair,
                                       struct kho_now now);
 

@@ -35,8 +35,9 @@
  * what was lost.
  *
  * If no reachable replica has the newest value of a record, the version is discarded if it was
- * never acknowledged (repair_discard.c). Otherwise it counts as lost, or waits for the unreachable
- * replicas. Its replicas remain incomplete, so their markers stay set. */
+ * never acknowledged (repair_discard.c). Otherwise the record counts as lost if all replicas
+ * responded, and is left for a later repair if some did not. In both cases its replicas remain
+ * incomplete, so their markers stay set. */
 #include "client/repair/repair_partition.h"
 
 #include "client/repair/repair_diff.h"
@@ -97,8 +98,9 @@ static bool unit_enough_listed(const struct repair_unit *unit, replica_mask_t pl
            (replica_mask_count(others) >= needed && others == eligible);
 }
 
-/* Evaluates the proof for each damaged replica after a collection has been listed. Returns false if
- * memory ran out, which ends the repair. */
+/* Checks the two conditions at the top of this file for each damaged replica, after a collection
+ * has been listed. Removes the replicas that fail them from unit->proved, and records any possible
+ * loss. Returns false if memory ran out, which ends the repair. */
 static bool unit_prove_complete(struct client *client, struct repair_unit *unit)
 {
     bool too_many_damaged = false;
@@ -127,7 +129,8 @@ static bool unit_prove_complete(struct client *client, struct repair_unit *unit)
 }
 
 /* Clears unit->moved unless the listing proves that the collection has been moved completely (R5).
- * Q old replicas must have been listed, and these new replicas must have all their records:
+ * Q old replicas must have been listed, and the following new replicas must have every record that
+ * was listed:
  * - a majority of the new placement;
  * - every reachable new replica, because the old ones are released afterwards;
  * - every joining replica, because finishing the rebalance would otherwise lose one copy. */
@@ -182,8 +185,8 @@ static void unit_reconciled(struct client *client, struct reconcile *reconcile, 
     unit_next_page(client, unit, now);
 }
 
-/* Starts to copy the records of the page that some replica lacks. Returns false if nothing is
- * missing. */
+/* Starts to copy those records of the listed page that some responding replica lacks. Returns false
+ * if nothing is missing. If memory runs out, it ends the repair and returns true. */
 static bool unit_reconcile(struct client *client, struct repair_unit *unit, struct kho_now now)
 {
     const struct merge *merge = &unit->merge;

@@ -11,7 +11,8 @@ void repair_work(struct client *client, struct repair *repair, struct kho_now no
  * handles those. */
 bool repair_next_partition(struct repair *repair, uint32_t *ret_partition);
 void repair_work_stop(struct client *client, struct repair *repair);
-/* Continues with the current page, after any lost versions in it have been discarded. */
+/* Copies the missing records of the page (the batch of keys that the unit has just listed), and
+ * then lists the next page. It runs after repair_discard() has finished with the page. */
 void repair_page_continue(struct client *client, struct repair_unit *unit, struct kho_now now);
 
 #endif

@@ -1,8 +1,9 @@
 /* repair_throttle.c: measures how busy the nodes are, and resumes work that the throttle has paused
  * (throttle.h).
  *
- * The measurement is an empty PROBE. It waits in the same queues as application requests, and has
- * no other cost. The shards of all reachable nodes are probed round-robin, one at a time. */
+ * The measurement is an empty PROBE. It waits in the same queues as application requests, but needs
+ * no work on the node, so its latency shows how long those requests wait. The shards of all
+ * reachable nodes are probed round-robin, one at a time. */
 #include "client/repair/repair_throttle.h"
 
 #include "client/reconcile/reconcile_copy.h"

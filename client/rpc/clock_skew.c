@@ -4,10 +4,11 @@
  * sends another. */
 #include "client/rpc/clock_skew.h"
 
-/* The number of nodes whose clocks determine the cluster's time. */
+/* The most nodes whose clocks are compared to determine the cluster's time. */
 enum { SKEW_SAMPLES_MAX = 15 };
 
-/* Older samples are ignored, because the clock may have been set since. */
+/* A sample is a node's last reported wall time. One that is older than this is ignored, because the
+ * node's clock may have been set since. */
 static const uint64_t SKEW_SAMPLE_AGE_MAX_NS = 60000 * CLIENT_MS_NS;
 
 static bool has_sample(const struct session *session, struct kho_now now)

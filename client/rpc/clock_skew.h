@@ -13,7 +13,8 @@
 struct skew_reference {
     uint32_t nodes;    /* nodes whose clocks were compared */
     uint32_t agreeing; /* of those, how many agree with the cluster's time */
-    /* False if there is no node, or only one and the client disagrees with it. */
+    /* Whether the cluster's time is known. It is not if no node's clock is known, or only one and
+     * the client's clock disagrees with it. */
     bool known;
     uint64_t offset_ms; /* the cluster's time minus the client's, modulo 2^64 */
 };

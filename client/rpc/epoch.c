@@ -62,8 +62,9 @@ static void epoch_probe(struct client *client, bool ahead, struct kho_now now)
 
 /* --- Adopting a newer map --------------------------------------------------------------------- */
 
-/* Examines `count` nodes, starting at `first`. Returns how many are connected and hold this map or
- * a later one. *ret_others counts those that hold another map or may still connect. */
+/* Examines `count` nodes, starting at `first`. Returns how many are connected and hold the map with
+ * this `epoch` and `hash`, or a later one. *ret_others counts those that hold another map or may
+ * still connect. */
 static uint32_t epoch_holders_of(const struct client *client, uint32_t first, uint32_t count,
                                  uint64_t epoch, uint64_t hash, uint32_t *ret_others,
                                  struct kho_now now)
@@ -101,7 +102,9 @@ static bool epoch_refresh_found_newer(const struct client *client, struct kho_no
                             &others, now) > others;
 }
 
-/* Returns true if the saved map should become current. In a tie, the newer map wins. */
+/* Returns true if the saved map should become current. That is the case if a call needs the newest
+ * map, if the map has holders and they are at least as many as the other nodes, or if a map refresh
+ * has found it. */
 static bool epoch_should_adopt(const struct client *client, struct kho_now now)
 {
     const struct newer_map *newer = &client->newer_map;
@@ -169,7 +172,9 @@ int epoch_on_node_ahead(struct client *client, struct session *session, struct k
         session_fetch_map(client, session, now);
         return 0;
     }
-    if (session->epoch_refused_since_ns == 0) /* the node has only just moved ahead */
+    /* If the node has not refused our epoch before, its map is new, and others may have it
+     * too. */
+    if (session->epoch_refused_since_ns == 0)
         epoch_probe_soon(client, now);
     return epoch_maybe_adopt(client, now);
 }
@@ -219,8 +224,9 @@ void epoch_on_node_behind(struct client *client, struct kho_now now)
         epoch_probe(client, false, now);
 }
 
-/* Handles the map of a node that is behind, and returns to it if most nodes are certainly
- * behind. */
+/* Handles an older map that a node has sent. If most nodes are certainly behind our epoch, and this
+ * is the newest of their maps, it becomes the current map again. Our present map is then saved as
+ * the newer map. */
 static int epoch_maybe_revert(struct client *client, const struct map *map, struct kho_now now)
 {
     struct session *from;

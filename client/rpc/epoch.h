@@ -32,9 +32,9 @@ static inline bool epoch_ahead(const struct client *client, const struct session
 {
     return session->epoch > client->map.epoch;
 }
-/* Handles a map that a node has sent. Returns 1 if this map or the saved one has become current, in
- * which case the session may have been retired. Returns 0 if the client stays in its epoch, or an
- * error of routing_map_install(). */
+/* Handles a map that a node has sent. Returns 1 if this map or the saved newer map
+ * (client->newer_map) has become current, in which case the session may have been retired. Returns
+ * 0 if the client stays in its epoch, or an error of routing_map_install(). */
 int epoch_on_map(struct client *client, struct session *session, const uint8_t *bytes, size_t len,
                  struct kho_now now);
 /* Handles a node that has reported a newer epoch without sending its map. Returns the same values
@@ -42,8 +42,8 @@ int epoch_on_map(struct client *client, struct session *session, const uint8_t *
 int epoch_on_node_ahead(struct client *client, struct session *session, struct kho_now now);
 /* Handles a refusal or a HELLO that shows that a node is behind. */
 void epoch_on_node_behind(struct client *client, struct kho_now now);
-/* Adopts the saved map once enough nodes have it. Until then, it probes the nodes for their
- * epoch. */
+/* Adopts the saved newer map, if there is one, once enough nodes have it. Until then, it probes the
+ * nodes for their epoch. */
 void epoch_tick(struct client *client, struct kho_now now);
 uint64_t epoch_deadline(const struct client *client);
 /* Frees the saved newer map, if there is one. */

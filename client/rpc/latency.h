@@ -11,8 +11,9 @@
 
 #define LATENCY_BUCKETS    81u
 #define LATENCY_FIRST_BITS 14u   /* the first bucket ends at 2^14 ns */
-#define LATENCY_HALVED_AT  1024u /* samples */
-/* Samples between updates of the percentile, and before the first. */
+#define LATENCY_HALVED_AT  1024u /* all counts are halved when their total reaches this */
+/* The percentile is recomputed each time this many samples have been added, and is unknown until
+ * the first time. */
 #define LATENCY_UPDATE_INTERVAL 16u
 #define LATENCY_STALE_NS        UINT64_C(5000000000)
 

@@ -85,7 +85,8 @@ static uint64_t timeout_at(const struct client *client, const struct session *se
     return attempting(session) ? session->state_since_ns + SESSION_HELLO_NS : CLIENT_NEVER;
 }
 
-/* Returns when the current attempt makes the node unreachable if it stays unanswered. */
+/* Returns the time at which the node becomes unreachable if the current connection attempt gets no
+ * response. Returns CLIENT_NEVER if no attempt is pending, or the node is already unreachable. */
 static uint64_t unreachable_at(const struct client *client, const struct session *session)
 {
     if (!attempting(session) || session->unreachable)

@@ -18,9 +18,9 @@
 #define REACHABILITY_ATTEMPT_NS (1000 * CLIENT_MS_NS)
 
 /* Returns the time since which the node has not served our requests, because it is not connected,
- * has not responded to a request, or refuses our epoch. Returns CLIENT_NEVER if it serves them. A
- * node that is merely busy with a request also gets a time, so use the result only to choose among
- * replicas. */
+ * has not responded to a request, or refuses our epoch. Returns CLIENT_NEVER if none of these
+ * applies. A time is returned even for a healthy node that is still working on a request, so use
+ * the result only to choose among replicas. */
 uint64_t session_not_serving_since(const struct session *session);
 /* Returns true if no request can be served: the node is unreachable, or the peer is not the node
  * that the map names. */

@@ -11,7 +11,7 @@ struct relocation {
     struct relocation *next;
     struct kho_id incarnation;
     struct address listed, found;
-    int cause; /* why the node was missing at `listed` */
+    int cause; /* the error that occurred at `listed`, the address in the map */
 };
 
 /* Returns the latest relocation that matches the incarnation and the address of `node`, an entry of

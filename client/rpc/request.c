@@ -28,8 +28,8 @@ void request_send_on(struct client *client, struct request *request, struct sess
     KHO_ASSERT(request->body_len <= KHO_FRAME_MAX - KHO_FRAME_HEADER);
     request->session = session;
     request->sent = false;
-    /* These requests report on a node. If an old connection turns out to be broken, they are sent
-     * once more on a new one, so that a healthy node is not reported as down. */
+    /* These read-only requests ask for a node's state. If an old connection turns out to be broken,
+     * they are sent once more on a new one, so that a healthy node is not reported as down. */
     request->may_resend = request->type == WIRE_STATUS || request->type == WIRE_DIGEST ||
                           request->type == WIRE_DAMAGE_MARKERS ||
                           (request->type == WIRE_MAP && !session->endpoint->seed);
@@ -97,8 +97,8 @@ struct inflight *request_inflight_assign(struct session *session, struct request
 static void request_inflight_free(struct session *session, struct inflight *inflight)
 {
     KHO_ASSERT(inflight->used && session->inflight_count > 0);
-    /* A response before the last DATA frame means that the node refused the value and wants no more
-     * of it. */
+    /* If the node responds before the last DATA frame of a large write was sent, it has refused the
+     * value, so stop sending the rest. */
     if (session->streaming && &session->inflights[session->stream_inflight] == inflight)
         session->streaming = false;
     KHO_ASSERT(session->inflight_bytes >= inflight->bytes);
@@ -327,7 +327,9 @@ static void request_response_refusal(struct client *client, struct session *sess
         status = KHO_EMAP;
     else if (status == KHO_EEPOCHOLD && client->newer_map.bytes != NULL &&
              epoch_ahead(client, session))
-        status = KHO_EUNAVAILABLE; /* the client stays in its epoch, without this node */
+        /* The node is ahead, but the client keeps its older map for now (epoch.h), so it cannot use
+         * this node. */
+        status = KHO_EUNAVAILABLE;
     if (request != NULL)
         request_finish(client, request, status, now);
     if (broken != 0)
@@ -357,8 +359,9 @@ static void request_note_response(struct session *session, const struct wire_hea
         session->backoff_ns = SESSION_BACKOFF_MIN;
         session->connect_attempts = 0;
     }
-    /* A successful MAP_PUSH also shows that the node is not behind, because a pushed map is at
-     * least as new as ours. */
+    /* A successful response shows that the node serves our epoch, except for MAP and STATUS, which
+     * nodes answer in any epoch. They also accept MAP_PUSH in any epoch, but a pushed map is at
+     * least as new as ours, so the node is no longer behind. */
     if (header->status == 0 && inflight->type != WIRE_MAP && inflight->type != WIRE_STATUS) {
         session->hello_behind = false;
         session->epoch_refused_since_ns = 0;
@@ -388,8 +391,8 @@ void request_on_response(struct client *client, struct session *session, const u
     const uint8_t *body = frame + KHO_FRAME_HEADER;
     if (!session->endpoint->seed && !session->incarnation_mismatch) {
         request_note_response(session, &header, inflight, now);
-        /* Clear the flag now, so that the next request does not wait for a tick to find the node
-         * reachable. */
+        /* If this response has made the node available again, clear `unavailable` now, so that the
+         * next request need not wait for a tick. */
         session->unavailable = session->unavailable && session_unavailable(client, session, now);
     }
     if (header.status != 0) {

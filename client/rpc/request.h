@@ -46,7 +46,8 @@ struct request {
     const uint8_t *data;
     uint32_t data_len;
     uint64_t deadline_ns; /* CLIENT_NEVER if there is none */
-    /* Each response frame extends the deadline to at least this long from now. */
+    /* Each response frame with a body extends the deadline to at least this long after the frame's
+     * arrival. */
     uint64_t stall_ns;
     request_frame_fn frame; /* if NULL, response frames are ignored */
     request_end_fn end;
@@ -58,7 +59,8 @@ struct request {
     struct session *session; /* NULL unless the request is queued or in flight */
     uint32_t inflight_index; /* index in session->inflights once sent */
     bool sent;
-    /* May be sent again if the connection breaks: read-only, unanswered, not yet resent. */
+    /* True if the request may be sent again after the connection breaks. Only some read-only
+     * requests may, only once, and only if no part of the response has arrived. */
     bool may_resend;
 };
 
@@ -78,8 +80,8 @@ void request_drop(struct client *client, struct request *request);
 /* --- For client/rpc and send.c -----------------------------------------------------------------
  */
 
-/* Ends the requests that were made under an older map with KHO_EEPOCHOLD (see
- * routing_map_install()). */
+/* Runs when the current map has changed. Ends the session's queued and sent requests with
+ * KHO_EEPOCHOLD, except for MAP, MAP_PUSH and STATUS (see routing_map_install()). */
 void session_epoch_changed(struct client *client, struct session *session, struct kho_now now);
 /* Handles one complete response frame of wire_frame_length() bytes. */
 void request_on_response(struct client *client, struct session *session, const uint8_t *frame,

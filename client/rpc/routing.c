@@ -127,7 +127,8 @@ bool routing_seeds_unusable(const struct client *client)
     return true;
 }
 
-/* Returns true if more nodes of the map are failing than are known to respond. */
+/* Returns true if more nodes of the map are failing than are known to respond. A node is failing if
+ * one of its sessions has been down for a while (session->failing). */
 static bool routing_most_nodes_failing(const struct client *client)
 {
     uint32_t failing = 0, responding = 0;
@@ -272,7 +273,8 @@ static void routing_map_swap(struct client *client, const struct map *map, uint8
     client->endpoints = endpoints;
     client->endpoint_count = map->node_count;
     client->map_error = 0;
-    client->cluster = map->cluster; /* a seed that is queried again must belong to this cluster */
+    /* From now on, seeds must belong to this cluster if they are queried again. */
+    client->cluster = map->cluster;
     if (client->newer_map.epoch <= map->epoch)
         epoch_clear_newer(client);
     QUEUE_FOREACH (link, &client->sessions) {

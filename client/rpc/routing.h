@@ -58,7 +58,7 @@ struct endpoint *routing_adhoc_open(struct client *client, const char *address, 
                                     struct kho_now now);
 /* Closes an ad hoc connection. Requests on it that were not dropped end with KHO_EUNAVAILABLE. */
 void routing_adhoc_close(struct client *client, struct endpoint *adhoc, struct kho_now now);
-/* Retires every session when the client closes. */
+/* Retires every session (session_retire()). It runs when the client closes. */
 void routing_close(struct client *client, struct kho_now now);
 /* Frees all routing state. It is for client_destroy(). */
 void routing_destroy(struct client *client);

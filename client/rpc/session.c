@@ -203,7 +203,8 @@ static void session_connect(struct client *client, struct session *session, stru
     if (session->parked)
         return;
     if (session_overloaded(session))
-        /* The backoff does not count as time without a response. */
+        /* The node was overloaded, not silent, so the backoff that has just ended does not count
+         * towards declaring it unreachable. */
         reachability_reset(session, now);
     session_state_set(session, SESSION_CONNECTING, now);
     if (session_conn_open(client, session) != 0) {
@@ -218,8 +219,9 @@ static void session_connect(struct client *client, struct session *session, stru
     session_submit_op(client, session, &session->connect_op, CLIENT_OP_CONNECT);
 }
 
-/* Shortens the backoff of all other sessions after a working session has broken. Quorums now depend
- * more on their nodes, which may have recovered in the meantime. */
+/* Shortens the backoff of all sessions that wait to reconnect. It runs when a working session has
+ * broken. Quorums then depend more on the other disconnected nodes, which may have recovered in the
+ * meantime. */
 static void session_shorten_other_backoffs(struct client *client, struct kho_now now)
 {
     QUEUE_FOREACH (link, &client->sessions) {
@@ -295,10 +297,10 @@ static void session_sent(struct client *client, struct session *session, struct 
     for (uint32_t i = 0; i < SESSION_SENDS_MAX; i++)
         if (session->send_buffers[i] == block)
             session->send_buffers[i] = NULL;
-    /* The wait for a response starts when the first send completes, because the step that queued it
-     * may have been long. Later sends do not restart the wait, unless they carry part of a large
-     * value. The node responds only to the complete value, and until then each completed send shows
-     * that it is alive. */
+    /* The response timeout starts when the send with the first outstanding request completes, and
+     * not when it was queued, because the step that queued it may have been long. Later sends do
+     * not restart the timeout, unless they carry part of a large value. The node responds only to
+     * the complete value, and until then each completed send shows that it is alive. */
     if (block->serial == session->first_send_serial || (block->has_large_value && result >= 0))
         session->waiting_since_ns = kho_max(session->waiting_since_ns, now.mono_ns);
     client->hooks->session_sent(session, block->serial, now);
@@ -484,8 +486,8 @@ void session_query_epoch(struct client *client, struct session *session, struct 
     request_send_on(client, request, session, now);
 }
 
-/* A node that is unavailable because it serves another epoch gets no requests for records. An empty
- * PROBE detects when it serves our epoch. */
+/* Sends an empty PROBE to a node that is unavailable because it refuses our epoch. Such a node gets
+ * no requests for records, so only this probe detects when it serves our epoch again. */
 static void session_probe_other_epoch(struct client *client, struct session *session,
                                       struct kho_now now)
 {

@@ -81,9 +81,11 @@ struct session {
      * else. */
     bool incarnation_mismatch;
     bool unavailable; /* the last result of session_unavailable() */
-    bool parked;      /* evicted or refused while it had no work, so it does not connect */
-    int32_t conn;     /* connection handle, or -1 */
-    int error;        /* why the session is not up, or why it last broke; 0 if there is no error */
+    /* The overloaded node closed or refused the connection; the session reconnects only when it has
+     * work. */
+    bool parked;
+    int32_t conn; /* connection handle, or -1 */
+    int error;    /* why the session is not up, or why it last broke; 0 if there is no error */
     uint32_t driver_ops; /* connect, send and close ops that the driver has not completed */
 
     /* `hello` is the peer's last HELLO, even a refused one, and is valid if `hello_known` is set.
@@ -101,14 +103,16 @@ struct session {
      * accepted HELLO. `epoch_refused_since_ns` is when the node began to refuse our epoch, because
      * it is behind or ahead (epoch.h), or 0. */
     uint64_t down_since_ns;
-    bool failing;          /* down for 500 ms; if most nodes are, the seeds are queried again */
+    /* Down for at least 500 ms; if most nodes are failing, the seeds are queried again. */
+    bool failing;
     bool unreachable;      /* the node is unreachable, as reachability.h defines it */
     bool timeout_extended; /* the current wait was restarted because this process had been paused */
     uint64_t last_received_ns; /* when the last byte arrived, including heartbeats */
     /* Since when requests have been in flight without a byte of a response. */
     uint64_t waiting_since_ns;
     /* The value of `waiting_since_ns` when hedge.c last moved the queued reads to other replicas.
-     * It ensures that they are moved only once per silence. */
+     * While the two are equal, the node has not responded since, and the reads are not moved
+     * again. */
     uint64_t reads_moved_ns;
     uint64_t epoch_refused_since_ns;
     uint64_t paused_until_ns; /* key ops are not sent before this time; 0 if they need not wait */
@@ -174,7 +178,8 @@ void session_query_epoch(struct client *client, struct session *session, struct 
 /* Requests the node's map, unless such a request is outstanding. */
 void session_fetch_map(struct client *client, struct session *session, struct kho_now now);
 /* Closes the connection, if there is one, because of `error`, and reconnects after the backoff.
- * Requests in flight end with KHO_EUNAVAILABLE, and replica ops are queued again. */
+ * Requests in flight end with KHO_EUNAVAILABLE, unless they can safely be sent again
+ * (request_end_sent()). Replica ops are queued again. */
 void session_break(struct client *client, struct session *session, int error, struct kho_now now);
 
 /* --- For client.c and routing.c --------------------------------------------------------------- */

@@ -36,8 +36,9 @@
 #define LIST_PAGE_BYTES  (4u << 20)  /* a page ends after the record that reaches this size */
 #define LIST_RANGE_BYTES (1u << 20)  /* approximate record bytes requested per range */
 #define LIST_CHUNK_BYTES (64u << 10) /* allocation unit for the keys and values of results */
-/* If the page's results have reached this many bytes during a batch, the range is retried with one
- * entry per batch. */
+/* Limits the memory for large values. If the page's results reach this many bytes while several
+ * entries are being reconciled together (a batch), the range is retried with one entry per batch.
+ */
 #define LIST_BUFFERED_BYTES_MAX    (8u << 20)
 #define LIST_SKIPPED_MAX           65536u /* a page ends after this many skipped entries */
 #define LIST_PART_LIMIT            4096u  /* maximum number of results in a page for a scan */
@@ -73,7 +74,8 @@ struct list {
     struct list_part *part; /* the partitions that a scan wants, or NULL for the whole collection */
 
     struct position from; /* where the page began */
-    /* All entries before this position are complete. */
+    /* All entries before this position are complete: each has its final result or was skipped. A
+     * retry resumes here. */
     struct position cursor;
     uint32_t complete_count; /* number of results before `cursor` */
     struct kho_result *results;
@@ -93,7 +95,8 @@ struct list {
      * replica. */
     uint32_t range_partitions;
     uint32_t range_entries;
-    /* When to query the other replicas even if the queried ones are responding. */
+    /* The time at which the remaining replicas are queried too, even if the first ones are still
+     * sending entries. */
     uint64_t hedge_ns;
     struct merge merge;
     uint32_t next_entry; /* index of the next merged entry to process */
@@ -281,8 +284,8 @@ static void list_give_up(struct client *client, struct list *list, int status)
     list_end(client, list, list->complete_count > 0 || cursor_advanced ? 0 : status);
 }
 
-/* Returns true if Q replicas of the current partition are reachable, or are not yet known to be
- * unreachable. */
+/* Returns true if at least Q replicas of the current partition are reachable, or are not yet known
+ * to be unreachable. */
 static bool list_quorum_reachable(struct client *client, const struct list *list,
                                   struct kho_now now)
 {

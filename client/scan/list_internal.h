@@ -9,7 +9,7 @@
 /* How a partition is listed. */
 enum list_mode {
     LIST_MODE_SKIP,
-    LIST_MODE_INDEX,  /* few records are wanted, so they are read by fingerprint */
+    LIST_MODE_INDEX,  /* list only the index; wanted records are read by fingerprint */
     LIST_MODE_RECORDS /* one replica includes all records in its listing */
 };
 

@@ -9,14 +9,15 @@
  *              a listing.
  *   STREAM     Read the source's log. A record is returned if exactly that version is pending.
  *   REMAINDER  List again the partitions that have pending records, and return only those records.
- *              They were overwritten in the meantime, are large, or did not arrive.
+ *              STREAM missed them because they were overwritten, are large, or were not sent.
  *
  * A majority therefore decides once about every key, in INDEX, and the key is returned in exactly
  * one phase. Correctness does not depend on the source. Missing, duplicate or outdated records from
  * it only cost time.
  *
- * Pages of INDEX and REMAINDER can fail like those of a listing. Other pages fail only if memory
- * runs out or there is no map. A failed page returns no records, and does not advance the scan. */
+ * Each call of client_scan_next() returns one batch of records, called a page. Pages of INDEX and
+ * REMAINDER can fail like those of a listing. Other pages fail only if memory runs out or there is
+ * no map. A failed page returns no records, and does not advance the scan. */
 #include "client/scan/scan.h"
 
 #include "client/scan/scan_internal.h"
@@ -164,8 +165,8 @@ static void page_end(struct client *client, struct scan_page *page, int status)
     call_end(client, &page->call, status);
 }
 
-/* Advances the scan. Returns 1 if the page is complete, 0 if it is waiting for the source, or an
- * error. */
+/* Advances the scan. Returns 1 if the page can be delivered, even if it is empty, 0 if it is
+ * waiting for the source, or an error. */
 static int page_fill(struct client *client, struct scan_page *page, struct kho_now now)
 {
     struct kho_scan *scan = page->scan;

@@ -27,8 +27,8 @@ struct scan_source {
 
 struct scan_stream {
     struct wire_stream_position position; /* where the next page of the log begins */
-    /* Log bytes that are still cheaper to scan than reading the pending records one by one. The
-     * stream ends when this reaches 0. */
+    /* How many more bytes of its log the source may scan. The initial value equals the cost of
+     * reading the pending records one by one. The stream ends when this reaches 0. */
     uint64_t budget_bytes;
     uint32_t failure_score; /* grows with each failure since the last complete page of the log */
     struct queue frames;    /* received frames, still compressed */
@@ -48,8 +48,9 @@ struct kho_scan {
     struct scan_partition *partitions;
     /* Per node: it failed as a source, and is not chosen again for now. */
     bool excluded[KHO_MAP_NODES_MAX];
-    /* A source that reported no records has been excluded. This is done only once per scan, because
-     * the collection may really be empty. */
+    /* Set once the scan has excluded a source for reporting no records, which suggests a new disk.
+     * The scan excludes at most one source for that reason, because the collection may really be
+     * empty. */
     bool empty_source_excluded;
 
     /* The current pass. */
@@ -76,7 +77,8 @@ static inline bool scan_in_flight(const struct kho_scan *scan)
 }
 
 void scan_set_phase(struct kho_scan *scan, enum scan_phase to);
-/* Wakes the page that is waiting for the source, if there is one. */
+/* Resumes the call of client_scan_next() that is waiting for a response from the source, if there
+ * is one. */
 void scan_wake(struct client *client, struct kho_scan *scan, struct kho_now now);
 
 #endif

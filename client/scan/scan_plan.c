@@ -9,9 +9,10 @@
  * support it, or no replica responds. In the last case, the listing also determines the error. */
 #include "client/scan/scan_plan.h"
 
-/* Limit on the average record size; larger records are read as fast one by one. */
+/* The log is read only if the average record is smaller than this many bytes, because reading
+ * larger records one by one is just as fast. */
 #define SCAN_RECORD_MAX     4096u
-#define SCAN_WANTED_DIVISOR 32u /* a pass must cover at least 1/N of the shard's records */
+#define SCAN_WANTED_DIVISOR 32u /* read the log only for at least 1/N of the shard's records */
 
 /* Returns the first partition that no pass has covered, or the partition count if there is none. */
 static uint32_t plan_first_unplanned(const struct kho_scan *scan)
@@ -50,8 +51,8 @@ static bool plan_node_holds(const struct client *client, const struct kho_scan *
     return false;
 }
 
-/* Adds at least one partition of the source to the pass. Returns true if reading the log is
- * worthwhile for them. */
+/* Adds the source's remaining partitions to the pass, as many as fit in the memory limit, but at
+ * least one. Returns true if reading the log is worthwhile for them. */
 static bool plan_add_partitions(const struct client *client, struct kho_scan *scan, uint32_t node)
 {
     const struct scan_source *source = &scan->source;

@@ -1,8 +1,9 @@
 /* scan_stream.c: reads a scan's pending records from the log of its source.
  *
- * Pages of the log are requested ahead of the caller, and their frames are buffered in compressed
- * form. A frame is decompressed when the caller requests it. Each record is verified as in a get.
- * If it is pending, it becomes a result without being copied.
+ * The log is read in pages of about STREAM_PAGE_BYTES. Pages are requested before the caller needs
+ * them, and their frames are buffered in compressed form. A frame is decompressed when the caller
+ * requests it. Each record is verified as in a get. If it is pending, it becomes a result without
+ * being copied.
  *
  * The stream ends at the end of the log, when no record is pending, or when it has cost as much as
  * reading each record individually would have. The last limit matters if most of the log belongs to
@@ -115,7 +116,8 @@ static void stream_frame(struct client *client, struct request *request,
         return;
     wire_stream_header_decode(body, &page);
     stream->position = page.next;
-    /* Read to the end of the log, to find records that compaction moves meanwhile. */
+    /* Also read what is appended to the log during the stream, because compaction may move pending
+     * records there. */
     stream->position.until = UINT64_MAX;
     uint64_t scanned = page.done ? UINT64_MAX : kho_max(page.scanned, STREAM_PAGE_BYTES);
     stream->budget_bytes -= kho_min(stream->budget_bytes, scanned);

@@ -111,7 +111,8 @@ static inline enum address_scope address_scope(const char *host)
     return ADDRESS_NAME;
 }
 
-/* Returns why no cluster map may contain `host`, or NULL if a map may. */
+/* Returns NULL if `host` is allowed in a cluster map. Otherwise it returns the reason, as a phrase
+ * that follows the host's name in a message. */
 static inline const char *address_unusable(const char *host)
 {
     switch (address_scope(host)) {
@@ -155,7 +156,8 @@ static inline const char *address_check_ipv6(char host[KHO_HOST_MAX + 1], bool b
          (strlen(zone) > 15 || !address_consists_of(zone, strlen(zone), ADDRESS_NAME_CHARACTERS))))
         return brackets ? "the text in brackets is not an IPv6 address"
                         : "it has more than one ':'; write HOST:PORT or [IPV6]:PORT";
-    /* "::1:7700" is a valid IPv6 address, but its author probably meant a port. */
+    /* "::1:7700" is a valid IPv6 address, but the user probably meant "::1" with port 7700. Without
+     * brackets, such an address is rejected as ambiguous. */
     char *last = strrchr(copy, ':');
     if (!brackets && strlen(last + 1) == 4 && address_consists_of(last + 1, 4, ADDRESS_DIGITS)) {
         struct in6_addr shorter;

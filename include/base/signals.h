@@ -44,7 +44,8 @@ static inline struct kho_signal_name kho_signal_name(int number)
     return name;
 }
 
-/* The line has no timestamp, because a signal handler cannot format one safely. */
+/* The handler of a fatal signal: it writes one line to standard error and ends the process. The
+ * line has no timestamp, because a signal handler cannot format one safely. */
 static inline void kho_signal_fatal(int number)
 {
     char line[48] = "fatal: terminated by SIG";
@@ -59,7 +60,8 @@ static inline void kho_signal_fatal(int number)
 }
 
 /* Sets up the signals that end the process, and SIGPIPE and SIGXFSZ. SIGTERM and SIGINT are fatal
- * until the caller takes them over. A handler that a sanitizer installed stays in place. */
+ * until the caller blocks them or installs its own handlers. A handler that a sanitizer installed
+ * stays in place. */
 static inline void kho_signals_init(void)
 {
     static const int fatal[] = {SIGSEGV, SIGBUS,  SIGILL,  SIGFPE,  SIGABRT,

@@ -1,6 +1,6 @@
 /* std_fds.h: ensures that file descriptors 0 to 2 are open. If a program starts without one of
- * them, the next file or socket that it opens gets that number, and would receive terminal
- * output. */
+ * them, the next file or socket that it opens gets that number, and would receive what the program
+ * writes to standard output or standard error. */
 #ifndef KHO_BASE_STD_FDS_H
 #define KHO_BASE_STD_FDS_H
 

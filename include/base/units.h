@@ -77,7 +77,8 @@ static inline bool units_parse_count(const char *text, uint64_t *ret_count)
     return true;
 }
 
-/* Parses "4096", "64K", "256MiB" or "1.5 GiB". Units are powers of 1,024, in either case. */
+/* Parses "4096", "64K", "256MiB" or "1.5 GiB". Units are powers of 1,024, and may be in upper or
+ * lower case. */
 static inline bool units_parse_size(const char *text, uint64_t *ret_bytes)
 {
     static const struct unit units[] = {{"", 1},           {"B", 1},

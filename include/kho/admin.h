@@ -65,7 +65,9 @@ struct kho_map_collection {
     char name[65];
     uint32_t id;
     unsigned replicas;
-    int separator;  /* Keys that are equal up to this byte share a partition; -1 for none. */
+    /* Keys that are equal up to the first occurrence of this byte value share a partition. -1 means
+     * no separator. */
+    int separator;
     uint64_t since; /* the epoch in which the collection was created */
 };
 
@@ -108,7 +110,7 @@ KHO_API int kho_map_cluster_id(const void *bytes, size_t len, uint8_t ret_id[16]
  * error of kho_set_authority. */
 KHO_API int kho_map_refresh(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
-/* Sends the client's map to the nodes that have an older one or none. Ends with 0, with the first
+/* Sends the client's map to the nodes that have an older map or no map. Ends with 0, with the first
  * error that a node reports, or with KHO_EUNAVAILABLE if a node is unreachable. A node responds
  * when all its shards have the map, or one second after the first shard has it. A slower shard
  * installs the map later by itself. */
@@ -116,13 +118,13 @@ KHO_API int kho_map_push(struct kho *client, uint32_t deadline_ms, kho_done_cb c
 
 /* --- Node status ------------------------------------------------------------------------------ */
 
-/* Finds nodes whose addresses have changed. It connects to every address in the map and in the list
- * `addresses` (copied), and recognises the nodes by their incarnations. If a node does not respond
- * at its address in the map but responds at another, this client uses the other from then on, and
- * kho_peer_errors reports it. The map is unchanged until KHO_NODE_SET_ADDRESS records the address.
- * Addresses that are still silent at the deadline count as failed. The callback receives 0,
- * KHO_ECANCELED or -ENOMEM. Errors of the call: KHO_ENOMAP before `opened`, -EINVAL for an invalid
- * address, KHO_ECLOSED, -ENOMEM. */
+/* Finds nodes whose addresses have changed. The client connects to every address in the map and in
+ * the list `addresses` (copied), and recognises the nodes by their incarnations. If a node does not
+ * respond at its address in the map but responds at another, this client uses the other from then
+ * on, and kho_peer_errors reports it. The map is unchanged until KHO_NODE_SET_ADDRESS records the
+ * address. Addresses that are still silent at the deadline count as failed. The callback receives
+ * 0, KHO_ECANCELED or -ENOMEM. Errors of the call: KHO_ENOMAP if the client has no map yet, -EINVAL
+ * for an invalid address, KHO_ECLOSED, -ENOMEM. */
 KHO_API int kho_locate(struct kho *client, const char *addresses, uint32_t deadline_ms,
                        kho_done_cb cb, void *arg);
 
@@ -198,7 +200,7 @@ struct kho_loss {
     unsigned replicas;
     unsigned replicas_damaged;
     uint64_t records; /* records that are still known and will be kept */
-    /* Other records, whose newest value no replica can supply. */
+    /* Records that are not in `records`, because no replica can supply their newest value. */
     uint64_t records_lost;
     /* The oldest and newest version among the lost records. */
     struct kho_version lost_first, lost_last;
@@ -242,10 +244,10 @@ typedef void (*kho_repair_cb)(struct kho *client, int status,
 struct kho_repair_options {
     size_t struct_size;
     const char *collection; /* NULL for all collections */
-    /* The maximum copy rate; 0 selects 64 MiB per second. The repair slows down if services are
-     * reading or writing and the nodes' latency rises above the lowest that was measured. It slows
-     * to no less than 1/64 of this rate or 1 MiB per second. KHO_RATE_UNLIMITED turns all
-     * throttling off. */
+    /* The maximum copy rate; 0 selects 64 MiB per second. The repair slows down if applications are
+     * reading or writing and the nodes' latency rises above the lowest latency that the repair has
+     * measured. It slows to no less than 1/64 of this rate or 1 MiB per second. KHO_RATE_UNLIMITED
+     * turns all throttling off. */
     uint64_t bytes_per_second;
     /* For continuous repair under load. A write that is still in flight to its last replica causes
      * a brief difference that needs no repair. If settle_ms is not 0, a partition is repaired only
@@ -268,9 +270,9 @@ struct kho_repair_options {
  * use ret_call and kho_cancel to stop it.
  *
  * A repair of all collections also completes the rebalancing round that kho_node_change began. It
- * copies the affected partitions to their new replicas. When a majority of those has everything, it
- * commits a map without the previous placement (R5). If it found all replicas equal, it also purges
- * old tombstones, which raises the epoch once more (R7).
+ * copies the affected partitions to their new replicas. When a majority of the new replicas has all
+ * records, it commits a map without the previous placement (R5). If it found all replicas equal, it
+ * also purges old tombstones, which raises the epoch once more (R7).
  *
  * If there is work to do, `cb` runs with `done` 0 about twice per second. It runs once with `done`
  * 1 and one of these statuses, or with the error that stopped the repair:
@@ -346,8 +348,8 @@ KHO_API int kho_node_readmit(struct kho *client, const char *name, uint32_t dead
  * begins the next round, until none remains. Each step may be interrupted at any point, and any
  * client may repeat it.
  *
- * Two changes cancel the whole current round and do not begin another: KHO_NODE_UNDRAIN of a node
- * that is handing over partitions, and KHO_NODE_REMOVE of a node that is receiving some. The
+ * Two kinds of change cancel the whole current round and do not begin another: KHO_NODE_UNDRAIN of
+ * a node that is handing over partitions, and KHO_NODE_REMOVE of a node that is receiving some. The
  * result's `partitions_left` then counts the partitions that must still move to match the weights
  * and zones. KHO_NODE_REBALANCE starts moving them. */
 enum kho_node_verb {
@@ -373,9 +375,9 @@ struct kho_node_change {
     /* If NULL, ADD puts the node in a zone of its own, and REPLACE and SET keep the zone. */
     const char *zone;
     unsigned weight; /* if 0, ADD uses 100, and REPLACE and SET keep the weight */
-    /* For SET_AUTHORITY: declares that the current authority is permanently lost. The new map goes
-     * to the other nodes without its consent. If the old authority is in fact still running, the
-     * two may commit conflicting maps. */
+    /* For SET_AUTHORITY: declares that the current authority is permanently lost. The new map is
+     * sent directly to the other nodes, without being committed by that authority. If the old
+     * authority is in fact still running, the two may commit conflicting maps. */
     int force;
     int plan; /* if set, only report what the change would do */
     /* The most partitions to move in one round; 0 selects as many as fit in a map. */
@@ -433,7 +435,7 @@ struct kho_set_authority {
      *
      * - If it is etcd, `force` declares that etcd's data is permanently lost or abandoned. The
      *   authority that `node` selects then replaces it.
-     * - If it is a node, `force` overwrites a map that etcd still holds from an earlier time.
+     * - If it is a node, `force` overwrites any old map of this cluster in etcd.
      *
      * If the old authority is in fact still in use, the two may commit conflicting maps. */
     int force;

@@ -27,7 +27,7 @@ KHO_API void kho_results_free(struct kho_results *results);
 /* Creates a client and waits for the cluster map for at most options->deadline_ms. Returns 0, or an
  * error of kho_open or its callback; no client exists after an error.
  *
- * Calls on this client do not fail with KHO_EBUSY. If the limit on bytes in flight is reached, they
+ * Calls on this client do not fail with KHO_EBUSY. If options->inflight_bytes_max is reached, they
  * wait in order until there is capacity or their deadlines pass. */
 KHO_API int kho_blocking_open(const struct kho_options *options, struct kho_blocking **ret_client);
 /* Waits for outstanding writes as kho_close does, then frees the client. No other call on the

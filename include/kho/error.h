@@ -63,7 +63,8 @@
     X(ECLOSED, -1032, "the client is closing or closed")                                           \
     X(EROLLEDBACK, -1033,                                                                          \
       "the node's log is shorter than before, so its data directory was restored or copied; "      \
-      "reinitialise it with 'kho-node init', then run 'kho node readmit'")                         \
+      "stop the node, remove that directory, run 'kho-node init', start the node and run 'kho "    \
+      "node readmit'")                                                                             \
     X(ECLOCK, -1034,                                                                               \
       "the write's time is too far behind the replica's purge watermark; check the clocks of "     \
       "the nodes")                                                                                 \

@@ -52,7 +52,8 @@ struct kho;
 struct kho_scan;
 
 /* The version of a record. Writes to one key are ordered by counter, then by writer. A counter is
- * the time in milliseconds since 1970 times 2^20, unless an earlier version forced it higher. */
+ * the time in milliseconds since 1970 times 2^20, unless it had to be higher to exceed the key's
+ * previous version. */
 struct kho_version {
     uint64_t counter;
     uint32_t writer;
@@ -127,8 +128,9 @@ struct kho_options {
     size_t struct_size;
     const char *cluster;  /* seed addresses, "HOST:PORT,HOST:PORT"; one reachable seed is enough */
     uint32_t deadline_ms; /* for calls whose own deadline is 0; default 10,000 */
-    /* Calls fail with KHO_EUNAVAILABLE if a majority has not responded for this long and fresh
-     * connection attempts have failed. A busy node counts as responding. Default 2,000. */
+    /* Calls fail with KHO_EUNAVAILABLE if a majority of the replicas has not responded for this
+     * long and fresh connection attempts have failed. A busy node counts as responding. Default
+     * 2,000. */
     uint32_t unavailable_after_ms;
     /* A read first queries only a quorum of the replicas. If a request takes longer than the recent
      * 99th percentile (at least 1 ms), the client hedges: it also sends the request to another
@@ -142,8 +144,9 @@ struct kho_options {
      * that are read do not count, so a batch of gets needs memory for all values that it finds. */
     uint64_t inflight_bytes_max;
     /* The limit on the bytes of acknowledged writes that the client retains for lagging replicas.
-     * Beyond it, the client stops sending the oldest writes, and kho_repair copies them later. The
-     * newest call is retained even if it alone exceeds the limit. Default 64 MiB. */
+     * Beyond it, the client stops sending the oldest of those writes to the lagging replicas, and
+     * kho_repair copies them later. The newest call is retained even if it alone exceeds the limit.
+     * Default 64 MiB. */
     uint64_t retained_bytes_max;
     struct kho_heap heap;
     /* The expected cluster id (16 bytes, copied), as kho_cluster reports it. The client rejects a
@@ -268,8 +271,8 @@ KHO_API void kho_on_capacity(struct kho *client, kho_done_cb cb, void *arg);
  *
  * It receives KHO_EUNAVAILABLE if the client gave up sending a write to some replica, because the
  * replica was unreachable for too long or options.retained_bytes_max was reached. kho_repair copies
- * such writes. A flush does not report a write again if another flush reported it before this one
- * began. */
+ * such writes. Such a write does not make this flush fail if another flush had already failed
+ * because of it before this one began. */
 KHO_API int kho_flush(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
 /* --- Listing ---------------------------------------------------------------------------------- */
@@ -297,8 +300,8 @@ enum { KHO_LIST_WITH_VALUES = 1 };
  *
  * A page can fail like a get, and also with:
  * - KHO_ECOLLECTIONGONE: the earlier pages came from another collection that had this name.
- * - KHO_EFULL, KHO_ENOSPACE or KHO_EREADONLY: a record is on too few replicas, and the others
- *   rejected its write-back until the deadline. */
+ * - KHO_EFULL, KHO_ENOSPACE or KHO_EREADONLY: a record must be copied to more replicas before it
+ *   can be returned (read repair), and those rejected the copy until the deadline. */
 KHO_API int kho_list(struct kho *client, const char *collection, const struct kho_cursor *from,
                      size_t limit, unsigned flags, uint32_t deadline_ms, kho_list_cb cb, void *arg,
                      kho_call_id *ret_call);
@@ -342,7 +345,9 @@ struct kho_collection_info {
     const char *name;
     uint32_t id;
     unsigned replicas;
-    int separator; /* Keys that are equal up to this byte share a partition; -1 for none. */
+    /* Keys that are equal up to the first occurrence of this byte value share a partition. -1 means
+     * no separator. */
+    int separator;
 };
 
 struct kho_cluster_info {
@@ -382,9 +387,9 @@ struct kho_peer_error {
 KHO_API size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors,
                                size_t capacity);
 
-/* Creates a collection. Keys that are equal up to the first `separator` byte share a partition; -1
- * selects no separator. `replicas` 0 selects the cluster's default. The call ends when a majority
- * of the nodes has the new map.
+/* Creates a collection. Keys that are equal up to the first occurrence of the byte value
+ * `separator` share a partition; -1 selects no separator. `replicas` 0 selects the cluster's
+ * default. The call ends when a majority of the nodes has the new map.
  *
  * The call can fail with KHO_ECOLLECTIONNAME, KHO_ECOLLECTIONEXISTS, or KHO_EETCD if etcd is the
  * map authority and options.etcd is NULL. After KHO_EUNAVAILABLE, KHO_EDEADLINE,

@@ -43,8 +43,8 @@ static inline struct key_hash key_hash(uint32_t collection, const void *key, siz
     return (struct key_hash){.low = h.low64, .high = h.high64};
 }
 
-/* Returns the partition of a key, given its `hash`. `separator` is a byte value or
- * KHO_NO_SEPARATOR. A second hash is computed only if the key contains the separator. */
+/* Returns the partition of a key. `hash` is key_hash() of the whole key. `separator` is a byte
+ * value or KHO_NO_SEPARATOR. A second hash is computed only if the key contains the separator. */
 static inline uint32_t key_partition(uint32_t collection, const void *key, size_t key_len,
                                      uint64_t seed, uint16_t separator, uint32_t partitions,
                                      struct key_hash hash)

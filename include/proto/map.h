@@ -191,9 +191,11 @@ static inline bool map_is_forced(const struct map *m)
 {
     return m->term == m->epoch;
 }
-/* Returns true if the map's own fields prove that it is committed. A node receives an ordinary map
- * only after the authority has committed it, so every map but a forced one is committed. A term of
- * 0 means that it is unknown whether the map is forced, so the result is then false. */
+/* Returns true if the map's own fields prove that it is committed. `term` is the epoch of the
+ * latest forced map, so a term below the epoch shows that this map is an ordinary one. A node
+ * receives an ordinary map only after the authority has committed it, so every map but a forced one
+ * is committed. A term of 0 means that it is unknown whether the map is forced, so the result is
+ * then false. */
 static inline bool map_is_marked_committed(const struct map *m)
 {
     return m->term != 0 && m->term < m->epoch;

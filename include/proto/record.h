@@ -114,8 +114,8 @@ static inline int record_check_header(const uint8_t *from, size_t len)
         return KHO_EMALFORMED;
     if (codec == KHO_CODEC_NONE && stored_len != raw_len)
         return KHO_EMALFORMED;
-    /* LZ4 cannot compress more than 255 to 1, so a larger raw_len would only waste the reader's
-     * memory. */
+    /* LZ4 cannot compress more than 255 to 1, so a larger raw_len is invalid. Rejecting it here
+     * keeps the reader from allocating that much memory in vain. */
     if (codec == KHO_CODEC_LZ4 && (stored_len == raw_len || raw_len / 255 >= stored_len))
         return KHO_EMALFORMED;
     if ((flags & KHO_RECORD_TOMBSTONE) != 0 &&

@@ -46,7 +46,7 @@ static inline struct version version_max(struct version a, struct version b)
     return version_compare(a, b) < 0 ? b : a;
 }
 
-/* Returns the smallest counter of a millisecond. Times beyond the year 2248 saturate. */
+/* Converts a wall time to a counter whose low 20 bits are 0. Times after 2248 saturate. */
 static inline uint64_t version_counter_at(uint64_t wall_ms)
 {
     uint64_t limit = KHO_COUNTER_MAX >> KHO_COUNTER_TIME_BITS;
@@ -79,9 +79,9 @@ static inline uint64_t version_counter_stored(uint64_t counter)
 }
 
 /* Returns the counter for a new write. It is above `highest`, the key's highest counter in the
- * quorum, and above the purge watermark. Otherwise it follows `lowest_wall_ms`, the lowest time
- * that a node reported, and `random` supplies its low 20 bits. Returns 0 if no higher counter
- * exists, which no realistic clock can cause. */
+ * quorum, and above the purge watermark. Unless those require a higher one, the counter is built
+ * from `lowest_wall_ms`, the lowest time that a node reported, with the low 20 bits from `random`.
+ * Returns 0 if no higher counter exists, which no realistic clock can cause. */
 static inline uint64_t version_next_counter(uint64_t highest, uint64_t watermark,
                                             uint64_t lowest_wall_ms, uint64_t random)
 {

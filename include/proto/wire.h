@@ -261,7 +261,7 @@
 /* HELLO flags of a node. */
 #define KHO_HELLO_SUSPECT  1u /* a damage marker covers the whole shard (R3) */
 #define KHO_HELLO_READONLY 2u /* a disk write failed (R4) */
-/* The shard has a damage marker, so it admits that it may have lost commits. The client then
+/* The shard has a damage marker, so it already knows that it may have lost commits. The client then
  * accepts a durable sequence below the one that it saw earlier (R2). */
 #define KHO_HELLO_DAMAGED 4u
 
@@ -284,8 +284,8 @@
 #define KHO_FRAME_LARGE     8u  /* READ response: the value follows in DATA frames */
 #define KHO_FRAME_LAST_DATA 16u /* DATA: the value ends with this frame */
 #define KHO_FRAME_DAMAGED   32u /* LIST response: the range has a damage marker */
-/* Response: the shard has served no put or get by key within the last KHO_QUIET_NS, so a repair
- * need not slow down. */
+/* Set in a response if the shard has served no put or get by key within the last KHO_QUIET_NS, so a
+ * repair need not slow down. */
 #define KHO_FRAME_QUIET 64u
 #define KHO_QUIET_NS    1000000000ull
 

@@ -107,9 +107,9 @@ static inline uint64_t wire_checksum(const uint8_t *frame, size_t length)
 {
     return wire_checksum_split(frame, frame + KHO_FRAME_HEADER, length - KHO_FRAME_HEADER);
 }
-/* Writes a 64-byte frame header, including the checksum, for a body that is stored separately. The
- * body has header->length - 64 bytes. Bytes 40 to 55 hold `wall_ms` and `durable` if `response` is
- * true, else the cluster id. */
+/* Writes a 64-byte frame header, including the checksum, to `frame`. The body is at `body`, which
+ * need not follow the header in memory. The body has header->length - 64 bytes. Bytes 40 to 55 hold
+ * `wall_ms` and `durable` if `response` is true, else the cluster id. */
 static inline void wire_frame_seal_split(uint8_t *frame, const struct wire_header *header,
                                          bool response, const uint8_t *body)
 {

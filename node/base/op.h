@@ -90,8 +90,8 @@ struct op {
     uint64_t started_ns;
 };
 
-/* A buffer that file ops reuse for the whole lifetime of the core. The driver can therefore
- * register it with io_uring once. */
+/* A buffer for file ops that stays at the same address until the shard is destroyed. The driver can
+ * therefore register it with io_uring once. */
 struct io_area {
     uint8_t *memory;
     size_t bytes;

@@ -239,8 +239,8 @@ static int run(int argc, char **argv)
     if (options.help)
         return help_print();
     logger_open((enum event_level)options.log_level);
-    /* Block the signals that the node ignores. If one arrives now, it stays pending until
-     * threads_run() logs it. */
+    /* Block the signals that the node only logs, such as SIGHUP, so that they cannot kill it during
+     * startup. If one arrives now, it stays pending until threads_run() logs it. */
     sigset_t ignored;
     kho_signals_init();
     kho_signals_ignored(&ignored);

@@ -108,8 +108,8 @@ static bool number_set(struct reader *reader, const struct spec *spec, const cha
     return false;
 }
 
-/* Sets a boolean option. It has no value on the command line (`value` is NULL), but needs one in
- * the file. */
+/* Sets a boolean option. On the command line, the option takes no value (`value` is NULL) and means
+ * yes. In the configuration file, it needs a value such as "yes" or "no". */
 static bool switch_set(struct reader *reader, const struct spec *spec, const char *value,
                        uint64_t *to)
 {

@@ -181,7 +181,8 @@ static int identity_read(const char *path, int dir_fd, struct identity *ret, cha
     if (problem == NULL)
         return 0;
     snprintf(error, DATADIR_ERROR_MAX,
-             "%s/%s: %s. Restore the file from a backup, or create a new data directory with "
+             "%s/%s: %s. Restore only this file, if you have a copy of it, or create a new data "
+             "directory with "
              "'kho-node init' and add it to the cluster with 'kho node readmit'",
              path, IDENTITY_NAME, problem);
     return -1;
@@ -372,8 +373,8 @@ static int datadir_create_contents(int fd, const struct identity *identity)
     if (fsync(fd) != 0)
         return -errno;
     int parent = openat(fd, "..", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    /* Syncing the parent makes the new directory's name durable. That is skipped if this user may
-     * not read the parent; the admin must then run sync(1). */
+    /* Syncing the parent makes the new directory's name durable. That is skipped if the parent
+     * cannot be opened, as when this user may not read it; the admin must then run sync(1). */
     if (parent >= 0) {
         code = fsync(parent) != 0 ? -errno : 0;
         close(parent);

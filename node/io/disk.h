@@ -6,10 +6,10 @@
 #include "node/io/datadir.h"
 #include "node/io/uring.h"
 
-/* The maximum number of completed reads that a shard receives per step. The core decompresses each
- * block as soon as it receives it, but its next reads are submitted only at the end of the step.
- * Decompressing many blocks in one step would therefore leave the disk idle. Completions of commits
- * and of connection ops are never delayed by this limit. */
+/* The maximum number of completed disk reads that the driver returns to the core per step. The core
+ * decompresses each block as soon as it receives it, but its next reads are submitted only at the
+ * end of the step. Decompressing many blocks in one step would therefore leave the disk idle.
+ * Completions of commits and of connection ops are never delayed by this limit. */
 enum { DISK_READS_PER_STEP = 8 };
 
 struct disk;

@@ -1,10 +1,10 @@
 /* loop.c: the event loop of one shard.
  *
- * Each step reads the time once and reaps the ring. Received bytes and new connections go directly
- * to the shard, and completed ops are queued and then returned to it. The step calls shard_tick()
- * if it is due, calls shard_step_end(), starts the new ops and logs the events. One system call
- * then submits all requests and waits for the next completion. The loop exits when the shard has
- * stopped and every socket is closed.
+ * Each step reads the time once and collects the completions from the ring (the shard's io_uring).
+ * Received bytes and new connections go directly to the shard, and completed ops are queued and
+ * then returned to it. The step calls shard_tick() if it is due, calls shard_step_end(), starts the
+ * new ops and logs the events. One system call then submits all requests and waits for the next
+ * completion. The loop exits when the shard has stopped and every socket is closed.
  *
  * Other threads send sockets and the accept and stop commands through the shard's mailbox, whose
  * eventfd the ring polls. The shard publishes each new cluster map there, and adopts newer maps

@@ -1,8 +1,9 @@
 /* mailbox.c: the mailboxes, the published map and the shard states (mailbox.h).
  *
- * One mutex protects everything, because all operations are rare. Each mailbox has an eventfd, and
- * another one signals state changes. The epochs are atomic, because every step reads them. A thread
- * that reads a stale epoch is woken again by its eventfd. */
+ * One mutex protects all mailboxes, which is enough because all operations are rare. Each mailbox
+ * has an eventfd, and another one signals state changes. The highest and the lowest epoch of the
+ * shards' maps are atomic, because every step reads them without the mutex. A thread that reads a
+ * stale epoch is woken again by its eventfd. */
 #include "node/io/mailbox.h"
 
 #include <errno.h>

@@ -242,7 +242,8 @@ static void busy_poll_record(struct uring *uring, bool short_wait)
 
 /* Submits, then polls for a completion without sleeping, because waking a sleeping CPU takes longer
  * than many I/O operations do. It yields the CPU between checks. Returns false if nothing completed
- * or polling was skipped. */
+ * or polling was skipped; the caller must then sleep. Otherwise *ret_code has the result, which is
+ * negative if an io_uring call failed. */
 static bool busy_poll(struct uring *uring, uint64_t timeout_ns, int *ret_code)
 {
     if (uring->busy_poll_ns == 0 || uring->poll_score < POLL_SCORE_MIN)

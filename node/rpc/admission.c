@@ -47,7 +47,8 @@ static bool may_evict(const struct conn *conn, uint64_t now_ns)
                                            : now_ns - conn->opened_ns >= EVICT_MIN_AGE_NS);
 }
 
-/* Returns true if a connection was evicted. The next search continues where this one ends. */
+/* Evicts the first idle connection that may be evicted, and returns true if there was one. The
+ * examined connections move to the end of the LRU list, so the next search examines others. */
 static bool evict_one(struct server *server)
 {
     struct conn_shared *shared = &server->shared;

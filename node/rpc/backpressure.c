@@ -4,7 +4,8 @@
  * socket, and checks in each step whether the connection may resume. */
 #include "node/rpc/backpressure.h"
 
-/* The store capacity that user writes must leave free for repairs and write-backs. */
+/* The store's capacity is how much it can accept for commits that are not yet durable. User writes
+ * must leave this much of it free for repairs and write-backs. */
 enum { STORE_CAPACITY_RESERVE_BYTES = 256 << 10, STORE_CAPACITY_RESERVE_RECORDS = 256 };
 
 enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why)
@@ -16,9 +17,9 @@ enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why)
     return FRAME_WAIT;
 }
 
-/* Returns true if the write need not wait. A failed store refuses it at once. A user write must
- * leave the reserve free, unless the store has no commit in flight: capacity grows only when a
- * commit completes, so waiting would not help. */
+/* Returns true if the write need not wait. That includes a write to a failed store, which refuses
+ * it at once. A user write must leave STORE_CAPACITY_RESERVE_* free, unless the store has no commit
+ * in flight: capacity grows only when a commit completes, so waiting would not help. */
 static bool store_accepts_now(const struct server *server, uint64_t bytes, uint32_t records,
                               bool is_repair)
 {

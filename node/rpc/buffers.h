@@ -2,9 +2,9 @@
  * pays for partial frames, response buffers, incoming large values and request bodies.
  *
  * The budget is taken from the shard's memory once, at creation, so that the index and the
- * connections cannot starve each other. Code that admits new work calls buffers_available() first,
- * and waits if it returns false. Responses to admitted work may exceed the budget, but only by
- * their rounding to whole buffers. */
+ * connections cannot starve each other. Code that admits (accepts) a new request calls
+ * buffers_available() first, and waits if it returns false. Responses to admitted work may exceed
+ * the budget, but only by their rounding to whole buffers. */
 #ifndef KHO_NODE_RPC_BUFFERS_H
 #define KHO_NODE_RPC_BUFFERS_H
 
@@ -25,7 +25,7 @@ struct response_buffer {
     uint32_t len;
     /* If `zero_copy_body` is not NULL, it is the body of the buffer's last frame, and is sent after
      * `data` without being copied. That body is in the store's memory, and `zero_copy_pin` is the
-     * handle that keeps it there (store_read_keep()). */
+     * handle that keeps it there (store_read_retain()). */
     const uint8_t *zero_copy_body;
     uint32_t zero_copy_len;
     void *zero_copy_pin;

@@ -487,8 +487,10 @@ uint8_t *conn_frame_body(struct conn *conn, const void *owner)
 
 /* --- Notices ---------------------------------------------------------------------------------- */
 
-/* Sends a NOTICE unless other bytes are waiting to be sent. It has its own buffer, because it is
- * needed most when the budget is exhausted. */
+/* Sends a NOTICE frame, which is a heartbeat if `status` is 0 and otherwise gives the reason for
+ * closing. Nothing is sent if the client does not accept notices or other bytes are waiting to be
+ * sent. The frame has its own buffer, because it is needed most when the buffer budget is
+ * exhausted. */
 static void conn_notify(struct conn *conn, int32_t status)
 {
     if (!conn->accepts_notices || conn->send_in_flight || conn->unsent_bytes > 0)
@@ -581,8 +583,8 @@ static void conn_close_stalled(struct conn *conn, bool large_memory_awaited)
         low_memory || (large_memory_awaited && !queue_empty(&conn->incoming_values))
             ? CONN_STALL_LOW_MEMORY_NS
             : CONN_STALL_NS;
-    /* This client is not at fault, because it waits for the node. It may still time out, because
-     * its buffered input uses memory that others need. */
+    /* A client that waits for memory for its large value is not at fault. While memory is low it
+     * may still time out, because its buffered input uses memory that others need. */
     if (reason == NULL && low_memory && conn->wait_reason == CONN_WAIT_LARGE)
         reason = "there was no memory for its large value";
     if (conn_sends_too_slowly(conn, large_memory_awaited)) {

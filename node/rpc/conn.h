@@ -29,7 +29,8 @@ enum {
 
 enum conn_phase { CONN_FREE = 0, CONN_OPEN, CONN_DRAINING, CONN_CLOSING };
 
-/* The reason why reading from the connection is paused. */
+/* The reason why reading from the connection is paused. A "large value" is one that does not fit
+ * into a frame, and therefore travels in several DATA frames. */
 enum conn_wait {
     CONN_WAIT_NOTHING = 0,
     CONN_WAIT_OWN_LIMIT, /* it has too much in flight or unsent; it resumes at half the limit */
@@ -71,7 +72,7 @@ struct conn {
     bool admitted;        /* counted in shared->admitted_count */
     bool accepts_notices; /* the client accepts NOTICE frames */
     bool admin;           /* it connected as an admin, and has sent no user put or get since */
-    /* Its jobs wait for a read slot or for memory, so `work_link` is in server->starved. */
+    /* Its jobs (job.h) wait for a read slot or for memory, so `work_link` is in server->starved. */
     bool starved;
     /* The waiting frame is a repair, write-back or admin request, so it may use the capacity that
      * user requests must leave free. */
@@ -89,8 +90,8 @@ struct conn {
     uint64_t received_bytes;       /* the total bytes received */
     uint64_t incoming_value_bytes; /* the total size of the incoming large values */
     /* The start of the current measurement of how fast the client sends its large values: the time,
-     * and the value of `received` at that time. rate_start_ns is 0 unless other connections wait
-     * for large-value memory. */
+     * and the value of `received_bytes` at that time. rate_start_ns is 0 unless other connections
+     * wait for large-value memory. */
     uint64_t rate_start_ns, rate_start_bytes;
 
     /* Bytes that were received but not consumed: a partial frame, or whole frames while reading is
@@ -165,8 +166,9 @@ static inline const uint8_t *conn_input(const struct conn *conn)
 }
 void conn_input_consume(struct conn *conn, size_t len);
 
-/* Reserves `bytes` for one entry of a response, and returns where to write it, or NULL if the
- * connection is closing. `type` and `request` (the request's id) go into the frame header.
+/* Reserves `bytes` for one entry of a response, and returns where to write it. Returns NULL if the
+ * connection is in CONN_CLOSING, or if there is no memory, which closes the connection. `type` and
+ * `request` (the request's id) go into the frame header.
  *
  * `owner` identifies the response, and is normally its struct request. Consecutive entries with the
  * same owner share a frame. If `owner` is NULL, the entry gets its own frame. The body of a new
@@ -176,7 +178,7 @@ uint8_t *conn_frame_reserve(struct conn *conn, const void *owner, uint8_t type, 
                             uint32_t header_bytes, uint32_t bytes);
 void conn_frame_added(struct conn *conn, uint32_t bytes, uint32_t entries);
 /* Queues a frame whose body is sent without copying. `pin` keeps the body in the store's memory
- * (store_read_keep()), and is released after the send. */
+ * (store_read_retain()), and is released after the send. */
 void conn_frame_zero_copy(struct conn *conn, uint8_t type, uint64_t request, uint8_t flags,
                           const uint8_t *body, uint32_t len, void *pin);
 /* Adds flags to the open frame and to the frames that continue it. */
@@ -185,7 +187,8 @@ void conn_frame_add_flags(struct conn *conn, uint8_t flags);
 uint8_t *conn_frame_body(struct conn *conn, const void *owner);
 /* Seals the open frame as the last one of its response. */
 void conn_frame_end(struct conn *conn, uint8_t flags, int32_t status);
-/* Seals the open frame, if any, with KHO_FRAME_MORE. */
+/* Seals the open frame, if any, with KHO_FRAME_MORE, which tells the client that more frames of the
+ * same response follow. */
 void conn_frame_seal_partial(struct conn *conn);
 
 /* Records that `len` bytes have arrived from the client. */
@@ -203,8 +206,8 @@ enum { CONN_MIN_PROGRESS_DIVISOR = 16 };
  * clients and to send heartbeats. A client waits at least four times as long before it treats a
  * silent connection as failed. */
 static const uint64_t CONN_SWEEP_NS = 500ull * 1000 * 1000;
-/* Schedules a sweep, unless one is scheduled. Call it when the node or the client starts to wait
- * for the other. */
+/* Schedules the periodic check of all connections (conn_sweep()), unless it is scheduled. Call it
+ * when the node or the client starts to wait for the other. */
 void conn_arm_sweep(struct conn *conn);
 /* Closes the connection if its client has stalled, and sends a heartbeat if the client waits for
  * the node. Returns true if the connection needs another sweep. `large_memory_awaited` is set if

@@ -9,7 +9,7 @@ enum {
     SERVER_READS_PER_REQUEST = 128, /* reads in flight per READ request */
     /* The read-ahead of one LIST: reads that are in flight or not yet written to the response. */
     SERVER_LIST_WINDOW = 128,
-    SERVER_LIST_BYTES_MAX = 1 << 20, /* record bytes per LIST page */
+    SERVER_LIST_BYTES_MAX = 1 << 20, /* record bytes per response to a LIST */
     SERVER_REQUESTS_MAX = 16384,     /* requests in flight per shard */
     /* Stream requests per shard: one runs, and the others wait. */
     SERVER_STREAMS_MAX = 8,
@@ -19,8 +19,8 @@ enum {
     SERVER_MALFORMED_LOGS_PER_SECOND = 4 /* log lines about malformed frames per second */
 };
 
-/* The STREAM requests in order of arrival. Each asks for one page, and the store serves one page at
- * a time. */
+/* The STREAM requests in order of arrival. Each asks for one page, which is the next portion of the
+ * log. The store serves one request at a time. */
 struct stream_queue {
     struct stream_page {
         struct request *request;

@@ -15,7 +15,7 @@
 
 #include <errno.h>
 
-/* Reading a small record pins its whole block. */
+/* A read pins a small record's whole block: the block must stay in memory until the read ends. */
 enum { SLOT_BLOCK_BYTES = 16 << 10 };
 static const uint64_t PINNED_MIN = 20u << 20;
 
@@ -43,7 +43,8 @@ void job_slots_fini(struct server *server)
 
 /* --- Slots ------------------------------------------------------------------------------------ */
 
-/* Returns the budget that a response of `expected_bytes` needs, allowing for whole buffers. */
+/* Returns the bytes of the buffer budget to reserve for a response of `expected_bytes`. A large
+ * response is rounded up to the size of the buffer that it will occupy. */
 static uint32_t slot_budget_needed(uint32_t expected_bytes)
 {
     uint32_t bytes = expected_bytes + 2 * KHO_FRAME_HEADER;
@@ -59,7 +60,8 @@ struct read_slot *slot_begin(struct request *request, uint32_t record_bytes,
     struct server *server = server_of(conn);
     uint32_t pinned = record_bytes + SLOT_BLOCK_BYTES;
     uint64_t outstanding_bytes = conn->unsent_bytes + conn->expected_bytes;
-    /* A LIST responds in order, so completed reads that wait for an earlier one count too. */
+    /* A LIST responds in order, so its limit also counts completed reads whose results wait for an
+     * earlier read. */
     bool full = request->type == WIRE_LIST ? request->slots_held >= SERVER_LIST_WINDOW
                                            : request->reads_in_flight >= SERVER_READS_PER_REQUEST;
     if (full || (outstanding_bytes > 0 &&

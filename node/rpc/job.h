@@ -5,7 +5,8 @@
 
 #include "node/rpc/request.h"
 
-/* The state of one read of a job. */
+/* A read slot: the state of one record read of a job. A shard has SERVER_READS_MAX slots, which
+ * limits its concurrent reads. */
 struct read_slot {
     struct store_read read;
     struct queue link; /* in server->free_slots, request->queued_slots or conn->large_send_queue */
@@ -35,8 +36,8 @@ void job_slots_fini(struct server *server);
 void job_schedule(struct conn *conn);
 /* Makes the request a job, which dispatch_jobs() runs from now on. */
 void job_begin(struct request *request);
-/* Stops issuing reads for the job. It responds with `status` once its reads in flight have
- * completed. */
+/* Stops issuing reads for the job. The job then responds with `status` once its reads in flight
+ * have completed. */
 void job_stop(struct request *request, int32_t status);
 /* Ends the job if it was stopped and has nothing in flight. Returns true if it ended. */
 bool job_finish_if_stopped(struct request *request);

@@ -117,9 +117,9 @@ void request_body_release(struct request *request)
     request->body = NULL;
 }
 
-/* The queue is sorted by sequence. The search for the position starts at the tail, because
- * sequences normally rise from frame to frame. The exception is a frame whose records are already
- * in older commits. */
+/* The queue is sorted by the sequence number of the awaited commit. The search for the position
+ * starts at the tail, because sequences normally rise from frame to frame. The exception is a frame
+ * whose records are already in older commits. */
 void request_await_commit(struct server *server, struct request *request)
 {
     KHO_ASSERT(server == server_of(request->conn));

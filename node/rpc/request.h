@@ -59,7 +59,7 @@ bool request_body_allocate_admitted(struct request *request, uint32_t size);
 void request_body_release(struct request *request);
 
 /* Sends a response that has no entries, with `status` for the whole request. KHO_EEPOCHOLD is sent
- * with the current map. */
+ * with the current map, unless the connection has too many unsent bytes. */
 void request_send_status(struct conn *conn, uint8_t type, uint64_t id, int32_t status);
 static inline void request_respond(struct request *request, int32_t status)
 {
@@ -70,7 +70,8 @@ static inline void request_respond(struct request *request, int32_t status)
 void request_send_statuses(struct conn *conn, uint8_t type, uint64_t id, uint32_t count,
                            const int32_t *statuses);
 
-/* Queues a write or flush until the commit request->sequence is durable. */
+/* Holds back the response to a write or flush until the commit with the number request->sequence is
+ * durable. */
 void request_await_commit(struct server *server, struct request *request);
 
 /* Frees the pool of requests, including those that are still in flight. */

@@ -100,7 +100,8 @@ static uint8_t allowed_flags(uint8_t type)
 }
 
 /* Checks the cluster id, the epoch and the map hash, in that order (R5). MAP and MAP_PUSH are
- * exempt. DATA is checked when its value is complete. */
+ * exempt, and STATUS needs only the right cluster id. DATA is checked when its value is complete.
+ */
 static int check_epoch(const struct server *server, const struct wire_header *header)
 {
     if (header->type == WIRE_MAP || header->type == WIRE_MAP_PUSH)
@@ -316,8 +317,8 @@ void dispatch_jobs(struct server *server)
 {
     struct queue *link;
     server->slot_freed = false;
-    /* Starved connections go first. Otherwise the connections that hold slots would take every slot
-     * that becomes free. */
+    /* Starved connections, whose jobs wait for a read slot or for the buffer budget, go first.
+     * Otherwise the connections that hold slots would take every slot that becomes free. */
     if (server->free_slot_count > 0 || job_may_write(server, RESPONSE_BUFFER_LARGE)) {
         queue_append_all(&server->starved, &server->runnable);
         queue_append_all(&server->runnable, &server->starved);

@@ -24,7 +24,8 @@
  * the shard. */
 static const uint64_t STORE_CAPACITY_POLL_NS = 5ull * 1000 * 1000;
 
-/* How far a connection is read beyond its current frame while memory for large values is short. */
+/* The most bytes that are read from a socket beyond the end of its current frame while memory for
+ * large values is short. */
 enum { SERVER_READ_AHEAD_BYTES = 4 << 10 };
 
 enum { SERVER_ENTRIES_BYTES = KHO_FRAME_ENTRIES_MAX * sizeof(struct store_entry) };

@@ -34,7 +34,8 @@ void server_step(struct server *server);
 void server_flush(struct server *server);
 void server_tick(struct server *server);
 uint64_t server_deadline(const struct server *server);
-/* Refuses new requests from now on, and drains all connections. */
+/* Refuses new requests from now on, and closes each connection once its remaining responses are
+ * sent. */
 void server_stop(struct server *server);
 /* Returns true if all requests have ended and all connections are closed. */
 bool server_stopped(struct server *server);

@@ -245,8 +245,8 @@ static bool allocate_manifest_buffer(struct store *store)
 
 /* Returns the memory that the store needs to keep working when the index is nearly full: for the
  * next segment, compaction, the manifest, and a new map with its file. New keys are refused when a
- * sixteenth of the memory is left (store_write.c). The result is capped at half of that, so that a
- * shard that was full before a restart can start again. */
+ * sixteenth of the memory is left (store_write.c). The result is capped at 1/32 of the memory, so
+ * that a shard that was full before a restart can start again. */
 static uint64_t working_memory_bytes(const struct store *store)
 {
     const struct store_state *shared = &store->shared;
@@ -351,7 +351,8 @@ static struct checkpoint checkpoint_of_log(const struct store *store)
     return (struct checkpoint){.durable = log->durable, .footers = kho_min(footers, log->durable)};
 }
 
-/* Encodes the log's current position for a write that starts now. */
+/* Sets the manifest's checkpoint from the log's durable sequence, and encodes it into `to`. The
+ * caller writes it immediately, so any scheduled checkpoint write is cancelled. */
 static void checkpoint_encode_current(struct store *store, uint8_t *to)
 {
     store->shared.manifest.checkpoint = checkpoint_of_log(store);
@@ -368,7 +369,8 @@ static void checkpoint_schedule(struct store *store, struct kho_now now)
             kho_min(store->checkpoint_due_ns, now.mono_ns + CHECKPOINT_DELAY_NS);
 }
 
-/* Updates the checkpoint in place if it is due. If the file has none, the file is replaced. */
+/* Updates the checkpoint in place if it is due. If its offset in the manifest file is unknown, a
+ * rewrite of the whole manifest is scheduled instead. */
 static void checkpoint_write(struct store *store, struct kho_now now)
 {
     struct store_state *shared = &store->shared;
@@ -532,7 +534,8 @@ static void manifest_written(struct store *store, int status, struct kho_now now
 
 /* --- Segments and space ----------------------------------------------------------------------- */
 
-/* Returns true if creating a segment leaves enough disk space for compaction (R4). */
+/* Returns true if the disk has space for a new segment plus a reserve for compaction (R4). The
+ * reserve is waived if compaction itself is waiting for the segment. */
 static bool segment_affordable(const struct store *store)
 {
     const struct store_state *shared = &store->shared;

@@ -145,8 +145,8 @@ uint32_t store_reads_pending(const struct store *store);
 bool store_next(const struct store *store, uint32_t collection, uint32_t partition,
                 struct key_fingerprint from, struct wire_list_entry *ret_entry);
 
-/* Returns the digest, purge watermark and purge generation of one table. If the table has no
- * records, the digest is zero and the function returns false. */
+/* Returns the digest, purge watermark and purge generation of one table (one collection in one
+ * partition). If the table has no records, the digest is zero and the function returns false. */
 bool store_digest(const struct store *store, uint32_t collection, uint32_t partition,
                   struct wire_digest_entry *ret_digest);
 /* Lists the collections that have records; see index_collections(). */
@@ -201,9 +201,9 @@ int store_discard(struct store *store, uint32_t collection, uint32_t partition,
 
 /* --- Tombstones (R7) -------------------------------------------------------------------------- */
 
-/* Summarises a table's tombstones at or below `counter`, and reports the partition's purge
- * progress. If `counter` is 0, only the progress is reported. The call scans the table once if it
- * has tombstones. */
+/* Returns the count and the hash sum of a table's tombstones at or below `counter`. Also reports
+ * the partition's purge watermark, and the counter up to which it can be purged now. If `counter`
+ * is 0, only those two are reported. The call scans the table once if it has tombstones. */
 void store_tombstones(const struct store *store, uint32_t collection, uint32_t partition,
                       uint64_t counter, struct kho_now now,
                       struct wire_tombstones_response *ret_response);

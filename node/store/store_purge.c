@@ -134,8 +134,10 @@ static void partition_purge(struct store *store, uint32_t partition, uint64_t co
         table_purge(store, ids[i], partition, counter, update_usage);
 }
 
-/* Returns true if the shard may raise the partition's purge watermark to `counter`. A replica that
- * has no such tombstones, such as a new one, need not wait for a scrub pass. */
+/* Returns true if the shard may raise the partition's purge watermark to `counter`. The counter
+ * must be old enough, and a scrub pass must have shown that the tombstones up to it shadow nothing
+ * (purge_check.h). No pass is needed if the partition has no such tombstones, as on a new replica.
+ */
 static bool may_purge(const struct store_state *shared, uint32_t partition, uint64_t counter,
                       struct kho_now now)
 {

@@ -33,7 +33,8 @@ static void watermark_prefetch(const struct store *store, uint32_t partition)
         kho_prefetch(&store->shared.manifest.watermarks[partition]);
 }
 
-static_assert((int)STORE_LOOKUP_BATCH == (int)INDEX_GROUP, "a store group is one index group");
+static_assert((int)STORE_LOOKUP_BATCH == (int)INDEX_GROUP,
+              "a batch of store lookups must have the size that index_get_group() takes");
 
 /* `entry` is the key's index entry, or NULL. */
 static void probe_respond(const struct store_state *shared, uint32_t partition,

@@ -6,11 +6,12 @@
  * far in the future (R6), a version that could undo a purged delete (R7), and a lack of memory or
  * disk space (R4). A refusal changes nothing.
  *
- * Most records have a higher counter than everything in their table. Such a record is first checked
- * as if its key were absent, which needs no index lookup. Every rule is stricter for an absent key
- * than for one with a lower version, so a record that passes would also pass the exact check. The
- * index is consulted only if it fails. An update accepted this way reserves index memory like a new
- * key until it is applied. */
+ * Most records have a higher version counter than everything in their table (the index of one
+ * collection in one partition). Such a record is first checked as if its key were absent, which
+ * needs no index lookup. Every rule is stricter for an absent key than for one with a lower
+ * version, so a record that passes would also pass the exact check. The index is consulted only if
+ * it fails. An update accepted without a lookup reserves index memory like a new key until it is
+ * applied. */
 #include "node/store/log/log_inflight.h"
 #include "node/store/log/log_space.h"
 #include "node/store/state/damage.h"
@@ -106,8 +107,8 @@ static int watermark_check(const struct store_state *shared, uint32_t partition,
                : 0;
 }
 
-/* Returns true for a tombstone that this replica has already purged. The key's absence means the
- * same, so a copy of it is not stored. */
+/* Returns true for a tombstone at or below the partition's purge watermark. If the key is absent, a
+ * repair copy of such a tombstone is not stored, because the key already reads as deleted. */
 static bool already_purged(const struct store_state *shared, uint32_t partition,
                            const struct record *record)
 {
@@ -267,9 +268,10 @@ void store_prefetch_partition(const struct store *store, uint32_t collection, ui
     index_prefetch_table(store->shared.index, collection, partition);
 }
 
-/* Selects the entries that need an index lookup, or all valid entries if `all` is true, and writes
- * their keys to `ret_keys`. Bit i of the result is set if entries[i] is selected. It also
- * prefetches each entry's bucket in the table of records in flight. */
+/* Selects the valid entries that need an index lookup (see the top of this file), or all valid
+ * entries if `all` is true, and writes their keys to `ret_keys`. Bit i of the result is set if
+ * entries[i] is selected. It also prefetches each entry's bucket in the table of records in flight.
+ */
 static uint32_t keys_to_look_up(const struct store *store, const struct store_entry *entries,
                                 uint32_t count, bool all, struct index_key *ret_keys)
 {
@@ -314,9 +316,9 @@ int store_copy_refusal_error(const struct store *store)
     return error;
 }
 
-/* The statistic stays set for MEMORY_FULL_NS, because a full shard briefly has room for a few keys
- * whenever a client disconnects or a compaction ends. An admin who checks at such a moment should
- * still see the problem. */
+/* The memory_full statistic stays set for MEMORY_FULL_NS after the last refusal, because a full
+ * shard briefly has room for a few keys whenever a client disconnects or a compaction ends. An
+ * admin who checks at such a moment should still see the problem. */
 void store_memory_check(struct store *store, struct kho_now now)
 {
     struct store_state *shared = &store->shared;

@@ -149,7 +149,8 @@ static bool file_used(const struct disk *disk, uint16_t file)
     return false;
 }
 
-/* Drops a file that no name can refer to any more. Its bytes cannot be part of a crash state. */
+/* Frees a closed file that has no name, and cannot get one back through a power cut. Its pending
+ * units are dropped too, because recovery could never see them. */
 static void file_release(struct disk *disk, uint16_t file)
 {
     uint32_t kept = 0;
@@ -210,7 +211,8 @@ static void write_begin(struct disk *disk, const struct op *op)
     resize(disk, op, file, op->offset + op->len);
     for (uint32_t at = 0; at < op->len; at += IMAGE_SECTOR) {
         uint32_t sector = (uint32_t)((op->offset + at) / IMAGE_SECTOR);
-        /* Rewriting the same bytes changes nothing, unless the write makes them stable. */
+        /* Skip a sector that already has these bytes, unless this write is durable and the bytes
+         * are not yet stable. */
         bool there = image_sector_equal(&disk->seen, file, sector, op->data + at);
         if (there && (!durable || disk->plain ||
                       image_sector_equal(&disk->stable, file, sector, op->data + at)))

@@ -8,8 +8,8 @@
  *
  * disk_complete() completes the op. A durable write then makes its own units stable. A sync makes
  * stable the units of its file that had completed before the sync started, and a directory sync
- * does the same for names. An allocation with zeros adds one pending unit per sector that was not
- * zero. */
+ * does the same for names. An op that preallocates a file with zeros adds one pending unit per
+ * sector that was not zero. */
 #ifndef KHO_TESTS_CRASH_DISK_H
 #define KHO_TESTS_CRASH_DISK_H
 

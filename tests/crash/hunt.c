@@ -100,7 +100,7 @@ static void choose_random(struct items *items, uint64_t seed)
         items->chosen[i] = kho_random_next(&rng) % 16 < share;
 }
 
-/* Marks the items that survive in choice number `choice`. */
+/* Sets `items->chosen` for the items that survive the power cut in choice number `choice`. */
 static void choose(struct items *items, uint64_t choice, uint64_t seed)
 {
     uint32_t n = items->count;
@@ -155,7 +155,8 @@ static bool header_lost(const struct items *items, const struct disk *disk)
 /* --- Known states ----------------------------------------------------------------------------- */
 
 /* Records a state, and returns true if it must be checked. A state counts as distinct only once,
- * but it is checked again if more writes have been acknowledged since it was last seen. */
+ * but it is checked again in a later round, or if more writes have been acknowledged since it was
+ * last seen. */
 static bool state_new(struct hunt *hunt, uint64_t hash)
 {
     if (hash == 0)
@@ -187,7 +188,8 @@ static void violation(struct hunt *hunt, const char *what, int64_t detail)
     fflush(stdout);
 }
 
-/* Checks a store whose recovery has finished. Returns true if the store is serving. */
+/* Checks the damage markers and every key of a store whose recovery has finished, and reports each
+ * violation. Returns false if the store did not start or a read did not complete. */
 static bool store_check(struct hunt *hunt, struct runner *runner, bool may_suspect)
 {
     struct wire_marker markers[4];

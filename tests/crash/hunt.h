@@ -35,7 +35,7 @@ struct hunt {
     struct hunt_id only; /* the state to replay */
 
     /* The state of the current round. */
-    bool open;              /* power cuts are enabled */
+    bool open;              /* the story has enabled power cuts */
     bool reads_acknowledge; /* whatever a read returns counts as acknowledged from then on */
     bool dry;               /* moments are counted but not tested */
     struct oracle oracle;

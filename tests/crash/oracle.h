@@ -28,13 +28,15 @@ struct oracle {
 
 void oracle_init(struct oracle *oracle);
 void oracle_fini(struct oracle *oracle);
-/* Writes a value of `len` bytes. Returns false if the store accepts no write at the moment. */
+/* Writes a value of `len` bytes to the store, and records it as not yet acknowledged. Returns false
+ * if the store accepts no write at the moment. */
 bool oracle_put(struct oracle *oracle, struct store *store, struct kho_now now, uint32_t key,
                 uint32_t len);
 /* Marks the writes that are now durable as acknowledged. Returns true if there were new ones. */
 bool oracle_acknowledge(struct oracle *oracle, const struct store *store);
 /* Like oracle_acknowledge(), but only for one key. Use it after a recovery: the store then reuses
- * the sequence numbers of lost writes, which would make those of other keys look durable. */
+ * the sequence numbers of lost writes, which would make the lost writes of other keys look durable.
+ */
 bool oracle_acknowledge_key(struct oracle *oracle, const struct store *store, uint32_t key);
 /* Marks the version that a read returned as acknowledged, because a client has seen it. */
 void oracle_observed(struct oracle *oracle, uint32_t key, const struct store_read *read);

@@ -93,7 +93,8 @@ static void ended(struct runner *runner, struct op *op)
         moment(runner);
 }
 
-/* Submits the queued ops to the disk. Ops that change nothing on it complete at once. */
+/* Submits the queued ops to the disk. Ops that cannot affect what a power cut leaves, such as
+ * reads, complete at once. */
 static void pump(struct runner *runner)
 {
     struct queue *link;

@@ -44,7 +44,7 @@ bool runner_step(struct runner *runner);
 void runner_advance(struct runner *runner, uint64_t ms);
 /* Stops the store cleanly and starts it again on the same disk. */
 void runner_restart(struct runner *runner);
-/* Installs a cluster map with the given epoch. */
+/* Starts to install a cluster map with the given epoch. Later steps complete the installation. */
 void runner_map(struct runner *runner, uint64_t epoch);
 bool runner_read(struct runner *runner, struct store_read *read);
 

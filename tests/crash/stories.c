@@ -1,4 +1,5 @@
-/* stories.c: the stories create, append, seal, checkpoint, compact and recycle.
+/* stories.c: the workloads during which the power is cut. They are named "create", "append",
+ * "seal", "checkpoint", "compact" and "recycle".
  *
  * Each story prepares the store with power cuts disabled, enables them, and finally asserts that
  * the operation under test did happen. */
@@ -135,7 +136,8 @@ static void checkpoint(struct hunt *hunt, struct runner *runner, struct kho_rand
             burst(hunt, runner, rng);
         runner_run(runner);
         footers += runner->store->log.footer_bytes_written > 0;
-        /* Both starting and stopping write the manifest. */
+        /* Restart the store, because it writes the manifest both when it stops and when it starts.
+         */
         if (epoch % 2 == 1)
             runner_restart(runner);
     }
@@ -144,7 +146,8 @@ static void checkpoint(struct hunt *hunt, struct runner *runner, struct kho_rand
 
 /* --- Compaction ------------------------------------------------------------------------------- */
 
-/* Writes segments that are mostly dead, with some live records and tombstones in between. */
+/* Fills segments mostly with records that are then overwritten, with some live records and
+ * tombstones in between. */
 static void overwrite(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
 {
     begin(runner);

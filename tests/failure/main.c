@@ -166,7 +166,7 @@ static void numbers_begin(struct numbers *numbers, const struct story *story,
     numbers->last = story->threads && chances > 0 ? UINT64_MAX : chances;
     if (options.per_site && heap && numbers->count == 0)
         numbers->last = 0;
-    /* If there are fewer chances than --first, still pick one of them. */
+    /* If --first exceeds the number of chances, wrap around, so that at least one chance fails. */
     numbers->next = numbers->last > 0 ? 1 + (options.first - 1) % numbers->last : 1;
 }
 
@@ -182,8 +182,8 @@ static uint64_t numbers_next(struct numbers *numbers)
 
 static struct numbers numbers; /* the iterator of the current loop */
 
-/* Starts each run from the beginning of the story. If threads make the number of chances vary, it
- * continues until a run no longer reaches its failure. */
+/* Performs one run per N, each from the beginning of the story. If threads make the number of
+ * chances vary, the loop continues until a run ends before its N-th chance. */
 static void loop_from_start(const struct story *story, const struct failure_class *class,
                             bool forever)
 {

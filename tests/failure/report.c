@@ -7,7 +7,8 @@ enum { ROWS_MAX = 1024, KINDS_MAX = 12, TEXT = 200 };
 
 struct row {
     const char *story, *class;
-    /* Runs with an injected failure; total failures; both indexed by `forever`. */
+    /* `runs` counts the runs in which a failure was injected, and `fired` counts those failures.
+     * Index 0 is for the mode "once", and index 1 for "forever". */
     uint64_t runs[2], fired[2];
     uint64_t violations;
     struct {

@@ -1,6 +1,6 @@
 /* fuzz_address.c: checks that addresses, node names and zones typed by a user (kho cluster init,
- * --cluster, --listen) are parsed the same way everywhere. They must yield values that a map
- * allows, or an error message.
+ * --cluster, --listen) are parsed the same way everywhere. They must yield values that a cluster
+ * map allows, or an error message.
  *
  * Input: three lines, with the addresses, the names and the zones. */
 #include "tests/fuzz/lib/fuzz.h"

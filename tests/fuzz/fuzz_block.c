@@ -13,7 +13,8 @@ enum { FIXED = 5 };
 static const struct identity g_identity = {.cluster = {{1}}, .incarnation = {{2}}, .shard = 0};
 static uint8_t g_chunk[KHO_CHUNK_MAX];
 
-/* Compares unpacking a value at once, as a reader does, with checking it as it arrives. */
+/* Asserts that two ways of validating a value agree: unpacking it whole, as a reader does, and
+ * checking it piece by piece as it arrives. */
 static void check_value(const struct record *record)
 {
     static uint8_t raw[1 << 17];

@@ -558,7 +558,8 @@ static void run(uint32_t count, bool closing, uint64_t end_ns)
             continue;
         uint64_t at = client_deadline(g_client);
         KHO_ASSERT(at <= end_ns);
-        /* A timer that makes no progress would spin forever. */
+        /* Detect a timer that keeps firing without any effect, which would make the client spin
+         * forever. */
         KHO_ASSERT(++still < 50 || at > g_now.mono_ns);
         if (at > g_now.mono_ns) {
             still = 0;
@@ -663,7 +664,8 @@ static void repair(void)
     KHO_ASSERT(ended == 1);
 }
 
-/* Reads the first pages of a scan, whatever their status. The scan is freed with the client. */
+/* Opens a scan and requests up to 12 batches of records from it, even if some of those calls fail.
+ * The scan is freed with the client. */
 static void scan(void)
 {
     struct kho_scan *scan;

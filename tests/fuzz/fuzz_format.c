@@ -1,7 +1,7 @@
-/* fuzz_format.c: tests the formats and decoders of import. The records and errors must not depend
- * on how the input is split, nor on gzip or UTF-16 encoding. A record that was read can be written
- * and read again, and the JSON check agrees with jansson. The first two bytes of the input select
- * the format, the options and the read size. */
+/* fuzz_format.c: tests the file formats and decoders of `kho import`. The records and errors must
+ * not depend on how the input is split, nor on gzip or UTF-16 encoding. A record that was read can
+ * be written and read again, and the JSON check agrees with jansson. The first two bytes of the
+ * input select the format, the options and the read size. */
 #include "tests/fuzz/lib/fuzz.h"
 
 #include <errno.h>
@@ -34,8 +34,9 @@ static void check_fit(const struct splitter *s, const struct format_record *reco
 {
     struct splitter judge;
     struct splitter_options options = s->options;
-    /* Skip this case. The check has no header row, so it would read --key as a column number, while
-     * the import may have matched it with a column name such as "2". */
+    /* Skip CSV files that have a header row and a --key. The check sees no header row, so it would
+     * read --key as a column number, while the import may have matched it with a column name such
+     * as "2". */
     if (format_is_csv(options.format) && options.key_field != NULL && !options.no_header)
         return;
     if (options.format == &format_json)
@@ -202,7 +203,8 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         "\x42\x06id\tname\n1\t\"x\n2\t\"y\" z\n",
         "\x02\xC1id,name\n1,Vi\xEA\xF2t",
     };
-    /* Each seed comes as it is, compressed, and in UTF-16 without a byte order mark. */
+    /* Each seed is generated in three forms: unchanged, compressed with gzip, and in UTF-16 without
+     * a byte order mark. */
     size_t kind = n / KHO_COUNT_OF(seeds);
     const char *seed = seeds[n % KHO_COUNT_OF(seeds)];
     struct fuzz_input file = {(const uint8_t *)seed + 2, strlen(seed) - 2};

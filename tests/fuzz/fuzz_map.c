@@ -78,7 +78,7 @@ static void encode_again(const struct map *map)
     KHO_ASSERT(memcmp(again.table, map->table, entries * 6) == 0);
 }
 
-/* Computes which partitions a shard of the first node holds. */
+/* Checks that a shard of the first node claims only partitions of which that node is a replica. */
 static void hold(const struct map *map)
 {
     struct store_state shared = {.options = {.shard_count = 2, .shard = 1}};

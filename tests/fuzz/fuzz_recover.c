@@ -1,7 +1,7 @@
 /* fuzz_recover.c: tests recovery from a corrupt data directory. The input is a list of edits to the
- * image of a whole store (see recover_image.h). The mode may have the checksums of headers, or also
- * of bodies, recomputed ("fixed"), so that the edits pass those checks. The production store then
- * recovers the image and is read. Whatever the edits were:
+ * image of a whole store (see recover_image.h). Depending on the first input byte (the mode), the
+ * checksums of headers, or also of bodies, are recomputed ("fixed"), so that the edits pass those
+ * checks. The production store then recovers the image and is read. Whatever the edits were:
  *
  * - The store becomes ready, or fails with an error that gives the reason.
  * - Unless the checksums of bodies were fixed, the value of a key and version is what was written.
@@ -244,7 +244,8 @@ static void small_file_fix(struct image *image, const struct image_header *heade
     }
 }
 
-/* Fixes a commit's hash of its block headers, which follow the commit in the list of headers. */
+/* Recomputes the hash that a commit's header stores of its block headers. In `image->headers`,
+ * those block headers directly follow the commit's entry. */
 static void headers_hash_fix(struct image *image, uint32_t commit)
 {
     const struct image_header *header = &image->headers[commit];
@@ -517,7 +518,8 @@ static struct rig_key key_by_map(const struct map *map)
     return key;
 }
 
-/* Writes a record and restarts the store. If the write was accepted, it must still be present. */
+/* Writes a record and restarts the store. If the write became durable, a successful read must
+ * return it, unless its partition has a damage marker. */
 static struct store *write_and_restart(struct image *image, struct store *store)
 {
     static const uint8_t value[] = "written after the damage";

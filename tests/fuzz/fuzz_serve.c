@@ -15,8 +15,9 @@
 #include "tests/lib/node/server_rig.h"
 
 enum step {
-    /* Options 1, body length 2, type 1, flags 1, count 2, request id 1, body. The rest of the
-     * header and the checksum are filled in; see frame_step(). */
+    /* Delivers a frame. The arguments and their sizes in bytes are: options 1, body length 2, type
+     * 1, flags 1, count 2, request id 1, and the body. The rest of the header and the checksum are
+     * filled in; see frame_step(). */
     STEP_FRAME,
     STEP_PARTS, /* the same, delivered in parts */
     STEP_BYTES, /* length 1, raw bytes */

@@ -427,8 +427,8 @@ static size_t seed_repair(unsigned n, uint8_t *to)
     case 3:
         wire_purge_request_encode(&purge, to);
         return WIRE_PURGE_REQUEST;
-    case 4: /* the first page */
-    case 5: /* a later page */
+    case 4: /* the first request of a stream */
+    case 5: /* a request that resumes a stream */
         if (n == 5)
             stream.from = (struct wire_stream_position){3, 8192, 77};
         wire_stream_request_encode(&stream, to);

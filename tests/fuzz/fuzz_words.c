@@ -28,7 +28,8 @@ void report_message(const char *sentence, ...)
     g_said = true;
 }
 
-/* The option parser and its suggestions need these two functions of print.h as well. */
+/* The next two functions replace those of print.h. The option parser, and the code that suggests
+ * corrections for mistyped options, need them in order to link. */
 void *exit_if_null(void *memory)
 {
     if (memory == NULL)

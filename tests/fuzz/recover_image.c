@@ -268,7 +268,8 @@ static int file_write(struct image *image, const struct op *op, int file)
     struct image_file *f = &image->files[file];
     if (op->offset + op->len > IMAGE_FILE_MAX)
         return -ENOSPC;
-    /* A large write of zeros skips the pages that are known to be zero. */
+    /* To save time, a large write of zeros skips the 4 KiB pages of the file that are known to be
+     * zero. */
     if (op->len < 65536 || op->data[0] != 0 || memcmp(op->data, op->data + 1, op->len - 1) != 0)
         memcpy(image_change(image, (uint32_t)file, op->offset, op->len), op->data, op->len);
     else

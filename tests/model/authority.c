@@ -1,11 +1,12 @@
 /* authority.c: models R5 for map relays. It checks two guarantees:
  *
  * - Relaying maps never creates a second map authority.
- * - The cluster can lose one node, whichever map changes were missed or interrupted.
+ * - The cluster keeps its quorums if one node dies, whichever map changes were missed or
+ *   interrupted.
  *
- * A forced map is one with which an admin replaces a lost authority. The new authority seals it by
- * committing an ordinary map on top of it. A map's term is the epoch of the latest forced map in
- * its history, or 1 if there was none.
+ * A forced map is one with which an admin replaces a lost authority. The new authority then "seals"
+ * that map by committing an ordinary map on top of it. A map's term is the epoch of the latest
+ * forced map in its history, or 1 if there was none.
  *
  * Modelled:
  *
@@ -147,7 +148,8 @@ static void admin_steps(struct search *search, const struct state *s)
 
 /* --- Clients ---------------------------------------------------------------------------------- */
 
-/* Returns true if a client may relay the map to the node. It sees only the nodes that are alive. */
+/* Returns true if a client may relay the map to the node. The client sees only the maps of live
+ * nodes. */
 static bool may_relay(struct search *search, const struct state *s, uint32_t node, uint32_t map)
 {
     uint32_t authority = maps[map].authority;

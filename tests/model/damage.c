@@ -29,7 +29,8 @@
  * - node/store/state/damage.c and node/store/recovery/replay.c: set damage markers;
  * - node/store/store_query.c: a damaged replica responds "unknown";
  * - node/store/store_map.c: a marker is cleared only in a later epoch than it was set in;
- * - client/repair/repair_partition.c: proves which replicas are dominated;
+ * - client/repair/repair_partition.c: proves that a replica's versions are at least as new as those
+ *   of other replicas, which it then "dominates";
  * - client/repair/repair.c: raises the epoch;
  * - client/kv/key_op.c and client/kv/read.c: a suspect's response is not a vote.
  *
@@ -459,7 +460,8 @@ static void repair_list_step(struct search *search, const struct state *s, uint3
 {
     struct state next = *s;
     struct node *node = &next.nodes[i];
-    /* No marker can be cleared in the first epoch. */
+    /* Do not list a node twice, nor in epoch 0, in which no marker can be cleared. The node must
+     * also serve the repair's epoch. */
     if (node->listed_version != 0 ||
         (s->repair_epoch == 0 && search_enabled(search, RAISED_EPOCH)) ||
         (!serves(search, node, s->repair_epoch) && search_enabled(search, LISTED_IN_EPOCH)))
@@ -529,8 +531,8 @@ static void damage_expand(struct search *search, const void *state)
     }
 }
 
-/* Resets a completed operation once no node accepts its messages, so that equivalent states
- * merge. */
+/* Resets a completed operation once no node can still accept one of its messages, so that
+ * equivalent states merge. */
 static void op_normalize(struct state *s, uint32_t op)
 {
     struct op *current = &s->ops[op];

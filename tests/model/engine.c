@@ -1,9 +1,9 @@
 /* engine.c: the breadth-first search (engine.h).
  *
- * Only the current and the next level are kept as whole states. For every other state, the search
- * keeps its hash, its predecessor and the step between them, which is enough to replay a trace. If
- * memory runs out, the program aborts, because an incomplete search could be mistaken for a
- * successful one. */
+ * Only the states at the current and the next depth of the search (a "level") are stored in full.
+ * For every other state, the search keeps its hash, its predecessor and the step between them,
+ * which is enough to replay a trace. If memory runs out, the program aborts, because an incomplete
+ * search could be mistaken for a successful one. */
 #include "tests/model/engine.h"
 
 #include <base/base.h>
@@ -22,8 +22,8 @@ struct origin {
     uint16_t step;
 } __attribute__((packed));
 
-/* A successor state that awaits its lookup. Lookups are batched so that their cache misses
- * overlap. */
+/* A successor state that has yet to be looked up in the table of visited states. Lookups are
+ * batched so that their cache misses overlap. */
 struct successor {
     uint64_t hash;
     struct origin origin;

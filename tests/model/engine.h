@@ -20,7 +20,8 @@ enum { SEARCH_TRACE_MAX = 64, SEARCH_STATE_MAX = 256, CLAUSES_MAX = 32 };
 
 struct search;
 
-/* One part of a rule. Disabling it should cause a violation. */
+/* One condition of an invariant (R1 to R7 in ARCHITECTURE.md). A search with the clause disabled
+ * should find a violation, which shows that the clause is needed. */
 struct clause {
     const char *name;
     const char *text;     /* what the clause requires */

@@ -5,7 +5,8 @@
  * from its writer) or as a copy (a write-back or a repair). A replica has three limits, which are
  * scaled down here:
  *
- * - A first-hand write may be at most a day (here 1) above the clock or the key's counter.
+ * - A first-hand write may be at most a day (here 1) above the higher of the clock and the key's
+ *   counter.
  * - Any write may be at most a century (here 4) above the clock.
  * - Beyond that century, a write may still be one step (here 1) above the key's counter.
  *
@@ -126,8 +127,8 @@ static void write_steps(struct search *search, const struct state *s, uint32_t i
     }
 }
 
-/* Purges the tombstone of node i. The map's purge watermark does not prevent that, because the
- * buggy client has raised it. */
+/* Node i purges its tombstone if that is at least a day old. The map's purge watermark is not
+ * checked, because the model assumes that the buggy client has raised it. */
 static void purge_step(struct search *search, const struct state *s, uint32_t i)
 {
     struct state next = *s;

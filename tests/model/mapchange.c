@@ -29,8 +29,8 @@
  * - client/kv/kv_call.c and client/kv/key_op.c: restart an operation with the same version;
  * - node/server/dispatch.c: refuses requests of another epoch;
  * - node/server/data/handle_write.c: does not acknowledge a write accepted in a lower epoch;
- * - client/repair/repair_partition.c: proves which replicas were listed, are complete, or are
- *   dominated;
+ * - client/repair/repair_partition.c: proves which replicas were listed, which have all the data
+ *   ("complete"), and which have no newer version than a repaired replica, and so are dominated;
  * - client/repair/repair.c: ends the change only if the placements, and the epochs in which their
  *   replicas joined, are those of the proof (the map's epoch may have risen since);
  * - node/server/admin/handle_admin.c and client/map/map_update.c: the compare-and-swap of the map;
@@ -353,8 +353,8 @@ static void get_chooses_version(struct search *search, const struct state *s, ui
     search_step(search, &next, "%s writes version %d back", op_names[op], highest);
 }
 
-/* Ends the query phase. There is one step for each minimal quorum among the responses, and one that
- * uses all responses. */
+/* Ends the query phase if the responses contain a quorum. The search explores one step for each
+ * minimal quorum among the responses, and one that uses all responses. */
 static void query_completes(struct search *search, const struct state *s, uint32_t op)
 {
     bool in_both = search_enabled(search, is_put(op) ? JOINT_QUERY : JOINT_READ);
@@ -556,9 +556,9 @@ static void op_steps(struct search *search, const struct state *s, uint32_t op)
 
 /* --- Nodes ------------------------------------------------------------------------------------ */
 
-/* Repairs node i under a map that is newer than its damage. The node must dominate two other
- * replicas, that is, get a version at least as new as theirs. They are replicas of the current
- * placement, or of the old placement if the map is joint. */
+/* Repairs node i, whose map has a later epoch than the one in which it was damaged. The node must
+ * dominate two other replicas, that is, get a version at least as new as theirs. They are replicas
+ * of the current placement, or of the old placement if the map is joint. */
 static void repair_steps(struct search *search, const struct state *s, uint32_t i)
 {
     uint32_t holders = 0, map = s->nodes[i].map;
@@ -735,8 +735,8 @@ static void admin_steps(struct search *search, const struct state *s, uint32_t a
 }
 
 /* Commits JOINT_OTHER: either a dead joining node is replaced, or a cancelled change starts again.
- * In both cases the admins must discard their progress, because it was made for the earlier
- * change. */
+ * In both cases the admins must discard their progress, because their listings and copies were made
+ * for the earlier change. */
 static void third_placement_step(struct search *search, const struct state *s)
 {
     const struct mapchange_bounds *bounds = search_bounds(search);
@@ -819,8 +819,8 @@ static void mapchange_expand(struct search *search, const void *state)
     change_steps(search, s);
 }
 
-/* Resets a completed operation once no node accepts its messages, so that equivalent states
- * merge. */
+/* Resets a completed operation once no node can still accept one of its messages, so that
+ * equivalent states merge. */
 static void op_normalize(struct state *s, uint32_t op)
 {
     struct op *current = &s->ops[op];

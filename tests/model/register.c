@@ -1,5 +1,5 @@
-/* register.c: models R1 and the register of one key. Every later read sees an acknowledged write,
- * whatever crashes, and reads are monotonic.
+/* register.c: models R1 and the register of one key. Once a write is acknowledged, every later read
+ * returns it or a newer one, whatever crashes, and reads are monotonic.
  *
  * The protocol follows Attiya, Bar-Noy and Dolev. A put queries a majority for the highest version,
  * chooses a higher one, and sends it to all replicas. A get queries a majority, and writes the
@@ -40,8 +40,8 @@ enum {
     COMMITS_MAX = 2,
     COUNTER_MAX = 3
 };
-/* Stands in for the operation of a duplicate message, whose acknowledgement no operation waits
- * for. */
+/* A duplicate message carries this value in place of an operation's index, because its
+ * acknowledgement is one that no operation waits for. */
 enum { NO_OPERATION = OPS };
 
 enum register_clause {

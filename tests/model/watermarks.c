@@ -4,8 +4,8 @@
  * Modelled:
  *
  * - a put of the value X and a delete, whose messages are delayed, or resent after an epoch change;
- * - a slow copier of X (a write-back or a repair), which uses the purge generations that it was
- *   given;
+ * - a slow copier of X (a write-back or a repair), which sends with each copy the target's purge
+ *   generation that it was given before it read X;
  * - the purge: each node is checked for the tombstone before and after the map's purge watermark
  *   rises, and then each node purges it;
  * - another key's tombstone, which also raises the watermark;
@@ -243,8 +243,9 @@ static bool refuses_as_stale(struct search *search, const struct state *s, const
 
 /* --- What gets would return ------------------------------------------------------------------- */
 
-/* Checks a get that nodes i and k respond to, if i has the higher version. The get returns that
- * version and writes it back. */
+/* Records a violation if a get that nodes i and k respond to would return an outdated result. It
+ * skips the pair if k has the higher version, because the get returns the higher version and writes
+ * it back. */
 static void check_pair(struct state *s, uint32_t i, uint32_t k)
 {
     const struct node *high = &s->nodes[i], *low = &s->nodes[k];
@@ -267,7 +268,8 @@ static void check_guarantees(struct state *s)
                 check_pair(s, i, k);
 }
 
-/* Checks the guarantees and reports the step. Every step of this model uses it. */
+/* Checks what every possible get would return in the state `next`, and then passes the step to the
+ * search. Every step of this model uses it. */
 #define STEP(search, next, ...)                                                                    \
     do {                                                                                           \
         check_guarantees(next);                                                                    \
@@ -377,7 +379,8 @@ static void op_complete(struct state *s, uint32_t op)
     s->newest_version = (uint8_t)kho_max(s->newest_version, s->ops[op].version);
 }
 
-/* Discards the results of both checks, so the purge starts over. */
+/* Discards the results of the purge's two checks of each node (see check_steps()), so the purge
+ * starts over. */
 static void checks_reset(struct state *s)
 {
     s->watermark_raised = 0;
@@ -464,8 +467,8 @@ static void copier_restart(struct state *s)
         s->nodes[i].copied = s->nodes[i].generation_changed = false;
 }
 
-/* All nodes and clients adopt a new epoch. Responses, reads and checks of the old epoch no longer
- * count. */
+/* All nodes and clients adopt a new epoch. Responses, the copier's read and the purge's checks from
+ * the old epoch no longer count. */
 static void epoch_change(struct search *search, struct state *s)
 {
     for (uint32_t op = 0; op < OPS; op++) {
@@ -540,7 +543,8 @@ static bool is_purgeable(struct search *search, const struct state *s, const str
     return !node->damaged && !older && node->current == s->ops[DELETE].version;
 }
 
-/* Checks node i. Every node is checked twice, before and after the watermark rises. */
+/* The purge checks that node i has the tombstone and no older version. Every node is checked twice,
+ * before and after the watermark rises. */
 static void check_steps(struct search *search, const struct state *s, uint32_t i)
 {
     struct state next = *s;
@@ -771,8 +775,9 @@ static void repair_steps(struct search *search, const struct state *s, uint32_t 
 
 /* --- The model -------------------------------------------------------------------------------- */
 
-/* Sets up a state in which two replicas have purged an older tombstone of the key. The third will
- * purge it at its next restart. */
+/* Sets up a state in which the put has chosen a version that is now below the watermark, but has
+ * not been sent. Two replicas have purged an older tombstone of the key. The third will purge it at
+ * its next restart. */
 static void init_late_put(struct state *s)
 {
     s->ops[PUT] = (struct op){.phase = WRITING, .version = 4};

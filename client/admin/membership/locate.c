@@ -6,8 +6,8 @@
  * the node's sessions use the other address. A relocation only changes where this client connects:
  * every session still checks the incarnation, and the map stays as it is.
  *
- * An address that fails or stays silent is a result, not an error. The call fails only if it is
- * cancelled or memory runs out. */
+ * If an address fails or stays silent, the call concludes that no node is there, and still
+ * succeeds. The call fails only if it is cancelled or memory runs out. */
 
 #include "client/admin/membership/locate.h"
 

@@ -5,7 +5,7 @@
  * - For add, replace and set-address, it connects to the given address. The node's HELLO reports
  *   its incarnation and shard count.
  * - For a dry run (`dry_run`), it collects the digests of all nodes to estimate how many bytes
- * would move.
+ *   would move.
  * - It has the map authority commit the new map, and pushes the map to all nodes. A dry run only
  *   computes the map.
  *

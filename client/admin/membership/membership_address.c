@@ -3,12 +3,14 @@
  *
  * Only the new address is checked, so a stored map that breaks these rules can still be changed.
  * The rules are:
- * - No other node has the address, except the node that is being replaced. A node that moves with
- *   its data may take another node's address: its HELLO proves that the other entry is outdated,
- *   and two nodes that have swapped addresses are recorded one after the other.
+ * - No other node has the address, except the node that is being replaced. A set-address of a node
+ *   that has kept its data directory may also take another node's address, because its HELLO from
+ *   there proves that the other entry is outdated. This allows two nodes that have swapped
+ *   addresses to be recorded one after the other.
  * - Loopback addresses are not mixed with others. A node may always move away from loopback, so
  *   that a cluster can leave loopback one node at a time. A host name that resolves to loopback on
- *   this machine fits either kind of map, because other machines may resolve it differently.
+ *   this machine is allowed together with both kinds of address, because other machines may resolve
+ *   it differently.
  * - A host name of more than 64 characters needs map format 5 on every node that responds. */
 #include "client/admin/membership/membership_address.h"
 

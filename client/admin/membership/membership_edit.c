@@ -46,8 +46,9 @@ static int member_set_weight_and_zone(const struct member *member, struct map_no
     return 0;
 }
 
-/* Adds the contacted node to the map. If it is already there, this succeeds, and a draining node
- * joins again. Returns 0, -EEXIST or KHO_ETOOLARGE. */
+/* Adds the contacted node to the map. If the map already has it under this name, this succeeds, and
+ * changes the node only if it is draining: it then becomes a joining node again. Returns 0, -EEXIST
+ * or KHO_ETOOLARGE. */
 static int member_add(const struct member *member, struct map_update_parts *parts, const char *name,
                       uint32_t weight, const char *zone)
 {
@@ -384,7 +385,7 @@ static bool row_contains(const uint16_t *row, uint32_t width, int index)
 }
 
 /* Returns true if the operation rolls back the current rebalance. That is so if it undrains a node
- * that is giving up partitions, or removes a joining node that is receiving some. */
+ * that is giving up partitions, or removes a joining node that is receiving partitions. */
 static bool member_rolls_back(const struct member *member, const struct map_update_parts *parts)
 {
     const struct map_parts *p = &parts->parts;
@@ -420,10 +421,10 @@ static void parts_roll_back(struct map_update_parts *parts)
     p->previous_count = 0;
 }
 
-/* Adds to the result the work that remains after a rollback. The cancelled round may also have
- * carried out an earlier change, which was waiting for the same node. The restored table can
- * therefore still differ from its target. No new round starts, because the purpose of a rollback is
- * to let the old replicas serve alone. */
+/* Adds to the result the work that remains after a rollback. The cancelled round may have been
+ * moving partitions for an earlier change of membership too, and the rollback undoes those moves as
+ * well. The restored table can therefore still differ from its target. No new round starts, because
+ * the purpose of a rollback is to let the old replicas serve alone. */
 static int member_count_remaining_work(struct client *client, struct member *member,
                                        const struct map_update_parts *parts)
 {
@@ -476,9 +477,10 @@ static int member_check_allowed_in_rebalance(struct client *client, const struct
     return member_check_unreachable(client, (uint32_t)index, KHO_EREBALANCING, now);
 }
 
-/* Checks a set-address whose new address has an empty data directory. That directory may replace
- * the node's data only if the node is unreachable at its old address. Returns 0, -EBUSY if the node
- * still responds there, or another error of member_check_unreachable(). */
+/* Checks whether a set-address may proceed. It always may if the node has kept its data directory.
+ * A new, empty directory may replace the node's data only if the node is unreachable at its old
+ * address. Returns 0, -EBUSY if the node still responds there, or another error of
+ * member_check_unreachable(). */
 static int member_check_old_address(struct client *client, const struct member *member,
                                     struct kho_now now)
 {

@@ -186,7 +186,7 @@ static void admin_start_update(struct client *client, struct admin *admin, struc
 }
 
 /* Commits the readmission of the identified node. If that node is the map authority, the call first
- * waits until a successor has connected. */
+ * waits until the client is connected to another node that can take over that role. */
 static void admin_readmit(struct client *client, struct admin *admin, struct kho_now now)
 {
     admin->new_authority = readmit_new_authority(client, admin->node, now);

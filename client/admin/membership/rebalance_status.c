@@ -72,8 +72,9 @@ static void note_incomplete(const struct client *client, struct rebalance *rebal
     result->node = rebalance->node_name;
 }
 
-/* Adds one collection's records in the partition to the result. Returns true if the new replicas
- * have as many records as the old ones. */
+/* Adds to the result how many records and bytes of one collection the partition's new replicas
+ * need, in total and still missing. Returns true if the new replicas have as many records as the
+ * old ones. */
 static bool collection_count(const struct client *client, struct rebalance *rebalance,
                              uint32_t collection, uint32_t partition)
 {

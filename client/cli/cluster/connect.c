@@ -2,8 +2,8 @@
  * own event loop, and runs that loop until a call has completed.
  *
  * A client may fail to close within the grace period, because it retains writes for an unreachable
- * replica or is still resolving a host name. It then stays open, with its loop, until a later open
- * can free it or the process ends. */
+ * replica or is still resolving a host name. The client and its loop then stay allocated. The next
+ * connection_open_at() frees them if they have finished closing by then. */
 #include "client/cli/cluster/connect.h"
 
 #include <errno.h>

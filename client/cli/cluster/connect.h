@@ -15,14 +15,14 @@ enum { CONNECT_DEADLINE_MS = 10000 };
 /* A client of the whole cluster with its event loop. It is not a single TCP connection. */
 struct connection {
     uv_loop_t loop;
-    uv_timer_t timer; /* times connection_sleep() and the grace period of connection_close() */
+    uv_timer_t timer; /* the timer of connection_sleep() and of connection_close()'s grace period */
     struct kho *client;
     char *cluster;       /* the seed addresses */
     bool explicit_seeds; /* the seeds come from --cluster or KHO_CLUSTER, not from the local cluster
                           */
     uint32_t deadline_ms;
     int refresh_error; /* 0, or why the map authority did not confirm the map at the last refresh */
-    bool located;      /* peers_locate() has run */
+    bool located;      /* peers_locate() has searched for nodes at new addresses */
     bool closed;
     bool timed_out;
     struct connection *next; /* link in the list of connections that did not close in time */
@@ -53,12 +53,13 @@ struct connection *connection_open_admin(const struct args *args, int *ret_exit)
  * content of the map, and may be wrong if the map authority has not confirmed that map. In that
  * case it returns `refresh_error`, and otherwise `status`. */
 int connection_final_status(const struct connection *connection, int status);
-/* Tells the admin that the result of the command is already in the committed map. */
+/* Prints that there is nothing to do, because the cluster map already contains the change. */
 void report_unchanged(void);
 /* Returns true if the client's map has a collection of that name. */
 bool connection_has_collection(const struct connection *connection, const char *collection);
-/* Fetches the committed map if the client's map lacks the collection, which may be newer than that
- * map. Calls such as get and put do not need this, because they look for a newer map themselves. */
+/* Fetches the committed map if the client's map lacks the collection, because the collection may
+ * have been created after that map. Calls such as get and put do not need this, because they look
+ * for a newer map themselves. */
 void connection_refresh_if_missing(struct connection *connection, const char *collection);
 /* Returns the id of a collection, or 0 if the cluster has no collection of that name. */
 uint32_t connection_collection_id(struct connection *connection, const char *name);

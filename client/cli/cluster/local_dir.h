@@ -49,8 +49,8 @@ const char *local_etcd(const char *dir);
  * taken the same ports. Returns false if the cluster has not been created yet. */
 bool local_cluster_id(const char *dir, uint8_t *ret_id);
 
-/* Reads the cluster in `dir` and locks the directory against other commands. Returns 0, -ENOENT if
- * there is no cluster, or another error code after printing it. */
+/* Reads the settings in DIR/cluster and locks the directory against other commands. Returns 0,
+ * -ENOENT if there is no cluster, or another error code after printing it. */
 int local_load(const char *dir, struct local *ret_local);
 /* Creates and locks the directory, which may already exist if it is empty, and picks free ports for
  * `count` nodes. The caller fills in the node settings and calls local_save(). Returns 0, or an

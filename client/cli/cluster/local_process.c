@@ -273,7 +273,7 @@ static int start_process(uv_loop_t *loop, struct start *start, const char *progr
     snprintf(address, sizeof address, "127.0.0.1:%u", start->node->port);
     local_path(start->local, start->node, "data", data);
     local_path(start->local, start->node, "data/node",
-               init_marker); /* init creates this file last */
+               init_marker); /* `kho-node init` creates this file last */
     int log = open_log(start);
     int rc = log < 0 ? log : 0;
     if (rc == 0 && !is_etcd(start->node) && access(init_marker, F_OK) != 0)
@@ -331,7 +331,8 @@ int local_start(const struct local *local, const struct local_node *const *nodes
         wants_etcd |= is_etcd(nodes[i]);
     if (!find_program("kho-node", program) || (wants_etcd && !find_program("etcd", etcd)))
         return -ENOENT;
-    /* The nodes must not report to the service manager that may have started this process. */
+    /* If systemd started this process, the nodes must not inherit its settings for readiness
+     * notifications and the journal. */
     unsetenv("NOTIFY_SOCKET");
     unsetenv("JOURNAL_STREAM");
     int rc = uv_loop_init(&loop);

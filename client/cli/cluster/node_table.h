@@ -29,7 +29,9 @@ uint64_t node_stat(const struct kho_node_status *node, const char *name);
 bool node_damaged(const struct kho_node_status *node);
 /* Returns the exit code of `kho status` for this node. */
 int node_exit_code(const struct kho_node_status *node);
-/* Returns a short label for the node's most serious condition, and sets its colour. */
+/* Returns the label for the STATE column, and stores its colour in *ret_mark. The label is
+ * "unreachable", "error", the node's most serious condition or, for a healthy node, "up" or its
+ * role. */
 const char *node_state(const struct kho_node_status *node, enum table_mark *ret_mark);
 
 /* Builds the first table, with one row per node. The caller calls table_fini(). `moved_to` has one

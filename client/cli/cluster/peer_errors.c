@@ -91,9 +91,9 @@ static void saved_clear(void)
     saved_may_have_moved = false;
 }
 
-/* Returns true if a search for moved nodes is worthwhile. That is so if a node has failed, no
- * search has run, and there is a sign of a move: a seed address is not in the map, or a different
- * node responded at a node's address. */
+/* Returns true if it is worth searching for nodes that have moved to another address. That is so if
+ * the connection to a node has failed, no search has run, and there is a sign of a move: a seed
+ * address is not in the map, or a different node responded at a node's address. */
 static bool may_have_moved(const struct connection *connection, const struct peers *failed)
 {
     if (failed->count == 0 || failed->errors[0].kind != KHO_PEER_NODE || connection->located)

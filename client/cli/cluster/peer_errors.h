@@ -10,7 +10,8 @@ struct peers {
     size_t count;
 };
 
-/* Returns the client's current peer errors. */
+/* Returns an entry for each peer (node, seed or etcd member) that the client has failed to reach at
+ * its address. */
 struct peers peers_get(struct kho *client);
 /* Returns the entry of the node with this name, or NULL. */
 const struct kho_peer_error *peers_find(const struct peers *peers, const char *name);
@@ -19,8 +20,8 @@ const char *peers_describe_error(int cause);
 /* Prints one line per node that was found at another address, and how to record the addresses. */
 void peers_report_moved(const struct peers *peers);
 
-/* Looks for nodes whose addresses have changed, at the connection's seeds and at `address`, which
- * may be NULL. The connection then uses the addresses at which it found them. */
+/* Probes the connection's seeds and `address`, which may be NULL, for nodes that the map lists at a
+ * different address. This connection then uses the new addresses, but the map is not changed. */
 void peers_locate(struct connection *connection, const char *address);
 
 /* Looks for moved nodes if the connection's errors suggest that there are some. The search uses a

@@ -91,8 +91,8 @@ int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wan
     uint64_t epoch = rebalance->change.epoch;
     while (rc == KHO_EREBALANCING && !wanted->plan && (rc = copy_round(rebalance)) == 0)
         rc = rebalance_commit(rebalance, wanted);
-    /* An undrain cancels only the current round. The partitions that the node gave away in earlier
-     * rounds come back in a new round. */
+    /* An undrain cancels only the current round of the drain. Start a new round to move back the
+     * partitions that earlier rounds moved off the node. */
     if (rc == 0 && !wanted->plan && wanted->verb == KHO_NODE_UNDRAIN &&
         rebalance->change.partitions == 0)
         rc = rebalance_commit(rebalance, &next_round);

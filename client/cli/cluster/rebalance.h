@@ -10,7 +10,7 @@ struct rebalance {
     struct connection *connection;
     uint64_t max_rate; /* bytes per second, as in struct kho_repair_options */
     bool quiet;        /* do not show a progress line */
-    bool stop;         /* set on a signal: the next step fails with KHO_ECANCELED */
+    bool stop;         /* if set, the next commit or repair fails with KHO_ECANCELED */
 
     /* The results. */
     struct kho_node_change_result change;
@@ -25,7 +25,8 @@ struct rebalance {
     struct kho_repair_result repair;
 };
 
-/* Commits the change without copying any data. Returns the status of kho_node_change(). */
+/* Commits the membership change to the cluster map, without copying any data. Returns the status of
+ * kho_node_change(). */
 int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *wanted);
 /* Finishes any rebalancing in progress, commits the change and copies the data. After an
  * interruption, calling it again with the same change resumes the work. Returns 0, or an error of

@@ -20,11 +20,12 @@ unsigned topology_node_count(struct kho *client);
 bool topology_seed_was_removed(const char *seeds, const char *before, const char *after);
 /* Prints a warning for each address in the map that cannot work from other machines. */
 void topology_warn_addresses(struct kho *client);
-/* Prints a warning for each host name in `entered`, the addresses that the user gave, that resolves
- * only to loopback. It prints nothing if `all`, the addresses of all nodes, are on loopback too. It
- * blocks while it resolves names. */
+/* `entered` lists the addresses that the user gave, and `all` those of all nodes. Prints a warning
+ * for each host name in `entered` that resolves only to loopback, unless every address in `all` is
+ * on loopback too. It blocks while it resolves names. */
 void topology_warn_loopback_names(const char *entered, const char *all);
-/* Returns the number of zones that have a node which is up or joining. */
+/* Returns the number of zones that have a node whose state in the map is "up" or "joining". A node
+ * without a zone counts as a zone of its own. */
 unsigned topology_zone_count(struct kho *client);
 /* Returns the number of partitions that will have two replicas in one zone after the current round
  * of rebalancing. */

@@ -81,8 +81,8 @@ static int rename_collection(struct connection *connection, const char *name, co
     return waited.status;
 }
 
-/* Returns true if the map shows that the collection `name` took its name from an older one, which
- * is then called NAME.ID. */
+/* Returns true if the collection `name` got its name through `rename --take-over`. The evidence is
+ * an older collection called NAME.ID, where ID is that older collection's id. */
 static bool was_taken_over(struct connection *connection, const char *name)
 {
     struct kho_cluster_info info;
@@ -168,13 +168,14 @@ static bool confirm_drop(const struct args *args, const char *name,
     human_count(collection_size->records, &records);
     human_bytes(collection_size->bytes, &bytes);
     if (!isatty(STDIN_FILENO)) {
-        report_message(
-            "%s has %s records including tombstones (%s), which would be permanently deleted; add "
-            "--yes to drop it",
-            name, records.text, bytes.text);
+        report_message("%s has %s records (including tombstones) and a total size of %s, which "
+                       "would be permanently deleted; add --yes to drop it",
+                       name, records.text, bytes.text);
         return false;
     }
-    fprintf(stderr, "%s has %s records including tombstones (%s).\nDrop it permanently? [y/N] ",
+    fprintf(stderr,
+            "%s has %s records (including tombstones) and a total size of %s.\nDrop it "
+            "permanently? [y/N] ",
             name, records.text, bytes.text);
     if (fgets(reply, sizeof reply, stdin) != NULL && (*reply == 'y' || *reply == 'Y'))
         return true;
@@ -204,8 +205,8 @@ static void print_dropped(const struct args *args, const char *name,
                                     (json_int_t)collection_size->bytes),
                           false);
     else
-        printf("%s: %s records including tombstones (%s)\n", plan ? "would drop" : "dropped",
-               human_count(collection_size->records, &records),
+        printf("%s: %s records (including tombstones), %s in total\n",
+               plan ? "would drop" : "dropped", human_count(collection_size->records, &records),
                human_bytes(collection_size->bytes, &bytes));
 }
 

@@ -2,7 +2,8 @@
  * uses a scan, or a listing if --ordered is given.
  *
  * A record whose value is not valid in the format is reported and omitted. The export continues,
- * and exits with EXIT_OTHER. Only a complete export is renamed to the target file. */
+ * and exits with EXIT_OTHER. The output goes to FILE.part, which is renamed to FILE only if the
+ * export is complete. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -49,8 +50,8 @@ static void write_out(struct exporting *ex, const void *bytes, size_t len)
         ex->write_error = errno != 0 ? errno : EIO;
 }
 
-/* Writes the header row of csv or tsv. If the names of the columns are not known, they are numbered
- * up to `columns`. */
+/* Writes the header row of csv or tsv. If the names of the columns are not known, it writes
+ * `columns` generated names: column1, column2 and so on. */
 static void write_header(struct exporting *ex, size_t columns)
 {
     const struct csv_layout *layout = &ex->layout;
@@ -185,7 +186,8 @@ static bool is_complete(const struct exporting *ex)
     return ex->status == 0 && ex->invalid + ex->failed == 0;
 }
 
-/* Exports all pages. Returns an exit code. */
+/* Fetches the collection one page (batch of records) at a time, and writes it to ex->out. Returns
+ * an exit code. */
 static int export_pages(struct exporting *ex, struct connection *connection)
 {
     bool flushed = true;
@@ -218,8 +220,8 @@ static int export_pages(struct exporting *ex, struct connection *connection)
     return more_serious_exit_code(ex->exit, exit_code_for_status(ex->status));
 }
 
-/* Exports all pages to `file`, and returns an exit code. Sets *ret_kept to true if the output was
- * kept: as `file`, or as FILE.part if the export is incomplete. */
+/* Exports the collection to `file`, and returns an exit code. Sets *ret_kept to true if the output
+ * was kept: as `file`, or as FILE.part if the export is incomplete. */
 static int export_to_file(struct exporting *ex, struct connection *connection, const char *file,
                           bool *ret_kept)
 {

@@ -28,7 +28,7 @@ static const char *local_dir_option(const struct args *args)
     return dir != NULL ? dir : LOCAL_DIR;
 }
 
-/* Loads the cluster. Returns 0 or an exit code. */
+/* Reads the local cluster's settings and locks its directory. Returns 0 or an exit code. */
 static int load_cluster(const struct args *args, struct local *local)
 {
     int rc = local_load(local_dir_option(args), local);
@@ -46,7 +46,8 @@ static void format_addresses(const struct local *local, char *list, size_t size)
                                local->nodes[i].port);
 }
 
-/* Lists all processes: the nodes, and etcd if there is one. Returns their number. */
+/* Stores the nodes, and etcd if there is one, in `ret_all`, whether or not they are running.
+ * Returns their number. */
 static size_t list_processes(const struct local *local, const struct local_node *ret_all[])
 {
     for (size_t i = 0; i < local->count; i++)

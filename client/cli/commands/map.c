@@ -1,7 +1,8 @@
 /* map.c: `kho cluster map` shows the map of the cluster or of a saved file, or saves a copy.
  *
- * A saved map can be inspected but never installed. The nodes store the map themselves, and an
- * older one would undo the changes that were committed after it. */
+ * A saved map can be inspected, but never restored to the cluster. That is not needed, because the
+ * nodes store the map themselves, and it would undo all changes committed since the copy was saved.
+ */
 #include <errno.h>
 #include <string.h>
 

@@ -378,8 +378,9 @@ static bool authority_is_healthy(struct connection *connection)
     return waited.status == 0;
 }
 
-/* Decides whether --force is needed, and tells the admin. It is dropped if the map authority is
- * healthy and --lost is not given, because an ordinary handover then works. */
+/* Called if --force was given. Prints a warning, or a note that the option is ignored. It clears
+ * wanted->force if the map authority is healthy and --lost is not given, because an ordinary
+ * handover then works. */
 static void decide_force(struct connection *connection, struct kho_node_change *wanted)
 {
     wanted->force = wanted->lost != NULL || !authority_is_healthy(connection);
@@ -393,10 +394,10 @@ static void decide_force(struct connection *connection, struct kho_node_change *
             "--force is ignored because the map authority responds; this is an ordinary handover");
 }
 
-/* If the new node of an add or replace is already in the map, the library treats the command as a
- * repetition and leaves the node's entry unchanged. This function checks that the entry matches the
- * command. Returns EXIT_OK if it does, or if the command is no repetition. Otherwise it prints the
- * differences and returns an exit code. */
+/* If the new node of an add or replace is already in the map, the library assumes that the same
+ * command is being run again, and leaves the node's entry unchanged. This function checks that the
+ * entry matches the command. Returns EXIT_OK if it does, or if the node is not in the map yet.
+ * Otherwise it prints the differences and returns an exit code. */
 static int check_repeated_add(const struct connection *connection,
                               const struct kho_node_change *wanted)
 {
@@ -410,7 +411,7 @@ static int check_repeated_add(const struct connection *connection,
     bool old_missing = !topology_has_node(connection->client, wanted->name);
     bool draining = node.state == KHO_STATE_DRAINING;
     if (draining && !old_missing)
-        return EXIT_OK; /* It joins again, with the new settings. */
+        return EXIT_OK; /* The change makes the draining node join again, with the new settings. */
     bool other_address = !address_equal(node.address, node.port, address.host, address.port);
     bool other_zone = wanted->zone != NULL && strcmp(wanted->zone, node.zone) != 0;
     bool other_weight = wanted->weight != 0 && wanted->weight != node.weight;
@@ -596,7 +597,8 @@ int node_hand_over_authority(const struct args *args, struct connection *connect
                         "is the map authority");
 }
 
-/* Records the address of every node that is found at a seed and not at its address in the map. */
+/* Finds the nodes that respond at a seed address instead of their address in the map, and commits
+ * each one's new address to the map. */
 static int set_all_addresses(const struct args *args)
 {
     int code;

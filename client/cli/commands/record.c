@@ -64,7 +64,8 @@ static void report_failure(struct request *request, const struct kho_result *res
     const char *key = key_escape(result->key, result->key_len, &text);
     if (request->writes && ++request->failed > REPORTED_MAX)
         return;
-    /* A token that is too old is permanently rejected, so a retry would not help. */
+    /* KHO_ESTALE means that the write's token is too old and will always be rejected, so no retry
+     * is suggested. */
     if (request->writes && result->outcome == KHO_IN_DOUBT && result->status != KHO_ESTALE)
         report_in_doubt(request, result);
     else
@@ -185,8 +186,8 @@ static int resolve_key(struct connection *connection, struct request *request, c
     return 0;
 }
 
-/* Makes the call and returns an exit code. `arguments` holds the argument from which the key of
- * each item was read, or is NULL if the keys are final. */
+/* Connects, runs `call` on the items and returns an exit code. `arguments` holds each item's key as
+ * it was typed, for resolve_key(). If it is NULL, the keys are used as they are. */
 static int send_request(struct request *request, records_call call, kho_records_cb cb,
                         const char *const *arguments, struct kho_item *items, size_t count)
 {

@@ -31,8 +31,8 @@ struct status_query {
     struct kho_rebalance_status rebalance;
     char node[33], collection[65]; /* copies of the borrowed strings in the rebalance status */
     char why[256];
-    const char *refusal; /* why the node that lacks records rejects writes, or NULL */
-    double seconds_left; /* seconds left, from two samples; negative if nothing was copied */
+    const char *refusal; /* why `node`, a target of the rebalance, rejects writes, or NULL */
+    double seconds_left; /* estimated from two samples; negative if they show no progress */
     uint64_t rate;       /* bytes per second copied between the samples */
     char authority[33];  /* the map authority's name if it is unreachable, else empty */
     bool in_etcd;        /* etcd is the map authority */
@@ -278,8 +278,8 @@ static void rebalance_cb(struct kho *client, int status,
              rebalance->collection != NULL ? rebalance->collection : "");
 }
 
-/* Checks whether the node that lacks records is read-only or full, which would explain why nothing
- * is copied. */
+/* Checks whether query->node, to which the rebalance must still copy records, is read-only or full,
+ * which would explain why nothing is copied. */
 static void refusal_cb(struct kho *client, int status, const struct kho_node_status *nodes,
                        size_t count, void *arg)
 {

@@ -27,8 +27,8 @@ static void next_node_name(const char *name, char ret_name[NAME_MAX_LEN + 1])
     snprintf(ret_name, NAME_MAX_LEN + 1, "%.*s%s", (int)len, name, suffix);
 }
 
-/* Returns true if the attempt failed with `rc` before it changed the map, so that the next standby
- * can be tried. */
+/* Returns true if the next standby can be tried: the attempt failed before it changed the map, and
+ * was neither cancelled nor blocked by another rebalance. */
 static bool may_try_next(const struct rebalance *rebalance, int rc)
 {
     return rebalance->rounds == 0 && rc != 0 && rc != KHO_ECANCELED && rc != KHO_EREBALANCING;

@@ -2,11 +2,12 @@
  *
  * Every TICK_MS, the daemon renews its lease (kho_lease()) and queries the status of the nodes
  * (health.h). A repair starts when the pause after the previous one is over (schedule.h), or
- * immediately if a node has come back or reports new damage. Repairs throttle themselves so that
- * applications have priority.
+ * immediately if a node's status has changed or it reports new damage. Repairs throttle themselves
+ * so that applications have priority.
  *
  * If several daemons run, only the lease holder repairs, and another takes over when the lease
- * expires. If no node can grant the lease, all daemons repair, which only duplicates some work.
+ * expires. If no node can grant the lease, all daemons repair. That duplicates some work, but is
+ * safe.
  *
  * Failure: an unreachable node or cluster is logged once, and the daemon waits for it. If etcd is
  * unreachable, everything continues except map changes. With --auto-replace, the lease holder
@@ -493,8 +494,8 @@ static bool check_standbys(const char *standbys)
     return true;
 }
 
-/* Checks that the --auto-replace delay is long enough for a node to survive a short hang or a
- * restart. Returns false after printing an error. */
+/* Checks that the --auto-replace delay is long enough that a short hang or a restart does not get a
+ * node replaced. Returns false after printing an error. */
 static bool check_replace_delay(const struct repaird *repaird)
 {
     uint64_t min_delay_ms = (uint64_t)REPLACE_MIN_INTERVALS * repaird->schedule.interval_ms;

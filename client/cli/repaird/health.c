@@ -86,9 +86,9 @@ bool health_update(struct health *health, const struct kho_node_status *nodes, s
     return different;
 }
 
-/* Returns true if the node's zone has other nodes and none of them responds. Nodes whose
- * replacement has already failed are ignored, because they were lost independently of this node.
- * For example, this node may be the standby that was replacing one of them. */
+/* Returns true if the node's zone has other nodes and none of them responds. A node that the daemon
+ * has already tried and failed to replace is not counted, because its outage is a separate, earlier
+ * event. For example, `node` may be the standby that failed while replacing it. */
 static bool zone_is_unreachable(const struct health *health, const struct health_node *node)
 {
     size_t others = 0;
@@ -134,7 +134,7 @@ void health_record_replace_attempt(struct health *health, const char *name, int 
             node->replace_status = status;
             node->replace_attempt_ms = now_ms;
         }
-        if (status == 0) /* other replacements may have been blocked by this one */
+        if (status == 0) /* Other replacements may be possible now, so allow them at once. */
             node->replace_attempt_ms = 0;
     }
 }

@@ -41,7 +41,8 @@ bool schedule_repair_ended(struct schedule *schedule, const struct kho_repair_re
                       result->markers_cleared > 0 || result->rebalances_finished > 0;
     bool should_log =
         schedule->logged || progressed || (is_failure(status) && status != schedule->status);
-    /* Replicas differ, but a required node is unreachable. Its return triggers the next repair. */
+    /* Replicas differ, but a required node is unreachable. Backing off is safe, because the daemon
+     * starts a repair as soon as the node is back. */
     bool waits_for_node = status == KHO_EUNAVAILABLE && result->partitions > 0;
     schedule->stuck = !progressed && (is_failure(status) || waits_for_node);
     if (schedule->stuck)

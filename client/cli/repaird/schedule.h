@@ -1,10 +1,11 @@
 /* schedule.h: decides whether a repair of the daemon is worth logging, and how long to pause before
  * the next one. It does no I/O: daemon.c supplies the results and the times.
  *
- * Even a repair that finds nothing makes the nodes report their digests. If that is slow, the nodes
- * are busy, and the pause grows so that checking takes at most a twentieth of the time. If a repair
- * cannot fix a problem (for example, too many replicas are damaged), the next one cannot either.
- * The problem is logged once, and retried with exponential backoff until something changes. */
+ * Even a repair that finds nothing costs the nodes work, because they must report their digests. If
+ * such a repair is slow, the nodes are busy, so the pause after it grows to 20 times its duration.
+ * If a repair cannot fix a problem (for example, too many replicas are damaged), the next one
+ * cannot either. The problem is logged once, and retried with exponential backoff until something
+ * changes. */
 #ifndef KHO_CLIENT_CLI_REPAIRD_SCHEDULE_H
 #define KHO_CLIENT_CLI_REPAIRD_SCHEDULE_H
 

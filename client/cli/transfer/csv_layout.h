@@ -1,9 +1,10 @@
 /* csv_layout.h: remembers the header and the dialect of the CSV or TSV file that a collection was
  * imported from, so that an export on any machine can write them again.
  *
- * A layout is not stored in its collection, where applications would take it for a record. It is a
- * record in the collection "kho.imports", which the first such import creates. Its key is the
- * collection's id, which survives a rename and is never reused. */
+ * This information is the collection's layout. It is not stored in the collection itself, where
+ * applications would mistake it for one of their records. It is a record in the collection
+ * "kho.imports", which the first such import creates. Its key is the collection's id, which
+ * survives a rename and is never reused. */
 #ifndef KHO_CLIENT_CLI_TRANSFER_CSV_LAYOUT_H
 #define KHO_CLIENT_CLI_TRANSFER_CSV_LAYOUT_H
 

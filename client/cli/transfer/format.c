@@ -103,7 +103,7 @@ void splitter_reset(struct splitter *s)
     s->capacity = capacity;
 }
 
-/* Returns the maximum size of a record, without terminators. */
+/* Returns the maximum size of a record, including its prefix but not the line ends after it. */
 static size_t record_max(const struct splitter *s)
 {
     return s->options.value_max + (s->options.format->write_prefix != NULL ? FORMAT_PREFIX_MAX : 0);
@@ -151,7 +151,8 @@ bool splitter_saw_end_marker(const struct splitter *s)
            (s->options.format->trailer_prefix != NULL && s->header_done);
 }
 
-/* Adds the line ends in [from, to) to s->line. In text, LF, CRLF and CR each end a line. */
+/* Adds the line ends in [from, to) to s->line. LF, CRLF and CR each end a line, except in the
+ * binary "records" format, where only LF does. */
 static void count_lines(struct splitter *s, const uint8_t *from, const uint8_t *to)
 {
     if (from == to)
@@ -318,8 +319,9 @@ static void discard_overlong_part(struct splitter *s)
     splitter_skip(s, to);
 }
 
-/* Checks both the value's length and the distance to the record's end, so that the result does not
- * depend on how the input was divided into chunks. */
+/* Returns true if the record that ends at `to` exceeds the size limit. splitter_next() applies the
+ * same limit to incomplete records, including their line ends. Both lengths are therefore checked
+ * here, so that the result does not depend on how the input was divided into chunks. */
 static bool is_overlong(const struct splitter *s, size_t value_len, size_t to)
 {
     return s->overlong || value_len > record_max(s) ||
@@ -395,7 +397,7 @@ static bool same_bytes(const uint8_t *a, size_t a_len, const uint8_t *b, size_t 
 enum format_fit format_fit(struct splitter *s, const struct format_record *record)
 {
     splitter_reset(s);
-    /* Skip the start stage, which would strip a byte order mark from the value. */
+    /* Skip inspect_file_start(), which would strip a byte order mark from the value. */
     s->stage = SPLITTER_RECORDS;
     snprintf(s->message, sizeof s->message, "an import would not read its bytes as one record");
     const char *separator = s->options.format->separator;

@@ -1,7 +1,7 @@
 /* format.h: the record formats of import and export. A splitter is a streaming parser that divides
  * bytes into records. It does no I/O, and its memory is bounded by the longest record. A record's
  * value is its raw bytes. Its key comes from one of its fields, from the file name and line number,
- * or from a prefix before the value.
+ * or from a prefix, which is a header that the "records" format writes before each value.
  *
  * The caller feeds a splitter chunks of any size:
  *
@@ -102,7 +102,7 @@ struct csv_dialect {
     bool no_quotes;    /* a quote is an ordinary character */
     bool allow_ragged; /* rows may have more columns than the first */
     bool sep_line;     /* the file starts with Excel's "sep=" line */
-    bool trim_key;     /* spaces around a key are padding, as they are around its column's name */
+    bool trim_key;     /* strip spaces around keys; set if the key column's name has them */
     size_t columns;    /* the number of columns per row; 0: the first row decides */
 };
 
@@ -137,7 +137,7 @@ struct json_scan {
     bool multiline;      /* the record contains a line end */
     bool unclosed_array; /* the file has ended inside the top-level array */
     size_t restarts;     /* how many of its later lines start with '{' */
-    size_t restart;      /* the offset of the last such line in the record */
+    size_t restart;      /* where the last of those lines starts, relative to the record */
 };
 
 /* Where the JSON scanner is in the file. */
@@ -176,7 +176,8 @@ struct splitter {
     struct csv_dialect csv;
     uint8_t *header; /* csv: a copy of the header row, owned by the splitter; NULL: none */
     size_t header_len;
-    /* csv: the header's line number, or 0 once the header has been compared with a record. */
+    /* csv: the line number of a header that might really be a record. It is 0 once the row is
+     * accepted as the header. */
     uint64_t unverified_header_line;
     uint64_t repeated_headers; /* csv: how many rows equal the header and were skipped */
     /* csv: how many rows look like several rows that stray quotes have joined. */
@@ -213,8 +214,9 @@ void splitter_end(struct splitter *s);
  *   column or a backup is corrupt. No records follow. */
 int splitter_next(struct splitter *s, struct format_record *ret_record);
 
-/* Returns true if the file has stated where its records end, as a closed JSON array does. Such a
- * file is valid even if it has no records. */
+/* Returns true if the splitter has read an explicit end marker: the closing bracket of a JSON
+ * array, or the last line of the "records" format. Such a file is valid even if it has no records.
+ */
 bool splitter_saw_end_marker(const struct splitter *s);
 
 /* Returns the first CR or LF in [from, to), or `to` if there is none. */

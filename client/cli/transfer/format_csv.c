@@ -3,9 +3,9 @@
  * quote, and delimiters and line ends are text. The value is the row's bytes without its line end.
  * The key is one decoded field: the first, or the one that --key names. Empty rows are skipped.
  *
- * The delimiter comes from the options, from Excel's "sep=" line, or from a sample of the file. For
- * a sample, each candidate is tried, and the one is chosen that gives the most rows the same number
- * of columns as the first row.
+ * The delimiter comes from the options, from Excel's "sep=" line, or from a sample of the file. The
+ * sample is parsed with each candidate delimiter. The winner is the one with which the most rows
+ * have as many columns as the first row.
  *
  * A row is reported and skipped if its quotes are malformed or it has more columns than the first
  * row. The file is refused if its delimiter, its header or its key column is unclear. */
@@ -286,14 +286,16 @@ static int csv_start(struct splitter *s)
                              csv_delimiter_name(sole_delimiter, other_name));
     if (given == 0 && memchr(line, '"', len) == NULL)
         s->csv.delimiter = sole_delimiter;
-    /* Wait for a sample only if it is needed, so that a slow pipe is stored as it arrives. */
+    /* Wait for a sample only if it is needed, so that rows from a slow pipe are imported as they
+     * arrive. */
     if (s->csv.delimiter != 0 && s->csv.delimiter != '\t')
         return 1;
     if (!s->ended && s->end - s->begin < SAMPLE_MAX)
         return 0;
     int rc = s->csv.delimiter != 0 ? 1 : detect_delimiter(s);
     if (rc == 1 && s->csv.delimiter == '\t') {
-        /* Spreadsheets quote the fields of TSV, but most other programs do not. */
+        /* Spreadsheets quote the fields of TSV, but most other programs do not. Treat quotes as
+         * ordinary characters if the sample parses cleanly only that way. */
         struct sample_stats quoted = sample_stats(s, '\t', false),
                             plain = sample_stats(s, '\t', true);
         s->csv.no_quotes |=
@@ -430,7 +432,8 @@ static int choose_key_column(struct splitter *s, const struct format_record *hea
         name);
 }
 
-/* Returns true if s->key holds a number, a date or a long serial number, not a column's name. */
+/* Returns true if the header field that was decoded into s->key looks like a number, a date or a
+ * long serial number, rather than a column's name. */
 static bool looks_like_data(struct splitter *s, size_t len)
 {
     size_t digits = 0;

@@ -1,6 +1,5 @@
-/* format_file_type.c: see format_file_type.h. Detection errs on the side of reading a file:
- * whatever passes here is still checked byte by byte by the reader and record by record by its
- * format. */
+/* format_file_type.c: see format_file_type.h. In case of doubt, a file is accepted, because it is
+ * still checked byte by byte by the reader and record by record by its format. */
 #include "client/cli/transfer/format_file_type.h"
 
 #include <ctype.h>
@@ -175,7 +174,8 @@ static bool contains_one_of(const uint8_t *line, size_t len, const char *charact
     return false;
 }
 
-/* A header row such as "<TICKER>,<DATE>" is not markup. */
+/* Returns true if the line starts like XML or HTML. A CSV header such as "<TICKER>,<DATE>" does not
+ * count. */
 static bool is_markup(const uint8_t *line, size_t len)
 {
     if (len < 2 || line[0] != '<' || !(isalpha(line[1]) || is_one_of(line[1], "?!")))
@@ -184,7 +184,7 @@ static bool is_markup(const uint8_t *line, size_t len)
     return close == NULL || close + 1 == line + len || !is_one_of(close[1], ",;|\t");
 }
 
-/* A header row such as "[id],[name]" is not JSON. */
+/* Returns true if the line starts like JSON. A CSV header such as "[id],[name]" does not count. */
 static bool is_json(const uint8_t *line, size_t len)
 {
     size_t next = 1;

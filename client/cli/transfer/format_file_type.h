@@ -1,6 +1,7 @@
 /* format_file_type.h: recognises the encoding of a file, and the kinds of file that an import
- * cannot read, from the first bytes. A description completes the sentence "the file appears to be
- * ..." and includes the remedy. All returned strings are static. */
+ * cannot read, from the first bytes. A function that "describes" a file returns text that completes
+ * the sentence "the file appears to be ...". That text includes the remedy. All returned strings
+ * are static. */
 #ifndef KHO_CLIENT_CLI_TRANSFER_FORMAT_FILE_TYPE_H
 #define KHO_CLIENT_CLI_TRANSFER_FORMAT_FILE_TYPE_H
 

@@ -1,7 +1,8 @@
 /* format_json.c: JSON, as a sequence of values (JSON lines, or pretty-printed values one after
- * another) or as the elements of a top-level array. An import reads both under either format name.
- * The value is the record's text, unaltered. The key is the string or number that --key names, by
- * default the member "id": a string is decoded, and a number is taken as it is written.
+ * another) or as the elements of a top-level array. An import accepts both forms, whether the
+ * format is "json" or "jsonl". The value is the record's text, unaltered. The key is the string or
+ * number that --key names, by default the member "id": a string is decoded, and a number is taken
+ * as it is written.
  *
  * The scanner only follows strings and brackets to find where a record ends, so an array of any
  * size needs the memory of one element. The syntax is checked once the record is complete.
@@ -39,10 +40,10 @@ static bool end_record(struct splitter *s, size_t value_end, size_t next)
     return true;
 }
 
-/* Ends a record of a sequence whose brackets are still open at `at`. If the record's line was cut
- * off after '[', ',' or ':', the scanner has mistaken the next record for a nested value. So if
- * exactly one later line starts with '{', the broken record ends before that line, which is scanned
- * again. */
+/* Ends an invalid record, whose brackets are still open at `at`, in a sequence. If the record's
+ * line was cut off after '[', ',' or ':', the scanner has mistaken the next record for a nested
+ * value. So if exactly one later line starts with '{', the broken record ends before that line,
+ * which is scanned again. */
 static bool end_broken_record(struct splitter *s, size_t at)
 {
     if (s->json.restarts == 1 && !s->overlong && at - s->begin <= s->options.value_max)

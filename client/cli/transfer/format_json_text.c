@@ -108,7 +108,8 @@ static bool skip_name(struct json_text *text, struct json_text *ret_name)
 /* Skips a value of any depth. Returns NULL, or a description of the error. */
 static const char *skip_value(struct json_text *text)
 {
-    /* Each open bracket has a bit, which is set for an object. Unused pages cost no memory. */
+    /* A stack with one bit per open bracket: 1 for an object, 0 for an array. The kernel allocates
+     * memory only for the part that is used. */
     static uint8_t objects[FORMAT_VALUE_MAX / 8 + 1];
     size_t depth = 0;
     bool in_object = false;

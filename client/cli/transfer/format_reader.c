@@ -163,7 +163,8 @@ static void fail_at_nul(struct format_reader *reader)
                  "--encoding binary reads the bytes unchecked");
 }
 
-/* Copies buffered bytes and returns their number. Fails the reader if invalid UTF-8 follows. */
+/* Copies buffered bytes and returns their number. In UTF-8 mode it stops at a NUL or at invalid
+ * UTF-8, and marks the reader as failed. */
 static size_t copy_buffered(struct format_reader *reader, uint8_t *to)
 {
     struct reader_buffer *plain = &reader->plain;
@@ -183,8 +184,8 @@ static size_t copy_buffered(struct format_reader *reader, uint8_t *to)
     return len;
 }
 
-/* Converts buffered bytes and returns the length of the result. Fails the reader if bytes follow
- * that are invalid in the encoding. */
+/* Converts buffered bytes and returns the length of the result. It stops at a NUL or at bytes that
+ * are invalid in the encoding, and marks the reader as failed. */
 static size_t convert_buffered(struct format_reader *reader, uint8_t *to, size_t space)
 {
     struct reader_buffer *plain = &reader->plain;

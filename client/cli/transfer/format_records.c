@@ -34,7 +34,8 @@ static const char TRAILER_PREFIX[] = "end ";
 /* A parsed header. Offsets are relative to the record's first byte. */
 struct record_offsets {
     size_t key, value, end; /* `end` is the end of the value, where a newline follows */
-    /* This is the last line; it ends at the offset `key`, and states the record count `records`. */
+    /* If `last` is set, the line is not a header but the file's final "end" line. `key` is then the
+     * offset of its end, and `records` is the count that it states. */
     bool last;
     size_t records;
     const char *problem; /* why the header is invalid, or NULL */
@@ -126,7 +127,8 @@ static bool parse_header(const struct splitter *s, struct record_offsets *ret_of
 static bool records_scan(struct splitter *s)
 {
     struct record_offsets offsets;
-    /* An invalid record is returned with no bytes, so that it is never reported as too long. */
+    /* An invalid record is returned as an empty range, so that records_key() reports the real
+     * problem and splitter_next() does not report it as too long. */
     s->value_end = s->scan = s->begin;
     if (s->begin == s->end)
         return s->ended && !s->header_done;

@@ -34,7 +34,7 @@ struct slot {
 };
 
 struct batch {
-    struct batch *next; /* in the owner's list of batches that wait for client capacity */
+    struct batch *next; /* in the owner's list of batches that got KHO_EBUSY */
     void *owner;
     uint64_t first; /* number of the batch's first record within the import */
     uint64_t last;  /* number of its last record */
@@ -57,7 +57,8 @@ bool batch_full(const struct batch *batch);
 
 /* Fills `items` from the waiting slots. Returns their number. */
 size_t batch_collect_waiting(struct batch *batch);
-/* Applies the results of a stat. Records whose stored value is identical are skipped. */
+/* Applies the results of a stat. A record that the cluster already has with the same value is
+ * marked SLOT_SKIPPED, and is not written. */
 void batch_apply_stat_results(struct batch *batch, const struct kho_result *results, size_t count);
 /* Applies the results of a put. A write that is in doubt waits for a retry with its token, for up
  * to BATCH_TRIES_MAX attempts in total. */

@@ -6,9 +6,10 @@
  * does not delay the handling of responses.
  *
  * Duplicate keys: for a regular file, a first pass (the look-ahead) finds the last record of each
- * key. In a stream, a record replaces an earlier one with the same key in the current batch. If the
- * earlier one may be in flight, the record waits until all batches have completed. Unless
- * duplicates are allowed, each replaced record is reported and the import fails.
+ * key. With input that can be read only once, such as a pipe, a record replaces an earlier one with
+ * the same key in the current batch. If the earlier one may be in flight, the record waits until
+ * all batches have completed. Unless duplicates are allowed, each replaced record is reported, and
+ * the import continues but exits with an error.
  *
  * Failure: an invalid record is skipped, and the first few are reported. An error that would affect
  * the next records too, such as an unavailable or full cluster, stops the reading. The batches in
@@ -48,7 +49,7 @@ struct import {
     uint64_t number;        /* number of the next record */
     uint64_t read_bytes;
     struct batch *current;
-    struct batch *waiting; /* batches that wait for client capacity */
+    struct batch *waiting; /* batches that wait for space in the client's buffer */
     unsigned in_flight;
     uint64_t reported;
     int exit;
@@ -310,7 +311,8 @@ static bool add_to_batch(struct import *im)
 
 /* --- Reading ---------------------------------------------------------------------------------- */
 
-/* The reader's callback. A polled source is read once per event, so that the loop keeps running. */
+/* The reader's callback. A pipe or terminal is read only once per poll event, so that the event
+ * loop can handle responses in between. */
 static ssize_t read_cb(void *arg, uint8_t *to, size_t space)
 {
     struct import *im = arg;

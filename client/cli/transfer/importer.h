@@ -49,8 +49,8 @@ struct import_result {
     size_t key_count;
 };
 
-/* Runs the import to its end. A regular file is read twice, and nothing is written if the first
- * pass cannot decode it. Returns an exit code, after printing any errors. */
+/* Runs the import and waits until it has finished. A regular file is read twice, and nothing is
+ * written if the first pass cannot decode it. Returns an exit code, after printing any errors. */
 int import_run(struct connection *connection, const struct import_options *options,
                struct import_result *ret_result);
 

@@ -44,7 +44,7 @@ static FILE *open_part(const char *part, const struct stat *existing)
     mode_t mode = existing != NULL ? existing->st_mode & 0777 : 0600;
     if (fd >= 0 && existing != NULL && fchown(fd, existing->st_uid, existing->st_gid) != 0 &&
         fchown(fd, (uid_t)-1, existing->st_gid) != 0)
-        mode &= 0707; /* The file has another group now, which must not gain access. */
+        mode &= 0707; /* The group could not be preserved, so remove the group's access. */
     if (fd >= 0)
         (void)fchmod(fd, mode);
     FILE *out = fd >= 0 ? fdopen(fd, "w") : NULL;
@@ -57,7 +57,7 @@ int atomic_file_open(struct atomic_file *atomic, const char *file)
 {
     struct stat existing, link;
     bool exists = stat(file, &existing) == 0;
-    /* A dangling symbolic link is followed by writing to it directly. */
+    /* Write directly, without a temporary file, to a pipe, a device or a dangling symbolic link. */
     bool in_place = exists ? !S_ISREG(existing.st_mode) : lstat(file, &link) == 0;
     *atomic =
         (struct atomic_file){.file = exists && !in_place ? realpath(file, NULL) : strdup(file)};

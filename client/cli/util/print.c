@@ -214,7 +214,8 @@ bool print_flush(void)
     if (stdout_errno == 0)
         stdout_errno = errno;
     if (stdout_errno == EPIPE || (stdout_errno == 0 && reader_is_gone())) {
-        /* The reader needs no more output, so exit silently, as any filter does. */
+        /* The reader has closed the pipe (as `head` does), so exit silently, like other Unix tools.
+         */
         signal(SIGPIPE, SIG_DFL);
         raise(SIGPIPE);
     }

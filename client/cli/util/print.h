@@ -48,8 +48,8 @@ bool print_colored(FILE *file);
 
 /* The width that help texts and tables must fit in. */
 enum { PRINT_COLUMNS = 80 };
-/* Prints one paragraph and a newline, breaking lines at spaces. The cursor is at `column`, and
- * further lines are indented by `indent`. */
+/* Prints one paragraph and a newline, breaking lines at spaces. `column` is the number of
+ * characters already on the first line, and further lines are indented by `indent`. */
 void print_wrapped(FILE *file, size_t column, size_t indent, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 

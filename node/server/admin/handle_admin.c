@@ -22,7 +22,7 @@ void handle_status_stats(const struct server *server, uint64_t *stats)
     const struct map *map = store_map(server->store);
     const struct buffer_budget *budget = &server->shared.budget;
     store_stats(server->store, stats);
-    /* Count only the used part of the buffer budget. */
+    /* env->memory_bytes includes the whole buffer budget, so subtract the unused part. */
     stats[STAT_memory_bytes] = server->env->memory_bytes - budget->max + budget->used;
     stats[STAT_memory_max] = server->env->memory_max;
     stats[STAT_connections] = server->shared.open_count;
@@ -126,7 +126,8 @@ static int map_check_relayed(const struct server *server, const struct map *next
     return replaced ? KHO_ENOTAUTHORITY : 0;
 }
 
-/* Returns as map_limits_check(), and logs why a map is refused. */
+/* Returns the result of map_limits_check() for `next`, and logs the reason if that result is
+ * KHO_EMAPLIMIT. */
 static int map_admit(struct server *server, const struct map *next, enum map_trust trust)
 {
     const char *reason = NULL;
@@ -257,8 +258,8 @@ static bool marker_clear_valid(const uint8_t *body, uint32_t len, uint32_t count
     return true;
 }
 
-/* Logs that an admin accepted possible data loss. It writes one line per request, because a marker
- * may cover all partitions. */
+/* Logs a warning if the request cleared a marker by force, which means that an admin accepted
+ * possible data loss. It writes one line per request, because a marker may cover all partitions. */
 static void marker_clear_log(const struct server *server, const struct request *request,
                              const uint8_t *body)
 {

@@ -84,8 +84,9 @@ enum job_result handle_digest_run(struct request *request)
 {
     struct conn *conn = request->conn;
     struct server *server = server_of(conn);
-    /* The work units per partition for checking all collections, including the empty ones. Each
-     * costs about 1/16 of writing an entry. */
+    /* How much of the step's work budget (SERVER_WORK_UNITS) it takes to check all collections of
+     * one partition, including the empty ones. Checking one collection costs about 1/16 of writing
+     * an entry. */
     uint32_t skip_cost = 1 + store_map(server->store)->collection_count / 16;
     while (request->query.partition_from < request->query.partition_to) {
         if (conn->unsent_bytes >= CONN_UNSENT_MAX)

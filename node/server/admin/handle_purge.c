@@ -1,8 +1,9 @@
 /* handle_purge.c: TOMBSTONES and PURGE, with which a repair finds and purges tombstones on all
  * replicas (store_purge.c).
  *
- * Both are served immediately from the index. The response to a purge does not wait for a durable
- * manifest, because a crash can only bring back a tombstone, which is harmless. */
+ * Both are served immediately from the index. A purge is recorded in the manifest. The response
+ * does not wait until that is durable, because a crash can only bring back a tombstone, which is
+ * harmless. */
 #include "node/server/admin/handle_purge.h"
 
 #include "node/rpc/access.h"

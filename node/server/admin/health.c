@@ -137,12 +137,14 @@ void health_stats(const struct server *server, uint64_t *stats)
 {
     const struct health *health = &server->health;
     struct kho_now now = server->shared.now;
-    /* An operation counts only if the previous check saw it too. If the process was paused just
-     * before it submitted the operation, the disk is not to blame for the delay. */
+    /* The oldest disk operation counts as stalled only if it was already the oldest at the previous
+     * check. If the process was paused just before it submitted the operation, the disk is not to
+     * blame for the delay. */
     if (oldest_op_ns(health) == health->disk_checked_op_ns)
         stats[STAT_disk_stalled_ms] = stalled_ms(health->disk_checked_op_ns, now);
-    /* While the disk is slow, waiting writes are not reported as stalled writes. They are reported
-     * as a stalled disk, now or once KHO_STALL_MS has passed. */
+    /* If a disk operation has been in flight for more than a second, the disk explains why writes
+     * wait. They are then not reported as stalled writes; the disk is reported as stalled once
+     * KHO_STALL_MS has passed. */
     bool disk_slow = oldest_op_ns(health) < now.mono_ns - kho_min(CHECK_INTERVAL_NS, now.mono_ns);
     if (!disk_slow && health->writes_waiting_since_ns != 0 && writes_waiting(server) &&
         health->writes_durable_sequence == store_durable(server->store))

@@ -15,8 +15,8 @@
 
 #include "node/rpc/context.h"
 
-/* Starts with the assumption that the shard's own clock shows the cluster's time (wire.h). Skew is
- * reported only if that clock later jumps, or if a client reports it. */
+/* Initialises the estimate of the cluster's time (wire.h) from the shard's own clock. Skew is
+ * therefore reported only if that clock later jumps, or if a client reports it. */
 void health_start(struct health *health, struct kho_now now);
 
 /* Times a disk operation from when the driver takes it until it completes. */

@@ -6,8 +6,8 @@
 #include "node/server/admin/map_limits.h"
 
 enum {
-    /* If the epoch limit will be high enough within this many seconds, the sender gets KHO_EBUSY
-     * and may retry. */
+    /* The limit on epochs rises with the clock (map_epoch_limit()). If a map's epoch is too high
+     * now but will be allowed within this many seconds, the sender gets KHO_EBUSY and may retry. */
     EPOCH_WAIT_S = 10,
     /* How far one map may raise the epoch if the node's current epoch is already far above the
      * limit. Without this exception, such a cluster could never change its map again. */
@@ -43,8 +43,8 @@ static const char *watermark_refusal(uint64_t current, uint64_t next, enum map_t
     return next < current && trust == MAP_PROPOSED ? "it lowers the purge watermark" : NULL;
 }
 
-/* Checks the collections of `next`. A client gives a new collection the epoch of its map as its id,
- * or one more than the highest id, so a valid id is never far above the epoch. */
+/* Checks the collections of `next`. The id of a new collection is the epoch of the map that creates
+ * it, or one more than the highest id, so a valid id is never far above the epoch. */
 static const char *collections_refusal(const struct map *current, const struct map *next)
 {
     for (uint32_t i = 0; i < next->collection_count; i++) {
@@ -59,9 +59,10 @@ static const char *collections_refusal(const struct map *current, const struct m
             continue;
         }
         map_collection(current, (uint32_t)at, &before);
-        /* A collection's separator must never change. However, if `next` skips epochs, it may
-         * descend from a map that conflicts with `current`, and the same id may belong to another
-         * collection. The names are then compared too. */
+        /* A collection's key separator determines the partitions of its keys, so it must never
+         * change. However, if `next` skips epochs, it may descend from a map that conflicts with
+         * `current`, and the same id may belong to another collection. The two then count as the
+         * same collection only if their names are equal too. */
         bool same = next->epoch == current->epoch + 1 || strcmp(collection.name, before.name) == 0;
         if (same && collection.separator != before.separator)
             return "it changes the key separator of a collection, which would make its records "

@@ -6,9 +6,9 @@
  * capacity. The record is then stored as in WRITE.
  *
  * If the record is refused at the start, its DATA frames are discarded. If no buffer is available,
- * the connection waits. A connection that already has an incomplete value gets KHO_EBUSY instead,
- * because holding one buffer while waiting for another could deadlock. A value whose length differs
- * from its header is malformed. */
+ * the connection waits. If the connection is still receiving another large value, the request gets
+ * KHO_EBUSY instead, because holding one buffer while waiting for another could deadlock. A value
+ * whose length differs from its header is malformed. */
 #include "node/server/data/handle_large.h"
 
 #include "node/rpc/access.h"
@@ -181,7 +181,7 @@ enum frame_result handle_data(struct conn *conn, const struct wire_header *heade
                               const uint8_t *body, uint32_t len)
 {
     struct request *request = large_find(conn, header->request);
-    /* The frame belongs to a value that was refused at its start. */
+    /* If no such request is in progress, its WRITE_LARGE was refused, so ignore the frame. */
     if (request == NULL)
         return FRAME_DONE;
     uint32_t remaining = request->body_len - request->body_offset;

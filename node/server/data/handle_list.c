@@ -4,8 +4,9 @@
  * A job iterates over the index from the cursor. Cached records are looked up in groups of up to
  * STORE_LOOKUP_BATCH, so that their CPU cache misses overlap. Other records are read ahead, up to
  * SERVER_LIST_WINDOW at a time, and the store sorts those reads by disk location. Entries are
- * always written in the order of (partition, fingerprint). A page ends at its limit of entries or
- * bytes, or at the end of the range. Its last frame has the next cursor.
+ * always written in the order of (partition, fingerprint). The response to one request is called a
+ * page. A page ends at its limit of entries or bytes, or at the end of the range. Its last frame
+ * has the next cursor.
  *
  * Partitions of which this node is not a replica are skipped. An unreadable record is listed with
  * its version and WIRE_VALUE_UNKNOWN, so that the client reads it from another replica. */
@@ -69,7 +70,7 @@ static void list_set_header(struct request *request, const struct wire_list_head
     conn_frame_add_flags(request->conn, request->flags);
 }
 
-/* Writes an entry, followed by `record` unless that is NULL. */
+/* Appends an entry to the response, followed by `record` unless that is NULL. */
 static void list_write(struct request *request, const struct wire_list_entry *entry,
                        const struct record *record)
 {
@@ -116,7 +117,8 @@ static bool list_apply_read_result(const struct store_read *read, struct wire_li
     return true;
 }
 
-/* Writes the entry of a slot that has no read in flight, and releases the slot. */
+/* Writes the slot's entry to the response, unless its record no longer exists, and releases the
+ * slot. The slot must have no read in flight. */
 static void list_deliver(struct read_slot *slot)
 {
     struct wire_list_entry entry = slot->entry;
@@ -217,8 +219,8 @@ static bool list_page_full(const struct request *request)
            request->page_bytes >= SERVER_LIST_BYTES_MAX;
 }
 
-/* Writes one entry whose record was found in the cache. Returns false if the page or the connection
- * has no capacity for it. */
+/* Appends one entry, whose record was found in the cache, to the response. Returns false if the
+ * page is full, the connection has too many unsent bytes, or the buffer budget is exhausted. */
 static bool list_group_write(struct request *request, const struct store_read *read,
                              const struct wire_list_entry *listed)
 {

@@ -35,7 +35,7 @@ static bool read_entry_done(struct request *request)
     return true;
 }
 
-/* Writes an entry, followed by `record` unless that is NULL. */
+/* Appends an entry to the response, followed by `record` unless that is NULL. */
 static void read_emit_entry(struct request *request, const struct wire_read_response *response,
                             const struct record *record)
 {
@@ -141,7 +141,8 @@ static bool read_deliver(struct read_slot *slot)
     return read_entry_done(request);
 }
 
-/* Ends a large value that was sent or abandoned, then delivers the results that waited for it. */
+/* Releases the slot of a large value that was completely sent or was abandoned, then delivers the
+ * results that waited for it. */
 static void read_large_end(struct read_slot *slot)
 {
     struct request *request = slot->request;
@@ -183,8 +184,8 @@ static void read_emit_data_frame(struct conn *conn, const struct read_slot *slot
 bool handle_read_send_large(struct conn *conn)
 {
     while (conn->large_slot != NULL && conn->unsent_bytes < LARGE_UNSENT_MAX) {
-        /* The slot has reserved the budget for one frame, so that frame is sent even if the budget
-         * is exhausted. */
+        /* The read slot has reserved buffer memory for one frame. If the connection has no unsent
+         * bytes, the next frame is therefore sent even if the buffer budget is exhausted. */
         if (conn->unsent_bytes > 0 && !job_may_write(server_of(conn), RESPONSE_BUFFER_LARGE))
             return false;
         struct read_slot *slot = conn->large_slot;
@@ -266,8 +267,8 @@ static void read_prepare(struct store_read *read, const struct wire_read_request
     read->key_len = query->key_len;
 }
 
-/* Takes a slot for an entry that has been looked up. If the job must wait, it returns NULL and sets
- * *ret_why. */
+/* Takes a read slot (job.h) for an entry that has been looked up in the index. The caller starts
+ * the read. If the job must wait, it returns NULL and sets *ret_why. */
 static struct read_slot *read_issue(struct request *request, const struct wire_read_request *query,
                                     const struct store_read *read, enum job_result *ret_why)
 {

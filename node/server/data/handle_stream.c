@@ -2,9 +2,9 @@
  * scans (stream.h).
  *
  * The request keeps the list of wanted partitions. A job takes blocks from the store and copies
- * them unchanged into response frames. A page ends once the requested amount of the log has been
- * examined, and its last frame has the next position. Pages of different requests are served one at
- * a time, in order of arrival.
+ * them unchanged into response frames. The response to one request is called a page. A page ends
+ * once the requested amount of the log has been examined, and its last frame has the next position.
+ * Pages of different requests are served one at a time, in order of arrival.
  *
  * The status is KHO_EBUSY if too many requests are waiting or there is no memory. That may happen
  * in the middle of a page. The records sent so far stay valid, and the client restarts the page. */
@@ -15,8 +15,8 @@
 
 /* A backfill forwards each frame as one WRITE_BLOCKS, which allows at most this many blocks. */
 enum { STREAM_FRAME_BLOCKS = 64 };
-/* The records that a stream examines per step. They take about 0.2 ms, during which all other
- * requests wait. */
+/* The maximum number of records that a stream examines per step. They take about 0.2 ms, during
+ * which all other requests wait. */
 enum { STREAM_UNITS = 1024 };
 
 /* Restricts `wanted` to the data of which this node is a replica, because the node may still have

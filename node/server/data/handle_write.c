@@ -3,8 +3,8 @@
  *
  * The whole frame is decoded first, so that nothing of a malformed frame is stored. Each value's
  * content hash is verified, after decompression if necessary. The record is then copied unchanged
- * into the open commit. The request waits for the highest sequence among its entries, and its
- * response has one status per entry.
+ * into the open commit. The request waits until the last commit that holds one of its records is
+ * durable, and its response has one status per entry.
  *
  * If the store has no capacity, the frame waits. A refused entry gets an error status. If the disk
  * fails before the commit, the status is KHO_EREADONLY (R4). If a newer map is installed meanwhile,
@@ -75,7 +75,8 @@ int handle_write_record(struct conn *conn, struct access_policy *policy,
     return write_store(server_of(conn), &entry, is_repair, ret_sequence);
 }
 
-/* Tries to store all entries as the block in which they arrived. Returns true on success. */
+/* Tries to store the client's compressed block unchanged, with all of its entries. Returns true on
+ * success. */
 static bool write_block(struct server *server, const struct received_block *block,
                         struct store_entry *entries, bool is_repair, uint64_t *ret_sequence)
 {

@@ -107,8 +107,9 @@ int block_header_decode(const uint8_t *from, const struct identity *identity,
     return 0;
 }
 
-/* Returns true if compression is worth trying: at least a fifth of the bytes must not be compressed
- * already, or the block is unlikely to shrink by an eighth. */
+/* Returns true if compression is worth trying: values that their writer already compressed make up
+ * at most four fifths of the bytes. Otherwise the block is unlikely to shrink by the eighth that
+ * block_pack() requires. */
 static bool worth_compressing(const uint8_t *raw, uint32_t raw_len)
 {
     uint32_t compressed_bytes = 0;

@@ -85,8 +85,8 @@ int block_header_decode(const uint8_t *from, const struct identity *identity,
                         struct block_header *ret_header);
 
 /* Packs `raw_len` bytes of records into `to`, which has space for `raw_len` bytes, and returns the
- * stored length. The records are compressed if that saves space, unless they exceed BLOCK_RAW_MAX
- * or consist mostly of values that their writer has already compressed. */
+ * stored length. The records are compressed if that saves at least an eighth, unless they exceed
+ * BLOCK_RAW_MAX or consist mostly of values that their writer has already compressed. */
 uint32_t block_pack(const uint8_t *raw, uint32_t raw_len, uint8_t *to, uint8_t *ret_codec);
 /* Unpacks a body into `to` (raw_len bytes). The caller has verified the body's hash. Returns 0 or
  * KHO_EMALFORMED. */

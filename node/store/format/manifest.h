@@ -319,7 +319,8 @@ void manifest_drop_damage(struct manifest *manifest, uint64_t segment);
  * manifest_free_slot(). Returns 0, or -ENOMEM without changing anything. */
 int manifest_reclaim(struct manifest *manifest, uint32_t slot);
 bool manifest_is_reclaimed(const struct manifest *manifest, uint64_t id);
-/* Records that the file of a reclaimed segment is durably gone. */
+/* Removes the id from the list of reclaimed segments. Call it once the removal or renaming of the
+ * segment's file is durable. */
 void manifest_reclaimed_file_gone(struct manifest *manifest, uint64_t id);
 /* Frees the slot of a reclaimed segment that nothing refers to, or of a segment whose creation
  * failed. */

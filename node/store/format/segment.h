@@ -109,10 +109,10 @@ static inline uint64_t segment_start(uint32_t alignment)
 }
 
 /* Returns the padded end of a commit or footer of `bytes` bytes that begins at `offset`. If `large`
- * is true, it is padded to a page, because file systems allocate whole pages: on ext4, a direct
- * write to part of an unwritten page is serialised with all other writes to the file. A small
- * commit is padded only to `alignment`, because most small commits go to pages that are already
- * written. */
+ * is true, it is padded to a file system page (SEGMENT_PAGE), because file systems allocate whole
+ * pages: on ext4, a direct write to part of an unwritten page is serialised with all other writes
+ * to the file. A small commit is padded only to `alignment`, because most small commits go to pages
+ * that are already written. */
 static inline uint64_t segment_padded_end(uint64_t offset, uint64_t bytes, uint32_t alignment,
                                           bool large)
 {

@@ -293,8 +293,8 @@ void bucket_destroy(struct slab_allocator *allocator, slab_ref ref)
 
 /* --- Growing and shrinking -------------------------------------------------------------------- */
 
-/* Moves a bucket to an object that can hold `entries`. Returns 0 without changing anything if there
- * is no memory. */
+/* Copies a bucket into a new slab object that can hold `entries`, and frees the old one. Returns
+ * the new reference, or 0 without changing anything if there is no memory. */
 static slab_ref bucket_resize(struct slab_allocator *allocator, slab_ref ref, uint32_t entries)
 {
     const uint8_t *from = slab_object(allocator, ref);
@@ -356,8 +356,8 @@ void bucket_remove(struct slab_allocator *allocator, slab_ref ref, uint32_t i)
     }
     bucket[BUCKET_HASH_BYTES + last] = 0;
     bucket[BUCKET_COUNT] = (uint8_t)last;
-    /* Keep one free slot, so that repeatedly adding and removing an entry does not move the
-     * bucket. */
+    /* Shrink the bucket only if a smaller object would still have a free slot. Otherwise,
+     * repeatedly adding and removing one entry would reallocate the bucket each time. */
     if (bucket_pool(last + 1) < bucket_pool(bucket[BUCKET_CAPACITY]))
         (void)bucket_resize(allocator, ref, last);
 }

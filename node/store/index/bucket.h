@@ -102,11 +102,13 @@ void bucket_prefetch_match(const uint8_t *bucket, uint64_t matches);
 void bucket_prefetch_growth(const struct slab_allocator *allocator, slab_ref ref);
 void bucket_prefetch_whole(const uint8_t *bucket);
 
-/* Adds a new entry to a bucket that has fewer than BUCKET_ENTRIES_MAX. The bucket may move, in
- * which case its owner is notified (slab.h). Returns 0, or KHO_EFULL without changing anything if
- * there is no memory. */
+/* Adds a new entry to a bucket that has fewer than BUCKET_ENTRIES_MAX. The bucket may be
+ * reallocated at a larger size, in which case the allocator's `moved` callback updates the
+ * references to it (slab.h). Returns 0, or KHO_EFULL without changing anything if there is no
+ * memory. */
 int bucket_add(struct slab_allocator *allocator, slab_ref ref, const struct index_entry *entry);
-/* Removes entry i. The last entry takes its index. The bucket may move. */
+/* Removes entry i. The last entry takes its index. The bucket may be reallocated at a smaller size,
+ * which invalidates `ref`. */
 void bucket_remove(struct slab_allocator *allocator, slab_ref ref, uint32_t i);
 /* Ensures that the bucket can hold `entries` entries, at most BUCKET_ENTRIES_MAX. If the bucket
  * moves, *ref is updated. Returns 0, or KHO_EFULL without changing anything if there is no
@@ -115,8 +117,9 @@ int bucket_reserve(struct slab_allocator *allocator, slab_ref *ref, uint32_t ent
 /* Adds a new entry to a bucket that has spare capacity. */
 void bucket_append(uint8_t *bucket, const struct index_entry *entry);
 /* Splits a bucket in two by the next fingerprint bit, and destroys it. The halves keep its owner,
- * which the caller must update. Half i gets capacity for more[i] additional entries, up to
- * BUCKET_ENTRIES_MAX. Returns 0, or KHO_EFULL without changing anything if there is no memory. */
+ * which the caller must update. Half i gets capacity for extra_capacity[i] additional entries, up
+ * to BUCKET_ENTRIES_MAX. Returns 0, or KHO_EFULL without changing anything if there is no memory.
+ */
 int bucket_split(struct slab_allocator *allocator, slab_ref ref, const uint32_t extra_capacity[2],
                  slab_ref ret_halves[2]);
 

@@ -97,8 +97,8 @@ int extendible_hash_create(struct slab_allocator *allocator, struct extendible_h
  * no memory; the tree then holds the same entries as before. */
 int extendible_hash_add(struct slab_allocator *allocator, struct extendible_hash *tree,
                         slab_ref bucket, const struct index_entry *entry);
-/* Splits a bucket whose depth is below BUCKET_DEPTH_MAX. more[i] is the spare capacity that half i
- * should get. Returns the same codes as extendible_hash_add(). */
+/* Splits a bucket whose depth is below BUCKET_DEPTH_MAX. extra_capacity[i] is the spare capacity
+ * that half i should get. Returns the same codes as extendible_hash_add(). */
 int extendible_hash_split(struct slab_allocator *allocator, struct extendible_hash *tree,
                           slab_ref bucket, const uint32_t extra_capacity[2]);
 /* Frees all buckets and directories. */
@@ -111,8 +111,9 @@ bool extendible_hash_next(const struct slab_allocator *allocator,
  * Returns false if this is the last bucket. */
 bool extendible_hash_after(const uint8_t *bucket, struct key_fingerprint fingerprint,
                            struct key_fingerprint *ret_fingerprint);
-/* Updates the parent and the children of a bucket or directory that has moved from `from` to `to`.
- * If the object is the root of a table, `tree` is that table's tree. Otherwise `tree` is NULL. */
+/* Updates the parent and the children of a bucket or directory that was copied from the slab object
+ * `from` to the slab object `to`. If the object is the root of a table, `tree` is that table's
+ * tree. Otherwise `tree` is NULL. */
 void extendible_hash_moved(const struct slab_allocator *allocator, struct extendible_hash *tree,
                            slab_ref from, slab_ref to);
 

@@ -8,7 +8,8 @@
  *
  * Inserting a new entry fails with KHO_EFULL if it needs a slab that would exceed the memory limit.
  * A reservation (index_reserve()) is charged to the budget immediately. While one is outstanding,
- * slabs may exceed the limit by the amount charged. */
+ * slab allocations are not checked against the limit, because the reservation has already paid for
+ * them. */
 #include "node/store/index/index.h"
 
 #include "node/base/env.h"
@@ -277,7 +278,8 @@ static void table_clear(struct index *index, struct collection *collection, stru
     collection->table_count--;
 }
 
-/* Called by the slab allocator when a bucket or directory has moved. */
+/* Called by the slab allocator when a bucket or directory was copied to another slab object.
+ * Updates the references to it. */
 static void index_object_moved(void *arg, slab_ref owner, slab_ref from, slab_ref to)
 {
     struct index *index = arg;

@@ -81,8 +81,8 @@ uint32_t index_get_group(const struct index *index, const struct index_key *keys
 /* Prefetches what index_get() will touch for these keys. This is for callers that look the keys up
  * later, when the index may have changed. */
 void index_prefetch(const struct index *index, const struct index_key *keys, uint32_t count);
-/* Prefetches what index_put_if_newer() will touch, including the whole bucket if a new key would
- * make it move. */
+/* Prefetches what index_put_if_newer() will touch, including the whole bucket if it is full and a
+ * new key would cause it to be reallocated. */
 void index_prefetch_puts(const struct index *index, const struct index_key *keys, uint32_t count);
 /* Returns an upper bound on the version counters in a table, or 0 if there is no such table. The
  * bound may come from a removed entry. The call reads no bucket. */

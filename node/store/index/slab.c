@@ -6,8 +6,8 @@
  *
  * To evacuate a slab means to move all its objects elsewhere, so that it can be released. The pool
  * picks the emptiest of the last few slabs in its `partial` list, and removes it from that list.
- * The slab's objects move to other slabs, from the last to the first. A free object is recognised
- * by its owner, which is 0.
+ * The slab's objects, starting with its last, are then moved to other slabs. A free object is
+ * recognised by its owner, which is 0.
  *
  * If the budget is exhausted, allocation returns 0 and the caller reports the error. */
 #include "node/store/index/slab.h"
@@ -263,8 +263,8 @@ static slab_ref evacuation_next(const struct slab_allocator *allocator, struct s
     }
 }
 
-/* Moves one object out of the slab that is being evacuated. Returns false if there is nothing more
- * to gain. */
+/* Moves one object out of the slab that is being evacuated. Returns false, and stops the
+ * evacuation, if the pool is no longer fragmented or no other slab has a free object. */
 static bool pool_defragment(struct slab_allocator *allocator, struct slab_pool *pool)
 {
     bool fragmented = pool_fragmented(pool);

@@ -102,7 +102,7 @@ void slab_notify_moved(const struct slab_allocator *allocator, slab_ref from, sl
 /* Moves objects in the pools that have too many free objects. It makes at most one move per object
  * that was freed since the last call. That rate is enough, because emptying a slab takes fewer
  * moves than the number of free objects that disappear with it. Calling this after each change
- * therefore maintains the bound described above. */
+ * therefore maintains the bound on free objects that the top of this file gives. */
 void slab_defragment(struct slab_allocator *allocator);
 /* Allocates ordinary heap memory for other parts of the index, under the same limit as the
  * slabs. */

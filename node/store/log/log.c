@@ -314,8 +314,8 @@ int log_append_block(struct log *log, const struct store_entry *entries, uint32_
 
 bool log_accepts_copies(const struct log *log)
 {
-    /* There are two more commits than write slots. If a write slot is free and no commit is ready,
-     * a commit is therefore always available for the copies. */
+    /* The log has `in_flight_max` + 2 commit buffers. If fewer than `in_flight_max` are in flight
+     * and none waits in `ready`, one is therefore always available for the copies. */
     return !log->shared->read_only && log->in_flight_count < log->in_flight_max &&
            queue_empty(&log->ready);
 }

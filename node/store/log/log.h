@@ -5,7 +5,7 @@
  * and their writes may complete in any order. They are applied strictly in order: applying a commit
  * enters its records into the index and advances `durable` (R1).
  *
- *      free -> filling -> ready (waits for a write slot or a segment) -> in flight -> applied
+ *      free -> filling -> ready (waits for its turn or for a segment) -> in flight -> applied
  *
  * Between commits, and at the end of each segment, the log writes a footer (footer.h) for the
  * records that store_state.pending_footer has collected. A segment is sealed once its footers are
@@ -180,7 +180,7 @@ bool log_idle(const struct log *log);
 bool log_wants_empty_commit(const struct log *log);
 /* Writes an empty commit, if there is space for one. */
 void log_write_empty_commit(struct log *log, struct kho_now now);
-/* Gives the log a preallocated segment. */
+/* Gives the log a preallocated segment as its next one, or as its current one if it has none. */
 void log_add_segment(struct log *log, uint32_t slot);
 /* Frees the commit's temporary large buffer, if it has one. */
 void log_buffer_release(struct log *log, struct commit *commit);

@@ -9,8 +9,8 @@
 #include "node/store/log/log_inflight.h"
 #include "node/store/state/usage.h"
 
-/* Points the index at a copy, if the entry still points to the copy's source or has since lost its
- * value. */
+/* Points the index at a copy that compaction wrote. This happens only if the key's entry still has
+ * the copy's version, and either points to the old location or has lost its value. */
 static void apply_copy(struct log *log, const struct commit *c, const struct pending_record *p)
 {
     struct index_entry old;
@@ -50,7 +50,7 @@ static bool apply_entry(struct log *log, const struct commit *c, const struct pe
         location_encode(c->segment, c->offset + b->offset, BLOCK_HEADER + b->stored_len);
     int put = index_put_if_newer(log->index, p->collection, p->partition, &entry, &exists, &old);
     if (put < 0)
-        return false; /* the budget was reserved, but the system is out of memory */
+        return false; /* the reservation is within --memory, but the allocation failed */
     const struct index_entry *newest = put == 1 ? &entry : &old;
     if (newest->tombstone)
         usage_note_tombstone(&log->shared->manifest, p->partition, newest->version.counter);

@@ -180,8 +180,8 @@ uint64_t log_idle_from_ns(const struct log *log)
 uint64_t log_prealloc_zero_target(const struct log *log, uint64_t size, struct kho_now now)
 {
     /* While the first segment is prepared, nothing else is written, so zero it at full speed. If a
-     * write has waited FIRST_WAIT_NS for it, skip the remaining zeros, because the client would
-     * time out. */
+     * write has waited FIRST_SEGMENT_WAIT_NS for it, skip the remaining zeros, because the client
+     * would time out. */
     if (log->current == LOG_NO_SEGMENT) {
         bool late = log->first_segment_wait_ns != 0 &&
                     now.mono_ns - log->first_segment_wait_ns >= FIRST_SEGMENT_WAIT_NS;

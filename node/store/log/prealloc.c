@@ -107,7 +107,8 @@ static void end_attempt(struct prealloc *prealloc)
 }
 
 /* Handles a failure to rename the reclaimed file, or a shutdown at that step (`error` is then 0).
- * If the file still exists, reuse is disabled. The next attempt creates a new file. */
+ * If the rename failed although the file exists, reuse of files is disabled. The next attempt
+ * creates a new file. */
 static void reuse_failed(struct prealloc *prealloc, int error)
 {
     struct store_state *shared = prealloc->shared;
@@ -130,7 +131,8 @@ static bool zeroing_unsupported(int error)
     return error != 0 && error != -EIO && error != -ENOSPC && error != -EDQUOT;
 }
 
-/* Abandons the attempt: closes the file if it was opened, then removes it. */
+/* Abandons the attempt. If the file was opened, it is closed and then removed. During shutdown it
+ * is only closed, and the next start removes it. */
 static void abandon(struct prealloc *prealloc, int error)
 {
     struct store_state *shared = prealloc->shared;

@@ -14,10 +14,11 @@
  *
  * The log throttles zero-filling (prealloc_throttle()), because it delays concurrent commits. Zeros
  * are written at full speed while the log is idle, and otherwise at the rate at which small commits
- * fill the current segment. Large commits gain less than the zeros cost. If the log needs the
- * segment early, the rest stays allocated but unwritten. It still reads as zeros, so torn writes
- * can still be distinguished from corruption. A synced write there takes about twice as long
- * because of file system journaling, which is better than waiting. */
+ * fill the current segment. Large commits do not count, because zero-filling would cost them more
+ * time than it saves. If the log needs the segment early, the rest stays allocated but unwritten.
+ * It still reads as zeros, so torn writes can still be distinguished from corruption. A synced
+ * write there takes about twice as long because of file system journaling, which is better than
+ * waiting. */
 #ifndef KHO_NODE_STORE_LOG_PREALLOC_H
 #define KHO_NODE_STORE_LOG_PREALLOC_H
 

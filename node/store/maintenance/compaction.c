@@ -107,9 +107,9 @@ static bool mostly_written_by_compaction(const struct segment *s)
     return s->copied_bytes >= s->stored / 2;
 }
 
-/* Returns the part of a segment that a rewrite could shrink. If compaction filled the segment, the
- * unused space at its end does not count: the next commit did not fit there, and a rewrite would
- * leave a similar gap. */
+/* Returns the size from which the gain of compacting a segment is computed, normally the file size.
+ * If compaction filled the segment, the unused space at its end does not count: the next commit did
+ * not fit there, and a rewrite would leave a similar gap. */
 static uint64_t shrinkable_bytes(const struct segment *s)
 {
     bool filled = s->size - s->end <= kho_min(s->size / 2, 2 * (uint64_t)COMMIT_BYTES_MAX);
@@ -172,8 +172,8 @@ static bool is_urgent(const struct compaction *compaction, struct kho_now now)
            dead_percent(compaction, now) >= shared->options.compact_dead_percent + URGENT_PERCENT;
 }
 
-/* Returns a segment without live records, which can be freed without using more space, or
- * MANIFEST_NO_SLOT. One that need not be read is preferred. */
+/* Returns a sealed segment without live records, or MANIFEST_NO_SLOT. Freeing it needs no disk
+ * space for copies. One that need not be read is preferred. */
 static uint32_t choose_empty(const struct compaction *compaction, struct kho_now now)
 {
     const struct store_state *shared = compaction->shared;
@@ -454,8 +454,9 @@ static bool copy_block(struct compaction *compaction, const struct block_iter_it
     return true;
 }
 
-/* Returns the current rate limit in bytes of the victim per second. Each slice adds to client
- * latency, so under load the rate is only what the clients' writes require. */
+/* Returns the current rate limit in bytes of the victim per second. Compaction adds to client
+ * latency, so under load it runs only fast enough to keep up with the clients' writes
+ * (KEEP_UP_FACTOR). */
 static uint64_t current_rate(const struct compaction *compaction)
 {
     const struct shard_options *options = &compaction->shared->options;
@@ -491,9 +492,10 @@ static void throttle(struct compaction *compaction, double bytes, struct kho_now
         from + (uint64_t)(bytes * 1e9 / (double)kho_max(current_rate(compaction), 1));
 }
 
-/* Returns the bytes to read or pack in one step. A slowed compaction uses small slices, with two
- * exceptions. A busy shard has too few steps for small slices to reach the rate. Without a
- * recluster buffer, each small slice would become a commit of its own. */
+/* Returns the bytes to read or pack in one step. This amount is called a slice. A slowed compaction
+ * uses small slices, except in two cases. If clients are busy, there are too few steps per second
+ * for small slices to reach the rate. If there is no recluster buffer, each small slice would
+ * become a commit of its own. */
 static uint64_t slice_bytes(const struct compaction *compaction)
 {
     bool small =
@@ -570,7 +572,8 @@ void compaction_restart(struct compaction *compaction)
 }
 
 /* Stops copying and postpones the victim until `until_ns`, or lets it be reclaimed now if it is
- * empty. Copies that are in flight become durable first. */
+ * empty. Buffered copies are discarded. The compaction ends once the copies already in the log are
+ * durable. */
 static void postpone(struct compaction *compaction, uint64_t until_ns)
 {
     struct segment *segment = manifest_segment(&compaction->shared->manifest, compaction->victim);
@@ -662,8 +665,8 @@ static void end_compaction(struct compaction *compaction)
     compaction->shared->running_compaction = 0;
 }
 
-/* Reclaims the victim once its copies are durable. Any record that is still live in it was
- * unreadable. */
+/* Reclaims the victim, unless it was postponed. Its copies are durable by now, so any record that
+ * is still live in it could not be read. */
 static void reclaim_victim(struct compaction *compaction, struct kho_now now)
 {
     struct store_state *shared = compaction->shared;

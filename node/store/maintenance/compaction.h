@@ -1,12 +1,12 @@
 /* compaction.h: frees the disk space of overwritten and deleted records.
  *
- * Compaction starts when the dead bytes in sealed segments exceed options.compact_dead_percent, or
- * when disk space is low. It reads the segment with the most dead bytes, the victim, block by
- * block. A record is copied if the index points to it, or if the index has its version but has lost
- * the value. Copies are sorted by partition (recluster.h), packed into full blocks of one
- * collection each, and written with the normal commits (log_copy()). When such a commit is applied,
- * each index entry that still points to the old location is updated. The victim is then reclaimed
- * (reclaim.h).
+ * Compaction starts when the percentage of dead bytes in sealed segments reaches
+ * options.compact_dead_percent, or when disk space is low. It reads the segment with the most dead
+ * bytes, the victim, block by block. A record is copied if the index points to it, or if the index
+ * has its version but has lost the value. Copies are sorted by partition (recluster.h), packed into
+ * full blocks of one collection each, and written with the normal commits (log_copy()). When such a
+ * commit is applied, each index entry that still points to the old location is updated. The victim
+ * is then reclaimed (reclaim.h).
  *
  *      idle -> copy -> flush buffered records -> wait until durable -> finish -> idle
  *
@@ -15,9 +15,10 @@
  * of a partition from each block that they read.
  *
  * Versions and digests do not change. Tombstones are copied like other records until they are
- * purged (R7). A segment is rewritten first if it holds versions that are shadowed by tombstones
- * old enough to purge (purge_check.h). A copy can only move a record to a commit of the same or a
- * higher epoch. That is safe because everything in the index is valid in the current epoch (R5).
+ * purged (R7). A segment is compacted before others if it holds versions that are shadowed by
+ * tombstones old enough to purge (purge_check.h). A copy can only move a record to a commit of the
+ * same or a higher epoch. That is safe because everything in the index is valid in the current
+ * epoch (R5).
  *
  * Recovery: until a manifest without the victim is durable, a restart finds two identical copies of
  * a record.

@@ -57,8 +57,8 @@ void purge_check_commit(struct store_state *shared, uint32_t slot, const uint8_t
 
 /* --- Passes ----------------------------------------------------------------------------------- */
 
-/* Marks the segments that hold records. Later segments need no check, because they receive only new
- * records and copies of live ones. */
+/* Marks every segment that holds records as not yet checked in this pass. Later segments need no
+ * check, because they receive only new records and copies of live ones. */
 static void segments_mark(const struct manifest *manifest)
 {
     struct segment *s;

@@ -1,7 +1,7 @@
 /* purge_check.h: finds the tombstones that no longer shadow an older version of their key in any
  * segment of the shard. Only those may be purged (R7). A purged tombstone is gone from the index,
- * so nothing protects or repairs its bytes in the log. Without them, a restart would bring the
- * older version back.
+ * so nothing protects or repairs its bytes in the log. If those bytes were lost while an older
+ * version remained in the log, a restart would bring that version back.
  *
  * The check has to examine every record, so it runs as part of the scrub. A pass starts once all
  * earlier writes are durable. It also waits for a running compaction to end, because the records
@@ -38,7 +38,7 @@ void purge_check_step(struct purge_check *purge_check, struct store_state *share
 void purge_check_commit(struct store_state *shared, uint32_t slot, const uint8_t *bytes,
                         const struct commit_header *header, struct kho_now now);
 /* Returns the highest version counter at which tombstones are old enough to purge. No write with an
- * earlier version can still be in flight. */
+ * earlier version can still be in flight, because its deadline has passed. */
 uint64_t purge_check_cutoff(const struct store_state *shared, struct kho_now now);
 
 #endif

@@ -1,5 +1,5 @@
 /* scrub.c: verifies one commit or footer at a time (see scrub.h). A transient read error, such as a
- * lack of memory, is not damage. The segment is restarted later in that case. */
+ * lack of memory, is not damage. The check of the segment then starts again later. */
 #include "node/store/maintenance/scrub.h"
 
 #include "node/store/format/footer.h"

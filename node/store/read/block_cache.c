@@ -168,8 +168,10 @@ static bool evict_step(struct cache *cache, bool from_small)
     return true;
 }
 
-/* Evicts one block from a queue, or returns false if there is no candidate. A block survives at
- * most HITS_MAX visits, so after HITS_MAX + 1 rounds every block is pinned or has moved. */
+/* Evicts one block from a queue, or returns false if there is no candidate. HITS_MAX + 1 passes
+ * over the queue are enough. In the small queue, the first visit evicts an unpinned block or
+ * promotes it to the main queue. In the main queue, a visit evicts it if `hits` is 0, and otherwise
+ * decrements `hits`, which is at most HITS_MAX. Only pinned blocks can remain after that. */
 static bool evict_from(struct cache *cache, bool from_small)
 {
     struct queue *queue = from_small ? &cache->small : &cache->main;
@@ -192,16 +194,16 @@ static bool evict(struct cache *cache)
     return evict_from(cache, false) || evict_from(cache, true) || evict_from(cache, false);
 }
 
-/* Returns the memory that the cache leaves free for index growth, commits and pages of large
- * values. It is always enough for one value of the maximum size, because such a write would
+/* Returns the memory that the cache leaves free for index growth, commits and the read buffers of
+ * large values. It is always enough for one value of the maximum size, because such a write would
  * otherwise be refused. */
 static uint64_t headroom(const struct shard_env *env)
 {
     return kho_max(env->memory_max / 8, HEADROOM_MIN);
 }
 /* Returns the memory that the cache may keep even if the shard is nearly full, so that reads can
- * continue. may_allocate() still leaves the last thirty-second for essential allocations: the next
- * segment, the manifest and a map. */
+ * continue. may_allocate() still leaves 1/32 of the shard's memory free for essential allocations:
+ * the next segment, the manifest and a map. */
 static uint64_t guaranteed_bytes(const struct shard_env *env)
 {
     return env->memory_max / 32;
@@ -217,7 +219,9 @@ static bool may_allocate(const struct cache *cache, size_t size)
            wanted <= env->memory_max - env->memory_max / 32;
 }
 
-/* Evicts one block if allocating `bytes` would reduce free memory below the headroom. */
+/* Evicts one block if allocating `bytes` would leave less free memory than headroom(). Nothing is
+ * evicted while the cache is no larger than guaranteed_bytes(). Returns true if a block was
+ * evicted. */
 static bool evict_if_tight(struct cache *cache, size_t bytes)
 {
     const struct shard_env *env = cache->env;

@@ -4,7 +4,7 @@
  *
  * The cache uses the memory that the rest of the shard does not need, up to its own limit. It
  * leaves an eighth of the shard's memory free for structures that grow (see cache_shrink()), but
- * may keep a thirty-second for itself.
+ * may keep up to 1/32 of the shard's memory even if less than that eighth is free.
  *
  * The key of a block is its location (location.h) without the size class. Pinned blocks are never
  * evicted, so the cache can exceed its limit by the pinned bytes. Callers must bound their pins. */
@@ -54,8 +54,8 @@ uint64_t cache_bytes(const struct cache *cache);
  * must leave. Other modules allocate without consulting the cache, so this is called at the end of
  * each step and when one of them runs out of memory. Returns false if nothing was evicted. */
 bool cache_shrink(struct cache *cache);
-/* Evicts blocks until `bytes` can be allocated on top of the headroom, or until nothing more can be
- * evicted. */
+/* Evicts blocks until `bytes` can be allocated and the headroom still stays free, until all blocks
+ * are pinned, or until the cache is down to its guaranteed 1/32 of the shard's memory. */
 void cache_evict_for(struct cache *cache, size_t bytes);
 
 #endif

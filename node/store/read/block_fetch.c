@@ -1,4 +1,5 @@
-/* block_fetch.c: reads blocks from disk into the cache or into pages (see reader.h).
+/* block_fetch.c: reads blocks from disk into the cache or into pages. A page is a reference-counted
+ * buffer that holds one block outside the cache (see reader.h).
  *
  * At the end of a step, the waiting reads are sorted by location. A fetch takes the first read and
  * the following ones whose blocks are nearby in the same segment, and reads that extent with one
@@ -144,9 +145,9 @@ static struct store_read *read_of(struct queue *link)
     return KHO_CONTAINER_OF(link, struct store_read, link);
 }
 
-/* Returns the active fetch that covers the read's block, or NULL. Bytes after the last block that a
- * fetch was started for do not count, because they may have been written after the disk was
- * read. */
+/* Returns the active fetch that covers the read's block, or NULL. A block after `last` is not
+ * covered even if it lies in the fetch's buffer, because it may have been written after the disk
+ * was read. A read that is retried after an I/O error joins only a fetch of its block alone. */
 static struct fetch *fetch_find(struct reader *reader, const struct store_read *read)
 {
     uint64_t offset = location_offset(read->location);
@@ -391,7 +392,7 @@ static int verify_fetched_block(const struct reader *reader, const struct fetch 
         return error;
     if (skip + BLOCK_HEADER + ret_header->stored_len > bytes_read)
         return KHO_EMALFORMED;
-    /* A block in a page is used in place, so it must not be compressed. */
+    /* A block that was read directly into a page is used in place, so it must not be compressed. */
     if (f->page != NULL && ret_header->codec != KHO_CODEC_NONE)
         return KHO_EMALFORMED;
     return block_body_matches(ret_header, block + BLOCK_HEADER) ? 0 : KHO_ECHECKSUM;

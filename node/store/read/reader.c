@@ -219,9 +219,10 @@ static void read_apply_entry(struct reader *reader, struct store_read *read,
     read->part = FETCH_SHARED;
     bool damaged = manifest_unknown_marker(&reader->shared->manifest, read->partition) != 0 &&
                    !KHO_MUTATION(damaged_partition_votes);
-    /* A damaged partition may have lost versions, so reads by key return unknown. Reads by
-     * fingerprint are allowed: repair uses them to fetch a version that it already knows, and this
-     * may be the only replica that has the value. */
+    /* A damaged partition may have lost versions, so reads by key return unknown. A read by
+     * fingerprint is served if the index has an intact value for it: repair uses such reads to
+     * fetch a version that it already knows, and this may be the only replica that has the value.
+     */
     if (damaged && (read->key_len > 0 || entry == NULL || entry->location == LOCATION_UNKNOWN)) {
         read_unknown(read, WIRE_UNKNOWN, (struct version){0});
         return;
@@ -238,7 +239,8 @@ static void read_apply_entry(struct reader *reader, struct store_read *read,
     read->record_len = index_record_len(entry);
 }
 
-/* Looks up reads in the index. Returns a mask in which bit i is set if reads[i] needs its block. */
+/* Looks up reads in the index. Returns a mask in which bit i is set if the index alone cannot
+ * complete reads[i], so that its block must be read from the cache or the disk. */
 static uint32_t reads_lookup(struct reader *reader, struct store_read *reads, uint32_t count)
 {
     struct index_key keys[STORE_LOOKUP_BATCH];

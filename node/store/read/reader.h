@@ -63,7 +63,8 @@ struct reader {
     struct queue pages;        /* pages allocated from the heap */
     /* `out_of_memory` means that reads are waiting for the reserved page or for other memory. */
     bool reserved_page_in_use, out_of_memory;
-    /* Memory use when that wait began; it also ends when use falls below this. */
+    /* The shard's memory use when `out_of_memory` was set. The flag is cleared when the use falls
+     * below this value, or when the reserved page is released. */
     uint64_t out_of_memory_bytes;
     struct queue free, free_wide; /* idle fetches */
     struct queue active;          /* fetches in flight */

@@ -2,8 +2,8 @@
  *
  * The iterator returns one block at a time, and its records are looked up in the index together. If
  * all are wanted, the block is forwarded straight from the read buffer. Otherwise the wanted
- * records are staged. Staged records are compressed when they fill a block, and at the end of a
- * page.
+ * records are staged: copied to a buffer for repacking. Staged records are compressed when they
+ * fill a block, and at the end of a page (one response of the stream).
  *
  * Failure: if compaction reclaims the current segment, the stream moves on to the next one. A
  * transient read error, such as lack of memory, ends the page, and the client requests it again. */
@@ -239,8 +239,8 @@ static uint32_t stage_wanted(struct stream *stream, const struct block_header *h
 }
 
 /* Returns true if all records of a block are known to be wanted without decompressing it. This
- * holds if a scan wants all partitions of the block's collection and nothing in the segment was
- * overwritten, which is usual for append-only events. */
+ * holds if the block contains only the scan's collection, the scan wants all partitions, and every
+ * record in the segment is still live, which is usual for append-only events. */
 static bool whole_block_wanted(const struct stream *stream, const struct block_header *header)
 {
     const struct segment *segment = manifest_segment(&stream->shared->manifest, stream->slot);
@@ -250,7 +250,7 @@ static bool whole_block_wanted(const struct stream *stream, const struct block_h
 }
 
 /* Returns true if the block can be forwarded as stored. Otherwise stages its wanted records. Stores
- * the cost in `*ret_units`. */
+ * in `*ret_cost` the amount to subtract from the step's budget of records. */
 static bool process_block(struct stream *stream, const struct block_iter_item *block,
                           uint32_t *ret_cost)
 {

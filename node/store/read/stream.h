@@ -16,8 +16,9 @@
  *   otherwise arrive twice
  * - records that compaction moved before the stream reached them
  *
- * A scan tolerates duplicates, and continues to the end of the log. It receives blocks without
- * decompression if the segment's counters (usage.h) show that all its records are live.
+ * A scan tolerates duplicates, and continues to the end of the log. If it wants all partitions, and
+ * a segment's counters (usage.h) show that all its records are live, the node forwards the
+ * collection's blocks without decompressing them.
  *
  * A shard serves one page (one response) of one stream at a time. The read buffer is kept for a
  * short time between pages. To serve a page, call stream_begin(), then stream_next() for as long as

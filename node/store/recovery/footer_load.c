@@ -2,8 +2,9 @@
  * A "load" is the read of one footer (struct footer_read). There are two phases:
  *
  * - List: read the last footer, which gives the offsets of the others.
- * - Loads: read all footers in order, as many at once as memory allows. When half of that amount
- *   has arrived, merge it into the index, which frees memory for more reads.
+ * - Loads: read all footers in order, as many at once as memory allows. When half of the maximum
+ * bytes or reads have arrived, merge those footers into the index, which frees memory for more
+ * reads.
  *
  * The merge goes through the index tables in order of (partition, collection). It finds the lowest
  * table for which any loaded footer has entries, and takes that table's entries from all of them.
@@ -185,8 +186,9 @@ static uint64_t table_of(const struct footer_cursor *cursor)
     return (uint64_t)cursor->partition << 32 | cursor->collection;
 }
 
-/* Returns the lowest table for which the first `count` loads have entries, and stores the number of
- * those entries. Returns UINT64_MAX if there is none. */
+/* Returns the lowest table, as encoded by table_of(), for which the first `count` loads have
+ * entries left. Stores the number of those entries in `*ret_entries`. Returns UINT64_MAX if there
+ * is none. */
 static uint64_t table_lowest(struct footer_load *loader, uint32_t count, uint32_t *ret_entries)
 {
     uint64_t lowest = UINT64_MAX;

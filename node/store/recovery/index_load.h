@@ -27,7 +27,8 @@ int index_load_init(struct index_load *loader, struct store_state *shared);
 void index_load_fini(struct index_load *loader);
 /* Computes `replica_since`. Call it once the map has been loaded. */
 void index_load_start(struct index_load *loader);
-/* Selects the segment that the following records come from. Returns 0 or -ENOMEM. */
+/* Collects the known damaged ranges of a segment. Call it before loading that segment's records.
+ * Returns 0 or -ENOMEM. */
 int index_load_segment(struct index_load *loader, const struct segment *segment);
 /* Returns true if the block at `offset` of the segment is known to be damaged. */
 bool index_load_damaged(const struct index_load *loader, uint64_t offset);

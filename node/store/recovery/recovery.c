@@ -328,7 +328,8 @@ static int unlisted_segment_step(struct recovery *recovery, const struct file_fo
                       : 0;
 }
 
-/* Clears the damage that was recorded for unlisted segments, once their files have been removed. */
+/* Drops the damaged ranges that the manifest holds for segments that it does not list. Does nothing
+ * while any unlisted segment file with data still exists. */
 static void clear_unlisted_damage(struct recovery *recovery)
 {
     struct manifest *manifest = &recovery->shared->manifest;
@@ -458,7 +459,8 @@ static int phase_replay(struct recovery *recovery, struct kho_now now)
         return fail_start(recovery, "reading the log", state,
                           state == -ENOMEM || state == KHO_EFULL ? "raise the node's memory limit"
                                                                  : DISK_REMEDY);
-    /* A node that has served an epoch must never return to an earlier one (R5). */
+    /* The log holds records from an epoch above the map's, so the map file is outdated. A node that
+     * has served an epoch must never return to an earlier one (R5). */
     if (state == 0 && recovery->replay.index_load.epoch > recovery->shared->epoch)
         return fail_start(recovery, "the file 'map' is older than records in this data directory",
                           KHO_EEPOCHOLD, MAP_REMEDY);

@@ -234,8 +234,8 @@ static void add_record_to_footer(struct replay *replay, uint32_t partition,
     footer_builder_add(pending_footer, &footer_entry);
 }
 
-/* Records an existing valid footer. It already covers the pending entries, so they are
- * discarded. */
+/* Adds a valid footer found on disk to the segment's list of footers. It already covers the entries
+ * of the pending footer, so they are discarded. */
 static void register_existing_footer(struct replay *replay, const struct footer_header *header)
 {
     struct footer_builder *pending_footer = pending_footer_for_segment(replay);
@@ -348,9 +348,9 @@ static int record_corrupt_block(struct replay *replay, uint64_t offset, uint64_t
 }
 
 /* Handles an invalid footer after the last accepted commit. That is damage only if the checkpoint
- * says that the footer's write had completed. Otherwise a crash interrupted the write. That is
- * recorded as a range of length 0, because a later checkpoint will be past this footer, and the
- * next start would then take it for damage. */
+ * says that the footer's write had completed. Otherwise a crash interrupted the write, and the
+ * manifest notes this as a damaged range of length 0. Without that note, a start after the next
+ * checkpoint would take the footer for damage. */
 static void handle_invalid_footer(struct replay *replay, uint64_t offset)
 {
     const struct manifest *manifest = &replay->shared->manifest;
@@ -387,7 +387,8 @@ static void clear_stale_damage(struct replay *replay, uint64_t offset, uint64_t 
 }
 
 /* Ends the log at `position`. The segment is sealed after its last complete commit, and everything
- * later is dropped. Unless the write was clearly `torn`, the shard becomes suspect. */
+ * later is ignored; the file itself is not shortened. Unless the write was clearly `torn`, the
+ * shard becomes suspect. */
 static int truncate_log(struct replay *replay, uint64_t position, bool torn)
 {
     uint64_t marker;
@@ -541,8 +542,8 @@ static int commit_load(struct replay *replay, const uint8_t *bytes,
 
 /* --- Replay ----------------------------------------------------------------------------------- */
 
-/* Records that the log reaches `sequence`. The prescan may have missed it because of a transient
- * read error, and a sequence must never be reused. */
+/* Records that the log reaches `sequence`. This also raises `highest_sequence`, because the prescan
+ * may have missed the commit after a transient read error, and a sequence must never be reused. */
 static void advance_sequence(struct replay *replay, uint64_t sequence)
 {
     replay->expected_sequence = sequence + 1;
@@ -575,7 +576,8 @@ static int check_log_continues(struct replay *replay, const struct commit_header
         int error = truncate_log(replay, from, torn);
         return error != 0 ? error : 0;
     }
-    /* Only a footer can lie between two consecutive commits. */
+    /* The commit follows the previous one, but there is a gap between them. Only a footer can lie
+     * there, so the gap is an invalid footer. */
     if (chained) {
         if (replay->gap_has_data)
             abandon_pending_footer(replay);
@@ -882,8 +884,8 @@ static uint32_t last_written_slot(const struct replay *replay)
 }
 
 /* Completes the replay. Commits that were known to be durable but were not found are recorded as
- * lost. If the last segment is sealed, it accounts for all sequences ever seen, so that none is
- * reused. */
+ * lost. If the last written segment is sealed, its `last_sequence` is raised to the highest
+ * sequence ever seen, so that none is reused. */
 static int replay_finish(struct replay *replay)
 {
     uint32_t last_slot = last_written_slot(replay);

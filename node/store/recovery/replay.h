@@ -35,7 +35,7 @@ struct replay {
     uint64_t end;               /* end of the log in the current segment */
     uint64_t position, limit;   /* current offset and end of the blocks being read */
     uint64_t durable;           /* highest sequence known to be durable */
-    uint64_t highest_sequence;  /* highest sequence seen or accounted for */
+    uint64_t highest_sequence;  /* highest sequence that may have been used */
     uint64_t expected_sequence; /* the sequence that the next commit must have */
     struct kho_id predecessor;  /* header checksum of the last accepted commit */
     uint64_t gap_start; /* start of the current run of bytes that are not a commit, or UINT64_MAX */

@@ -48,8 +48,8 @@ struct store_state {
     uint32_t ops_in_flight;      /* ops in flight */
     bool read_only;              /* a write or sync failed; permanent (R4) */
     bool metadata_failed;        /* writing the manifest or map failed; neither is written again */
-    bool manifest_dirty;         /* the manifest has changes that no write includes yet */
-    uint64_t durable_generation; /* the highest generation made durable since startup */
+    bool manifest_dirty;         /* the manifest has changed since its last write began */
+    uint64_t durable_generation; /* newest manifest generation written since startup */
     uint64_t disk_free;          /* free bytes at the last check; UINT64_MAX before the first */
     struct map map;              /* the current map; `bytes` is NULL if there is none */
     int self;                    /* this node's index in the map, or -1 */
@@ -131,7 +131,8 @@ bool state_holds_partition(const struct store_state *shared, const struct map *m
  * obsolete. Returns 0 if the node is not in the map. */
 uint64_t state_replica_since(const struct store_state *shared, const struct map *map,
                              uint32_t partition);
-/* Returns the partition of a record, using its collection's placement key. */
+/* Returns the partition of a record. If its collection has a key separator, the placement key is
+ * used instead of the whole key (proto/key.h). */
 uint32_t state_partition(const struct store_state *shared, const struct record *record,
                          struct key_hash hash);
 /* Opens a damage marker in all partitions that the shard holds under `map`. *ret_id is the marker's
@@ -143,8 +144,8 @@ int state_mark_all_partitions(struct store_state *shared, const struct map *map,
  * `segment` is the id of the segment that it concerned, or 0 for another file. */
 void state_fail_read_only(struct store_state *shared, const char *what, uint64_t segment,
                           uint64_t offset, int error);
-/* Returns true if opening a file may be retried after this error, because a lack of file
- * descriptors or memory changed nothing on disk. For any other op, these errors are final (R4). */
+/* Returns true if the error is a lack of file descriptors or memory. An open that failed this way
+ * changed nothing on disk, so it may be retried. For any other op, these errors are final (R4). */
 static inline bool state_open_error_transient(int error)
 {
     return error == -EMFILE || error == -ENFILE || error == -ENOMEM;

@@ -59,7 +59,7 @@ enum store_stream_result {
     STORE_STREAM_BLOCK,
     STORE_STREAM_WAIT,  /* continue after STORE_DONE_STREAM */
     STORE_STREAM_YIELD, /* the work budget of this step is used up */
-    STORE_STREAM_END,   /* the page is complete */
+    STORE_STREAM_END,   /* the page (one response of the stream) is complete */
     STORE_STREAM_FAILED /* no memory, or a disk read failed; start again later */
 };
 

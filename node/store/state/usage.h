@@ -52,8 +52,8 @@ static inline void usage_count_recovered(struct manifest *manifest, uint64_t loc
 
 /* Recomputes the live counts of all segments after recovery, with one scan of the index. */
 void usage_recount(struct store_state *shared);
-/* Uncounts the records of a collection (or KHO_ALL) in a partition (or KHO_ALL). Call this before
- * dropping them from the index. */
+/* Subtracts the records of a collection (or KHO_ALL) in a partition (or KHO_ALL) from the live
+ * counts of their segments. Call this before dropping them from the index. */
 void usage_drop(struct store_state *shared, uint32_t collection, uint32_t partition);
 /* Estimates the stored bytes of a segment's live records. */
 uint64_t usage_live_bytes(const struct segment *segment);

@@ -1,4 +1,6 @@
-/* classes.c: defines one class per heap, and one per kind of op and way in which it can fail. */
+/* classes.c: defines the classes of injected failure. There is one for the node's allocations, one
+ * for the client's, and one for each pair of an I/O operation (op) and a way in which it can fail.
+ */
 #include "tests/failure/inject/classes.h"
 
 #include "client/base/op.h"

@@ -1,4 +1,5 @@
-/* failure.c: counts chances, decides which of them fail, and records call stacks and violations. */
+/* failure.c: counts chances (allocations and ops that could be made to fail; see failure.h),
+ * decides which of them fail, and records call stacks and violations. */
 #include "tests/failure/inject/failure.h"
 #include "tests/failure/inject/heap.h"
 

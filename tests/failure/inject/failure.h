@@ -1,10 +1,11 @@
 /* failure.h: injects the failure of one run, and reports the run's result.
  *
- * A run executes a story in its own process, with one class of failure (see classes.h) and a number
- * N. A chance is an allocation or op of that class. The N-th chance fails, either alone ("once") or
- * together with all later ones ("forever"). Chances are counted from failure_begin() to
- * failure_end(). After that nothing fails, and the story checks its invariants. The run writes its
- * report to memory that it shares with the runner, which is the parent process. */
+ * A run executes a story (a test workload) in its own process, with one class of failure (see
+ * classes.h) and a number N. A chance is an allocation or op of that class. The N-th chance fails,
+ * either alone ("once") or together with all later ones ("forever"). Chances are counted from
+ * failure_begin() to failure_end(). After that nothing fails, and the story checks its invariants.
+ * The run writes its report to memory that it shares with the runner, which is the parent process.
+ */
 #ifndef KHO_TESTS_FAILURE_INJECT_FAILURE_H
 #define KHO_TESTS_FAILURE_INJECT_FAILURE_H
 
@@ -73,7 +74,8 @@ void failure_end(void);
 /* Returns true if this run injects failures at `point`. A story may skip what they cannot
  * affect. */
 bool failure_is(enum failure_point point);
-/* Returns true if all chances from the N-th on fail, until failure_end(). */
+/* Returns true if this run is in the "forever" mode, in which all chances from the N-th on fail
+ * until failure_end(). */
 bool failure_is_forever(void);
 /* Reports a violated invariant and exits the process. */
 _Noreturn void failure_violation(const char *format, ...) __attribute__((format(printf, 1, 2)));
@@ -93,7 +95,8 @@ void failure_check_heap(void);
 /* --- For the hooks ---------------------------------------------------------------------------- */
 
 /* Sets the owner, which is the index of the node or client whose code is running, and returns the
- * previous owner. Only the chances of owner 0 count, so only it gets failures. */
+ * previous owner. Failures are injected only while the owner is 0, and the chances of other owners
+ * are not counted. */
 int failure_owner(int owner);
 /* Counts a chance. Returns the class's error if it must fail, otherwise 0. */
 int failure_chance(enum failure_point point, uint8_t kind);

@@ -1,8 +1,8 @@
 /* rig_hooks.c: injects failures between the store rig and its in-memory disk.
  *
  * A failed close still releases the handle, as close(2) does. A short read or write transfers the
- * bytes that it reports. With FAILURE_DONE, a created file exists but is not open. Late ops are not
- * handled here: the story delays them through a hook of the rig. */
+ * bytes that it reports. If an open fails with FAILURE_DONE, it creates the file but leaves it
+ * closed. Late ops are not handled here: the story delays them through a hook of the rig. */
 #include "tests/failure/inject/failure.h"
 
 #include "tests/lib/node/memory_disk.h"

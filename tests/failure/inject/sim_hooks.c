@@ -119,7 +119,8 @@ struct vdisk *__wrap_vdisk_create(struct sim *sim, const char *name, uint32_t al
 void __real_vdisk_submit(struct vdisk *disk, struct op *op);
 void __wrap_vdisk_submit(struct vdisk *disk, struct op *op);
 
-/* Completes an op that was executed. op->driver says whether it must report an error anyway. */
+/* Completes an op that was executed. If op->driver is FAILURE_DONE, the op reports -EIO even though
+ * it succeeded. */
 static void disk_done(void *arg, struct op *op)
 {
     const struct disk_owner *owner = arg;

@@ -45,7 +45,8 @@ static uint64_t value_read(const struct cluster_rig *t, uint32_t key, const uint
 
 /* --- Calls ------------------------------------------------------------------------------------ */
 
-/* A core that could not be created for lack of memory is not a violation. */
+/* Reports any failure that the simulator has detected as a violation. The exception is that
+ * creating a shard or a client failed with -ENOMEM, which an injected failure may cause. */
 void cluster_rig_check(struct cluster_rig *t)
 {
     if (!t->sim.failed)

@@ -4,8 +4,8 @@
  * Failures hit only the client or the first node, so a majority can always respond. While failures
  * are injected, a call only has to finish in time with a valid status. After they end, everything
  * is checked: the nodes start, a repair succeeds, the replicas are equal, no allocation is left,
- * and one history explains all reads (a write reported as not applied is never read, and an
- * acknowledged write is present). */
+ * and the history of reads and writes is consistent (a write reported as not applied is never read,
+ * and an acknowledged write is present). */
 #ifndef KHO_TESTS_FAILURE_STORIES_CLUSTER_RIG_H
 #define KHO_TESTS_FAILURE_STORIES_CLUSTER_RIG_H
 
@@ -36,7 +36,7 @@ struct cluster_rig {
 
 /* Creates the cluster. If `given` is NULL, it has three nodes. */
 struct cluster_rig *cluster_rig_begin(const struct cluster_options *given);
-/* Ends the failure, runs all final checks, and destroys the rig. */
+/* Stops injecting failures, runs all final checks, and destroys the rig. */
 void cluster_rig_end(struct cluster_rig *t);
 /* Reports a violation if the simulator has detected one. */
 void cluster_rig_check(struct cluster_rig *t);

@@ -1,5 +1,6 @@
 /* story_members.c: nodes join and leave while the client or the first node fails (see
- * cluster_rig.h). Repeating the call resumes an interrupted change. */
+ * cluster_rig.h). If a failure interrupts a membership change, repeating the same call must resume
+ * it. */
 #include "tests/failure/inject/failure.h"
 #include "tests/failure/stories/cluster_rig.h"
 #include "tests/failure/stories/stories.h"

@@ -1,9 +1,9 @@
 /* story_real.c: runs the real kho-node, with its io_uring, threads and data directory, in a child
  * process, and uses libkho as a service would.
  *
- * Allocations fail on either side. The node must serve or exit cleanly, calls must return a valid
- * status, and a restarted node must have every acknowledged record. Threads race, so the N-th
- * allocation differs slightly between runs. */
+ * Allocations are made to fail, either in the node or in the client. The node must serve or exit
+ * cleanly, calls must return a valid status, and a restarted node must have every acknowledged
+ * record. Threads race, so the N-th allocation differs slightly between runs. */
 #include "tests/failure/stories/stories.h"
 
 #include <arpa/inet.h>
@@ -133,7 +133,8 @@ static int cluster_make(const struct real *r, uint32_t deadline_ms)
     return rc != 0 ? rc : m.status;
 }
 
-/* Retries the creation, because a node accepts connections only a moment after its start. */
+/* Creates the cluster, with up to `tries` attempts, because a node accepts connections only a
+ * moment after its start. */
 static int cluster_make_soon(const struct real *r, uint32_t deadline_ms, int tries)
 {
     int rc = -ECONNREFUSED;

@@ -236,7 +236,9 @@ static bool holds(const struct store_read *read, const struct rig_key *key, uint
     return true;
 }
 
-/* Checks that a read of the key agrees with the writes. With `must`, the read must succeed. */
+/* Checks that a read of the key agrees with the writes. If `must` is set, the read must also
+ * succeed, unless the story corrupted the disk, or disk failures left the store damaged or suspect.
+ */
 static void check(struct fixture *d, uint32_t collection, uint32_t number, bool must)
 {
     struct rig_key key = rig_key(collection, number);
@@ -263,8 +265,7 @@ static void check(struct fixture *d, uint32_t collection, uint32_t number, bool 
     if (read.status != 0 && !excused)
         failure_violation("key %u.%u cannot be read after the failure ended: %d", collection,
                           number, read.status);
-    /* The responses of a shard with a suspect tail are not votes (R3), so it may have lost
-     * writes. */
+    /* A suspect shard does not vote (R3), so it is allowed to have lost acknowledged writes. */
     if (store_suspect(store))
         least = 0;
     if (read.status == 0 && read.state == WIRE_ABSENT && least > 0)
@@ -402,8 +403,9 @@ void story_store_compacts(void)
     end(d);
 }
 
-/* Stops expecting the acknowledged writes. A damage marker was cleared without a repair, so the
- * records that it stood for may be permanently lost. */
+/* Marks all acknowledged writes as merely accepted, so that later checks allow them to be missing.
+ * A damage marker was cleared without a repair, so the records that it stood for may be permanently
+ * lost. */
 static void stop_expecting_acknowledged(struct fixture *d)
 {
     for (uint32_t i = 0; i < 2 * KEYS; i++)

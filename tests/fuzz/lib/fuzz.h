@@ -1,7 +1,7 @@
 /* fuzz.h: the interface of a fuzz target. A target is linked either with libFuzzer and seeds.c
- * (KHO_FUZZ, clang) or with replay.c. The latter feeds it its seeds, the given files, and a bounded
- * number of mutations of both, so that every test run exercises the parsers under the
- * sanitizers. */
+ * (KHO_FUZZ, clang) or with replay.c. replay.c feeds the target its seeds (valid example inputs),
+ * the given files, and a bounded number of randomly modified copies of both, so that every test run
+ * exercises the parsers under the sanitizers. */
 #ifndef KHO_TESTS_FUZZ_LIB_FUZZ_H
 #define KHO_TESTS_FUZZ_LIB_FUZZ_H
 

@@ -1,5 +1,5 @@
 /* replay.c: runs a fuzz target without libFuzzer on its seeds, on the given files and directories,
- * and on mutations of all these.
+ * and on randomly modified copies ("mutations") of all these.
  *
  *   fuzz_NAME [MUTATIONS [FILE|DIRECTORY...]] */
 #include "tests/fuzz/lib/fuzz.h"

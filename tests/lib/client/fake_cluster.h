@@ -114,7 +114,8 @@ static inline void fake_node_down(struct fake_cluster *cluster, int node)
     fake_disconnect(cluster, node);
 }
 
-/* Copies the result of a status call. Names and addresses are borrowed, so the copy omits them. */
+/* Copies the result of a status call. Names, addresses and zones are borrowed, so the copy sets
+ * them to NULL. */
 static void fake_keep_nodes(struct fake_done *to)
 {
     to->node_count = to->done.node_status.count;
@@ -332,8 +333,8 @@ static inline void fake_put_on_node(struct fake_cluster *cluster, int node, cons
     assert_int_equal(fake_store(&cluster->nodes[node], &record, true), 0);
 }
 
-/* Gives a new client an outdated first map, which only node 0 still holds. In that map "people" is
- * collection 2; on the other nodes it is collection 1. */
+/* Gives node 0 an older map than the other nodes, so that a new client starts with an outdated map.
+ * In that map "people" is collection 2; on the other nodes it is collection 1. */
 static inline void fake_outdated_first_map(struct fake_cluster *cluster)
 {
     cluster->names_swapped = true;

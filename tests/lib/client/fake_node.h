@@ -43,20 +43,20 @@ struct fake_node {
     size_t map_len;
     uint64_t watermark;
     /* Faults that a test can inject. */
-    uint16_t port;                           /* if not 0, replaces the port in the map */
-    bool down;                               /* refuses connections */
-    bool mute;                               /* accepts requests but never responds */
-    bool lose_acks;                          /* stores writes but does not acknowledge them */
-    bool ignore;                             /* neither stores nor acknowledges writes */
-    bool suspect;                            /* flags its responses as suspect (R3) */
-    bool unknown;                            /* reports every key as unknown (R2) */
-    uint32_t unknown_from;                   /* first partition that LIST reports as damaged */
-    bool values_lost;                        /* READ reports every value as damaged */
-    bool corrupt;                            /* READ returns values with a wrong hash */
-    bool wrong_key;                          /* READ returns large values under another key */
-    bool stale_below;                        /* refuses new writes at or below the watermark */
-    int write_status;                        /* if not 0, refuses writes with this status */
-    uint64_t delay_ns;                       /* delay before it handles received bytes */
+    uint16_t port;         /* if not 0, the node listens here, not at its port in the map */
+    bool down;             /* refuses connections */
+    bool mute;             /* accepts requests but never responds */
+    bool lose_acks;        /* stores writes but does not acknowledge them */
+    bool ignore;           /* neither stores nor acknowledges writes */
+    bool suspect;          /* flags its responses as suspect (R3) */
+    bool unknown;          /* reports every key as unknown (R2) */
+    uint32_t unknown_from; /* first partition that LIST reports as damaged */
+    bool values_lost;      /* READ reports every value as damaged */
+    bool corrupt;          /* READ returns values with a wrong hash */
+    bool wrong_key;        /* READ returns large values under another key */
+    bool stale_below;      /* refuses new writes at or below the watermark */
+    int write_status;      /* if not 0, refuses writes with this status */
+    uint64_t delay_ns;     /* delay before it handles received bytes */
     void (*forge)(uint8_t *record);          /* modifies each record that LIST returns */
     bool stalls;                             /* LIST sends its entries but never finishes */
     bool lists_large_records;                /* LIST also includes large records */
@@ -120,7 +120,8 @@ struct fake_cluster {
     bool third_collection; /* new maps contain the collection "young" */
     bool names_swapped;    /* new maps swap the names of the first two collections */
     bool two_replicas;     /* new maps give "events" two replicas */
-    /* New maps get the next three values, and add `port_offset` to each node's port. */
+    /* Maps that are created from now on copy `etcd_id`, `etcd_since` and `authority`, and add
+     * `port_offset` to each node's port. */
     uint64_t etcd_id, etcd_since;
     uint16_t authority;
     uint16_t port_offset;
@@ -431,7 +432,8 @@ static void fake_read_large(struct fake_cluster *cluster, struct fake_conn *conn
     }
 }
 
-/* Sends each entry in its own frame, in reverse order, because the protocol allows any order. */
+/* Responds to a READ request. Each key's result goes in its own frame, in reverse order, because
+ * the protocol allows any order. */
 static void fake_read(struct fake_cluster *cluster, struct fake_conn *conn,
                       const struct wire_header *header, const uint8_t *body, size_t len)
 {
@@ -529,7 +531,8 @@ static uint32_t fake_range(const struct fake_node *node, const struct wire_list_
     return count;
 }
 
-/* Responds with one page, which fits in one frame. */
+/* Responds to a LIST request with a single frame. If entries remain, the response says where the
+ * listing resumes. */
 static void fake_list(struct fake_cluster *cluster, struct fake_conn *conn,
                       const struct wire_header *header, const uint8_t *body)
 {

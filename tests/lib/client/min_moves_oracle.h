@@ -73,7 +73,8 @@ static inline int64_t oracle_target(const struct targets *targets, uint32_t node
     return (int64_t)(targets->node_parts[node] / TARGETS_PARTS_PER_CELL);
 }
 
-/* Computes the prices of all nodes from the table `next`. */
+/* Searches for node prices at which no row of `next`, the table after the change, would profit from
+ * exchanging a node. */
 static inline void oracle_find_prices(const struct targets *targets, const uint16_t *now,
                                       const uint16_t *next, int64_t *price)
 {

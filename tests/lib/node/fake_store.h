@@ -48,7 +48,8 @@ struct store {
     struct store_read *reads[FAKE_READS_MAX];
     uint32_t read_count, reads_most;
     uint64_t reads_begun;
-    /* Reads that await store_read_end(), and large values that await store_kept_end(). */
+    /* `pinned` counts the reads that await store_read_end(). `kept` counts the large values that
+     * await store_release_retained(). */
     uint32_t pinned, kept;
     bool hold_map; /* If set, a new map is not stored until fake_map_end(). */
     void *map_owner;

@@ -155,7 +155,7 @@ static int allocate(struct memory_disk *disk, const struct op *op)
     return 0;
 }
 
-/* Returns true if a crash would not change the manifest. */
+/* Returns true if the current manifest's name would survive a crash, or if there is no manifest. */
 static bool manifest_stable(const struct memory_disk *disk)
 {
     static const struct file_name name = {.kind = FILE_MANIFEST};

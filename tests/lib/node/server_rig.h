@@ -144,7 +144,8 @@ static inline void serving_step(struct serving *s)
     while (again) {
         uint64_t durable = fake->durable;
         shard_step_end(s->shard, s->now);
-        /* A real commit would complete and trigger another step. */
+        /* If the fake store has just made a commit durable, run another step, as the completion of
+         * a real disk write would. */
         again = fake->durable != durable;
         struct op *op;
         while ((op = shard_next_op(s->shard)) != NULL) {
@@ -363,7 +364,7 @@ static inline void serving_use_map(struct serving *s, int32_t conn, uint64_t epo
     s->map_bytes = serving_map(epoch, 0, 0, 0, &length);
     uint64_t request = serving_push_map(s, conn, s->map_bytes, length, false, 0, 0);
     serving_step(s);
-    /* The node's other shards receive the map immediately. */
+    /* Tell the shard that the node's other shards have the map too. The rig does not run them. */
     shard_map_propagated(s->shard, epoch, s->now);
     serving_step(s);
     serving_expect(s, conn, request, 0, &header);

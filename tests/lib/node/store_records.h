@@ -21,7 +21,8 @@ static inline int check(struct rig *rig, uint32_t collection, uint32_t number, u
     return rig_check(rig, &key, T0 + version, number + version, len);
 }
 
-/* Returns the offset of commit n (counted from 0) in a segment whose commits take one page each. */
+/* Returns the offset of commit n (counted from 0) in a segment whose header and commits take 4 KiB
+ * each. */
 static inline uint64_t page(uint32_t n)
 {
     return 4096ull * (1 + n);

@@ -78,7 +78,8 @@ int rig_put(struct rig *rig, const struct rig_key *key, uint64_t counter, uint64
  * state, version or bytes differ, KHO_ENOTFOUND if the key is absent, or the error of the read. */
 int rig_check(struct rig *rig, const struct rig_key *key, uint64_t counter, uint64_t seed,
               uint32_t len);
-/* Probes a key and returns its state. `ret_version` may be NULL. */
+/* Looks a key up in the index, as a version query does, and returns its state (enum wire_state).
+ * `ret_version` may be NULL. */
 uint8_t rig_probe(struct rig *rig, const struct rig_key *key, struct version *ret_version);
 int rig_clear_markers(struct rig *rig);
 #define RIG_TOMBSTONE UINT32_MAX

@@ -38,7 +38,8 @@ struct history {
 
 void history_init(struct history *history, struct sim *sim);
 void history_fini(struct history *history);
-/* Adds a key that has no record yet, and returns its number. */
+/* Allocates and returns the number that identifies a new key in the history. The key initially has
+ * no record. */
 uint32_t history_key(struct history *history);
 /* Records that an operation begins now, and returns its number. The value of a read is passed to
  * history_end(). */
@@ -52,8 +53,8 @@ void history_end(struct history *history, size_t op, enum history_result result,
  * the operation has succeeded, or succeeds later, a write counts as in doubt and a read as
  * failed. */
 void history_exempt(struct history *history, size_t op);
-/* Returns the highest version that was acknowledged or read. A read that begins now must see at
- * least this version. */
+/* Returns the highest version of the key that was acknowledged or read. A read that begins now must
+ * see at least this version. */
 struct version history_highest_acknowledged(const struct history *history, uint32_t key);
 /* Returns true if the key may have been deleted with a version that is at least `version_min` and
  * whose counter is at most `counter_max`. A delete in doubt whose version is unknown always

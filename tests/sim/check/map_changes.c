@@ -83,7 +83,8 @@ bool map_changes_is_sole_writer(const struct map_changes *changes, uint64_t call
     return true;
 }
 
-/* Returns true if some call wrote the value and no later call has certainly replaced it. */
+/* Returns true if some call wrote `value` to the field of `change`, and no later call has certainly
+ * replaced it. */
 static bool value_is_possible(const struct map_changes *changes, const struct map_change *change,
                               uint32_t value)
 {

@@ -44,7 +44,8 @@ void map_changes_init(struct map_changes *map_changes, struct sim *sim);
 void map_changes_fini(struct map_changes *map_changes);
 /* Records that a call begins, and returns its id. */
 uint64_t map_changes_begin(struct map_changes *map_changes);
-/* Records that the latest call sets a field to `value`. `name` may be NULL. */
+/* Records that the call from the latest map_changes_begin() sets a field to `value`. `name` is the
+ * field's collection or node, or NULL for MAP_FIELD_ETCD. */
 void map_changes_add(struct map_changes *map_changes, enum map_field field, const char *name,
                      uint32_t value);
 /* Records that the call has succeeded. */

@@ -19,8 +19,9 @@ static uint32_t partition_of(const struct workload *w, uint32_t collection, cons
     return (uint32_t)(low % w->cluster->options.partitions);
 }
 
-/* Removes the records that the node stored before it last became a replica of their partition. The
- * node has discarded them, and no restart brings them back (R5). */
+/* Removes from `scan` the records that the node stored before it last became a replica of their
+ * partition. They may still be on its disk, but the node has discarded them, and no restart brings
+ * them back (R5). */
 static void exclude_discarded(const struct workload *w, const struct node *node,
                               struct medium_scan *scan)
 {

@@ -19,8 +19,8 @@ uint32_t medium_partition(const struct workload *workload, const struct tracked_
 /* Checks that each key's acknowledged version, or a newer one, is intact on enough disks. If
  * `repaired` is set, all R replicas must have it. Otherwise W must have it, and a weak node
  * (workload.h) whose disk was damaged in this round counts as having it. Also checks that each
- * stored version has the value that was written with it, and that no write that ended as not
- * applied is stored. */
+ * stored version has the value that was written with it, and that no disk holds a write that was
+ * reported to its client as not applied. */
 void medium_check_records(struct workload *workload, const struct medium_view *view, bool repaired);
 /* A key that was found on a disk. */
 struct medium_key {

@@ -48,7 +48,7 @@ struct plan {
     uint32_t read_ppm, delete_ppm, append_ppm, stat_ppm;
     /* Chance that a write in doubt is retried with its token. */
     uint32_t retry_ppm;
-    /* Chance that a call is a listing of many pages. */
+    /* Chance that a call lists a whole collection (listing.h). */
     uint32_t list_ppm;
     /* Maximum number of concurrent admin calls. */
     uint32_t admin_calls_max;
@@ -74,8 +74,9 @@ struct injector {
     enum sim_fault fault;
     struct kho_random rng;
     bool enabled;
-    uint64_t interval_ns;        /* average interval */
-    uint32_t rate_ppm;           /* probability in parts per million, if there is no schedule */
+    uint64_t interval_ns; /* average interval */
+    /* For a fault without an interval: its chance per operation, in parts per million. */
+    uint32_t rate_ppm;
     uint64_t attempts;           /* attempts in this round */
     uint64_t count_before_round; /* occurrences before this round */
 };
@@ -148,7 +149,8 @@ struct workload {
     bool outage;               /* a site or zone has no power, so no other node fault may begin */
     int32_t swapped_nodes[2];  /* the nodes whose data directories are swapped, or -1 */
     int32_t cloned_node;       /* the node that runs on a copy of another's directory, or -1 */
-    uint64_t paused_until;     /* the round lasts at least until this long pause ends */
+    /* The end of the latest long pause of a node; the round lasts at least until then. */
+    uint64_t paused_until;
     uint64_t ops_ok, ops_failed, ops_in_doubt;
     uint64_t reads_damaged; /* reads that failed with KHO_EDAMAGED */
     /* Segments that were compacted and reused, counted since each node's last start. */

@@ -1,4 +1,5 @@
-/* call_result.c: submits calls and copies their results, which are valid for only one step. */
+/* call_result.c: submits calls and copies their results, because the client core keeps a result
+ * valid for only one step. */
 #include "tests/sim/cluster/call_result.h"
 
 static void *copy_bytes(const void *bytes, size_t len)

@@ -20,7 +20,8 @@ uint64_t cluster_wall_clock_ms(const struct cluster *cluster, int64_t skew_ms)
 
 struct kho_now node_now(const struct node *node)
 {
-    /* The monotonic clocks of different machines are unrelated. */
+    /* Each node's monotonic clock gets its own offset, because the clocks of real machines are
+     * unrelated. */
     return (struct kho_now){.mono_ns =
                                 node->cluster->sim->now_ns + UINT64_C(1000) * node->index * SIM_S,
                             .wall_ms = cluster_wall_clock_ms(node->cluster, node->skew_ms)};
@@ -361,7 +362,8 @@ static void run_shard_step(struct node_shard *s, struct kho_now now)
     start_check(s, phase);
 }
 
-/* Takes the node down and returns true if one shard has failed to start or all have stopped. */
+/* If one shard has failed to start, or all shards have stopped, takes the node down and returns
+ * true. */
 static bool node_exit_if_finished(struct node *node)
 {
     struct sim *sim = node->cluster->sim;

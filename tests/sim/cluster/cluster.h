@@ -19,9 +19,10 @@ enum { CLUSTER_COLLECTIONS = 2, CLUSTER_BALLAST_MAX = 256, NODE_SHARDS_MAX = 3 }
 
 struct cluster_options {
     uint32_t nodes, clients;
-    uint32_t standbys; /* this many of the last nodes are not in the first map */
-    uint32_t zones;    /* equal to `replicas`, or 0 to give each node its own zone */
-    uint32_t shards;   /* per node, 1 to NODE_SHARDS_MAX */
+    /* Number of nodes, taken from the end of the list, that are not in the first map. */
+    uint32_t standbys;
+    uint32_t zones;  /* equal to `replicas`, or 0 to give each node its own zone */
+    uint32_t shards; /* per node, 1 to NODE_SHARDS_MAX */
     uint32_t partitions;
     /* Number of collections "ballast-<i>" in the first map. They only serve to use up the nodes'
      * memory (memory.c). */
@@ -143,7 +144,7 @@ struct cluster {
     size_t unused_disk_count;
     struct kho_id id;
     uint64_t map_seed;
-    uint8_t *map; /* the first map, encoded */
+    uint8_t *map; /* the map of the new cluster (the "first map"), encoded */
     size_t map_len;
     char seeds[256];
 };

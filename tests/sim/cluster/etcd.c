@@ -355,7 +355,8 @@ static void request_unreachable(struct request *request)
     } else if (etcd->outage == SILENT) {
         request_schedule(request, CONNECT_NS, on_unreachable);
     } else {
-        /* A member has accepted the request, and may forward it once there is a leader again. */
+        /* An etcd member without a leader has accepted the request. The client times out, but the
+         * member may still forward the request once there is a leader again. */
         request_schedule(request, REQUEST_NS, on_unreachable);
         if (rng_below(&etcd->rng, 2) == 0)
             request_schedule(request, outage_left_ns + rng_delay(&etcd->timing_rng, SIM_MS),

@@ -200,7 +200,8 @@ bool damage_zero(struct sim *sim, struct kho_random *rng, struct vdisk *disk, st
     uint64_t used = vdisk_used_length(disk, name);
     if (used == 0)
         return false;
-    /* Short and long ranges are both common. */
+    /* The upper bound of the length is a random power of two, so that short and long ranges are
+     * both common. */
     uint64_t len = 1 + rng_below(rng, kho_min(used, UINT64_C(512) << rng_below(rng, 14)));
     uint64_t shape = rng_below(rng, 8);
     uint64_t from = shape < 5 ? used - len : rng_below(rng, used - len + 1), to = from + len;

@@ -11,7 +11,7 @@
 
 /* Flips a random bit in the used part of a segment. */
 bool damage_flip(struct sim *sim, struct kho_random *rng, struct vdisk *disk);
-/* Does the same, but not in the newest segment. */
+/* Like damage_flip(), but never chooses the newest segment. */
 bool damage_flip_sealed(struct sim *sim, struct kho_random *rng, struct vdisk *disk);
 /* Makes one or eight sectors of a segment unreadable. With `sealed_only`, it never chooses the
  * newest segment. */
@@ -33,8 +33,8 @@ bool damage_zero(struct sim *sim, struct kho_random *rng, struct vdisk *disk,
 /* Applies damage_zero() to a random segment. In half of all cases, that is the segment in which the
  * log ends. */
 bool damage_zero_segment(struct sim *sim, struct kho_random *rng, struct vdisk *disk);
-/* Zeroes the last one to three used pages of a segment, usually the one in which the log ends. That
- * looks like an interrupted write. */
+/* Zeroes the last one to three used pages (of 4,096 bytes) of a segment, usually the one in which
+ * the log ends. That looks like an interrupted write. */
 bool damage_zero_tail(struct sim *sim, struct kho_random *rng, struct vdisk *disk);
 /* Zeroes the manifest's checkpoint and leaves the rest of the file intact. */
 bool damage_zero_checkpoint(struct sim *sim, struct vdisk *disk);

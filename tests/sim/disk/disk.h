@@ -33,7 +33,8 @@ struct vdisk_faults {
     bool full;          /* a fault has lowered space_max */
     uint64_t space_max; /* size of the file system in bytes */
     uint64_t write_ns, read_ns;
-    uint64_t hung_until_ns; /* an operation that starts before this time completes after it */
+    /* The disk hangs until this time: operations that start earlier complete after it. */
+    uint64_t hung_until_ns;
 };
 
 typedef void (*vdisk_done)(void *owner, struct op *op);
@@ -87,7 +88,8 @@ bool vdisk_unreadable(const struct vdisk *disk, struct file_name name, uint64_t 
 /* Returns true if a fault has damaged the disk or returned wrong data since the last wipe. Only
  * then may the node find damage. */
 bool vdisk_ever_damaged(const struct vdisk *disk);
-/* Marks the disk as damaged. */
+/* Records that a fault has damaged the disk, for vdisk_ever_damaged() and vdisk_recently_damaged().
+ * It changes no data. */
 void vdisk_mark_damaged(struct vdisk *disk);
 /* Returns true if the disk was damaged or wiped since the last vdisk_clear_recent_damage(). */
 bool vdisk_recently_damaged(const struct vdisk *disk);

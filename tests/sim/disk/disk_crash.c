@@ -31,8 +31,9 @@ static enum tear interrupt_write(struct vdisk *disk, struct io *io, struct inode
     bool large = io->submitted_op.len > 4096;
     if (tear_max >= TEAR_PREFIX && rng_below(&rng, large ? 8 : 4) > 0)
         tear = TEAR_PREFIX;
-    /* A unit survives or is lost as a whole, so a write of at most one page needs sectors as units
-     * to be torn. Larger writes are rarer, and mostly use pages. */
+    /* A unit survives or is lost as a whole. A write of at most 4,096 bytes can therefore be torn
+     * only if its unit is a sector. Larger writes are rarer, and mostly use units of 4,096
+     * bytes. */
     uint64_t unit = !large || rng_below(&rng, 16) == 0 ? MEDIUM_SECTOR : 4096;
     uint64_t units = io->submitted_op.len / unit;
     uint64_t prefix =

@@ -52,14 +52,16 @@ void ledger_advance(struct ledger *ledger, uint64_t now_ns, uint64_t suspended_u
 void ledger_submitted(struct ledger *ledger, const struct op *op);
 /* The shard is about to receive the result of an operation. */
 void ledger_completed(struct ledger *ledger, const struct op *op);
-/* The process has ended. A clean stop leaves no window. */
+/* The process has ended. After a clean stop without an I/O error on the manifest or map, all
+ * acknowledged commits leave the window. */
 void ledger_process_ended(struct ledger *ledger, bool clean);
 /* Returns true if the shard may have lost records in the permitted way: sectors of a commit within
  * the window have turned to zeros, and that commit or a later one holds acknowledged records. It
  * then sets *ret_since_ns to the time at which the zeroed commit was acknowledged. */
 bool ledger_loss_in_window(const struct ledger *ledger, const struct vdisk *disk,
                            uint64_t *ret_since_ns);
-/* The shard has recovered its log up to `sequence` and serves. That closes the window. */
+/* The shard has recovered its log up to `sequence` and serves. All commits up to `sequence` now
+ * leave the window, so the shard must notice if it loses them. */
 void ledger_serving(struct ledger *ledger, uint64_t sequence);
 
 #endif

@@ -125,8 +125,9 @@ static bool is_valid_footer(const uint8_t *bytes, uint64_t segment, uint64_t off
            medium_hash_matches(bytes, F_CHECKSUM, 0, bytes + F_CHECKSUM);
 }
 
-/* Chooses a footer of one segment. The last footer states how many precede it, which shows whether
- * all are intact. */
+/* Chooses a random footer of the segment whose manifest entry is `segment`. Returns false unless
+ * the segment has footers and all are intact. The last footer states how many precede it, so a
+ * damaged one shows up as a wrong count. */
 static bool pick_footer_of_segment(const struct vdisk *disk, const uint8_t *segment,
                                    struct kho_random *rng, struct medium_footer *ret_footer)
 {

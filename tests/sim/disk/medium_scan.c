@@ -248,7 +248,8 @@ static void segment_scan(struct medium_scan *scan, const struct vdisk *disk,
     uint64_t end = sealed ? kho_load64(segment + S_END) : UINT64_MAX;
     struct file_name name = {.kind = FILE_SEGMENT, .id = id};
     size_t len;
-    /* A block body may end with zeros, so the buffer needs slack. */
+    /* medium_read_file() stops at the last non-zero byte, but a block's body may end with zeros.
+     * The buffer is therefore padded with zeros. */
     uint8_t *bytes = medium_read_file(disk, name, VALUE_BYTES_MAX / 64, &len);
     if (bytes == NULL)
         return;

@@ -62,7 +62,8 @@ static bool run_once(struct reduction *r, const struct limits *limits, struct ru
     return true;
 }
 
-/* Keeps the limits if the run still fails with them. */
+/* Repeats the run with `limits`. If it still fails in an accepted way, records it as the shortest
+ * failing run and returns true. */
 static bool try_limits(struct reduction *r, const struct limits *limits)
 {
     struct run_result result;
@@ -76,8 +77,9 @@ static bool try_limits(struct reduction *r, const struct limits *limits)
 
 static void fewer_rounds(struct reduction *r)
 {
-    /* The rounds after the failure never started, so they can be dropped without a test. If the
-     * process died, it did not report how many rounds had started. */
+    /* The rounds after the failure never started, so they can be dropped without another run. If
+     * the process died, it did not report how many rounds had started, so ROUNDS_UNKNOWN is
+     * assumed. */
     struct limits limits = r->limits;
     if (r->result.rounds > 0)
         limits.rounds_max = r->limits.rounds_max = r->result.rounds;

@@ -171,7 +171,8 @@ static void on_abort(int number)
     raise(number);
 }
 
-/* A run that needs more memory fails with its seed instead of exhausting the machine. */
+/* The memory limit of a child process. A run that needs more fails and is reported with its seed,
+ * instead of exhausting the machine's memory. */
 #define MEMORY_MAX (4ull << 30)
 /* Each node start allocates tens of MiB at once. These blocks use mmap, because small long-lived
  * allocations between them would make the heap grow with every start. */
@@ -190,8 +191,10 @@ static _Noreturn void child_run(struct subprocess *subprocess, run_call run,
     struct rlimit no_core = {0, 0}, memory = {MEMORY_MAX, MEMORY_MAX};
     setrlimit(RLIMIT_CORE, &no_core);
     mallopt(M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES);
-    mallopt(M_TRIM_THRESHOLD, -1);    /* a node's next start reuses the freed memory */
-    if (__lsan_do_leak_check == NULL) /* a sanitizer reserves far more than it uses */
+    /* Keep freed memory in the heap, because a node's next start reuses it. */
+    mallopt(M_TRIM_THRESHOLD, -1);
+    /* Set no memory limit under a sanitizer, which reserves far more than it uses. */
+    if (__lsan_do_leak_check == NULL)
         setrlimit(RLIMIT_DATA, &memory);
     dup2(subprocess->output, STDERR_FILENO);
     run(subprocess->seed, limits, &subprocess->shared->events, &subprocess->shared->result);

@@ -320,7 +320,8 @@ static void deliver_next(void *owner, uint64_t from)
     memcpy(copy, flow->bytes + flow->start, len);
     size_t taken = deliver_to_side(c, to, copy, len);
     sim_free_poisoned(copy, len);
-    /* The call may have closed the connection. */
+    /* The receiver may have closed the connection during the delivery, which frees the flow's
+     * bytes. */
     if (flow->bytes != NULL) {
         flow->start += taken;
         flow->len -= taken;

@@ -67,7 +67,7 @@ void vnet_node_op(struct vnet *net, uint32_t node, struct op *op);
 void vnet_node_crashed(struct vnet *net, uint32_t node, bool silent);
 /* The node has restarted. Clients that still send on its old connections get a reset. */
 void vnet_node_restarted(struct vnet *net, uint32_t node);
-/* A paused node resumes earlier than it announced. */
+/* A paused node resumes before the time that node_paused_until() returned earlier. */
 void vnet_node_resume(struct vnet *net, uint32_t node);
 void vnet_client_crashed(struct vnet *net, uint32_t client, bool silent);
 

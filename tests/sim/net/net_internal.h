@@ -87,8 +87,8 @@ void vconn_notify_end(struct vconn *conn, int side, int error);
 void vconn_handle_free(struct vconn *conn);
 /* Completes the operations that waited for a paused node. */
 void vconn_wake(void *owner, uint64_t arg);
-/* Simulates the reset with which a machine responds to an unknown connection. The client learns
- * that the connection has ended. */
+/* Simulates the TCP reset that a node's machine sends for a connection it no longer knows. After
+ * `delay_ns`, the client learns that the connection has ended. */
 void vconn_reset_soon(struct vconn *conn, uint64_t delay_ns);
 /* Frees the buffers of a connection if both sides are closed. */
 void vconn_free_if_closed(struct vconn *conn);

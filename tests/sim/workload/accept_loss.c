@@ -133,7 +133,8 @@ void verdict_accept_loss(struct workload *w, struct sim_client *sim_client)
 {
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++)
         readmit_if_needed(w, sim_client, &w->cluster->nodes[i]);
-    /* Repeat, because compaction may find more damage only now, and a map may arrive late. */
+    /* Repeat the repair while the cluster needs one. Compaction may find more damage after a
+     * repair, and a node may receive the newest map late. */
     bool needs_repair = true;
     for (int round = 0; round < TRIES && needs_repair && !w->sim->failed; round++) {
         accept_loss(w, sim_client);

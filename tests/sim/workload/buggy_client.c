@@ -142,7 +142,8 @@ static void expect_usable(const struct buggy_client *buggy_client, const char *k
     expect_call(buggy_client, CLIENT_GET, key, NULL, KHO_ENOTFOUND);
 }
 
-/* Gives some replicas a far-future version of the key, and then ever higher ones. */
+/* Writes a far-future version of the key to some replicas, followed by up to two higher ones. Then
+ * checks that a correct client can still put and delete the key. */
 static void key_attack(struct buggy_client *buggy_client, const char *key)
 {
     uint32_t replicas = buggy_client->w->cluster->options.replicas;
@@ -199,8 +200,8 @@ static void purge_attack(const struct buggy_client *buggy_client)
     uint32_t quorum = buggy_client->w->cluster->options.write_quorum, stored = 0;
     uint64_t watermark = counter_ahead(buggy_client, HOUR_MS);
     if (workload_newest_map(buggy_client->w)->watermark >= counter_ahead(buggy_client, 0))
-        /* The clocks went back, so the watermark is in the future. The put below could then get a
-         * higher version than the tombstone. */
+        /* Skip this attack if the map's purge watermark is in the future, which happens after the
+         * clocks went back. The put below could then get a higher version than the tombstone. */
         return;
     expect_call(buggy_client, CLIENT_PUT, key, "deleted", 0);
     for (uint32_t k = 0; k < quorum; k++)

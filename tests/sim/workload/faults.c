@@ -164,10 +164,12 @@ void faults_choose(struct workload *w)
         if (power_cut_on_reuse)
             injector->interval_ns = SIM_MS;
         else if (w->plan.power_cut_on_reuse && disables_node(injector->fault))
-            injector->enabled = false; /* only one node may be faulty at a time */
+            /* Only one node may be faulty at a time, and this run reserves that for its power
+             * cuts. */
+            injector->enabled = false;
         if (w->plan.rebalancing && fault_is_damaging(injector->fault))
-            /* With damaging faults, a joining node must be the weak node (membership_begin()), so
-             * most nodes could never be added. */
+            /* Disable damaging faults in a run with constant rebalancing. With them, a joining node
+             * must be the weak node (membership_begin()), so most nodes could never be added. */
             injector->enabled = false;
         if (w->plan.rebalancing && injector->fault == SIM_FAULT_member) {
             injector->enabled = !w->limits.fault_disabled[i];
@@ -397,7 +399,9 @@ static void node_heal(struct workload *w, struct node *node)
     if (node->stopping)
         sim_fail(w->sim, "%s doesn't stop within a minute", node->name);
     else if (node->up && (node_stat(node, STAT_readonly) != 0 || node_is_weak(w, node)))
-        node_kill(node); /* a restart finds corruption in blocks that no footer covers */
+        /* Restart a read-only node so that it accepts writes again. Restart a weak node because
+         * recovery finds corruption in blocks that no footer covers. */
+        node_kill(node);
     if (!node->up && !w->sim->failed)
         node_bring_up(w, node);
 }
@@ -443,8 +447,11 @@ void faults_heal(struct workload *w)
     w->node_fault_count++;
     w->swapped_nodes[0] = w->swapped_nodes[1] = w->cloned_node = -1;
     if (!w->sim->failed)
-        cluster_run(w->cluster, 5 * SIM_S); /* a node checks its free space only periodically */
-    /* A write that was in flight may have failed since, which also requires a restart. */
+        /* Wait until nodes whose disk was full notice the free space, which they check only
+         * periodically. */
+        cluster_run(w->cluster, 5 * SIM_S);
+    /* A disk write that was in flight when the faults ended may have failed since. Its node is then
+     * read-only and needs a restart. */
     for (uint32_t i = 0; i < w->cluster->options.nodes && !w->sim->failed; i++) {
         struct node *node = &w->cluster->nodes[i];
         if (!node->up || node_stat(node, STAT_readonly) == 0)

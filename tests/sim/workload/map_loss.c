@@ -24,7 +24,8 @@ struct map_loss {
     uint64_t epoch; /* before the change */
 };
 
-/* Returns how many members hold a map above the one before the change. */
+/* Returns how many running members hold a map whose epoch is higher than the epoch before the
+ * change. */
 static uint32_t members_ahead(const struct map_loss *loss)
 {
     uint32_t ahead = 0;
@@ -41,8 +42,9 @@ static uint32_t member_other_than(struct map_loss *loss, uint32_t index)
     return (index + 1 + (uint32_t)rng_below(&loss->rng, loss->count - 1)) % loss->count;
 }
 
-/* Runs the change to its end. With `killed`, it instead kills the admin's client early: after a
- * short random time, or as soon as one or two nodes have the new map. */
+/* Makes a new admin client submit a map change of this kind, and waits until the call ends. With
+ * `killed`, it instead kills that client early: after a short random time, or as soon as one or two
+ * nodes have the new map. */
 static void change_run(struct map_loss *loss, enum map_loss_change kind, bool killed)
 {
     struct workload *w = loss->w;
@@ -89,7 +91,8 @@ static void work_before_loss(struct map_loss *loss, struct sim_client *sim_clien
                  (unsigned long long)loss->epoch + 1);
 }
 
-/* Stops all clients and lists the members. Returns false if the cluster cannot lose a node. */
+/* Stops all clients and records the members of the newest map in `loss`. Returns false if the check
+ * must be skipped: there is no map, R is below 3, or the run is one at the memory limit. */
 static bool map_loss_begin(struct map_loss *loss)
 {
     struct workload *w = loss->w;

@@ -25,8 +25,8 @@ void memory_plan(struct plan *plan, struct cluster_options *options)
     options->commits_max = 3;
 }
 
-/* Writes enough records to one more collection that every shard gets some. Returns true if at least
- * half were refused as full. */
+/* Writes enough records to the filler collection with this number that every shard gets some.
+ * Returns true if at least half were refused as full. */
 static bool fill_collection(struct workload *w, struct sim_client *sim_client, uint32_t collection)
 {
     const struct cluster_options *o = &w->cluster->options;
@@ -57,7 +57,8 @@ void memory_fill(struct workload *w)
 {
     struct sim_client *sim_client = &w->cluster->clients[0];
     bool full = false;
-    /* Half of the keys exist before the memory is full. The others will be new keys. */
+    /* Write every second key of the workload before the memory is full. Later writes of these keys
+     * are updates, whereas writes of the others need a new index entry. */
     for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i += 2)
         workload_put(w, sim_client, &w->tracked_keys[i], false);
     for (uint32_t i = 0; i < w->cluster->options.filler_collections && !full && !w->sim->failed;

@@ -5,7 +5,8 @@
 #include "tests/sim/check/run_state.h"
 
 void memory_plan(struct plan *plan, struct cluster_options *options);
-/* Writes records until some node refuses new keys. */
+/* Writes records to filler collections until the nodes' memory is so full that at least half of a
+ * batch of new keys is refused. */
 void memory_fill(struct workload *workload);
 /* After the faults, checks that a key can still be updated and deleted if all its replicas hold it.
  */

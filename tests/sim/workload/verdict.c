@@ -262,7 +262,8 @@ void verdict_repair(struct workload *w, struct sim_client *sim_client)
     repair(w, sim_client);
 }
 
-/* Returns true if some replica keeps tombstones that another one has purged. */
+/* Returns true if some replica still has a tombstone at or below another replica's purge
+ * watermark. */
 static bool some_replica_lags_in_purging(struct workload *w, struct sim_client *sim_client)
 {
     const struct map *map = workload_newest_map(w);
@@ -348,8 +349,8 @@ static bool has_damage_marker(struct raw *raw, uint32_t partition)
 }
 
 /* Probes every key on every replica. A damaged value must have a damage marker, or no repair would
- * look for it. After a repair, all replicas must report every version that was acknowledged or
- * read. */
+ * look for it. If `repaired` is set, each replica must also report at least the key's highest
+ * version that was acknowledged or read, unless the key's tombstone may have been purged. */
 static void probe_all(struct workload *w, bool repaired)
 {
     const struct cluster_options *o = &w->cluster->options;
@@ -528,7 +529,8 @@ void verdict(struct workload *w)
         probe_all(w, false);
     if (!w->sim->failed)
         verdict_read_all(w, sim_client, false);
-    /* Writes that clients retain for lagging replicas must not arrive after the repair. */
+    /* Flush the writes that clients retain for lagging replicas, so that none arrives after the
+     * repair. */
     for (uint32_t i = 0; i < w->cluster->client_count; i++)
         flush(w, &w->cluster->clients[i]);
     /* Check the history now as well, so that a repair cannot hide an earlier violation. */
@@ -552,8 +554,8 @@ void verdict(struct workload *w)
     for (int round = 0; round < 2 && !w->sim->failed && verdict_needs_repair(w, sim_client);
          round++)
         repair(w, sim_client);
-    /* If some replicas have purged tombstones, another one does so only after its own scrub has
-     * checked them. Wait for that and repair again. */
+    /* Each replica purges tombstones only after its own scrub has checked them, so one replica may
+     * lag behind the others. Wait for its scrub and repair again. */
     for (int round = 0; round < 3 && some_replica_lags_in_purging(w, sim_client); round++) {
         cluster_run(w->cluster, (2 * w->cluster->options.scrub_ms + 20000) * SIM_MS);
         repair(w, sim_client);
@@ -600,7 +602,7 @@ static uint32_t count_voting_replicas(struct workload *w, const struct tracked_k
 }
 
 /* Checks the status of a read. It must return the record, KHO_ENOTFOUND or KHO_EDAMAGED. It may be
- * unavailable or time out only if no majority can vote. */
+ * unavailable or time out only if fewer than Q replicas can vote. */
 static void unsurvivable_check_status(struct workload *w, const struct tracked_key *tracked,
                                       int status)
 {
@@ -614,7 +616,8 @@ static void unsurvivable_check_status(struct workload *w, const struct tracked_k
                  kho_error_name(status) != NULL ? kho_error_name(status) : "a system error");
 }
 
-/* Waits for the operations that a slow disk accepted before it was healed. */
+/* Waits, for at most a minute, until no disk has an operation in flight. Operations that began
+ * while a disk was slow stay slow after the fault has ended. */
 static void wait_disks_idle(struct workload *w)
 {
     const struct cluster_options *o = &w->cluster->options;

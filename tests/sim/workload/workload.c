@@ -57,8 +57,8 @@ static void choose_cluster_options(const struct sim *sim, struct cluster_options
         o->retained_bytes_max = random_in_range(sim, "held back", 1000, 200000);
         o->net.window_bytes = random_in_range(sim, "window", 1000, 200000);
     }
-    /* Enough for the workload's clients, but the fault `crowd` fills this limit with idle
-     * connections. */
+    /* The limit on clients per shard is enough for the workload's clients, but low enough that the
+     * fault `crowd` can reach it with idle connections. */
     o->clients_max = 24;
     o->net.delay_ns = one_of(sim, "delay", 20, 100, 2000) * SIM_US;
     o->net.chunk_bytes_max = (uint32_t)one_of(sim, "chunk", 0, 3000, 64 << 10);

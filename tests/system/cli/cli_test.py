@@ -307,7 +307,7 @@ say("dropping a collection needs confirmation, and is permanent")
 cluster.kho("collection", "create", "old")
 cluster.kho("put", "old", "k", "v")
 result = cluster.kho("collection", "drop", "old", expect=2)
-check("1 records including tombstones" in result.text and "--yes" in result.text,
+check("1 records (including tombstones)" in result.text and "--yes" in result.text,
       "without a terminal, --yes is required: %s" % result)
 check(cluster.kho("get", "old", "k").out == b"v", "the unconfirmed drop deleted nothing")
 planned = cluster.kho("collection", "drop", "old", "--plan", "--json").json()

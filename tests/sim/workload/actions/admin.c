@@ -52,9 +52,9 @@ static void admin_call_check(const struct admin_call *admin_call, const struct c
                  already_exists ? "already there" : "already gone");
 }
 
-/* Returns true if the call may have cancelled a rebalance in a way that needs a further rebalance.
- * That is the case if it reported partitions that are still to be moved, or if its outcome is
- * unknown. */
+/* Returns true if the call, an undrain or a remove, may have cancelled a rebalance in a way that
+ * needs a further rebalance. That is the case if it reported partitions that are still to be moved,
+ * or if its outcome is unknown. */
 static bool may_need_another_rebalance(enum kho_node_verb verb, const struct call_result *result)
 {
     if (verb != KHO_NODE_UNDRAIN && verb != KHO_NODE_REMOVE)
@@ -300,8 +300,9 @@ static void replace_damaged_maps(struct node *node, const struct map *map)
     free(bytes);
 }
 
-/* Applies the remedy to the weak node. Returns false if the node has not yet refused to start, or
- * if no serving node has a map to copy. */
+/* Fixes the weak node, whose manifest or map was damaged, and starts it. A damaged map is replaced
+ * with another node's copy; for a damaged manifest, the node is reinitialised. Returns false if the
+ * node has not yet refused to start, or if it needs a map and no serving node has one to copy. */
 static bool apply_remedy(struct workload *w)
 {
     struct node *node = &w->cluster->nodes[w->weak_node];

@@ -8,7 +8,8 @@ void admin_repair(struct workload *workload);
 void admin_create_or_drop_collection(struct workload *workload);
 /* Makes etcd or a node the map authority. */
 void admin_set_authority(struct workload *workload);
-/* Reinitialises the weak node, and readmits it as soon as possible. */
+/* Reinitialises the weak node (run_state.h), and readmits it as soon as possible. Does nothing
+ * unless admin_may_wipe() returns true. */
 void admin_wipe_weak_node(struct workload *workload);
 /* Returns true if the weak node may be reinitialised now. */
 bool admin_may_wipe(const struct workload *workload);

@@ -74,8 +74,8 @@ bool authority_change_pending(const struct workload *w)
 
 /* --- Faults ----------------------------------------------------------------------------------- */
 
-/* Enables the fault regardless of the random plan, with an average interval of at most `ns` times
- * the plan's scale. */
+/* Enables the fault even if the seed did not choose it, unless the run's limits disable it. Its
+ * average interval becomes at most `ns` times plan.time_scale. */
 static void fault_force(struct workload *w, enum sim_fault fault, uint64_t ns)
 {
     struct injector *injector = &w->injectors[fault];
@@ -159,7 +159,8 @@ void inject_etcd_fault(struct injector *injector)
         inject_etcd_outage(injector);
         break;
     default:
-        /* Compaction affects only a watch that restarts, so a watch is broken as well. */
+        /* A client notices a compaction of etcd's history only when it restarts its watch. The
+         * fault `etcd_stale` therefore also breaks a watch. */
         if (injector->fault == SIM_FAULT_etcd_stale)
             vetcd_compact(etcd, &injector->rng);
         if (vetcd_break_watch(etcd, &injector->rng))
@@ -213,9 +214,9 @@ void authority_check_can_commit(struct workload *w, struct sim_client *sim_clien
     call_result_fini(&result);
 }
 
-/* Waits until lagging shards have caught up with their node's map (seed 4001315). This is needed
- * after a map push, because a node acknowledges the push without waiting for a shard that takes
- * over a second to store the map. */
+/* Waits until each shard has stored the newest map that another shard of its node has (seed
+ * 4001315). This is needed after a map push, because a node acknowledges the push without waiting
+ * for a shard that takes over a second to store the map. */
 static void wait_for_lagging_shards(struct workload *w)
 {
     uint64_t pushed = w->sim->now_ns, until = pushed + 30 * SIM_S;

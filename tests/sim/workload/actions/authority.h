@@ -14,13 +14,15 @@ void authority_begin(struct workload *workload);
 void authority_faults_begin(struct workload *workload);
 void authority_heal(struct workload *workload);
 void inject_etcd_fault(struct injector *injector);
-/* Returns true if a change may still be committed, or if etcd has a map that no node knows. */
+/* Returns true if a compare-and-swap on etcd is in flight, or if etcd's map is newer than that of
+ * every running node. */
 bool authority_change_pending(const struct workload *workload);
 
 /* After the faults have ended, waits until etcd's map has reached a node, even if the admin who
  * committed it has crashed. */
 void authority_wait_for_nodes(struct workload *workload);
-/* Checks that the current authority can commit a change. */
+/* Checks that the current authority can commit a change, by creating a collection. Does nothing in
+ * a cluster without etcd. */
 void authority_check_can_commit(struct workload *workload, struct sim_client *sim_client);
 /* After a map push, checks that all nodes hold the committed map and that it contains all
  * acknowledged changes. */

@@ -159,8 +159,9 @@ static size_t track_key(struct workload *w, const void *key, size_t len, uint32_
     return w->tracked_count++;
 }
 
-/* Checks that the version is not in the future. One node's clock may be arbitrarily wrong, but a
- * version uses the lowest time of a majority, and the other clocks are off by only seconds. */
+/* Checks that the time in the version's counter is at most 11 seconds ahead of the true time. One
+ * node's clock may be arbitrarily wrong, but a version uses the lowest time of a majority, and the
+ * other clocks are off by at most 10 seconds. */
 static void version_check(struct workload *w, struct version version)
 {
     uint64_t now_ms = w->cluster->wall_ms + w->sim->now_ns / SIM_MS;
@@ -247,8 +248,9 @@ static void job_retry(void *owner, uint64_t arg)
     job_start(job);
 }
 
-/* Ends a job that has no results. If `refused` is set, the call was not submitted and had no
- * effect. Otherwise the call was lost with its client. */
+/* Ends a job that has no results. If `refused` is set, the call was not submitted, so its writes
+ * had no effect, except that a retried write stays in doubt. Otherwise the call was lost, for
+ * example in a crash of its client, and all its writes are in doubt. */
 static void job_abandon(struct job *job, bool refused)
 {
     for (size_t i = 0; i < job->count; i++) {
@@ -379,7 +381,8 @@ static void pick_item(struct workload *w, struct job *job, struct job_item *item
     if (job->verb == CLIENT_APPEND) {
         item->history_key = history_key(&w->history);
     } else {
-        /* The keys of "records" come first, followed by the appended keys. */
+        /* In `tracked_keys`, the keys of "records" come first, followed by the keys that appends
+         * created in "events". */
         size_t from = event ? w->plan.keys : 0;
         size_t count = event ? w->tracked_count - w->plan.keys : w->plan.keys;
         item->tracked = from + rng_below(&w->rng[job->client], count);

@@ -4,10 +4,12 @@
 
 #include "tests/sim/check/run_state.h"
 
-/* Creates the keys of the collection "records", once per run. */
+/* Registers the key names "key-0", "key-1" and so on of the collection "records" with the workload
+ * and its history. It writes nothing to the cluster. Call it once per run. */
 void workload_create_keys(struct workload *workload);
 void workload_start_calls(struct workload *workload);
-/* Records that a call has completed, and schedules the client's next call. */
+/* Records that a call has completed. If the round has calls left, it schedules the client's next
+ * call. */
 void workload_call_completed(struct workload *workload, uint32_t client);
 /* Generates the `*ret_len` bytes of the value with this id. The caller frees them. */
 uint8_t *value_make(const struct workload *workload, uint64_t id, size_t *ret_len);
@@ -18,7 +20,8 @@ uint64_t value_check(struct workload *workload, const struct tracked_key *tracke
 /* Puts or deletes a key. Fails the run unless that succeeds. */
 void workload_put(struct workload *workload, struct sim_client *sim_client,
                   const struct tracked_key *tracked, bool del);
-/* Puts each record once, after the faults have ended. Every put must succeed. */
+/* Puts a new value under each key of the collection "records", after the faults have ended. Every
+ * put must succeed. */
 void workload_put_all(struct workload *workload, struct sim_client *sim_client);
 /* Records the result of one key of a get or stat in the history. */
 void record_read_result(struct workload *workload, const struct tracked_key *tracked, size_t op,

@@ -18,7 +18,7 @@ void disk_heal(struct node *node)
     }
 }
 
-/* Ends the fault rates that inject_disk_fault() has set. */
+/* Sets the fault rates that inject_disk_fault() has raised back to 0, on all disks of the node. */
 static void disk_faults_end(void *owner, uint64_t index)
 {
     struct workload *w = owner;
@@ -30,8 +30,8 @@ static void disk_faults_end(void *owner, uint64_t index)
     }
 }
 
-/* The node is killed first, because a running node rewrites both files from time to time, which
- * would hide the damage. */
+/* The node is killed first, because a running node rewrites its manifest and its map from time to
+ * time, which would hide the damage. */
 void inject_file_damage(struct injector *injector)
 {
     struct workload *w = injector->workload;
@@ -155,8 +155,9 @@ void inject_disk_fault(struct injector *injector)
     struct node *node = &w->cluster->nodes[w->weak_node];
     if (w->second_weak_node >= 0 && rng_below(&injector->rng, 2) == 0)
         node = &w->cluster->nodes[w->second_weak_node];
-    /* With two weak nodes, the newest segment is spared. Recovery discards a damaged end of the
-     * log, and only intact replicas could restore it. */
+    /* With two weak nodes, the newest segment is never damaged. Recovery discards a damaged end of
+     * the log and relies on the other replicas to restore it, but here a second replica may be
+     * damaged too. */
     bool sealed_only = w->second_weak_node >= 0;
     struct vdisk *disk = node->shards[rng_below(&injector->rng, node->shard_count)].disk;
     struct vdisk_faults *faults = vdisk_faults(disk);
@@ -182,7 +183,8 @@ void inject_disk_fault(struct injector *injector)
     case SIM_FAULT_misdirected_read:
         if (!node_serving(node))
             return; /* recovery cannot detect this fault at the end of the log */
-        faults->misdirected_read = 3 * rate; /* few reads get past the caches */
+        /* The rate is tripled, because caches serve most reads and few reach the disk. */
+        faults->misdirected_read = 3 * rate;
         break;
     default:
         KHO_ASSERT(injector->fault == SIM_FAULT_read_error);

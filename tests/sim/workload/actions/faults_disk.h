@@ -10,7 +10,8 @@ void inject_disk_fault(struct injector *injector);
 void inject_file_damage(struct injector *injector);
 /* Damages a footer of the weak node. */
 void inject_footer_damage(struct injector *injector);
-/* Zeroes a range of a file of a weak node, and may then stop or crash the node. */
+/* May zero a range of a file of a weak node (run_state.h), and may stop or crash that node. A
+ * random choice selects one or both actions. */
 void inject_zeroing(struct injector *injector);
 /* May zero, truncate or remove a file of `node`, which is about to start. Does nothing unless it is
  * a weak node. */

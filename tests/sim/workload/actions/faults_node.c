@@ -219,7 +219,7 @@ static void site_power_cut(struct injector *injector)
 }
 
 /* Cuts the power of all nodes in the zone of `chosen`. If there are enough zones, no partition has
- * two replicas there. */
+ * two replicas in one zone, so each partition loses at most one replica. */
 static void zone_power_cut(struct injector *injector, const struct node *chosen)
 {
     struct workload *w = injector->workload;
@@ -304,7 +304,8 @@ static void schedule_crash(struct injector *injector, struct node *node, bool po
                                     OP_SYNC, OP_ALLOCATE, OP_RENAME, OP_SYNC_DIR, OP_UNLINK};
     node->crash_op_kind = kinds[rng_below(&injector->rng, KHO_COUNT_OF(kinds))];
     if (power && one_in(&injector->rng, 2))
-        node->crash_op_kind = OP_WRITE; /* so that a write in flight is torn */
+        /* Crash during a write, so that the power cut can tear it. */
+        node->crash_op_kind = OP_WRITE;
     node->crash_after_ops =
         (uint32_t)rng_between(&injector->rng, 1, node->crash_op_kind == 0 ? 30 : 4);
     node->crash_is_power_cut = power;

@@ -8,8 +8,8 @@
  * damaging_fault_enabled() returns true if any such fault is enabled. */
 bool fault_is_damaging(enum sim_fault fault);
 bool damaging_fault_enabled(const struct workload *workload);
-/* Makes a node fail or become unreachable for a while. Does nothing if a node already has such a
- * fault. */
+/* Makes a node fail or become unreachable for a while, either now or by planning a crash in a later
+ * step. The fault does not occur while another node has such a fault. */
 void inject_node_fault(struct injector *injector);
 void node_faults_init(struct workload *workload);
 /* Plans a power cut for the next time that any node has zeroed a file but not yet synced it. The

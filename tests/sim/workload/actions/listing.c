@@ -192,7 +192,8 @@ static void page_done(struct call_result *result, void *arg)
     listing->failures += result->status != 0;
     if (result->crashed || w->sim->failed ||
         listing->failures > (listing->scan != NULL ? SCAN_FAILURES_MAX : 0)) {
-        listing_finish(listing); /* an incomplete listing guarantees nothing */
+        /* An incomplete listing guarantees nothing, so its results are not checked. */
+        listing_finish(listing);
         return;
     }
     for (size_t i = 0; i < result->count && !w->sim->failed; i++)

@@ -15,7 +15,8 @@
  * number in the history. */
 struct listed {
     uint32_t return_count;
-    uint64_t page_ns; /* when the page was requested */
+    /* When the page with this key was requested; for a scan, when the scan began. */
+    uint64_t page_ns;
     struct version version;
     uint64_t value; /* 0 if the listing returned no value */
 };
@@ -39,7 +40,7 @@ struct listing {
 
 /* Starts a listing as the client's next call. It ends with workload_call_completed(). */
 void listing_start(struct workload *workload, uint32_t client);
-/* Adds one result. */
+/* Records one record that a page of the listing returned. */
 void listing_add(struct listing *listing, const struct kho_result *result);
 /* Runs after the last page. Fails the run if the results contradict the history. */
 void listing_check(struct listing *listing);

@@ -80,7 +80,8 @@ void membership_zones_check(struct workload *w)
 void membership_update(struct workload *w)
 {
     const struct map *map = workload_newest_map(w);
-    /* The map may be outdated: all nodes with a newer one may be down, or only etcd may have it. */
+    /* Do nothing if `map` may be outdated: all nodes with a newer one may be down, or only etcd may
+     * have the newer one. */
     if (map == NULL || map->epoch < w->member_mask_epoch || authority_change_pending(w))
         return;
     w->member_mask_epoch = map->epoch;
@@ -92,7 +93,8 @@ void membership_update(struct workload *w)
         }
         if (w->readmit_pending && (int32_t)n == w->weak_node)
             w->readmit_pending = false;
-        /* The node may be running on another node's data directory. */
+        /* Do not wipe the node while data directories are swapped or cloned, because it may be
+         * running on another node's directory. */
         bool misplaced =
             w->swapped_nodes[0] >= 0 || w->cloned_node >= 0 || authority_change_pending(w);
         if ((w->member_mask >> n & 1) == 0 || w->faults_stopped || w->admin_calls > 0 ||
@@ -229,7 +231,9 @@ void admin_random_membership_change(struct workload *w)
         w->plan.unsurvivable || o->nodes <= o->replicas || o->filler_collections > 0)
         return;
     if (map->previous_count > 0 && rng_below(&w->admin_rng, 4) > 0) {
-        admin_repair(w); /* the next change must wait until this rebalance has finished */
+        /* Usually run a repair instead of a change. A repair advances the rebalance in progress,
+         * which must finish before the next change. */
+        admin_repair(w);
         return;
     }
     struct kho_node_change change = pick_change(w, map);

@@ -13,14 +13,15 @@ void admin_random_membership_change(struct workload *workload);
 bool membership_rebalance_if_needed(struct workload *workload, struct sim_client *sim_client);
 /* Checks that no partition has two replicas in one zone, provided that there are enough zones. */
 void membership_zones_check(struct workload *workload);
-/* Records that a membership change has completed. */
+/* Runs when a membership call has ended with `status`. It counts a successful join or removal, and
+ * calls membership_update(). */
 void membership_changed(struct workload *workload, enum kho_node_verb verb, int status);
 /* Chooses the node that may be added in this round. If faults may damage disks, the joining node
  * must also be the weak node. This function makes it the weak node only if `weak_node_may_change`
  * is set. */
 void membership_begin(struct workload *workload, bool weak_node_may_change);
-/* Brings the set of members up to date with the newest map. While faults are being injected, it
- * also reinitialises the nodes that have left the cluster. */
+/* Adds the nodes of the newest map to workload.member_mask. While faults are being injected, it
+ * also reinitialises the nodes that have left the cluster, and removes them from the mask. */
 void membership_update(struct workload *workload);
 
 #endif

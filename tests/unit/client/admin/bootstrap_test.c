@@ -287,7 +287,7 @@ static void test_refusals(void **state)
     expect_refusal(&s, KHO_EVERSION, "a (10.0.0.1:7001)", "refused the connection handshake");
     fixture_init(&s);
     s.nodes[0].hello.shard_count = 0;
-    expect_refusal(&s, KHO_EMALFORMED, "a (10.0.0.1:7001)", "HELLO");
+    expect_refusal(&s, KHO_EMALFORMED, "a (10.0.0.1:7001)", "invalid shard count");
 }
 
 /* If the map authority refuses the map, no cluster is created and no other node receives the

@@ -237,7 +237,8 @@ static void test_bound_follows(void **state)
     fake_destroy(cluster);
 }
 
-/* If hedge_ms is UINT32_MAX, a get sends one READ, however slow the node is. */
+/* A hedge_ms of UINT32_MAX disables hedging, so a get sends only one READ, however slow the node
+ * is. */
 static void test_never(void **state)
 {
     (void)state;

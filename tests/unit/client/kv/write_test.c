@@ -12,7 +12,8 @@ static void test_put_get_stat_del(void **state)
     fake_assert_succeeded(&put);
     assert_int_equal(put.first.status, 0);
     assert_int_equal(put.first.outcome, KHO_APPLIED);
-    /* The counter comes from the lowest node time, not from the client's clock. */
+    /* The version counter comes from the lowest of the nodes' clocks, not from the client's clock.
+     */
     assert_true(put.first.version.counter >= version_counter_at(1700000000000));
     struct fake_done get = fake_call(cluster, CLIENT_GET, "an", NULL);
     assert_int_equal(get.first.status, 0);

@@ -1,5 +1,6 @@
-/* etcd_cas_test.c: tests etcd as the map authority: the rules for judging its stored map, map
- * updates despite lost responses, the transfer of authority in both directions, and the watch. */
+/* etcd_cas_test.c: tests etcd as the map authority: the rules for accepting the map that etcd
+ * stores, map updates despite lost responses, the transfer of authority in both directions, and the
+ * watch. */
 #include "client/map/etcd_cas.h"
 #include "tests/lib/client/fake_cluster.h"
 
@@ -178,7 +179,7 @@ static void another_admin_commits(struct fake_cluster *cluster)
 {
     size_t len;
     struct map map = etcd_map();
-    cluster->third_collection = true; /* "young" */
+    cluster->third_collection = true; /* adds the collection "young" */
     uint8_t *next = fake_map(map.epoch + 1, cluster, &len);
     etcd_put(next, len);
     free(next);

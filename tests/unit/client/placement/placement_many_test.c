@@ -124,7 +124,7 @@ static void balance(struct fixture *s, bool from_scratch)
     uint32_t fullest = placement_fullest(s->nodes, s->count, s->partitions, WIDTH, s->table);
     for (uint32_t i = 0; i < s->count; i++)
         if (targets.node_parts[i] <
-            REPLICAS_PER_NODE * TARGETS_PARTS_PER_CELL) /* one replica is over 1 % */
+            REPLICAS_PER_NODE * TARGETS_PARTS_PER_CELL) /* allow one extra replica */
             assert_true(after[i] <= targets.node_parts[i] / TARGETS_PARTS_PER_CELL + 1);
         else
             assert_true(after[i] * UINT64_C(1000) * TARGETS_PARTS_PER_CELL <=

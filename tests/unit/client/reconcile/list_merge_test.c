@@ -103,7 +103,8 @@ static void test_highest_wins(void **state)
     merge_stop(&client, &merge);
 }
 
-/* The merge ends where the shortest page ends, because that replica's later entries are unknown. */
+/* Each replica returns a page of its listing. The merge stops at the lowest position at which a
+ * page ends, because that replica's later entries are unknown. */
 static void test_ends_at_the_smallest_next(void **state)
 {
     (void)state;
@@ -276,8 +277,8 @@ static void respond_with_record(struct client *client, uint32_t node, uint64_t f
     send_frame(client, node, WIRE_LIST, 0, 1, body, WIRE_LIST_HEADER + WIRE_LIST_ENTRY + size);
 }
 
-/* A listing includes small records. An oversized or invalid record counts as omitted, and a replica
- * that sends records unrequested fails. */
+/* A LIST response may carry small records along with its entries. An oversized or invalid record is
+ * treated as if it had not been sent, and a replica that sends records unrequested fails. */
 static void test_records(void **state)
 {
     static const struct {

@@ -114,7 +114,8 @@ static void test_late_by_itself(void **state)
     assert_true(throttle.rate < 64000000);
 }
 
-/* Each node's latency is compared with its own best, so a distant node does not count as late. */
+/* Each node's latency is compared with the lowest that was measured for that node, so a distant
+ * node does not count as late. */
 static void test_far_node(void **state)
 {
     (void)state;

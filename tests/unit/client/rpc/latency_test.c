@@ -23,7 +23,7 @@ static void test_first_estimate(void **state)
     assert_true(latency_p99(&latency) > MS);
 }
 
-/* The estimate is above the sampled latency by at most a quarter. */
+/* The estimate exceeds the sampled latency, but by no more than 25 %. */
 static void test_bounds(void **state)
 {
     (void)state;

@@ -327,7 +327,7 @@ static void test_other_map(void **state)
     struct tracked tracked;
     size_t len;
     uint8_t *map = fake_map(1, cluster, &len);
-    map[80] ^= 1; /* the time of the last change */
+    map[80] ^= 1; /* alters the map's timestamp */
     struct kho_id hash = map_hash(map, len);
     memcpy(map + 32, hash.bytes, 16);
     cluster->nodes[1].mute = true;

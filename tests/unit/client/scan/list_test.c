@@ -566,7 +566,8 @@ static void test_records_stall(void **state)
     fake_destroy(cluster);
 }
 
-/* A run of tombstones that is too long to skip within one deadline gives pages without records. */
+/* If there are too many consecutive tombstones to skip before a call's deadline, the listing
+ * returns empty pages until it is past them. */
 static void test_many_deletes(void **state)
 {
     (void)state;

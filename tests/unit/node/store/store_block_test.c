@@ -117,9 +117,9 @@ static void block_declined(void **state)
         assert_int_equal(check(rig, 1, i, 1, 3), 0);
 }
 
-/* A block of copies follows the rules for copies. A counter far in the future is accepted, because
- * other nodes have accepted it (R6). Absent keys below the purge watermark are declined, because
- * they may have been deleted (R7). */
+/* A block that repair copies from another node follows the same rules as a single copied record. A
+ * counter far in the future is accepted, because other nodes have accepted it (R6). Absent keys
+ * below the purge watermark are declined, because they may have been deleted (R7). */
 static void copied_blocks(void **state)
 {
     struct rig *rig = *state;

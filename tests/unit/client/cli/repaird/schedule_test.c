@@ -139,8 +139,8 @@ static void test_lost(void **state)
     assert_string_equal(health_node_to_replace(&health, 10000)->name, "d");
     check_health(&health, nodes, 5, 24000, 40000);
     assert_string_equal(health_node_to_replace(&health, 10000)->name, "d");
-    /* If a replacement is blocked, the daemon tries another lost node, which may be what blocks
-     * it. */
+    /* If replacing one lost node is blocked, the daemon tries to replace another, whose loss may be
+     * the cause. */
     health_record_replace_attempt(&health, "d", KHO_EREBALANCING, 40000);
     assert_string_equal(health_node_to_replace(&health, 10000)->name, "b");
     health_record_replace_attempt(&health, "b", KHO_EREBALANCING, 41000);

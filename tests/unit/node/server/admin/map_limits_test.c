@@ -66,9 +66,10 @@ static int skip_to(uint64_t from, uint64_t to, enum map_trust standing)
     return push(from > 0 ? &current : NULL, &next, standing);
 }
 
-/* A node's clock sets a limit on the epoch. A map that is not known to be committed may skip
- * epochs, but only to an epoch of at most half that limit. The other half remains for ordinary
- * changes, which raise the epoch by one. */
+/* A node limits the epoch to a maximum that it derives from its clock, so that no map can use up
+ * all epoch numbers. A map that is not known to be committed may skip epochs, but only to an epoch
+ * of at most half that limit. The other half remains for ordinary changes, which raise the epoch by
+ * one. */
 static void epochs_cannot_be_exhausted(void **state)
 {
     (void)state;

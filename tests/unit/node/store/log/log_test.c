@@ -277,8 +277,9 @@ static void large_values(void **state)
     }
 }
 
-/* A version in flight identifies one value (R6). Repeating the write succeeds, a different value or
- * a tombstone is a conflict, and lower versions are superseded in any order. */
+/* A version names only one value, even while its write is still in flight (R6). Repeating the write
+ * succeeds, a different value or a tombstone is a conflict, and lower versions are superseded in
+ * any order. */
 static void same_key_in_flight(void **state)
 {
     struct rig *rig = *state;

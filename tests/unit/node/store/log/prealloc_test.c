@@ -119,8 +119,8 @@ static void throttled(void **state)
     assert_int_equal(b->prealloc.zeroed_bytes, SEGMENT);
 }
 
-/* If the segment is needed immediately, zeroing stops, whether a write is in flight or zeroing is
- * paused. */
+/* If the log needs the segment immediately, the rest of it is left unzeroed, whether a write is in
+ * flight or zeroing is paused. */
 static void needed_immediately(void **state)
 {
     struct fixture *b = *state;

@@ -57,7 +57,8 @@ static void keeps_up(void **state)
     check_all(rig, &model);
 }
 
-/* Compaction looks for work whenever a segment fills up, however quickly that happens. */
+/* Compaction checks for segments to compact each time that a segment fills up, however quickly that
+ * happens. */
 static void looks_in_time(void **state)
 {
     struct rig *rig = *state;

@@ -265,7 +265,8 @@ static void arbitrary_position(void **state)
 }
 
 /* A scan receives only its own collection, even from mixed blocks. Once any record of a segment is
- * overwritten, all blocks of that segment are filtered. */
+ * overwritten, each block of that segment is filtered record by record, instead of being passed
+ * through. */
 static void one_collection(void **state)
 {
     struct rig *rig = *state;

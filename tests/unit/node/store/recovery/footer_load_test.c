@@ -638,8 +638,8 @@ static void intact_again(void **state)
     }
 }
 
-/* If a block that had recovered becomes corrupt later, recovery reports new damage instead of
- * treating it as already known (R2). */
+/* If a block that was unreadable and then intact again becomes corrupt later, recovery reports new
+ * damage instead of treating it as already known (R2). */
 static void intact_again_then_corrupt(void **state)
 {
     struct rig *rig = *state;

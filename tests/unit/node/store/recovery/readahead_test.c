@@ -1,6 +1,6 @@
 /* readahead_test.c: tests recovery's readahead. It must return the file's bytes even if reads
  * complete out of order, fail, or complete after the next file was opened. An unreadable sector
- * becomes a hole of one alignment unit. */
+ * becomes a hole (a range without data) of one unit of the direct I/O alignment. */
 #include "node/store/recovery/readahead.h"
 #include "tests/lib/unit.h"
 

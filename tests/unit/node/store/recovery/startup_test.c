@@ -69,7 +69,7 @@ static void directory_create(struct rig *rig, bool with_strays)
         rig_run(rig);
     }
     rig_pass(rig, 60);
-    if (with_strays) { /* The non-empty stray file counts as damage once, so repair that first. */
+    if (with_strays) { /* The first startup with this file sets a marker, so clear it now. */
         stray_create(rig, 71, 8192);
         rig_crash(rig);
         clear_markers(rig);

@@ -35,7 +35,8 @@ static uint32_t at_the_switch(struct rig *rig, uint32_t len)
         rig->hold_commits = false;
         rig_run(rig);
         number++;
-        /* Shift some of the pairs by one commit, so that one eventually spans the boundary. */
+        /* Each iteration writes a pair of commits. Sometimes add a single one, so that a pair
+         * eventually straddles two segments. */
         if (number % 4 == 1) {
             put(rig, 5000 + number, len);
             rig_run(rig);
