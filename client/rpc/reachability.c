@@ -34,9 +34,10 @@ uint64_t session_not_serving_since(const struct session *session)
                                                 : since;
 }
 
-/* Returns true if the peer is not the node that the map names. Only an operator can fix that. It
- * returns false while the client is fetching a newer map from a peer with another incarnation
- * (session->incarnation_mismatch), because that map may list the new incarnation. */
+/* Returns true if the peer was refused for a reason that only an admin can fix: its cluster id,
+ * incarnation or shard count differs from the map's, it was rolled back (R2), or its protocol is
+ * incompatible. Returns false while the client is fetching a newer map from a peer with another
+ * incarnation, because that map may list the new incarnation. */
 static bool wrong_node(const struct session *session)
 {
     int error = session->state == SESSION_UP ? 0 : session->error;

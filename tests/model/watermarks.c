@@ -629,7 +629,8 @@ static void tombstone_steps(struct search *search, const struct state *s)
     }
 }
 
-/* A restart finds purged tombstones in the log, and purges them again. */
+/* A restart drops any tombstone whose counter is at most `purged_counter`. If a segment still holds
+ * an older version of the key, that version becomes current. */
 static void restart_step(struct search *search, const struct state *s, uint32_t i)
 {
     struct state next = *s;

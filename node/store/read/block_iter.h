@@ -20,7 +20,7 @@ enum block_iter_status {
     BLOCK_ITER_END,
     BLOCK_ITER_FOUND,
     BLOCK_ITER_WAITING,   /* a read is in flight; retry after block_iter_completed() */
-    BLOCK_ITER_PAUSED,    /* the budget is used up; retry in the next step */
+    BLOCK_ITER_PAUSED,    /* this step's byte budget is used up; retry in the next step */
     BLOCK_ITER_NO_MEMORY, /* there is no memory for the read buffer at the moment */
     BLOCK_ITER_FAILED     /* a read failed with a transient error; reopen the iterator later */
 };

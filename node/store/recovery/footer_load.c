@@ -3,8 +3,8 @@
  *
  * - List: read the last footer, which gives the offsets of the others.
  * - Loads: read all footers in order, as many at once as memory allows. When half of the maximum
- * bytes or reads have arrived, merge those footers into the index, which frees memory for more
- * reads.
+ *   bytes or reads have arrived, merge those footers into the index, which frees memory for more
+ *   reads.
  *
  * The merge goes through the index tables in order of (partition, collection). It finds the lowest
  * table for which any loaded footer has entries, and takes that table's entries from all of them.

@@ -81,8 +81,8 @@ void node_bring_up(struct workload *w, struct node *node)
         inject_while_down(w, node);
         sim_fault(w->sim, SIM_FAULT_restart);
         node_start(node);
-        /* If the weak node's manifest or map was zeroed, it will refuse to start and an admin must
-         * restore it. */
+        /* If the weak node's manifest or map was zeroed, the node will refuse to start. An admin
+         * then wipes and readmits it (manifest), or copies another node's map to it (map). */
         for (uint32_t i = 0; i < node->shard_count && w->corrupt_file == 0; i++)
             if (node->shards[i].corrupt_file != 0 && (int32_t)node->index == w->weak_node)
                 admin_restore_soon(w, (enum file_kind)node->shards[i].corrupt_file,
