@@ -128,6 +128,33 @@ KHO_API int kho_map_push(struct kho *client, uint32_t deadline_ms, kho_done_cb c
 KHO_API int kho_locate(struct kho *client, const char *addresses, uint32_t deadline_ms,
                        kho_done_cb cb, void *arg);
 
+/* A histogram of durations since the node started. Bucket i counts the durations that are at most
+ * kho_latency_bound_us(i) and above the previous bound. The last bucket has no upper bound. */
+#define KHO_LATENCY_BUCKETS 20
+struct kho_latency {
+    uint64_t sum_us;
+    uint64_t buckets[KHO_LATENCY_BUCKETS];
+};
+/* Returns the upper bound of a bucket in microseconds: 32, 64, 128 and so on up to about 8.4 s. */
+static inline uint64_t kho_latency_bound_us(unsigned bucket)
+{
+    return bucket + 1 < KHO_LATENCY_BUCKETS ? UINT64_C(32) << bucket : UINT64_MAX;
+}
+
+enum kho_request_result {
+    KHO_REQUEST_OK,      /* the request was served; this includes "not found" */
+    KHO_REQUEST_REFUSED, /* the node declined it, for example for an old epoch or a full disk */
+    KHO_REQUEST_FAILED,  /* the node could not serve it, because of damage or an I/O error */
+    KHO_REQUEST_RESULTS
+};
+/* The requests of one kind that a node has finished since it started. */
+struct kho_operation_stats {
+    const char *name; /* static: "write", "read", "probe", "list", "stream" or "admin" */
+    uint64_t requests[KHO_REQUEST_RESULTS]; /* by the worst result among a request's entries */
+    uint64_t entries;                       /* the records or keys in those requests */
+    struct kho_latency latency;             /* from receiving a request to its last response */
+};
+
 /* The status that one node reports. */
 struct kho_node_status {
     const char *name;
@@ -145,6 +172,13 @@ struct kho_node_status {
     /* `stat_count` names, parallel to `stats`; see kho_stat_description. */
     const char *const *stat_names;
     const uint64_t *stats;
+    /* The version of kho-node, such as "0.1.0". It is NULL if the node did not respond or is too
+     * old to report it; `commit_latency` is then NULL too, and `operation_count` is 0. */
+    const char *version;
+    const struct kho_latency
+        *commit_latency; /* from starting a commit's write until it is durable */
+    size_t operation_count;
+    const struct kho_operation_stats *operations;
 };
 typedef void (*kho_status_cb)(struct kho *client, int status, const struct kho_node_status *nodes,
                               size_t count, void *arg);
@@ -153,6 +187,64 @@ typedef void (*kho_status_cb)(struct kho *client, int status, const struct kho_n
 KHO_API int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void *arg);
 /* Returns the static description of the statistic with this name, or NULL if it is unknown. */
 KHO_API const char *kho_stat_description(const char *name);
+
+/* --- Health ----------------------------------------------------------------------------------- */
+
+enum kho_verdict {
+    KHO_HEALTHY = 0, /* every node responds and has no health condition */
+    KHO_DEGRADED,    /* a node has a problem, but every partition can be read and written */
+    KHO_UNAVAILABLE  /* some partition cannot be read or cannot be written */
+};
+
+/* What one node contributes to the cluster's availability. */
+struct kho_node_health {
+    int can_read;  /* 1 if the node's responses count towards read quorums in all its partitions */
+    int can_write; /* 1 if the node acknowledges new records in all its partitions */
+    /* 1 if no partition would lose a read or write quorum that it has now, were this node to stop.
+     */
+    int safe_to_stop;
+    uint32_t partitions; /* partitions of which the node is a replica, in either placement */
+};
+
+/* The counts of partitions apply the quorum rules (R2 to R5) to what each shard has reported. A
+ * partition counts as soon as the rule fails for one collection. */
+struct kho_health_report {
+    enum kho_verdict verdict;
+    uint64_t epoch;
+    uint32_t partitions;
+    uint32_t partitions_unreadable;
+    uint32_t partitions_unwritable;
+    uint32_t partitions_unavailable; /* unreadable, unwritable or both */
+    /* Partitions with a replica that is unreachable, damaged or unable to write. */
+    uint32_t partitions_short;
+    /* The working replicas of the partition that has the fewest, and the number it should have. */
+    unsigned copies_min, copies_wanted;
+    /* How many more nodes, or whole zones, can fail in the worst case before a partition becomes
+     * unavailable. Both are 0 if one already is. */
+    unsigned node_failures_tolerated, zone_failures_tolerated;
+    /* Partitions that would lose a quorum if all the nodes in options.stopping were to stop. */
+    uint32_t partitions_lost_if_stopped;
+    size_t node_count;
+    const struct kho_node_status *nodes;       /* as kho_status reports them */
+    const struct kho_node_health *node_health; /* parallel to `nodes` */
+};
+
+struct kho_health_options {
+    size_t struct_size;
+    const char *stopping; /* names of nodes that the caller intends to stop, as "a,b", or NULL */
+    /* If the nodes that have responded are enough to serve every partition, the call waits only
+     * this long for the others, and then reports them with KHO_EDEADLINE. Otherwise it waits until
+     * its deadline. 0 always waits until the deadline. */
+    uint32_t patience_ms;
+};
+/* `report` is valid during the callback, and is NULL unless `status` is 0. */
+typedef void (*kho_health_cb)(struct kho *client, int status,
+                              const struct kho_health_report *report, void *arg);
+/* Queries every node, and determines which partitions can be read and written. It changes nothing.
+ * `options` is copied; NULL is allowed. An unavailable cluster is a result, not an error. Ends with
+ * -ENOENT if `stopping` names a node that is not in the map, and otherwise like kho_status. */
+KHO_API int kho_health(struct kho *client, const struct kho_health_options *options,
+                       uint32_t deadline_ms, kho_health_cb cb, void *arg);
 
 /* --- Verification and repair ------------------------------------------------------------------ */
 

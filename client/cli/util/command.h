@@ -12,8 +12,9 @@ enum exit_code {
     EXIT_UNAVAILABLE = 3,
     EXIT_IN_DOUBT = 4,
     EXIT_DAMAGE = 5,
-    EXIT_OTHER = 6,    /* any other failure, such as a file error or a full disk */
-    EXIT_NO_TARGET = 7 /* no such collection, node or local cluster */
+    EXIT_OTHER = 6,     /* any other failure, such as a file error or a full disk */
+    EXIT_NO_TARGET = 7, /* no such collection, node or local cluster */
+    EXIT_DEGRADED = 8   /* the cluster serves all records, but a node has a problem */
 };
 
 struct command {
