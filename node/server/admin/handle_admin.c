@@ -151,7 +151,7 @@ static int map_push(struct conn *conn, const uint8_t *body, uint32_t len, struct
     if (!access_allowed(conn, KHO_ALL, ACCESS_ADMIN))
         return KHO_EDENIED;
     int status = map_decode(bytes, length, &next);
-    if (status < 0)
+    if (status != 0)
         return status;
     if (body[16] == 1)
         status = map_check_commit(server, kho_load64(body), kho_load64(body + 8), &next);

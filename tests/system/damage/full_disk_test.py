@@ -62,7 +62,7 @@ def wait_refused(what, *args):
         check(result.code in (0, 4, 6), "the write is accepted, in doubt or refused: %s" % result)
         return result if result.code == 6 else None
     result = wait_for(what, refused)
-    check("disk is full" in result.text, "the error names the cause: %s" % result)
+    check("reserved space" in result.text, "the error names the cause: %s" % result)
 
 
 def wait_accepted(what, *args):
@@ -87,7 +87,7 @@ try:
     cluster.kho("del", "records", "key-19")
     cluster.kho("get", "records", "key-19", expect=1)
     result = cluster.kho("import", "records", "-", "--format", "lines", stdin=b"x\n" * 5, expect=6)
-    check("disk is full" in result.text, "an import reports the full disk: %s" % result)
+    check("reserved space" in result.text, "an import reports the full disk: %s" % result)
     for name in cluster.names:
         wait_for("node %s logs the change in free space" % name,
                  lambda: "the disk is full to its reserve" in cluster.log(name))

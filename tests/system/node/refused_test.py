@@ -52,5 +52,5 @@ if os.geteuid() == 0:
     if probe.returncode == 0:
         refused("a read-only file system", *unshared, mount + "'%s' run '%s' --listen 127.0.0.1:0" %
                 (NODE, path("data")), code=1,
-                expected_texts=[path("data"), "Read-only", "writable"])
+                expected_texts=[path("data"), "Read-only", "read-write"])
 done()
