@@ -14,11 +14,11 @@
 #include <poll.h>
 #include <stdarg.h>
 #include <stdatomic.h>
-#include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/un.h>
 #include <time.h>
 #include <unistd.h>
+
+#include <base/notify.h>
 
 enum { LINE_MAX_BYTES = 1000 };
 
@@ -135,22 +135,8 @@ void logger_write(enum event_level level, const char *format, ...)
 
 void logger_notify(const char *state)
 {
-    const char *path = getenv("NOTIFY_SOCKET");
-    struct sockaddr_un address = {.sun_family = AF_UNIX};
-    if (path == NULL || (path[0] != '/' && path[0] != '@') ||
-        strlen(path) >= sizeof address.sun_path)
-        return;
-    size_t len = strlen(path);
-    memcpy(address.sun_path, path, len);
-    if (path[0] == '@')
-        address.sun_path[0] = '\0'; /* the abstract socket namespace */
-    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    if (fd < 0)
-        return;
-    socklen_t size = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + len);
-    if (sendto(fd, state, strlen(state), MSG_NOSIGNAL | MSG_DONTWAIT, (struct sockaddr *)&address,
-               size) < 0)
-        logger_write(EVENT_WARNING, "NOTIFY_SOCKET %s: cannot notify the service manager: %s", path,
-                     strerror(errno));
-    close(fd);
+    int code = kho_notify(state);
+    if (code != 0)
+        logger_write(EVENT_WARNING, "NOTIFY_SOCKET %s: cannot notify the service manager: %s",
+                     getenv("NOTIFY_SOCKET"), strerror(-code));
 }
