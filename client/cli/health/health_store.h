@@ -1,0 +1,36 @@
+/* health_store.h: the reserved collection kho.health, in which kho's own programs keep small
+ * records about the cluster. The first probe creates it. Its keys are:
+ *
+ *   probe/N      a record that probes overwrite and read back; see probe.h
+ *   nodes/down   a JSON object that says since when each node is down; see downtime.h
+ *   job/repair   a JSON object that the repair daemon writes. It has the members of "jobs.repair"
+ *                in client/doc/status-json.md, except for "stale".
+ *
+ * All records are advisory. A reader must tolerate a record that is missing or malformed. */
+#ifndef KHO_CLIENT_CLI_HEALTH_HEALTH_STORE_H
+#define KHO_CLIENT_CLI_HEALTH_HEALTH_STORE_H
+
+#include <jansson.h>
+
+#include "client/cli/cluster/connect.h"
+
+#define HEALTH_COLLECTION     "kho.health"
+#define HEALTH_KEY_DOWN       "nodes/down"
+#define HEALTH_KEY_REPAIR_JOB "job/repair"
+
+/* The owner of a job rewrites its record at least every HEALTH_JOB_REFRESH_MS, even while it is
+ * idle. A record whose "updated_at_ms" is older than HEALTH_JOB_STALE_MS is reported as stale. */
+enum { HEALTH_JOB_REFRESH_MS = 60000, HEALTH_JOB_STALE_MS = 3 * HEALTH_JOB_REFRESH_MS };
+
+/* Returns true if the name starts with "kho.". Such collections are reserved for kho itself. */
+bool collection_is_reserved(const char *name);
+
+/* Returns the time in milliseconds since 1970, for the members named *_at_ms. */
+uint64_t health_now_ms(void);
+
+/* Starts to write `value` (borrowed) under `key`, and does not wait for the outcome, so it may be
+ * called from a callback. Returns 0, KHO_ENOCOLLECTION if the client's map lacks the collection, or
+ * an error of kho_put(). To create the collection, call connection_create_collection(). */
+int health_store_put(struct connection *connection, const char *key, const json_t *value);
+
+#endif
