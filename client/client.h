@@ -22,6 +22,7 @@
 
 #include "client/admin/bootstrap.h"
 #include "client/admin/collection.h"
+#include "client/admin/health.h"
 #include "client/admin/lease.h"
 #include "client/admin/map_refresh.h"
 #include "client/admin/membership/locate.h"

@@ -9,7 +9,6 @@
  * deadline it reports the responses received so far. */
 #include "client/admin/status.h"
 
-#include "client/admin/admin_call.h"
 #include "client/rpc/clock_skew.h"
 
 static const char *const status_names[] = {
@@ -18,27 +17,10 @@ static const char *const status_names[] = {
 #undef STATUS_NAME
 };
 
-struct status_query {
-    struct status *status;
-    struct request request;
-    uint32_t node;
-    bool requested;
-};
-
 struct status_node {
     struct map_node node;
     uint64_t stats[STAT_COUNT];
     bool responded;
-};
-
-struct status {
-    struct admin_call base;
-    struct status_query *shard_queries;
-    uint32_t shard_query_count;
-    uint32_t waiting;
-    struct status_node *nodes;
-    struct kho_node_status *results;
-    uint32_t node_count;
 };
 
 static struct status *status_of(struct admin_call *base)
@@ -46,7 +28,7 @@ static struct status *status_of(struct admin_call *base)
     return KHO_CONTAINER_OF(base, struct status, base);
 }
 
-static void status_stop(struct client *client, struct admin_call *base)
+void status_stop(struct client *client, struct admin_call *base)
 {
     struct status *status = status_of(base);
     for (uint32_t i = 0; i < status->shard_query_count; i++)
@@ -57,7 +39,7 @@ static void status_stop(struct client *client, struct admin_call *base)
     status->shard_query_count = status->waiting = 0;
 }
 
-static void status_free_result(struct client *client, struct admin_call *base)
+void status_free_result(struct client *client, struct admin_call *base)
 {
     struct status *status = status_of(base);
     status_stop(client, base);
@@ -100,8 +82,7 @@ static void status_update_skew_and_lag(struct client *client, struct status *sta
     }
 }
 
-static void status_finish(struct client *client, struct admin_call *base, int code,
-                          struct kho_now now)
+void status_finish(struct client *client, struct admin_call *base, int code, struct kho_now now)
 {
     struct status *status = status_of(base);
     if (code == 0)
@@ -139,7 +120,7 @@ static void status_frame(struct client *client, struct request *request,
     (void)now;
     /* A newer node may report more statistics than this client knows, and an older node fewer. */
     for (uint32_t i = 0; i < header->count && i < STAT_COUNT && len >= WIRE_STAT_VALUE; i++) {
-        uint64_t value = kho_load64(body);
+        uint64_t value = query->stats[i] = kho_load64(body);
         if (i == STAT_epoch && node->responded)
             stats[i] = kho_min(stats[i], value); /* a node's epoch is the lowest of its shards */
         else
@@ -150,8 +131,8 @@ static void status_frame(struct client *client, struct request *request,
     uint64_t *epoch = &status->results[query->node].epoch;
     *epoch = node->responded ? kho_min(*epoch, header->epoch) : header->epoch;
     node->responded = true;
-    status->results[query->node].map_conflict |=
-        header->epoch == client->map.epoch && header->map_hash != client->map.hash;
+    query->served = header->epoch != client->map.epoch || header->map_hash == client->map.hash;
+    status->results[query->node].map_conflict |= !query->served;
 }
 
 /* Copies the incarnation from the node's HELLO into the result, and also the epoch if the node sent
@@ -179,8 +160,8 @@ static void status_ended(struct client *client, struct request *request, int cod
     if (code != 0 && status->results[query->node].status == 0)
         status->results[query->node].status = code;
     status_copy_hello(client, status, query, now);
-    if (--status->waiting == 0)
-        admin_call_end(client, &status->base, 0, now);
+    status->waiting--;
+    status->shard_ended(client, query, now);
 }
 
 static int status_request(struct client *client, struct status *status, struct status_query *query,
@@ -189,6 +170,7 @@ static int status_request(struct client *client, struct status *status, struct s
     uint64_t left = status->base.call.deadline_ns - now.mono_ns;
     query->status = status;
     query->node = node;
+    query->shard = shard;
     query->request = (struct request){
         .type = WIRE_STATUS,
         .deadline_ns = now.mono_ns + (left - left / 8),
@@ -231,7 +213,7 @@ static const char *role_of(uint8_t state)
     return roles[state];
 }
 
-static int status_request_all(struct client *client, struct status *status, struct kho_now now)
+int status_request_all(struct client *client, struct status *status, struct kho_now now)
 {
     const struct map *map = &client->map;
     status_free_result(client, &status->base);
@@ -261,6 +243,13 @@ static int status_request_all(struct client *client, struct status *status, stru
 }
 
 /* --- The call --------------------------------------------------------------------------------- */
+
+static void status_shard_ended(struct client *client, struct status_query *query,
+                               struct kho_now now)
+{
+    if (query->status->waiting == 0)
+        admin_call_end(client, &query->status->base, 0, now);
+}
 
 static void status_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
@@ -300,6 +289,7 @@ int client_status(struct client *client, uint32_t deadline_ms, void *context, st
     struct status *status = client_allocate_zeroed(client, sizeof *status);
     if (status == NULL)
         return -ENOMEM;
+    status->shard_ended = status_shard_ended;
     return admin_call_submit(client, &status->base, &status_kind, CLIENT_STATUS, deadline_ms,
                              context, now, ret_call);
 }

@@ -38,6 +38,18 @@ int kho_status(struct kho *client, uint32_t deadline_ms, kho_status_cb cb, void 
     return submission_end(client, &s, NULL);
 }
 
+int kho_health(struct kho *client, const struct kho_health_options *options, uint32_t deadline_ms,
+               kho_health_cb cb, void *arg)
+{
+    struct kho_health_options copy = {0};
+    bool valid = options == NULL || options_copy_struct(options, &copy, sizeof copy);
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.health = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_health(client->core, &copy, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
 int kho_digests(struct kho *client, const char *collection, uint32_t deadline_ms, kho_digests_cb cb,
                 void *arg)
 {

@@ -147,6 +147,9 @@ static void deliver_admin(struct kho *client, const struct client_done *d, struc
     case CLIENT_STATUS:
         cb.status(client, d->status, d->node_status.nodes, d->node_status.count, cb.arg);
         break;
+    case CLIENT_HEALTH:
+        cb.health(client, d->status, d->status == 0 ? &d->health : NULL, cb.arg);
+        break;
     case CLIENT_DIGESTS:
         cb.digests(client, d->status, d->digests.digests, d->digests.count, cb.arg);
         break;

@@ -15,6 +15,7 @@ struct callback {
         kho_list_cb list;
         kho_scan_cb scan;
         kho_status_cb status;
+        kho_health_cb health;
         kho_digests_cb digests;
         kho_verify_cb verify;
         kho_repair_cb repair;

@@ -38,6 +38,7 @@ enum client_verb {
     CLIENT_LEASE,
     CLIENT_MAP_REFRESH,
     CLIENT_CLUSTER_INIT,
+    CLIENT_HEALTH,
     CLIENT_CLOSED,
     CLIENT_CAPACITY
 };
@@ -69,6 +70,7 @@ struct client_done {
             const struct kho_verify_result *results;
             size_t count;
         } verify;
+        struct kho_health_report health;
         struct kho_repair_result repair;
         struct kho_node_change_result member;
         struct kho_rebalance_status rebalance;

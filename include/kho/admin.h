@@ -198,16 +198,18 @@ enum kho_verdict {
 
 /* What one node contributes to the cluster's availability. */
 struct kho_node_health {
-    int can_read;  /* 1 if the node's responses count towards read quorums in all its partitions */
+    int can_read;  /* 1 if the node votes and can supply values in all its partitions */
     int can_write; /* 1 if the node acknowledges new records in all its partitions */
-    /* 1 if no partition would lose a read or write quorum that it has now, were this node to stop.
-     */
+    /* 1 if every partition of this node can be read and written, both now and without the node. A
+     * node that is already down is therefore safe to stop unless one of them is unavailable. */
     int safe_to_stop;
     uint32_t partitions; /* partitions of which the node is a replica, in either placement */
 };
 
 /* The counts of partitions apply the quorum rules (R2 to R5) to what each shard has reported. A
- * partition counts as soon as the rule fails for one collection. */
+ * partition is readable if a get of an existing record succeeds, and writable if a put of a new key
+ * does. It counts as soon as a rule fails for one collection, or would fail for a new collection
+ * with the cluster's number of replicas. The loss of single values is not considered. */
 struct kho_health_report {
     enum kho_verdict verdict;
     uint64_t epoch;
@@ -217,12 +219,15 @@ struct kho_health_report {
     uint32_t partitions_unavailable; /* unreadable, unwritable or both */
     /* Partitions with a replica that is unreachable, damaged or unable to write. */
     uint32_t partitions_short;
-    /* The working replicas of the partition that has the fewest, and the number it should have. */
+    /* Among those partitions, the lowest number of working replicas, and the number that this
+     * partition should have. If no partition is short, both are the cluster's number of replicas.
+     */
     unsigned copies_min, copies_wanted;
     /* How many more nodes, or whole zones, can fail in the worst case before a partition becomes
      * unavailable. Both are 0 if one already is. */
     unsigned node_failures_tolerated, zone_failures_tolerated;
-    /* Partitions that would lose a quorum if all the nodes in options.stopping were to stop. */
+    /* Partitions that have a replica among the nodes in options.stopping, and that are unavailable
+     * now or would be without those nodes. It is safe to stop the nodes together if this is 0. */
     uint32_t partitions_lost_if_stopped;
     size_t node_count;
     const struct kho_node_status *nodes;       /* as kho_status reports them */
@@ -232,9 +237,9 @@ struct kho_health_report {
 struct kho_health_options {
     size_t struct_size;
     const char *stopping; /* names of nodes that the caller intends to stop, as "a,b", or NULL */
-    /* If the nodes that have responded are enough to serve every partition, the call waits only
-     * this long for the others, and then reports them with KHO_EDEADLINE. Otherwise it waits until
-     * its deadline. 0 always waits until the deadline. */
+    /* Once the nodes that have responded are enough to serve every partition, the call waits only
+     * this long for the others, and then reports them with KHO_EDEADLINE. If it is 0, the call
+     * waits for every node as kho_status does. */
     uint32_t patience_ms;
 };
 /* `report` is valid during the callback, and is NULL unless `status` is 0. */
