@@ -6,6 +6,7 @@
 #include "client/cli/commands/accept_loss.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/repaird/daemon.h"
+#include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
 
 /* Returns true, after printing an error, if an option lacks another that it needs, or conflicts
@@ -17,6 +18,7 @@ static bool has_option_conflict(const struct args *args)
     } dependencies[] = {{"interval", "watch"},
                         {"auto-replace", "watch"},
                         {"standby", "watch"},
+                        {"log-level", "watch"},
                         {"yes", "accept-loss"}};
     for (size_t i = 0; i < sizeof dependencies / sizeof dependencies[0]; i++) {
         if (args_text(args, dependencies[i].option) == NULL ||
@@ -70,6 +72,7 @@ static const struct option_spec repair_options[] = {
      "--interval (default: never)."},
     {"standby", "ADDRESSES",
      "With --auto-replace: running, empty nodes to use as replacements, as HOST:PORT,..."},
+    LOG_LEVEL_OPTION,
     {"accept-loss", NULL, "List what is or may be lost, and continue with the remaining data."},
     {"yes", NULL, "With --accept-loss: do not ask for confirmation."},
     {NULL, NULL, NULL},

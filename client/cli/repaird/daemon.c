@@ -532,9 +532,8 @@ int repaird_run(const struct args *args)
         report_message("--standby requires --auto-replace TIME");
         return EXIT_USAGE;
     }
-    if (!check_replace_delay(&repaird))
+    if (!check_replace_delay(&repaird) || !logger_start(args))
         return EXIT_USAGE;
-    logger_start(args_flag(args, "json"));
     signals_ignore();
     if (args_text(args, "standby") != NULL && !check_standbys(args_text(args, "standby")))
         return EXIT_USAGE;

@@ -18,20 +18,37 @@
 
 enum { MESSAGE_MAX = 800 };
 
-static bool in_json, in_journal;
+static const char *const levels[] = {
+    [LEVEL_INFO] = "info", [LEVEL_WARNING] = "warning", [LEVEL_ERROR] = "error"};
 
-void logger_start(bool json)
+static bool in_json, in_journal;
+static enum log_level lowest_level;
+
+static bool stderr_is_journal(void)
 {
     const char *stream = getenv("JOURNAL_STREAM");
     struct stat st;
     char own[64];
-    in_json = json;
-    in_journal = false;
     if (stream == NULL || fstat(STDERR_FILENO, &st) != 0)
-        return;
+        return false;
     snprintf(own, sizeof own, "%llu:%llu", (unsigned long long)st.st_dev,
              (unsigned long long)st.st_ino);
-    in_journal = strcmp(stream, own) == 0;
+    return strcmp(stream, own) == 0;
+}
+
+bool logger_start(const struct args *args)
+{
+    const char *name = args_text(args, "log-level");
+    in_json = args_flag(args, "json");
+    in_journal = stderr_is_journal();
+    for (enum log_level level = LEVEL_INFO; level <= LEVEL_ERROR; level++) {
+        if (name == NULL || strcmp(name, levels[level]) == 0) {
+            lowest_level = level;
+            return true;
+        }
+    }
+    report_message("invalid --log-level '%s': use info, warning or error", name);
+    return false;
 }
 
 static void time_text(char *to, size_t size)
@@ -47,11 +64,13 @@ static void time_text(char *to, size_t size)
 void logger_event(enum log_level level, const char *event, int status, json_t *facts,
                   const char *format, ...)
 {
-    static const char *const levels[] = {
-        [LEVEL_INFO] = "info", [LEVEL_WARNING] = "warning", [LEVEL_ERROR] = "error"};
     static const int priorities[] = {[LEVEL_INFO] = 6, [LEVEL_WARNING] = 4, [LEVEL_ERROR] = 3};
     char text[MESSAGE_MAX], time[40];
     va_list list;
+    if (level < lowest_level) {
+        json_decref(facts);
+        return;
+    }
     va_start(list, format);
     vsnprintf(text, sizeof text, format, list);
     va_end(list);

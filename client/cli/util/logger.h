@@ -7,10 +7,19 @@
 
 #include <jansson.h>
 
+#include "client/cli/util/args.h"
+
 enum log_level { LEVEL_INFO, LEVEL_WARNING, LEVEL_ERROR };
 
-/* Selects the format of all later events. */
-void logger_start(bool json);
+/* The entry of a command's options that logger_start() reads. */
+#define LOG_LEVEL_OPTION                                                                           \
+    {                                                                                              \
+        "log-level", "LEVEL", "Log only from this level up: info (default), warning or error."     \
+    }
+
+/* Selects the format (--json) and the lowest level (--log-level) of all later events. Returns false
+ * after printing an error. */
+bool logger_start(const struct args *args);
 /* Logs an event. `event` is its stable name for programs. `status` is the error that the event
  * reports, or 0, and becomes the "code" of the JSON object. `facts` holds further members of that
  * object, and this function takes ownership of it; NULL is allowed. */
