@@ -63,6 +63,7 @@ void shard_start(struct shard *shard, const struct file_found *files, size_t cou
                  struct kho_now now)
 {
     shard->server.shared.now = now;
+    shard->server.metrics.started_ns = now.mono_ns;
     health_start(&shard->server.health, now);
     store_start(shard->store, files, count, now);
 }

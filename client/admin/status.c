@@ -9,6 +9,7 @@
  * deadline it reports the responses received so far. */
 #include "client/admin/status.h"
 
+#include "client/admin/status_metrics.h"
 #include "client/rpc/clock_skew.h"
 
 static const char *const status_names[] = {
@@ -20,6 +21,7 @@ static const char *const status_names[] = {
 struct status_node {
     struct map_node node;
     uint64_t stats[STAT_COUNT];
+    struct status_metrics metrics;
     bool responded;
 };
 
@@ -95,6 +97,8 @@ void status_finish(struct client *client, struct admin_call *base, int code, str
     for (uint32_t i = 0; i < status->node_count; i++)
         if (status->results[i].status != 0)
             status->results[i].stat_count = 0;
+    for (uint32_t i = 0; i < status->node_count; i++)
+        status_metrics_publish(&status->nodes[i].metrics, &status->results[i]);
     status->base.call.done.node_status.nodes = status->results;
     status->base.call.done.node_status.count = status->node_count;
 }
@@ -106,7 +110,8 @@ static bool status_is_node_wide(uint32_t stat)
            stat == STAT_scrub_age || stat == STAT_disk_stalled_ms ||
            stat == STAT_writes_stalled_ms || stat == STAT_clock_behind_ms ||
            stat == STAT_clock_ahead_ms || stat == STAT_epochs_behind ||
-           stat == STAT_clients_refused_ms;
+           stat == STAT_clients_refused_ms || stat == STAT_uptime_ms || stat == STAT_disk_total ||
+           stat == STAT_commit_p99_us;
 }
 
 static void status_frame(struct client *client, struct request *request,
@@ -118,6 +123,7 @@ static void status_frame(struct client *client, struct request *request,
     struct status_node *node = &status->nodes[query->node];
     uint64_t *stats = node->stats;
     (void)now;
+    status_metrics_add(&node->metrics, header->count, body, len);
     /* A newer node may report more statistics than this client knows, and an older node fewer. */
     for (uint32_t i = 0; i < header->count && i < STAT_COUNT && len >= WIRE_STAT_VALUE; i++) {
         uint64_t value = query->stats[i] = kho_load64(body);

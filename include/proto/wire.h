@@ -185,7 +185,21 @@
  * unknown), and `epoch` is the cluster's epoch (0 if unknown). Any values are accepted, because a
  * report affects only the node's statistics and log.
  *   request   empty, or { clock_skew_ms 8, epoch 8 }; count 0
- *   response  { value 8 } x count, in the order of KHO_STATS; newer nodes may send more
+ *   response  { value 8 } x count, in the order of KHO_STATS; newer nodes may send more. Then the
+ *             metrics: { version 32, operations 4, reserved 4, commit latency 168 }, and
+ *             { ok 8, refused 8, failed 8, entries 8, latency 168 } x operations
+ *   latency   { sum_us 8, { count 8 } x 20 }
+ *
+ * `version` is the node's release: 1 to 32 characters from '!' to '~', padded with zeros. The
+ * operations are, in this order: write (WRITE, WRITE_LARGE, WRITE_BLOCKS), read, probe, list,
+ * stream and admin (all other requests). `ok`, `refused` and `failed` count the requests that have
+ * finished since the start, by their worst entry (enum kho_request_result). `entries` counts the
+ * records or keys in the requests; for list and stream, those in the responses; for admin, nothing.
+ * Count i of a latency is the number of durations of at most 32 << i microseconds that no earlier
+ * count includes, and the last count has no bound.
+ *
+ * Older nodes send no metrics, and older clients ignore them. A client ignores the reserved field,
+ * further operations and any bytes after them. It treats invalid metrics as absent.
  *
  * MAP has an empty request. The response is the node's map with count 1, or is empty with count 0
  * if the node has no map.
@@ -392,7 +406,10 @@ enum wire_marker_kind {
     X(clock_behind_ms, "how far the clock is behind the cluster's time, if more than 60 s")        \
     X(clock_ahead_ms, "how far the clock is ahead of the cluster's time, if more than 60 s")       \
     X(clients_refused_ms, "how long new clients have been refused, if 10 s or more")               \
-    X(epochs_behind, "how many epochs the node's map is behind the cluster's")
+    X(epochs_behind, "how many epochs the node's map is behind the cluster's")                     \
+    X(uptime_ms, "time since the node started")                                                    \
+    X(disk_total, "size of the data directory's file system in bytes")                             \
+    X(commit_p99_us, "99th percentile of commit latency in the last 1 to 2 minutes; 0 if none")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,

@@ -299,10 +299,12 @@ static void space_query(struct disk *disk, struct op *op)
 {
     struct statvfs fs;
     int result = 0;
-    if (fstatvfs(disk->dir->fd, &fs) != 0)
+    if (fstatvfs(disk->dir->fd, &fs) != 0) {
         result = -errno;
-    else
+    } else {
         op->offset = (uint64_t)fs.f_bavail * fs.f_frsize;
+        op->total_bytes = (uint64_t)fs.f_blocks * fs.f_frsize;
+    }
     op_end(disk, op, result);
 }
 

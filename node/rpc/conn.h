@@ -85,6 +85,7 @@ struct conn {
     uint64_t wait_bytes;      /* the memory or store capacity that the waiting frame needs */
     uint32_t wait_records;
     uint64_t opened_ns;
+    uint64_t received_ns; /* when bytes last arrived while no frame was waiting */
     /* When the client last sent or read bytes that the node was waiting for. */
     uint64_t last_progress_ns;
     uint64_t received_bytes;       /* the total bytes received */

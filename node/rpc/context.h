@@ -3,6 +3,7 @@
 #define KHO_NODE_RPC_CONTEXT_H
 
 #include "node/rpc/conn.h"
+#include "node/rpc/metrics.h"
 
 enum {
     SERVER_READS_MAX = 512,         /* reads in flight per shard */
@@ -101,6 +102,7 @@ struct server {
 
     struct lease lease;
     struct health health;
+    struct metrics metrics;
 
     /* Connections evicted and refused since the last log line, and when the next may be written. */
     uint64_t evictions, refusals, limit_log_ns;

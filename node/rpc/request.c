@@ -59,12 +59,21 @@ struct request *request_begin(struct conn *conn, const struct wire_header *heade
     request->count = header->count;
     request->type = header->type;
     request->flags = header->flags;
+    request->tally = server->metrics.frame;
+    server->metrics.frame_has_request = true;
     server->requests_in_flight++;
     conn_request_began(conn, request->frame_bytes);
     return request;
 }
 
 void request_end(struct request *request)
+{
+    struct server *server = server_of(request->conn);
+    metrics_count(&server->metrics, &request->tally, server->shared.now.mono_ns);
+    request_undo(request);
+}
+
+void request_undo(struct request *request)
 {
     struct conn *conn = request->conn;
     struct server *server = server_of(conn);
@@ -132,7 +141,7 @@ void request_await_commit(struct server *server, struct request *request)
 
 /* --- Responses -------------------------------------------------------------------------------- */
 
-void request_send_status(struct conn *conn, uint8_t type, uint64_t id, int32_t status)
+static void send_status(struct conn *conn, uint8_t type, uint64_t id, int32_t status)
 {
     struct server *server = server_of(conn);
     const struct map *map = store_map(server->store);
@@ -152,8 +161,8 @@ void request_send_status(struct conn *conn, uint8_t type, uint64_t id, int32_t s
     conn_frame_end(conn, 0, status);
 }
 
-void request_send_statuses(struct conn *conn, uint8_t type, uint64_t id, uint32_t count,
-                           const int32_t *statuses)
+static void send_statuses(struct conn *conn, uint8_t type, uint64_t id, uint32_t count,
+                          const int32_t *statuses)
 {
     uint32_t bytes = count * WIRE_STATUS_RESPONSE;
     uint8_t *to = conn_frame_reserve(conn, NULL, type, id, 0, bytes);
@@ -169,4 +178,29 @@ void request_send_statuses(struct conn *conn, uint8_t type, uint64_t id, uint32_
     }
     conn_frame_added(conn, bytes, count);
     conn_frame_end(conn, 0, 0);
+}
+
+void request_send_status(struct conn *conn, uint8_t type, uint64_t id, int32_t status)
+{
+    metrics_note_statuses(&server_of(conn)->metrics.frame, &status, 1);
+    send_status(conn, type, id, status);
+}
+
+void request_send_statuses(struct conn *conn, uint8_t type, uint64_t id, uint32_t count,
+                           const int32_t *statuses)
+{
+    metrics_note_statuses(&server_of(conn)->metrics.frame, statuses, count);
+    send_statuses(conn, type, id, count, statuses);
+}
+
+void request_respond(struct request *request, int32_t status)
+{
+    metrics_note_statuses(&request->tally, &status, 1);
+    send_status(request->conn, request->type, request->id, status);
+}
+
+void request_respond_statuses(struct request *request, const int32_t *statuses)
+{
+    metrics_note_statuses(&request->tally, statuses, request->count);
+    send_statuses(request->conn, request->type, request->id, request->count, statuses);
 }

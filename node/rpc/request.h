@@ -15,6 +15,7 @@ struct request {
     uint16_t count;
     uint8_t type;
     uint8_t flags;
+    struct tally tally;     /* what request_end() counts */
     uint64_t sequence;      /* WRITE, FLUSH: the commit that must be durable before the response */
     int32_t *statuses;      /* one per entry; NULL if all are 0 */
     int32_t error;          /* the error for the whole request, or 0 */
@@ -48,8 +49,11 @@ struct request {
  * exhausted. */
 struct request *request_begin(struct conn *conn, const struct wire_header *header);
 /* Releases the request's memory, stops counting it towards the connection's limits, and returns it
- * to the pool. */
+ * to the pool. The request is counted in the metrics. */
 void request_end(struct request *request);
+/* Like request_end(), for a request whose frame must wait. It is not counted in the metrics,
+ * because the frame will be dispatched again. */
+void request_undo(struct request *request);
 /* Allocates the request's body from the buffer budget. `large` is set for a WRITE_LARGE value,
  * which also counts in budget.large_used. Returns false if there is no memory now. */
 bool request_body_allocate(struct request *request, uint32_t size, bool large);
@@ -61,14 +65,14 @@ void request_body_release(struct request *request);
 /* Sends a response that has no entries, with `status` for the whole request. KHO_EEPOCHOLD is sent
  * with the current map, unless the connection has too many unsent bytes. */
 void request_send_status(struct conn *conn, uint8_t type, uint64_t id, int32_t status);
-static inline void request_respond(struct request *request, int32_t status)
-{
-    request_send_status(request->conn, request->type, request->id, status);
-}
 /* Sends a response of `count` entries, each a 4-byte status and 4 reserved bytes. If `statuses` is
  * NULL, all are 0. */
 void request_send_statuses(struct conn *conn, uint8_t type, uint64_t id, uint32_t count,
                            const int32_t *statuses);
+/* The two functions above respond to the frame that is being dispatched. These two do the same for
+ * a request from the pool. */
+void request_respond(struct request *request, int32_t status);
+void request_respond_statuses(struct request *request, const int32_t *statuses);
 
 /* Holds back the response to a write or flush until the commit with the number request->sequence is
  * durable. */

@@ -177,6 +177,29 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
     return FRAME_MALFORMED;
 }
 
+static enum frame_result serve_frame(struct server *server, struct conn *conn,
+                                     const struct wire_header *header, const uint8_t *frame)
+{
+    if (header->type != WIRE_DATA) {
+        if (!server->stopping && !backpressure_check(server, conn, header))
+            return FRAME_WAIT;
+        int status = server->stopping ? KHO_ESTOPPING : check_epoch(server, header);
+        if (status == KHO_EBEHIND)
+            health_epoch_seen(server, header->epoch);
+        if (status < 0) {
+            request_send_status(conn, header->type, header->request, status);
+            return FRAME_DONE;
+        }
+    }
+    const uint8_t *body = frame + KHO_FRAME_HEADER;
+    uint32_t len = header->length - KHO_FRAME_HEADER;
+    if (is_user_request(header, body, len)) {
+        server->shared.last_user_request_ns = server->shared.now.mono_ns;
+        conn->admin = false;
+    }
+    return call_handler(conn, header, body, len);
+}
+
 static enum frame_result dispatch_frame(struct server *server, struct conn *conn,
                                         const uint8_t *frame, int *ret_code)
 {
@@ -189,24 +212,15 @@ static enum frame_result dispatch_frame(struct server *server, struct conn *conn
         return FRAME_MALFORMED;
     }
     *ret_code = KHO_EMALFORMED;
-    if (header.type != WIRE_DATA) {
-        if (!server->stopping && !backpressure_check(server, conn, &header))
-            return FRAME_WAIT;
-        status = server->stopping ? KHO_ESTOPPING : check_epoch(server, &header);
-        if (status == KHO_EBEHIND)
-            health_epoch_seen(server, header.epoch);
-        if (status < 0) {
-            request_send_status(conn, header.type, header.request, status);
-            return FRAME_DONE;
-        }
-    }
-    const uint8_t *body = frame + KHO_FRAME_HEADER;
-    uint32_t len = header.length - KHO_FRAME_HEADER;
-    if (is_user_request(&header, body, len)) {
-        server->shared.last_user_request_ns = server->shared.now.mono_ns;
-        conn->admin = false;
-    }
-    return call_handler(conn, &header, body, len);
+    struct metrics *metrics = &server->metrics;
+    metrics_frame_begin(metrics, &header, conn->received_ns);
+    enum frame_result result = serve_frame(server, conn, &header, frame);
+    if (result == FRAME_MALFORMED)
+        metrics_note_error(&metrics->frame, KHO_EMALFORMED);
+    /* DATA frames are part of a WRITE_LARGE request. */
+    if (result != FRAME_WAIT && !metrics->frame_has_request && header.type != WIRE_DATA)
+        metrics_count(metrics, &metrics->frame, server->shared.now.mono_ns);
+    return result;
 }
 
 /* Handles the complete frames at the start of `bytes`, and returns the number of bytes consumed. It
@@ -251,6 +265,8 @@ static void buffer_input(struct conn *conn, const uint8_t *bytes, size_t len)
 /* A buffered partial frame is completed first. The remaining bytes are handled without copying. */
 void dispatch_bytes(struct server *server, struct conn *conn, const uint8_t *bytes, size_t len)
 {
+    if (len > 0 && conn->wait_reason == CONN_WAIT_NOTHING)
+        conn->received_ns = server->shared.now.mono_ns;
     while (conn->input_len > 0 && conn->phase == CONN_OPEN &&
            conn->wait_reason == CONN_WAIT_NOTHING) {
         int frame = wire_frame_length(conn_input(conn), conn->input_len);

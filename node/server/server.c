@@ -194,8 +194,12 @@ static void end_closed_requests(struct server *server)
     struct queue *link;
     while ((link = queue_pop(&server->shared.closed)) != NULL) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, closed_link);
-        while (!queue_empty(&conn->incoming_values))
-            request_end(KHO_CONTAINER_OF(conn->incoming_values.next, struct request, link));
+        while (!queue_empty(&conn->incoming_values)) {
+            struct request *request =
+                KHO_CONTAINER_OF(conn->incoming_values.next, struct request, link);
+            metrics_note_error(&request->tally, KHO_ECANCELED);
+            request_end(request);
+        }
         if (conn->phase != CONN_CLOSING)
             continue;
         handle_read_cancel_large(conn);

@@ -607,6 +607,7 @@ static void space_checked(struct store *store, const struct op *op, struct kho_n
     if (op->result < 0)
         return;
     shared->disk_free = op->offset;
+    shared->disk_total = op->total_bytes;
     store_memory_check(store, now);
     /* Allow another attempt to create a segment, even after ENOSPC, because space may have been
      * freed since. */
@@ -683,6 +684,7 @@ static void housekeeping(struct store *store, struct kho_now now)
         if (now.mono_ns >= empty_commit_due(store))
             log_write_empty_commit(&store->log, now);
         space_check(store, now);
+        commit_latency_advance(&store->log.latency, now.mono_ns);
         segment_preallocate(store, now);
         segment_throttle(store, now);
         checkpoint_schedule(store, now);

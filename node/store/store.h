@@ -14,6 +14,7 @@
 
 #include <proto/map.h>
 #include <proto/wire.h>
+#include <proto/wire_metrics.h>
 
 #include "node/base/config.h"
 #include "node/base/env.h"
@@ -45,6 +46,8 @@ void store_stop_timeout(struct store *store, struct kho_now now);
 uint64_t store_deadline(const struct store *store);
 /* Adds the store's statistics to `stats`, which has STAT_COUNT elements. */
 void store_stats(const struct store *store, uint64_t *stats);
+/* Returns the durations of all commits since the start. The store owns the histogram. */
+const struct kho_latency *store_commit_latency(const struct store *store);
 /* Adds only the statistics that are health conditions (health.h), which is cheap. */
 void store_health_stats(const struct store *store, uint64_t *stats);
 

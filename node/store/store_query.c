@@ -247,6 +247,8 @@ void store_stats(const struct store *store, uint64_t *stats)
     stats[STAT_memory_bytes] += shared->env->memory_bytes;
     stats[STAT_memory_max] += shared->env->memory_max;
     stats[STAT_disk_free] += shared->disk_free == UINT64_MAX ? 0 : shared->disk_free;
+    stats[STAT_disk_total] += shared->disk_total;
+    stats[STAT_commit_p99_us] += commit_latency_p99_us(&store->log.latency);
     stats[STAT_damaged_blocks] += manifest_damage_count(manifest);
     stats[STAT_damaged_values] += shared->damaged_values;
     for (uint32_t i = 0; i < manifest->markers.count; i++)
@@ -268,6 +270,11 @@ void store_stats(const struct store *store, uint64_t *stats)
     stats[STAT_scrubbed_bytes] += store->scrub.bytes;
     stats[STAT_scrub_age] = kho_max(stats[STAT_scrub_age], scrub_age(&store->scrub));
     store_health_stats(store, stats);
+}
+
+const struct kho_latency *store_commit_latency(const struct store *store)
+{
+    return &store->log.latency.total;
 }
 
 void store_health_stats(const struct store *store, uint64_t *stats)

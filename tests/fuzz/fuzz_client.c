@@ -12,6 +12,7 @@
 
 #include "client/client.h"
 #include <proto/wire_codec.h>
+#include <proto/wire_metrics.h>
 
 enum { NODES = 3, PARTITIONS = 4, CONNS = 256, CALLS = 3, STEPS_MAX = 20000, BODY_MAX = 4096 };
 enum { DEADLINE_MS = 400, RESPONSES_MAX = 200 };
@@ -308,7 +309,9 @@ static size_t correct_response(struct wire_header *header, const uint8_t *body, 
     case WIRE_STATUS:
         header->count = STAT_COUNT;
         memset(to, 0, (size_t)STAT_COUNT * WIRE_STAT_VALUE);
-        return (size_t)STAT_COUNT * WIRE_STAT_VALUE;
+        wire_metrics_encode(&(struct wire_metrics){.version = "1.2.3"},
+                            to + (size_t)STAT_COUNT * WIRE_STAT_VALUE);
+        return (size_t)STAT_COUNT * WIRE_STAT_VALUE + WIRE_METRICS;
     default:
         return 0;
     }

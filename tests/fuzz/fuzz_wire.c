@@ -6,6 +6,7 @@
 #include <proto/map.h>
 #include <proto/value_codec.h>
 #include <proto/wire_codec.h>
+#include <proto/wire_metrics.h>
 
 static volatile uint64_t g_sink;
 static uint8_t g_chunk[KHO_CHUNK_MAX];
@@ -301,10 +302,27 @@ static int response_header(const struct wire_header *header, const uint8_t *from
     }
 }
 
+/* Decodes the metrics that follow the statistics of a STATUS response. */
+static void status_metrics(const struct wire_header *header, const uint8_t *body, size_t len)
+{
+    struct wire_metrics metrics;
+    size_t at = (size_t)header->count * WIRE_STAT_VALUE;
+    if (at > len || !wire_metrics_decode(body + at, len - at, &metrics))
+        return;
+    for (const char *c = metrics.version; *c != '\0'; c++)
+        KHO_ASSERT(*c > ' ' && *c <= '~');
+    wire_metrics_encode(&metrics, g_again);
+    /* The number of operations and the reserved field need not survive. */
+    memcpy(g_again + WIRE_VERSION_MAX, body + at + WIRE_VERSION_MAX, 8);
+    same(body + at, WIRE_METRICS);
+}
+
 static void entries(const struct wire_header *header, const uint8_t *body, size_t len)
 {
     size_t at = 0;
     int n = 1;
+    if (header->type == WIRE_STATUS)
+        status_metrics(header, body, len);
     for (uint32_t i = 0; i < header->count && n > 0; i++, at += (size_t)n)
         if ((n = request_entry(header, body + at, len - at)) < 0)
             break;
@@ -484,6 +502,10 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         break;
     case 6:
         len = seed_list_response(body);
+        break;
+    case 13:
+        wire_metrics_encode(&(struct wire_metrics){.version = "1.2.3"}, body + WIRE_STAT_VALUE);
+        len = WIRE_STAT_VALUE + WIRE_METRICS;
         break;
     case 15:
         len = record_encode_header(seed_record(true), body);

@@ -29,7 +29,17 @@ void handle_status_stats(const struct server *server, uint64_t *stats)
     stats[STAT_durable_sequence] = store_durable(server->store);
     stats[STAT_epoch] = map != NULL ? map->epoch : 0;
     stats[STAT_requests_refused] = server->refused_count;
+    stats[STAT_uptime_ms] = (server->shared.now.mono_ns - server->metrics.started_ns) / 1000000u;
     health_stats(server, stats);
+}
+
+static void status_encode_metrics(const struct server *server, uint8_t *to)
+{
+    _Static_assert(sizeof KHO_VERSION <= WIRE_VERSION_MAX + 1, "the version must fit in STATUS");
+    struct wire_metrics metrics = {.version = KHO_VERSION,
+                                   .commit_latency = *store_commit_latency(server->store)};
+    memcpy(metrics.operations, server->metrics.operations, sizeof metrics.operations);
+    wire_metrics_encode(&metrics, to);
 }
 
 enum frame_result handle_status(struct conn *conn, const struct wire_header *header,
@@ -51,12 +61,13 @@ enum frame_result handle_status(struct conn *conn, const struct wire_header *hea
     }
     handle_status_stats(server, stats);
     health_check(server); /* so that the log is consistent with the response */
-    uint32_t bytes = STAT_COUNT * WIRE_STAT_VALUE;
+    uint32_t bytes = STAT_COUNT * WIRE_STAT_VALUE + WIRE_METRICS;
     uint8_t *to = conn_frame_reserve(conn, NULL, header->type, header->request, 0, bytes);
     if (to == NULL)
         return FRAME_DONE;
     for (uint32_t i = 0; i < STAT_COUNT; i++)
         kho_store64(to + (size_t)i * WIRE_STAT_VALUE, stats[i]);
+    status_encode_metrics(server, to + bytes - WIRE_METRICS);
     conn_frame_added(conn, bytes, STAT_COUNT);
     conn_frame_end(conn, 0, 0);
     return FRAME_DONE;
@@ -282,8 +293,7 @@ static void marker_clear_finish(struct request *request)
 {
     if (request->pending_count > 0)
         return;
-    request_send_statuses(request->conn, request->type, request->id, request->count,
-                          request->statuses);
+    request_respond_statuses(request, request->statuses);
     request_end(request);
 }
 
@@ -350,6 +360,7 @@ enum frame_result handle_discard(struct conn *conn, const struct wire_header *he
         int status = store_discard(server->store, query.collection, query.partition, query.hash,
                                    query.version, server->shared.now);
         accepted += query.accepted && status == 0;
+        metrics_note_statuses(&server->metrics.frame, &status, 1);
         kho_store32(to + (size_t)i * WIRE_STATUS_RESPONSE, (uint32_t)status);
         kho_store32(to + (size_t)i * WIRE_STATUS_RESPONSE + 4, 0);
     }

@@ -95,7 +95,7 @@ static enum frame_result large_begin(struct conn *conn, const struct wire_header
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
     if (!request_body_allocate(request, size, true)) {
-        request_end(request);
+        request_undo(request);
         conn->wait_bytes = size;
         return backpressure_wait(conn, CONN_WAIT_LARGE);
     }
@@ -154,7 +154,7 @@ static void large_write(struct conn *conn, struct request *request)
                          : KHO_ECHECKSUM;
         request_body_release(request);
         if (status != 0)
-            request_send_statuses(conn, request->type, request->id, 1, &status);
+            request_respond_statuses(request, &status);
     } else {
         request_respond(request, status);
     }

@@ -83,6 +83,9 @@ static void list_write(struct request *request, const struct wire_list_entry *en
     if (record != NULL)
         record_encode(record, to + WIRE_LIST_ENTRY);
     conn_frame_added(request->conn, bytes, 1);
+    request->tally.entries++;
+    if (entry->state == WIRE_VALUE_UNKNOWN)
+        metrics_note_error(&request->tally, KHO_EDAMAGED);
     struct wire_list_header header = {0};
     list_cursor_after(entry, &header.next_partition, &header.next_fingerprint);
     list_set_header(request, &header);

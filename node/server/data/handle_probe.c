@@ -15,10 +15,16 @@ static void probe_check(struct conn *conn, struct access_policy *policy,
                         struct wire_probe_response *response)
 {
     int status = access_policy(conn, policy, query->collection, ACCESS_READ);
-    if (status == KHO_ENOCOLLECTION)
+    struct tally *tally = &server_of(conn)->metrics.frame;
+    if (status == KHO_ENOCOLLECTION) {
         *response = (struct wire_probe_response){.state = WIRE_ABSENT};
-    else if (status < 0 || !access_is_replica(server_of(conn), query->partition, policy->replicas))
+    } else if (status < 0 ||
+               !access_is_replica(server_of(conn), query->partition, policy->replicas)) {
         *response = (struct wire_probe_response){.state = WIRE_UNKNOWN};
+        metrics_note_error(tally, KHO_ENOTREPLICA);
+    } else if (response->state == WIRE_UNKNOWN) {
+        metrics_note_error(tally, KHO_EUNKNOWN);
+    }
 }
 
 static void probe_group(struct conn *conn, struct access_policy *policy, const uint8_t *body,

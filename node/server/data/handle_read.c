@@ -17,6 +17,8 @@
 #include "node/rpc/access.h"
 #include "node/rpc/request.h"
 
+#include <errno.h>
+
 /* The limit on unsent bytes while a large value is being sent. */
 enum { LARGE_UNSENT_MAX = 512 << 10 };
 enum { READ_DATA_MAX = KHO_FRAME_MAX - KHO_FRAME_HEADER };
@@ -41,6 +43,8 @@ static void read_emit_entry(struct request *request, const struct wire_read_resp
 {
     struct conn *conn = request->conn;
     uint32_t bytes = WIRE_READ_RESPONSE + response->record_len;
+    if (response->status != 0)
+        metrics_note_error(&request->tally, response->status);
     uint8_t *to = conn_frame_reserve(conn, request, WIRE_READ, request->id, 0, bytes);
     if (to == NULL)
         return;
@@ -486,6 +490,7 @@ enum frame_result handle_read(struct conn *conn, const struct wire_header *heade
     if (!read_serve_cached(request, body, len)) {
         /* The client reconnects and retries. */
         conn_abort(conn);
+        metrics_note_error(&request->tally, -ENOMEM);
         request->pending_count = 0;
     }
     if (request->pending_count > 0) {

@@ -103,7 +103,7 @@ enum frame_result handle_stream(struct conn *conn, const struct wire_header *hea
         return backpressure_wait(conn, CONN_WAIT_POOL);
     request->release = stream_release;
     if (!request_body_allocate(request, map->partitions, false)) {
-        request_end(request);
+        request_undo(request);
         conn->wait_bytes = map->partitions;
         conn->wait_may_use_reserve = true;
         return backpressure_wait(conn, CONN_WAIT_BUDGET);
@@ -140,6 +140,7 @@ static void stream_write(struct request *request, const struct store_stream_bloc
     wire_block_header_encode(&header, to);
     memcpy(to + WIRE_BLOCK_HEADER, block->stored, block->stored_len);
     conn_frame_added(conn, bytes, block->records);
+    request->tally.entries += block->records;
     request->page_bytes += block->raw_len;
     request->page_entries++;
 }

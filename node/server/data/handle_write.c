@@ -11,6 +11,7 @@
  * it is KHO_EEPOCHOLD, because a write accepted in an older epoch must not be acknowledged (R5). */
 #include "node/server/data/handle_write.h"
 
+#include <errno.h>
 #include <proto/value_codec.h>
 
 /* Decodes all entries of a frame into server->entries. Returns 0 or KHO_EMALFORMED. */
@@ -134,6 +135,7 @@ void handle_write_await(struct request *request, uint64_t sequence, uint32_t ref
             /* No correct response is possible without the statuses. The client reconnects and
              * retries. */
             conn_abort(conn);
+            metrics_note_error(&request->tally, -ENOMEM);
             request_end(request);
             return;
         }
@@ -177,8 +179,7 @@ static int32_t write_fail(struct request *request)
         server->statuses[i] = request->statuses != NULL && request->statuses[i] != 0
                                   ? request->statuses[i]
                                   : KHO_EREADONLY;
-    request_send_statuses(request->conn, request->type, request->id, request->count,
-                          server->statuses);
+    request_respond_statuses(request, server->statuses);
     return 0;
 }
 
@@ -191,7 +192,7 @@ static void write_respond(struct request *request, bool durable)
     else if (!durable)
         status = write_fail(request);
     else if (request->type != WIRE_FLUSH)
-        request_send_statuses(conn, request->type, request->id, request->count, request->statuses);
+        request_respond_statuses(request, request->statuses);
     if (status != 0 || (durable && request->type == WIRE_FLUSH))
         request_respond(request, status);
     request_end(request);

@@ -515,6 +515,7 @@ static bool commit_start(struct log *log, struct commit *c, struct kho_now now)
     header.zero_sectors = zero_sectors(c->buffer + SECTOR, c->length - SECTOR);
     commit_header_encode(&header, &log->shared->manifest.identity, c->buffer, &log->predecessor);
     c->state = COMMIT_IN_FLIGHT;
+    c->started_ns = now.mono_ns;
     queue_push(&log->in_flight, &c->link);
     log->in_flight_count++;
     c->op = (struct op){.flags = KHO_MUTATION(commit_not_synced) ? 0 : OP_WRITE_DURABLE,

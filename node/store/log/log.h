@@ -16,6 +16,7 @@
 #ifndef KHO_NODE_STORE_LOG_LOG_H
 #define KHO_NODE_STORE_LOG_LOG_H
 
+#include "node/store/log/commit_latency.h"
 #include "node/store/state/state.h"
 
 enum {
@@ -78,6 +79,7 @@ struct commit {
     uint32_t segment;       /* slot in the segment table */
     uint64_t offset;
     uint32_t length;
+    uint64_t started_ns; /* when its write began */
     struct op op;
 };
 
@@ -124,6 +126,7 @@ struct log {
     uint64_t commits_applied, bytes_applied, records_applied, footer_bytes_written;
     /* Totals without compaction's copies. The bytes are counted as they are stored in commits. */
     uint64_t records_accepted, bytes_accepted;
+    struct commit_latency latency;
 };
 #define LOG_NO_SEGMENT UINT32_MAX
 

@@ -226,6 +226,7 @@ void log_completed(struct log *log, struct op *op, struct kho_now now)
         return;
     }
     c->state = COMMIT_DONE;
+    commit_latency_record(&log->latency, c->started_ns, now.mono_ns);
     if (KHO_MUTATION(applied_out_of_order) && c->applied == 0)
         apply_commit(log, c);
     apply_completed(log, now);

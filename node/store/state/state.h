@@ -51,6 +51,7 @@ struct store_state {
     bool manifest_dirty;         /* the manifest has changed since its last write began */
     uint64_t durable_generation; /* newest manifest generation written since startup */
     uint64_t disk_free;          /* free bytes at the last check; UINT64_MAX before the first */
+    uint64_t disk_total;         /* the file system's size at that check; 0 before the first */
     struct map map;              /* the current map; `bytes` is NULL if there is none */
     int self;                    /* this node's index in the map, or -1 */
     uint64_t epoch;              /* of the current map, or 0 */

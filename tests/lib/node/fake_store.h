@@ -218,6 +218,12 @@ void store_stats(const struct store *store, uint64_t *stats)
     stats[STAT_reads] += store->reads_begun;
     store_health_stats(store, stats);
 }
+const struct kho_latency *store_commit_latency(const struct store *store)
+{
+    static const struct kho_latency none;
+    (void)store;
+    return &none;
+}
 void store_health_stats(const struct store *store, uint64_t *stats)
 {
     stats[STAT_suspect] += store_suspect(store);

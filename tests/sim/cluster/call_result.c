@@ -17,6 +17,16 @@ static char *copy_string(const char *text)
     return text != NULL ? copy_bytes(text, strlen(text)) : NULL;
 }
 
+static void copy_metrics(const struct kho_node_status *from, struct kho_node_status *to)
+{
+    if (from->version == NULL)
+        return;
+    to->version = copy_string(from->version);
+    to->commit_latency = copy_bytes(from->commit_latency, sizeof *from->commit_latency);
+    to->operation_count = from->operation_count;
+    to->operations = copy_bytes(from->operations, from->operation_count * sizeof *from->operations);
+}
+
 void call_result_fini(struct call_result *result)
 {
     /* If the caller has given up waiting, the call is still in flight although its result is about
@@ -37,6 +47,9 @@ void call_result_fini(struct call_result *result)
         if (result->nodes != NULL) {
             free((void *)(uintptr_t)result->nodes[i].name);
             free((void *)(uintptr_t)result->nodes[i].stats);
+            free((void *)(uintptr_t)result->nodes[i].version);
+            free((void *)(uintptr_t)result->nodes[i].commit_latency);
+            free((void *)(uintptr_t)result->nodes[i].operations);
         }
     }
     free(result->results);
@@ -107,6 +120,7 @@ static void copy_completion(struct call_result *result, const struct client_done
                                          .map_conflict = done->node_status.nodes[i].map_conflict};
             result->nodes[i].stats =
                 copy_bytes(done->node_status.nodes[i].stats, STAT_COUNT * sizeof(uint64_t));
+            copy_metrics(&done->node_status.nodes[i], &result->nodes[i]);
         }
         break;
     case CLIENT_MEMBER:

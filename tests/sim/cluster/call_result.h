@@ -21,7 +21,7 @@ struct call_result {
     int list_done;
     struct kho_verify_result *verify; /* `count` entries; names are copies */
     struct kho_digest *digests;
-    /* Only name, status, epoch, map_conflict and stats are filled in. */
+    /* Only name, status, epoch, map_conflict, stats, version and the metrics are filled in. */
     struct kho_node_status *nodes;
     struct kho_repair_result repair;
     struct kho_node_change_result node_change;

@@ -181,6 +181,7 @@ static int32_t perform_op(struct vdisk *disk, struct io *io)
         return 0;
     case OP_SPACE:
         op->offset = space_free(disk);
+        op->total_bytes = disk->faults.space_max;
         return 0;
     default:
         return perform_file_op(disk, io, vdisk_handle(disk, &io->submitted_op)->inode);

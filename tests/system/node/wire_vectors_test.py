@@ -120,6 +120,15 @@ def cluster_map():
     return data[:32] + xxh128_canonical(data[48:], xxh64(data[:32])) + data[48:]
 
 
+def status_metrics():
+    """The numbers count up from 1."""
+    WIRE.says("{ version 32, operations 4, reserved 4, commit latency 168 }, and "
+              "{ ok 8, refused 8, failed 8, entries 8, latency 168 } x operations "
+              "latency { sum_us 8, { count 8 } x 20 }")
+    numbers = b"".join((n + 1).to_bytes(8, "little") for n in range(21 + 6 * (4 + 21)))
+    return b"1.2.3".ljust(32, b"\0") + (6).to_bytes(4, "little") + bytes(4) + numbers
+
+
 WIRE.says("72 8 map_hash bytes 32 to 39 of the map")
 MAP_HASH = cluster_map()[32:40]
 MAP_FIELDS = ((24, 8, "epoch", 7), (32, 8, "map_hash", MAP_HASH))
@@ -137,6 +146,7 @@ built = {
     "map": cluster_map(),
     "record": record(b"key", b"value"),
     "tombstone": record(b"key", None),
+    "status_metrics": status_metrics(),
     "map_request": frame(12, 0, b""),
     "write_request": frame(2, 1, record(b"key", b"value"), *MAP_FIELDS,
                            (40, 16, "cluster", CLUSTER)),

@@ -6,12 +6,13 @@
 #include <ctype.h>
 #include <proto/map.h>
 #include <proto/wire_codec.h>
+#include <proto/wire_metrics.h>
 #include <stdio.h>
 
 static const uint64_t WALL_MS = 1700000000000;
 
 struct vector {
-    uint8_t bytes[512];
+    uint8_t bytes[2048];
     size_t len;
 };
 
@@ -152,12 +153,37 @@ static void map_of_format_4(void **state)
     assert_int_equal(collection.separator, KHO_NO_SEPARATOR);
 }
 
+static struct kho_latency latency_from(uint64_t first)
+{
+    struct kho_latency latency = {.sum_us = first};
+    for (unsigned i = 0; i < KHO_LATENCY_BUCKETS; i++)
+        latency.buckets[i] = first + 1 + i;
+    return latency;
+}
+
+/* The numbers in the golden metrics count up from 1, so each field has its own value. */
+static void status_metrics(void **state)
+{
+    (void)state;
+    uint8_t bytes[WIRE_METRICS];
+    struct wire_metrics decoded, metrics = {.version = "1.2.3", .commit_latency = latency_from(1)};
+    for (uint64_t i = 0, n = 22; i < WIRE_OPERATIONS; i++, n += 25)
+        metrics.operations[i] = (struct kho_operation_stats){
+            .requests = {n, n + 1, n + 2}, .entries = n + 3, .latency = latency_from(n + 4)};
+    wire_metrics_encode(&metrics, bytes);
+    expect_vector("status_metrics", bytes, sizeof bytes);
+    assert_true(wire_metrics_decode(bytes, sizeof bytes, &decoded));
+    wire_metrics_encode(&decoded, bytes);
+    expect_vector("status_metrics", bytes, sizeof bytes);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(hellos),
         cmocka_unit_test(records_and_frames),
         cmocka_unit_test(map_of_format_4),
+        cmocka_unit_test(status_metrics),
     };
     return cmocka_run_group_tests_name("wire_vectors", tests, NULL, NULL);
 }
