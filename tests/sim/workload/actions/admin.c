@@ -9,7 +9,7 @@
 
 #include "tests/sim/workload/actions/membership.h"
 
-struct admin_call {
+struct admin_action {
     struct call_result result;
     struct workload *w;
     enum kho_node_verb verb; /* for CLIENT_MEMBER */
@@ -32,7 +32,8 @@ struct sim_client *admin_pick_client(struct workload *w)
  * - KHO_EEPOCHOLD is internal to the client.
  * - etcd never loses the map, so KHO_EETCDMAP is allowed only after a wipe: a wiped node may have
  *   handed the authority to etcd without any other node knowing. */
-static void admin_call_check(const struct admin_call *admin_call, const struct call_result *result)
+static void admin_call_check(const struct admin_action *admin_call,
+                             const struct call_result *result)
 {
     struct workload *w = admin_call->w;
     bool already_exists =
@@ -69,7 +70,7 @@ static bool may_need_another_rebalance(enum kho_node_verb verb, const struct cal
 
 static void admin_call_done(struct call_result *result, void *arg)
 {
-    struct admin_call *admin_call = arg;
+    struct admin_action *admin_call = arg;
     struct workload *w = admin_call->w;
     bool readmit = result->verb == CLIENT_READMIT;
     bool readmitted = !result->crashed && (result->status == 0 || result->status == -EALREADY);
@@ -96,9 +97,9 @@ static void admin_call_done(struct call_result *result, void *arg)
         readmit_soon(w);
 }
 
-static struct admin_call *admin_call_make(struct workload *w)
+static struct admin_action *admin_call_make(struct workload *w)
 {
-    struct admin_call *admin_call = calloc(1, sizeof *admin_call);
+    struct admin_action *admin_call = calloc(1, sizeof *admin_call);
     KHO_ASSERT(admin_call != NULL);
     admin_call->w = w;
     admin_call->result.on_done = admin_call_done;
@@ -109,7 +110,7 @@ static struct admin_call *admin_call_make(struct workload *w)
 }
 
 /* Frees the call if its submission failed. Returns true if it has started. */
-static bool admin_call_check_started(struct admin_call *admin_call, int rc)
+static bool admin_call_check_started(struct admin_action *admin_call, int rc)
 {
     if (rc == 0)
         return true;
@@ -125,7 +126,7 @@ void admin_repair(struct workload *w)
         return;
     sim_trace(w->sim, "admin: client %u repairs", sim_client->index);
     sim_fault(w->sim, SIM_FAULT_repair);
-    struct admin_call *admin_call = admin_call_make(w);
+    struct admin_action *admin_call = admin_call_make(w);
     admin_call_check_started(admin_call, submit_repair(&admin_call->result, sim_client, NULL));
 }
 
@@ -148,12 +149,12 @@ void admin_create_or_drop_collection(struct workload *w)
         for (size_t i = 0; i < KHO_COUNT_OF(items); i++)
             items[i] = (struct kho_item){
                 .key = &"ABCDEFGH"[i], .key_len = 1, .value = "gone soon", .value_len = 9};
-        struct admin_call *admin_call = admin_call_make(w);
+        struct admin_action *admin_call = admin_call_make(w);
         admin_call_check_started(admin_call,
                                  submit_records(&admin_call->result, sim_client, CLIENT_PUT, name,
                                                 items, KHO_COUNT_OF(items), w->plan.deadline_ms));
     }
-    struct admin_call *admin_call = admin_call_make(w);
+    struct admin_action *admin_call = admin_call_make(w);
     map_changes_add(&w->map_changes, MAP_FIELD_COLLECTION, name, !drop);
     admin_call_check_started(
         admin_call,
@@ -174,7 +175,7 @@ void admin_set_authority(struct workload *w)
     bool to_etcd = !map_in_etcd(map) || rng_below(&w->admin_rng, 4) == 0;
     sim_trace(w->sim, "admin: client %u makes %s the map authority", sim_client->index,
               to_etcd ? "etcd" : authority.name);
-    struct admin_call *admin_call = admin_call_make(w);
+    struct admin_action *admin_call = admin_call_make(w);
     admin_call->to_etcd = to_etcd;
     map_changes_add(&w->map_changes, MAP_FIELD_ETCD, NULL, to_etcd);
     admin_call_check_started(admin_call, submit_set_authority(&admin_call->result, sim_client,
@@ -213,7 +214,7 @@ static void record_membership_change(struct workload *w, const struct kho_node_c
 void admin_submit_node_change(struct workload *w, struct sim_client *sim_client,
                               const struct kho_node_change *change)
 {
-    struct admin_call *admin_call = admin_call_make(w);
+    struct admin_action *admin_call = admin_call_make(w);
     const struct map *map = client_map(sim_client->client);
     admin_call->verb = change->verb;
     admin_call->node_in_client_map =
@@ -237,7 +238,7 @@ static void readmit_try(void *owner, uint64_t arg)
         readmit_soon(w);
         return;
     }
-    struct admin_call *admin_call = admin_call_make(w);
+    struct admin_action *admin_call = admin_call_make(w);
     if (!admin_call_check_started(admin_call,
                                   submit_readmit(&admin_call->result, sim_client,
                                                  w->cluster->nodes[w->weak_node].name, 3000)))
