@@ -1,0 +1,256 @@
+"""The status page shows each state of a cluster in both languages and at both sizes, escapes names,
+and never presents stale data as current.
+
+A small server stands in for the monitor, so that the page also gets documents that a real cluster
+does not produce on demand. `--screenshots DIR` saves an image of each state.
+"""
+
+import http.server
+import json
+import math
+import os
+import re
+import threading
+import time
+
+from browser import DESKTOP, PHONE, Browser
+from harness import check, done, options, say, wait_for
+
+OPTIONS = options(screenshots="")
+ROOT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "..", "..")
+FILES = {"": ("index.html", "text/html"), "page.css": ("page.css", "text/css"),
+         "page.js": ("page.js", "text/javascript")}
+PREFIX = "/behind/a/proxy/"  # only relative URLs work here
+NOW, GIB = int(time.time() * 1000), 1 << 30
+FIVE = {"hn1": "hanoi", "hn2": "hanoi", "dn1": "danang", "dn2": "danang", "hcm1": "hcm"}
+browser = Browser()
+served = None  # the content of status.json; None makes the request fail
+
+
+def source(name):
+    with open(os.path.join(ROOT, name), encoding="utf-8") as file:
+        return file.read()
+
+
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        name = self.path.split("?")[0].removeprefix(PREFIX)
+        code, kind, body = 204, "text/plain", ""
+        if name in FILES:
+            code, kind, body = 200, FILES[name][1], source("client/cli/monitor/page/" + FILES[name][0])
+        elif name == "status.json":
+            code, kind, body = 200 if served else 502, "application/json", json.dumps(served)
+        self.send_response(code)
+        self.send_header("Content-Type", kind + "; charset=utf-8")
+        self.send_header("Content-Security-Policy", "default-src 'self'; img-src data:")
+        self.end_headers()
+        self.wfile.write(body.encode())
+
+    def log_message(self, *args):
+        pass
+
+
+def healthy(zones=None):
+    """Returns the status.json of a healthy cluster with an hour of history."""
+    nodes = [{"name": name, "zone": zone, "address": "10.0.0.%d" % i, "port": 7701, "state": "up",
+              "reachable": True, "conditions": [], "version": "0.2.0", "safe_to_stop": True,
+              "stats": {"disk_total": 900 * GIB, "disk_free": (540 - i * 37 % 90) * GIB,
+                        "memory_bytes": (11 + i % 3) * GIB, "memory_max": 32 * GIB,
+                        "commit_p99_us": 900 + 130 * i}}
+             for i, (name, zone) in enumerate((zones or FIVE).items())]
+    history = [{"at_ms": NOW - (359 - i) * 10000, "health": "healthy",
+                "writes_per_second": 9000 + 2500 * math.sin(i / 40) + i * 7919 % 700,
+                "reads_per_second": 21000 + 5000 * math.sin(i / 55) + i * 6007 % 1500,
+                "write_p99_ms": 3 + i * 13 % 7 / 9, "read_p99_ms": 0.3 + i * 7 % 5 / 60,
+                "commit_p99_ms": 1.1 + i * 11 % 5 / 20} for i in range(360)]
+    return {
+        "now_at_ms": NOW, "interval_ms": 5000, "age_ms": 0, "stale": False, "history": history,
+        "capacity": {"disk_used": 2020 * GIB, "disk_total": 4500 * GIB, "memory_used": 59 * GIB,
+                     "memory_total": 160 * GIB, "days_left": 212, "limit": "disk",
+                     "node": nodes[-1]["name"]},
+        "events": [{"at_ms": NOW - 3600000, "level": "info", "code": "monitor_started"}],
+        "snapshot": {
+            "health": "healthy", "taken_at_ms": NOW, "cluster": "5f3a9c1e" * 4, "epoch": 12,
+            "partitions": 4096, "replicas": 3, "nodes": nodes, "problems": [], "warnings": [],
+            "next": None,
+            "availability": {"partitions_unreadable": 0, "partitions_unwritable": 0,
+                             "partitions_unavailable": 0, "partitions_short": 0, "copies_min": 3,
+                             "copies_wanted": 3, "node_failures_tolerated": 1,
+                             "zone_failures_tolerated": 1, "critical_zones": []},
+            "quality": {"correct": {"scrub_age_seconds": 260000, "corrupt_blocks": 0},
+                        "complete": {"partitions_differing": 0, "partitions_short": 0},
+                        "clean": {"dead_bytes": 37 * GIB, "tombstones": 18250},
+                        "live": {"ok": True, "write_ms": 1.8, "read_ms": 0.31}},
+            "jobs": {"repair": {"state": "idle", "finished_at_ms": NOW - 900000}}}}
+
+
+def troubled(code, indexes=(1,), command=None, zones=None):
+    """Returns the status.json of a cluster in which some nodes have the problem `code`."""
+    status = healthy(zones)
+    snapshot, down, lost = status["snapshot"], code == "node_down", 1024 * (len(indexes) > 1)
+    snapshot["health"] = "unavailable" if lost else "degraded"
+    for node in (snapshot["nodes"][index] for index in indexes):
+        node.update(state="unreachable" if down else code, reachable=not down,
+                    conditions=[] if down else [code], down_since_at_ms=NOW - 420000)
+        snapshot["problems"].append({"code": code, "node": node["name"], "message": "A problem.",
+                                     "since_at_ms": NOW - 420000 if down else None,
+                                     "cause": "ECONNREFUSED" if down else None})
+        status["events"].insert(0, {"at_ms": NOW - 420000, "level": "warning", "node": node["name"],
+                                    "code": code if down else "condition_started", "detail": code,
+                                    "message": "An event."})
+    snapshot["next"] = dict(snapshot["problems"][0], message="A remedy.", command=command,
+                            seconds=720 if down else None)
+    snapshot["availability"].update(
+        partitions_short=2048 + lost, copies_min=1 if lost else 2, node_failures_tolerated=0,
+        partitions_unreadable=lost, partitions_unwritable=lost, partitions_unavailable=lost,
+        critical_zones=["danang", "hcm"])
+    snapshot["quality"]["complete"]["partitions_short"] = 2048 + lost
+    snapshot["quality"]["correct"]["corrupt_blocks"] = 3 * (code == "damaged")
+    snapshot["warnings"] = [{"code": "zones_unequal", "node": snapshot["nodes"][-1]["name"]}]
+    for sample in status["history"][-42:]:
+        sample["health"] = snapshot["health"]
+    return status
+
+
+def busy():
+    status = healthy()
+    status["snapshot"]["nodes"][3]["state"] = "joining"
+    status["snapshot"].update(
+        next={"code": "rebalancing", "command": "kho repair", "seconds": 1500},
+        rebalancing={"partitions": 2048, "partitions_complete": 700, "records": 1000,
+                     "records_left": 630, "bytes_left": 140 * GIB, "seconds_left": 1500},
+        jobs={"repair": {"state": "running", "partitions": 2048, "partitions_done": 512,
+                         "records_copied": 1234567}})
+    return status
+
+
+def silent_cluster():
+    status = troubled("node_down", range(5))
+    status["snapshot"] = {"health": "unavailable", "taken_at_ms": NOW,
+                          "nodes": status["snapshot"]["nodes"],
+                          "problems": [{"code": "no_response"}], "next": {"code": "no_response"}}
+    status["capacity"] = dict.fromkeys(status["capacity"])
+    status["history"] = []
+    return status
+
+
+def verdict():
+    return browser.evaluate("document.getElementById('verdict').dataset.health")
+
+
+def node_states():
+    return browser.evaluate("Object.fromEntries([...document.querySelectorAll('[data-node]')]"
+                            ".map(node => [node.dataset.node, node.dataset.state]))")
+
+
+def show(status, query="?lang=en"):
+    global served
+    served = status
+    browser.open(URL + query)
+    wait_for("the page shows the document", lambda: browser.text("#updated"), 60)
+
+
+def expect(selector, *phrases):
+    text = browser.text(selector)
+    for phrase in phrases:
+        check(phrase in text, "%s contains '%s': %s" % (selector, phrase, text))
+
+
+def check_layout(name, one_screen=True):
+    """Checks the page that is open, in both languages."""
+    for size in (PHONE, DESKTOP):
+        browser.resize(size)
+        for language in ("vi", "en"):
+            browser.click("[data-language=%s]" % language)
+            width, height = browser.page_size()
+            check(width == size[0] and (size == PHONE or not one_screen or height == size[1]),
+                  "%s in %s fits %s, but needs %s" % (name, language, size, (width, height)))
+            text = browser.text("body")
+            check(not re.search(r"undefined|null|NaN|Infinity|[{}|]|\b[a-z]+\.[a-z_]+\b", text),
+                  "%s in %s has no gaps in its text: %s" % (name, language, text))
+
+
+def screenshots(name):
+    if OPTIONS.screenshots:
+        browser.screenshots(OPTIONS.screenshots, name)
+
+
+server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+threading.Thread(target=server.serve_forever, daemon=True).start()
+ORIGIN = "http://127.0.0.1:%d" % server.server_port
+URL = ORIGIN + PREFIX
+REPLACE = "kho node replace hn2 hn2 HOST:PORT"
+MANY = {"n%02d" % i: ("hanoi", "danang", "hcm")[i % 3] for i in range(48)}
+
+for name, status, query, phrases in (
+        ("healthy", healthy(), "?lang=en", ("HEALTHY", "any one zone", "About 212 days left")),
+        ("one-down", troubled("node_down", command=REPLACE), "?lang=en",
+         ("DEGRADED", "hn2 is down", "connection refused", "zone danang or hcm", "down 7 min",
+          REPLACE + " (about 12 min)")),
+        ("two-down", troubled("node_down", (1, 2), REPLACE), "?lang=vi&theme=dark",
+         ("GIÁN ĐOẠN", "25 % số bản ghi không đọc và không ghi được", "3.072 phân vùng")),
+        ("corruption", troubled("damaged", command="kho repair"), "?lang=en&theme=dark",
+         ("3 corrupt blocks", "hn2 has damaged data")),
+        ("rebalance", busy(), "?lang=vi", ("Tái cân bằng 37 %", "Sửa chữa 25 %", "đang gia nhập")),
+        ("no-response", silent_cluster(), "?lang=en", ("No node responds", "Not measured")),
+        ("3-nodes", healthy(dict.fromkeys("abc", "")), "?lang=en", ("any one node",)),
+        ("48-nodes", troubled("disk_stalled", zones=MANY), "?lang=en", ("n01 disk stalled",))):
+    say(name)
+    show(status, query)
+    screenshots(name)
+    check(verdict() == status["snapshot"]["health"], "the verdict is the document's")
+    check(node_states() == {node["name"]: node["state"] for node in status["snapshot"]["nodes"]},
+          "each node has its state: %s" % node_states())
+    expect("body", *phrases)
+    check_layout(name)
+
+say("both languages have every string, with the same placeholders")
+strings = browser.evaluate("TEXT")
+for key, pair in strings.items():
+    check(len(pair) == 2 and all(pair), "%s has both languages" % key)
+    english, vietnamese = (set(re.findall(r"{\w+}", one)) for one in pair)
+    check(english == vietnamese, "%s has the same placeholders in both languages" % key)
+conditions = re.findall(r"^\| `(\w+)` \|", source("node/doc/health.md").split("## Conditions")[1]
+                        .split("\n#")[0], re.M)
+check("disk_full" in conditions, "the documented conditions were found: %s" % conditions)
+for key in (kind + "." + code for code in conditions for kind in ("problem", "next", "state")):
+    check(key in strings, "the page has the string " + key)
+
+say("the browser chooses the language unless the address does")
+browser.call("Emulation.setUserAgentOverride", userAgent="test", acceptLanguage="fr,vi-VN,en")
+show(healthy(), "")
+expect("body", "ỔN ĐỊNH", "Đúng", "Đủ", "Sạch", "Sống")
+show(healthy(), "?lang=en")
+expect("h1", "HEALTHY")
+
+say("hostile names stay text, and unknown codes show their English message")
+HOSTILE = "<img src=//example/x onerror=alert(1)>\"'&amp;$&" + "W" * 32
+show(troubled("from_the_future", command=HOSTILE, zones={"a": HOSTILE, HOSTILE: "b"}), "?lang=vi")
+expect("body", "A problem.", "A remedy.", "An event.")
+for selector in ("h3", "code", "#capacity", "#problems", ".node.warn"):
+    expect(selector, HOSTILE)
+check(browser.evaluate("document.images.length") == 0, "no element was injected")
+check_layout("hostile", one_screen=False)
+check(not browser.errors, "the console is empty: %s" % browser.errors)
+
+say("stale data is never shown as current")
+show(healthy())
+for name, status, notice in (("stale", dict(healthy(), stale=True, age_ms=300000), "is stale"),
+                             ("no-monitor", None, "The monitor does not respond"),
+                             ("malformed", dict(healthy(), events=0), "does not respond")):
+    check(not browser.text("#stale"), "current data has no notice")
+    served = status
+    wait_for("the notice", lambda: notice in browser.text("#stale"), 60)
+    check(verdict() == "unknown" and set(node_states().values()) == {"unknown"},
+          "the verdict and the states of the nodes are withdrawn")
+    check("Healthy" not in browser.evaluate("document.title") and
+          "OK" not in browser.text("#quality"), "neither the title nor a tile claims health")
+    screenshots(name)
+    served = healthy()
+    wait_for("the page recovers", lambda: verdict() == "healthy", 60)
+
+foreign = [url for url in browser.requests
+           if not url.startswith(URL) and url != ORIGIN + "/favicon.ico"]
+check(URL + "status.json" in browser.requests and not foreign,
+      "the page requests only its own files: %s" % foreign)
+done()
