@@ -101,6 +101,27 @@ function(kho_install_conf file)
     endif()")
 endfunction()
 
+# Builds and installs the man page NAME.SECTION.scd, if scdoc is present. The page may include the help
+# of a program, given as a second argument. Instrumented and cross builds do not run their programs.
+find_program(KHO_SCDOC scdoc)
+function(kho_man_page source)
+  if(NOT KHO_SCDOC OR CMAKE_CROSSCOMPILING OR KHO_SANITIZE OR KHO_FUZZ OR KHO_COVERAGE)
+    return()
+  endif()
+  get_filename_component(name ${source} NAME_WLE)
+  string(REGEX MATCH "[0-9]$" section ${name})
+  set(tools ${PROJECT_SOURCE_DIR}/node/dist/man)
+  set(page ${CMAKE_CURRENT_BINARY_DIR}/${name})
+  if(ARGN)
+    set(program $<TARGET_FILE:${ARGN}>)
+  endif()
+  add_custom_command(OUTPUT ${page}
+    COMMAND ${tools}/generate ${CMAKE_CURRENT_SOURCE_DIR}/${source} ${page} ${program}
+    DEPENDS ${source} ${tools}/generate ${tools}/help.awk ${ARGN} VERBATIM)
+  add_custom_target(man_${name} ALL DEPENDS ${page})
+  install(FILES ${page} DESTINATION ${CMAKE_INSTALL_MANDIR}/man${section})
+endfunction()
+
 # Sets the variable to the C files in the given directories and below them.
 function(kho_sources variable)
   list(TRANSFORM ARGN APPEND /*.c OUTPUT_VARIABLE patterns)

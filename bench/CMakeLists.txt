@@ -22,5 +22,6 @@ target_link_libraries(kho-bench PRIVATE kho_flags kho_bench_lib kho_static kho_n
   PkgConfig::UV)
 set_target_properties(kho-bench PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${KHO_NODE_WHOLE})
 install(TARGETS kho-bench RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
+kho_man_page(kho-bench.1.scd kho-bench)
 
 add_subdirectory(peers)

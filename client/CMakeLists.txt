@@ -57,6 +57,7 @@ if(KHO_CLI)
   target_link_libraries(kho_cli PRIVATE kho_flags kho_cli_formats kho_static PkgConfig::UV
     PkgConfig::JANSSON PkgConfig::XXHASH Threads::Threads)
   install(TARGETS kho_cli RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
+  kho_man_page(dist/man/kho.1.scd kho_cli)
   install(FILES dist/kho.bash-completion RENAME kho
     DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
   # The systemd unit of the repair daemon.
@@ -81,6 +82,7 @@ install(TARGETS kho EXPORT kho-targets LIBRARY DESTINATION ${CMAKE_INSTALL_LIBDI
 install(TARGETS kho_static EXPORT kho-static-targets ARCHIVE DESTINATION ${CMAKE_INSTALL_LIBDIR})
 install(EXPORT kho-targets NAMESPACE kho:: DESTINATION ${KHO_CMAKE_DIR})
 install(EXPORT kho-static-targets NAMESPACE kho:: DESTINATION ${KHO_CMAKE_DIR})
+kho_man_page(dist/man/libkho.3.scd)
 
 configure_package_config_file(dist/kho-config.cmake.in ${CMAKE_CURRENT_BINARY_DIR}/kho-config.cmake
   INSTALL_DESTINATION ${KHO_CMAKE_DIR})

@@ -29,6 +29,10 @@ add_executable(kho-node daemon/main.c)
 target_link_libraries(kho-node PRIVATE kho_flags kho_node_whole PkgConfig::JANSSON)
 set_target_properties(kho-node PROPERTIES INTERPROCEDURAL_OPTIMIZATION ${KHO_NODE_WHOLE})
 install(TARGETS kho-node RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
+install(FILES dist/kho-node.bash-completion RENAME kho-node
+  DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
+kho_man_page(dist/man/kho-node.8.scd kho-node)
+kho_man_page(dist/man/kho-node.conf.5.scd kho-node)
 
 # Install the systemd unit, its user and an initial configuration.
 configure_file(dist/kho-node.service.in kho-node.service @ONLY)

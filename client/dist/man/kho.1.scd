@@ -1,0 +1,26 @@
+kho(1) "kho" "kho manual"
+
+# NAME
+
+kho - read and write the records of a kho cluster, and manage it
+
+# SYNOPSIS
+
+@help
+# COMMANDS
+
+@commands
+# FILES
+
+_/etc/kho/kho.conf_, _~/.config/kho/kho.conf_
+	Defaults for the global options; see *kho.conf*(5).
+
+_/etc/kho/kho-repair.conf_
+	The environment of *kho-repair.service*, which runs *kho repair --watch*.
+
+# SEE ALSO
+
+*kho.conf*(5), *kho-node*(8), *kho-bench*(1), *libkho*(3)
+
+The Debian package installs the guides in _/usr/share/doc/kho-tools_. Those for
+admins are in _node/doc_, and those for developers are in _client/doc_.

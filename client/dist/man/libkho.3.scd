@@ -1,0 +1,87 @@
+libkho(3) "kho" "kho manual"
+
+# NAME
+
+libkho - client library of the kho replicated record store
+
+# SYNOPSIS
+
+```
+#include <kho/kho.h>       /* asynchronous calls on a libuv loop */
+#include <kho/blocking.h>  /* the same calls without an event loop */
+#include <kho/admin.h>     /* inspecting, repairing and changing a cluster */
+
+cc service.c $(pkg-config --cflags --libs kho)
+```
+
+With CMake, use *find_package(kho)* and link to *kho::kho*.
+
+# DESCRIPTION
+
+libkho stores records in a kho cluster and reads them. A record has a key of 1
+to 1,024 bytes and a value of up to 16 MiB, and belongs to a named collection.
+The library sends each write to all replicas of the record. A write succeeds
+when a quorum (2 of 3 by default) has it on stable storage. Every read that
+begins later returns that write or a newer one.
+
+This page is an overview. The headers are the reference: they describe the
+arguments, the ownership of memory and the errors of each call.
+
+## Clients
+
+Fill in a *struct kho_options* with *kho_options_init*(), and set its member
+_cluster_ to the addresses of some nodes. Then create one of two kinds of client.
+
+*kho_open*(), *kho_close*()
+	An asynchronous client runs on the caller's libuv loop, and may be used only
+	on that loop's thread. If a call returns 0, its callback runs exactly once.
+	If it returns an error, its callback never runs.
+
+*kho_blocking_open*(), *kho_blocking_close*()
+	A blocking client has a thread of its own, and any number of threads may call
+	it at once. Its calls have names such as *kho_blocking_put*(). Free their
+	results with *kho_results_free*().
+
+## Records
+
+*kho_put*(), *kho_del*()
+	Store or delete records.
+
+*kho_append*()
+	Stores values under generated keys, in one round trip instead of two.
+
+*kho_get*(), *kho_stat*()
+	Read records, or only their lengths, versions and hashes.
+
+*kho_list*(), *kho_scan_open*()
+	Read a whole collection. A listing can be resumed with a cursor; a scan is
+	faster. Neither is a snapshot or is sorted by key.
+
+The first five calls take a batch of records. A batch is not atomic, and each
+record has its own status. Every call ends by its deadline.
+
+## Outcomes of a write
+
+*KHO_APPLIED*
+	The write is durable on a quorum.
+
+*KHO_NOT_APPLIED*
+	No replica has the write, and none ever will.
+
+*KHO_IN_DOUBT*
+	The write may be stored now or later. Retry it with the token in its result,
+	so that it takes effect only once.
+
+# RETURN VALUE
+
+Functions return 0 or a count on success, and a negative code on failure. A code
+is either a negated _errno_ value or one of those in _<kho/error.h>_.
+*kho_strerror*() describes any code.
+
+# SEE ALSO
+
+*kho*(1), *kho-node*(8)
+
+The Debian package installs a tutorial and the other guides in
+_/usr/share/doc/libkho-dev/client/doc_, and example programs in
+_/usr/share/doc/libkho-dev/client/examples_.

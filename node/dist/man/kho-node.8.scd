@@ -1,0 +1,22 @@
+kho-node(8) "kho" "kho manual"
+
+# NAME
+
+kho-node - storage node of the kho replicated record store
+
+@sections
+# FILES
+
+_/etc/kho/kho-node.conf_
+	The options of *kho-node.service*; see *kho-node.conf*(5).
+
+_/var/lib/kho/data_
+	The data directory of that service. Never restore it from a copy, because
+	the node would forget writes that it has acknowledged.
+
+# SEE ALSO
+
+*kho*(1), *kho-node.conf*(5)
+
+The Debian package installs the guides for admins in
+_/usr/share/doc/kho-node/node/doc_. Start with _install.md_.

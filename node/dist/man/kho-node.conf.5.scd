@@ -1,0 +1,39 @@
+kho-node.conf(5) "kho" "kho manual"
+
+# NAME
+
+kho-node.conf - configuration of a kho storage node
+
+# SYNOPSIS
+
+_/etc/kho/kho-node.conf_
+
+# DESCRIPTION
+
+*kho-node.service* passes this file to *kho-node run --config*. Each line has the
+form _name_ = _value_, and is at the top of the file or in the section *[node]*.
+Lines that start with # or ; are comments. An unknown name is an error. The
+command line overrides the file.
+
+A SIZE is a number of bytes, optionally with K, M, G or T (powers of 1,024).
+
+*systemctl reload kho-node* makes the node read the file again. The node logs
+which changes it has applied, and which need a restart. Before a restart, check
+with *kho node ok-to-stop* that the cluster can spare the node.
+
+# SETTINGS
+
+@settings RUN
+# EXAMPLE
+
+```
+[node]
+data = /var/lib/kho/data
+listen = 10.0.0.1:7700
+insecure = yes
+memory = 4G
+```
+
+# SEE ALSO
+
+*kho-node*(8), *kho*(1)
