@@ -67,13 +67,16 @@ static bool needs_damage_query(const struct status_query *shard)
 }
 
 /* Returns what a shard can do, apart from the effects of damage to single partitions. An outdated
- * map is no obstacle if the shard can store the current one, because clients relay it. */
+ * map is no obstacle, because clients relay the current one. The exception is a shard that has been
+ * behind for a while and whose disk may keep it from storing the map. */
 static unsigned shard_abilities(const struct status_query *shard, uint64_t epoch,
                                 uint64_t clock_behind_ms)
 {
     const uint64_t *stats = shard->stats;
     unsigned lacks = 0;
-    if (!shard->served || (stats[STAT_epoch] < epoch && stats[STAT_disk_stalled_ms] != 0))
+    bool bad_disk =
+        stats[STAT_disk_stalled_ms] != 0 || stats[STAT_readonly] != 0 || stats[STAT_disk_full] != 0;
+    if (!shard->served || (stats[STAT_epoch] < epoch && stats[STAT_epochs_behind] != 0 && bad_disk))
         return 0;
     if (stats[STAT_suspect] != 0)
         lacks |= ABILITY_VOTE | ABILITY_INTACT;

@@ -2,7 +2,7 @@
  *
  * The unit of work is a replica set: the replicas of one partition for one number of replicas.
  * can_read() mirrors client/kv/read.c, and can_write() mirrors client/kv/key_op.c. If a rule
- * changes there, it must change here. tests/scenario compares the two.
+ * changes there, it must change here. tests/scenario/damage/verdict_test.c compares the two.
  *
  * The failures that a replica set tolerates are found by trying them. That is cheap, because a set
  * is only checked against the lowest number found so far, which is 1 for three replicas. */

@@ -80,6 +80,7 @@ void story_cluster_admin(void)
     int rc = KHO_EUNAVAILABLE;
     for (int tries = 0; tries < 3 && rc != 0 && rc != -EALREADY; tries++)
         rc = cluster_rig_readmit(t, 1);
+    cluster_rig_health(t); /* the readmitted node has damage markers, which this call fetches */
     cluster_rig_write_many(t, CLIENT_PUT, many, 5, 100);
     cluster_rig_repair(t);
     cluster_rig_repair(t);

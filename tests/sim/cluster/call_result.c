@@ -123,6 +123,13 @@ static void copy_completion(struct call_result *result, const struct client_done
             copy_metrics(&done->node_status.nodes[i], &result->nodes[i]);
         }
         break;
+    case CLIENT_HEALTH:
+        result->health = done->health;
+        result->health.nodes = NULL;
+        result->health.node_health = NULL;
+        for (size_t i = 0; i < done->health.node_count; i++)
+            result->node_health[i] = done->health.node_health[i];
+        break;
     case CLIENT_MEMBER:
         result->node_change = done->member;
         break;
@@ -340,6 +347,15 @@ int submit_status(struct call_result *result, struct sim_client *sim_client, uin
     call_result_reset(result, sim_client, CLIENT_STATUS);
     return finish_submit(result, sim_client,
                          client_status(sim_client->client, deadline_ms, result,
+                                       sim_client_now(sim_client), &result->call));
+}
+
+int submit_health(struct call_result *result, struct sim_client *sim_client,
+                  const struct kho_health_options *options, uint32_t deadline_ms)
+{
+    call_result_reset(result, sim_client, CLIENT_HEALTH);
+    return finish_submit(result, sim_client,
+                         client_health(sim_client->client, options, deadline_ms, result,
                                        sim_client_now(sim_client), &result->call));
 }
 

@@ -23,6 +23,8 @@ struct call_result {
     struct kho_digest *digests;
     /* Only name, status, epoch, map_conflict, stats, version and the metrics are filled in. */
     struct kho_node_status *nodes;
+    struct kho_health_report health; /* its pointers are NULL */
+    struct kho_node_health node_health[VNET_NODES_MAX];
     struct kho_repair_result repair;
     struct kho_node_change_result node_change;
     struct kho_loss loss; /* the first loss that a repair reported */
@@ -49,6 +51,8 @@ int submit_scan(struct call_result *result, struct sim_client *sim_client, struc
 int submit_verify(struct call_result *result, struct sim_client *sim_client, enum client_verb verb,
                   const char *collection, uint32_t deadline_ms);
 int submit_status(struct call_result *result, struct sim_client *sim_client, uint32_t deadline_ms);
+int submit_health(struct call_result *result, struct sim_client *sim_client,
+                  const struct kho_health_options *options, uint32_t deadline_ms);
 int submit_repair(struct call_result *result, struct sim_client *sim_client,
                   const char *collection);
 int submit_repair_with(struct call_result *result, struct sim_client *sim_client,
