@@ -1,7 +1,10 @@
 /* verify.c: `kho verify` compares the digests of all replicas, partition by partition, and says
  * what to do if they differ. */
+#include <stdlib.h>
+
 #include "client/cli/cluster/connect.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/health/health_store.h"
 #include "client/cli/util/print.h"
 
 struct verifying {
@@ -53,12 +56,9 @@ static void print_results(const struct kho_verify_result *results, size_t count)
     table_fini(&table);
 }
 
-static void verify_cb(struct kho *client, int status, const struct kho_verify_result *results,
-                      size_t count, void *arg)
+static void report_results(struct verifying *verifying, int status,
+                           const struct kho_verify_result *results, size_t count)
 {
-    struct verifying *verifying = arg;
-    (void)client;
-    verifying->done = true;
     int code = exit_code_for_status(status);
     for (size_t i = 0; i < count; i++)
         code = more_serious_exit_code(code, exit_of_result(&results[i]));
@@ -83,6 +83,23 @@ static void verify_cb(struct kho *client, int status, const struct kho_verify_re
     else if (count > 0 && code == EXIT_UNAVAILABLE)
         report_error(KHO_EUNAVAILABLE,
                      "a replica is unreachable; 'kho status' shows which node and why");
+}
+
+/* Reserved collections are reported only if they are named. Probes and daemons write to them at any
+ * time, so an otherwise idle cluster would show differences. */
+static void verify_cb(struct kho *client, int status, const struct kho_verify_result *results,
+                      size_t count, void *arg)
+{
+    struct verifying *verifying = arg;
+    struct kho_verify_result *shown = exit_if_null(calloc(count + 1, sizeof *shown));
+    size_t shown_count = 0;
+    (void)client;
+    for (size_t i = 0; i < count; i++)
+        if (verifying->args->word_count > 0 || !collection_is_reserved(results[i].collection))
+            shown[shown_count++] = results[i];
+    report_results(verifying, status, shown, shown_count);
+    free(shown);
+    verifying->done = true;
 }
 
 static int verify_run(const struct args *args)
