@@ -49,6 +49,15 @@ target_sources(unit_schedule_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repai
   ${PROJECT_SOURCE_DIR}/client/cli/repaird/health.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
 
+# The job record of the repair daemon, and its description of map changes.
+target_sources(unit_map_diff_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/map_diff.c
+  ${PROJECT_SOURCE_DIR}/client/api/map_view.c ${PROJECT_SOURCE_DIR}/client/cli/util/print.c
+  ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+target_sources(unit_job_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/job.c
+  ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c ${PROJECT_SOURCE_DIR}/client/cli/util/print.c
+  ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+target_link_libraries(unit_job_test PRIVATE PkgConfig::UV)
+
 # These tests make the N-th allocation fail.
 target_link_options(unit_startup_memory_test PRIVATE LINKER:--wrap=env_allocate)
 target_link_options(unit_placement_memory_test PRIVATE LINKER:--wrap=malloc LINKER:--wrap=calloc)

@@ -1,9 +1,9 @@
 /* daemon.c: the main loop of the repair daemon (see daemon.h).
  *
- * Every TICK_MS, the daemon renews its lease (kho_lease()) and queries the status of the nodes
- * (health.h). A repair starts when the pause after the previous one is over (schedule.h), or
- * immediately if a node's status has changed or it reports new damage. Repairs throttle themselves
- * so that applications have priority.
+ * Every TICK_MS, the daemon renews its lease (kho_lease()) and checks the cluster (kho_health(),
+ * health.h). It logs what has changed, and publishes its job record (job.h). A repair starts when
+ * the pause after the previous one is over (schedule.h), or immediately if a node's status has
+ * changed or it reports new damage. Repairs throttle themselves so that applications have priority.
  *
  * If several daemons run, only the lease holder repairs, and another takes over when the lease
  * expires. If no node can grant the lease, all daemons repair. That duplicates some work, but is
@@ -28,8 +28,11 @@
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/cluster/repair_run.h"
+#include "client/cli/health/health_store.h"
 #include "client/cli/repaird/auto_replace.h"
 #include "client/cli/repaird/health.h"
+#include "client/cli/repaird/job.h"
+#include "client/cli/repaird/map_diff.h"
 #include "client/cli/repaird/schedule.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/logger.h"
@@ -65,9 +68,15 @@ struct repaird {
     bool holds_lease;        /* this daemon holds the lease */
     uint64_t next_repair_ms; /* when the next repair starts */
     bool nodes_changed;      /* a node's state has changed since the current repair began */
-    bool polling;            /* a lease or status request is in flight */
+    bool polling;            /* a lease or health request is in flight */
     bool has_work;           /* the main loop has work to do */
     bool stopping;
+    /* What the last check found. */
+    uint64_t unavailable_since_ms; /* when unavailable partitions were logged, or 0 */
+    bool writes_accepted;          /* the cluster and each node that responds accept writes */
+    void *map_bytes;               /* a copy of the map, or NULL */
+    struct kho_map map;            /* a view of map_bytes */
+    struct job job;
     /* The current repair. */
     bool working; /* a repair or a replacement is running */
     bool ended;   /* the call that the main loop waits for has completed */
@@ -189,22 +198,105 @@ static void update_has_work(struct repaird *repaird)
         repaird->stopping || (repaird->role == ROLE_ACTIVE && !repaird->working && due);
 }
 
-static void on_nodes(struct kho *client, int status, const struct kho_node_status *nodes,
-                     size_t count, void *arg)
+/* Logs when partitions become unavailable, and when all are available again. */
+static void log_availability(struct repaird *repaird, const struct kho_health_report *report)
+{
+    struct small_text unavailable, all, unreadable, unwritable, time;
+    if (report->verdict != KHO_UNAVAILABLE && repaird->unavailable_since_ms != 0) {
+        double seconds = (double)(now_ms(repaird) - repaird->unavailable_since_ms) / 1000;
+        logger_event(LEVEL_INFO, "partitions_available", 0, json_pack("{s:f}", "seconds", seconds),
+                     "all partitions can be read and written again after %s",
+                     human_seconds(seconds, &time));
+        repaird->unavailable_since_ms = 0;
+    } else if (report->verdict == KHO_UNAVAILABLE && repaird->unavailable_since_ms == 0 &&
+               repaird->role == ROLE_ACTIVE) {
+        logger_event(LEVEL_ERROR, "partitions_unavailable", KHO_EUNAVAILABLE,
+                     json_pack("{s:I, s:I, s:I}", "partitions_unavailable",
+                               (json_int_t)report->partitions_unavailable, "partitions_unreadable",
+                               (json_int_t)report->partitions_unreadable, "partitions_unwritable",
+                               (json_int_t)report->partitions_unwritable),
+                     "%s of %s partitions are unavailable: %s cannot be read and %s cannot be "
+                     "written; run 'kho status' for the cause and the remedy",
+                     human_count(report->partitions_unavailable, &unavailable),
+                     human_count(report->partitions, &all),
+                     human_count(report->partitions_unreadable, &unreadable),
+                     human_count(report->partitions_unwritable, &unwritable));
+        repaird->unavailable_since_ms = now_ms(repaird);
+    }
+}
+
+/* Logs how the client's map differs from the one at the previous call, and keeps a copy of it. */
+static void log_map_changes(struct repaird *repaird)
+{
+    const void *bytes;
+    size_t len;
+    struct kho_map map;
+    if (kho_map_export(repaird->connection->client, &bytes, &len) != 0)
+        return;
+    void *copy = memcpy(exit_if_null(malloc(len)), bytes, len);
+    if (kho_map_decode(copy, len, &map) != 0 || map.epoch == repaird->map.epoch) {
+        free(copy);
+        return;
+    }
+    if (repaird->map_bytes != NULL && repaird->role == ROLE_ACTIVE) {
+        char *changes = map_diff(&repaird->map, &map);
+        logger_event(LEVEL_INFO, "map_changed", 0,
+                     json_pack("{s:I, s:I}", "epoch", (json_int_t)map.epoch, "previous_epoch",
+                               (json_int_t)repaird->map.epoch),
+                     "cluster map updated to epoch %llu: %s", (unsigned long long)map.epoch,
+                     changes[0] != '\0' ? changes : "its nodes and collections are unchanged");
+        free(changes);
+    }
+    free(repaird->map_bytes);
+    repaird->map_bytes = copy;
+    repaird->map = map;
+}
+
+/* Starts to write the job record if that is due. Nothing waits for the write. If it cannot start,
+ * for example because no probe has created the collection yet, the next check tries again. */
+static void publish_job(struct repaird *repaird)
+{
+    struct job *job = &repaird->job;
+    if (repaird->role != ROLE_ACTIVE || !job_due(job, repaird->writes_accepted, now_ms(repaird)))
+        return;
+    json_t *record = job_json(job, repaird->name, health_now_ms());
+    if (health_store_put(repaird->connection, HEALTH_KEY_REPAIR_JOB, record) == 0) {
+        job->written = true;
+        job->written_ms = now_ms(repaird);
+    }
+    json_decref(record);
+}
+
+static void process_report(struct repaird *repaird, const struct kho_health_report *report)
+{
+    if (health_update(&repaird->health, report->nodes, report->node_count, now_ms(repaird))) {
+        repaird->next_repair_ms = now_ms(repaird);
+        repaird->nodes_changed = true;
+    }
+    log_map_changes(repaird);
+    repaird->writes_accepted = report->verdict != KHO_UNAVAILABLE;
+    for (size_t i = 0; repaird->role == ROLE_ACTIVE && i < report->node_count; i++) {
+        const struct health_node *node = &repaird->health.nodes[i];
+        if (node->changed)
+            log_node_status(repaird->connection->client, node);
+        log_conditions(node, &report->nodes[i]);
+        if (node->recovered)
+            logger_event(LEVEL_INFO, "node_healthy", 0, json_pack("{s:s}", "node", node->name),
+                         "node %s is healthy again", node->name);
+        repaird->writes_accepted &= node->status != 0 || report->node_health[i].can_write;
+    }
+    log_availability(repaird, report);
+    publish_job(repaird);
+}
+
+static void on_health(struct kho *client, int status, const struct kho_health_report *report,
+                      void *arg)
 {
     struct repaird *repaird = arg;
     (void)client;
     repaird->polling = false;
-    if (status == 0 && health_update(&repaird->health, nodes, count, now_ms(repaird))) {
-        repaird->next_repair_ms = now_ms(repaird);
-        repaird->nodes_changed = true;
-    }
-    for (size_t i = 0; status == 0 && repaird->role == ROLE_ACTIVE && i < repaird->health.count;
-         i++) {
-        if (repaird->health.nodes[i].changed)
-            log_node_status(repaird->connection->client, &repaird->health.nodes[i]);
-        log_conditions(&repaird->health.nodes[i], &nodes[i]);
-    }
+    if (status == 0)
+        process_report(repaird, report);
     update_has_work(repaird);
 }
 
@@ -223,6 +315,7 @@ static void set_role(struct repaird *repaird, enum role role, const char *holder
         update_has_work(repaird);
     } else if (before == ROLE_PASSIVE) {
         logger_event(LEVEL_INFO, "taking_over", 0, NULL, "taking over as the active repair daemon");
+        repaird->job = (struct job){0}; /* the record is the other daemon's, so replace it */
         for (size_t i = 0; i < repaird->health.count; i++) {
             if (repaird->health.nodes[i].status != 0)
                 log_node_status(repaird->connection->client, &repaird->health.nodes[i]);
@@ -239,7 +332,7 @@ static void on_lease(struct kho *client, int status, const struct kho_lease *lea
     if (!repaird->stopping)
         set_role(repaird, held_by_other ? ROLE_PASSIVE : ROLE_ACTIVE, lease->name);
     repaird->polling =
-        !repaird->stopping && kho_status(client, REQUEST_TIMEOUT_MS, on_nodes, repaird) == 0;
+        !repaird->stopping && kho_health(client, NULL, REQUEST_TIMEOUT_MS, on_health, repaird) == 0;
 }
 
 static void on_tick(uv_timer_t *timer)
@@ -304,9 +397,8 @@ static void log_repair_end(const struct kho_repair_result *r, int status, uint64
     if (r->markers_cleared > 0)
         snprintf(cleared_text, sizeof cleared_text, ", %s damage markers cleared",
                  human_count(r->markers_cleared, &markers));
-    bool expected = status == 0 || status == KHO_EUNAVAILABLE || status == KHO_ECANCELED;
     logger_event(
-        expected ? LEVEL_INFO : LEVEL_ERROR, "repair_ended", status,
+        schedule_is_failure(status) ? LEVEL_ERROR : LEVEL_INFO, "repair_ended", status,
         json_pack("{s:I, s:I, s:I, s:I, s:I, s:f}", "records_copied", (json_int_t)r->records_copied,
                   "bytes_copied", (json_int_t)r->bytes_copied, "records_lost",
                   (json_int_t)r->records_lost, "damage_markers_cleared",
@@ -325,6 +417,8 @@ static void on_repair(struct kho *client, int status, const struct kho_repair_re
     (void)client;
     if (schedule_repair_begins(&repaird->schedule, result))
         log_repair_start(result);
+    if (repaird->schedule.logged || result->records_copied > 0)
+        job_progress(&repaird->job, result);
     repaird->result = *result;
     repaird->status = status;
     repaird->ended = done != 0;
@@ -345,6 +439,7 @@ static void run_repair(struct repaird *repaird)
     uint64_t took_ms = now_ms(repaird) - repaird->begun_ms;
     if (schedule_repair_ended(&repaird->schedule, &repaird->result, repaird->status, took_ms))
         log_repair_end(&repaird->result, repaird->status, took_ms);
+    job_ended(&repaird->job, repaird->status, health_now_ms());
     repaird->next_repair_ms =
         now_ms(repaird) + (repaird->nodes_changed ? 0 : repaird->schedule.pause_ms);
 }
@@ -397,8 +492,13 @@ static void replace_lost(struct repaird *repaird, const struct health_node *node
                                             .max_rate = repaird->options.bytes_per_second,
                                             .quiet = true};
     repaird->working = true;
+    job_progress(&repaird->job, &(struct kho_repair_result){0});
     int rc = auto_replace(&repaird->rebalance, name, args_text(repaird->args, "standby"), new_name);
     repaird->working = false;
+    job_progress(&repaird->job,
+                 &(struct kho_repair_result){.records_copied = repaird->rebalance.copied_records,
+                                             .bytes_copied = repaird->rebalance.copied_bytes});
+    job_ended(&repaird->job, rc, health_now_ms());
     if (rc == 0 || (rc != before && rc != KHO_ECANCELED))
         log_replacement(repaird, name, new_name, rc);
     health_record_replace_attempt(&repaird->health, name, rc, now_ms(repaird));
@@ -454,6 +554,7 @@ static void start_watching(struct repaird *repaird)
     uv_timer_init(&repaird->connection->loop, &repaird->tick);
     repaird->tick.data = repaird;
     uv_timer_start(&repaird->tick, on_tick, 0, TICK_MS);
+    log_map_changes(repaird);
     if (kho_cluster(repaird->connection->client, &info) != 0)
         return;
     char id[33];
@@ -537,6 +638,8 @@ int repaird_run(const struct args *args)
     signals_ignore();
     if (args_text(args, "standby") != NULL && !check_standbys(args_text(args, "standby")))
         return EXIT_USAGE;
+    logger_event(LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
+                 "repair daemon of kho %s started", kho_version_string());
     repaird.connection = repaird_connect(args, &code);
     if (repaird.connection == NULL)
         return code;
@@ -550,6 +653,7 @@ int repaird_run(const struct args *args)
         else if (!repaird.stopping)
             run_repair(&repaird);
     }
+    publish_job(&repaird);
     release_lease(&repaird);
     logger_event(LEVEL_INFO, "stopped", 0, NULL, "stopped");
     uv_close((uv_handle_t *)&repaird.tick, NULL);
@@ -557,5 +661,6 @@ int repaird_run(const struct args *args)
     uv_close((uv_handle_t *)&repaird.interrupt, NULL);
     connection_close(repaird.connection);
     health_fini(&repaird.health);
+    free(repaird.map_bytes);
     return EXIT_OK;
 }

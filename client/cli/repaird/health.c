@@ -49,6 +49,9 @@ static struct health_node update_node(const struct health *health,
         after.started = after.conditions & ~before->conditions;
         after.ended = before->conditions & ~after.conditions;
     }
+    bool was_unhealthy = before != NULL && before->unhealthy;
+    after.unhealthy = node->status != 0 || (was_unhealthy ? after.seen : after.conditions) != 0;
+    after.recovered = was_unhealthy && !after.unhealthy;
     if (before == NULL) {
         after.changed = node->status != 0;
     } else if (same_status(before->status, node->status)) {

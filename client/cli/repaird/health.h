@@ -29,6 +29,8 @@ struct health_node {
     uint32_t started, ended;     /* changes at the last check */
     bool changed;                /* the status changed at the last check */
     uint64_t previous_status_ms; /* if `changed`: how long the previous status lasted */
+    bool unhealthy; /* the node has had an error or a condition, and has not yet recovered */
+    bool recovered; /* the last check was the first to find it free of both again */
     /* The result and the time of the last attempt to replace the node during its current outage.
      * Both are 0 if there was none. */
     int replace_status;
@@ -50,8 +52,8 @@ struct health {
 /* Returns true if `status` means that the node did not respond at all, as opposed to returning an
  * error. */
 bool health_is_unreachable(int status);
-/* Records the result of kho_status(). Returns true if something has changed, so that a new repair
- * may find more work than the last one did. */
+/* Records the nodes that kho_health() reported. Returns true if something has changed, so that a
+ * new repair may find more work than the last one did. */
 bool health_update(struct health *health, const struct kho_node_status *nodes, size_t count,
                    uint64_t now_ms);
 /* Returns a node that has been unreachable for at least `after_ms` and should be replaced, or NULL.

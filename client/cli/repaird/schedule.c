@@ -19,9 +19,7 @@ bool schedule_repair_begins(struct schedule *schedule, const struct kho_repair_r
     return true;
 }
 
-/* An unreachable node is not a failure here, because the daemon logs and polls each node
- * separately. */
-static bool is_failure(int status)
+bool schedule_is_failure(int status)
 {
     return status != 0 && status != KHO_EUNAVAILABLE && status != KHO_ECANCELED;
 }
@@ -39,12 +37,12 @@ bool schedule_repair_ended(struct schedule *schedule, const struct kho_repair_re
 {
     bool progressed = result->records_copied > 0 || result->records_discarded > 0 ||
                       result->markers_cleared > 0 || result->rebalances_finished > 0;
-    bool should_log =
-        schedule->logged || progressed || (is_failure(status) && status != schedule->status);
+    bool should_log = schedule->logged || progressed ||
+                      (schedule_is_failure(status) && status != schedule->status);
     /* Replicas differ, but a required node is unreachable. Backing off is safe, because the daemon
      * starts a repair as soon as the node is back. */
     bool waits_for_node = status == KHO_EUNAVAILABLE && result->partitions > 0;
-    schedule->stuck = !progressed && (is_failure(status) || waits_for_node);
+    schedule->stuck = !progressed && (schedule_is_failure(status) || waits_for_node);
     if (schedule->stuck)
         schedule->pause_ms = clamp_pause(schedule, 2 * (uint64_t)schedule->pause_ms);
     /* If the repair did work or waited for a node, its duration says nothing about the nodes'

@@ -25,6 +25,9 @@ struct schedule {
     struct kho_repair_result last;
 };
 
+/* Returns true if a repair that ends with `status` has failed. An unreachable node is not a failure
+ * here, because the daemon logs and polls each node separately. */
+bool schedule_is_failure(int status);
 /* Processes a progress report of the current repair. Returns true if the repair's start should be
  * logged now, which happens at most once per repair. */
 bool schedule_repair_begins(struct schedule *schedule, const struct kho_repair_result *result);

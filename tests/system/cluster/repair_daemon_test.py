@@ -1,6 +1,7 @@
 """The repair daemon repairs a node soon after it returns, even if the daemon is killed midway. If
 two daemons run, one repairs and the other takes over when it dies. A daemon waits for unreachable
-nodes, and shuts down cleanly on SIGTERM."""
+nodes, and shuts down cleanly on SIGTERM. It logs map changes and unavailable partitions, and
+publishes its job record."""
 
 import json
 import signal
@@ -54,6 +55,12 @@ def replicas_equal():
     return event.code == 0
 
 
+def job():
+    """Returns the repair daemon's job record, or an empty one."""
+    result = cluster.kho("get", "kho.health", "job/repair", expect=None)
+    return json.loads(result.out) if result.code == 0 else {}
+
+
 def end_daemons():
     for daemon in Daemon.daemons:
         if daemon.process.poll() is None:
@@ -68,6 +75,17 @@ try:
     second = Daemon("--max-rate", "unlimited")
     wait_for("the second daemon stands by", lambda: "standing_by" in second.events())
 
+    check(first.lines()[0]["event"] == "started" and first.lines()[0]["version"],
+          "the first line has the version: %s" % first.lines())
+
+    say("the daemon logs a map change, and publishes its job once the reserved collection exists")
+    cluster.kho("collection", "create", "kho.health")
+    wait_for("the daemon logs the new collection",
+             lambda: any("collection 'kho.health' created" in line["message"]
+                         for line in first.lines() if line["event"] == "map_changed"))
+    wait_for("the job is idle", lambda: job().get("state") == "idle")
+    check(job()["holder"].endswith(":%d" % first.process.pid), "the job names its holder")
+
     say("a node was down, and the daemon that repairs it is killed")
     write(1)
     cluster.kill("b")
@@ -76,6 +94,7 @@ try:
              lambda: "node_unreachable" in first.events())
     cluster.start("b")
     wait_for("a repair begins", lambda: "repair_started" in first.events())
+    check("partitions_unavailable" not in first.events(), "one lost node is not an error")
     wait_for("something is copied", lambda: cluster.status()["b"]["stats"]["records_written"] > 0)
     check("repair_ended" not in first.events(), "the repair is still running: %s" % first.lines())
     first.kill()
@@ -87,6 +106,8 @@ try:
     event = [line for line in second.lines() if line["event"] == "repair_ended"][0]
     check(0 < event["records_copied"] < COUNT,
           "the second daemon copied only the remaining records: %s" % event)
+    wait_for("the job shows the finished repair", lambda: job().get("finished_at_ms"))
+    check(job()["holder"].endswith(":%d" % second.process.pid), "the job names its new holder")
 
     say("a single daemon repairs a node soon after it returns")
     cluster.kill("c")
@@ -109,8 +130,13 @@ try:
     cluster.kill("a", "b", "c")
     wait_for("the daemon reports the unreachable nodes",
              lambda: second.events().count("node_unreachable") >= 3)
+    wait_for("the daemon reports the outage", lambda: "partitions_unavailable" in second.events())
     third = Daemon()
+    quiet = Daemon("--log-level", "warning")
     wait_for("a new daemon waits for the cluster", lambda: "no_cluster" in third.events())
+    wait_for("a quiet daemon logs its warning", lambda: "no_cluster" in quiet.events())
+    check("started" not in quiet.events(), "--log-level warning hides info lines")
+    quiet.kill()
     cluster.start("a", "b", "c")
     wait_for("the new daemon has connected", lambda: "watching" in third.events())
     # The lease was lost with the nodes. The first daemon to request it repairs, and the other
@@ -118,10 +144,11 @@ try:
     wait_for("the older daemon resumes or stands by",
              lambda: second.events().count("node_reachable") >= 3 or
              second.events().count("standing_by") == 2)
+    wait_for("the outage has ended", lambda: "partitions_available" in second.events())
     third.stop()
     second.stop()
     codes = {"watching": "OK", "standing_by": "OK", "node_unreachable": "EUNAVAILABLE",
-             "stopped": "OK"}
+             "partitions_unavailable": "EUNAVAILABLE", "stopped": "OK"}
     for line in first.lines() + second.lines() + third.lines():
         check(line.get("code") and line["code"] == codes.get(line["event"], line["code"]),
               "every event has a stable code: %s" % line)

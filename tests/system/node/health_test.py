@@ -88,6 +88,7 @@ shift_clock(0)
 check(conditions(expect=0) == {"a": UP, "b": UP, "c": UP}, "all nodes are up")
 wait_for("the node logs it", lambda: "info the clock is no longer behind" in c.log())
 wait_for("the daemon logs it", lambda: events("condition_ended", "condition") == ["clock_behind"])
+wait_for("the daemon logs that the node is healthy", lambda: events("node_healthy", "node"))
 check(c.log().count("the clock is") == 2 and "the clock is" not in a.log() + b.log(),
       "one line each")
 

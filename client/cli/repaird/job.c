@@ -1,0 +1,45 @@
+/* job.c: see job.h. */
+#include "client/cli/repaird/job.h"
+
+#include "client/cli/health/health_store.h"
+#include "client/cli/repaird/schedule.h"
+#include "client/cli/util/print.h"
+
+void job_progress(struct job *job, const struct kho_repair_result *result)
+{
+    job->written &= job->running;
+    job->running = true;
+    job->partitions = result->partitions;
+    job->partitions_done = result->partitions_done;
+    job->records_copied = result->records_copied;
+    job->bytes_copied = result->bytes_copied;
+}
+
+void job_ended(struct job *job, int status, uint64_t now_at_ms)
+{
+    job->written &= !job->running && status == job->status;
+    if (job->running)
+        job->finished_at_ms = now_at_ms;
+    job->running = false;
+    job->status = status;
+}
+
+bool job_due(const struct job *job, bool accepted, uint64_t now_ms)
+{
+    uint64_t age_ms = now_ms - job->written_ms;
+    return job->written_ms == 0 || age_ms >= HEALTH_JOB_REFRESH_MS ||
+           (accepted && (!job->written || (job->running && age_ms >= JOB_PROGRESS_MS)));
+}
+
+json_t *job_json(const struct job *job, const char *holder, uint64_t now_at_ms)
+{
+    const char *state = schedule_is_failure(job->status) ? "failed" : "idle";
+    return exit_if_null(json_pack(
+        "{s:o, s:s, s:I, s:I, s:I, s:I, s:I, s:o, s:s}", "holder", message_json(holder), "state",
+        job->running ? "running" : state, "updated_at_ms", (json_int_t)now_at_ms, "partitions",
+        (json_int_t)job->partitions, "partitions_done", (json_int_t)job->partitions_done,
+        "records_copied", (json_int_t)job->records_copied, "bytes_copied",
+        (json_int_t)job->bytes_copied, "finished_at_ms",
+        job->finished_at_ms != 0 ? json_integer((json_int_t)job->finished_at_ms) : json_null(),
+        "code", status_code_name(job->running ? 0 : job->status)));
+}

@@ -1,0 +1,126 @@
+/* map_diff.c: see map_diff.h. Nodes are matched by name, and collections by id. */
+#include "client/cli/repaird/map_diff.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#include <base/address.h>
+
+#include "client/cli/util/print.h"
+
+__attribute__((format(printf, 2, 3))) static void add(FILE *line, const char *format, ...)
+{
+    va_list list;
+    if (ftell(line) > 0)
+        fputs("; ", line);
+    va_start(list, format);
+    vfprintf(line, format, list);
+    va_end(list);
+}
+
+static bool find_node(const struct kho_map *map, const char *name, struct kho_map_node *ret_node)
+{
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        kho_map_node(map, i, ret_node);
+        if (strcmp(ret_node->name, name) == 0)
+            return true;
+    }
+    return false;
+}
+
+static bool find_collection(const struct kho_map *map, uint32_t id,
+                            struct kho_map_collection *ret_collection)
+{
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        kho_map_collection(map, i, ret_collection);
+        if (ret_collection->id == id)
+            return true;
+    }
+    return false;
+}
+
+static void diff_node(FILE *line, const struct kho_map_node *old, const struct kho_map_node *node)
+{
+    static const char *const states[] = {[KHO_STATE_JOINING] = "joining",
+                                         [KHO_STATE_UP] = "a member",
+                                         [KHO_STATE_DRAINING] = "draining",
+                                         [KHO_STATE_OUT] = "out"};
+    struct address_text address;
+    if (node->state != old->state)
+        add(line, "node %s is now %s", node->name, states[node->state]);
+    if (node->port != old->port || strcmp(node->address, old->address) != 0)
+        add(line, "node %s moved to %s", node->name,
+            address_format(node->address, node->port, &address));
+    if (memcmp(node->incarnation, old->incarnation, sizeof node->incarnation) != 0)
+        add(line, "node %s has a new data directory", node->name);
+    if (strcmp(node->zone, old->zone) != 0)
+        add(line, "node %s is now in zone '%s'", node->name, node->zone);
+    if (node->weight != old->weight)
+        add(line, "node %s now has weight %u", node->name, (unsigned)node->weight);
+}
+
+static void diff_nodes(FILE *line, const struct kho_map *before, const struct kho_map *after)
+{
+    struct kho_map_node old, node;
+    struct address_text address;
+    for (uint32_t i = 0; i < after->node_count; i++) {
+        kho_map_node(after, i, &node);
+        if (find_node(before, node.name, &old))
+            diff_node(line, &old, &node);
+        else
+            add(line, "node %s added at %s", node.name,
+                address_format(node.address, node.port, &address));
+    }
+    for (uint32_t i = 0; i < before->node_count; i++) {
+        kho_map_node(before, i, &old);
+        if (!find_node(after, old.name, &node))
+            add(line, "node %s removed", old.name);
+    }
+}
+
+static void diff_collections(FILE *line, const struct kho_map *before, const struct kho_map *after)
+{
+    struct kho_map_collection old, collection;
+    for (uint32_t i = 0; i < before->collection_count; i++) {
+        kho_map_collection(before, i, &old);
+        if (!find_collection(after, old.id, &collection))
+            add(line, "collection '%s' dropped", old.name);
+        else if (strcmp(collection.name, old.name) != 0)
+            add(line, "collection '%s' renamed to '%s'", old.name, collection.name);
+    }
+    for (uint32_t i = 0; i < after->collection_count; i++) {
+        kho_map_collection(after, i, &collection);
+        if (!find_collection(before, collection.id, &old))
+            add(line, "collection '%s' created", collection.name);
+    }
+}
+
+static void diff_authority(FILE *line, const struct kho_map *before, const struct kho_map *after)
+{
+    struct kho_map_node old, node;
+    kho_map_node(before, before->authority, &old);
+    kho_map_node(after, after->authority, &node);
+    if (after->in_etcd && !before->in_etcd)
+        add(line, "etcd is now the map authority");
+    else if (!after->in_etcd && (before->in_etcd || strcmp(node.name, old.name) != 0))
+        add(line, "node %s is now the map authority", node.name);
+}
+
+char *map_diff(const struct kho_map *before, const struct kho_map *after)
+{
+    char *text = NULL;
+    size_t len;
+    struct small_text count;
+    FILE *line = exit_if_null(open_memstream(&text, &len));
+    diff_nodes(line, before, after);
+    diff_collections(line, before, after);
+    diff_authority(line, before, after);
+    if (after->partitions_rebalancing == 0 && before->partitions_rebalancing > 0)
+        add(line, "the round of rebalancing has ended");
+    else if (after->partitions_rebalancing != before->partitions_rebalancing)
+        add(line, "rebalancing %s partition%s", human_count(after->partitions_rebalancing, &count),
+            after->partitions_rebalancing == 1 ? "" : "s");
+    fclose(line);
+    return exit_if_null(text);
+}

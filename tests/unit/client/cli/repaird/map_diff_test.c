@@ -1,0 +1,123 @@
+/* map_diff_test.c: tests the description of the changes between two cluster maps. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdlib.h>
+
+#include <cmocka.h>
+
+#include <proto/map.h>
+
+#include "client/cli/repaird/map_diff.h"
+
+/* A map with one partition, which is on the first node. */
+struct fixture {
+    struct map_node nodes[3];
+    struct map_collection collections[2];
+    uint16_t authority;
+    bool rebalancing;
+    uint8_t bytes[4096];
+};
+
+static void make(struct fixture *f)
+{
+    memset(f, 0, sizeof *f);
+    for (unsigned i = 0; i < 3; i++)
+        f->nodes[i] = (struct map_node){.name = {(char)('a' + i)},
+                                        .incarnation = {{(uint8_t)(i + 1)}},
+                                        .address = "h",
+                                        .port = (uint16_t)(i + 1),
+                                        .shards = 1,
+                                        .weight = 100,
+                                        .state = MAP_NODE_UP};
+    for (unsigned i = 0; i < 2; i++)
+        f->collections[i] = (struct map_collection){
+            .name = {(char)('x' + i)}, .id = i + 1, .separator = KHO_NO_SEPARATOR, .since = 1};
+}
+
+static struct kho_map view(struct fixture *f)
+{
+    static const uint16_t table[] = {0};
+    static const uint32_t since[] = {1};
+    static const uint8_t previous[16] = {[4] = 1};
+    struct kho_map map;
+    struct map_parts parts = {.cluster = {{1}},
+                              .epoch = 9,
+                              .partitions = 1,
+                              .replicas = 1,
+                              .write_quorum = 1,
+                              .read_quorum = 1,
+                              .width = 1,
+                              .authority = f->authority,
+                              .node_count = 3,
+                              .nodes = f->nodes,
+                              .collection_count = 2,
+                              .collections = f->collections,
+                              .table = table,
+                              .since = since,
+                              .previous = previous,
+                              .previous_count = f->rebalancing};
+    map_encode(&parts, f->bytes);
+    assert_int_equal(kho_map_decode(f->bytes, map_size(&parts), &map), 0);
+    return map;
+}
+
+static void expect(struct fixture *before, struct fixture *after, const char *line)
+{
+    struct kho_map old = view(before), new = view(after);
+    char *text = map_diff(&old, &new);
+    assert_string_equal(text, line);
+    free(text);
+}
+
+static void test_nodes(void **state)
+{
+    struct fixture before, after;
+    (void)state;
+    make(&before);
+    make(&after);
+    expect(&before, &after, "");
+    after.nodes[0].port = 9;
+    after.nodes[0].incarnation.bytes[0] = 9;
+    after.nodes[1].weight = 50;
+    strcpy(after.nodes[1].zone, "hue");
+    after.nodes[2].name[0] = 'd';
+    after.authority = 1;
+    expect(&before, &after,
+           "node a moved to h:9; node a has a new data directory; node b is now in zone 'hue'; "
+           "node b now has weight 50; node d added at h:3; node c removed; "
+           "node b is now the map authority");
+}
+
+static void test_collections(void **state)
+{
+    struct fixture before, after;
+    (void)state;
+    make(&before);
+    make(&after);
+    after.collections[0].name[0] = 'w';
+    after.collections[1].id = 3;
+    expect(&before, &after,
+           "collection 'x' renamed to 'w'; collection 'y' dropped; collection 'y' created");
+}
+
+static void test_rebalancing(void **state)
+{
+    struct fixture before, after;
+    (void)state;
+    make(&before);
+    make(&after);
+    after.nodes[1].state = MAP_NODE_DRAINING;
+    after.rebalancing = true;
+    expect(&before, &after, "node b is now draining; rebalancing 1 partition");
+    expect(&after, &before, "node b is now a member; the round of rebalancing has ended");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_nodes),
+                                       cmocka_unit_test(test_collections),
+                                       cmocka_unit_test(test_rebalancing)};
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
