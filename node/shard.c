@@ -171,6 +171,11 @@ void shard_stop(struct shard *shard, struct kho_now now)
     server_stop(&shard->server);
 }
 
+void shard_tune(struct shard *shard, const struct shard_tuning *tuning)
+{
+    store_tune(shard->store, tuning);
+}
+
 int shard_map_set(struct shard *shard, const uint8_t *bytes, size_t length, struct kho_now now)
 {
     bool done;
@@ -246,6 +251,11 @@ void shard_hello(const struct shard *shard, struct kho_now now, struct wire_hell
 {
     server_hello(&shard->server, ret_hello);
     ret_hello->wall_ms = now.wall_ms;
+}
+
+bool shard_healthy(const struct shard *shard)
+{
+    return shard->server.health.active_conditions == 0;
 }
 
 uint64_t shard_stat(const struct shard *shard, enum wire_stat stat)

@@ -72,6 +72,9 @@ void shard_step_end(struct shard *shard, struct kho_now now);
 /* Starts a clean shutdown. The shard refuses new requests, completes those in flight, ends the log
  * with an empty commit, and closes its files and connections. */
 void shard_stop(struct shard *shard, struct kho_now now);
+/* Changes options, in any phase. A rate of 0 takes effect once the segment that is being compacted
+ * is finished; everything else takes effect in this step. */
+void shard_tune(struct shard *shard, const struct shard_tuning *tuning);
 
 /* Adopts the current map of another shard of this node. The bytes are copied, then checked,
  * persisted and installed like a pushed map. Returns 0 if that has started or the map is already
@@ -94,6 +97,8 @@ uint64_t shard_deadline(const struct shard *shard);
 
 /* Fills in the node's HELLO. The driver uses it to refuse a socket, and tests use it too. */
 void shard_hello(const struct shard *shard, struct kho_now now, struct wire_hello_node *ret_hello);
+/* Returns true unless the shard has logged the start of a health condition but not yet its end. */
+bool shard_healthy(const struct shard *shard);
 uint64_t shard_stat(const struct shard *shard, enum wire_stat stat);
 
 #endif

@@ -2,8 +2,8 @@
  *
  * SIGTERM and SIGINT request a clean stop. The signals that report a crash, and SIGQUIT, end the
  * process after one log line. SIGPIPE and SIGXFSZ are ignored, because the system call that raises
- * them also returns an error. Every other signal that would end the process is logged and ignored.
- */
+ * them also returns an error. Every other signal that would end the process is logged and ignored,
+ * except that a daemon with a configuration file reloads it on SIGHUP. */
 #ifndef KHO_BASE_SIGNALS_H
 #define KHO_BASE_SIGNALS_H
 
@@ -13,10 +13,9 @@
 #include <unistd.h>
 
 /* The log line for an ignored signal. Its argument is the signal's name. */
-#define KHO_SIGNAL_IGNORED_FORMAT                                                                  \
-    "%s ignored: restart to apply a new configuration, or send SIGTERM to stop"
+#define KHO_SIGNAL_IGNORED_FORMAT "%s ignored: send SIGTERM to stop the process"
 
-/* Fills `ret_set` with the signals that a daemon logs and ignores. */
+/* Fills `ret_set` with the signals that must not end a daemon, including SIGHUP. */
 static inline void kho_signals_ignored(sigset_t *ret_set)
 {
     static const int numbers[] = {SIGHUP,  SIGUSR1, SIGUSR2, SIGALRM,   SIGVTALRM,

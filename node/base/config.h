@@ -47,6 +47,11 @@ struct shard_options {
     uint32_t compact_dead_percent;
 };
 
+/* The options that can change while a shard runs; see shard_options for their meanings. */
+struct shard_tuning {
+    uint64_t reserve_bytes, compact_rate, recluster_rate, scrub_ms;
+};
+
 /* Sets every option to its default. */
 void shard_options_init(struct shard_options *options);
 /* Returns true if every option is within its range. */

@@ -10,8 +10,6 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "node/io/logger.h"
-
 static const uint64_t MIB = 1u << 20;
 
 /* A shard needs the segment that it writes to, the preallocated next one, and a full one that
@@ -135,7 +133,7 @@ static void limit_lower(struct capacity_limit *limit, uint64_t bytes, const char
     snprintf(limit->source, sizeof limit->source, "%s", source);
 }
 
-void capacity_check_memory(uint64_t memory_bytes)
+bool capacity_memory_fits(uint64_t memory_bytes, char *ret_text)
 {
     struct capacity_limit limit = capacity_cgroup_memory("/proc/self");
     bool cgroup = limit.bytes != UINT64_MAX;
@@ -148,13 +146,44 @@ void capacity_check_memory(uint64_t memory_bytes)
         limit_lower(&limit, process.rlim_cur, "the address space limit (ulimit -v)");
     if (getrlimit(RLIMIT_DATA, &process) == 0)
         limit_lower(&limit, process.rlim_cur, "the data segment limit (ulimit -d)");
-    if (memory_bytes > limit.bytes)
-        logger_write(EVENT_WARNING,
-                     "--memory is %llu MiB, but %s%s allows only %llu MiB: the node may be killed "
-                     "or stall before it reports that it is full; lower --memory",
-                     (unsigned long long)(memory_bytes / MIB),
-                     cgroup && limit.bytes == cgroup_bytes ? "the cgroup limit in " : "",
-                     limit.source, (unsigned long long)(limit.bytes / MIB));
+    if (memory_bytes <= limit.bytes)
+        return true;
+    snprintf(ret_text, CAPACITY_TEXT_MAX,
+             "--memory is %llu MiB, but %s%s allows only %llu MiB: the node may be killed "
+             "or stall before it reports that it is full; lower --memory",
+             (unsigned long long)(memory_bytes / MIB),
+             cgroup && limit.bytes == cgroup_bytes ? "the cgroup limit in " : "", limit.source,
+             (unsigned long long)(limit.bytes / MIB));
+    return false;
+}
+
+/* --- Open files ------------------------------------------------------------------------------- */
+
+/* Each client needs one socket per shard, and sockets must leave enough descriptors for the segment
+ * files. */
+uint32_t capacity_clients(uint32_t wanted, uint32_t shards, char *ret_text)
+{
+    /* File descriptors for segments, and for sockets that have not sent their HELLO yet. */
+    const uint64_t other_files = 4096;
+    struct rlimit limit;
+    if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
+        return wanted;
+    if (limit.rlim_cur < limit.rlim_max) {
+        limit.rlim_cur = limit.rlim_max;
+        setrlimit(RLIMIT_NOFILE, &limit);
+    }
+    uint64_t needed = ((uint64_t)wanted + CAPACITY_ADMIN_CONNECTIONS) * shards + other_files;
+    if (limit.rlim_max >= needed)
+        return wanted;
+    uint64_t sockets = (limit.rlim_max - kho_min(other_files, limit.rlim_max / 2)) / shards;
+    uint64_t clients = kho_min(wanted, sockets - kho_min(CAPACITY_ADMIN_CONNECTIONS, sockets / 2));
+    clients = kho_max(clients, 1);
+    snprintf(ret_text, CAPACITY_TEXT_MAX,
+             "the limit of open files is %llu, but --connections %u needs %llu: serving only "
+             "%llu clients at once; raise the limit (LimitNOFILE, ulimit -n)",
+             (unsigned long long)limit.rlim_max, wanted, (unsigned long long)needed,
+             (unsigned long long)clients);
+    return (uint32_t)clients;
 }
 
 /* --- Disk ------------------------------------------------------------------------------------- */
@@ -200,37 +229,38 @@ bool capacity_volume_fits(const char *path, uint64_t available_bytes, uint32_t s
     return false;
 }
 
-/* A shard's directory may be a mount point, so shards are grouped by device. The space that their
- * files already occupy counts as available. */
-void capacity_check_volumes(const char *path, const struct datadir *datadir, uint64_t reserve_bytes)
+static bool same_volume(const struct datadir *datadir, uint32_t a, uint32_t b)
 {
-    uint32_t count = datadir->identity.shard_count;
-    dev_t devices[DATADIR_SHARDS_MAX];
-    bool checked[DATADIR_SHARDS_MAX] = {false};
+    struct stat first, second;
+    return fstat(datadir->shards[a].fd, &first) == 0 &&
+           fstat(datadir->shards[b].fd, &second) == 0 && first.st_dev == second.st_dev;
+}
+
+bool capacity_first_on_volume(const struct datadir *datadir, uint32_t shard)
+{
+    for (uint32_t i = 0; i < shard; i++)
+        if (same_volume(datadir, i, shard))
+            return false;
+    return true;
+}
+
+bool capacity_shards_fit(const char *path, const struct datadir *datadir, uint32_t shard,
+                         uint64_t reserve_bytes, char *ret_text)
+{
+    uint32_t count = datadir->identity.shard_count, shards = 0;
+    char directory[PATH_MAX + 32];
+    struct statvfs volume;
+    if (fstatvfs(datadir->shards[shard].fd, &volume) != 0)
+        return true;
+    uint64_t available = (uint64_t)volume.f_bavail * volume.f_frsize;
     for (uint32_t i = 0; i < count; i++) {
-        struct stat st;
-        if (fstat(datadir->shards[i].fd, &st) != 0)
-            return;
-        devices[i] = st.st_dev;
-    }
-    for (uint32_t first = 0; first < count; first++) {
-        char text[CAPACITY_TEXT_MAX], directory[PATH_MAX + 32];
-        struct statvfs volume;
-        if (checked[first] || fstatvfs(datadir->shards[first].fd, &volume) != 0)
+        if (!same_volume(datadir, i, shard))
             continue;
-        uint64_t available = (uint64_t)volume.f_bavail * volume.f_frsize;
-        uint32_t shards = 0;
-        for (uint32_t i = first; i < count; i++) {
-            if (devices[i] != devices[first])
-                continue;
-            checked[i] = true;
-            shards++;
-            for (size_t k = 0; k < datadir->shards[i].file_count; k++)
-                available += datadir->shards[i].files[k].size;
-        }
-        snprintf(directory, sizeof directory, "%s/%s", path, datadir->shards[first].name);
-        if (!capacity_volume_fits(shards == count ? path : directory, available, shards,
-                                  datadir->identity.segment_bytes, reserve_bytes, text))
-            logger_write(EVENT_WARNING, "%s", text);
+        shards++;
+        for (size_t k = 0; k < datadir->shards[i].file_count; k++)
+            available += datadir->shards[i].files[k].size;
     }
+    snprintf(directory, sizeof directory, "%s/%s", path, datadir->shards[shard].name);
+    return capacity_volume_fits(shards == count ? path : directory, available, shards,
+                                datadir->identity.segment_bytes, reserve_bytes, ret_text);
 }

@@ -1,4 +1,4 @@
-/* capacity.h: checks a node's configuration against the machine's memory and disk.
+/* capacity.h: checks a node's configuration against the machine's memory, files and disk.
  *
  * A failed check is a warning, not a refusal: the node works until it reaches the limit, and an
  * admin may be about to raise that limit. */
@@ -7,7 +7,10 @@
 
 #include "node/io/datadir.h"
 
-enum { CAPACITY_TEXT_MAX = 800 };
+enum {
+    CAPACITY_TEXT_MAX = 800,
+    CAPACITY_ADMIN_CONNECTIONS = 64 /* per shard, in addition to --connections */
+};
 
 struct capacity_limit {
     uint64_t bytes; /* UINT64_MAX if there is no limit */
@@ -18,8 +21,13 @@ struct capacity_limit {
 /* Returns the lowest memory limit of this process's cgroup and its ancestors, for cgroup v1 and v2.
  * `proc` is the directory with the files `cgroup` and `mountinfo`, normally "/proc/self". */
 struct capacity_limit capacity_cgroup_memory(const char *proc);
-/* Logs a warning if `memory_bytes` exceeds the machine's memory or a limit on this process. */
-void capacity_check_memory(uint64_t memory_bytes);
+/* Returns true if `memory_bytes` is within the machine's memory and the limits on this process.
+ * Otherwise it writes the cause and the remedy to `ret_text`, which has CAPACITY_TEXT_MAX bytes. */
+bool capacity_memory_fits(uint64_t memory_bytes, char *ret_text);
+
+/* Raises the limit of open files to the hard limit, and returns how many of the `wanted` clients
+ * fit into it. If that is fewer, it writes the cause and the remedy to `ret_text`, as above. */
+uint32_t capacity_clients(uint32_t wanted, uint32_t shards, char *ret_text);
 
 /* Returns the free space of the volume that holds `path`, or UINT64_MAX if it is unknown. */
 uint64_t capacity_free_bytes(const char *path);
@@ -30,8 +38,11 @@ uint64_t capacity_segment_bytes(uint64_t available_bytes, uint32_t shards, uint6
  * remedy to `ret_text`, which has CAPACITY_TEXT_MAX bytes. */
 bool capacity_volume_fits(const char *path, uint64_t available_bytes, uint32_t shards,
                           uint64_t segment_bytes, uint64_t reserve_bytes, char *ret_text);
-/* Logs a warning for each volume of an open data directory that is too small for its shards. */
-void capacity_check_volumes(const char *path, const struct datadir *datadir,
-                            uint64_t reserve_bytes);
+/* A shard's directory may be a mount point. Returns true if no earlier shard is on its volume. */
+bool capacity_first_on_volume(const struct datadir *datadir, uint32_t shard);
+/* Like capacity_volume_fits(), for the volume of `shard` and all shards on it. The space that their
+ * files already occupy counts as available. `path` is that of the open data directory. */
+bool capacity_shards_fit(const char *path, const struct datadir *datadir, uint32_t shard,
+                         uint64_t reserve_bytes, char *ret_text);
 
 #endif

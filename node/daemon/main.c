@@ -2,12 +2,12 @@
  *
  * `run` parses the options, binds the listening socket, locks the data directory, sets the limits,
  * generates a boot id, and calls threads_run() until a signal arrives. It binds the socket first
- * because that changes nothing on disk. The help text below lists the exit codes. */
+ * because that changes nothing on disk. On SIGHUP, it parses the same arguments and the
+ * configuration file again. The help text below lists the exit codes. */
 #include <errno.h>
 #include <jansson.h>
 #include <sys/prctl.h>
 #include <sys/random.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include <base/signals.h>
@@ -15,6 +15,7 @@
 #include <base/units.h>
 
 #include "node/daemon/capacity.h"
+#include "node/daemon/check.h"
 #include "node/daemon/init.h"
 #include "node/daemon/options.h"
 #include "node/io/datadir.h"
@@ -22,28 +23,44 @@
 #include "node/io/logger.h"
 #include "node/io/threads.h"
 
-static const uint64_t DAY_MS = 24ull * 3600 * 1000;
+enum { EXIT_DONE = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_NO_URING = 3, EXIT_NO_DATA = 4 };
 
-enum { EXIT_DONE = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_NO_URING = 3 };
-
-enum {
-    ADMIN_CONNECTIONS = 64, /* per shard, in addition to --connections */
-    /* File descriptors for segments, and for sockets that have not sent their HELLO yet. */
-    OTHER_FILES = 4096
+/* The settings of `run`, and what a reload needs to read them again. */
+struct settings {
+    int argc;
+    char **argv;
+    struct options options; /* those in effect */
+    uint32_t shards;
 };
 
-static const char help_text[] =
+/* The help has several parts, because ISO C limits the length of a string. */
+static const char help_setup[] =
     "NAME\n"
     "  kho-node - the storage node of kho\n"
     "\n"
     "SYNOPSIS\n"
+    "  kho-node check DIR [--config FILE] [--json] ...\n"
     "  kho-node init DIR [--segment-size SIZE] [--shards N] [--json]\n"
     "  kho-node run DIR [--listen HOST:PORT] [--memory SIZE] [--config FILE] ...\n"
     "  kho-node help | version\n"
     "\n"
     "EXAMPLE\n"
+    "  kho-node check ./data --shards 4 --memory 4G\n"
     "  kho-node init ./data --shards 4\n"
     "  kho-node run ./data --listen 127.0.0.1:7700 --memory 4G\n"
+    "\n"
+    "CHECK\n"
+    "  Check that this machine can run a node in DIR: the configuration, the listen\n"
+    "  address, the kernel and io_uring, the directory and its owner, the file\n"
+    "  system, free space, direct I/O, the latency of a synced write, memory, the\n"
+    "  limits on locked memory and open files, and the clock. Each line says ok,\n"
+    "  warning or failure, with the remedy. The exit code is 1 after a failure.\n"
+    "  The check works before and after init, and beside a running node. It writes\n"
+    "  only to a temporary file. Run it as the node's user; the limits that it\n"
+    "  reports are those of its own process. It takes the options of run, and:\n"
+    "\n"
+    "  --config-only        Check only the options and the configuration file.\n"
+    "  --json               Print the results as one JSON object.\n"
     "\n"
     "INIT\n"
     "  Create the data directory DIR (mode 0700) with a new incarnation, the random\n"
@@ -57,11 +74,15 @@ static const char help_text[] =
     "                       CPU core that the node may use. Default: 1.\n"
     "  --json               Print the result or the error as one JSON object, with\n"
     "                       a stable \"code\" such as OK, EUSAGE or EEXIST.\n"
-    "\n"
+    "\n";
+static const char help_run[] =
     "RUN\n"
     "  Serve the data directory DIR. On SIGTERM or SIGINT, complete the requests in\n"
     "  flight and exit. On a second signal, exit immediately; acknowledged writes\n"
-    "  are safe. SIGHUP, SIGUSR1 and SIGUSR2 are logged and ignored.\n"
+    "  are safe.\n"
+    "  On SIGHUP, read the configuration file again and apply log-level, log-format,\n"
+    "  reserve, compact-rate, recluster-rate and scrub-days. The log says what\n"
+    "  changed and what needs a restart. An invalid file changes nothing.\n"
     "\n"
     "  --data DIR           Another way to give the data directory.\n"
     "  --listen HOST:PORT   Address to listen on. The port defaults to 7700; port 0\n"
@@ -100,18 +121,24 @@ static const char help_text[] =
     "                       1000. This lowers the latency of single requests and\n"
     "                       uses more CPU. Default: 50.\n"
     "  --log-level LEVEL    info, warning or error. Default: info.\n"
+    "  --log-format FORMAT  text, or json for one object per line, with \"time\",\n"
+    "                       \"level\" and \"message\". Default: text.\n"
     "  --config FILE        Read \"name = value\" lines from FILE. The names are those\n"
     "                       above without the leading dashes; switches take yes or\n"
     "                       no. The command line overrides the file.\n"
     "\n"
     "  SIZE is a number of bytes, optionally with K, M, G or T (powers of 1024).\n"
-    "\n"
+    "\n";
+static const char help_end[] =
     "LOG\n"
     "  The node logs to standard error, one line per event. After the line\n"
     "  \"serving on HOST:PORT\" it accepts clients, and its systemd unit is ready.\n"
     "\n"
     "ENVIRONMENT\n"
     "  NOTIFY_SOCKET   Set by systemd. The node reports its readiness there.\n"
+    "  WATCHDOG_USEC   Set by systemd. The node notifies the watchdog unless its\n"
+    "                  main thread hangs or a shard spins. It goes on doing so if\n"
+    "                  the disk hangs, because a restart would not help.\n"
     "  JOURNAL_STREAM  Set by systemd. Log lines then have a syslog priority\n"
     "                  instead of a timestamp.\n"
     "  NO_COLOR        Disables colours on a terminal.\n"
@@ -120,7 +147,8 @@ static const char help_text[] =
     "  0  Success, or stopped by a signal.\n"
     "  1  Failure. The last log line gives the cause.\n"
     "  2  Invalid command, option or configuration file.\n"
-    "  3  io_uring is required but not available. The log gives the remedy.\n";
+    "  3  io_uring is required but not available. The log gives the remedy.\n"
+    "  4  The data directory is missing or unusable. The log gives the remedy.\n";
 
 static int usage_refuse(const char *error)
 {
@@ -130,72 +158,73 @@ static int usage_refuse(const char *error)
 
 static int help_print(void)
 {
-    fputs(help_text, stdout);
+    printf("%s%s%s", help_setup, help_run, help_end);
     return fflush(stdout) == 0 ? EXIT_DONE : EXIT_FAILED;
 }
 
-/* Returns --connections, or its default. The connection table is part of a shard's memory, of which
- * the shard needs 64 MiB for other things. The default is one client per 8 KiB of the remainder,
- * but at least 256 and at most 4,096. */
-static uint64_t clients_wanted(const struct options *options, uint32_t shards)
+/* Reads the configuration file again; see threads_options.reload. */
+static bool settings_reload(void *argument, struct shard_tuning *ret_tuning)
 {
-    if (options->connections != 0)
-        return options->connections;
-    uint64_t memory = options_shard_memory(options, shards);
-    uint64_t extra = memory - kho_min(memory, 64u << 20);
-    return kho_min(kho_max(extra / (8u << 10), 256), 4096);
-}
-
-/* Raises the limit of open files to the hard limit, and returns how many of the `wanted` clients
- * fit into it. Each client needs one socket per shard, and sockets must leave enough descriptors
- * for the segment files. */
-static uint32_t clients_within_file_limit(uint64_t wanted, uint32_t shards)
-{
-    struct rlimit limit;
-    if (getrlimit(RLIMIT_NOFILE, &limit) != 0)
-        return (uint32_t)wanted;
-    if (limit.rlim_cur < limit.rlim_max) {
-        limit.rlim_cur = limit.rlim_max;
-        setrlimit(RLIMIT_NOFILE, &limit);
+    struct settings *settings = argument;
+    struct options *options = &settings->options, wanted;
+    char error[OPTIONS_ERROR_MAX], applied[OPTIONS_ERROR_MAX], deferred[OPTIONS_ERROR_MAX];
+    if (options->config[0] == '\0') {
+        logger_write(
+            EVENT_WARNING,
+            "SIGHUP ignored: the node was started without --config, so it has no file to reload");
+        return false;
     }
-    uint64_t needed = (wanted + ADMIN_CONNECTIONS) * shards + OTHER_FILES;
-    if (limit.rlim_max >= needed)
-        return (uint32_t)wanted;
-    uint64_t sockets = (limit.rlim_max - kho_min(OTHER_FILES, limit.rlim_max / 2)) / shards;
-    uint64_t clients = kho_min(wanted, sockets - kho_min(ADMIN_CONNECTIONS, sockets / 2));
-    clients = kho_max(clients, 1);
-    logger_write(EVENT_WARNING,
-                 "the limit of open files is %llu, but --connections %llu needs %llu: serving only "
-                 "%llu clients at once; raise the limit (LimitNOFILE, ulimit -n)",
-                 (unsigned long long)limit.rlim_max, (unsigned long long)wanted,
-                 (unsigned long long)needed, (unsigned long long)clients);
-    return (uint32_t)clients;
+    if (options_read_run(settings->argc, settings->argv, &wanted, error) != 0 ||
+        options_shards_check(&wanted, settings->shards, error) != 0) {
+        logger_write(EVENT_ERROR,
+                     "the configuration was not reloaded, and the old settings stay in effect: %s",
+                     error);
+        return false;
+    }
+    /* A change of the level is itself logged if the old or the new level allows that. */
+    logger_configure((enum event_level)kho_min(options->log_level, wanted.log_level),
+                     (enum logger_format)wanted.log_format);
+    options_update(options, &wanted, applied, deferred);
+    logger_write(EVENT_INFO, "configuration reloaded from %s: %s%s", options->config,
+                 applied[0] != '\0' ? "changed " : "no setting in effect has changed", applied);
+    if (deferred[0] != '\0')
+        logger_write(EVENT_WARNING, "restart the node to change %s", deferred);
+    logger_configure((enum event_level)options->log_level, (enum logger_format)options->log_format);
+    *ret_tuning = options_tuning(options, settings->shards);
+    return true;
 }
 
-static int serve_datadir(const struct options *options, const struct datadir *datadir,
-                         int listen_fd, const char *address)
+static void capacity_warn(const struct options *options, const struct datadir *datadir)
 {
+    char text[CAPACITY_TEXT_MAX];
+    if (!capacity_memory_fits(options->memory_bytes, text))
+        logger_write(EVENT_WARNING, "%s", text);
+    for (uint32_t i = 0; i < datadir->identity.shard_count; i++)
+        if (capacity_first_on_volume(datadir, i) &&
+            !capacity_shards_fit(options->data, datadir, i, options->reserve_bytes, text))
+            logger_write(EVENT_WARNING, "%s", text);
+}
+
+static int serve_datadir(struct settings *settings, const struct datadir *datadir, int listen_fd,
+                         const char *address)
+{
+    const struct options *options = &settings->options;
     char incarnation[33], memory[UNITS_TEXT_SIZE], serving[OPTIONS_PATH_MAX + 128];
+    char warning[CAPACITY_TEXT_MAX];
     struct threads_options shards = {.datadir = datadir,
                                      .busy_poll_ns = options->busy_poll_us * 1000,
                                      .listen_fd = listen_fd,
                                      .address = address,
-                                     .description = serving};
+                                     .description = serving,
+                                     .reload = settings_reload,
+                                     .reload_argument = settings};
     struct shard_options *shard = &shards.shard;
-    uint32_t count = datadir->identity.shard_count;
-    shard_options_init(shard);
+    settings->shards = datadir->identity.shard_count;
+    options_shard(options, settings->shards, shard, warning);
+    if (warning[0] != '\0')
+        logger_write(EVENT_WARNING, "%s", warning);
     shard->incarnation = datadir->identity.incarnation;
     shard->segment_bytes = datadir->identity.segment_bytes;
-    shard->clients_max = clients_within_file_limit(clients_wanted(options, count), count);
-    shard->connections_max = shard->clients_max + ADMIN_CONNECTIONS;
-    shard->memory_max = options_shard_memory(options, count);
-    shard->commits_max = (uint32_t)options->commits;
-    shard->empty_commit_ms = (uint32_t)options->empty_commit_ms;
-    shard->reserve_bytes = options->reserve_bytes;
-    /* The shards share the disk, so the rates are divided among them. */
-    shard->compact_rate = (options->compact_rate + count - 1) / count;
-    shard->recluster_rate = (options->recluster_rate + count - 1) / count;
-    shard->scrub_ms = options->scrub_days * DAY_MS;
     if (getrandom(shard->boot.bytes, sizeof shard->boot.bytes, 0) !=
         (ssize_t)sizeof shard->boot.bytes) {
         logger_write(EVENT_ERROR, "cannot generate a random boot id: %s", strerror(errno));
@@ -203,8 +232,7 @@ static int serve_datadir(const struct options *options, const struct datadir *da
     }
     datadir_id_text(&datadir->identity.incarnation, incarnation);
     units_format_size(options->memory_bytes, memory);
-    capacity_check_memory(options->memory_bytes);
-    capacity_check_volumes(options->data, datadir, options->reserve_bytes);
+    capacity_warn(options, datadir);
     snprintf(serving, sizeof serving, "directory %s, incarnation %s, memory %s", options->data,
              incarnation, memory);
     switch (threads_run(&shards)) {
@@ -229,38 +257,53 @@ static void huge_pages_disable(void)
                      strerror(errno));
 }
 
+/* Returns true if an error of datadir_open() lasts until an admin acts. A service manager should
+ * then report the failure, instead of hiding it in a series of restarts. */
+static bool needs_admin(int status)
+{
+    return status == -ENOENT || status == -ENOTDIR || status == -ELOOP || status == -EACCES ||
+           status == -EPERM || status == -EROFS || status == -EOPNOTSUPP || status == -EBADMSG;
+}
+
 static int run(int argc, char **argv)
 {
-    static struct options options;
+    static struct settings settings;
+    struct options *options = &settings.options;
     char error[OPTIONS_ERROR_MAX], address[300];
     struct datadir datadir;
-    if (options_read_run(argc, argv, &options, error) != 0)
+    if (options_read_run(argc, argv, options, error) != 0)
         return usage_refuse(error);
-    if (options.help)
+    if (options->help)
         return help_print();
-    logger_open((enum event_level)options.log_level);
-    /* Block the signals that the node only logs, such as SIGHUP, so that they cannot kill it during
-     * startup. If one arrives now, it stays pending until threads_run() logs it. */
+    logger_open((enum event_level)options->log_level);
+    logger_configure((enum event_level)options->log_level, (enum logger_format)options->log_format);
+    settings.argc = argc;
+    settings.argv = argv;
+    /* Block the signals that must not end the node, such as SIGHUP. If one arrives during startup,
+     * it stays pending until threads_run() handles it. */
     sigset_t ignored;
     kho_signals_init();
     kho_signals_ignored(&ignored);
     sigprocmask(SIG_BLOCK, &ignored, NULL);
+    logger_write(EVENT_INFO, "kho-node %s (protocol %u) is starting with pid %d", KHO_VERSION,
+                 KHO_PROTOCOL, (int)getpid());
     huge_pages_disable();
-    int listen_fd = listen_bind(options.listen, options.insecure != 0, address, sizeof address,
+    int listen_fd = listen_bind(options->listen, options->insecure != 0, address, sizeof address,
                                 error, sizeof error);
     if (listen_fd < 0) {
         logger_write(EVENT_ERROR, "%s", error);
         return listen_fd == -2 ? EXIT_USAGE : EXIT_FAILED;
     }
-    int result = EXIT_FAILED;
-    if (datadir_open(options.data, &datadir, error) != 0) {
+    int result, status = datadir_open(options->data, &datadir, error);
+    if (status != 0) {
         logger_write(EVENT_ERROR, "%s", error);
-    } else if (options_shards_check(&options, datadir.identity.shard_count, error) != 0) {
+        result = needs_admin(status) ? EXIT_NO_DATA : EXIT_FAILED;
+    } else if (options_shards_check(options, datadir.identity.shard_count, error) != 0) {
         logger_write(EVENT_ERROR, "%s", error);
         datadir_close(&datadir);
         result = EXIT_USAGE;
     } else {
-        result = serve_datadir(&options, &datadir, listen_fd, address);
+        result = serve_datadir(&settings, &datadir, listen_fd, address);
         datadir_close(&datadir);
     }
     close(listen_fd);
@@ -280,16 +323,7 @@ static bool json_requested(int argc, char **argv)
 /* Prints an error to standard output as a JSON object, in the same form as the kho command does. */
 static void print_json_error(const char *code, const char *message)
 {
-    char ascii[OPTIONS_ERROR_MAX];
-    json_t *json = json_pack("{s:s, s:s}", "code", code, "message", message);
-    if (json == NULL) {
-        /* JSON must be valid UTF-8, but the message may quote a path that is not. */
-        snprintf(ascii, sizeof ascii, "%s", message);
-        for (char *at = ascii; *at != '\0'; at++)
-            if ((unsigned char)*at >= 0x80)
-                *at = '?';
-        json = json_pack("{s:s, s:s}", "code", code, "message", ascii);
-    }
+    json_t *json = json_pack("{s:s, s:o}", "code", code, "message", logger_json_string(message));
     json_dumpf(json, stdout, JSON_COMPACT);
     putchar('\n');
     json_decref(json);
@@ -317,6 +351,23 @@ static int init(int argc, char **argv)
     return EXIT_FAILED;
 }
 
+static int check(int argc, char **argv)
+{
+    static struct options options;
+    char error[OPTIONS_ERROR_MAX];
+    if (options_read_check(argc, argv, &options, error) != 0) {
+        if (json_requested(argc, argv))
+            print_json_error("EUSAGE", error);
+        return usage_refuse(error);
+    }
+    if (options.help)
+        return help_print();
+    logger_open(EVENT_WARNING);
+    signal(SIGXFSZ, SIG_IGN);
+    bool passed = check_run(&options, error);
+    return fflush(stdout) == 0 && passed ? EXIT_DONE : EXIT_FAILED;
+}
+
 int main(int argc, char **argv)
 {
     char error[256];
@@ -326,6 +377,8 @@ int main(int argc, char **argv)
         return run(argc - 1, argv + 1);
     if (strcmp(command, "init") == 0)
         return init(argc - 1, argv + 1);
+    if (strcmp(command, "check") == 0)
+        return check(argc - 1, argv + 1);
     if (strcmp(command, "help") == 0 || strcmp(command, "--help") == 0 ||
         strcmp(command, "-h") == 0)
         return help_print();
@@ -334,8 +387,8 @@ int main(int argc, char **argv)
         return fflush(stdout) == 0 ? EXIT_DONE : EXIT_FAILED;
     }
     if (argc < 2)
-        return usage_refuse("no command given; use init, run, help or version");
-    snprintf(error, sizeof error, "unknown command \"%.100s\"; use init, run, help or version",
-             command);
+        return usage_refuse("no command given; use check, init, run, help or version");
+    snprintf(error, sizeof error,
+             "unknown command \"%.100s\"; use check, init, run, help or version", command);
     return usage_refuse(error);
 }

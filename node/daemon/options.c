@@ -18,17 +18,26 @@
 #include <base/units.h>
 
 #include "node/base/op.h"
+#include "node/daemon/capacity.h"
 #include "node/io/datadir.h"
+#include "node/io/logger.h"
 #include "node/shard.h"
 
-enum kind { KIND_TEXT, KIND_ADDRESS, KIND_SIZE, KIND_NUMBER, KIND_SWITCH, KIND_LEVEL };
+enum kind { KIND_TEXT, KIND_ADDRESS, KIND_SIZE, KIND_NUMBER, KIND_SWITCH, KIND_LEVEL, KIND_FORMAT };
+
+/* Where an option may be given, and whether a reload can change it. */
+enum scope { COMMAND_LINE, FILE_AT_START, FILE_RELOADED };
+
+static const char *const level_names[] = {
+    [EVENT_INFO] = "info", [EVENT_WARNING] = "warning", [EVENT_ERROR] = "error"};
+static const char *const format_names[] = {[LOGGER_TEXT] = "text", [LOGGER_JSON] = "json"};
 
 struct spec {
     const char *name;
     enum kind kind;
-    bool in_file;
+    enum scope scope;
     size_t offset;
-    /* The range of a number or size; for text, the minimum length and the buffer size. */
+    /* The range of a number, size or choice; for text, the minimum length and the buffer size. */
     uint64_t min, max;
 };
 
@@ -40,33 +49,37 @@ struct spec {
 #define FIELD(member) offsetof(struct options, member)
 
 static const struct spec run_specs[] = {
-    {"data", KIND_TEXT, true, FIELD(data), 1, OPTIONS_PATH_MAX},
-    {"config", KIND_TEXT, false, FIELD(config), 1, OPTIONS_PATH_MAX},
-    {"listen", KIND_ADDRESS, true, FIELD(listen), 1, KHO_ADDRESS_SIZE},
-    {"insecure", KIND_SWITCH, true, FIELD(insecure), 0, 1},
-    {"shards", KIND_NUMBER, true, FIELD(shards), 1, DATADIR_SHARDS_MAX},
-    {"memory", KIND_SIZE, true, FIELD(memory_bytes), 64 * MIB, 16384 * GIB},
-    {"connections", KIND_NUMBER, true, FIELD(connections), 1, 16384},
-    {"reserve", KIND_SIZE, true, FIELD(reserve_bytes), 0, 16384 * GIB},
-    {"compact-rate", KIND_SIZE, true, FIELD(compact_rate), 0, 16 * GIB},
-    {"recluster-rate", KIND_SIZE, true, FIELD(recluster_rate), 0, 16 * GIB},
-    {"scrub-days", KIND_NUMBER, true, FIELD(scrub_days), 0, 3650},
-    {"empty-commit-ms", KIND_NUMBER, true, FIELD(empty_commit_ms), 1, 60000},
-    {"commits", KIND_NUMBER, true, FIELD(commits), 1, 16},
-    {"busy-poll-us", KIND_NUMBER, true, FIELD(busy_poll_us), 0, 1000},
-    {"log-level", KIND_LEVEL, true, FIELD(log_level), 0, 0},
-    {"help", KIND_SWITCH, false, FIELD(help), 0, 1},
+    {"data", KIND_TEXT, FILE_AT_START, FIELD(data), 1, OPTIONS_PATH_MAX},
+    {"config", KIND_TEXT, COMMAND_LINE, FIELD(config), 1, OPTIONS_PATH_MAX},
+    {"listen", KIND_ADDRESS, FILE_AT_START, FIELD(listen), 1, KHO_ADDRESS_SIZE},
+    {"insecure", KIND_SWITCH, FILE_AT_START, FIELD(insecure), 0, 1},
+    {"shards", KIND_NUMBER, FILE_AT_START, FIELD(shards), 1, DATADIR_SHARDS_MAX},
+    {"memory", KIND_SIZE, FILE_AT_START, FIELD(memory_bytes), 64 * MIB, 16384 * GIB},
+    {"connections", KIND_NUMBER, FILE_AT_START, FIELD(connections), 1, 16384},
+    {"reserve", KIND_SIZE, FILE_RELOADED, FIELD(reserve_bytes), 0, 16384 * GIB},
+    {"compact-rate", KIND_SIZE, FILE_RELOADED, FIELD(compact_rate), 0, 16 * GIB},
+    {"recluster-rate", KIND_SIZE, FILE_RELOADED, FIELD(recluster_rate), 0, 16 * GIB},
+    {"scrub-days", KIND_NUMBER, FILE_RELOADED, FIELD(scrub_days), 0, 3650},
+    {"empty-commit-ms", KIND_NUMBER, FILE_AT_START, FIELD(empty_commit_ms), 1, 60000},
+    {"commits", KIND_NUMBER, FILE_AT_START, FIELD(commits), 1, 16},
+    {"busy-poll-us", KIND_NUMBER, FILE_AT_START, FIELD(busy_poll_us), 0, 1000},
+    {"log-level", KIND_LEVEL, FILE_RELOADED, FIELD(log_level), EVENT_INFO, EVENT_ERROR},
+    {"log-format", KIND_FORMAT, FILE_RELOADED, FIELD(log_format), LOGGER_TEXT, LOGGER_JSON},
+    {"help", KIND_SWITCH, COMMAND_LINE, FIELD(help), 0, 1},
+    /* Only `check` accepts the last CHECK_SPECS options. */
+    {"json", KIND_SWITCH, COMMAND_LINE, FIELD(json), 0, 1},
+    {"config-only", KIND_SWITCH, COMMAND_LINE, FIELD(config_only), 0, 1},
 };
 
 static const struct spec init_specs[] = {
-    {"data", KIND_TEXT, false, FIELD(data), 1, OPTIONS_PATH_MAX},
-    {"shards", KIND_NUMBER, false, FIELD(shards), 1, DATADIR_SHARDS_MAX},
-    {"segment-size", KIND_SIZE, false, FIELD(segment_bytes), 32 * MIB, 256 * MIB},
-    {"json", KIND_SWITCH, false, FIELD(json), 0, 1},
-    {"help", KIND_SWITCH, false, FIELD(help), 0, 1},
+    {"data", KIND_TEXT, COMMAND_LINE, FIELD(data), 1, OPTIONS_PATH_MAX},
+    {"shards", KIND_NUMBER, COMMAND_LINE, FIELD(shards), 1, DATADIR_SHARDS_MAX},
+    {"segment-size", KIND_SIZE, COMMAND_LINE, FIELD(segment_bytes), 32 * MIB, 256 * MIB},
+    {"json", KIND_SWITCH, COMMAND_LINE, FIELD(json), 0, 1},
+    {"help", KIND_SWITCH, COMMAND_LINE, FIELD(help), 0, 1},
 };
 
-enum { SPECS_MAX = 16 };
+enum { SPECS_MAX = 20, CHECK_SPECS = 2 };
 static_assert(KHO_COUNT_OF(run_specs) <= SPECS_MAX, "SPECS_MAX is too small");
 static_assert(KHO_COUNT_OF(init_specs) <= SPECS_MAX, "SPECS_MAX is too small");
 
@@ -129,18 +142,22 @@ static bool switch_set(struct reader *reader, const struct spec *spec, const cha
     return false;
 }
 
-static bool level_set(struct reader *reader, const struct spec *spec, const char *value,
-                      uint64_t *to)
+static const char *choice_name(const struct spec *spec, uint64_t choice)
 {
-    static const char *const names[] = {
-        [EVENT_INFO] = "info", [EVENT_WARNING] = "warning", [EVENT_ERROR] = "error"};
-    for (uint64_t level = EVENT_INFO; level <= EVENT_ERROR; level++) {
-        if (strcmp(value, names[level]) == 0) {
-            *to = level;
+    return spec->kind == KIND_LEVEL ? level_names[choice] : format_names[choice];
+}
+
+static bool choice_set(struct reader *reader, const struct spec *spec, const char *value,
+                       uint64_t *to)
+{
+    for (uint64_t choice = spec->min; choice <= spec->max; choice++) {
+        if (strcmp(value, choice_name(spec, choice)) == 0) {
+            *to = choice;
             return true;
         }
     }
-    refuse(reader, spec, value, "info, warning or error");
+    refuse(reader, spec, value,
+           spec->kind == KIND_LEVEL ? "info, warning or error" : "text or json");
     return false;
 }
 
@@ -184,7 +201,8 @@ static bool option_set(struct reader *reader, const struct spec *spec, const cha
     case KIND_SWITCH:
         return switch_set(reader, spec, value, to);
     case KIND_LEVEL:
-        return level_set(reader, spec, value, to);
+    case KIND_FORMAT:
+        return choice_set(reader, spec, value, to);
     }
     return false;
 }
@@ -268,8 +286,10 @@ static int file_entry(void *argument, const char *section, const char *name, con
     }
     for (size_t i = 0; i < reader->count; i++) {
         const struct spec *spec = &reader->specs[i];
-        if (!spec->in_file || strcmp(spec->name, name) != 0)
+        if (spec->scope == COMMAND_LINE || strcmp(spec->name, name) != 0)
             continue;
+        if (i == 0 && reader->given[0])
+            return text_set(reader, spec, value, reader->options->data_in_file);
         return reader->given[i] || option_set(reader, spec, value);
     }
     if (reader->error[0] == '\0')
@@ -302,10 +322,51 @@ static bool file_read(struct reader *reader)
     return false;
 }
 
-uint64_t options_shard_memory(const struct options *options, uint32_t shards)
+/* Returns the memory budget of one shard's core: its part of --memory, less an allowance for the
+ * allocator's overhead and the driver. */
+static uint64_t shard_memory(const struct options *options, uint32_t shards)
 {
     uint64_t part = options->memory_bytes / shards;
-    return part - part / 16 - DRIVER_BYTES;
+    return part - kho_min(part, part / 16 + DRIVER_BYTES);
+}
+
+/* Returns --connections, or its default. The connection table is part of a shard's memory, of which
+ * the shard needs 64 MiB for other things. The default is one client per 8 KiB of the remainder,
+ * but at least 256 and at most 4,096. */
+static uint32_t clients_wanted(const struct options *options, uint32_t shards)
+{
+    if (options->connections != 0)
+        return (uint32_t)options->connections;
+    uint64_t memory = shard_memory(options, shards);
+    uint64_t extra = memory - kho_min(memory, 64u << 20);
+    return (uint32_t)kho_min(kho_max(extra / (8u << 10), 256), 4096);
+}
+
+struct shard_tuning options_tuning(const struct options *options, uint32_t shards)
+{
+    /* The shards share the disk, so the rates are divided among them. */
+    return (struct shard_tuning){.reserve_bytes = options->reserve_bytes,
+                                 .compact_rate = (options->compact_rate + shards - 1) / shards,
+                                 .recluster_rate = (options->recluster_rate + shards - 1) / shards,
+                                 .scrub_ms = options->scrub_days * DAY_MS};
+}
+
+void options_shard(const struct options *options, uint32_t shards, struct shard_options *ret_shard,
+                   char *ret_warning)
+{
+    struct shard_tuning tuning = options_tuning(options, shards);
+    ret_warning[0] = '\0';
+    shard_options_init(ret_shard);
+    ret_shard->shard_count = shards;
+    ret_shard->clients_max = capacity_clients(clients_wanted(options, shards), shards, ret_warning);
+    ret_shard->connections_max = ret_shard->clients_max + CAPACITY_ADMIN_CONNECTIONS;
+    ret_shard->memory_max = shard_memory(options, shards);
+    ret_shard->commits_max = (uint32_t)options->commits;
+    ret_shard->empty_commit_ms = (uint32_t)options->empty_commit_ms;
+    ret_shard->reserve_bytes = tuning.reserve_bytes;
+    ret_shard->compact_rate = tuning.compact_rate;
+    ret_shard->recluster_rate = tuning.recluster_rate;
+    ret_shard->scrub_ms = tuning.scrub_ms;
 }
 
 int options_shards_check(const struct options *options, uint32_t shards, char *error)
@@ -332,44 +393,107 @@ int options_shards_check(const struct options *options, uint32_t shards, char *e
     return -1;
 }
 
-/* Checks the constraints that involve several options. */
-static bool run_check(struct options *options, char *error)
+static bool data_given(const struct options *options, const char *command, char *error)
 {
-    if (options->data[0] == '\0') {
-        snprintf(error, OPTIONS_ERROR_MAX,
-                 "no data directory given; use 'kho-node run DIR', or set \"data = DIR\" in the "
-                 "configuration file");
-        return false;
-    }
-    return options_shards_check(options, (uint32_t)kho_max(options->shards, 1), error) == 0;
+    if (options->data[0] != '\0')
+        return true;
+    snprintf(error, OPTIONS_ERROR_MAX,
+             "no data directory given; use 'kho-node %s DIR', or set \"data = DIR\" in the "
+             "configuration file",
+             command);
+    return false;
+}
+
+static void run_defaults(struct options *options)
+{
+    struct shard_options shard;
+    shard_options_init(&shard);
+    *options = (struct options){.listen = "127.0.0.1:7700",
+                                .memory_bytes = GIB,
+                                .reserve_bytes = shard.reserve_bytes,
+                                .compact_rate = shard.compact_rate,
+                                .recluster_rate = shard.recluster_rate,
+                                .scrub_days = shard.scrub_ms / DAY_MS,
+                                .empty_commit_ms = shard.empty_commit_ms,
+                                .commits = shard.commits_max,
+                                .busy_poll_us = 50,
+                                .log_level = EVENT_INFO};
 }
 
 int options_read_run(int argc, char **argv, struct options *ret_options, char *error)
 {
-    struct shard_options shard;
-    struct options options = {.memory_bytes = GIB, .log_level = EVENT_INFO};
-    struct reader reader = {
-        .specs = run_specs, .count = KHO_COUNT_OF(run_specs), .options = &options, .error = error};
-    shard_options_init(&shard);
-    options.reserve_bytes = shard.reserve_bytes;
-    options.compact_rate = shard.compact_rate;
-    options.recluster_rate = shard.recluster_rate;
-    options.scrub_days = shard.scrub_ms / DAY_MS;
-    options.empty_commit_ms = shard.empty_commit_ms;
-    options.commits = shard.commits_max;
-    options.busy_poll_us = 50;
-    snprintf(options.listen, sizeof options.listen, "127.0.0.1:7700");
+    struct options options;
+    struct reader reader = {.specs = run_specs,
+                            .count = KHO_COUNT_OF(run_specs) - CHECK_SPECS,
+                            .options = &options,
+                            .error = error};
+    run_defaults(&options);
     error[0] = '\0';
     if (!flags_read(&reader, argc, argv))
         return -1;
     if (!options.help) {
         if (options.config[0] != '\0' && !file_read(&reader))
             return -1;
-        if (!run_check(&options, error))
+        if (!data_given(&options, "run", error) ||
+            options_shards_check(&options, (uint32_t)kho_max(options.shards, 1), error) != 0)
             return -1;
     }
     *ret_options = options;
     return 0;
+}
+
+int options_read_check(int argc, char **argv, struct options *ret_options, char *error)
+{
+    struct options options;
+    struct reader reader = {
+        .specs = run_specs, .count = KHO_COUNT_OF(run_specs), .options = &options, .error = error};
+    run_defaults(&options);
+    error[0] = '\0';
+    if (!flags_read(&reader, argc, argv))
+        return -1;
+    if (!options.help && (options.config[0] == '\0' || file_read(&reader)) &&
+        !data_given(&options, "check", error))
+        return -1;
+    *ret_options = options;
+    return 0;
+}
+
+/* Returns an option's value as text. `buffer` has UNITS_TEXT_SIZE bytes. */
+static const char *value_text(const struct spec *spec, const void *field, char *buffer)
+{
+    if (spec->kind == KIND_TEXT || spec->kind == KIND_ADDRESS)
+        return field;
+    uint64_t value = *(const uint64_t *)field;
+    if (spec->kind == KIND_SWITCH)
+        return value != 0 ? "yes" : "no";
+    if (spec->kind == KIND_LEVEL || spec->kind == KIND_FORMAT)
+        return choice_name(spec, value);
+    if (value < spec->min)
+        return "unset";
+    return (spec->kind == KIND_SIZE ? units_format_size : units_format_count)(value, buffer);
+}
+
+void options_update(struct options *options, const struct options *wanted, char *ret_applied,
+                    char *ret_deferred)
+{
+    ret_applied[0] = ret_deferred[0] = '\0';
+    for (size_t i = 0; i < KHO_COUNT_OF(run_specs); i++) {
+        const struct spec *spec = &run_specs[i];
+        char *field = (char *)options + spec->offset, from[UNITS_TEXT_SIZE], to[UNITS_TEXT_SIZE];
+        const char *new_field = (const char *)wanted + spec->offset;
+        bool text = spec->kind == KIND_TEXT || spec->kind == KIND_ADDRESS;
+        if ((text ? strcmp(field, new_field) : memcmp(field, new_field, sizeof(uint64_t))) == 0)
+            continue;
+        char *list = spec->scope == FILE_RELOADED ? ret_applied : ret_deferred;
+        size_t len = strlen(list);
+        snprintf(list + len, OPTIONS_ERROR_MAX - len, "%s%s from %.200s to %.200s",
+                 len > 0 ? ", " : "", spec->name, value_text(spec, field, from),
+                 value_text(spec, new_field, to));
+        if (spec->scope == FILE_RELOADED) {
+            KHO_ASSERT(!text);
+            memcpy(field, new_field, sizeof(uint64_t));
+        }
+    }
 }
 
 int options_read_init(int argc, char **argv, struct options *ret_options, char *error)

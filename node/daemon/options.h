@@ -8,11 +8,13 @@
 #include <base/base.h>
 #include <kho/kho.h>
 
+#include "node/base/config.h"
+
 enum { OPTIONS_PATH_MAX = 4096, OPTIONS_ERROR_MAX = 1024 };
 
 struct options {
     char data[OPTIONS_PATH_MAX];
-    /* Options of `run`. */
+    /* Options of `run` and `check`. */
     char config[OPTIONS_PATH_MAX];
     char listen[KHO_ADDRESS_SIZE];
     uint64_t insecure;
@@ -25,11 +27,15 @@ struct options {
     uint64_t empty_commit_ms;
     uint64_t commits;
     uint64_t busy_poll_us;
-    uint64_t log_level; /* enum event_level */
+    uint64_t log_level;  /* enum event_level */
+    uint64_t log_format; /* enum logger_format */
+    /* Options of `check`. */
+    uint64_t config_only;
+    char data_in_file[OPTIONS_PATH_MAX]; /* the file's `data`, if the command line overrides it */
     /* Options of `init`. */
     uint64_t segment_bytes; /* 0 selects a size that fits the volume */
+    /* Options of several commands. */
     uint64_t json;
-    /* Options of both commands. */
     uint64_t shards; /* for `run`, the expected number of shards; 0 accepts any */
     uint64_t help;
 };
@@ -38,12 +44,26 @@ struct options {
  * `error`. If `help` is set in the result, the other options have not been fully validated. */
 int options_read_run(int argc, char **argv, struct options *ret_options, char *error);
 int options_read_init(int argc, char **argv, struct options *ret_options, char *error);
+/* Like options_read_run(), but an invalid configuration file is a finding, not an error. The result
+ * is then 0, with the reason in `error` and with the file's valid lines applied. Otherwise `error`
+ * is empty. */
+int options_read_check(int argc, char **argv, struct options *ret_options, char *error);
+
+/* Copies the options that can change at run time from `wanted` to `options`. It lists those that
+ * changed in `ret_applied`, and the others that differ in `ret_deferred`, in the form "name from
+ * OLD to NEW, ...". Both have OPTIONS_ERROR_MAX bytes. */
+void options_update(struct options *options, const struct options *wanted, char *ret_applied,
+                    char *ret_deferred);
 
 /* Checks the options against a data directory with `shards` shards. Returns 0, or -1 with the
  * reason in `error` if --shards differs or --memory is too small. */
 int options_shards_check(const struct options *options, uint32_t shards, char *error);
-/* Returns the memory budget of one shard's core: its part of `memory_bytes`, less an allowance for
- * the allocator's overhead and the driver. */
-uint64_t options_shard_memory(const struct options *options, uint32_t shards);
+/* Returns the options that a running shard can change, for a node with `shards` shards. */
+struct shard_tuning options_tuning(const struct options *options, uint32_t shards);
+/* Fills in the options of each of `shards` shards, except those that the data directory sets. If
+ * the limit of open files allows fewer clients than wanted, it writes a warning to `ret_warning`,
+ * which has CAPACITY_TEXT_MAX bytes. Otherwise that is empty. */
+void options_shard(const struct options *options, uint32_t shards, struct shard_options *ret_shard,
+                   char *ret_warning);
 
 #endif

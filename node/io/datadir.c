@@ -36,6 +36,10 @@
 
 enum { IDENTITY_MAX = 512, IDENTITY_FORMAT = 1 };
 
+/* A missing directory more often means a missing mount than a new node, and initialising it would
+ * then put an empty node on the wrong disk. */
+#define MISSING_REMEDY "mount its disk or, for a new node, run 'kho-node init'"
+
 /* --- Names ------------------------------------------------------------------------------------ */
 
 void datadir_file_name(const struct file_name *name, char *ret)
@@ -163,10 +167,11 @@ static int identity_read(const char *path, int dir_fd, struct identity *ret, cha
     char text[IDENTITY_MAX];
     int fd = openat(dir_fd, IDENTITY_NAME, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     if (fd < 0) {
-        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: %s%s", path, IDENTITY_NAME, strerror(errno),
-                 errno == ENOENT ? "; this is not a data directory; create one with 'kho-node init'"
-                                 : "");
-        return -1;
+        int code = errno;
+        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: %s%s", path, IDENTITY_NAME, strerror(code),
+                 code == ENOENT ? "; this is not a data directory; " MISSING_REMEDY
+                                : datadir_create_remedy(code));
+        return -code;
     }
     ssize_t len = read(fd, text, sizeof text - 1);
     int code = errno;
@@ -174,7 +179,7 @@ static int identity_read(const char *path, int dir_fd, struct identity *ret, cha
     if (len < 0) {
         snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot read the file: %s", path, IDENTITY_NAME,
                  strerror(code));
-        return -1;
+        return -code;
     }
     text[len] = '\0';
     const char *problem = identity_parse(text, ret);
@@ -185,35 +190,28 @@ static int identity_read(const char *path, int dir_fd, struct identity *ret, cha
              "directory with "
              "'kho-node init' and add it to the cluster with 'kho node readmit'",
              path, IDENTITY_NAME, problem);
-    return -1;
+    return -EBADMSG;
 }
 
 /* --- File systems ----------------------------------------------------------------------------- */
-
-struct file_system {
-    uint32_t magic; /* statfs(2), linux/magic.h */
-    const char *name;
-    const char *warning;
-    const char *refusal;
-};
 
 static const struct file_system file_systems[] = {
     {0xEF53, "ext4", NULL, NULL},
     {0x58465342, "xfs", NULL, NULL},
     {0x9123683E, "btrfs", NULL, NULL},
     {0x794c7630, "overlayfs", NULL, NULL},
-    {0x01021994, "tmpfs", "its files are kept in memory, so a reboot loses all records", NULL},
-    {0x858458f6, "ramfs", "its files are kept in memory, so a reboot loses all records", NULL},
+    {0x01021994, "tmpfs", "its files are kept in memory, so a reboot loses all records; use a disk",
+     NULL},
+    {0x858458f6, "ramfs", "its files are kept in memory, so a reboot loses all records; use a disk",
+     NULL},
     {0x6969, "nfs", "durability and locks depend on the server; use a local disk", NULL},
     {0x2fc12fc1, "zfs", NULL,
      "io_uring writes to ZFS have been reported to corrupt data (OpenZFS issue 16133); use ext4 or "
      "XFS"},
 };
 
-/* Identifies the file system. Returns 0, or -errno with the reason in `error`; -EOPNOTSUPP means
- * that the file system is not supported. */
-static int file_system_check(const char *path, int fd, const struct file_system **ret_system,
-                             char *error)
+int datadir_file_system(const char *path, int fd, const struct file_system **ret_system,
+                        char *error)
 {
     static const struct file_system other = {0, "an unrecognised file system", NULL, NULL};
     struct statfs fs;
@@ -241,10 +239,9 @@ static void file_system_warn(const char *path, const struct file_system *system)
         logger_write(EVENT_WARNING, "%s is on %s: %s", path, system->name, system->warning);
 }
 
-/* Returns the alignment for direct I/O. It reads stx_dio_mem_align and stx_dio_offset_align (Linux
- * 6.1) at their offsets 0x98 and 0x9C in struct statx, because older headers do not declare
- * them. */
-static uint32_t alignment_of(int fd)
+/* This reads stx_dio_mem_align and stx_dio_offset_align (Linux 6.1) at their offsets 0x98 and 0x9C
+ * in struct statx, because older headers do not declare them. */
+uint32_t datadir_alignment(int fd)
 {
     const uint32_t dioalign = 0x2000, fallback = 4096, least = 512, most = 65536;
     struct statx stx;
@@ -259,6 +256,16 @@ static uint32_t alignment_of(int fd)
     if (offset == 0 || (align & (align - 1)) != 0 || align > most)
         return fallback;
     return align < least ? least : align;
+}
+
+const char *datadir_create_remedy(int code)
+{
+    if (code == EROFS)
+        return "; mount the file system read-write; under systemd, a directory outside "
+               "/var/lib/kho also needs ReadWritePaths= in the unit";
+    if (code == ENOSPC || code == EDQUOT)
+        return "; free some disk space";
+    return code == EACCES ? "; make the user that runs kho-node the directory's owner" : "";
 }
 
 /* Creates a temporary file to find the O_DIRECT support and the alignment of a shard's directory.
@@ -280,14 +287,12 @@ static int datadir_probe(const char *path, struct shard_dir *shard, char *error)
                          path, shard->name, shard->file_system_name);
     }
     if (fd < 0) {
+        int code = errno;
         snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot create a file: %s%s", path, shard->name,
-                 strerror(errno),
-                 errno == EROFS    ? "; mount the file system read-write"
-                 : errno == EACCES ? "; make the user that runs kho-node the directory's owner"
-                                   : "");
-        return -1;
+                 strerror(code), datadir_create_remedy(code));
+        return -code;
     }
-    shard->alignment = alignment_of(fd);
+    shard->alignment = datadir_alignment(fd);
     close(fd);
     unlinkat(shard->fd, PROBE_NAME, 0);
     return 0;
@@ -295,19 +300,37 @@ static int datadir_probe(const char *path, struct shard_dir *shard, char *error)
 
 /* --- Creating --------------------------------------------------------------------------------- */
 
-/* Removes `name` if an interrupted init left it: an empty shard directory or the temporary identity
- * file. Returns true if it was removed. */
-static bool remove_init_leftover(int fd, const char *name)
+static bool directory_is_empty(int parent_fd, const char *name)
+{
+    int fd = openat(parent_fd, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+    DIR *dir = fd < 0 ? NULL : fdopendir(fd);
+    if (dir == NULL) {
+        if (fd >= 0)
+            close(fd);
+        return false;
+    }
+    bool empty = true;
+    for (const struct dirent *entry; empty && (entry = readdir(dir)) != NULL;)
+        empty = strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0;
+    closedir(dir);
+    return empty;
+}
+
+/* Returns true if an interrupted init left `name`: an empty shard directory or the temporary
+ * identity file. With `remove`, it returns true only if it has also removed it. */
+static bool is_init_leftover(int fd, const char *name, bool remove)
 {
     if (strcmp(name, IDENTITY_NAME ".new") == 0)
-        return unlinkat(fd, name, 0) == 0;
-    return strncmp(name, "shard-", 6) == 0 && unlinkat(fd, name, AT_REMOVEDIR) == 0;
+        return !remove || unlinkat(fd, name, 0) == 0;
+    if (strncmp(name, "shard-", 6) != 0)
+        return false;
+    return remove ? unlinkat(fd, name, AT_REMOVEDIR) == 0 : directory_is_empty(fd, name);
 }
 
 /* Returns 0 if the directory is empty, apart from lost+found and the leftovers of an interrupted
- * init, which it removes. Otherwise it returns -ENOTEMPTY or another -errno, with the reason in
- * `error`. */
-static int datadir_check_empty(const char *path, int fd, char *error)
+ * init, which it removes if `remove` is set. Otherwise it returns -ENOTEMPTY or another -errno,
+ * with the reason in `error`. */
+static int contents_check(const char *path, int fd, bool remove, char *error)
 {
     int list_fd = openat(fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     DIR *dir = list_fd < 0 ? NULL : fdopendir(list_fd);
@@ -323,7 +346,7 @@ static int datadir_check_empty(const char *path, int fd, char *error)
     bool empty = true;
     while (empty && (entry = readdir(dir)) != NULL) {
         if (strcmp(entry->d_name, ".") == 0 || strcmp(entry->d_name, "..") == 0 ||
-            strcmp(entry->d_name, "lost+found") == 0 || remove_init_leftover(fd, entry->d_name))
+            strcmp(entry->d_name, "lost+found") == 0 || is_init_leftover(fd, entry->d_name, remove))
             continue;
         empty = false;
         snprintf(error, DATADIR_ERROR_MAX,
@@ -332,6 +355,11 @@ static int datadir_check_empty(const char *path, int fd, char *error)
     }
     closedir(dir);
     return empty ? 0 : -ENOTEMPTY;
+}
+
+int datadir_check_empty(const char *path, int fd, char *error)
+{
+    return contents_check(path, fd, false, error);
 }
 
 static int identity_write(int dir_fd, const struct identity *identity)
@@ -436,9 +464,9 @@ int datadir_init(const char *path, const struct identity *identity, char *error)
     }
     result = owner_check(path, fd, "", error);
     if (result == 0)
-        result = datadir_check_empty(path, fd, error);
+        result = contents_check(path, fd, true, error);
     if (result == 0)
-        result = file_system_check(path, fd, &system, error);
+        result = datadir_file_system(path, fd, &system, error);
     if (result != 0)
         goto out;
     file_system_warn(path, system);
@@ -474,33 +502,34 @@ static int datadir_lock(const char *path, struct datadir *datadir, char *error)
     char text[32];
     int fd = openat(datadir->fd, LOCK_NAME, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (fd < 0) {
-        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: %s%s", path, LOCK_NAME, strerror(errno),
-                 errno == EROFS    ? "; mount the file system read-write"
-                 : errno == EACCES ? "; make the user that runs kho-node the directory's owner"
-                                   : "");
-        return -1;
+        int code = errno;
+        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: %s%s", path, LOCK_NAME, strerror(code),
+                 datadir_create_remedy(code));
+        return -code;
     }
     datadir->lock_fd = fd;
     if (flock(fd, LOCK_EX | LOCK_NB) != 0) {
-        if (errno == EWOULDBLOCK)
+        int code = errno;
+        if (code == EWOULDBLOCK)
             snprintf(error, DATADIR_ERROR_MAX,
                      "%s is served by another process (pid %ld); stop that process first", path,
                      lock_holder(fd));
         else
             snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot lock the file: %s", path, LOCK_NAME,
-                     strerror(errno));
-        return -1;
+                     strerror(code));
+        return -code;
     }
     int len = snprintf(text, sizeof text, "%d\n", (int)getpid());
     if (ftruncate(fd, 0) != 0 || pwrite(fd, text, (size_t)len, 0) != len) {
         snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot write the pid to the file: %s", path,
                  LOCK_NAME, strerror(errno));
-        return -1;
+        return -EIO;
     }
     return 0;
 }
 
-static int file_add(const char *path, struct shard_dir *shard, const char *text, char *error)
+static int file_add(const char *path, struct shard_dir *shard, const char *text, bool inspecting,
+                    char *error)
 {
     struct file_name name;
     struct stat st;
@@ -512,11 +541,11 @@ static int file_add(const char *path, struct shard_dir *shard, const char *text,
     struct file_found *files =
         realloc(shard->files, (shard->file_count + 1) * sizeof *shard->files);
     if (files == NULL || fstatat(shard->fd, text, &st, AT_SYMLINK_NOFOLLOW) != 0) {
-        snprintf(error, DATADIR_ERROR_MAX, "%s/%s/%s: %s", path, shard->name, text,
-                 strerror(errno));
+        int code = errno;
+        snprintf(error, DATADIR_ERROR_MAX, "%s/%s/%s: %s", path, shard->name, text, strerror(code));
         if (files != NULL)
             shard->files = files;
-        return -1;
+        return code == ENOENT && inspecting ? 0 : -code; /* a running node removes files */
     }
     files[shard->file_count++] = (struct file_found){.name = name, .size = (uint64_t)st.st_size};
     shard->files = files;
@@ -536,28 +565,29 @@ static int file_compare(const void *a, const void *b)
     return (int)x->temporary - (int)y->temporary;
 }
 
-static int datadir_list(const char *path, struct shard_dir *shard, char *error)
+static int datadir_list(const char *path, struct shard_dir *shard, bool inspecting, char *error)
 {
     int list_fd = openat(shard->fd, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     DIR *dir = list_fd < 0 ? NULL : fdopendir(list_fd);
     struct dirent *entry;
     int result = 0;
     if (dir == NULL) {
+        result = -errno;
         snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot list the directory: %s", path,
-                 shard->name, strerror(errno));
+                 shard->name, strerror(-result));
         if (list_fd >= 0)
             close(list_fd);
-        return -1;
+        return result;
     }
     while (result == 0 && (errno = 0, entry = readdir(dir)) != NULL) {
         if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0)
-            result = file_add(path, shard, entry->d_name, error);
+            result = file_add(path, shard, entry->d_name, inspecting, error);
     }
     /* With an incomplete listing, recovery would miss a part of the log. */
     if (result == 0 && errno != 0) {
         snprintf(error, DATADIR_ERROR_MAX, "%s/%s: cannot list the directory: %s", path,
                  shard->name, strerror(errno));
-        result = -1;
+        result = -EIO;
     }
     closedir(dir);
     if (shard->file_count > 0)
@@ -565,63 +595,108 @@ static int datadir_list(const char *path, struct shard_dir *shard, char *error)
     return result;
 }
 
-static int shard_open(const char *path, struct datadir *datadir, uint32_t number, char *error)
+static int shard_open(const char *path, struct datadir *datadir, uint32_t number, bool inspecting,
+                      char *error)
 {
     struct shard_dir *shard = &datadir->shards[number];
     const struct file_system *system = NULL;
     shard_name(number, shard->name);
     shard->fd = openat(datadir->fd, shard->name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
     if (shard->fd < 0) {
-        snprintf(error, DATADIR_ERROR_MAX,
-                 "%s/%s: %s. The shard's records are missing; mount its disk, or create a new data "
-                 "directory with 'kho-node init' and add it to the cluster with 'kho node readmit'",
-                 path, shard->name, strerror(errno));
-        return -1;
+        int code = errno;
+        snprintf(error, DATADIR_ERROR_MAX, "%s/%s: %s%s", path, shard->name, strerror(code),
+                 code == EACCES
+                     ? datadir_create_remedy(code)
+                     : ". The shard's records are missing; mount its disk, or create a new data "
+                       "directory with 'kho-node init' and add it to the cluster with 'kho node "
+                       "readmit'");
+        return -code;
     }
-    if (file_system_check(path, shard->fd, &system, error) != 0)
-        return -1;
+    if (inspecting)
+        return datadir_list(path, shard, true, error);
+    int result = datadir_file_system(path, shard->fd, &system, error);
+    if (result != 0)
+        return result;
     shard->file_system_name = system->name;
     if (number == 0 || strcmp(datadir->shards[0].file_system_name, system->name) != 0)
         file_system_warn(path, system);
-    if (datadir_probe(path, shard, error) != 0)
-        return -1;
-    return datadir_list(path, shard, error);
+    result = datadir_probe(path, shard, error);
+    return result != 0 ? result : datadir_list(path, shard, false, error);
 }
 
-static int shards_open(const char *path, struct datadir *datadir, char *error)
+static int shards_open(const char *path, struct datadir *datadir, bool inspecting, char *error)
 {
     uint32_t count = datadir->identity.shard_count;
+    int result = 0;
     datadir->shards = calloc(count, sizeof *datadir->shards);
     if (datadir->shards == NULL) {
         snprintf(error, DATADIR_ERROR_MAX, "%s: %s", path, strerror(ENOMEM));
-        return -1;
+        return -ENOMEM;
     }
     for (uint32_t i = 0; i < count; i++)
         datadir->shards[i].fd = -1;
-    for (uint32_t i = 0; i < count; i++) {
-        if (shard_open(path, datadir, i, error) != 0)
-            return -1;
-    }
-    return 0;
+    for (uint32_t i = 0; result == 0 && i < count; i++)
+        result = shard_open(path, datadir, i, inspecting, error);
+    return result;
 }
 
-int datadir_open(const char *path, struct datadir *ret_datadir, char *error)
+static int directory_open(const char *path, bool inspecting, struct datadir *ret_datadir,
+                          char *error)
 {
     struct datadir datadir = {.lock_fd = -1};
     datadir.fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (datadir.fd < 0) {
-        snprintf(error, DATADIR_ERROR_MAX, "%s: %s%s", path, strerror(errno),
-                 errno == ENOENT ? "; create a data directory with 'kho-node init'" : "");
-        return -1;
+        int code = errno;
+        snprintf(error, DATADIR_ERROR_MAX, "%s: %s%s", path, strerror(code),
+                 code == ENOENT ? "; the data directory is missing; " MISSING_REMEDY
+                                : datadir_create_remedy(code));
+        return -code;
     }
-    if (owner_check(path, datadir.fd, IDENTITY_NAME, error) != 0 ||
-        identity_read(path, datadir.fd, &datadir.identity, error) != 0 ||
-        datadir_lock(path, &datadir, error) != 0 || shards_open(path, &datadir, error) != 0) {
+    int result = inspecting ? 0 : owner_check(path, datadir.fd, IDENTITY_NAME, error);
+    if (result == 0)
+        result = identity_read(path, datadir.fd, &datadir.identity, error);
+    if (result == 0 && !inspecting)
+        result = datadir_lock(path, &datadir, error);
+    if (result == 0)
+        result = shards_open(path, &datadir, inspecting, error);
+    if (result != 0)
         datadir_close(&datadir);
-        return -1;
-    }
-    *ret_datadir = datadir;
-    return 0;
+    else
+        *ret_datadir = datadir;
+    return result;
+}
+
+int datadir_open(const char *path, struct datadir *ret_datadir, char *error)
+{
+    return directory_open(path, false, ret_datadir, error);
+}
+
+int datadir_inspect(const char *path, struct datadir *ret_datadir, char *error)
+{
+    return directory_open(path, true, ret_datadir, error);
+}
+
+/* Testing the lock with flock() could make a starting node fail, so this looks it up in
+ * /proc/locks; see proc(5). */
+long datadir_user(const struct datadir *datadir)
+{
+    struct stat st;
+    char line[256], holder[32], inode[32];
+    int fd = openat(datadir->fd, LOCK_NAME, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+    if (fd < 0)
+        return 0;
+    long pid = lock_holder(fd);
+    FILE *locks = fstat(fd, &st) == 0 ? fopen("/proc/locks", "re") : NULL;
+    close(fd);
+    if (locks == NULL)
+        return 0;
+    snprintf(holder, sizeof holder, " WRITE %ld ", pid);
+    snprintf(inode, sizeof inode, ":%llu ", (unsigned long long)st.st_ino);
+    bool held = false;
+    while (!held && fgets(line, sizeof line, locks) != NULL)
+        held = strstr(line, holder) != NULL && strstr(line, inode) != NULL;
+    fclose(locks);
+    return held ? pid : 0;
 }
 
 void datadir_close(struct datadir *datadir)

@@ -42,9 +42,34 @@ struct datadir {
  * them. */
 int datadir_init(const char *path, const struct identity *identity, char *error);
 /* Opens, locks and checks a data directory, then finds the alignment and lists the files of each
- * shard. Returns 0, or -1 with the cause and the remedy in `error`. Warnings are logged. */
+ * shard. Returns 0, or -errno with the cause and the remedy in `error`; -EWOULDBLOCK means that
+ * another process has the lock, and -EBADMSG that the identity is invalid. Warnings are logged. */
 int datadir_open(const char *path, struct datadir *ret_datadir, char *error);
+/* Like datadir_open(), but it changes nothing and takes no lock, so a node may be running. It
+ * neither checks nor probes the shards' file systems. */
+int datadir_inspect(const char *path, struct datadir *ret_datadir, char *error);
 void datadir_close(struct datadir *datadir);
+/* Returns the pid of the node that has locked the directory, or 0. It does not touch the lock. */
+long datadir_user(const struct datadir *datadir);
+/* Returns 0 if datadir_init() would accept the contents of the open directory `fd`. Otherwise it
+ * returns -ENOTEMPTY or another -errno, with the reason in `error`. It changes nothing. */
+int datadir_check_empty(const char *path, int fd, char *error);
+/* Returns the remedy for an errno from creating a file, as "; ...", or "" if none is known. */
+const char *datadir_create_remedy(int code);
+
+struct file_system {
+    uint32_t magic; /* statfs(2), linux/magic.h */
+    const char *name;
+    const char *warning; /* why it is a poor choice, or NULL */
+    const char *refusal; /* why it is not supported, or NULL */
+};
+/* Identifies the file system of `fd`. Returns 0, or -errno with the reason in `error`; -EOPNOTSUPP
+ * means that the file system is not supported. */
+int datadir_file_system(const char *path, int fd, const struct file_system **ret_system,
+                        char *error);
+/* Returns the alignment that direct I/O to the open file needs. */
+uint32_t datadir_alignment(int fd);
+
 /* Writes the file's name within the shard's directory to `ret`, which has DATADIR_NAME_MAX
  * bytes. */
 void datadir_file_name(const struct file_name *name, char *ret);

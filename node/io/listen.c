@@ -58,8 +58,8 @@ static int socket_address(int fd, char *ret, size_t size)
     return 0;
 }
 
-int listen_bind(const char *text, bool insecure, char *ret_address, size_t address_size,
-                char *error, size_t error_size)
+static int address_bind(const char *text, bool insecure, bool retry, char *ret_address,
+                        size_t address_size, char *error, size_t error_size)
 {
     struct address address;
     char port[8];
@@ -88,13 +88,13 @@ int listen_bind(const char *text, bool insecure, char *ret_address, size_t addre
         fd = -2;
         goto out;
     }
-    fd = socket_bind_with_retry(found);
+    fd = retry ? socket_bind_with_retry(found) : socket_bind(found);
     if (fd < 0) {
         snprintf(error, error_size, "--listen %s: %s%s", text, strerror(-fd),
                  fd == -EADDRINUSE ? "; stop the process that uses the port, or choose another port"
                  : fd == -EADDRNOTAVAIL ? "; no interface of this machine has that address"
                                         : "");
-        fd = -1;
+        fd = fd == -EADDRINUSE ? LISTEN_IN_USE : -1;
         goto out;
     }
     code = socket_address(fd, ret_address, address_size);
@@ -106,6 +106,22 @@ int listen_bind(const char *text, bool insecure, char *ret_address, size_t addre
 out:
     freeaddrinfo(found);
     return fd;
+}
+
+int listen_bind(const char *text, bool insecure, char *ret_address, size_t address_size,
+                char *error, size_t error_size)
+{
+    return address_bind(text, insecure, true, ret_address, address_size, error, error_size);
+}
+
+int listen_check(const char *text, bool insecure, char *error, size_t error_size)
+{
+    char address[LISTEN_TEXT_MAX];
+    int fd = address_bind(text, insecure, false, address, sizeof address, error, error_size);
+    if (fd < 0)
+        return fd;
+    close(fd);
+    return 0;
 }
 
 int listen_start(int fd)

@@ -3,7 +3,9 @@
  * A line has the time, the level and the text: "2026-01-31T08:15:00.123Z info serving on ...".
  * Colours are used only on a terminal, and only if NO_COLOR is not set. If standard error is the
  * systemd journal (JOURNAL_STREAM names its device and inode), the line is "<6>text" instead. The
- * journal adds the time and reads the priority from the prefix; see sd-daemon(3).
+ * journal adds the time and reads the priority from the prefix; see sd-daemon(3). In the JSON
+ * format, a line is an object with "time", "level" and "message"; the journal still gets its
+ * prefix.
  *
  * A line that cannot be written immediately is dropped and counted, so that logging never blocks
  * the node. */
@@ -20,12 +22,14 @@
 
 #include <base/notify.h>
 
-enum { LINE_MAX_BYTES = 1000 };
+/* Escaping for JSON at most doubles a text. A line stays below PIPE_BUF, so its write is atomic. */
+enum { TEXT_MAX_BYTES = 1000, LINE_MAX_BYTES = 2 * TEXT_MAX_BYTES + 100 };
 
 enum style { STYLE_PLAIN, STYLE_COLOR, STYLE_JOURNAL };
 
 static struct {
-    enum event_level level;
+    _Atomic enum event_level level;
+    _Atomic enum logger_format format;
     enum style style;
     int out;
     atomic_uint lost; /* lines dropped since the last successful write */
@@ -60,28 +64,73 @@ void logger_open(enum event_level level)
     }
 }
 
-static size_t line_prefix(enum event_level level, char *to, size_t size)
+void logger_configure(enum event_level level, enum logger_format format)
+{
+    logger.level = level;
+    logger.format = format;
+}
+
+json_t *logger_json_string(const char *text)
+{
+    json_t *json = json_string(text);
+    char *ascii = json == NULL ? strdup(text) : NULL;
+    if (ascii == NULL)
+        return json;
+    for (char *at = ascii; *at != '\0'; at++)
+        if ((unsigned char)*at >= 0x80)
+            *at = '?';
+    json = json_string(ascii);
+    free(ascii);
+    return json;
+}
+
+static void time_format(char *to, size_t size)
+{
+    struct timespec now;
+    struct tm utc;
+    clock_gettime(CLOCK_REALTIME, &now);
+    gmtime_r(&now.tv_sec, &utc);
+    size_t len = strftime(to, size, "%Y-%m-%dT%H:%M:%S", &utc);
+    snprintf(to + len, size - len, ".%03dZ", (int)(now.tv_nsec / 1000000));
+}
+
+/* Writes a line with its newline to `to`, which has LINE_MAX_BYTES, and returns its length. */
+static size_t line_format(enum event_level level, const char *text, char *to)
 {
     static const char *const names[] = {
         [EVENT_INFO] = "info", [EVENT_WARNING] = "warning", [EVENT_ERROR] = "error"};
     static const char *const colored[] = {[EVENT_INFO] = "info",
                                           [EVENT_WARNING] = "\033[33mwarning\033[0m",
                                           [EVENT_ERROR] = "\033[31merror\033[0m"};
-    static const int priorities[] = {[EVENT_INFO] = 6, [EVENT_WARNING] = 4, [EVENT_ERROR] = 3};
-    if (logger.style == STYLE_JOURNAL)
-        return (size_t)snprintf(to, size, "<%d>", priorities[level]);
-    struct timespec now;
-    struct tm utc;
-    clock_gettime(CLOCK_REALTIME, &now);
-    gmtime_r(&now.tv_sec, &utc);
-    size_t len = strftime(to, size, "%Y-%m-%dT%H:%M:%S", &utc);
-    return len + (size_t)snprintf(to + len, size - len, ".%03dZ %s ", (int)(now.tv_nsec / 1000000),
-                                  (logger.style == STYLE_COLOR ? colored : names)[level]);
+    static const char *const priorities[] = {
+        [EVENT_INFO] = "<6>", [EVENT_WARNING] = "<4>", [EVENT_ERROR] = "<3>"};
+    const char *prefix = logger.style == STYLE_JOURNAL ? priorities[level] : "";
+    char time[40];
+    int len;
+    time_format(time, sizeof time);
+    if (logger.format == LOGGER_JSON) {
+        json_t *message = logger_json_string(text);
+        char *quoted = json_dumps(message, JSON_ENCODE_ANY);
+        len = snprintf(to, LINE_MAX_BYTES, "%s{\"time\":\"%s\",\"level\":\"%s\",\"message\":%s}\n",
+                       prefix, time, names[level],
+                       quoted != NULL ? quoted : "\"no memory for this log line\"");
+        free(quoted);
+        json_decref(message);
+    } else if (logger.style == STYLE_JOURNAL) {
+        len = snprintf(to, LINE_MAX_BYTES, "%s%s\n", prefix, text);
+    } else {
+        len = snprintf(to, LINE_MAX_BYTES, "%s %s %s\n", time,
+                       (logger.style == STYLE_COLOR ? colored : names)[level], text);
+    }
+    KHO_ASSERT(len > 0 && len < LINE_MAX_BYTES);
+    return (size_t)len;
 }
 
 /* Writes a line. Returns false if that would block, as with a full pipe or a paused terminal. */
-static bool line_write(const char *line, size_t len)
+static bool line_write(enum event_level level, const char *text)
 {
+    char line[LINE_MAX_BYTES];
+    size_t len = line_format(level, text, line);
     struct pollfd out = {.fd = logger.out, .events = POLLOUT};
     if (logger.out == STDERR_FILENO && poll(&out, 1, 0) == 0)
         return false;
@@ -96,15 +145,13 @@ static void count_lost_lines(uint32_t count)
 /* Logs the number of dropped lines, if any. */
 static void report_lost_lines(void)
 {
-    char line[LINE_MAX_BYTES];
+    char text[100];
     uint32_t lost = atomic_exchange_explicit(&logger.lost, 0, memory_order_relaxed);
     if (lost == 0)
         return;
-    size_t start = line_prefix(EVENT_WARNING, line, sizeof line);
-    int text =
-        snprintf(line + start, sizeof line - start,
-                 "%u log lines were dropped because standard error was not being read\n", lost);
-    if (!line_write(line, start + (size_t)text))
+    snprintf(text, sizeof text,
+             "%u log lines were dropped because standard error was not being read", lost);
+    if (!line_write(EVENT_WARNING, text))
         count_lost_lines(lost);
 }
 
@@ -114,22 +161,19 @@ void logger_write(enum event_level level, const char *format, ...)
     if (level < logger.level)
         return;
     report_lost_lines();
-    char line[LINE_MAX_BYTES + 2];
-    size_t start = line_prefix(level, line, sizeof line);
+    char text[TEXT_MAX_BYTES];
     va_list arguments;
     va_start(arguments, format);
-    int text = vsnprintf(line + start, LINE_MAX_BYTES - start, format, arguments);
+    int len = vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
-    if (text < 0)
+    if (len < 0)
         return;
-    size_t len = kho_min(start + (size_t)text, LINE_MAX_BYTES - 1);
     /* Text from the network or the disk must not be able to forge a log line. */
-    for (size_t i = start; i < len; i++) {
-        if ((unsigned char)line[i] < 0x20 || line[i] == 0x7f)
-            line[i] = '?';
+    for (char *at = text; *at != '\0'; at++) {
+        if ((unsigned char)*at < 0x20 || *at == 0x7f)
+            *at = '?';
     }
-    line[len++] = '\n';
-    if (!line_write(line, len))
+    if (!line_write(level, text))
         count_lost_lines(1);
 }
 

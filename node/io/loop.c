@@ -6,10 +6,10 @@
  * new ops and logs the events. One system call then submits all requests and waits for the next
  * completion. The loop exits when the shard has stopped and every socket is closed.
  *
- * Other threads send sockets and the accept and stop commands through the shard's mailbox, whose
- * eventfd the ring polls. The shard publishes each new cluster map there, and adopts newer maps
- * from other shards; if it cannot store one now, it retries later. A stop command during recovery
- * ends the loop immediately, because nothing has been acknowledged yet. */
+ * Other threads send sockets and the accept, tune and stop commands through the shard's mailbox,
+ * whose eventfd the ring polls. The shard publishes each new cluster map there, and adopts newer
+ * maps from other shards; if it cannot store one now, it retries later. A stop command during
+ * recovery ends the loop immediately, because nothing has been acknowledged yet. */
 #include "node/io/loop.h"
 
 #include <errno.h>
@@ -49,6 +49,7 @@ struct driver {
     uint64_t propagation_deadline_ns; /* when to stop waiting for the other shards */
     uint64_t map_retry_ns; /* the earliest time to try again to adopt another shard's map */
     struct task wakeup;
+    bool unhealthy;      /* the last report to mailbox_report_health() */
     bool serving;        /* MAILBOX_SERVING has been reported */
     bool stop_requested; /* the stop command has arrived */
     bool stopping;       /* shard_stop() has been called */
@@ -77,6 +78,8 @@ static void mailbox_read(struct driver *driver)
     mailbox_collect(mailboxes, shard, &commands);
     if (commands.accept)
         handshake_accept(driver->acceptor);
+    if (commands.tune)
+        shard_tune(driver->shard, &commands.tuning);
     while (mailbox_next_socket(mailboxes, shard, &fd, &hello))
         sockets_adopt(driver->sockets, fd, &hello);
     driver->stop_requested = driver->stop_requested || commands.stop;
@@ -112,7 +115,8 @@ static void maps_synchronise(struct driver *driver)
     struct mailboxes *mailboxes = driver->options->mailboxes;
     uint64_t own = shard_epoch(driver->shard), now_ns = driver->now.mono_ns;
     if (own > driver->published_epoch &&
-        mailbox_publish_map(mailboxes, driver->options->shard.shard, shard_map(driver->shard))) {
+        mailbox_publish_map(mailboxes, driver->options->shard.shard, shard_map(driver->shard),
+                            driver->serving)) {
         driver->published_epoch = own;
         driver->propagation_deadline_ns = now_ns + MAP_PROPAGATION_MS * (SECOND_NS / 1000);
     }
@@ -239,6 +243,10 @@ static void outputs_execute(struct driver *driver)
     }
     while (shard_next_event(driver->shard, &event))
         event_write(driver, &event);
+    if (shard_healthy(driver->shard) == driver->unhealthy) {
+        driver->unhealthy = !driver->unhealthy;
+        mailbox_report_health(driver->options->mailboxes, !driver->unhealthy);
+    }
 }
 
 static uint64_t wait_ns(const struct driver *driver)
@@ -326,13 +334,17 @@ static void areas_register(const struct driver *driver)
                  driver->options->shard.shard, strerror(-code), (unsigned long long)(bytes >> 10));
 }
 
+uint32_t loop_tasks_max(const struct shard_options *shard)
+{
+    return NON_CONNECTION_TASKS + 3 * shard->connections_max;
+}
+
 static enum loop_exit driver_open(struct driver *driver)
 {
     const struct loop_options *options = driver->options;
     char error[URING_ERROR_MAX];
     bool refused = false;
-    driver->uring =
-        uring_create(NON_CONNECTION_TASKS + 3 * options->shard.connections_max, error, &refused);
+    driver->uring = uring_create(loop_tasks_max(&options->shard), error, &refused);
     if (driver->uring == NULL) {
         logger_write(EVENT_ERROR, "%s", error);
         return refused ? LOOP_NO_URING : LOOP_FAILED;

@@ -21,6 +21,8 @@ struct loop_options {
 
 enum loop_exit { LOOP_DONE, LOOP_FAILED, LOOP_NO_URING };
 
+/* Returns the number of requests in flight for which a shard's ring is created. */
+uint32_t loop_tasks_max(const struct shard_options *shard);
 /* Recovers the shard and serves in the calling thread until the stop command arrives. It reports
  * MAILBOX_SERVING; the caller must report MAILBOX_ENDED. */
 enum loop_exit loop_run(const struct loop_options *options);

@@ -3,7 +3,10 @@
  * One mutex protects all mailboxes, which is enough because all operations are rare. Each mailbox
  * has an eventfd, and another one signals state changes. The highest and the lowest epoch of the
  * shards' maps are atomic, because every step reads them without the mutex. A thread that reads a
- * stale epoch is woken again by its eventfd. */
+ * stale epoch is woken again by its eventfd.
+ *
+ * The log lines about the node as a whole are written here, because no single shard knows when
+ * they are due. */
 #include "node/io/mailbox.h"
 
 #include <errno.h>
@@ -11,6 +14,9 @@
 #include <stdatomic.h>
 #include <sys/eventfd.h>
 #include <unistd.h>
+
+#include "node/base/map_changes.h"
+#include "node/io/logger.h"
 
 struct handoff {
     struct queue link;
@@ -31,6 +37,7 @@ struct mailboxes {
     uint32_t shards;
     int state_fd;
     struct mailbox_summary summary;
+    uint32_t unhealthy; /* see mailbox_report_health() */
     uint8_t *map;
     size_t map_len;
     _Atomic uint64_t newest_epoch, lowest_epoch; /* epochs; written under the lock */
@@ -115,7 +122,7 @@ void mailbox_collect(struct mailboxes *mailboxes, uint32_t shard,
     struct mailbox *box = mailbox_of(mailboxes, shard);
     pthread_mutex_lock(&mailboxes->lock);
     *ret_commands = box->commands;
-    box->commands.accept = false;
+    box->commands.accept = box->commands.tune = false;
     pthread_mutex_unlock(&mailboxes->lock);
 }
 
@@ -174,6 +181,18 @@ void mailbox_send_stop(struct mailboxes *mailboxes)
         wake(mailboxes->boxes[i].event_fd);
 }
 
+void mailbox_send_tuning(struct mailboxes *mailboxes, const struct shard_tuning *tuning)
+{
+    pthread_mutex_lock(&mailboxes->lock);
+    for (uint32_t i = 0; i < mailboxes->shards; i++) {
+        mailboxes->boxes[i].commands.tune = true;
+        mailboxes->boxes[i].commands.tuning = *tuning;
+    }
+    pthread_mutex_unlock(&mailboxes->lock);
+    for (uint32_t i = 0; i < mailboxes->shards; i++)
+        wake(mailboxes->boxes[i].event_fd);
+}
+
 /* --- The cluster map -------------------------------------------------------------------------- */
 
 uint64_t mailbox_epoch_newest(const struct mailboxes *mailboxes)
@@ -197,7 +216,19 @@ static bool lowest_update(struct mailboxes *mailboxes)
     return risen;
 }
 
-bool mailbox_publish_map(struct mailboxes *mailboxes, uint32_t shard, const struct map *map)
+/* Logs how `map` differs from the encoded map `old`, which is NULL if the node had none. */
+static void map_log(const uint8_t *old, size_t old_len, const struct map *map)
+{
+    char changes[MAP_CHANGES_TEXT_SIZE];
+    struct map before;
+    bool known = old != NULL && map_decode(old, old_len, &before) == 0;
+    map_changes_describe(known ? &before : NULL, map, changes);
+    logger_write(EVENT_INFO, "cluster map updated to epoch %llu: %s",
+                 (unsigned long long)map->epoch, changes);
+}
+
+bool mailbox_publish_map(struct mailboxes *mailboxes, uint32_t shard, const struct map *map,
+                         bool received)
 {
     uint8_t *copy = malloc(map->length);
     if (copy == NULL)
@@ -205,6 +236,7 @@ bool mailbox_publish_map(struct mailboxes *mailboxes, uint32_t shard, const stru
     memcpy(copy, map->bytes, map->length);
     pthread_mutex_lock(&mailboxes->lock);
     bool newer = map->epoch > mailbox_epoch_newest(mailboxes);
+    size_t old_len = mailboxes->map_len;
     if (newer) {
         uint8_t *old = mailboxes->map;
         mailboxes->map = copy;
@@ -215,6 +247,8 @@ bool mailbox_publish_map(struct mailboxes *mailboxes, uint32_t shard, const stru
     mailbox_of(mailboxes, shard)->epoch = map->epoch;
     bool risen = lowest_update(mailboxes);
     pthread_mutex_unlock(&mailboxes->lock);
+    if (newer && received)
+        map_log(copy, old_len, map);
     free(copy);
     for (uint32_t i = 0; (newer || risen) && i < mailboxes->shards; i++)
         wake(mailboxes->boxes[i].event_fd);
@@ -260,6 +294,16 @@ void mailbox_report_state(struct mailboxes *mailboxes, uint32_t shard, enum mail
     }
     pthread_mutex_unlock(&mailboxes->lock);
     wake(mailboxes->state_fd);
+}
+
+void mailbox_report_health(struct mailboxes *mailboxes, bool healthy)
+{
+    pthread_mutex_lock(&mailboxes->lock);
+    KHO_ASSERT(!healthy || mailboxes->unhealthy > 0);
+    uint32_t unhealthy = healthy ? --mailboxes->unhealthy : ++mailboxes->unhealthy;
+    pthread_mutex_unlock(&mailboxes->lock);
+    if (unhealthy == 0)
+        logger_write(EVENT_INFO, "the node is healthy again");
 }
 
 void mailbox_summary(struct mailboxes *mailboxes, struct mailbox_summary *ret_summary)

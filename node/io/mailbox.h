@@ -11,6 +11,8 @@
 #include <proto/map.h>
 #include <proto/wire.h>
 
+#include "node/base/config.h"
+
 struct mailboxes;
 
 enum mailbox_state { MAILBOX_STARTING, MAILBOX_SERVING, MAILBOX_ENDED };
@@ -18,6 +20,8 @@ enum mailbox_state { MAILBOX_STARTING, MAILBOX_SERVING, MAILBOX_ENDED };
 struct mailbox_commands {
     bool accept; /* all shards are serving, so this shard must start accepting connections */
     bool stop;
+    bool tune; /* the shard must apply `tuning` */
+    struct shard_tuning tuning;
 };
 
 /* Returns 0, -ENOMEM, or the -errno of eventfd(). */
@@ -30,8 +34,8 @@ uint32_t mailbox_shards(const struct mailboxes *mailboxes);
 
 /* Returns the shard's eventfd. It is readable if a message is waiting; an 8-byte read resets it. */
 int mailbox_eventfd(const struct mailboxes *mailboxes, uint32_t shard);
-/* Copies the pending commands to *ret_commands. The accept command is delivered only once; the stop
- * command stays set. */
+/* Copies the pending commands to *ret_commands. The stop command stays set; the others are
+ * delivered only once. */
 void mailbox_collect(struct mailboxes *mailboxes, uint32_t shard,
                      struct mailbox_commands *ret_commands);
 /* Takes the next socket that was handed to this shard. The caller then owns it. Returns false if
@@ -45,6 +49,8 @@ bool mailbox_hand_over(struct mailboxes *mailboxes, uint32_t shard, int fd,
 void mailbox_send_accept(struct mailboxes *mailboxes, uint32_t shard);
 /* Sends the stop command to all shards. */
 void mailbox_send_stop(struct mailboxes *mailboxes);
+/* Sends new options to all shards. They replace any that a shard has not collected yet. */
+void mailbox_send_tuning(struct mailboxes *mailboxes, const struct shard_tuning *tuning);
 
 /* --- The cluster map -------------------------------------------------------------------------- */
 
@@ -52,9 +58,11 @@ void mailbox_send_stop(struct mailboxes *mailboxes);
  * take no lock. A stale value is harmless, because each change also signals the eventfds. */
 uint64_t mailbox_epoch_newest(const struct mailboxes *mailboxes);
 uint64_t mailbox_epoch_lowest(const struct mailboxes *mailboxes);
-/* Publishes the shard's current map to the other shards. Returns false if there is no memory; the
- * caller must then try again. */
-bool mailbox_publish_map(struct mailboxes *mailboxes, uint32_t shard, const struct map *map);
+/* Publishes the shard's current map to the other shards. If the map is `received`, not loaded at
+ * startup, and no other shard has it yet, this logs what it changes. Returns false if there is no
+ * memory; the caller must then try again. */
+bool mailbox_publish_map(struct mailboxes *mailboxes, uint32_t shard, const struct map *map,
+                         bool received);
 /* Returns a copy of the newest map, which the caller must free, or NULL if there is no map or no
  * memory. */
 uint8_t *mailbox_map_copy(struct mailboxes *mailboxes, size_t *ret_length);
@@ -68,6 +76,10 @@ int mailbox_state_eventfd(const struct mailboxes *mailboxes);
  * With MAILBOX_ENDED, `result` is the thread's enum loop_exit. */
 void mailbox_report_state(struct mailboxes *mailboxes, uint32_t shard, enum mailbox_state state,
                           uint64_t records, int result);
+/* Reports that a shard or its thread has become unhealthy, or healthy again. Each caller must
+ * alternate between the two. When the last one has recovered, this logs that the node is healthy.
+ */
+void mailbox_report_health(struct mailboxes *mailboxes, bool healthy);
 struct mailbox_summary {
     uint32_t serving; /* shards that have reached MAILBOX_SERVING, even if they ended later */
     uint32_t ended;

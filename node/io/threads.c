@@ -3,7 +3,11 @@
  * The calling thread creates the mailboxes and starts one thread per shard (loop.c). It then waits
  * for signals and for state changes. When all shards have recovered, it starts listening, commands
  * shard 0 to accept, and logs that the node is serving. The first SIGTERM or SIGINT stops all
- * shards cleanly. A second one exits immediately, like a crash.
+ * shards cleanly. A second one exits immediately, like a crash. SIGHUP reloads the configuration.
+ *
+ * The calling thread also notifies systemd's watchdog, unless a shard is spinning, that is, using
+ * the CPU without ending its step. A shard that is blocked uses no CPU and is only logged. It waits
+ * for the disk, which a restart cannot cure, and the restart would cost the other shards' service.
  *
  * If a shard cannot start or ends unexpectedly, the others are stopped cleanly, and the node exits
  * with that shard's result. A disk failure only makes its shard read-only (R4); the other shards
@@ -19,6 +23,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include <base/notify.h>
 #include <base/signals.h>
 
 #include "node/io/listen.h"
@@ -32,6 +37,10 @@ struct worker {
     _Atomic uint64_t due_ns; /* see loop_options; 0 until the loop runs */
     uint64_t checked_due_ns; /* its value at the previous check */
     bool stall_logged;       /* the stall has been logged */
+    clockid_t cpu_clock;     /* measures the thread's CPU time, if has_cpu_clock is set */
+    bool has_cpu_clock;
+    uint64_t progress_cpu_ms; /* the CPU time at the last check that found progress */
+    bool spinning;
 };
 
 struct node {
@@ -39,7 +48,9 @@ struct node {
     struct mailboxes *mailboxes;
     int signal_fd;
     uint64_t started_ns;
-    uint32_t stop_signals; /* the number of stop signals received */
+    uint64_t watchdog_ms;   /* see kho_watchdog_interval_ms() */
+    uint64_t next_check_ns; /* when workers_check() is due */
+    uint32_t stop_signals;  /* the number of stop signals received */
     bool listening, stopping;
     bool failed; /* a thread could not be started, or listening failed */
     uint32_t shard_count;
@@ -89,8 +100,10 @@ static bool worker_start(struct node *node, uint32_t number)
         code = EIO;
     if (code == 0)
         code = pthread_create(&worker->thread, NULL, worker_run, worker);
-    if (code == 0)
+    if (code == 0) {
+        worker->has_cpu_clock = pthread_getcpuclockid(worker->thread, &worker->cpu_clock) == 0;
         return true;
+    }
     logger_write(EVENT_ERROR, "cannot start the thread of shard %u: %s", number, strerror(code));
     return false;
 }
@@ -112,6 +125,12 @@ static void signals_read(struct node *node)
     while (read(node->signal_fd, &info, sizeof info) == (ssize_t)sizeof info) {
         struct kho_signal_name signal_name = kho_signal_name((int)info.ssi_signo);
         const char *name = signal_name.text;
+        struct shard_tuning tuning;
+        if (info.ssi_signo == SIGHUP) {
+            if (node->options->reload(node->options->reload_argument, &tuning))
+                mailbox_send_tuning(node->mailboxes, &tuning);
+            continue;
+        }
         if (info.ssi_signo != SIGTERM && info.ssi_signo != SIGINT) {
             logger_write(EVENT_WARNING, KHO_SIGNAL_IGNORED_FORMAT, name);
             continue;
@@ -150,27 +169,67 @@ static void listen_begin(struct node *node, const struct mailbox_summary *summar
     logger_notify("READY=1\nSTATUS=serving");
 }
 
-/* Logs shards whose threads are blocked in a system call, which they cannot log themselves
- * (health.h). A thread counts as blocked only if it is late at two checks in a row. One check is
- * not enough, because all threads are briefly late after the whole process was paused. */
+/* Logs a shard whose thread is blocked in a system call, which it cannot log itself (health.h). */
+static void stall_check(struct node *node, uint32_t number, uint64_t late_ms)
+{
+    struct worker *worker = &node->workers[number];
+    bool blocked = late_ms >= KHO_STALL_MS;
+    if (blocked == worker->stall_logged)
+        return;
+    worker->stall_logged = blocked;
+    if (blocked)
+        logger_write(EVENT_WARNING,
+                     "shard %u is stalled: its thread has been blocked for %llu s and serves "
+                     "no requests; check the device, the file system and the kernel log",
+                     number, (unsigned long long)late_ms / 1000);
+    else
+        logger_write(EVENT_INFO, "shard %u is no longer stalled", number);
+    mailbox_report_health(node->mailboxes, !blocked);
+}
+
+/* Returns true if a shard has used a whole watchdog interval of CPU time in one step. Steps during
+ * recovery do not count, because they can be long. */
+static bool spin_check(struct node *node, uint32_t number, bool late)
+{
+    struct worker *worker = &node->workers[number];
+    struct timespec cpu;
+    if (!worker->has_cpu_clock || clock_gettime(worker->cpu_clock, &cpu) != 0)
+        return false;
+    uint64_t cpu_ms = (uint64_t)cpu.tv_sec * 1000 + (uint64_t)cpu.tv_nsec / 1000000;
+    if (!late || !node->listening)
+        worker->progress_cpu_ms = cpu_ms;
+    bool spinning = cpu_ms >= worker->progress_cpu_ms + node->watchdog_ms;
+    if (spinning && !worker->spinning)
+        logger_write(EVENT_ERROR,
+                     "shard %u is spinning: it has used %llu ms of CPU time without progress; "
+                     "systemd's watchdog will restart the node; please report this as a bug",
+                     number, (unsigned long long)(cpu_ms - worker->progress_cpu_ms));
+    worker->spinning = spinning;
+    return spinning;
+}
+
+/* Checks that the shards make progress, and notifies the watchdog. A thread counts as late only if
+ * it is in the same step at two checks in a row. One check is not enough, because all threads are
+ * briefly late after the whole process was paused. */
 static void workers_check(struct node *node, uint32_t started)
 {
-    uint64_t now_ns = mono_ns();
+    uint64_t now_ns = mono_ns(), interval_ms = CHECK_INTERVAL_MS;
+    bool spinning = false;
     for (uint32_t i = 0; i < started; i++) {
         struct worker *worker = &node->workers[i];
         uint64_t due_ns = atomic_load_explicit(&worker->due_ns, memory_order_relaxed);
-        uint64_t late_ms = (now_ns - kho_min(due_ns, now_ns)) / 1000000;
-        bool blocked = due_ns != 0 && due_ns == worker->checked_due_ns && late_ms >= KHO_STALL_MS;
-        if (blocked && !worker->stall_logged)
-            logger_write(EVENT_WARNING,
-                         "shard %u is stalled: its thread has been blocked for %llu s and serves "
-                         "no requests; check the device, the file system and the kernel log",
-                         i, (unsigned long long)late_ms / 1000);
-        else if (!blocked && worker->stall_logged)
-            logger_write(EVENT_INFO, "shard %u is no longer stalled", i);
-        worker->stall_logged = blocked;
+        bool late = due_ns != 0 && due_ns == worker->checked_due_ns && due_ns < now_ns;
         worker->checked_due_ns = due_ns;
+        stall_check(node, i, late ? (now_ns - due_ns) / 1000000 : 0);
+        if (node->watchdog_ms != 0 && spin_check(node, i, late))
+            spinning = true;
     }
+    if (node->watchdog_ms != 0) {
+        interval_ms = kho_min(interval_ms, node->watchdog_ms);
+        if (!spinning)
+            logger_notify("WATCHDOG=1");
+    }
+    node->next_check_ns = now_ns + interval_ms * 1000000;
 }
 
 /* Handles signals and state changes until all `started` threads have ended. */
@@ -181,14 +240,13 @@ static void supervise(struct node *node, uint32_t started)
         struct pollfd watched[] = {
             {.fd = node->signal_fd, .events = POLLIN},
             {.fd = mailbox_state_eventfd(node->mailboxes), .events = POLLIN}};
-        uint64_t wakeups;
-        int ready = poll(watched, KHO_COUNT_OF(watched), CHECK_INTERVAL_MS);
-        if (ready == 0)
+        uint64_t wakeups, now_ns = mono_ns();
+        if (now_ns >= node->next_check_ns)
             workers_check(node, started);
-        if (ready <= 0)
-            continue; /* a timeout, or EINTR */
+        /* Whatever ends the wait, the reads below fail harmlessly if they find nothing. */
+        poll(watched, KHO_COUNT_OF(watched), (int)((node->next_check_ns - now_ns) / 1000000) + 1);
         ssize_t len = read(mailbox_state_eventfd(node->mailboxes), &wakeups, sizeof wakeups);
-        (void)len; /* the read fails harmlessly if only a signal arrived */
+        (void)len;
         signals_read(node);
         mailbox_summary(node->mailboxes, &summary);
         if (summary.ended > 0)
@@ -237,7 +295,8 @@ enum loop_exit threads_run(const struct threads_options *options)
 {
     struct node node = {.options = options,
                         .shard_count = options->datadir->identity.shard_count,
-                        .started_ns = mono_ns()};
+                        .started_ns = mono_ns(),
+                        .watchdog_ms = kho_watchdog_interval_ms()};
     enum loop_exit result = LOOP_FAILED;
     int code;
     node.signal_fd = signals_open();

@@ -12,6 +12,10 @@ struct threads_options {
     int listen_fd;                 /* bound, not listening yet; borrowed */
     const char *address;           /* the address of listen_fd */
     const char *description;       /* a description of the node for the "serving on" log line */
+    /* Runs in the calling thread when SIGHUP arrives. If it returns true, all shards apply
+     * *ret_tuning. */
+    bool (*reload)(void *argument, struct shard_tuning *ret_tuning);
+    void *reload_argument;
 };
 
 /* Recovers the shards and serves until SIGTERM or SIGINT arrives. */

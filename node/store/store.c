@@ -702,6 +702,13 @@ void store_tick(struct store *store, struct kho_now now)
     housekeeping(store, now);
 }
 
+void store_tune(struct store *store, const struct shard_tuning *tuning)
+{
+    store->shared.options.reserve_bytes = tuning->reserve_bytes;
+    compaction_set_rates(&store->compaction, tuning->compact_rate, tuning->recluster_rate);
+    scrub_set_period(&store->scrub, tuning->scrub_ms);
+}
+
 void store_step_end(struct store *store, struct kho_now now)
 {
     /* Record damage before a segment is reclaimed, so that a damaged file is not reused. */

@@ -36,6 +36,8 @@ enum store_phase store_phase(const struct store *store);
 void store_progress(const struct store *store, uint64_t *ret_done, uint64_t *ret_total);
 void store_completed(struct store *store, struct op *op, struct kho_now now);
 void store_tick(struct store *store, struct kho_now now);
+/* Changes options; see shard_tune(). */
+void store_tune(struct store *store, const struct shard_tuning *tuning);
 /* Ends a step: starts writing the filling commit if possible, submits reads, and runs background
  * work. */
 void store_step_end(struct store *store, struct kho_now now);

@@ -121,8 +121,6 @@ void store_finish_map_install(struct store *store, int status)
         state_map_adopt(shared, &map_install->map);
         map_install->map = (struct map){0};
         store_share_index(store);
-        env_log(shared->env, EVENT_INFO, "cluster map updated to epoch %llu",
-                (unsigned long long)shared->epoch);
     } else if (status != KHO_ENOSPACE && status != -ENOMEM && !shared->metadata_failed) {
         state_fail_read_only(shared, "replacing the file 'map'", 0, 0, status);
         shared->metadata_failed = true;

@@ -27,8 +27,7 @@ target_link_libraries(unit_uring_test PRIVATE PkgConfig::URING)
 target_sources(unit_disk_test PRIVATE ${PROJECT_SOURCE_DIR}/node/io/disk.c)
 
 # The node's checks of memory and disk limits.
-target_sources(unit_capacity_test PRIVATE ${PROJECT_SOURCE_DIR}/node/daemon/capacity.c
-  ${PROJECT_SOURCE_DIR}/node/io/logger.c)
+target_sources(unit_capacity_test PRIVATE ${PROJECT_SOURCE_DIR}/node/daemon/capacity.c)
 
 # The simulator's seed runner is tested with fake runs.
 target_link_libraries(unit_hunt_test PRIVATE kho_sim_hunt)

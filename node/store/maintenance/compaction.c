@@ -705,10 +705,37 @@ static bool choice_due(const struct compaction *compaction, struct kho_now now)
            compaction->newest_at_choice != compaction->shared->manifest.newest;
 }
 
+void compaction_set_rates(struct compaction *compaction, uint64_t compact_rate,
+                          uint64_t recluster_rate)
+{
+    struct shard_options *options = &compaction->shared->options;
+    compaction->compact_ending = compact_rate == 0;
+    compaction->recluster_ending = recluster_rate == 0;
+    if (compact_rate != 0)
+        options->compact_rate = compact_rate;
+    if (recluster_rate != 0)
+        options->recluster_rate = recluster_rate;
+    compaction->next_ns = 0; /* end a pause that the old rate caused */
+}
+
+/* Applies the rates of 0 that compaction_set_rates() has deferred. */
+static void rates_end(struct compaction *compaction)
+{
+    struct shard_options *options = &compaction->shared->options;
+    if (compaction->recluster_ending)
+        options->recluster_rate = 0;
+    if (compaction->compact_ending)
+        options->compact_rate = 0;
+    if (compaction->compact_ending && compaction->memory != NULL)
+        memory_release(compaction);
+}
+
 void compaction_step(struct compaction *compaction, struct kho_now now)
 {
     struct store_state *shared = compaction->shared;
     reclaim_step(&compaction->reclaim);
+    if (compaction->phase == PHASE_IDLE)
+        rates_end(compaction);
     if (shared->options.compact_rate == 0 || shared->index == NULL || shared->read_only ||
         shared->metadata_failed)
         return;

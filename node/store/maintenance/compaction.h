@@ -89,6 +89,8 @@ struct compaction {
     uint64_t write_rate; /* bytes per second written by clients, at the last sample */
     /* Bytes of the victim that were read to fill `recluster`, including dead records. */
     uint64_t buffered_source_bytes;
+    /* These rates become 0 when the current victim is finished (compaction_set_rates()). */
+    bool compact_ending, recluster_ending;
     struct recluster recluster;
     uint8_t *memory;  /* backs `outputs` and `scratch`; NULL while there is no work */
     uint8_t *scratch; /* holds one decompressed block */
@@ -102,6 +104,10 @@ void compaction_init(struct compaction *compaction, struct store_state *shared, 
 void compaction_fini(struct compaction *compaction);
 /* Returns the memory that a running compaction needs, not counting large values. */
 uint64_t compaction_memory(void);
+/* Changes options.compact_rate and options.recluster_rate. A rate of 0 takes effect only after the
+ * current victim is finished at the old rate, so that no half-copied segment holds on to memory. */
+void compaction_set_rates(struct compaction *compaction, uint64_t compact_rate,
+                          uint64_t recluster_rate);
 /* Makes progress. Call it at the end of a step, before log_start_writes() closes the filling
  * commit, so that the copies join that commit. */
 void compaction_step(struct compaction *compaction, struct kho_now now);

@@ -184,6 +184,13 @@ static void finish_segment(struct scrub *scrub, struct segment *s, struct kho_no
                 : "it will not be rewritten, because --compact-rate 0 disables compaction");
 }
 
+void scrub_set_period(struct scrub *scrub, uint64_t scrub_ms)
+{
+    if (scrub_ms != scrub->shared->options.scrub_ms)
+        scrub->next_ns = 0;
+    scrub->shared->options.scrub_ms = scrub_ms;
+}
+
 void scrub_step(struct scrub *scrub, struct kho_now now)
 {
     struct store_state *shared = scrub->shared;

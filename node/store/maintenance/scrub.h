@@ -42,6 +42,8 @@ struct scrub {
 void scrub_init(struct scrub *scrub, struct store_state *shared, const struct log *log,
                 struct cache **cache);
 void scrub_fini(struct scrub *scrub);
+/* Changes options.scrub_ms, and ends the pause that the old value caused. */
+void scrub_set_period(struct scrub *scrub, uint64_t scrub_ms);
 void scrub_step(struct scrub *scrub, struct kho_now now);
 uint64_t scrub_deadline(const struct scrub *scrub);
 /* Handles the completion of the scrub's read. */

@@ -234,6 +234,10 @@ bool store_has_capacity(const struct store *store, uint64_t bytes, uint32_t reco
     (void)bytes;
     return !store->no_capacity && store->count + records <= FAKE_RECORDS_MAX;
 }
+void store_tune(struct store *store, const struct shard_tuning *tuning)
+{
+    (void)store, (void)tuning;
+}
 void store_capacity_awaited(struct store *store, struct kho_now now)
 {
     (void)store, (void)now;

@@ -69,7 +69,8 @@ for name in ("shard-001/manifest", "shard-001/map", "node"):
     with open(full, "rb") as file:
         saved = file.read()
     zero(full, 0)
-    result = run(NODE, "run", cluster.data("a"), "--listen", "127.0.0.1:0", expect=1)
+    result = run(NODE, "run", cluster.data("a"), "--listen", "127.0.0.1:0",
+                 expect=4 if name == "node" else 1)
     check(os.path.basename(name) in result.text, "the error names %s: %s" % (name, result))
     with open(full, "wb") as file:
         file.write(saved)

@@ -34,6 +34,7 @@ refused(2, "run", "x", "--connections", "0", expected_texts=["--connections", "1
 refused(2, "run", "x", "--commits", "17", expected_texts=["--commits", "1 to 16"])
 refused(2, "run", "x", "--empty-commit-ms", "-1", expected_texts=["--empty-commit-ms", "60000"])
 refused(2, "run", "x", "--log-level", "loud", expected_texts=["--log-level", "loud", "warning"])
+refused(2, "run", "x", "--log-format", "xml", expected_texts=["--log-format", "text or json"])
 refused(2, "run", "x", "--listen", "7700", expected_texts=["--listen", "7700", "HOST:PORT"])
 refused(2, "run", "x", "--listen", "::1:7700", expected_texts=["--listen", "[IPV6]:PORT"])
 refused(2, "run", "x", "--listen", "127.0.0.1:65536", expected_texts=["--listen", "65535"])
@@ -102,12 +103,12 @@ for reader, log in (os.pipe(), pty.openpty()):
     os.close(reader)
 
 say("data directories")
-refused(1, "run", path("nowhere"), expected_texts=["nowhere", "kho-node init"])
+refused(4, "run", path("nowhere"), expected_texts=["nowhere", "mount its disk", "kho-node init"])
 refused(1, "init", path("nowhere", "deep"), expected_texts=["create the parent directory first"])
 os.mkdir(path("full"))
 open(path("full", "precious"), "w").close()
 refused(1, "init", path("full"), expected_texts=["full", "not empty", "precious"])
-refused(1, "run", path("full"), expected_texts=["full/node", "not a data directory"])
+refused(4, "run", path("full"), expected_texts=["full/node", "not a data directory"])
 os.makedirs(path("empty", "shard-000"))  # as an interrupted init leaves it
 open(path("empty", "node.new"), "w").close()
 created = run(NODE, "init", path("empty"), "--json").json()
@@ -125,7 +126,7 @@ check(os.stat(path("empty")).st_mode & 0o777 == 0o700, "only the owner can acces
 refused(1, "init", path("empty"), expected_texts=["is already a data directory"])
 if os.geteuid() == 0:
     os.chown(path("empty", "node"), 12345, 12345)
-    refused(1, "run", path("empty"), "--listen", "127.0.0.1:0",
+    refused(4, "run", path("empty"), "--listen", "127.0.0.1:0",
             expected_texts=["another user", "#12345"])
     check(os.listdir(path("empty")).count("lock") == 0, "root has created no file in the directory")
     os.chown(path("empty", "node"), 0, 0)
@@ -133,6 +134,6 @@ with open(path("empty", "node"), "r+b") as file:
     content = file.read()
     file.seek(content.index(b"incarnation ") + 12)
     file.write(b"0" if content[content.index(b"incarnation ") + 12:][:1] != b"0" else b"1")
-refused(1, "run", path("empty"), "--listen", "127.0.0.1:0",
+refused(4, "run", path("empty"), "--listen", "127.0.0.1:0",
         expected_texts=["empty/node", "checksum", "node readmit"])
 done()

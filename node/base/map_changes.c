@@ -1,0 +1,172 @@
+/* map_changes.c: compares two cluster maps (map_changes.h).
+ *
+ * Nodes are matched by name and collections by id, because their indexes change from map to map.
+ * The maps need not have consecutive epochs, since a node that was down misses some. */
+#include "node/base/map_changes.h"
+
+#include <stdarg.h>
+
+#include <base/address.h>
+
+/* The room that is kept for "; and N more changes". */
+enum { TAIL_SIZE = 40 };
+
+struct changes {
+    const struct map *before, *after;
+    char *text;
+    size_t len;
+    uint32_t omitted;
+};
+
+__attribute__((format(printf, 2, 3))) static void add(struct changes *changes, const char *format,
+                                                      ...)
+{
+    char item[MAP_CHANGES_TEXT_SIZE];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(item, sizeof item, format, arguments);
+    va_end(arguments);
+    if (changes->len + strlen(item) + 2 >= MAP_CHANGES_TEXT_SIZE - TAIL_SIZE) {
+        changes->omitted++;
+        return;
+    }
+    changes->len +=
+        (size_t)snprintf(changes->text + changes->len, MAP_CHANGES_TEXT_SIZE - changes->len, "%s%s",
+                         changes->len > 0 ? "; " : "", item);
+}
+
+static const char *plural(uint32_t count)
+{
+    return count == 1 ? "" : "s";
+}
+
+static const char *state_name(uint8_t state)
+{
+    return state == MAP_NODE_JOINING    ? "joining"
+           : state == MAP_NODE_UP       ? "up"
+           : state == MAP_NODE_DRAINING ? "draining"
+                                        : "out";
+}
+
+static void node_compare(struct changes *changes, const struct map_node *old,
+                         const struct map_node *node)
+{
+    struct address_text from, to;
+    if (!kho_id_equal(&old->incarnation, &node->incarnation))
+        add(changes, "node %s has a new data directory", node->name);
+    if (old->state != node->state)
+        add(changes, "node %s is now %s (was %s)", node->name, state_name(node->state),
+            state_name(old->state));
+    if (strcmp(old->address, node->address) != 0 || old->port != node->port)
+        add(changes, "node %s moved from %s to %s", node->name,
+            address_format(old->address, old->port, &from),
+            address_format(node->address, node->port, &to));
+    if (strcmp(old->zone, node->zone) != 0)
+        add(changes, "node %s moved from zone '%s' to '%s'", node->name, old->zone, node->zone);
+    if (old->weight != node->weight)
+        add(changes, "node %s has weight %u (was %u)", node->name, node->weight, old->weight);
+}
+
+static void nodes_compare(struct changes *changes)
+{
+    struct map_node old, node;
+    struct address_text address;
+    for (uint32_t i = 0; i < changes->after->node_count; i++) {
+        map_node(changes->after, i, &node);
+        int index = map_node_by_name(changes->before, node.name);
+        if (index < 0) {
+            add(changes, "node %s added at %s in zone '%s' (%s)", node.name,
+                address_format(node.address, node.port, &address), node.zone,
+                state_name(node.state));
+            continue;
+        }
+        map_node(changes->before, (uint32_t)index, &old);
+        node_compare(changes, &old, &node);
+    }
+    for (uint32_t i = 0; i < changes->before->node_count; i++) {
+        map_node(changes->before, i, &old);
+        if (map_node_by_name(changes->after, old.name) < 0)
+            add(changes, "node %s removed", old.name);
+    }
+}
+
+static void collections_compare(struct changes *changes)
+{
+    struct map_collection old, collection;
+    for (uint32_t i = 0; i < changes->before->collection_count; i++) {
+        map_collection(changes->before, i, &old);
+        if (map_collection_by_id(changes->after, old.id) < 0)
+            add(changes, "collection '%s' dropped", old.name);
+    }
+    for (uint32_t i = 0; i < changes->after->collection_count; i++) {
+        map_collection(changes->after, i, &collection);
+        int index = map_collection_by_id(changes->before, collection.id);
+        if (index < 0) {
+            add(changes, "collection '%s' created", collection.name);
+            continue;
+        }
+        map_collection(changes->before, (uint32_t)index, &old);
+        if (strcmp(old.name, collection.name) != 0)
+            add(changes, "collection '%s' renamed to '%s'", old.name, collection.name);
+    }
+}
+
+struct authority_name {
+    char text[40];
+};
+
+static struct authority_name authority_name(const struct map *map)
+{
+    struct authority_name name = {"etcd"};
+    struct map_node node;
+    if (!map_in_etcd(map)) {
+        map_node(map, map->authority, &node);
+        snprintf(name.text, sizeof name.text, "node %s", node.name);
+    }
+    return name;
+}
+
+static void authority_compare(struct changes *changes)
+{
+    struct authority_name old = authority_name(changes->before),
+                          name = authority_name(changes->after);
+    if (strcmp(old.text, name.text) != 0)
+        add(changes, "the map authority is now %s (was %s)%s", name.text, old.text,
+            changes->after->term > changes->before->epoch ? ", by force" : "");
+    else if (changes->before->etcd_id != changes->after->etcd_id)
+        add(changes, "the map authority is now another etcd cluster");
+}
+
+static void rebalancing_compare(struct changes *changes)
+{
+    uint32_t old = changes->before->previous_count, left = changes->after->previous_count;
+    if (old == 0 && left > 0)
+        add(changes, "rebalancing of %u partition%s started", left, plural(left));
+    else if (old > 0 && left == 0)
+        add(changes, "rebalancing ended");
+    else if (old != left)
+        add(changes, "rebalancing continues with %u partition%s", left, plural(left));
+}
+
+void map_changes_describe(const struct map *before, const struct map *after, char *ret_text)
+{
+    struct changes changes = {.before = before, .after = after, .text = ret_text};
+    if (before == NULL) {
+        add(&changes, "this node's first map, with %u node%s and %u collection%s",
+            after->node_count, plural(after->node_count), after->collection_count,
+            plural(after->collection_count));
+        return;
+    }
+    nodes_compare(&changes);
+    authority_compare(&changes);
+    rebalancing_compare(&changes);
+    collections_compare(&changes);
+    if (after->watermark != before->watermark)
+        add(&changes, "the purge watermark rose");
+    /* A repair raises the epoch without another change before it clears damage markers (R2). */
+    if (changes.len == 0)
+        add(&changes, "nodes and collections are unchanged");
+    if (changes.omitted > 0)
+        snprintf(ret_text + changes.len, TAIL_SIZE, "; and %u more change%s", changes.omitted,
+                 plural(changes.omitted));
+}

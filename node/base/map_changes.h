@@ -1,0 +1,14 @@
+/* map_changes.h: describes in words how two cluster maps differ, for the node's log. */
+#ifndef KHO_NODE_BASE_MAP_CHANGES_H
+#define KHO_NODE_BASE_MAP_CHANGES_H
+
+#include <proto/map.h>
+
+enum { MAP_CHANGES_TEXT_SIZE = 800 };
+
+/* Writes a list such as "node d added at 10.0.0.4:7700 in zone 'hue' (joining); rebalancing of 12
+ * partitions started" to `ret_text`, which has MAP_CHANGES_TEXT_SIZE bytes. Changes that do not fit
+ * are counted at the end. If `before` is NULL, it describes `after` as the node's first map. */
+void map_changes_describe(const struct map *before, const struct map *after, char *ret_text);
+
+#endif

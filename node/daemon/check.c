@@ -1,0 +1,517 @@
+/* check.c: the checks of `kho-node check`, and their output.
+ *
+ * A *failure* means that the node would not start, and a *warning* that it would work badly. The
+ * checks use the code that `run` uses, so the two cannot disagree. A check that depends on a failed
+ * one is left out.
+ *
+ * A node may be running in the directory, so nothing here takes its lock, opens a segment or leaves
+ * a file behind. Before `init`, the volume of the directory or of its parent is checked. */
+#include "node/daemon/check.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <libgen.h>
+#include <linux/capability.h>
+#include <pwd.h>
+#include <stdarg.h>
+#include <sys/resource.h>
+#include <sys/stat.h>
+#include <sys/statvfs.h>
+#include <sys/syscall.h>
+#include <sys/timex.h>
+#include <sys/utsname.h>
+#include <time.h>
+#include <unistd.h>
+
+#include <base/units.h>
+
+#include "node/daemon/capacity.h"
+#include "node/daemon/sync_probe.h"
+#include "node/io/listen.h"
+#include "node/io/logger.h"
+#include "node/io/loop.h"
+
+enum result { RESULT_OK, RESULT_WARNING, RESULT_FAILURE };
+
+enum {
+    SYNC_SLOW_MS = 10, /* a median above this is slower than a good hard disk */
+    CLOCK_TOLERANCE_MS = 60000,
+    MESSAGE_COLUMN = 24,
+    COLUMNS = 80
+};
+
+struct check {
+    const struct options *options;
+    json_t *lines; /* the results, with --json */
+    uint32_t counts[RESULT_FAILURE + 1];
+    bool initialised; /* `datadir` is open */
+    struct datadir datadir;
+    long node_pid; /* the node that runs in the directory, or 0 */
+    int new_fd;    /* before init: the empty directory or its parent; else -1 */
+    bool absent;   /* new_fd is the parent */
+    struct shard_options shard;
+    struct uring *uring; /* NULL if io_uring is not usable */
+};
+
+/* --- Output ----------------------------------------------------------------------------------- */
+
+static void message_print(const char *text)
+{
+    size_t column = MESSAGE_COLUMN;
+    while (*text != '\0') {
+        size_t len = strcspn(text, " ");
+        if (column > MESSAGE_COLUMN && column + 1 + len > COLUMNS) {
+            printf("\n%*s", MESSAGE_COLUMN, "");
+            column = MESSAGE_COLUMN;
+        }
+        column += (size_t)printf("%s%.*s", column > MESSAGE_COLUMN ? " " : "", (int)len, text);
+        text += len + strspn(text + len, " ");
+    }
+    putchar('\n');
+    fflush(stdout); /* the next check may take a while */
+}
+
+/* Records a result. `name` is stable, for programs; the text output shows it with spaces. */
+__attribute__((format(printf, 4, 5))) static void
+report(struct check *check, const char *name, enum result result, const char *format, ...)
+{
+    static const char *const results[] = {"ok", "warning", "failure"};
+    char message[2 * OPTIONS_ERROR_MAX], label[16];
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(message, sizeof message, format, arguments);
+    va_end(arguments);
+    check->counts[result]++;
+    if (check->options->json) {
+        json_array_append_new(check->lines,
+                              json_pack("{s:s, s:s, s:o}", "name", name, "result", results[result],
+                                        "message", logger_json_string(message)));
+        return;
+    }
+    snprintf(label, sizeof label, "%s", strcmp(name, "direct_io") == 0 ? "direct I/O" : name);
+    if (strcmp(name, "io_uring") != 0 && strchr(label, '_') != NULL)
+        *strchr(label, '_') = ' ';
+    printf("%-9s%-15s", results[result], label);
+    message_print(message);
+}
+
+static void summary_print(const struct check *check)
+{
+    uint32_t failures = check->counts[RESULT_FAILURE], warnings = check->counts[RESULT_WARNING];
+    if (check->options->json) {
+        json_t *json =
+            json_pack("{s:s, s:i, s:i, s:O}", "code", failures == 0 ? "OK" : "EFAILED", "failures",
+                      (int)failures, "warnings", (int)warnings, "checks", check->lines);
+        json_dumpf(json, stdout, JSON_COMPACT);
+        json_decref(json);
+        putchar('\n');
+    } else if (!check->options->config_only) {
+        printf("\n%u failure%s, %u warning%s.\n", failures, failures == 1 ? "" : "s", warnings,
+               warnings == 1 ? "" : "s");
+    }
+}
+
+/* --- The configuration ------------------------------------------------------------------------ */
+
+static uint32_t shard_count(const struct check *check)
+{
+    return check->initialised ? check->datadir.identity.shard_count
+                              : (uint32_t)kho_max(check->options->shards, 1);
+}
+
+static bool same_directory(const char *a, const char *b)
+{
+    struct stat first, second;
+    return strcmp(a, b) == 0 || (stat(a, &first) == 0 && stat(b, &second) == 0 &&
+                                 first.st_dev == second.st_dev && first.st_ino == second.st_ino);
+}
+
+static void configuration_check(struct check *check, const char *file_error)
+{
+    const struct options *options = check->options;
+    const char *name = "configuration";
+    char error[OPTIONS_ERROR_MAX];
+    if (file_error[0] != '\0')
+        report(check, name, RESULT_FAILURE, "%s", file_error);
+    else if (options_shards_check(options, shard_count(check), error) != 0)
+        report(check, name, RESULT_FAILURE, "%s", error);
+    else if (options->data_in_file[0] != '\0' &&
+             !same_directory(options->data_in_file, options->data))
+        report(check, name, RESULT_WARNING,
+               "%s names another data directory, %s; check that one, or correct the file",
+               options->config, options->data_in_file);
+    else if (options->config[0] != '\0')
+        report(check, name, RESULT_OK, "%s is valid", options->config);
+    else
+        report(check, name, RESULT_OK, "the options are valid; --config FILE checks a file too");
+}
+
+static void address_check(struct check *check)
+{
+    const char *address = check->options->listen;
+    char error[OPTIONS_ERROR_MAX];
+    int code = listen_check(address, check->options->insecure != 0, error, sizeof error);
+    if (code == 0)
+        report(check, "address", RESULT_OK, "%s is available", address);
+    else if (code == LISTEN_IN_USE && check->node_pid != 0)
+        report(check, "address", RESULT_OK, "%s is in use, and the node is running", address);
+    else
+        report(check, "address", RESULT_FAILURE, "%s", error);
+}
+
+/* --- The machine ------------------------------------------------------------------------------ */
+
+static void kernel_check(struct check *check)
+{
+    struct utsname system = {.release = ""};
+    uint64_t version = 0;
+    uname(&system);
+    char *at = system.release;
+    for (int part = 0; part < 3; part++)
+        version = version << 16 | strtoul(at + (*at == '.'), &at, 10);
+    if (version >= (5ull << 32 | 15 << 16 | 3))
+        report(check, "kernel", RESULT_OK, "Linux %s", system.release);
+    else
+        report(check, "kernel", RESULT_WARNING,
+               "Linux %s is older than 5.15.3, so its io_uring may hang unless the vendor has "
+               "backported the fixes; use Linux 6.1 or newer",
+               system.release);
+}
+
+static void uring_check(struct check *check)
+{
+    char error[URING_ERROR_MAX];
+    bool refused;
+    check->uring = uring_create(loop_tasks_max(&check->shard), error, &refused);
+    if (check->uring == NULL)
+        report(check, "io_uring", RESULT_FAILURE, "%s", error);
+    else
+        report(check, "io_uring", RESULT_OK, "%s", uring_mode(check->uring));
+}
+
+static void memory_check(struct check *check)
+{
+    char text[CAPACITY_TEXT_MAX];
+    if (capacity_memory_fits(check->options->memory_bytes, text))
+        report(check, "memory", RESULT_OK, "--memory %s is within the machine's limits",
+               units_format_size(check->options->memory_bytes, text));
+    else
+        report(check, "memory", RESULT_WARNING, "%s", text);
+}
+
+static bool may_lock_any_amount(void)
+{
+    struct __user_cap_header_struct header = {.version = _LINUX_CAPABILITY_VERSION_3};
+    struct __user_cap_data_struct data[_LINUX_CAPABILITY_U32S_3] = {{0}};
+    return syscall(SYS_capget, &header, data) == 0 && (data[0].effective >> CAP_IPC_LOCK & 1) != 0;
+}
+
+/* The need is computed, not tried, because a running node of the same user already counts against
+ * the limit. */
+static void locked_memory_check(struct check *check)
+{
+    struct io_area areas[IO_AREAS_MAX];
+    struct shard *shard;
+    struct rlimit limit = {.rlim_cur = RLIM_INFINITY};
+    char needed_text[UNITS_TEXT_SIZE], limit_text[UNITS_TEXT_SIZE];
+    int code = shard_create(&check->shard, &shard);
+    if (code == -EINVAL)
+        return; /* --memory is too small, which configuration_check() has reported */
+    if (code != 0) {
+        report(check, "locked_memory", RESULT_FAILURE,
+               "cannot allocate the buffers of a shard: %s; free some memory", strerror(-code));
+        return;
+    }
+    uint64_t needed = 0;
+    for (uint32_t i = 0, count = shard_areas(shard, areas); i < count; i++)
+        needed += areas[i].bytes * shard_count(check);
+    shard_destroy(shard);
+    getrlimit(RLIMIT_MEMLOCK, &limit);
+    units_format_size(needed, needed_text);
+    if (limit.rlim_cur >= needed || may_lock_any_amount())
+        report(check, "locked_memory", RESULT_OK, "the I/O buffers of %s can be locked",
+               needed_text);
+    else
+        report(check, "locked_memory", RESULT_WARNING,
+               "the limit is %s, but the I/O buffers need %s, so writes will be slower; raise it "
+               "with ulimit -l, or use the systemd unit, which sets LimitMEMLOCK",
+               units_format_size(limit.rlim_cur, limit_text), needed_text);
+}
+
+static void clock_check(struct check *check)
+{
+    struct timex kernel = {.modes = 0};
+    struct timespec now;
+    char behind[UNITS_TEXT_SIZE];
+    clock_gettime(CLOCK_REALTIME, &now);
+    uint64_t now_ms = (uint64_t)now.tv_sec * 1000;
+    uint64_t created_ms = check->initialised ? check->datadir.identity.created_ms : 0;
+    int state = adjtimex(&kernel);
+    if (created_ms > now_ms + CLOCK_TOLERANCE_MS)
+        report(check, "clock", RESULT_WARNING,
+               "the clock is %s behind the time at which the data directory was created; "
+               "synchronise it",
+               units_format_duration((double)(created_ms - now_ms) / 1000, behind));
+    else if (state < 0)
+        report(check, "clock", RESULT_WARNING,
+               "cannot read the state of the clock: %s; check it with timedatectl",
+               strerror(errno));
+    else if (state == TIME_ERROR)
+        report(check, "clock", RESULT_WARNING,
+               "the clock is not synchronised, but the nodes' clocks must agree within 60 s; run "
+               "chrony or systemd-timesyncd");
+    else
+        report(check, "clock", RESULT_OK, "synchronised to within %ld ms",
+               kernel.maxerror / 1000 + 1);
+}
+
+/* --- The directory ---------------------------------------------------------------------------- */
+
+/* Opens the directory in which `init` would create a node, or reports why it could not. */
+static void new_directory_check(struct check *check)
+{
+    const char *path = check->options->data;
+    char error[DATADIR_ERROR_MAX], parent[OPTIONS_PATH_MAX];
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    check->absent = fd < 0;
+    snprintf(parent, sizeof parent, "%s", path);
+    if (check->absent)
+        fd = open(dirname(parent), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0) {
+        report(check, "directory", RESULT_FAILURE,
+               "cannot open the parent of %s: %s; create it, or mount its disk", path,
+               strerror(errno));
+    } else if (!check->absent && datadir_check_empty(path, fd, error) != 0) {
+        report(check, "directory", RESULT_FAILURE, "%s", error);
+        close(fd);
+    } else {
+        report(check, "directory", RESULT_WARNING,
+               "%s %s; for a new node, run 'kho-node init %s'; otherwise mount the node's disk",
+               path, check->absent ? "does not exist yet" : "is empty", path);
+        check->new_fd = fd;
+    }
+}
+
+/* `status` and `error` are those of datadir_inspect(). */
+static void directory_check(struct check *check, int status, const char *error)
+{
+    const char *path = check->options->data;
+    char identity[OPTIONS_PATH_MAX + 8], running[48] = "no node is running in it";
+    snprintf(identity, sizeof identity, "%s/node", path);
+    if (status == -ENOENT && access(identity, F_OK) != 0) {
+        new_directory_check(check);
+    } else if (status != 0) {
+        report(check, "directory", RESULT_FAILURE, "%s", error);
+    } else {
+        if (check->node_pid != 0)
+            snprintf(running, sizeof running, "a node is running in it (pid %ld)", check->node_pid);
+        report(check, "directory", RESULT_OK, "%s has %u shard%s; %s", path, shard_count(check),
+               shard_count(check) == 1 ? "" : "s", running);
+    }
+}
+
+/* Returns true if `name` in `dir_fd` exists and does not belong to `owner`. */
+static bool is_foreign(int dir_fd, const char *name, uid_t owner)
+{
+    struct stat st;
+    return fstatat(dir_fd, name, &st, AT_SYMLINK_NOFOLLOW) == 0 && st.st_uid != owner;
+}
+
+/* Finds a file of the node that does not belong to `owner`, and writes its relative path. */
+static bool foreign_file_find(const struct datadir *datadir, uid_t owner, char *ret, size_t size)
+{
+    static const char *const top[] = {"node", "lock"};
+    char name[DATADIR_NAME_MAX];
+    for (size_t i = 0; i < KHO_COUNT_OF(top); i++) {
+        snprintf(ret, size, "%s", top[i]);
+        if (is_foreign(datadir->fd, ret, owner))
+            return true;
+    }
+    for (uint32_t i = 0; i < datadir->identity.shard_count; i++) {
+        const struct shard_dir *shard = &datadir->shards[i];
+        snprintf(ret, size, "%s", shard->name);
+        if (is_foreign(datadir->fd, ret, owner))
+            return true;
+        for (size_t k = 0; k < shard->file_count; k++) {
+            datadir_file_name(&shard->files[k].name, name);
+            snprintf(ret, size, "%s/%s", shard->name, name);
+            if (is_foreign(datadir->fd, ret, owner))
+                return true;
+        }
+    }
+    return false;
+}
+
+static void ownership_check(struct check *check)
+{
+    const char *path = check->options->data, *name = "ownership";
+    const char *subject = check->absent ? "the parent directory" : "the directory";
+    int fd = check->initialised ? check->datadir.fd : check->new_fd;
+    char owner[40], file[64];
+    struct stat st, parent;
+    if (fd < 0 || fstat(fd, &st) != 0)
+        return;
+    const struct passwd *user = getpwuid(st.st_uid);
+    if (user != NULL)
+        snprintf(owner, sizeof owner, "%s", user->pw_name);
+    else
+        snprintf(owner, sizeof owner, "%u", (unsigned)st.st_uid);
+    if (faccessat(fd, ".", W_OK | X_OK, AT_EACCESS) != 0 && errno == EACCES)
+        report(check, name, RESULT_FAILURE,
+               "%s belongs to %s, and this user cannot write to it; run the check as the node's "
+               "user, and give %s to that user with chown",
+               subject, owner, subject);
+    else if (check->initialised && foreign_file_find(&check->datadir, st.st_uid, file, sizeof file))
+        report(check, name, RESULT_FAILURE,
+               "the directory belongs to %s, but its file %s does not; give all files to the "
+               "node's user with 'chown -R USER %s'",
+               owner, file, path);
+    else if (!check->absent && st.st_uid == 0 && fstatat(fd, "..", &parent, 0) == 0 &&
+             parent.st_uid != 0)
+        report(check, name, RESULT_WARNING,
+               "the directory belongs to root, but its parent does not; unless the node runs as "
+               "root, run 'chown -R %u %s'",
+               (unsigned)parent.st_uid, path);
+    else if (check->initialised && (st.st_mode & 0077) != 0)
+        report(check, name, RESULT_WARNING,
+               "other users have access to the directory (mode %04o); run 'chmod 700 %s'",
+               (unsigned)st.st_mode & 07777, path);
+    else
+        report(check, name, RESULT_OK, "%s belongs to %s%s", subject, owner,
+               geteuid() == 0 && st.st_uid != 0 ? "; run init and the node as that user" : "");
+}
+
+/* --- Volumes ---------------------------------------------------------------------------------- */
+
+static void space_check(struct check *check, const char *path, int fd, uint32_t shard)
+{
+    const struct options *options = check->options;
+    char text[CAPACITY_TEXT_MAX];
+    struct statvfs volume;
+    if (fstatvfs(fd, &volume) != 0)
+        return;
+    uint64_t free_bytes = (uint64_t)volume.f_bavail * volume.f_frsize;
+    uint64_t reserve = options->reserve_bytes;
+    uint32_t shards = shard_count(check);
+    bool fits = check->initialised
+                    ? capacity_shards_fit(options->data, &check->datadir, shard, reserve, text)
+                    : capacity_volume_fits(path, free_bytes, shards,
+                                           capacity_segment_bytes(free_bytes, shards, reserve),
+                                           reserve, text);
+    if (!fits)
+        report(check, "disk_space", RESULT_WARNING, "%s", text);
+    else if (free_bytes < reserve)
+        report(check, "disk_space", RESULT_WARNING,
+               "only %s are free, less than --reserve, so user writes will be refused; free some "
+               "disk space",
+               units_format_size(free_bytes, text));
+    else
+        report(check, "disk_space", RESULT_OK, "%s are free", units_format_size(free_bytes, text));
+}
+
+static void latency_check(struct check *check, struct sync_probe *probe)
+{
+    int code = sync_probe_measure(probe, check->uring);
+    bool slow = probe->median_ns > SYNC_SLOW_MS * 1000000ull;
+    if (code == 0) {
+        report(check, "sync_latency", slow ? RESULT_WARNING : RESULT_OK,
+               "median %.2f ms, maximum %.2f ms in %u synced writes%s",
+               (double)probe->median_ns / 1e6, (double)probe->max_ns / 1e6, probe->writes,
+               slow ? "; every put waits this long; use an SSD, or move other load off the disk"
+                    : "");
+        return;
+    }
+    report(check, "sync_latency", RESULT_FAILURE, "a synced write failed: %s%s", strerror(-code),
+           code == -ENOSPC || code == -EDQUOT
+               ? datadir_create_remedy(-code)
+               : "; check the device, the file system and the kernel log");
+    if (code == -ETIMEDOUT) {
+        uring_destroy(check->uring);
+        check->uring = NULL;
+    }
+}
+
+/* Checks the volume of the directory `fd`, which holds `shard` or will hold all shards. */
+static void volume_check(struct check *check, const char *path, int fd, uint32_t shard)
+{
+    const struct file_system *system;
+    struct sync_probe probe;
+    char error[DATADIR_ERROR_MAX];
+    if (datadir_file_system(path, fd, &system, error) != 0) {
+        report(check, "file_system", RESULT_FAILURE, "%s", error);
+        return;
+    }
+    const char *warning =
+        system->magic == 0 ? "kho is untested on it; use ext4 or XFS" : system->warning;
+    report(check, "file_system", warning != NULL ? RESULT_WARNING : RESULT_OK, "%s is on %s%s%s",
+           path, system->name, warning != NULL ? ": " : "", warning != NULL ? warning : "");
+    space_check(check, path, fd, shard);
+    int code = sync_probe_open(fd, &probe);
+    if (code != 0) {
+        report(check, "direct_io", RESULT_FAILURE, "cannot create a file: %s%s", strerror(-code),
+               datadir_create_remedy(-code));
+        return;
+    }
+    if (probe.direct)
+        report(check, "direct_io", RESULT_OK, "supported, with an alignment of %u bytes",
+               probe.alignment);
+    else
+        report(check, "direct_io", RESULT_WARNING,
+               "not supported, so writes use the page cache, which is slower; use ext4 or XFS");
+    if (check->uring != NULL)
+        latency_check(check, &probe);
+    close(probe.fd);
+}
+
+static void volumes_check(struct check *check)
+{
+    const char *data = check->options->data;
+    char path[OPTIONS_PATH_MAX + 32];
+    if (check->new_fd >= 0)
+        volume_check(check, data, check->new_fd, 0);
+    for (uint32_t i = 0; check->initialised && i < shard_count(check); i++) {
+        const struct shard_dir *shard = &check->datadir.shards[i];
+        snprintf(path, sizeof path, "%s/%s", data, shard->name);
+        if (capacity_first_on_volume(&check->datadir, i))
+            volume_check(check, i == 0 ? data : path, shard->fd, i);
+    }
+}
+
+/* --- All checks ------------------------------------------------------------------------------- */
+
+bool check_run(const struct options *options, const char *file_error)
+{
+    struct check check = {.options = options, .lines = json_array(), .new_fd = -1};
+    char error[DATADIR_ERROR_MAX], files_warning[CAPACITY_TEXT_MAX];
+    /* --config-only precedes a reload, which must work even if the disk hangs. */
+    bool complete = !options->config_only && options->data[0] != '\0';
+    int status = complete ? datadir_inspect(options->data, &check.datadir, error) : -ENOENT;
+    check.initialised = status == 0;
+    check.node_pid = check.initialised ? datadir_user(&check.datadir) : 0;
+    configuration_check(&check, file_error);
+    if (complete) {
+        options_shard(options, shard_count(&check), &check.shard, files_warning);
+        address_check(&check);
+        kernel_check(&check);
+        uring_check(&check);
+        directory_check(&check, status, error);
+        ownership_check(&check);
+        volumes_check(&check);
+        memory_check(&check);
+        locked_memory_check(&check);
+        if (files_warning[0] != '\0')
+            report(&check, "open_files", RESULT_WARNING, "%s", files_warning);
+        else
+            report(&check, "open_files", RESULT_OK, "the limit suffices for %u clients",
+                   check.shard.clients_max);
+        clock_check(&check);
+    }
+    summary_print(&check);
+    uring_destroy(check.uring);
+    if (check.initialised)
+        datadir_close(&check.datadir);
+    if (check.new_fd >= 0)
+        close(check.new_fd);
+    json_decref(check.lines);
+    return check.counts[RESULT_FAILURE] == 0;
+}

@@ -1,0 +1,99 @@
+/* sync_probe.c: times synced writes to a temporary file (sync_probe.h).
+ *
+ * The file has no name, so nothing remains even if the process is killed. Like a segment, it is
+ * filled first, so that the timed writes change no metadata. */
+#include "node/daemon/sync_probe.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <time.h>
+#include <unistd.h>
+
+#include <proto/wire.h>
+
+#include "node/io/datadir.h"
+
+enum { WRITES_MAX = 200, WRITE_BYTES = 4096, FILE_BYTES = 1 << 20, DURATION_MS = 1000 };
+
+/* These are static, because a write that times out keeps using them. */
+static _Alignas(4096) uint8_t memory[FILE_BYTES + 65536];
+static struct write {
+    struct task task;
+    bool ended;
+    int result;
+} current;
+
+int sync_probe_open(int dir_fd, struct sync_probe *ret_probe)
+{
+    int fd = openat(dir_fd, ".", O_RDWR | O_TMPFILE | O_CLOEXEC, 0600);
+    if (fd < 0 && errno == EOPNOTSUPP) {
+        char name[32];
+        snprintf(name, sizeof name, "check-%d.new", (int)getpid());
+        fd = openat(dir_fd, name, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+        if (fd >= 0)
+            unlinkat(dir_fd, name, 0);
+    }
+    if (fd < 0)
+        return -errno;
+    *ret_probe = (struct sync_probe){
+        .fd = fd, .direct = fcntl(fd, F_SETFL, O_DIRECT) == 0, .alignment = datadir_alignment(fd)};
+    return 0;
+}
+
+static uint64_t mono_ns(void)
+{
+    struct timespec now;
+    clock_gettime(CLOCK_MONOTONIC, &now);
+    return (uint64_t)now.tv_sec * 1000000000u + (uint64_t)now.tv_nsec;
+}
+
+static void write_ended(struct task *task, int result)
+{
+    struct write *write = KHO_CONTAINER_OF(task, struct write, task);
+    write->ended = true;
+    write->result = result;
+}
+
+static int write_durably(struct uring *uring, int fd, const uint8_t *bytes, uint32_t len,
+                         uint64_t offset)
+{
+    uint64_t deadline_ns = mono_ns() + KHO_STALL_MS * 1000000ull;
+    current = (struct write){.task = {.ended = write_ended}};
+    uring_write(uring, &current.task, fd, bytes, len, offset, true);
+    while (!current.ended) {
+        uint64_t now_ns = mono_ns();
+        int code = now_ns < deadline_ns ? uring_wait(uring, deadline_ns - now_ns) : -ETIMEDOUT;
+        if (code != 0)
+            return code;
+        uring_reap(uring);
+    }
+    return current.result < 0 ? current.result : current.result < (int)len ? -ENOSPC : 0;
+}
+
+static int duration_order(const void *a, const void *b)
+{
+    uint64_t left = *(const uint64_t *)a, right = *(const uint64_t *)b;
+    return (left > right) - (left < right);
+}
+
+int sync_probe_measure(struct sync_probe *probe, struct uring *uring)
+{
+    uint32_t len = (uint32_t)kho_max(WRITE_BYTES, probe->alignment), count = 0;
+    uint8_t *bytes = memory + (len - (uintptr_t)memory % len) % len;
+    uint64_t durations[WRITES_MAX];
+    memset(bytes, 0xA5, FILE_BYTES); /* some devices skip writes of zeros */
+    int code = write_durably(uring, probe->fd, bytes, FILE_BYTES, 0);
+    uint64_t end_ns = mono_ns() + DURATION_MS * 1000000ull;
+    while (code == 0 && count < WRITES_MAX && (count == 0 || mono_ns() < end_ns)) {
+        uint64_t begun_ns = mono_ns();
+        code = write_durably(uring, probe->fd, bytes, len, (uint64_t)count * len % FILE_BYTES);
+        durations[count++] = mono_ns() - begun_ns;
+    }
+    if (code != 0)
+        return code;
+    qsort(durations, count, sizeof durations[0], duration_order);
+    probe->writes = count;
+    probe->median_ns = durations[count / 2];
+    probe->max_ns = durations[count - 1];
+    return 0;
+}

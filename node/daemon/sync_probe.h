@@ -1,0 +1,22 @@
+/* sync_probe.h: measures a disk with the kind of write that a commit uses. */
+#ifndef KHO_NODE_DAEMON_SYNC_PROBE_H
+#define KHO_NODE_DAEMON_SYNC_PROBE_H
+
+#include "node/io/uring.h"
+
+struct sync_probe {
+    int fd;      /* a temporary file without a name; the caller closes it */
+    bool direct; /* it is open for direct I/O */
+    uint32_t alignment;
+    /* Set by sync_probe_measure(). */
+    uint32_t writes;
+    uint64_t median_ns, max_ns;
+};
+
+/* Creates the file on the volume of the directory `dir_fd`. Returns 0 or -errno. */
+int sync_probe_open(int dir_fd, struct sync_probe *ret_probe);
+/* Times up to 200 synced writes, for about a second at most. Returns 0 or -errno. -ETIMEDOUT means
+ * that a write is still in flight after KHO_STALL_MS; the ring may then only be destroyed. */
+int sync_probe_measure(struct sync_probe *probe, struct uring *uring);
+
+#endif
