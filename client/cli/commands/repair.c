@@ -15,11 +15,8 @@ static bool has_option_conflict(const struct args *args)
 {
     static const struct {
         const char *option, *required;
-    } dependencies[] = {{"interval", "watch"},
-                        {"auto-replace", "watch"},
-                        {"standby", "watch"},
-                        {"log-level", "watch"},
-                        {"yes", "accept-loss"}};
+    } dependencies[] = {{"interval", "watch"}, {"auto-replace", "watch"}, {"standby", "watch"},
+                        {"config", "watch"},   {"log-level", "watch"},    {"yes", "accept-loss"}};
     for (size_t i = 0; i < sizeof dependencies / sizeof dependencies[0]; i++) {
         if (args_text(args, dependencies[i].option) == NULL ||
             args_flag(args, dependencies[i].required))
@@ -72,6 +69,9 @@ static const struct option_spec repair_options[] = {
      "--interval (default: never)."},
     {"standby", "ADDRESSES",
      "With --auto-replace: running, empty nodes to use as replacements, as HOST:PORT,..."},
+    {"config", "FILE",
+     "With --watch: read KHO_CLUSTER, KHO_ETCD and KHO_REPAIR (further options) from FILE. SIGHUP "
+     "reloads it."},
     LOG_LEVEL_OPTION,
     {"accept-loss", NULL, "List what is or may be lost, and continue with the remaining data."},
     {"yes", NULL, "With --accept-loss: do not ask for confirmation."},

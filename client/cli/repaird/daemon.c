@@ -13,7 +13,7 @@
  * unreachable, everything continues except map changes. With --auto-replace, the lease holder
  * replaces nodes that stay unreachable, one at a time, as chosen by health_node_to_replace().
  * Killing the daemon is always safe: copied records remain, and the next daemon continues from
- * there. SIGTERM cancels the current work. */
+ * there. SIGTERM cancels the current work, and SIGHUP reloads the configuration (config.h). */
 #include "client/cli/repaird/daemon.h"
 
 #include <errno.h>
@@ -22,6 +22,7 @@
 #include <unistd.h>
 
 #include <base/address.h>
+#include <base/notify.h>
 #include <base/signals.h>
 
 #include "client/cli/cluster/connect.h"
@@ -30,6 +31,7 @@
 #include "client/cli/cluster/repair_run.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/repaird/auto_replace.h"
+#include "client/cli/repaird/config.h"
 #include "client/cli/repaird/health.h"
 #include "client/cli/repaird/job.h"
 #include "client/cli/repaird/map_diff.h"
@@ -56,7 +58,10 @@ enum {
 enum role { ROLE_UNKNOWN, ROLE_ACTIVE, ROLE_PASSIVE };
 
 struct repaird {
-    const struct args *args;
+    const struct args *command_line;
+    /* The options at startup, which the connection borrows, and at the last successful reload. */
+    struct repaird_config started, reloaded;
+    const struct args *args; /* the newer of those */
     struct connection *connection;
     struct kho_repair_options options;
     uv_signal_t term, interrupt;
@@ -102,7 +107,86 @@ static void cancel_work(struct repaird *repaird)
     kho_cancel(client, repaird->rebalance.call);
 }
 
-/* --- Ignored signals -------------------------------------------------------------------------- */
+/* --- Options ---------------------------------------------------------------------------------- */
+
+/* Checks that the --auto-replace delay is long enough that a short hang or a restart does not get a
+ * node replaced. Returns false after printing an error. */
+static bool check_replace_delay(uint64_t replace_after_ms, uint32_t interval_ms)
+{
+    uint64_t min_delay_ms = (uint64_t)REPLACE_MIN_INTERVALS * interval_ms;
+    struct small_text time, interval;
+    if (min_delay_ms < REPLACE_MIN_MS)
+        min_delay_ms = REPLACE_MIN_MS;
+    if (replace_after_ms == 0 || replace_after_ms >= min_delay_ms)
+        return true;
+    report_message(
+        "--auto-replace must be at least %s if --interval is %s; otherwise a node that hangs "
+        "briefly would be replaced",
+        human_seconds((double)min_delay_ms / 1000, &time),
+        human_seconds(interval_ms / 1000.0, &interval));
+    return false;
+}
+
+/* Applies the options that a reload can change. If one is invalid, it changes nothing, and returns
+ * false after printing an error. */
+static bool options_apply(struct repaird *repaird, const struct args *args)
+{
+    const char *standbys = args_text(args, "standby");
+    char message[ADDRESS_MESSAGE_SIZE];
+    uint64_t max_rate = 0, replace_after_ms = 0;
+    uint32_t interval_ms = DEFAULT_INTERVAL_MS;
+    if (!parse_max_rate(args, &max_rate) || !args_duration(args, "interval", &interval_ms) ||
+        !args_long_duration(args, "auto-replace", &replace_after_ms))
+        return false;
+    if (replace_after_ms == 0 && standbys != NULL) {
+        report_message("--standby requires --auto-replace TIME");
+        return false;
+    }
+    if (standbys != NULL && !address_list_check(standbys, message, sizeof message)) {
+        report_message("--standby: %s", message);
+        return false;
+    }
+    if (!check_replace_delay(replace_after_ms, interval_ms) || !logger_start(args))
+        return false;
+    repaird->options.bytes_per_second = repaird->rebalance.max_rate = max_rate;
+    repaird->schedule.interval_ms = interval_ms;
+    repaird->replace_after_ms = replace_after_ms;
+    return true;
+}
+
+static void reload(struct repaird *repaird)
+{
+    const char *path = args_text(repaird->command_line, "config");
+    uint64_t old_rate = repaird->options.bytes_per_second;
+    struct repaird_config config;
+    if (!config_read(repaird->command_line, &config) || !options_apply(repaird, &config.args)) {
+        logger_event(LEVEL_ERROR, "reload_failed", CLI_EUSAGE, NULL,
+                     "%s was not reloaded, and the old settings stay in effect; the preceding line "
+                     "on standard error gives the cause",
+                     path);
+        config_fini(&config);
+        return;
+    }
+    char *applied = config_changes(repaird->args, &config.args, true);
+    char *deferred = config_changes(&repaird->started.args, &config.args, false);
+    logger_event(LEVEL_INFO, "reloaded", 0, NULL, "configuration reloaded from %s: %s%s", path,
+                 applied[0] != '\0' ? "changed " : "no setting in effect has changed", applied);
+    if (deferred[0] != '\0')
+        logger_event(LEVEL_WARNING, "restart_needed", 0, NULL, "restart the daemon to change %s",
+                     deferred);
+    free(applied);
+    free(deferred);
+    config_fini(&repaird->reloaded);
+    repaird->reloaded = config;
+    repaird->args = &repaird->reloaded.args;
+    /* A repair keeps its rate, so start it again. What it has copied remains. */
+    if (repaird->call != 0 && repaird->options.bytes_per_second != old_rate)
+        kho_cancel(repaird->connection->client, repaird->call);
+    repaird->next_repair_ms = 0;
+    repaird->nodes_changed = true;
+}
+
+/* --- Signals and systemd ---------------------------------------------------------------------- */
 
 static volatile sig_atomic_t signals_received[NSIG];
 
@@ -122,12 +206,20 @@ static void signals_ignore(void)
             sigaction(number, &action, NULL);
 }
 
-static void signals_log(void)
+/* Handles the signals that have arrived, and tells systemd's watchdog that the daemon is alive. An
+ * unreachable cluster does not stop that, because a restart would not help. */
+static void supervise(struct repaird *repaird)
 {
+    if (kho_watchdog_interval_ms() != 0)
+        kho_notify("WATCHDOG=1");
     for (int number = 1; number < NSIG; number++) {
         if (!signals_received[number])
             continue;
         signals_received[number] = 0;
+        if (number == SIGHUP && args_text(repaird->command_line, "config") != NULL) {
+            reload(repaird);
+            continue;
+        }
         struct kho_signal_name name = kho_signal_name(number);
         logger_event(LEVEL_WARNING, "signal_ignored", 0, json_pack("{s:s}", "signal", name.text),
                      KHO_SIGNAL_IGNORED_FORMAT, name.text);
@@ -338,7 +430,7 @@ static void on_lease(struct kho *client, int status, const struct kho_lease *lea
 static void on_tick(uv_timer_t *timer)
 {
     struct repaird *repaird = timer->data;
-    signals_log();
+    supervise(repaird);
     if (!repaird->polling && !repaird->stopping)
         repaird->polling = kho_lease(repaird->connection->client, repaird->name, LEASE_MS,
                                      REQUEST_TIMEOUT_MS, on_lease, repaird) == 0;
@@ -493,7 +585,11 @@ static void replace_lost(struct repaird *repaird, const struct health_node *node
                                             .quiet = true};
     repaird->working = true;
     job_progress(&repaird->job, &(struct kho_repair_result){0});
-    int rc = auto_replace(&repaird->rebalance, name, args_text(repaird->args, "standby"), new_name);
+    const char *listed = args_text(repaird->args, "standby");
+    char *standbys =
+        listed != NULL ? exit_if_null(strdup(listed)) : NULL; /* a reload frees `listed` */
+    int rc = auto_replace(&repaird->rebalance, name, standbys, new_name);
+    free(standbys);
     repaird->working = false;
     job_progress(&repaird->job,
                  &(struct kho_repair_result){.records_copied = repaird->rebalance.copied_records,
@@ -508,8 +604,9 @@ static void replace_lost(struct repaird *repaird, const struct health_node *node
 
 /* Connects to the cluster, and retries until a node responds. Until then, SIGTERM terminates the
  * process directly. Returns NULL after printing an error if the arguments are invalid. */
-static struct connection *repaird_connect(const struct args *args, int *ret_exit)
+static struct connection *repaird_connect(struct repaird *repaird, int *ret_exit)
 {
+    const struct args *args = &repaird->started.args;
     const char *dir;
     char *addresses = cluster_addresses(args, &dir);
     struct connection *connection = NULL;
@@ -527,7 +624,7 @@ static struct connection *repaird_connect(const struct args *args, int *ret_exit
                          kho_strerror(status));
         logged = status;
         sleep(RECONNECT_DELAY_S);
-        signals_log();
+        supervise(repaird);
     }
     if (connection == NULL && status != -EPERM)
         report_message("'%s': %s", addresses, kho_strerror(status));
@@ -565,15 +662,9 @@ static void start_watching(struct repaird *repaird)
                  info.node_count, human_seconds(repaird->schedule.interval_ms / 1000.0, &time));
 }
 
-/* Checks the standby nodes at startup, so that problems show before they are needed. Returns false
- * after printing an error if the list of addresses is invalid. */
-static bool check_standbys(const char *standbys)
+/* Checks the standby nodes at startup, so that problems show before they are needed. */
+static void check_standbys(const char *standbys)
 {
-    char message[ADDRESS_MESSAGE_SIZE];
-    if (!address_list_check(standbys, message, sizeof message)) {
-        report_message("--standby: %s", message);
-        return false;
-    }
     for (struct address_list list = {.rest = standbys}; address_list_next(&list);) {
         char standby[KHO_ADDRESS_SIZE];
         int status = 0;
@@ -592,55 +683,27 @@ static bool check_standbys(const char *standbys)
                          "standby node %s is unreachable: %s", standby, kho_strerror(status));
         connection_close(connection);
     }
-    return true;
 }
 
-/* Checks that the --auto-replace delay is long enough that a short hang or a restart does not get a
- * node replaced. Returns false after printing an error. */
-static bool check_replace_delay(const struct repaird *repaird)
-{
-    uint64_t min_delay_ms = (uint64_t)REPLACE_MIN_INTERVALS * repaird->schedule.interval_ms;
-    struct small_text time, interval;
-    if (min_delay_ms < REPLACE_MIN_MS)
-        min_delay_ms = REPLACE_MIN_MS;
-    if (repaird->replace_after_ms == 0 || repaird->replace_after_ms >= min_delay_ms)
-        return true;
-    report_message(
-        "--auto-replace must be at least %s if --interval is %s; otherwise a node that hangs "
-        "briefly would be replaced",
-        human_seconds((double)min_delay_ms / 1000, &time),
-        human_seconds(repaird->schedule.interval_ms / 1000.0, &interval));
-    return false;
-}
-
-int repaird_run(const struct args *args)
+int repaird_run(const struct args *command_line)
 {
     /* Static, because a loop that fails to close may still refer to it. */
     static struct repaird repaird;
     int code = EXIT_OK;
-    repaird.args = args;
-    repaird.schedule.interval_ms = DEFAULT_INTERVAL_MS;
-    repaird.options = (struct kho_repair_options){
-        .struct_size = sizeof repaird.options,
-        .collection = args->word_count > 0 ? args->words[0] : NULL,
-        .settle_ms = SETTLE_MS,
-    };
-    if (!parse_max_rate(args, &repaird.options.bytes_per_second) ||
-        !args_duration(args, "interval", &repaird.schedule.interval_ms) ||
-        !args_long_duration(args, "auto-replace", &repaird.replace_after_ms))
+    repaird.command_line = command_line;
+    repaird.options =
+        (struct kho_repair_options){.struct_size = sizeof repaird.options, .settle_ms = SETTLE_MS};
+    const struct args *args = repaird.args = &repaird.started.args;
+    if (!config_read(command_line, &repaird.started) || !options_apply(&repaird, args))
         return EXIT_USAGE;
-    if (repaird.replace_after_ms == 0 && args_text(args, "standby") != NULL) {
-        report_message("--standby requires --auto-replace TIME");
-        return EXIT_USAGE;
-    }
-    if (!check_replace_delay(&repaird) || !logger_start(args))
-        return EXIT_USAGE;
+    repaird.options.collection = args->words[0];
     signals_ignore();
-    if (args_text(args, "standby") != NULL && !check_standbys(args_text(args, "standby")))
-        return EXIT_USAGE;
+    kho_notify("READY=1");
+    if (args_text(args, "standby") != NULL)
+        check_standbys(args_text(args, "standby"));
     logger_event(LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
                  "repair daemon of kho %s started", kho_version_string());
-    repaird.connection = repaird_connect(args, &code);
+    repaird.connection = repaird_connect(&repaird, &code);
     if (repaird.connection == NULL)
         return code;
     start_watching(&repaird);
@@ -661,6 +724,8 @@ int repaird_run(const struct args *args)
     uv_close((uv_handle_t *)&repaird.interrupt, NULL);
     connection_close(repaird.connection);
     health_fini(&repaird.health);
+    config_fini(&repaird.started);
+    config_fini(&repaird.reloaded);
     free(repaird.map_bytes);
     return EXIT_OK;
 }

@@ -5,6 +5,6 @@
 #include "client/cli/util/args.h"
 
 /* Runs the daemon until SIGTERM or SIGINT. Returns an exit code. */
-int repaird_run(const struct args *args);
+int repaird_run(const struct args *command_line);
 
 #endif

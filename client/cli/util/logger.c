@@ -39,10 +39,10 @@ static bool stderr_is_journal(void)
 bool logger_start(const struct args *args)
 {
     const char *name = args_text(args, "log-level");
-    in_json = args_flag(args, "json");
-    in_journal = stderr_is_journal();
     for (enum log_level level = LEVEL_INFO; level <= LEVEL_ERROR; level++) {
         if (name == NULL || strcmp(name, levels[level]) == 0) {
+            in_json = args_flag(args, "json");
+            in_journal = stderr_is_journal();
             lowest_level = level;
             return true;
         }

@@ -1,0 +1,155 @@
+/* config.c: reads kho-repair.conf (config.h).
+ *
+ * A line is empty, a comment that starts with "#" or ";", or NAME=VALUE, where the value may be in
+ * quotes. KHO_CLUSTER and KHO_ETCD stand for --cluster and --etcd, and KHO_REPAIR holds further
+ * arguments, separated by spaces. Any other name is an error, because a mistyped one would
+ * otherwise be ignored silently. */
+#include "client/cli/repaird/config.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/cli/util/command.h"
+#include "client/cli/util/print.h"
+
+enum { WORDS_MAX = 2 * ARGS_OPTIONS_MAX };
+
+struct words {
+    char *list[WORDS_MAX];
+    int count;
+};
+
+static char *file_read(const char *path)
+{
+    char *text = NULL;
+    size_t size = 0;
+    FILE *file = fopen(path, "re");
+    bool empty = file != NULL && getdelim(&text, &size, '\0', file) < 0;
+    bool failed = file == NULL || ferror(file);
+    if (failed)
+        report_message("--config %s: %s", path, strerror(errno));
+    if (file != NULL)
+        fclose(file);
+    if (!failed && !empty)
+        return text;
+    free(text);
+    return failed ? NULL : exit_if_null(strdup(""));
+}
+
+/* Removes the white space and then the quotes around a text. */
+static char *trim(char *text)
+{
+    text += strspn(text, " \t");
+    size_t len = strlen(text);
+    while (len > 0 && strchr(" \t\r", text[len - 1]) != NULL)
+        len--;
+    bool quoted = len >= 2 && (text[0] == '"' || text[0] == '\'') && text[len - 1] == text[0];
+    text[len - quoted] = '\0';
+    return text + quoted;
+}
+
+/* Appends the arguments that a line stands for. Returns NULL, or what is wrong with the line. */
+static const char *line_parse(char *line, struct words *words)
+{
+    static char cluster[] = "--cluster", etcd[] = "--etcd";
+    line += strspn(line, " \t\r");
+    if (line[0] == '\0' || line[0] == '#' || line[0] == ';')
+        return NULL;
+    const char *name = trim(strsep(&line, "="));
+    char *option = strcmp(name, "KHO_CLUSTER") == 0 ? cluster
+                   : strcmp(name, "KHO_ETCD") == 0  ? etcd
+                                                    : NULL;
+    if (line == NULL || (option == NULL && strcmp(name, "KHO_REPAIR") != 0))
+        return "expected KHO_CLUSTER=, KHO_ETCD= or KHO_REPAIR=";
+    char *value = trim(line);
+    for (char *word; (word = strsep(&value, option != NULL ? "" : " \t")) != NULL;) {
+        if (word[0] == '\0')
+            continue;
+        if (words->count + 2 > WORDS_MAX)
+            return "too many options";
+        if (option != NULL)
+            words->list[words->count++] = option;
+        words->list[words->count++] = word;
+    }
+    return NULL;
+}
+
+bool config_read(const struct args *command_line, struct repaird_config *ret_config)
+{
+    const char *path = args_text(command_line, "config");
+    struct args *args = &ret_config->args;
+    struct words words = {.count = 0};
+    *ret_config = (struct repaird_config){.args = {.command = command_line->command}};
+    if (path != NULL && (ret_config->text = file_read(path)) == NULL)
+        return false;
+    char *rest = ret_config->text;
+    for (int number = 1; rest != NULL; number++) {
+        const char *problem = line_parse(strsep(&rest, "\n"), &words);
+        if (problem != NULL) {
+            report_message("--config %s, line %d: %s", path, number, problem);
+            return false;
+        }
+    }
+    if (!args_parse_argv(args, words.count, words.list, 0))
+        return false;
+    if (args->word_count > 1 || args->given_count + command_line->given_count > ARGS_OPTIONS_MAX) {
+        report_message("--config %s: KHO_REPAIR has too many arguments; see 'kho help repair'",
+                       path);
+        return false;
+    }
+    /* The last value of an option counts. */
+    for (size_t i = 0; i < command_line->given_count; i++)
+        args->given[args->given_count++] = command_line->given[i];
+    if (command_line->word_count > 0) {
+        args->words[0] = command_line->words[0];
+        args->word_count = 1;
+    }
+    return true;
+}
+
+void config_fini(struct repaird_config *config)
+{
+    args_fini(&config->args);
+    free(config->text);
+    config->text = NULL;
+}
+
+static bool is_reloadable(const char *name)
+{
+    static const char *const names[] = {"max-rate", "interval",  "auto-replace",
+                                        "standby",  "log-level", "json"};
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
+        if (strcmp(name, names[i]) == 0)
+            return true;
+    return false;
+}
+
+static void change_print(FILE *list, const char *prefix, const char *name, const char *from,
+                         const char *to)
+{
+    from = from == NULL ? "unset" : from[0] == '\0' ? "set" : from;
+    to = to == NULL ? "unset" : to[0] == '\0' ? "set" : to;
+    if (strcmp(from, to) == 0)
+        return;
+    fprintf(list, "%s%s%s", ftell(list) > 0 ? ", " : "", prefix, name);
+    if (strcmp(name, "etcd") != 0) /* a URL may contain a password */
+        fprintf(list, " from %s to %s", from, to);
+}
+
+char *config_changes(const struct args *before, const struct args *after, bool reloadable)
+{
+    const struct option_spec *tables[] = {before->command->options, args_globals};
+    char *text = NULL;
+    size_t size;
+    FILE *list = exit_if_null(open_memstream(&text, &size));
+    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++)
+        for (const struct option_spec *spec = tables[i]; spec->name != NULL; spec++)
+            if (is_reloadable(spec->name) == reloadable)
+                change_print(list, "--", spec->name, args_text(before, spec->name),
+                             args_text(after, spec->name));
+    if (!reloadable)
+        change_print(list, "the ", "collection", before->words[0], after->words[0]);
+    fclose(list);
+    return exit_if_null(text);
+}
