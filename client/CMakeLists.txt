@@ -55,7 +55,10 @@ if(KHO_CLI)
   add_executable(kho_cli ${KHO_CLI})
   set_target_properties(kho_cli PROPERTIES OUTPUT_NAME kho)
   target_link_libraries(kho_cli PRIVATE kho_flags kho_cli_formats kho_static PkgConfig::UV
-    PkgConfig::JANSSON PkgConfig::XXHASH Threads::Threads)
+    PkgConfig::INIH PkgConfig::JANSSON PkgConfig::XXHASH Threads::Threads)
+  set_source_files_properties(cli/util/config.c PROPERTIES COMPILE_DEFINITIONS
+    KHO_INSTALLED_CONF="${CMAKE_INSTALL_FULL_SYSCONFDIR}/kho/kho.conf")
+  kho_install_conf(kho.conf)
   install(TARGETS kho_cli RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
   kho_man_page(dist/man/kho.1.scd kho_cli)
   install(FILES dist/kho.bash-completion RENAME kho

@@ -12,6 +12,7 @@
 
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/util/config.h"
 #include "client/cli/util/help.h"
 #include "client/cli/util/print.h"
 
@@ -72,6 +73,10 @@ static void print_overview(void)
                      SUMMARY_COLUMN);
     help_print_entry(stdout, "version", "Show the version of this program.", SUMMARY_COLUMN);
     help_print_options("Global options", args_globals);
+    putchar('\n');
+    help_print_text(
+        "Lines such as \"deadline = 5s\" in /etc/kho/kho.conf and ~/.config/kho/kho.conf "
+        "set defaults for these options. KHO_CONFIG names one file to read instead.");
     puts("\nExit codes:\n"
          "  0  success           4  a write is in doubt\n"
          "  1  no such record    5  data is damaged, or replicas differ\n"
@@ -214,7 +219,7 @@ static int run_command(struct args *args, int argc, char **argv, int at)
                        command->arguments);
         return EXIT_USAGE;
     }
-    return command->run(args);
+    return config_load(args) ? command->run(args) : EXIT_USAGE;
 }
 
 static int dispatch(struct args *args, int argc, char **argv)

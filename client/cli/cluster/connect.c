@@ -1,5 +1,5 @@
-/* connect.c: finds the cluster (--cluster, KHO_CLUSTER or the local cluster), opens a client on its
- * own event loop, and runs that loop until a call has completed.
+/* connect.c: finds the cluster (the option "cluster", or else the local cluster), opens a client on
+ * its own event loop, and runs that loop until a call has completed.
  *
  * A client may fail to close within the grace period, because it retains writes for an unreachable
  * replica or is still resolving a host name. The client and its loop then stay allocated. The next
@@ -18,37 +18,71 @@
 #include "client/cli/cluster/local_dir.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/util/command.h"
+#include "client/cli/util/config.h"
 #include "client/cli/util/print.h"
 
 enum { CLOSE_GRACE_MS = 300, REPORT_WAITING_MS = 2000 };
 
 static struct connection *closing_connections; /* connections that did not close in time */
 
-char *cluster_addresses(const struct args *args, const char **ret_dir)
+/* Returns true if the current directory holds a local cluster to which not all seeds belong. */
+static bool differs_from_local(const char *seeds)
 {
-    *ret_dir = NULL;
-    const char *given = args_text(args, "cluster");
-    if (given == NULL && args_text(args, "dir") == NULL)
-        given = getenv("KHO_CLUSTER");
-    if (given != NULL && *given != '\0') {
-        char message[ADDRESS_MESSAGE_SIZE];
-        if (address_list_check(given, message, sizeof message))
-            return exit_if_null(strdup(given));
-        const char *source = args_text(args, "cluster") != NULL ? "--cluster" : "KHO_CLUSTER";
-        if (strpbrk(given, "," ADDRESS_SPACE) != NULL)
-            report_message("%s: %s (the list is '%s')", source, message, given);
+    struct address address;
+    char *local = local_addresses(LOCAL_DIR);
+    bool differs = false;
+    for (struct address_list list = {.rest = seeds}; local != NULL && address_list_next(&list);)
+        if (address_parse(list.item, list.len, &address) == NULL)
+            differs |= !address_list_has(local, &address);
+    free(local);
+    return differs;
+}
+
+/* Returns a copy of the seeds, or NULL after printing an error. */
+static char *checked_seeds(const struct args *args, const char *seeds)
+{
+    char message[ADDRESS_MESSAGE_SIZE];
+    const char *source = args_source(args, "cluster");
+    if (!address_list_check(seeds, message, sizeof message)) {
+        if (strpbrk(seeds, "," ADDRESS_SPACE) != NULL)
+            report_message("%s: %s (the list is '%s')", source, message, seeds);
         else
             report_message("%s: %s", source, message);
         return NULL;
     }
-    const char *dir = args_text(args, "dir");
-    char *local = local_addresses(dir != NULL ? dir : LOCAL_DIR);
-    if (local == NULL)
-        report_message(
-            "no cluster was given and %s holds no local cluster; use --cluster HOST:PORT,..., set "
-            "KHO_CLUSTER, or start one with 'kho local up'",
-            dir != NULL ? dir : LOCAL_DIR);
-    *ret_dir = dir != NULL ? dir : LOCAL_DIR;
+    /* A login script may have set the variable, so the user may well mean the local cluster. */
+    if (!args_given(args, "cluster") && differs_from_local(seeds)) {
+        report_message("%s and ./" LOCAL_DIR
+                       " name different clusters; choose one with --dir " LOCAL_DIR
+                       " or --cluster %s, or leave this directory",
+                       source, seeds);
+        return NULL;
+    }
+    return exit_if_null(strdup(seeds));
+}
+
+char *cluster_addresses(const struct args *args, const char **ret_dir)
+{
+    static bool reported;
+    *ret_dir = NULL;
+    if (args_flag(args, "cluster"))
+        return checked_seeds(args, args_text(args, "cluster"));
+    *ret_dir = args_flag(args, "dir") ? args_text(args, "dir") : LOCAL_DIR;
+    char *local = local_addresses(*ret_dir);
+    bool overrides_file = args->cluster_file != NULL && !args_flag(args, "dir");
+    if (local == NULL && overrides_file)
+        report_message("./" LOCAL_DIR " overrides %s, but holds no local cluster; remove it, leave "
+                       "this directory, or use --cluster HOST:PORT,...",
+                       args->cluster_file);
+    else if (local == NULL)
+        report_message("no cluster was given and %s holds no local cluster; use --cluster "
+                       "HOST:PORT,..., set KHO_CLUSTER, write \"cluster = HOST:PORT,...\" in "
+                       "/etc/kho/kho.conf, or start one with 'kho local up'",
+                       *ret_dir);
+    else if (overrides_file && !reported)
+        fprintf(stderr, "kho: using the local cluster in ./" LOCAL_DIR ", not the one in %s\n",
+                args->cluster_file);
+    reported = true;
     return local;
 }
 

@@ -18,8 +18,7 @@ struct connection {
     uv_timer_t timer; /* the timer of connection_sleep() and of connection_close()'s grace period */
     struct kho *client;
     char *cluster;       /* the seed addresses */
-    bool explicit_seeds; /* the seeds come from --cluster or KHO_CLUSTER, not from the local cluster
-                          */
+    bool explicit_seeds; /* the seeds are not those of the local cluster */
     uint32_t deadline_ms;
     int refresh_error; /* 0, or why the map authority did not confirm the map at the last refresh */
     bool located;      /* peers_locate() has searched for nodes at new addresses */
@@ -31,7 +30,7 @@ struct connection {
     void *interrupted_arg;
 };
 
-/* Returns the seed addresses from --cluster, KHO_CLUSTER or the local cluster, for the caller to
+/* Returns the seed addresses from the option "cluster" or the local cluster, for the caller to
  * free. Returns NULL after printing an error. Sets *ret_dir to the local cluster's directory if
  * that was used, else to NULL. */
 char *cluster_addresses(const struct args *args, const char **ret_dir);

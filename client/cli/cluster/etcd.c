@@ -14,7 +14,7 @@
 #include "client/cli/util/print.h"
 
 /* Returns the first line of a file, or NULL after printing an error. */
-static const char *first_line(const char *file)
+static const char *first_line(const char *file, const char *source)
 {
     static char line[1024];
     FILE *in = fopen(file, "re");
@@ -25,13 +25,13 @@ static const char *first_line(const char *file)
     line[strcspn(line, "\r\n")] = '\0';
     if (good && line[0] != '\0')
         return line;
-    report_message("--etcd-password-file %s: %s", file,
+    report_message("%s %s: %s", source, file,
                    error != 0 ? strerror(error) : "its first line is empty");
     return NULL;
 }
 
 /* Returns false, after saying why, if an endpoint is invalid. */
-static bool check_endpoints(const char *text)
+static bool check_endpoints(const char *text, const char *source)
 {
     char url[ADDRESS_URL_SIZE];
     struct address_list list = {.rest = text, .item = text};
@@ -39,8 +39,8 @@ static bool check_endpoints(const char *text)
     while (problem == NULL && address_list_next(&list))
         problem = address_parse_etcd(list.item, list.len, false, url);
     if (problem != NULL)
-        report_message("--etcd (or KHO_ETCD): invalid endpoint '%.*s': %s", (int)list.len,
-                       list.item, problem);
+        report_message("%s: invalid endpoint '%.*s': %s", source, (int)list.len, list.item,
+                       problem);
     return problem == NULL;
 }
 
@@ -48,12 +48,13 @@ bool etcd_options(const struct args *args, const char *dir, struct kho_options *
 {
     const char *file = args != NULL ? args_text(args, "etcd-password-file") : NULL;
     const char *etcd = args != NULL ? args_text(args, "etcd") : NULL;
+    const char *source = etcd != NULL ? args_source(args, "etcd") : "KHO_ETCD";
     if (etcd == NULL && dir != NULL)
         etcd = local_etcd(dir);
     if (etcd == NULL)
         etcd = getenv("KHO_ETCD");
     options->etcd = etcd != NULL && *etcd != '\0' ? etcd : NULL;
-    if (options->etcd != NULL && !check_endpoints(etcd))
+    if (options->etcd != NULL && !check_endpoints(etcd, source))
         return false;
     if (args == NULL)
         return true;
@@ -62,8 +63,8 @@ bool etcd_options(const struct args *args, const char *dir, struct kho_options *
     options->etcd_cert = args_text(args, "etcd-cert");
     options->etcd_key = args_text(args, "etcd-key");
     if (file != NULL)
-        options->etcd_password = first_line(file);
+        options->etcd_password = first_line(file, args_source(args, "etcd-password-file"));
     if (file != NULL && options->etcd_user == NULL)
-        report_message("--etcd-password-file requires --etcd-user");
+        report_message("%s requires --etcd-user", args_source(args, "etcd-password-file"));
     return file == NULL || (options->etcd_password != NULL && options->etcd_user != NULL);
 }

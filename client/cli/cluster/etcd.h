@@ -1,4 +1,4 @@
-/* etcd.h: finds the etcd options in the command line, the local cluster or KHO_ETCD. */
+/* etcd.h: finds the etcd options in the arguments, the local cluster or KHO_ETCD. */
 #ifndef KHO_CLIENT_CLI_CLUSTER_ETCD_H
 #define KHO_CLIENT_CLI_CLUSTER_ETCD_H
 

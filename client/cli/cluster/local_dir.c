@@ -18,6 +18,7 @@
 
 #include <kho/admin.h>
 
+#include "client/cli/util/config.h"
 #include "client/cli/util/print.h"
 
 const char *local_path(const struct local *local, const struct local_node *node, const char *file,

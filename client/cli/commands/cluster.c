@@ -76,7 +76,7 @@ static int init_run(const struct args *args)
     /* Check the etcd options first, so that a mistake in them creates no cluster. */
     struct kho_options checked_options;
     kho_options_init(&checked_options);
-    if (args_text(args, "etcd") != NULL && !etcd_options(args, NULL, &checked_options))
+    if (args_given(args, "etcd") && !etcd_options(args, NULL, &checked_options))
         return EXIT_USAGE;
     char *addresses = join_addresses(args);
     struct kho_cluster_plan plan = {
@@ -95,7 +95,7 @@ static int init_run(const struct args *args)
     bool created = rc == 0;
     if (created)
         topology_warn_loopback_names(addresses, addresses);
-    if (rc == 0 && args_text(args, "etcd") != NULL)
+    if (rc == 0 && args_given(args, "etcd"))
         rc = move_authority_to_etcd(args, addresses, deadline_ms);
     if (created && args_flag(args, "json"))
         print_json_result(json_pack("{s:s, s:o}", "addresses", addresses, "map",

@@ -17,6 +17,7 @@
 #include "client/cli/cluster/local_dir.h"
 #include "client/cli/cluster/local_process.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/util/config.h"
 #include "client/cli/util/print.h"
 
 enum { NODES_DEFAULT = 3, DEADLINE_MS = 10000, MEMORY_SHARD_MB = 256 };
@@ -245,6 +246,20 @@ static int move_to_etcd(const struct local *local)
     return exit_code_for_status(status);
 }
 
+/* Tells a user whose machine belongs to another cluster which commands reach the local one. */
+static void report_other_cluster(const struct args *args)
+{
+    if (args->cluster_file == NULL)
+        return;
+    if (args_given(args, "dir"))
+        report_message("%s names another cluster, which commands use unless you add --dir %s",
+                       args->cluster_file, local_dir_option(args));
+    else
+        report_message("%s names another cluster, which commands use outside this directory and "
+                       "after 'kho local down --destroy'",
+                       args->cluster_file);
+}
+
 static int up_run(const struct args *args)
 {
     struct local local;
@@ -271,6 +286,8 @@ static int up_run(const struct args *args)
         code = init_cluster_once(&local);
     if (code == 0)
         code = move_to_etcd(&local);
+    if (code == 0)
+        report_other_cluster(args);
     if (code == 0)
         print_processes(args, &local);
     local_fini(&local);

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <base/base.h>
 #include <base/units.h>
 
 #include "client/cli/util/command.h"
@@ -13,10 +14,10 @@
 
 const struct option_spec args_globals[] = {
     {"cluster", "ADDRESSES",
-     "Seed nodes, as HOST:PORT,... (default: KHO_CLUSTER, or else the local cluster)."},
+     "Seed nodes, as HOST:PORT,... (default: KHO_CLUSTER, the local cluster or kho.conf)."},
     {"dir", "DIR", "Directory of the local cluster (default: ./kho-local)."},
     {"deadline", "TIME", "Time limit of one operation (default: 10s)."},
-    {"etcd", "URL,...", "The etcd that is the map authority (default: KHO_ETCD)."},
+    {"etcd", "URL,...", "The etcd that is the map authority (default: KHO_ETCD or kho.conf)."},
     {"etcd-user", "NAME", "User name for etcd."},
     {"etcd-password-file", "FILE", "File whose first line is that user's password."},
     {"etcd-ca", "FILE",
@@ -121,11 +122,47 @@ bool args_parse_argv(struct args *args, int argc, char **argv, int at)
 void args_fini(struct args *args)
 {
     free(args->words);
-    args->words = NULL;
+    for (size_t i = 0; i < args->default_count; i++) {
+        free(args->defaults[i].text);
+        free(args->defaults[i].source);
+    }
+    free(args->cluster_file);
+    *args = (struct args){.command = NULL};
+}
+
+void args_add_default(struct args *args, const char *name, const char *text, const char *source)
+{
+    if (args_flag(args, name))
+        return;
+    KHO_ASSERT(args->default_count < ARGS_DEFAULTS_MAX);
+    args->defaults[args->default_count].name = name;
+    args->defaults[args->default_count].text = exit_if_null(strdup(text));
+    args->defaults[args->default_count++].source = exit_if_null(strdup(source));
+}
+
+bool args_given(const struct args *args, const char *name)
+{
+    for (size_t i = 0; i < args->given_count; i++)
+        if (strcmp(args->given[i].spec->name, name) == 0)
+            return true;
+    return false;
+}
+
+const char *args_source(const struct args *args, const char *name)
+{
+    static char option[PRINT_COLUMNS];
+    for (size_t i = 0; i < args->default_count; i++)
+        if (strcmp(args->defaults[i].name, name) == 0)
+            return args->defaults[i].source;
+    snprintf(option, sizeof option, "--%s", name);
+    return option;
 }
 
 const char *args_text(const struct args *args, const char *name)
 {
+    for (size_t i = 0; i < args->default_count; i++)
+        if (strcmp(args->defaults[i].name, name) == 0)
+            return args->defaults[i].text;
     for (size_t i = args->given_count; i > 0; i--)
         if (strcmp(args->given[i - 1].spec->name, name) == 0)
             return args->given[i - 1].text;
@@ -164,11 +201,11 @@ bool args_size(const struct args *args, const char *name, uint64_t *ret_size)
 }
 
 /* Returns true, after printing an error, if a duration is a bare number, which is ambiguous. */
-static bool lacks_unit(const char *name, const char *text)
+static bool lacks_unit(const char *source, const char *text)
 {
     if (*text == '\0' || text[strspn(text, "0123456789")] != '\0')
         return false;
-    report_message("--%s: '%s' has no unit; write for example %ss or %sm", name, text, text, text);
+    report_message("%s: '%s' has no unit; write for example %ss or %sm", source, text, text, text);
     return true;
 }
 
@@ -177,12 +214,12 @@ bool args_duration(const struct args *args, const char *name, uint32_t *ret_ms)
     const char *text = args_text(args, name);
     if (text == NULL)
         return true;
-    if (lacks_unit(name, text))
+    if (lacks_unit(args_source(args, name), text))
         return false;
     uint64_t ms;
     if (!units_parse_duration(text, &ms) || ms == 0 || ms > 3600000) {
-        report_message("--%s takes a duration such as 500ms or 10s, up to an hour, not '%s'", name,
-                       text);
+        report_message("%s takes a duration such as 500ms or 10s, up to an hour, not '%s'",
+                       args_source(args, name), text);
         return false;
     }
     *ret_ms = (uint32_t)ms;
@@ -194,7 +231,7 @@ bool args_long_duration(const struct args *args, const char *name, uint64_t *ret
     const char *text = args_text(args, name);
     if (text == NULL)
         return true;
-    if (lacks_unit(name, text))
+    if (lacks_unit(args_source(args, name), text))
         return false;
     uint64_t ms;
     if (!units_parse_duration(text, &ms) || ms == 0 || ms > 30ull * 24 * 3600000) {

@@ -15,7 +15,7 @@ struct option_spec {
     const char *help;
 };
 
-enum { ARGS_OPTIONS_MAX = 32 };
+enum { ARGS_OPTIONS_MAX = 32, ARGS_DEFAULTS_MAX = 16 };
 
 struct args {
     const struct command *command;
@@ -26,6 +26,13 @@ struct args {
         const char *text;
     } given[ARGS_OPTIONS_MAX];
     size_t given_count;
+    /* The global options that come from the environment or a file (config.h). */
+    struct {
+        const char *name;
+        char *text, *source;
+    } defaults[ARGS_DEFAULTS_MAX];
+    size_t default_count;
+    char *cluster_file; /* the file that names a cluster, even if that is overridden, or NULL */
 };
 
 /* The options that every command accepts. */
@@ -39,7 +46,17 @@ bool args_parse_option(struct args *args, const struct option_spec *specs, int a
 bool args_parse_argv(struct args *args, int argc, char **argv, int at);
 void args_fini(struct args *args);
 
-/* Returns the last value given for an option, "" for a flag, or NULL if the option is absent. */
+/* Gives an option a value unless it has one. `name` must be static, and the rest is copied.
+ * `source` says where the value was set, such as "KHO_ETCD" or "kho.conf, line 3: etcd". */
+void args_add_default(struct args *args, const char *name, const char *text, const char *source);
+/* Returns true if the option is on the command line. */
+bool args_given(const struct args *args, const char *name);
+/* Returns how a message names the option: the source of its default, or else "--NAME", which is
+ * valid until the next call. */
+const char *args_source(const struct args *args, const char *name);
+
+/* Returns the last value given for an option, or else its added default. Returns "" for a flag, and
+ * NULL if the option is absent. */
 const char *args_text(const struct args *args, const char *name);
 bool args_flag(const struct args *args, const char *name);
 /* Parses an option as a number from `minimum` to `maximum`. *ret_number is unchanged if the option

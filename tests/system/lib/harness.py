@@ -32,6 +32,11 @@ BIN = os.path.abspath(sys.argv[1])
 KHO = os.path.join(BIN, "kho")
 NODE = os.path.join(BIN, "kho-node")
 
+# The configuration of this machine must never lead a test to a real cluster.
+os.environ["KHO_CONFIG"] = os.devnull
+os.environ.pop("KHO_CLUSTER", None)
+os.environ.pop("KHO_ETCD", None)
+
 TEST_DIR = tempfile.mkdtemp(prefix="kho-test-", dir=os.environ.get("KHO_TEST_DIR", "/var/tmp"))
 _programs = []
 _nodes = []
