@@ -41,6 +41,7 @@ static const struct {
     {&command_cluster_rebalance, NULL},
     {&command_cluster_set_authority, NULL},
     {&command_node_add, "Nodes"},
+    {&command_node_ok_to_stop, NULL},
     {&command_node_drain, NULL},
     {&command_node_undrain, NULL},
     {&command_node_remove, NULL},
@@ -81,7 +82,8 @@ static void print_overview(void)
          "  0  success           4  a write is in doubt\n"
          "  1  no such record    5  data is damaged, or replicas differ\n"
          "  2  usage error       6  any other failure\n"
-         "  3  unavailable       7  no such collection or node\n");
+         "  3  unavailable       7  no such collection or node\n"
+         "                       8  the cluster is degraded\n");
     help_print_text("A TIME is written as 500ms, 10s, 5m, 2h or 14d, and a SIZE as 64K, 32M or 4G "
                     "(powers of 1,024). 'kho help get' explains how keys are written.");
 }

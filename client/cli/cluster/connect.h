@@ -22,6 +22,7 @@ struct connection {
     uint32_t deadline_ms;
     int refresh_error; /* 0, or why the map authority did not confirm the map at the last refresh */
     bool located;      /* peers_locate() has searched for nodes at new addresses */
+    bool impatient;    /* a node is known to be silent, so connection_close() hardly waits */
     bool closed;
     bool timed_out;
     struct connection *next; /* link in the list of connections that did not close in time */
@@ -44,6 +45,9 @@ struct connection *connection_open(const struct args *args, int *ret_exit);
  * only then has an error been printed. */
 struct connection *connection_open_at(const struct args *args, const char *addresses,
                                       const char *dir, uint32_t deadline_ms, int *ret_status);
+/* Prints why connection_open_at() has failed with `status`, and the error of each seed. `local`
+ * says that the seeds are those of the local cluster. */
+void report_open_failure(const char *addresses, bool local, uint32_t deadline_ms, int status);
 /* Like connection_open(), for a command that changes the map or depends on its latest state. A seed
  * may hold an outdated map, so this also fetches the committed one from the map authority. If that
  * fails, the command continues with the newest map of the nodes, and `refresh_error` says why. */

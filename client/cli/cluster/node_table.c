@@ -5,7 +5,7 @@
 
 #include <base/address.h>
 
-#include "client/cli/util/command.h"
+#include "client/cli/util/member.h"
 
 uint64_t node_stat(const struct kho_node_status *node, const char *name)
 {
@@ -17,25 +17,33 @@ uint64_t node_stat(const struct kho_node_status *node, const char *name)
 
 /* The most serious condition comes first. */
 const struct node_condition node_conditions[] = {
-    {"map_conflict", NULL, EXIT_DAMAGE, "map conflict",
-     "it holds a different map of the same epoch; run 'kho repair'"},
-    {"disk_stalled", "disk_stalled_ms", EXIT_OTHER, "disk stalled", "check the device"},
-    {"suspect", "suspect", EXIT_DAMAGE, "suspect",
-     "the end of its log may be lost; run 'kho repair'"},
-    {"read_only", "readonly", EXIT_DAMAGE, "read-only", "a disk write failed"},
-    {"damaged", "damage_markers", EXIT_DAMAGE, "damaged", "run 'kho repair'"},
-    {"disk_full", "disk_full", EXIT_OTHER, "disk full", "no space is left on its disk"},
-    {"memory_full", "memory_full", EXIT_OTHER, "memory full", "it rejects new keys"},
-    {"disk_low", "disk_low", EXIT_OTHER, "disk low",
-     "only the reserved space is left, so it rejects writes from applications"},
-    {"writes_stalled", "writes_stalled_ms", EXIT_OTHER, "writes stalled", "see the node's log"},
-    {"connections_full", "clients_refused_ms", EXIT_OTHER, "connections full",
-     "it refuses new clients"},
-    {"map_outdated", "epochs_behind", EXIT_OTHER, "outdated map",
-     "the next read or write relays the current one"},
-    {"clock_behind", "clock_behind_ms", EXIT_OTHER, "clock behind", "synchronise it"},
-    {"clock_ahead", "clock_ahead_ms", EXIT_OTHER, "clock ahead", "synchronise it"},
-    {NULL, NULL, EXIT_OK, NULL, NULL},
+    {"map_conflict", NULL, true, "map conflict",
+     "it holds a different map of the same epoch; run 'kho repair'", NULL},
+    {"disk_stalled", "disk_stalled_ms", false, "disk stalled", "check the device",
+     "check the disk, the file system and the kernel log"},
+    {"suspect", "suspect", true, "suspect", "the end of its log may be lost; run 'kho repair'",
+     NULL},
+    {"read_only", "readonly", true, "read-only", "a disk write failed",
+     "check the disk, and then restart or replace the node"},
+    {"damaged", "damage_markers", true, "damaged", "run 'kho repair'", NULL},
+    {"disk_full", "disk_full", false, "disk full", "no space is left on its disk",
+     "enlarge the file system, or remove files that are not kho's"},
+    {"memory_full", "memory_full", false, "memory full", "it rejects new keys",
+     "raise --memory and restart the node"},
+    {"disk_low", "disk_low", false, "disk low",
+     "only the reserved space is left, so it rejects writes from applications",
+     "enlarge the file system, or remove files that are not kho's"},
+    {"writes_stalled", "writes_stalled_ms", false, "writes stalled", "see the node's log",
+     "read the log, and check the limits on open files and memory"},
+    {"connections_full", "clients_refused_ms", false, "connections full", "it refuses new clients",
+     "raise --connections and restart the node"},
+    {"map_outdated", "epochs_behind", false, "outdated map",
+     "the next read or write relays the current one", NULL},
+    {"clock_behind", "clock_behind_ms", false, "clock behind", "synchronise it",
+     "synchronise the clock"},
+    {"clock_ahead", "clock_ahead_ms", false, "clock ahead", "synchronise it",
+     "synchronise the clock"},
+    {NULL, NULL, false, NULL, NULL, NULL},
 };
 
 bool node_has_condition(const struct kho_node_status *node, const struct node_condition *condition)
@@ -63,13 +71,12 @@ void node_condition_text(const struct kho_node_status *node, const struct node_c
         snprintf(ret_text, NODE_CONDITION_TEXT_MAX, "%s: %s", condition->state, condition->advice);
 }
 
-int node_exit_code(const struct kho_node_status *node)
+bool node_healthy(const struct kho_node_status *node)
 {
-    int code = node->status != 0 ? EXIT_UNAVAILABLE : EXIT_OK;
     for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
         if (node_has_condition(node, c))
-            code = more_serious_exit_code(code, c->exit);
-    return code;
+            return false;
+    return node->status == 0;
 }
 
 bool node_damaged(const struct kho_node_status *node)
@@ -95,34 +102,45 @@ const char *node_state(const struct kho_node_status *node, enum table_mark *ret_
 
 enum { NUMERIC_COLUMNS = 3 };
 
-static void node_row(struct table *table, const struct kho_node_status *node, bool moved)
+const char *node_version(const json_t *node)
 {
-    enum table_mark mark;
-    const char *state = node_state(node, &mark);
+    return member_known(node, "version") ? member_text(node, "version") : "unknown";
+}
+
+enum table_mark node_mark(const json_t *node)
+{
+    bool healthy =
+        member_flag(node, "reachable") && json_array_size(json_object_get(node, "conditions")) == 0;
+    return healthy ? MARK_GOOD : MARK_BAD;
+}
+
+static void node_row(struct table *table, const json_t *node)
+{
+    const json_t *stats = json_object_get(node, "stats");
     struct small_text text;
-    table_add(table, node->name);
-    table_add(table, address_format(node->address, node->port, &(struct address_text){0}));
-    table_add(table, node->zone);
-    if (node->status != 0) {
+    table_add(table, member_text(node, "name"));
+    table_add(table,
+              address_format(member_text(node, "address"), (uint16_t)member_count(node, "port"),
+                             &(struct address_text){0}));
+    table_add(table, member_text(node, "zone"));
+    if (!member_flag(node, "reachable")) {
         for (int i = 0; i < NUMERIC_COLUMNS; i++)
             table_add(table, "-");
     } else {
-        table_addf(table, "%llu", (unsigned long long)node->epoch);
-        table_add(table, human_count(node_stat(node, "records"), &text));
-
-        table_add(table, human_bytes(node_stat(node, "disk_free"), &text));
+        table_addf(table, "%llu", (unsigned long long)member_count(node, "epoch"));
+        table_add(table, human_count(member_count(stats, "records"), &text));
+        table_add(table, human_bytes(member_count(stats, "disk_free"), &text));
     }
-    table_add_marked(table, moved ? "moved" : state, mark);
+    table_add_marked(table, member_text(node, "state"), node_mark(node));
 }
 
-void node_table_states(const struct kho_node_status *nodes, char *const *moved_to, size_t count,
-                       struct table *ret_table)
+void node_table_states(const json_t *nodes, struct table *ret_table)
 {
     static const char *const titles[] = {"NODE",     "ADDRESS",    "ZONE", ">EPOCH",
                                          ">RECORDS", ">DISK FREE", "STATE"};
     table_init(ret_table, titles, sizeof titles / sizeof titles[0]);
-    for (size_t i = 0; i < count; i++)
-        node_row(ret_table, &nodes[i], moved_to != NULL && moved_to[i] != NULL);
+    for (size_t i = 0; i < json_array_size(nodes); i++)
+        node_row(ret_table, json_array_get(nodes, i));
 }
 
 /* --- Disk and memory -------------------------------------------------------------------------- */
@@ -133,37 +151,30 @@ static void add_bytes(struct table *table, uint64_t bytes)
     table_add(table, human_bytes(bytes, &text));
 }
 
-static void add_percent(struct table *table, uint64_t part, uint64_t total)
+static void usage_row(struct table *table, const json_t *node)
 {
-    if (total == 0)
-        table_add(table, "-");
-    else
-        table_addf(table, "%.0f %%", (double)part * 100 / (double)total);
-}
-
-static void usage_row(struct table *table, const struct kho_node_status *node)
-{
+    const json_t *stats = json_object_get(node, "stats");
     struct small_text text;
-    uint64_t sealed = node_stat(node, "sealed_bytes"), hits = node_stat(node, "cache_hits");
+    uint64_t sealed = member_count(stats, "sealed_bytes"), hits = member_count(stats, "cache_hits");
 
-    table_add(table, node->name);
-    add_bytes(table, node_stat(node, "memory_bytes"));
-    add_bytes(table, node_stat(node, "segment_bytes"));
-    add_percent(table, node_stat(node, "dead_bytes"), sealed);
-    add_bytes(table, node_stat(node, "compaction_read_bytes"));
-    add_bytes(table, node_stat(node, "scrubbed_bytes"));
+    table_add(table, member_text(node, "name"));
+    add_bytes(table, member_count(stats, "memory_bytes"));
+    add_bytes(table, member_count(stats, "segment_bytes"));
+    table_add_percent(table, member_count(stats, "dead_bytes"), sealed);
+    add_bytes(table, member_count(stats, "compaction_read_bytes"));
+    add_bytes(table, member_count(stats, "scrubbed_bytes"));
     table_add(table, sealed == 0 ? "-" /* the scrub checks only sealed segments */
-                                 : human_seconds((double)node_stat(node, "scrub_age"), &text));
-    add_percent(table, hits, hits + node_stat(node, "disk_reads"));
+                                 : human_seconds(member_number(stats, "scrub_age"), &text));
+    table_add_percent(table, hits, hits + member_count(stats, "disk_reads"));
 }
 
-void node_table_usage(const struct kho_node_status *nodes, size_t count, struct table *ret_table)
+void node_table_usage(const json_t *nodes, struct table *ret_table)
 {
     static const char *const titles[] = {
         "NODE", ">MEMORY", ">LOG", ">DEAD", ">COMPACTED", ">SCRUBBED", ">SCRUB AGE", ">CACHE",
     };
     table_init(ret_table, titles, sizeof titles / sizeof titles[0]);
-    for (size_t i = 0; i < count; i++)
-        if (nodes[i].status == 0)
-            usage_row(ret_table, &nodes[i]);
+    for (size_t i = 0; i < json_array_size(nodes); i++)
+        if (member_flag(json_array_get(nodes, i), "reachable"))
+            usage_row(ret_table, json_array_get(nodes, i));
 }

@@ -14,7 +14,6 @@ enum { LOCATE_MS = 2000, LINES_MAX = 16 };
 
 static struct peers saved;
 static bool saved_may_have_moved;
-static struct peers search_result; /* the result of peers_search(); `errors` is NULL without one */
 
 struct peers peers_get(struct kho *client)
 {
@@ -84,7 +83,7 @@ void peers_locate(struct connection *connection, const char *address)
     free(list);
 }
 
-static void saved_clear(void)
+void peers_forget_saved(void)
 {
     free(saved.errors);
     saved = (struct peers){.count = 0};
@@ -112,7 +111,7 @@ static bool may_have_moved(const struct connection *connection, const struct pee
 
 void peers_save(const struct connection *connection)
 {
-    saved_clear();
+    peers_forget_saved();
     saved = peers_get(connection->client);
     saved_may_have_moved = may_have_moved(connection, &saved);
 }
@@ -144,12 +143,12 @@ bool peers_report_saved(void)
 {
     bool any = saved.count > 0;
     report_saved_errors(&saved);
-    saved_clear();
+    peers_forget_saved();
     return any;
 }
 
 /* Opens a second client to look for moved nodes. The saved errors stay as they are. */
-static struct peers locate_again(const struct args *args)
+static struct peers locate_again(const struct args *args, uint32_t deadline_ms)
 {
     struct peers failures = saved, located = {.count = 0};
     const char *dir;
@@ -159,23 +158,24 @@ static struct peers locate_again(const struct args *args)
     struct connection *connection =
         seeds != NULL ? connection_open_at(NULL, seeds, dir, LOCATE_MS, &status) : NULL;
     if (connection != NULL) {
+        connection->deadline_ms = deadline_ms;
         peers_locate(connection, NULL);
         located = peers_get(connection->client);
     }
     connection_close(connection);
     free(seeds);
-    saved_clear();
+    peers_forget_saved();
     saved = failures;
     return located;
 }
 
-const struct peers *peers_search(const struct args *args, const struct connection *connection)
+struct peers peers_search(const struct args *args, const struct connection *connection,
+                          uint32_t deadline_ms)
 {
     struct peers failed = peers_get(connection->client);
-    if (search_result.errors == NULL && may_have_moved(connection, &failed))
-        search_result = locate_again(args);
+    bool suspected = may_have_moved(connection, &failed);
     free(failed.errors);
-    return &search_result;
+    return suspected ? locate_again(args, deadline_ms) : (struct peers){.count = 0};
 }
 
 void peers_explain_exit_code(const struct args *args, int code)
@@ -185,13 +185,11 @@ void peers_explain_exit_code(const struct args *args, int code)
         errors_are_relevant |=
             code == EXIT_OTHER && exit_code_for_status(saved.errors[i].cause) == EXIT_OTHER;
     if (errors_are_relevant && saved_may_have_moved) {
-        if (search_result.errors == NULL)
-            search_result = locate_again(args);
-        report_saved_errors(&search_result);
+        struct peers located = locate_again(args, LOCATE_MS);
+        report_saved_errors(&located);
+        free(located.errors);
     } else if (errors_are_relevant) {
         report_saved_errors(&saved);
     }
-    free(search_result.errors);
-    search_result = (struct peers){.count = 0};
-    saved_clear();
+    peers_forget_saved();
 }

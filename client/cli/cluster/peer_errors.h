@@ -24,14 +24,16 @@ void peers_report_moved(const struct peers *peers);
  * different address. This connection then uses the new addresses, but the map is not changed. */
 void peers_locate(struct connection *connection, const char *address);
 
-/* Looks for moved nodes if the connection's errors suggest that there are some. The search uses a
- * second connection with its own event loop. `connection` therefore keeps the addresses of the map,
- * and its callbacks may call this function. The result is valid until peers_explain_exit_code(),
- * which reuses it. */
-const struct peers *peers_search(const struct args *args, const struct connection *connection);
+/* Looks for moved nodes if the connection's errors suggest that there are some, and waits for at
+ * most `deadline_ms` for addresses that are silent. The search uses a second connection, so
+ * `connection` keeps the addresses of the map. The caller frees the result. */
+struct peers peers_search(const struct args *args, const struct connection *connection,
+                          uint32_t deadline_ms);
 
 /* Saves the peer errors of a connection that is about to close, in place of those saved before. */
 void peers_save(const struct connection *connection);
+/* Forgets the saved errors, for a command that has reported them itself. */
+void peers_forget_saved(void);
 /* Prints and forgets the saved errors. Returns false if there were none. */
 bool peers_report_saved(void);
 /* Runs after a command has ended with the exit code `code`. If the saved errors can explain that

@@ -12,6 +12,7 @@
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/cluster/topology.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/health/health_store.h"
 #include "client/cli/util/print.h"
 
 /* Returns true if a majority of the nodes responded when the map was refreshed. Every completed map
@@ -33,7 +34,7 @@ static int create_run(const struct args *args)
     const char *separator = args_text(args, "separator");
     const char *name = args->words[0];
     int code;
-    if (!args_number(args, "replicas", 1, 7, &replicas))
+    if (refuse_reserved_collection(name) || !args_number(args, "replicas", 1, 7, &replicas))
         return EXIT_USAGE;
     if (separator != NULL && strlen(separator) != 1) {
         report_message("--separator takes one byte, not '%s'", separator);
@@ -103,6 +104,8 @@ static int rename_run(const struct args *args)
 {
     const char *name = args->words[0], *to = args->words[1];
     int code;
+    if (refuse_reserved_collection(name) || refuse_reserved_collection(to))
+        return EXIT_USAGE;
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
@@ -215,6 +218,8 @@ static int drop_run(const struct args *args)
     const char *name = args->words[0];
     struct collection_size collection_size = {.done = false};
     int code;
+    if (refuse_reserved_collection(name))
+        return EXIT_USAGE;
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
@@ -275,6 +280,8 @@ static void print_collections(const struct kho_cluster_info *info, bool json)
         const struct kho_collection_info *one = &info->collections[i];
         uint8_t byte = (uint8_t)one->separator;
         struct key_text separator;
+        if (collection_is_reserved(one->name))
+            continue;
         if (json) {
             json_array_append_new(list, collection_json(one));
             continue;
@@ -319,7 +326,8 @@ const struct command command_collection_create = {
     .words = "collection create",
     .arguments = "NAME",
     .summary = "Create a collection.",
-    .details = "A name has 1 to 64 of the characters a-z, 0-9, '.', '_' and '-'.",
+    .details = "A name has 1 to 64 of the characters a-z, 0-9, '.', '_' and '-'. Names that "
+               "start with 'kho.' are reserved for kho itself.",
     .examples = "kho collection create notes\n"
                 "kho collection create orders --separator / --if-missing",
     .options = create_options,

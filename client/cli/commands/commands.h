@@ -25,6 +25,7 @@ extern const struct command command_cluster_rebalance;
 extern const struct command command_cluster_set_authority;
 extern const struct command command_node_readmit;
 extern const struct command command_node_add;
+extern const struct command command_node_ok_to_stop;
 extern const struct command command_node_drain;
 extern const struct command command_node_set_address;
 extern const struct command command_node_remove;

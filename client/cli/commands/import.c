@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "client/cli/commands/commands.h"
+#include "client/cli/health/health_store.h"
 #include "client/cli/transfer/csv_layout.h"
 #include "client/cli/transfer/format_reader.h"
 #include "client/cli/transfer/importer.h"
@@ -237,7 +238,8 @@ static int import_command(const struct args *args)
 {
     struct import_options options = {.collection = args->words[0], .batch = 1000};
     struct import_result result = {0};
-    if (!args_number(args, "rate", 1, 1000000000, &options.rate) ||
+    if (refuse_reserved_collection(options.collection) ||
+        !args_number(args, "rate", 1, 1000000000, &options.rate) ||
         !args_number(args, "batch", 1, 65536, &options.batch) ||
         !parse_format_options(args, &options))
         return EXIT_USAGE;

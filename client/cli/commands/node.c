@@ -361,7 +361,7 @@ static void authority_status_cb(struct kho *client, int status, const struct kho
     if (status != 0 || kho_cluster(client, &info) != 0)
         return;
     for (size_t i = 0; i < count; i++)
-        if (strcmp(nodes[i].name, info.authority) == 0 && node_exit_code(&nodes[i]) == EXIT_OK)
+        if (strcmp(nodes[i].name, info.authority) == 0 && node_healthy(&nodes[i]))
             waited->status = 0;
 }
 

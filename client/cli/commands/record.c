@@ -8,6 +8,7 @@
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/health/health_store.h"
 #include "client/cli/util/input.h"
 #include "client/cli/util/print.h"
 
@@ -192,6 +193,8 @@ static int send_request(struct request *request, records_call call, kho_records_
                         const char *const *arguments, struct kho_item *items, size_t count)
 {
     int code;
+    if (request->writes && refuse_reserved_collection(request->collection))
+        return EXIT_USAGE;
     struct connection *connection = connection_open(request->args, &code);
     if (connection == NULL)
         return code;

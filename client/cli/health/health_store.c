@@ -12,6 +12,16 @@ bool collection_is_reserved(const char *name)
     return strncmp(name, "kho.", strlen("kho.")) == 0;
 }
 
+bool refuse_reserved_collection(const char *name)
+{
+    if (collection_is_reserved(name))
+        report_error(CLI_EUSAGE,
+                     "%s: collections whose names start with 'kho.' are reserved for kho itself, "
+                     "and can only be read; use another name",
+                     name);
+    return collection_is_reserved(name);
+}
+
 uint64_t health_now_ms(void)
 {
     struct timespec now;
@@ -38,4 +48,37 @@ int health_store_put(struct connection *connection, const char *key, const json_
                      ignore_cb, NULL, NULL);
     free(text);
     return rc;
+}
+
+static json_t *parse_object(const struct kho_result *result)
+{
+    json_t *json =
+        result->status == 0 ? json_loadb(result->value, result->value_len, 0, NULL) : NULL;
+    if (json_is_object(json))
+        return json;
+    json_decref(json);
+    return NULL;
+}
+
+static void records_cb(struct kho *client, const struct kho_result *results, size_t count,
+                       void *arg)
+{
+    struct health_records *records = arg;
+    (void)client;
+    (void)count;
+    *records = (struct health_records){
+        .down = parse_object(&results[0]), .repair_job = parse_object(&results[1]), .done = true};
+}
+
+void health_store_get(struct connection *connection, uint32_t deadline_ms,
+                      struct health_records *records)
+{
+    static const struct kho_item items[] = {
+        {.key = HEALTH_KEY_DOWN, .key_len = sizeof HEALTH_KEY_DOWN - 1},
+        {.key = HEALTH_KEY_REPAIR_JOB, .key_len = sizeof HEALTH_KEY_REPAIR_JOB - 1}};
+    *records = (struct health_records){.done = false};
+    if (!connection_has_collection(connection, HEALTH_COLLECTION) ||
+        kho_get(connection->client, HEALTH_COLLECTION, items, sizeof items / sizeof items[0],
+                deadline_ms, records_cb, records, NULL) != 0)
+        records->done = true;
 }

@@ -24,6 +24,9 @@ enum { HEALTH_JOB_REFRESH_MS = 60000, HEALTH_JOB_STALE_MS = 3 * HEALTH_JOB_REFRE
 
 /* Returns true if the name starts with "kho.". Such collections are reserved for kho itself. */
 bool collection_is_reserved(const char *name);
+/* Prints an error and returns true if the collection is reserved. A command that would change the
+ * collection then exits with EXIT_USAGE. */
+bool refuse_reserved_collection(const char *name);
 
 /* Returns the time in milliseconds since 1970, for the members named *_at_ms. */
 uint64_t health_now_ms(void);
@@ -32,5 +35,16 @@ uint64_t health_now_ms(void);
  * called from a callback. Returns 0, KHO_ENOCOLLECTION if the client's map lacks the collection, or
  * an error of kho_put(). To create the collection, call connection_create_collection(). */
 int health_store_put(struct connection *connection, const char *key, const json_t *value);
+
+/* The records that a snapshot reads. The caller owns them. Each is NULL unless it could be read and
+ * is a JSON object. */
+struct health_records {
+    json_t *down, *repair_job;
+    bool done;
+};
+/* Starts to read the records. The caller then waits for records->done, which is set after an error
+ * too. */
+void health_store_get(struct connection *connection, uint32_t deadline_ms,
+                      struct health_records *records);
 
 #endif

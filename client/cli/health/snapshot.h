@@ -8,6 +8,7 @@
 #include <jansson.h>
 
 #include "client/cli/cluster/connect.h"
+#include "client/cli/health/rebalance_progress.h"
 
 enum { SNAPSHOT_PATIENCE_MS = 400 };
 
@@ -31,11 +32,10 @@ struct snapshot_options {
 /* What one snapshot passes on to the next. Zero it before the first snapshot. It remains valid if
  * the caller reconnects. Its members are private. */
 struct snapshot_state {
-    json_t *down;        /* since when each node is down */
+    json_t *down;        /* the latest observation; see downtime.h */
     json_t *collections; /* the latest "collection_stats" */
     uint64_t collections_ms;
-    uint64_t rebalance_epoch, rebalance_ms; /* the earlier sample of a rebalance */
-    uint64_t rebalance_records_left, rebalance_bytes_left;
+    struct rebalance_sample rebalance;
 };
 void snapshot_state_fini(struct snapshot_state *state);
 

@@ -262,8 +262,8 @@ static void log_conditions(const struct health_node *node, const struct kho_node
         node_condition_text(status, &node_conditions[i], text);
         if ((node->started >> i & 1) != 0)
             logger_event(LEVEL_WARNING, "condition_started",
-                         node_conditions[i].exit == EXIT_DAMAGE ? KHO_EDAMAGED : CLI_EUNHEALTHY,
-                         facts, "node %s: %s", node->name, text);
+                         node_conditions[i].damage ? KHO_EDAMAGED : CLI_EUNHEALTHY, facts,
+                         "node %s: %s", node->name, text);
         else
             logger_event(LEVEL_INFO, "condition_ended", 0, facts,
                          "node %s: the condition %s has ended", node->name, code);

@@ -163,6 +163,8 @@ int exit_code_for_status(int status)
         return EXIT_UNAVAILABLE;
     case KHO_EINDOUBT:
         return EXIT_IN_DOUBT;
+    case CLI_EUNHEALTHY:
+        return EXIT_DEGRADED;
     case KHO_EDAMAGED:
     case KHO_EUNKNOWN:
     case KHO_ECHECKSUM:
@@ -177,8 +179,8 @@ int exit_code_for_status(int status)
 
 int more_serious_exit_code(int a, int b)
 {
-    static const int order[] = {EXIT_DAMAGE, EXIT_IN_DOUBT,  EXIT_UNAVAILABLE, EXIT_OTHER,
-                                EXIT_USAGE,  EXIT_NO_TARGET, EXIT_NO_RECORD};
+    static const int order[] = {EXIT_DAMAGE,   EXIT_IN_DOUBT, EXIT_UNAVAILABLE, EXIT_OTHER,
+                                EXIT_DEGRADED, EXIT_USAGE,    EXIT_NO_TARGET,   EXIT_NO_RECORD};
     for (size_t i = 0; i < sizeof order / sizeof order[0]; i++)
         if (a == order[i] || b == order[i])
             return order[i];
@@ -428,6 +430,17 @@ const char *version_time(struct kho_version version, struct small_text *text)
     return text->text;
 }
 
+const char *clock_time(uint64_t at_ms, bool in_full, struct small_text *text)
+{
+    time_t seconds = (time_t)(at_ms / 1000);
+    struct tm fields;
+    if (localtime_r(&seconds, &fields) == NULL ||
+        strftime(text->text, sizeof text->text, in_full ? "%Y-%m-%d %H:%M:%S" : "%H:%M", &fields) ==
+            0)
+        snprintf(text->text, sizeof text->text, "?");
+    return text->text;
+}
+
 void hex_encode(const uint8_t *bytes, size_t len, char *to)
 {
     static const char digits[] = "0123456789abcdef";
@@ -488,6 +501,14 @@ void table_addf(struct table *table, const char *format, ...)
     vsnprintf(text, sizeof text, format, list);
     va_end(list);
     table_add(table, text);
+}
+
+void table_add_percent(struct table *table, uint64_t part, uint64_t total)
+{
+    if (total == 0)
+        table_add(table, "-");
+    else
+        table_addf(table, "%.0f %%", (double)part * 100 / (double)total);
 }
 
 /* Returns the number of characters in UTF-8 text. */
@@ -627,7 +648,7 @@ static int final_status(int code)
         [EXIT_NO_RECORD] = KHO_ENOTFOUND,      [EXIT_USAGE] = CLI_EUSAGE,
         [EXIT_UNAVAILABLE] = KHO_EUNAVAILABLE, [EXIT_IN_DOUBT] = KHO_EINDOUBT,
         [EXIT_DAMAGE] = KHO_EDAMAGED,          [EXIT_OTHER] = CLI_EFAILED,
-        [EXIT_NO_TARGET] = KHO_ENOCOLLECTION};
+        [EXIT_NO_TARGET] = KHO_ENOCOLLECTION,  [EXIT_DEGRADED] = CLI_EUNHEALTHY};
     return code != EXIT_OK && final_report.status != 0 ? final_report.status : defaults[code];
 }
 

@@ -30,7 +30,7 @@ enum cli_error {
     CLI_EUSAGE = -2001,     /* the command line is invalid */
     CLI_ENONODE = -2002,    /* there is no node of that name */
     CLI_ENOLOCAL = -2003,   /* the directory holds no local cluster */
-    CLI_EUNHEALTHY = -2004, /* a node has a condition other than damage */
+    CLI_EUNHEALTHY = -2004, /* the cluster is degraded, or a node has a condition */
     CLI_EFAILED = -2005     /* a failure without a more specific code */
 };
 /* Like kho_strerror(), but names the `kho` commands that help if a collection is missing. */
@@ -40,7 +40,7 @@ const char *status_code_name(int status);
 /* Returns the exit code for a status: 0, a code of kho/error.h, an enum cli_error or -errno. */
 int exit_code_for_status(int status);
 /* Returns the more serious of two exit codes. The order is: damage, in doubt, unavailable, other,
- * usage, no such collection or node, no such record. */
+ * degraded, usage, no such collection or node, no such record. */
 int more_serious_exit_code(int a, int b);
 
 /* Returns true if the stream is a terminal, NO_COLOR is not set and TERM is not "dumb". */
@@ -101,6 +101,8 @@ const char *human_seconds(double seconds, struct small_text *text); /* "1 h 02 m
 const char *version_text(struct kho_version version, struct small_text *text);
 /* Formats the time of a write, according to the nodes' clocks: "2026-01-31 12:00:00". */
 const char *version_time(struct kho_version version, struct small_text *text);
+/* Formats milliseconds since 1970 as a local time: "12:00", or "2026-01-31 12:00:00". */
+const char *clock_time(uint64_t at_ms, bool in_full, struct small_text *text);
 /* Writes 2 * len hex digits and a NUL to `to`. */
 void hex_encode(const uint8_t *bytes, size_t len, char *to);
 /* Returns false unless the text is exactly 2 * len hex digits. */
@@ -127,6 +129,8 @@ void table_fini(struct table *table);
 void table_add(struct table *table, const char *text);
 void table_add_marked(struct table *table, const char *text, enum table_mark mark);
 void table_addf(struct table *table, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Adds `part` as a percentage of `total`, or "-" if `total` is 0. */
+void table_add_percent(struct table *table, uint64_t part, uint64_t total);
 void table_print(const struct table *table);
 
 /* Sets the command's JSON result, an object of which it takes ownership. print_finish() adds "code"

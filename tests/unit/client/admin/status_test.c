@@ -3,7 +3,7 @@
 #include "tests/lib/client/fake_cluster.h"
 
 #include "client/cli/cluster/node_table.h"
-#include "client/cli/util/command.h"
+#include "client/cli/util/member.h"
 
 /* --- Collection ------------------------------------------------------------------------------- */
 
@@ -79,6 +79,22 @@ static void shown_set(struct shown *shown, const char *name, uint64_t value)
     shown->stats[at] = value;
 }
 
+/* Builds a table from the node as a snapshot describes it. */
+static void build(void (*builder)(const json_t *, struct table *), const struct shown *shown,
+                  struct table *ret_table)
+{
+    const struct kho_node_status *node = &shown->node;
+    enum table_mark mark;
+    json_t *stats = json_object();
+    for (size_t i = 0; i < node->stat_count; i++)
+        member_set_count(stats, node->stat_names[i], node->stats[i]);
+    json_t *nodes = json_pack("[{s:s, s:s, s:i, s:b, s:s, s:o}]", "name", node->name, "address",
+                              node->address, "port", node->port, "reachable", node->status == 0,
+                              "state", node_state(node, &mark), "stats", stats);
+    builder(nodes, ret_table);
+    json_decref(nodes);
+}
+
 /* Returns the text of the first row in the column with this title. */
 static const char *cell(const struct table *table, const char *title)
 {
@@ -106,7 +122,7 @@ static void test_numbers_shown(void **state)
     shown_set(shown, "disk_reads", 2);
     shown_set(shown, "disk_free", 9ull << 40);
     shown_set(shown, "memory_bytes", 1ull << 30);
-    node_table_usage(&shown->node, 1, &table);
+    build(node_table_usage, shown, &table);
     assert_int_equal(table.count, table.columns);
     assert_string_equal(cell(&table, "NODE"), "a");
     assert_string_equal(cell(&table, "MEMORY"), "1.0 GiB");
@@ -117,7 +133,7 @@ static void test_numbers_shown(void **state)
     assert_string_equal(cell(&table, "SCRUB AGE"), "3 d 04 h");
     assert_string_equal(cell(&table, "CACHE"), "98 %");
     table_fini(&table);
-    node_table_states(&shown->node, NULL, 1, &table);
+    build(node_table_states, shown, &table);
     assert_string_equal(cell(&table, "ADDRESS"), "10.0.0.1:7700");
     assert_string_equal(cell(&table, "RECORDS"), "2,000,000");
     assert_string_equal(cell(&table, "DISK FREE"), "9.0 TiB");
@@ -132,17 +148,17 @@ static void test_nothing_to_show(void **state)
     (void)state;
     struct shown *shown = shown_make("a");
     struct table table;
-    node_table_usage(&shown->node, 1, &table);
+    build(node_table_usage, shown, &table);
     assert_string_equal(cell(&table, "DEAD"), "-");
     assert_string_equal(cell(&table, "SCRUB AGE"), "-");
     assert_string_equal(cell(&table, "CACHE"), "-");
     assert_string_equal(cell(&table, "LOG"), "0 B");
     table_fini(&table);
     shown->node.status = KHO_EDEADLINE;
-    node_table_usage(&shown->node, 1, &table);
+    build(node_table_usage, shown, &table);
     assert_int_equal(table.count, 0);
     table_fini(&table);
-    node_table_states(&shown->node, NULL, 1, &table);
+    build(node_table_states, shown, &table);
     assert_string_equal(cell(&table, "RECORDS"), "-");
     assert_string_equal(cell(&table, "STATE"), "unreachable");
     table_fini(&table);
@@ -160,33 +176,33 @@ static void test_states(void **state)
     assert_string_equal(node_state(&shown->node, &mark), "up");
     assert_int_equal(mark, MARK_GOOD);
     assert_false(node_damaged(&shown->node));
-    assert_int_equal(node_exit_code(&shown->node), EXIT_OK);
+    assert_true(node_healthy(&shown->node));
     shown_set(shown, "disk_low", 1);
     assert_string_equal(node_state(&shown->node, &mark), "disk low");
     assert_int_equal(mark, MARK_BAD);
-    assert_int_equal(node_exit_code(&shown->node), EXIT_OTHER);
+    assert_false(node_healthy(&shown->node));
     shown_set(shown, "memory_full", 1);
     assert_string_equal(node_state(&shown->node, &mark), "memory full");
     shown_set(shown, "disk_full", 1);
     assert_string_equal(node_state(&shown->node, &mark), "disk full");
     assert_int_equal(mark, MARK_BAD);
     assert_false(node_damaged(&shown->node)); /* it needs capacity, not repair */
-    assert_int_equal(node_exit_code(&shown->node), EXIT_OTHER);
+    assert_false(node_healthy(&shown->node));
     for (size_t i = 0; i < KHO_COUNT_OF(worse); i++) {
         shown_set(shown, worse[i], 1);
         assert_string_equal(node_state(&shown->node, &mark), words[i]);
         assert_int_equal(mark, MARK_BAD);
         assert_true(node_damaged(&shown->node));
-        assert_int_equal(node_exit_code(&shown->node), EXIT_DAMAGE);
+        assert_false(node_healthy(&shown->node));
     }
     shown->node.status = KHO_EINCARNATION;
     assert_string_equal(node_state(&shown->node, &mark), "error");
-    assert_int_equal(node_exit_code(&shown->node), EXIT_UNAVAILABLE);
+    assert_false(node_healthy(&shown->node));
     free(shown);
 }
 
-/* A stalled disk, stalled writes, a wrong clock and an outdated map each have their own node state,
- * a message that includes the measured value, and exit code 6. */
+/* A stalled disk, stalled writes, a wrong clock and an outdated map each have their own node state
+ * and a message that includes the measured value. */
 static void test_conditions(void **state)
 {
     (void)state;
@@ -216,9 +232,8 @@ static void test_conditions(void **state)
         assert_int_equal(mark, MARK_BAD);
         node_condition_text(&shown->node, condition, text);
         assert_string_equal(text, known[i].text);
-        assert_int_equal(node_exit_code(&shown->node), EXIT_OTHER);
-        shown_set(shown, "damage_markers", 1);
-        assert_int_equal(node_exit_code(&shown->node), EXIT_DAMAGE);
+        assert_false(node_healthy(&shown->node));
+        assert_false(condition->damage);
         free(shown);
     }
     for (const struct node_condition *c = node_conditions; c->code != NULL; c++)

@@ -1,0 +1,392 @@
+/* findings.c: see findings.h. */
+#include "client/cli/health/findings.h"
+
+#include <stdarg.h>
+
+#include "client/cli/cluster/node_table.h"
+#include "client/cli/util/member.h"
+
+enum {
+    /* Twice the default of --scrub-days. Nodes do not report their setting. */
+    SCRUB_OVERDUE_SECONDS = 28 * 86400,
+    COPY_BYTES_PER_SECOND = 64 << 20 /* the default of --max-rate */
+};
+
+json_t *findings_problem(const char *code, const char *node, const char *cause, const char *format,
+                         ...)
+{
+    va_list list;
+    va_start(list, format);
+    json_t *message = json_vsprintf(format, list);
+    va_end(list);
+    return exit_if_null(json_pack("{s:s, s:s?, s:n, s:s?, s:o}", "code", code, "node", node,
+                                  "since_at_ms", "cause", cause, "message", message));
+}
+
+static const json_t *quality_of(const json_t *snapshot, const char *name)
+{
+    return json_object_get(json_object_get(snapshot, "quality"), name);
+}
+
+/* --- Problems --------------------------------------------------------------------------------- */
+
+/* Returns the code of the problem of a node that did not respond. */
+static const char *failure_code(const json_t *node)
+{
+    if (member_known(node, "moved_to"))
+        return "node_moved";
+    if (member_is(node, "code", "EINCARNATION"))
+        return "node_wiped";
+    return member_is(node, "state", "unreachable") ? "node_down" : "node_error";
+}
+
+static json_t *failure_problem(const json_t *snapshot, const json_t *node)
+{
+    const char *code = failure_code(node), *name = member_text(node, "name");
+    const char *cause = member_text(json_object_get(node, "cause"), "code");
+    const char *detail = member_text(json_object_get(node, "cause"), "message");
+    int summary_len = (int)strcspn(detail, ";"); /* the rest lists possible reasons */
+    struct small_text time;
+    if (strcmp(code, "node_moved") == 0)
+        return findings_problem(code, name, cause, "Node %s has moved to %s.", name,
+                                member_text(node, "moved_to"));
+    if (strcmp(code, "node_wiped") == 0)
+        return findings_problem(code, name, cause,
+                                "Node %s runs on a data directory that the map does not name.",
+                                name);
+    if (strcmp(code, "node_error") == 0)
+        return findings_problem(code, name, cause, "Node %s: %s.", name,
+                                member_text(node, "message"));
+    if (!member_known(node, "down_since_at_ms"))
+        return findings_problem(code, name, cause, "Node %s is down (%.*s).", name, summary_len,
+                                detail);
+    uint64_t since_ms = member_count(node, "down_since_at_ms");
+    bool recent = member_count(snapshot, "taken_at_ms") - since_ms < UINT64_C(12) * 3600 * 1000;
+    clock_time(since_ms, !recent, &time);
+    return findings_problem(code, name, cause, "Node %s has been down since %s (%.*s).", name,
+                            time.text, summary_len, detail);
+}
+
+static void add_node_failures(const json_t *snapshot, json_t *problems)
+{
+    static const char *const order[] = {"node_moved", "node_wiped", "node_down", "node_error"};
+    const json_t *nodes = json_object_get(snapshot, "nodes"), *node;
+    size_t i, down = 0;
+    for (size_t k = 0; k < sizeof order / sizeof order[0]; k++) {
+        json_array_foreach (nodes, i, node) {
+            if (member_flag(node, "reachable") || strcmp(failure_code(node), order[k]) != 0)
+                continue;
+            json_t *problem = failure_problem(snapshot, node);
+            json_object_set(problem, "since_at_ms", json_object_get(node, "down_since_at_ms"));
+            json_array_append_new(problems, problem);
+            down += member_is(problem, "code", "node_down");
+        }
+    }
+    if (down == json_array_size(nodes))
+        json_array_insert_new(problems, 0,
+                              findings_problem("no_response", NULL, NULL, "No node responds."));
+}
+
+static void add_problems(json_t *snapshot)
+{
+    const json_t *live = quality_of(snapshot, "live");
+    const json_t *rebalancing = json_object_get(snapshot, "rebalancing");
+    json_t *problems = exit_if_null(json_array());
+    /* If the cluster is known to be unavailable, a failed probe is only a consequence. */
+    if (json_is_false(json_object_get(live, "ok")) &&
+        !member_is(snapshot, "health", "unavailable")) {
+        json_object_set_new(snapshot, "health", json_string("unavailable"));
+        json_array_append_new(problems,
+                              findings_problem("probe_failed", NULL, member_text(live, "code"),
+                                               "A test %s failed with %s.",
+                                               member_known(live, "write_ms") ? "read" : "write",
+                                               member_text(live, "code")));
+    }
+    add_node_failures(snapshot, problems);
+    json_array_extend(problems, json_object_get(snapshot, "problems"));
+    if (member_known(rebalancing, "why")) {
+        const char *node = member_text(rebalancing, "blocked_node");
+        json_array_append_new(problems, findings_problem("rebalance_blocked", node, NULL,
+                                                         "Node %s blocks the rebalance.", node));
+        if (member_is(snapshot, "health", "healthy"))
+            json_object_set_new(snapshot, "health", json_string("degraded"));
+    }
+    json_object_set_new(snapshot, "problems", problems);
+}
+
+/* --- Warnings --------------------------------------------------------------------------------- */
+
+__attribute__((format(printf, 4, 5))) static void warn(json_t *snapshot, const char *code,
+                                                       const char *node, const char *format, ...)
+{
+    va_list list;
+    va_start(list, format);
+    json_t *message = json_vsprintf(format, list);
+    va_end(list);
+    json_array_append_new(
+        json_object_get(snapshot, "warnings"),
+        json_pack("{s:s, s:s?, s:o}", "code", code, "node", node, "message", message));
+}
+
+static bool has_too_few_zones(const json_t *snapshot)
+{
+    return member_count(snapshot, "zones") < member_count(snapshot, "replicas");
+}
+
+static void warn_zones_shared(json_t *snapshot)
+{
+    unsigned zones = (unsigned)member_count(snapshot, "zones");
+    uint64_t sharing = member_count(snapshot, "partitions_sharing_zone");
+    struct small_text count;
+    if (has_too_few_zones(snapshot))
+        warn(snapshot, "zones_shared", NULL,
+             "The cluster has %u zone%s for %u replicas, so some replicas share a zone.", zones,
+             plural(zones), (unsigned)member_count(snapshot, "replicas"));
+    else if (sharing > 0)
+        warn(snapshot, "zones_shared", NULL, "Two replicas share a zone in %s partition%s.",
+             human_count(sharing, &count), plural(sharing));
+}
+
+static void warn_versions_mixed(json_t *snapshot)
+{
+    const json_t *first = NULL, *node;
+    size_t i;
+    json_array_foreach (json_object_get(snapshot, "nodes"), i, node) {
+        if (!member_flag(node, "reachable"))
+            continue;
+        first = first != NULL ? first : node;
+        if (member_is(node, "version", member_text(first, "version")))
+            continue;
+        warn(snapshot, "versions_mixed", NULL,
+             "The nodes run different versions: %s on node %s, %s on node %s.", node_version(first),
+             member_text(first, "name"), node_version(node), member_text(node, "name"));
+        return;
+    }
+}
+
+static bool repair_daemon_works(const json_t *snapshot)
+{
+    const json_t *job = json_object_get(json_object_get(snapshot, "jobs"), "repair");
+    return json_is_object(job) && !member_flag(job, "stale") && !member_is(job, "state", "failed");
+}
+
+/* Writes in flight make replicas differ, so a busy cluster always has some differences. They need
+ * an admin's attention only if no daemon repairs the lasting ones. */
+static void warn_replicas_differ(json_t *snapshot)
+{
+    uint64_t differing = member_count(quality_of(snapshot, "complete"), "partitions_differing");
+    struct small_text count;
+    if (differing > 0 && !repair_daemon_works(snapshot) && !member_known(snapshot, "rebalancing"))
+        warn(snapshot, "replicas_differ", NULL,
+             "Replicas differ in %s partition%s, and no repair daemon is working.",
+             human_count(differing, &count), plural(differing));
+}
+
+static void warn_scrub_overdue(json_t *snapshot)
+{
+    const json_t *node;
+    struct small_text age;
+    size_t i;
+    json_array_foreach (json_object_get(snapshot, "nodes"), i, node) {
+        const char *name = member_text(node, "name");
+        double seconds = member_number(json_object_get(node, "stats"), "scrub_age");
+        if (seconds > SCRUB_OVERDUE_SECONDS)
+            warn(snapshot, "scrub_overdue", name,
+                 "Node %s has data that the scrub has not checked for %s.", name,
+                 human_seconds(seconds, &age));
+    }
+}
+
+static void add_warnings(json_t *snapshot)
+{
+    json_object_set_new(snapshot, "warnings", json_array());
+    warn_replicas_differ(snapshot);
+    warn_zones_shared(snapshot);
+    warn_versions_mixed(snapshot);
+    warn_scrub_overdue(snapshot);
+}
+
+/* --- The next step ---------------------------------------------------------------------------- */
+
+/* Returns "next" for a problem or warning. Takes ownership of `command`, which may be NULL. */
+__attribute__((format(printf, 3, 4))) static json_t *step(const json_t *finding, json_t *command,
+                                                          const char *format, ...)
+{
+    va_list list;
+    va_start(list, format);
+    json_t *message = json_vsprintf(format, list);
+    va_end(list);
+    return exit_if_null(json_pack(
+        "{s:s, s:O?, s:o, s:o?, s:n}", "code", member_text(finding, "code"), "node",
+        json_object_get(finding, "node"), "message", message, "command", command, "seconds"));
+}
+
+/* Returns a healthy member that could become the map authority, or NULL. */
+static const json_t *authority_candidate(const json_t *snapshot)
+{
+    return member_find(json_object_get(snapshot, "nodes"), "state", "up");
+}
+
+/* Estimates how long it takes to copy the node's share of all records at the default rate. */
+static json_t *replacement_seconds(const json_t *snapshot, const json_t *node)
+{
+    const json_t *collections = json_object_get(snapshot, "collection_stats"), *collection;
+    double bytes = 0; /* in all replicas */
+    size_t i;
+    if (!json_is_array(collections))
+        return json_null();
+    json_array_foreach (collections, i, collection)
+        bytes += member_number(collection, "bytes") * member_number(collection, "replicas");
+    double share = member_number(node, "partitions") / member_number(snapshot, "partitions") /
+                   member_number(snapshot, "replicas");
+    return json_integer((json_int_t)(bytes * share / COPY_BYTES_PER_SECOND) + 1);
+}
+
+static bool is_authority(const json_t *snapshot, const char *name)
+{
+    return !member_flag(snapshot, "in_etcd") && member_is(snapshot, "authority", name);
+}
+
+static json_t *step_for_down(const json_t *snapshot, const json_t *problem)
+{
+    const char *name = member_text(problem, "node");
+    const json_t *node = member_find(json_object_get(snapshot, "nodes"), "name", name);
+    const json_t *candidate = authority_candidate(snapshot);
+    if (member_count(json_object_get(snapshot, "availability"), "partitions_unreadable") > 0 ||
+        (is_authority(snapshot, name) && candidate == NULL))
+        return step(problem, NULL,
+                    "Start node %s and any other node that is down. If they are permanently lost, "
+                    "follow the runbook.",
+                    name);
+    if (is_authority(snapshot, name))
+        return step(
+            problem,
+            json_sprintf("kho cluster set-authority %s --force", member_text(candidate, "name")),
+            "Start node %s, the map authority. Only if it is permanently lost, choose another "
+            "authority, and then replace the node.",
+            name);
+    if (member_is(node, "role", "out"))
+        return step(problem, json_sprintf("kho node remove %s", name),
+                    "Node %s holds no partitions. Start it, or remove it from the map.", name);
+    json_t *next = step(problem, json_sprintf("kho node replace %s %s HOST:PORT", name, name),
+                        "Start node %s. If it is lost, replace it with an empty node.", name);
+    json_object_set_new(next, "seconds", replacement_seconds(snapshot, node));
+    return next;
+}
+
+static json_t *step_for_moved(const json_t *snapshot, const json_t *problem)
+{
+    const char *name = member_text(problem, "node");
+    const json_t *nodes = json_object_get(snapshot, "nodes"), *node;
+    size_t i, moved = 0;
+    json_array_foreach (nodes, i, node)
+        moved += member_known(node, "moved_to");
+    if (moved > 1)
+        return step(problem, json_string("kho node set-address --all"),
+                    "Record the new addresses in the map.");
+    return step(problem,
+                json_sprintf("kho node set-address %s %s", name,
+                             member_text(member_find(nodes, "name", name), "moved_to")),
+                "Record the new address of node %s in the map.", name);
+}
+
+static json_t *step_for_problem(const json_t *snapshot, const json_t *problem)
+{
+    const char *name = member_text(problem, "node");
+    if (member_is(problem, "code", "node_down"))
+        return step_for_down(snapshot, problem);
+    if (member_is(problem, "code", "node_moved"))
+        return step_for_moved(snapshot, problem);
+    if (member_is(problem, "code", "node_wiped"))
+        return step(problem, json_sprintf("kho node readmit %s", name),
+                    "If node %s was reinitialised, readmit it, and then run 'kho repair'.", name);
+    if (member_is(problem, "code", "node_error"))
+        return step(problem, NULL, "Check the address and the log of node %s.", name);
+    if (member_is(problem, "code", "no_response"))
+        return step(problem, NULL,
+                    "Check that the nodes are running, and that this machine can reach them.");
+    if (member_is(problem, "code", "rebalance_blocked"))
+        return step(problem, json_string("kho status --why"), "Find out what blocks it.");
+    for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
+        if (member_is(problem, "code", c->code))
+            return c->remedy != NULL
+                       ? step(problem, NULL, "On node %s, %s.", name, c->remedy)
+                       : step(problem, json_string("kho repair"), "Repair node %s.", name);
+    return step(problem, NULL, "Read the logs of the nodes, and check their disks and network.");
+}
+
+/* Returns the problem to address first, or NULL. Most remedies change the map, so they work only
+ * after the map authority is back. A failed probe is usually the effect of another problem. */
+static const json_t *urgent_problem(const json_t *snapshot)
+{
+    const json_t *problems = json_object_get(snapshot, "problems"), *problem;
+    const json_t *first = json_array_get(problems, 0);
+    size_t i;
+    if (member_is(first, "code", "no_response") || member_is(first, "code", "node_moved"))
+        return first;
+    json_array_foreach (problems, i, problem)
+        if (member_known(problem, "cause") && is_authority(snapshot, member_text(problem, "node")))
+            return problem;
+    if (member_is(first, "code", "probe_failed") && json_array_size(problems) > 1)
+        return json_array_get(problems, 1);
+    return first;
+}
+
+static json_t *step_for_rebalance(const json_t *snapshot)
+{
+    const json_t *rebalancing = json_object_get(snapshot, "rebalancing");
+    json_t *finding = exit_if_null(json_pack("{s:s}", "code", "rebalancing")), *next;
+    if (member_flag(rebalancing, "idle") || member_count(rebalancing, "records_left") == 0) {
+        next = step(finding, json_string("kho repair"),
+                    "Unless another command is running the rebalance, finish it%s.",
+                    member_flag(snapshot, "in_etcd") ? " (this needs the etcd options)" : "");
+    } else {
+        next = step(finding, NULL, "Wait for the rebalance to finish.");
+        if (member_known(rebalancing, "seconds_left"))
+            member_set_count(next, "seconds",
+                             (uint64_t)member_number(rebalancing, "seconds_left") + 1);
+    }
+    json_decref(finding);
+    return next;
+}
+
+/* Returns NULL if the warning has no step. */
+static json_t *step_for_warning(const json_t *snapshot, const json_t *warning)
+{
+    if (member_is(warning, "code", "replicas_differ"))
+        return step(warning, json_string("kho repair"),
+                    "Unless writes in flight explain the differences, repair them.");
+    if (member_is(warning, "code", "zones_shared") && has_too_few_zones(snapshot))
+        return step(warning, json_string("kho node set-zone NAME ZONE"),
+                    "Add a node in another zone, or correct the zone of a node.");
+    if (member_is(warning, "code", "zones_shared"))
+        return step(warning, json_string("kho cluster rebalance"),
+                    "Spread the replicas over the zones.");
+    if (member_is(warning, "code", "versions_mixed"))
+        return step(warning, NULL, "Finish the upgrade, one node at a time.");
+    if (member_is(warning, "code", "scrub_overdue"))
+        return step(warning, NULL, "Check the option --scrub-days of node %s.",
+                    member_text(warning, "node"));
+    return NULL;
+}
+
+void findings_add_next(json_t *snapshot)
+{
+    const json_t *problem = urgent_problem(snapshot);
+    const json_t *warnings = json_object_get(snapshot, "warnings");
+    json_t *next = NULL;
+    if (problem != NULL)
+        next = step_for_problem(snapshot, problem);
+    else if (member_known(snapshot, "rebalancing"))
+        next = step_for_rebalance(snapshot);
+    for (size_t i = 0; next == NULL && i < json_array_size(warnings); i++)
+        next = step_for_warning(snapshot, json_array_get(warnings, i));
+    json_object_set_new(snapshot, "next", next != NULL ? next : json_null());
+}
+
+void findings_add(json_t *snapshot)
+{
+    add_problems(snapshot);
+    add_warnings(snapshot);
+    findings_add_next(snapshot);
+}

@@ -1,0 +1,361 @@
+/* snapshot.c: see snapshot.h. A snapshot is taken in these steps:
+ *
+ * 1. kho_health() queries every node (health_report.c).
+ * 2. If a node did not respond, a search finds out whether it has moved.
+ * 3. The probe writes and reads its keys (probe.c). It runs alone, so that its latency is its own.
+ * 4. The digests, the reserved records and the progress of a rebalance are fetched concurrently.
+ * 5. findings.c draws the conclusions.
+ *
+ * Only a failure of step 1 leaves no snapshot. After any other, the affected figures are null.
+ *
+ * The calls of steps 2 and 4 query every node, so they would wait again for one that step 1 has
+ * given up on. In that case they get a short deadline. They cannot make the cluster unavailable.
+ * The probe can, so it keeps the full deadline. It needs only quorums. */
+#include "client/cli/health/snapshot.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include <base/base.h>
+
+#include "client/cli/cluster/node_table.h"
+#include "client/cli/cluster/peer_errors.h"
+#include "client/cli/health/downtime.h"
+#include "client/cli/health/findings.h"
+#include "client/cli/health/health_report.h"
+#include "client/cli/health/health_store.h"
+#include "client/cli/health/probe.h"
+#include "client/cli/util/member.h"
+
+/* A node whose map is behind may be in the middle of a map change. It is therefore queried again
+ * every MAP_RETRY_MS, for up to MAP_WAIT_MS. That is a little longer than the node itself waits
+ * before it logs that its map is outdated. */
+enum { MAP_RETRY_MS = 250, MAP_WAIT_MS = 2500 };
+/* The deadline of calls that may well fail, and whose failure does not change the verdict. */
+enum { OPTIONAL_MS = 2000 };
+
+struct collector {
+    struct connection *connection;
+    const struct snapshot_options *options;
+    struct snapshot_state *state;
+    json_t *snapshot;
+    struct waited_status health;
+    bool map_behind; /* a node has an outdated map */
+    bool hurried;    /* step 1 has given up on a node when its patience ended */
+    bool digests_done;
+};
+
+void snapshot_state_fini(struct snapshot_state *state)
+{
+    json_decref(state->down);
+    json_decref(state->collections);
+}
+
+enum kho_verdict snapshot_verdict(const json_t *snapshot)
+{
+    if (member_is(snapshot, "health", verdict_names[KHO_HEALTHY]))
+        return KHO_HEALTHY;
+    return member_is(snapshot, "health", verdict_names[KHO_DEGRADED]) ? KHO_DEGRADED
+                                                                      : KHO_UNAVAILABLE;
+}
+
+json_t *snapshot_no_response(const char *addresses, int status)
+{
+    int cause = status == KHO_EDEADLINE ? -ETIMEDOUT : status;
+    json_t *problem = findings_problem("no_response", NULL, status_code_name(cause),
+                                       "No node at %s returned the cluster map: %s.", addresses,
+                                       peers_describe_error(cause));
+    json_t *snapshot = exit_if_null(
+        json_pack("{s:s, s:I, s:[o], s:[]}", "health", verdict_names[KHO_UNAVAILABLE],
+                  "taken_at_ms", (json_int_t)health_now_ms(), "problems", problem, "nodes"));
+    findings_add_next(snapshot);
+    return snapshot;
+}
+
+/* Returns the deadline of a call that would wait for a node that is known to be silent. */
+static uint32_t deadline_of_query(const struct collector *collector)
+{
+    return collector->hurried ? collector->options->patience_ms / 2 + 1
+                              : collector->connection->deadline_ms;
+}
+
+static uint32_t deadline_of_optional(const struct collector *collector)
+{
+    uint32_t deadline_ms = collector->connection->deadline_ms;
+    return collector->options->patience_ms != 0 ? kho_min(deadline_ms, OPTIONAL_MS) : deadline_ms;
+}
+
+/* Returns the deadline of a read or write of records. */
+static uint32_t deadline_of_records(const struct collector *collector)
+{
+    return snapshot_verdict(collector->snapshot) == KHO_UNAVAILABLE
+               ? kho_min(collector->connection->deadline_ms, OPTIONAL_MS)
+               : collector->connection->deadline_ms;
+}
+
+/* --- The nodes -------------------------------------------------------------------------------- */
+
+static void health_cb(struct kho *client, int status, const struct kho_health_report *report,
+                      void *arg)
+{
+    struct collector *collector = arg;
+    json_decref(collector->snapshot);
+    collector->snapshot = status == 0 ? health_report_json(client, report) : NULL;
+    collector->health.done = true;
+    collector->health.status = status == 0 && collector->snapshot == NULL ? KHO_ENOMAP : status;
+    collector->map_behind = collector->hurried = false;
+    for (size_t i = 0; status == 0 && i < report->node_count; i++) {
+        collector->map_behind |= node_stat(&report->nodes[i], "epochs_behind") != 0;
+        collector->hurried |=
+            collector->options->patience_ms != 0 && report->nodes[i].status == KHO_EDEADLINE;
+    }
+}
+
+static int query_health(struct collector *collector)
+{
+    struct connection *connection = collector->connection;
+    const struct kho_health_options options = {.struct_size = sizeof options,
+                                               .patience_ms = collector->options->patience_ms};
+    for (uint64_t until_ms = 0;; connection_sleep(connection, MAP_RETRY_MS)) {
+        collector->health.done = false;
+        int rc =
+            kho_health(connection->client, &options, connection->deadline_ms, health_cb, collector);
+        if (rc != 0)
+            return rc;
+        connection_wait(connection, &collector->health.done);
+        if (until_ms == 0)
+            until_ms = uv_now(&connection->loop) + MAP_WAIT_MS;
+        if (!collector->map_behind || uv_now(&connection->loop) >= until_ms)
+            return collector->health.status;
+    }
+}
+
+static void find_moved_nodes(struct collector *collector)
+{
+    json_t *nodes = json_object_get(collector->snapshot, "nodes"), *node;
+    uint32_t deadline_ms = collector->connection->deadline_ms;
+    size_t i;
+    json_array_foreach (nodes, i, node)
+        if (collector->hurried && member_is(json_object_get(node, "cause"), "code", "ETIMEDOUT"))
+            deadline_ms = deadline_of_query(collector) / 2 + 1;
+    struct peers found = peers_search(collector->options->args, collector->connection, deadline_ms);
+    json_array_foreach (nodes, i, node) {
+        const struct kho_peer_error *peer = peers_find(&found, member_text(node, "name"));
+        if (member_flag(node, "reachable") || peer == NULL || peer->found_at[0] == '\0')
+            continue;
+        json_object_set_new(node, "state", json_string("moved"));
+        json_object_set_new(node, "moved_to", json_string(peer->found_at));
+    }
+    free(found.errors);
+}
+
+/* --- The probe -------------------------------------------------------------------------------- */
+
+/* Creates the reserved collection if a map change can be expected to succeed. Returns 0 if the
+ * collection exists afterwards, or the reason why it does not. */
+static int ensure_collection(struct collector *collector)
+{
+    struct connection *connection = collector->connection;
+    const json_t *snapshot = collector->snapshot, *nodes = json_object_get(snapshot, "nodes");
+    const json_t *authority = member_find(nodes, "name", member_text(snapshot, "authority"));
+    struct waited_status waited = {.done = false};
+    if (connection_has_collection(connection, HEALTH_COLLECTION))
+        return 0;
+    if (!member_flag(snapshot, "in_etcd") && !member_flag(authority, "can_write"))
+        return KHO_EAUTHORITYUNREACHABLE;
+    if (snapshot_verdict(snapshot) == KHO_UNAVAILABLE ||
+        member_find(json_object_get(snapshot, "problems"), "code", "map_conflict") != NULL)
+        return KHO_ENOCOLLECTION;
+    /* After the commit, the call waits for a while until every node has the new map. */
+    int rc = kho_collection_create(connection->client, HEALTH_COLLECTION, -1, 0,
+                                   collector->hurried ? deadline_of_query(collector) / 2 + 1
+                                                      : deadline_of_optional(collector),
+                                   waited_status_cb, &waited);
+    if (rc != 0)
+        return rc;
+    connection_wait(connection, &waited.done);
+    return connection_has_collection(connection, HEALTH_COLLECTION) ? 0 : waited.status;
+}
+
+static json_t *measure_live(struct collector *collector)
+{
+    if (!collector->options->probe)
+        return probe_not_run(0);
+    int rc = ensure_collection(collector);
+    if (rc != 0)
+        return probe_not_run(rc);
+    return probe_run(collector->connection, collector->snapshot, deadline_of_records(collector));
+}
+
+/* --- Collections and jobs --------------------------------------------------------------------- */
+
+static unsigned collection_replicas(struct kho *client, const char *name)
+{
+    struct kho_cluster_info info;
+    size_t count = kho_cluster(client, &info) == 0 ? info.collection_count : 0;
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(info.collections[i].name, name) == 0)
+            return info.collections[i].replicas;
+    return 0;
+}
+
+/* The figures are discarded if they may lack partitions: if some partition has no working replica,
+ * or if more partitions were unreached than the nodes that are down can explain. */
+static void digests_cb(struct kho *client, int status, const struct kho_verify_result *results,
+                       size_t count, void *arg)
+{
+    struct collector *collector = arg;
+    const json_t *availability = json_object_get(collector->snapshot, "availability");
+    json_t *list = exit_if_null(json_array());
+    bool complete = status == 0 && member_count(availability, "copies_min") > 0;
+    for (size_t i = 0; complete && i < count; i++) {
+        const struct kho_verify_result *result = &results[i];
+        if (collection_is_reserved(result->collection))
+            continue;
+        complete = result->partitions_unreached <= member_count(availability, "partitions_short");
+        json_t *json = exit_if_null(json_pack("{s:s}", "name", result->collection));
+        member_set_count(json, "replicas", collection_replicas(client, result->collection));
+        member_set_count(json, "records", result->records);
+        member_set_count(json, "bytes", result->bytes);
+        member_set_count(json, "partitions_differing", result->partitions_differing);
+        json_array_append_new(list, json);
+    }
+    if (complete)
+        collector->state->collections = list;
+    else
+        json_decref(list);
+    collector->digests_done = true;
+}
+
+static void start_digests(struct collector *collector)
+{
+    struct snapshot_state *state = collector->state;
+    uint64_t now_ms = uv_hrtime() / 1000000;
+    collector->digests_done =
+        state->collections != NULL &&
+        now_ms - state->collections_ms < collector->options->collections_interval_ms;
+    if (collector->digests_done)
+        return;
+    json_decref(state->collections);
+    state->collections = NULL;
+    state->collections_ms = now_ms;
+    if (kho_verify(collector->connection->client, NULL, deadline_of_query(collector), digests_cb,
+                   collector) != 0)
+        collector->digests_done = true;
+}
+
+static json_t *job_json(json_t *record, uint64_t now_ms)
+{
+    if (member_text(record, "state")[0] == '\0')
+        return json_null();
+    bool stale = member_count(record, "updated_at_ms") + HEALTH_JOB_STALE_MS < now_ms;
+    json_object_set_new(record, "stale", json_boolean(stale));
+    return json_incref(record);
+}
+
+static void measure_stored(struct collector *collector)
+{
+    struct connection *connection = collector->connection;
+    struct snapshot_state *state = collector->state;
+    json_t *snapshot = collector->snapshot;
+    struct health_records records;
+    start_digests(collector);
+    health_store_get(connection,
+                     kho_min(deadline_of_records(collector), deadline_of_optional(collector)),
+                     &records);
+    rebalance_progress_add(connection, snapshot, deadline_of_query(collector),
+                           collector->hurried ? 0 : collector->options->sample_ms,
+                           &state->rebalance);
+    connection_wait(connection, &records.done);
+
+    json_t *observation = downtime_observe(snapshot, state->down, records.down);
+    json_decref(state->down);
+    state->down = observation;
+    if (collector->options->probe)
+        (void)health_store_put(connection, HEALTH_KEY_DOWN, observation);
+    json_t *job = job_json(records.repair_job, member_count(snapshot, "taken_at_ms"));
+    json_object_set_new(snapshot, "jobs", json_pack("{s:o}", "repair", job));
+    json_decref(records.down);
+    json_decref(records.repair_job);
+
+    connection_wait(connection, &collector->digests_done);
+    json_object_set(snapshot, "collection_stats",
+                    state->collections != NULL ? state->collections : json_null());
+}
+
+/* --- Quality ---------------------------------------------------------------------------------- */
+
+/* Returns the sum of a statistic over the nodes that responded, or null if none did. */
+static json_t *sum_of_nodes(const json_t *snapshot, const char *stat)
+{
+    const json_t *node;
+    uint64_t sum = 0;
+    bool known = false;
+    size_t i;
+    json_array_foreach (json_object_get(snapshot, "nodes"), i, node) {
+        known |= member_flag(node, "reachable");
+        sum += member_count(json_object_get(node, "stats"), stat);
+    }
+    return known ? json_integer((json_int_t)sum) : json_null();
+}
+
+/* The scrub checks only sealed segments, so the age is null until there is one. */
+static json_t *oldest_scrub(const json_t *snapshot)
+{
+    const json_t *node;
+    uint64_t oldest = 0;
+    bool known = false;
+    size_t i;
+    json_array_foreach (json_object_get(snapshot, "nodes"), i, node) {
+        const json_t *stats = json_object_get(node, "stats");
+        known |= member_count(stats, "sealed_bytes") > 0;
+        oldest = kho_max(oldest, member_count(stats, "scrub_age"));
+    }
+    return known ? json_integer((json_int_t)oldest) : json_null();
+}
+
+/* A partition counts once for each collection in which its replicas differ. */
+static json_t *partitions_differing(const json_t *snapshot)
+{
+    const json_t *collections = json_object_get(snapshot, "collection_stats"), *collection;
+    uint64_t sum = 0;
+    size_t i;
+    json_array_foreach (collections, i, collection)
+        sum += member_count(collection, "partitions_differing");
+    return json_is_array(collections) ? json_integer((json_int_t)sum) : json_null();
+}
+
+/* Takes ownership of `live`. */
+static json_t *quality_json(const json_t *snapshot, json_t *live)
+{
+    json_t *correct = json_pack("{s:o, s:o}", "scrub_age_seconds", oldest_scrub(snapshot),
+                                "corrupt_blocks", sum_of_nodes(snapshot, "damaged_blocks"));
+    json_t *complete = json_pack(
+        "{s:o, s:O}", "partitions_differing", partitions_differing(snapshot), "partitions_short",
+        json_object_get(json_object_get(snapshot, "availability"), "partitions_short"));
+    json_t *clean = json_pack("{s:o, s:o}", "dead_bytes", sum_of_nodes(snapshot, "dead_bytes"),
+                              "tombstones", sum_of_nodes(snapshot, "tombstones"));
+    return exit_if_null(json_pack("{s:o, s:o, s:o, s:o}", "correct", correct, "complete", complete,
+                                  "clean", clean, "live", live));
+}
+
+json_t *snapshot_take(struct connection *connection, const struct snapshot_options *options,
+                      struct snapshot_state *state)
+{
+    struct collector collector = {.connection = connection, .options = options, .state = state};
+    /* Deadlines count from the loop's time, which stands still while the loop does not run. */
+    uv_update_time(&connection->loop);
+    int rc = query_health(&collector);
+    if (rc != 0) {
+        json_decref(collector.snapshot);
+        return snapshot_no_response(connection->cluster, rc);
+    }
+    if (options->args != NULL)
+        find_moved_nodes(&collector);
+    json_t *live = measure_live(&collector);
+    measure_stored(&collector);
+    json_object_set_new(collector.snapshot, "quality", quality_json(collector.snapshot, live));
+    findings_add(collector.snapshot);
+    connection->impatient = collector.hurried;
+    return collector.snapshot;
+}

@@ -1,0 +1,13 @@
+/* snapshot_text.h: prints a snapshot for people, as `kho status` shows it. */
+#ifndef KHO_CLIENT_CLI_HEALTH_SNAPSHOT_TEXT_H
+#define KHO_CLIENT_CLI_HEALTH_SNAPSHOT_TEXT_H
+
+#include <stdbool.h>
+
+#include <jansson.h>
+
+/* Prints the snapshot on stdout. `details` adds every problem and the tables of node_table.h, and
+ * `why` adds what blocks a rebalance. */
+void snapshot_print(const json_t *snapshot, bool details, bool why);
+
+#endif
