@@ -52,10 +52,19 @@ if(KHO_CLI)
   add_library(kho_cli_formats STATIC ${KHO_CLI_FORMATS})
   target_link_libraries(kho_cli_formats PRIVATE kho_flags PUBLIC PkgConfig::JANSSON PkgConfig::XXHASH
     PkgConfig::ZLIB)
+  # The files of the monitor's status page are compiled into the program.
+  set(KHO_PAGE index.html page.css page.js)
+  list(TRANSFORM KHO_PAGE PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/cli/monitor/page/)
+  set(KHO_EMBED ${CMAKE_CURRENT_SOURCE_DIR}/cli/monitor/embed.cmake)
+  add_custom_command(OUTPUT page_files.c
+    COMMAND ${CMAKE_COMMAND} -DOUTPUT=page_files.c "-DFILES=${KHO_PAGE}" -P ${KHO_EMBED}
+    DEPENDS ${KHO_PAGE} ${KHO_EMBED} VERBATIM)
+  add_library(kho_cli_page STATIC ${CMAKE_CURRENT_BINARY_DIR}/page_files.c)
+  target_link_libraries(kho_cli_page PRIVATE kho_flags)
   add_executable(kho_cli ${KHO_CLI})
   set_target_properties(kho_cli PROPERTIES OUTPUT_NAME kho)
-  target_link_libraries(kho_cli PRIVATE kho_flags kho_cli_formats kho_static PkgConfig::UV
-    PkgConfig::INIH PkgConfig::JANSSON PkgConfig::XXHASH Threads::Threads)
+  target_link_libraries(kho_cli PRIVATE kho_flags kho_cli_formats kho_cli_page kho_static PkgConfig::UV
+    PkgConfig::INIH PkgConfig::JANSSON PkgConfig::MICROHTTPD PkgConfig::XXHASH Threads::Threads)
   set_source_files_properties(cli/util/config.c PROPERTIES COMPILE_DEFINITIONS
     KHO_INSTALLED_CONF="${CMAKE_INSTALL_FULL_SYSCONFDIR}/kho/kho.conf")
   kho_install_conf(kho.conf)
@@ -67,6 +76,12 @@ if(KHO_CLI)
   configure_file(dist/kho-repair.service.in kho-repair.service @ONLY)
   install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-repair.service DESTINATION lib/systemd/system)
   kho_install_conf(kho-repair.conf)
+  # The monitor's unit, and the files for Prometheus and Grafana.
+  configure_file(dist/kho-monitor.service.in kho-monitor.service @ONLY)
+  install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-monitor.service DESTINATION lib/systemd/system)
+  kho_install_conf(kho-monitor.conf)
+  install(FILES dist/prometheus-alerts.yml dist/grafana-dashboard.json
+    DESTINATION ${CMAKE_INSTALL_DATADIR}/kho)
 endif()
 
 # Example services, which the tests run.

@@ -34,6 +34,7 @@ static const struct {
     {&command_collection_rename, NULL},
     {&command_collection_drop, NULL},
     {&command_status, "Health and repair"},
+    {&command_monitor, NULL},
     {&command_verify, NULL},
     {&command_repair, NULL},
     {&command_cluster_init, "Cluster"},

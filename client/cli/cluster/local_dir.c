@@ -16,6 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <base/base.h>
 #include <kho/admin.h>
 
 #include "client/cli/util/config.h"
@@ -38,6 +39,8 @@ const struct local_node *local_find(const struct local *local, const char *name)
             return &local->nodes[i];
     if (local->etcd.port != 0 && strcmp(local->etcd.name, name) == 0)
         return &local->etcd;
+    if (local->monitor.port != 0 && strcmp(local->monitor.name, name) == 0)
+        return &local->monitor;
     return NULL;
 }
 
@@ -95,6 +98,16 @@ static bool parse_etcd(struct local *local, const char *text)
     return true;
 }
 
+static bool parse_monitor(struct local *local, const char *text)
+{
+    char *rest;
+    unsigned long port = strtoul(text, &rest, 10);
+    if (*rest != '\0' || port == 0 || port > 65535)
+        return false;
+    local->monitor = (struct local_node){.name = "monitor", .port = (uint16_t)port};
+    return true;
+}
+
 /* Parses one line of DIR/cluster. Returns false if it is invalid. */
 static bool parse_line(struct local *local, const char *line)
 {
@@ -109,6 +122,9 @@ static bool parse_line(struct local *local, const char *line)
     const char *etcd = text_after(line, "etcd");
     if (etcd != NULL)
         return parse_etcd(local, etcd);
+    const char *monitor = text_after(line, "monitor");
+    if (monitor != NULL)
+        return parse_monitor(local, monitor);
     return copy_text(local->memory, sizeof local->memory, text_after(line, "memory")) ||
            copy_text(local->segment_size, sizeof local->segment_size,
                      text_after(line, "segment-size"));
@@ -274,17 +290,26 @@ int local_create(const char *dir, size_t count, struct local *ret_local)
     return 0;
 }
 
+/* Returns a free port above all that the cluster has, since those of stopped processes look free.
+ */
+static uint16_t next_port(const struct local *local)
+{
+    uint64_t port = 1 + kho_max(kho_max(local->nodes[local->count - 1].port, local->monitor.port),
+                                kho_max(local->etcd.port, local->etcd_peer));
+    while (port < 65535 && !port_is_free((uint16_t)port))
+        port++;
+    return (uint16_t)port;
+}
+
 void local_add_etcd(struct local *local)
 {
-    unsigned port = local->nodes[local->count - 1].port + 1u;
-    uint16_t ports[2];
-    for (size_t i = 0; i < 2; i++, port++) {
-        while (port < 65535 && !port_is_free((uint16_t)port))
-            port++;
-        ports[i] = (uint16_t)port;
-    }
-    local->etcd = (struct local_node){.name = "etcd", .port = ports[0]};
-    local->etcd_peer = ports[1];
+    local->etcd = (struct local_node){.name = "etcd", .port = next_port(local)};
+    local->etcd_peer = next_port(local);
+}
+
+void local_add_monitor(struct local *local)
+{
+    local->monitor = (struct local_node){.name = "monitor", .port = next_port(local)};
 }
 
 int local_save(const struct local *local)
@@ -300,6 +325,8 @@ int local_save(const struct local *local)
             local->segment_size);
     if (local->etcd.port != 0)
         fprintf(out, "etcd %u %u\n", local->etcd.port, local->etcd_peer);
+    if (local->monitor.port != 0)
+        fprintf(out, "monitor %u\n", local->monitor.port);
     bool good = fflush(out) == 0 && fsync(fileno(out)) == 0;
     if (fclose(out) != 0 || !good)
         goto fail;

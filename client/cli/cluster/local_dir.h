@@ -6,7 +6,9 @@
  *      DIR/a/data       the data directory of node a
  *      DIR/a/log        its output, appended at each start
  *      DIR/a/pid        its process id, which is checked against /proc before use
- *      DIR/etcd/        the same files for etcd, which is started and stopped like a node */
+ *      DIR/etcd/        the same files for etcd, which is started and stopped like a node
+ *      DIR/monitor/     the log and pid of `kho monitor`, if DIR/cluster has a line "monitor PORT"
+ */
 #ifndef KHO_CLIENT_CLI_CLUSTER_LOCAL_DIR_H
 #define KHO_CLIENT_CLI_CLUSTER_LOCAL_DIR_H
 
@@ -17,6 +19,7 @@
 #include <sys/types.h>
 
 enum { LOCAL_NODES_MAX = 9, LOCAL_SHARDS_MAX = 16, LOCAL_PORT_FIRST = 7701 };
+enum { LOCAL_PROCESSES_MAX = LOCAL_NODES_MAX + 2 }; /* with etcd and the monitor */
 
 struct local_node {
     char name[8];
@@ -27,9 +30,10 @@ struct local {
     char dir[PATH_MAX / 2]; /* absolute path */
     struct local_node nodes[LOCAL_NODES_MAX];
     size_t count;
-    struct local_node etcd; /* its port is 0 if the cluster has no etcd */
-    uint16_t etcd_peer;     /* etcd's peer port; required although it is the only member */
-    unsigned shards;        /* shards per node */
+    struct local_node etcd;    /* its port is 0 if the cluster has no etcd */
+    uint16_t etcd_peer;        /* etcd's peer port; required although it is the only member */
+    struct local_node monitor; /* its port is 0 if the cluster has no monitor */
+    unsigned shards;           /* shards per node */
     char memory[24];
     char segment_size[24];
     int lock; /* file descriptor that locks the directory, or -1 */
@@ -56,6 +60,8 @@ int local_load(const char *dir, struct local *ret_local);
 int local_create(const char *dir, size_t count, struct local *ret_local);
 /* Picks free ports for an etcd. The caller then calls local_save(). */
 void local_add_etcd(struct local *local);
+/* Picks a free port for a monitor. The caller then calls local_save(). */
+void local_add_monitor(struct local *local);
 /* Writes DIR/cluster. */
 int local_save(const struct local *local);
 void local_fini(struct local *local);

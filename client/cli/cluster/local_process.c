@@ -25,7 +25,7 @@
 
 enum { READY_MS = 30000, STOP_MS = 30000, POLL_MS = 5, LOG_TAIL = 2048 };
 
-/* Looks for kho-node next to this program and then on PATH, and for etcd only on PATH. */
+/* Looks for kho-node and kho next to this program and then on PATH, and for etcd only on PATH. */
 static bool find_program(const char *program, char *path)
 {
     ssize_t len = readlink("/proc/self/exe", path, PATH_MAX - 16);
@@ -57,11 +57,29 @@ static bool is_etcd(const struct local_node *node)
     return strcmp(node->name, "etcd") == 0;
 }
 
-/* Returns true if the process runs `program` on the data directory `data`. A zombie has no command
- * line, so it does not match. */
-static bool is_node(pid_t pid, const char *program, const char *data)
+static bool is_monitor(const struct local_node *node)
 {
-    char path[64], line[PATH_MAX * 2];
+    return strcmp(node->name, "monitor") == 0;
+}
+
+static const char *program_of(const struct local_node *node)
+{
+    return is_etcd(node) ? "etcd" : is_monitor(node) ? "kho" : "kho-node";
+}
+
+static bool has_word(const char *line, ssize_t len, const char *word)
+{
+    for (const char *at = line; at < line + len; at += strlen(at) + 1)
+        if (strcmp(at, word) == 0)
+            return true;
+    return false;
+}
+
+/* Returns true if the process runs the node's program on the node's data directory, or the monitor
+ * on the cluster's directory. A zombie has no command line, so it does not match. */
+static bool is_node(pid_t pid, const struct local *local, const struct local_node *node)
+{
+    char path[PATH_MAX], line[PATH_MAX * 2];
     snprintf(path, sizeof path, "/proc/%d/cmdline", (int)pid);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
@@ -72,12 +90,11 @@ static bool is_node(pid_t pid, const char *program, const char *data)
         return false;
     line[len] = '\0';
     const char *slash = strrchr(line, '/');
-    if (strcmp(slash != NULL ? slash + 1 : line, program) != 0)
+    if (strcmp(slash != NULL ? slash + 1 : line, program_of(node)) != 0)
         return false;
-    for (const char *at = line; at < line + len; at += strlen(at) + 1)
-        if (strcmp(at, data) == 0)
-            return true;
-    return false;
+    if (is_monitor(node))
+        return has_word(line, len, "monitor") && has_word(line, len, local->dir);
+    return has_word(line, len, local_path(local, node, "data", path));
 }
 
 pid_t local_pid(const struct local *local, const struct local_node *node, int *ret_fd)
@@ -95,8 +112,7 @@ pid_t local_pid(const struct local *local, const struct local_node *node, int *r
     int fd = pidfd_open(number, 0);
     if (fd < 0)
         return 0;
-    if (!is_node(number, is_etcd(node) ? "etcd" : "kho-node",
-                 local_path(local, node, "data", path))) {
+    if (!is_node(number, local, node)) {
         close(fd);
         return 0;
     }
@@ -256,6 +272,17 @@ static int spawn_etcd(uv_loop_t *loop, struct start *start, const char *program,
     return spawn(loop, start, run, log, UV_PROCESS_DETACHED);
 }
 
+static int spawn_monitor(uv_loop_t *loop, struct start *start, char *program, char *address,
+                         int log)
+{
+    char dir[sizeof start->local->dir], word_monitor[] = "monitor", flag_dir[] = "--dir";
+    char flag_listen[] = "--listen", flag_interval[] = "--interval", interval[] = "1s";
+    char *run[] = {program, word_monitor,  flag_dir, dir, flag_listen,
+                   address, flag_interval, interval, NULL};
+    snprintf(dir, sizeof dir, "%s", start->local->dir);
+    return spawn(loop, start, run, log, UV_PROCESS_DETACHED);
+}
+
 static int start_process(uv_loop_t *loop, struct start *start, const char *program)
 {
     /* uv_spawn() needs writable strings. */
@@ -276,11 +303,13 @@ static int start_process(uv_loop_t *loop, struct start *start, const char *progr
                init_marker); /* `kho-node init` creates this file last */
     int log = open_log(start);
     int rc = log < 0 ? log : 0;
-    if (rc == 0 && !is_etcd(start->node) && access(init_marker, F_OK) != 0)
+    if (rc == 0 && !is_etcd(start->node) && !is_monitor(start->node) &&
+        access(init_marker, F_OK) != 0)
         rc = run_and_wait(loop, start, init, log);
     if (rc == 0) {
-        rc = is_etcd(start->node) ? spawn_etcd(loop, start, program, data, log)
-                                  : spawn(loop, start, run, log, UV_PROCESS_DETACHED);
+        rc = is_etcd(start->node)      ? spawn_etcd(loop, start, program, data, log)
+             : is_monitor(start->node) ? spawn_monitor(loop, start, name, address, log)
+                                       : spawn(loop, start, run, log, UV_PROCESS_DETACHED);
         start->spawned = true;
     }
     if (rc == 0)
@@ -322,15 +351,13 @@ static int wait_serving(uv_loop_t *loop, struct start *starts, size_t count)
 
 int local_start(const struct local *local, const struct local_node *const *nodes, size_t count)
 {
-    char program[PATH_MAX], etcd[PATH_MAX];
-    struct start starts[LOCAL_NODES_MAX + 1] = {0};
+    char programs[LOCAL_PROCESSES_MAX][PATH_MAX];
+    struct start starts[LOCAL_PROCESSES_MAX] = {0};
     uv_loop_t loop;
     size_t started = 0;
-    bool wants_etcd = false;
     for (size_t i = 0; i < count; i++)
-        wants_etcd |= is_etcd(nodes[i]);
-    if (!find_program("kho-node", program) || (wants_etcd && !find_program("etcd", etcd)))
-        return -ENOENT;
+        if (!find_program(program_of(nodes[i]), programs[i]))
+            return -ENOENT;
     /* If systemd started this process, the nodes must not inherit its settings for readiness
      * notifications and the journal. */
     unsetenv("NOTIFY_SOCKET");
@@ -344,7 +371,7 @@ int local_start(const struct local *local, const struct local_node *const *nodes
         struct start *start = &starts[started++];
         start->local = local;
         start->node = nodes[i];
-        rc = start_process(&loop, start, is_etcd(nodes[i]) ? etcd : program);
+        rc = start_process(&loop, start, programs[i]);
         if (rc != 0)
             report_log(start);
     }

@@ -17,6 +17,7 @@ extern const struct command command_collection_drop;
 extern const struct command command_collection_ls;
 extern const struct command command_collection_rename;
 extern const struct command command_status;
+extern const struct command command_monitor;
 extern const struct command command_verify;
 extern const struct command command_repair;
 extern const struct command command_cluster_init;

@@ -22,6 +22,7 @@
 
 enum { NODES_DEFAULT = 3, DEADLINE_MS = 10000, MEMORY_SHARD_MB = 256 };
 #define SEGMENT_SIZE_DEFAULT "32M"
+#define MONITOR_URL_FORMAT   "http://127.0.0.1:%u/"
 
 static const char *local_dir_option(const struct args *args)
 {
@@ -47,16 +48,18 @@ static void format_addresses(const struct local *local, char *list, size_t size)
                                local->nodes[i].port);
 }
 
-/* Stores the nodes, and etcd if there is one, in `ret_all`, whether or not they are running.
- * Returns their number. */
+/* Stores the nodes, then etcd and the monitor if the cluster has them, in `ret_all`, whether or not
+ * they are running. Returns their number. */
 static size_t list_processes(const struct local *local, const struct local_node *ret_all[])
 {
-    for (size_t i = 0; i < local->count; i++)
+    size_t count = local->count;
+    for (size_t i = 0; i < count; i++)
         ret_all[i] = &local->nodes[i];
-    if (local->etcd.port == 0)
-        return local->count;
-    ret_all[local->count] = &local->etcd;
-    return local->count + 1;
+    if (local->etcd.port != 0)
+        ret_all[count++] = &local->etcd;
+    if (local->monitor.port != 0)
+        ret_all[count++] = &local->monitor;
+    return count;
 }
 
 /* --- Status ----------------------------------------------------------------------------------- */
@@ -70,7 +73,7 @@ static void print_local_json(const struct local *local)
 {
     char path[PATH_MAX];
     json_t *list = exit_if_null(json_array());
-    const struct local_node *all[LOCAL_NODES_MAX + 1];
+    const struct local_node *all[LOCAL_PROCESSES_MAX];
     size_t count = list_processes(local, all);
     for (size_t i = 0; i < count; i++) {
         const struct local_node *node = all[i];
@@ -80,15 +83,21 @@ static void print_local_json(const struct local *local)
         json_object_set_new(one, "running", json_boolean(pid != 0));
         json_object_set_new(one, "pid", pid != 0 ? json_integer(pid) : json_null());
         json_object_set_new(one, "port", json_integer(node->port));
-        json_object_set_new(one, "data", path_json(local_path(local, node, "data", path)));
+        json_object_set_new(one, "data",
+                            node == &local->monitor
+                                ? json_null()
+                                : path_json(local_path(local, node, "data", path)));
         json_object_set_new(one, "log", path_json(local_path(local, node, "log", path)));
         json_array_append_new(list, one);
     }
     char addresses[32 * LOCAL_NODES_MAX];
     format_addresses(local, addresses, sizeof addresses);
-    print_json_result(json_pack("{s:o, s:s, s:o, s:o}", "dir", path_json(local->dir), "cluster",
-                                addresses, "map", path_json(local_path(local, NULL, "map", path)),
-                                "nodes", list),
+    json_t *url =
+        local->monitor.port != 0 ? json_sprintf(MONITOR_URL_FORMAT, local->monitor.port) : NULL;
+    print_json_result(json_pack("{s:o, s:s, s:o, s:o, s:o?}", "dir", path_json(local->dir),
+                                "cluster", addresses, "map",
+                                path_json(local_path(local, NULL, "map", path)), "nodes", list,
+                                "monitor", url),
                       true);
 }
 
@@ -97,7 +106,7 @@ static void print_local(const struct local *local, const char *dir)
     static const char *const titles[] = {"NODE", "STATE", ">PID", "ADDRESS", "DATA"};
     struct table table;
     table_init(&table, titles, sizeof titles / sizeof titles[0]);
-    const struct local_node *all[LOCAL_NODES_MAX + 1];
+    const struct local_node *all[LOCAL_PROCESSES_MAX];
     size_t count = list_processes(local, all);
     for (size_t i = 0; i < count; i++) {
         const struct local_node *node = all[i];
@@ -109,10 +118,15 @@ static void print_local(const struct local *local, const char *dir)
         else
             table_add(&table, "-");
         table_addf(&table, "127.0.0.1:%u", node->port);
-        table_addf(&table, "%s/%s/data", dir, node->name);
+        if (node == &local->monitor)
+            table_add(&table, "-");
+        else
+            table_addf(&table, "%s/%s/data", dir, node->name);
     }
     table_print(&table);
     table_fini(&table);
+    if (local->monitor.port != 0 && local_pid(local, &local->monitor, NULL) != 0)
+        printf("\nThe status page is at " MONITOR_URL_FORMAT "\n", local->monitor.port);
 }
 
 static void print_processes(const struct args *args, const struct local *local)
@@ -130,7 +144,7 @@ static int status_run(const struct args *args)
     if (code != 0)
         return code;
     print_processes(args, &local);
-    const struct local_node *all[LOCAL_NODES_MAX + 1];
+    const struct local_node *all[LOCAL_PROCESSES_MAX];
     size_t count = list_processes(&local, all);
     for (size_t i = 0; i < count; i++)
         if (local_pid(&local, all[i], NULL) == 0)
@@ -260,6 +274,18 @@ static void report_other_cluster(const struct args *args)
                        args->cluster_file);
 }
 
+/* Starts the monitor if the cluster has one, or is to get one. Returns 0 or an exit code. */
+static int start_monitor(const struct args *args, struct local *local)
+{
+    const struct local_node *monitor = &local->monitor;
+    if (args_flag(args, "monitor") && monitor->port == 0) {
+        local_add_monitor(local);
+        if (local_save(local) != 0)
+            return EXIT_OTHER;
+    }
+    return monitor->port == 0 || local_start(local, &monitor, 1) == 0 ? 0 : EXIT_OTHER;
+}
+
 static int up_run(const struct args *args)
 {
     struct local local;
@@ -270,15 +296,17 @@ static int up_run(const struct args *args)
                                : EXIT_OTHER;
     if (code != 0)
         return code;
-    const struct local_node *all[LOCAL_NODES_MAX + 1];
+    const struct local_node *all[LOCAL_PROCESSES_MAX];
     bool initialised = access(local_path(&local, NULL, "map", map), F_OK) == 0;
     if (args_flag(args, "etcd") && local.etcd.port == 0) {
         local_add_etcd(&local);
         code = local_save(&local) == 0 ? 0 : EXIT_OTHER;
     }
+    /* The monitor starts last, so that it does not report the start as an outage. */
+    size_t count = list_processes(&local, all) - (local.monitor.port != 0);
     if (code != 0)
         ;
-    else if (local_start(&local, all, list_processes(&local, all)) != 0)
+    else if (local_start(&local, all, count) != 0)
         code = EXIT_OTHER;
     else if (initialised)
         push_map(&local);
@@ -286,6 +314,8 @@ static int up_run(const struct args *args)
         code = init_cluster_once(&local);
     if (code == 0)
         code = move_to_etcd(&local);
+    if (code == 0)
+        code = start_monitor(args, &local);
     if (code == 0)
         report_other_cluster(args);
     if (code == 0)
@@ -319,7 +349,7 @@ static int start_run(const struct args *args)
         return code;
     if (local_start(&local, &node, 1) != 0)
         code = EXIT_OTHER;
-    else if (node != &local.etcd)
+    else if (node != &local.etcd && node != &local.monitor)
         push_map(&local);
     if (code == 0 && args_flag(args, "json"))
         print_local_json(&local);
@@ -370,7 +400,7 @@ static int remove_cluster_files(const struct local *local)
 {
     static const char *const files[] = {"map", "map.part", "cluster", "cluster.part"};
     char path[PATH_MAX];
-    const struct local_node *all[LOCAL_NODES_MAX + 1];
+    const struct local_node *all[LOCAL_PROCESSES_MAX];
     size_t count = list_processes(local, all);
     for (size_t i = 0; i < count; i++)
         if (nftw(local_path(local, all[i], "", path), remove_entry_cb, 16, FTW_DEPTH | FTW_PHYS) !=
@@ -396,9 +426,9 @@ static int down_run(const struct args *args)
         return 0;
     if (rc != 0)
         return EXIT_OTHER;
-    const struct local_node *all[LOCAL_NODES_MAX + 1];
+    const struct local_node *all[LOCAL_PROCESSES_MAX];
     size_t count = list_processes(&local, all);
-    for (size_t i = 0; i < count; i++) {
+    for (size_t i = count; i-- > 0;) { /* the monitor first */
         rc = local_signal(&local, all[i], args_flag(args, "destroy") ? SIGKILL : SIGTERM);
         if (rc != 0 && rc != -ESRCH)
             code = EXIT_OTHER;
@@ -417,6 +447,7 @@ static const struct option_spec up_options[] = {
     {"segment-size", "SIZE",
      "Size of the log segments in a new cluster, 32M to 256M (default: 32M)."},
     {"etcd", NULL, "Also start etcd (Debian package: etcd-server), and make it the map authority."},
+    {"monitor", NULL, "Also start 'kho monitor', and print the URL of its status page."},
     {NULL, NULL, NULL},
 };
 static const struct option_spec down_options[] = {
@@ -433,6 +464,7 @@ const struct command command_local_up = {
                "are kept in ./kho-local, or in --dir. All other commands use this cluster if no "
                "other is given. Nodes that are already running are left alone.",
     .examples = "kho local up\n"
+                "kho local up --monitor\n"
                 "kho local up --nodes 5 --dir /tmp/five",
     .options = up_options,
     .run = up_run,
@@ -441,7 +473,8 @@ const struct command command_local_down = {
     .words = "local down",
     .arguments = "",
     .summary = "Stop the local cluster.",
-    .details = "Stops all nodes. Their data is kept for the next 'kho local up', unless --destroy "
+    .details = "Stops all nodes, etcd and the monitor. The data is kept for the next 'kho local "
+               "up', unless --destroy "
                "is given.",
     .examples = "kho local down\n"
                 "kho local down --destroy",

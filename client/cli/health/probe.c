@@ -27,7 +27,7 @@ struct probe {
 /* Returns how many keys are needed so that every node holds one. A node notices that its disk hangs
  * only if it uses the disk. Keys are placed by their hashes, so the node with the fewest partitions
  * determines the number. */
-static unsigned key_count(const json_t *snapshot)
+unsigned probe_key_count(const json_t *snapshot)
 {
     const json_t *nodes = json_object_get(snapshot, "nodes");
     double partitions = member_number(snapshot, "partitions"), fewest = partitions, miss = 1;
@@ -98,7 +98,7 @@ json_t *probe_run(struct connection *connection, const json_t *snapshot, uint32_
     static const char value[] = "probe";
     struct probe *probe = exit_if_null(calloc(1, sizeof *probe));
     json_t *live = probe_not_run(0);
-    probe->count = key_count(snapshot);
+    probe->count = probe_key_count(snapshot);
     for (unsigned i = 0; i < probe->count; i++) {
         int len = snprintf(probe->keys[i], sizeof probe->keys[i], "probe/%u", i);
         probe->items[i] = (struct kho_item){.key = probe->keys[i],

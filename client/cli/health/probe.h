@@ -6,6 +6,8 @@
 
 #include "client/cli/cluster/connect.h"
 
+/* Returns how many keys a probe writes and reads in the cluster that `snapshot` describes. */
+unsigned probe_key_count(const json_t *snapshot);
 /* Writes the probe keys in the reserved collection, and then reads them. Each of the two steps may
  * take `deadline_ms`. The keys and their number are derived from `snapshot`, which must have its
  * nodes. Returns the member "quality.live" of the snapshot, which the caller owns. */

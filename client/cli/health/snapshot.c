@@ -59,6 +59,16 @@ enum kho_verdict snapshot_verdict(const json_t *snapshot)
                                                                       : KHO_UNAVAILABLE;
 }
 
+struct snapshot_traffic snapshot_traffic(const json_t *snapshot)
+{
+    /* Besides the probe keys, measure_stored() reads two records, and writes one if it may. */
+    const json_t *live = json_object_get(json_object_get(snapshot, "quality"), "live");
+    if (!member_known(live, "ok"))
+        return (struct snapshot_traffic){.reads = 2};
+    unsigned keys = probe_key_count(snapshot);
+    return (struct snapshot_traffic){.writes = keys + 1, .reads = keys + 2};
+}
+
 json_t *snapshot_no_response(const char *addresses, int status)
 {
     int cause = status == KHO_EDEADLINE ? -ETIMEDOUT : status;

@@ -50,6 +50,13 @@ json_t *snapshot_take(struct connection *connection, const struct snapshot_optio
  * "health", "taken_at_ms", "problems", "next" and "nodes", which is empty. */
 json_t *snapshot_no_response(const char *addresses, int status);
 
+struct snapshot_traffic {
+    unsigned writes, reads;
+};
+/* Returns at most how many records were written and read to take this snapshot. That happens after
+ * the nodes are queried, so the counters in the next snapshot include them. */
+struct snapshot_traffic snapshot_traffic(const json_t *snapshot);
+
 /* Returns the verdict that the snapshot's member "health" names. */
 enum kho_verdict snapshot_verdict(const json_t *snapshot);
 

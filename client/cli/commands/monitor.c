@@ -1,0 +1,36 @@
+/* monitor.c: the command `kho monitor`. The directory monitor/ implements it. */
+#include "client/cli/monitor/monitor.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/monitor/http.h"
+#include "client/cli/util/logger.h"
+
+static const struct option_spec monitor_options[] = {
+    {"listen", "HOST:PORT", "Address of the HTTP server (default: " HTTP_LISTEN_DEFAULT ")."},
+    {"insecure", NULL, "Allow a --listen address that other machines can reach."},
+    {"interval", "TIME", "Time between checks of the cluster (default: 5s)."},
+    {"no-probe", NULL, "Write nothing to the cluster, not even the probe's record."},
+    LOG_LEVEL_OPTION,
+    {NULL, NULL, NULL},
+};
+
+const struct command command_monitor = {
+    .words = "monitor",
+    .arguments = "",
+    .summary = "Serve a status page, metrics and a health check.",
+    .details = "Checks the cluster as 'kho status' does, and serves the latest result over HTTP "
+               "until SIGTERM:\n\n"
+               "/\tA read-only status page.\n"
+               "/metrics\tMetrics for Prometheus.\n"
+               "/health\tThe status 200, or 503 if the cluster is unavailable or the result is "
+               "stale.\n"
+               "/status.json\tThe data of the status page.\n\n"
+               "The monitor also runs while no node responds. It logs every change of the cluster; "
+               "with --json each line is an object. Its default --deadline is 3s. SIGHUP makes it "
+               "look up the seed nodes again and reconnect.\n\n"
+               "The server has neither TLS nor passwords. It shows the names and addresses of "
+               "nodes and the names of collections, but no keys or values.",
+    .examples = "kho monitor\n"
+                "kho monitor --listen 10.0.0.5:7780 --insecure --interval 10s",
+    .options = monitor_options,
+    .run = monitor_run,
+};

@@ -1,0 +1,12 @@
+# Writes the C file that defines the strings of page_files.h.
+#   cmake -DOUTPUT=page_files.c "-DFILES=page/index.html;..." -P embed.cmake
+set(source "#include \"client/cli/monitor/page_files.h\"\n")
+foreach(path ${FILES})
+  get_filename_component(name ${path} NAME)
+  string(MAKE_C_IDENTIFIER ${name} name)
+  file(READ ${path} hex HEX)
+  string(REGEX REPLACE "(..)" "0x\\1," bytes "${hex}")
+  string(REPLACE "0x0a," "0x0a,\n" bytes "${bytes}")
+  string(APPEND source "const unsigned char page_file_${name}[] = {\n${bytes}0};\n")
+endforeach()
+file(WRITE ${OUTPUT} "${source}")

@@ -1,0 +1,43 @@
+/* history.h: the rates and latencies of the last hour, computed from the differences between
+ * consecutive snapshots. */
+#ifndef KHO_CLIENT_CLI_MONITOR_HISTORY_H
+#define KHO_CLIENT_CLI_MONITOR_HISTORY_H
+
+#include <jansson.h>
+#include <kho/admin.h>
+
+/* A point collects intervals until it covers HISTORY_POINT_MS. */
+enum { HISTORY_POINTS = 360, HISTORY_POINT_MS = 10000 };
+enum { HISTORY_WRITE, HISTORY_READ, HISTORY_COMMIT, HISTORY_LATENCIES };
+
+/* The time between two snapshots. */
+struct history_interval {
+    const json_t *before; /* NULL for the first snapshot */
+    const json_t *after;
+    uint64_t duration_ms;
+    /* The records that the monitor itself wrote and read, which are not counted as load. */
+    uint64_t own_writes, own_reads;
+};
+
+struct history_point {
+    json_int_t at_ms;     /* the wall clock at its end */
+    uint64_t end_ms;      /* history.elapsed_ms at its end */
+    uint64_t duration_ms; /* the time that it covers */
+    uint64_t measured_ms; /* the part of that time for which a node's counters are known */
+    double writes, reads;
+    uint64_t buckets[HISTORY_LATENCIES][KHO_LATENCY_BUCKETS];
+    enum kho_verdict worst;
+};
+
+/* Zero it before use. It owns no memory. */
+struct history {
+    struct history_point points[HISTORY_POINTS]; /* a ring */
+    uint64_t count;                              /* the points that were ever begun */
+    uint64_t elapsed_ms;                         /* the sum of all intervals */
+};
+
+void history_add(struct history *history, const struct history_interval *interval);
+/* Returns the member "history" of /status.json, which the caller owns. */
+json_t *history_json(const struct history *history);
+
+#endif

@@ -1,0 +1,190 @@
+/* http.c: see http.h. libmicrohttpd parses the requests, and the site produces the responses.
+ *
+ * A connection carries one request, whose body is never read. The number of connections, their
+ * memory and their idle time are bounded; further clients wait in the listen queue. */
+#include "client/cli/monitor/http.h"
+
+#include <errno.h>
+#include <netdb.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include <microhttpd.h>
+
+#include "client/cli/util/command.h"
+#include "client/cli/util/print.h"
+#include "client/cli/util/progress.h"
+
+enum {
+    CONNECTIONS_MAX = 128,
+    CONNECTIONS_PER_HOST_MAX = 32, /* not on loopback, where all clients have one address */
+    CONNECTION_BYTES_MAX = 32 << 10,
+    IDLE_TIMEOUT_S = 5
+};
+
+static const char *const headers[][2] = {
+    {"Content-Security-Policy",
+     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; "
+     "img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"},
+    {"X-Content-Type-Options", "nosniff"},
+    {"Cross-Origin-Resource-Policy", "same-origin"},
+    {"Referrer-Policy", "no-referrer"},
+    {"Cache-Control", "no-store"},
+    {"Allow", "GET, HEAD"},
+    {"Connection", "close"},
+};
+
+/* A web site can make its own name resolve to 127.0.0.1, and its scripts could then read the
+ * monitor's responses (DNS rebinding). Such a request has the site's name as its Host. Browsers
+ * always send that header, so a request without it is allowed. */
+static bool host_is_allowed(const struct http *http, struct MHD_Connection *connection)
+{
+    const char *host = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Host");
+    struct address address;
+    return !http->on_loopback || host == NULL ||
+           (address_parse(host, strlen(host), &address) == NULL &&
+            address_scope(address.host) == ADDRESS_LOOPBACK);
+}
+
+static unsigned write_response(struct http *http, struct MHD_Connection *connection,
+                               const char *path, const char *method, FILE *out,
+                               const char **ret_type)
+{
+    *ret_type = "text/plain; charset=utf-8";
+    if (!host_is_allowed(http, connection)) {
+        fputs("The monitor listens on loopback, so the Host header must be localhost or a loopback "
+              "address.\n",
+              out);
+        return MHD_HTTP_FORBIDDEN;
+    }
+    if (strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0) {
+        fputs("The monitor is read-only; use GET or HEAD.\n", out);
+        return MHD_HTTP_METHOD_NOT_ALLOWED;
+    }
+    return site_respond(http->site, path, (uint64_t)(seconds_now() * 1000), out, ret_type);
+}
+
+/* MHD_NO closes the connection, which is all that can be done without memory. */
+static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, const char *path,
+                                  const char *method, const char *version, const char *upload,
+                                  /* NOLINTNEXTLINE(readability-non-const-parameter) */
+                                  size_t *upload_len, void **request_state)
+{
+    (void)version;
+    (void)upload;
+    (void)upload_len;
+    (void)request_state;
+    char *body = NULL;
+    size_t len = 0;
+    const char *type;
+    FILE *out = open_memstream(&body, &len);
+    if (out == NULL)
+        return MHD_NO;
+    unsigned status = write_response(arg, connection, path, method, out, &type);
+    bool written = ferror(out) == 0;
+    written &= fclose(out) == 0;
+    struct MHD_Response *response =
+        written ? MHD_create_response_from_buffer(len, body, MHD_RESPMEM_MUST_FREE) : NULL;
+    if (response == NULL) {
+        free(body);
+        return MHD_NO;
+    }
+    enum MHD_Result result = MHD_add_response_header(response, "Content-Type", type);
+    for (size_t i = 0; i < KHO_COUNT_OF(headers) && result == MHD_YES; i++)
+        result = MHD_add_response_header(response, headers[i][0], headers[i][1]);
+    if (result == MHD_YES)
+        result = MHD_queue_response(connection, status, response);
+    MHD_destroy_response(response);
+    return result;
+}
+
+/* Returns a listening socket and stores its address in `http`, or returns -errno. */
+static int open_socket(struct http *http, const struct addrinfo *info)
+{
+    struct sockaddr_storage bound;
+    socklen_t len = sizeof bound;
+    char host[NI_MAXHOST] = "", port[NI_MAXSERV] = "";
+    int one = 1, fd = socket(info->ai_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0)
+        return -errno;
+    if (setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof one) != 0 ||
+        bind(fd, info->ai_addr, info->ai_addrlen) != 0 || listen(fd, SOMAXCONN) != 0 ||
+        getsockname(fd, (struct sockaddr *)&bound, &len) != 0) {
+        int rc = -errno;
+        close(fd);
+        return rc;
+    }
+    getnameinfo((struct sockaddr *)&bound, len, host, sizeof host, port, sizeof port,
+                NI_NUMERICHOST | NI_NUMERICSERV);
+    address_format(host, (uint16_t)strtoul(port, NULL, 10), &http->address);
+    return fd;
+}
+
+/* Returns 0, or an exit code after printing an error. */
+static int listen_at(struct http *http, const char *text, bool insecure, int *ret_fd)
+{
+    struct address address;
+    char port[8];
+    const char *problem = address_parse_with(text, strlen(text), HTTP_PORT_DEFAULT, true, &address);
+    if (problem != NULL)
+        return report_error(CLI_EUSAGE, "--listen %s: %s", text, problem);
+    snprintf(port, sizeof port, "%u", address.port);
+    struct addrinfo hints = {.ai_socktype = SOCK_STREAM, .ai_flags = AI_NUMERICSERV}, *found;
+    int rc = getaddrinfo(address.host, port, &hints, &found);
+    if (rc != 0)
+        return report_error(CLI_EFAILED, "--listen %s: the host name cannot be resolved: %s", text,
+                            gai_strerror(rc));
+    http->on_loopback = address_scope_socket(found->ai_addr) == ADDRESS_LOOPBACK;
+    bool allowed = http->on_loopback || insecure;
+    int fd = allowed ? open_socket(http, found) : -1;
+    freeaddrinfo(found);
+    if (!allowed)
+        return report_error(CLI_EUSAGE,
+                            "--listen %s is reachable from other machines, and the monitor has "
+                            "neither TLS nor passwords: listen on 127.0.0.1, or pass --insecure to "
+                            "let anyone on the network see the cluster's state",
+                            text);
+    if (fd < 0) {
+        report_error(fd, "--listen %s: %s%s", text, strerror(-fd),
+                     fd == -EADDRINUSE ? "; stop the process that uses the port, or choose another"
+                     : fd == -EADDRNOTAVAIL ? "; no interface of this machine has that address"
+                                            : "");
+        return EXIT_OTHER;
+    }
+    *ret_fd = fd;
+    return 0;
+}
+
+int http_start(struct http *http, struct site *site, const char *listen, bool insecure)
+{
+    int fd = -1;
+    *http = (struct http){.site = site};
+    int code = listen_at(http, listen, insecure, &fd);
+    if (code != 0)
+        return code;
+    /* The thread inherits the mask, so that only the main thread handles asynchronous signals. */
+    sigset_t blocked, before;
+    sigfillset(&blocked);
+    sigdelset(&blocked, SIGSEGV);
+    sigdelset(&blocked, SIGBUS);
+    pthread_sigmask(SIG_BLOCK, &blocked, &before);
+    http->daemon =
+        MHD_start_daemon(MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC, 0, NULL, NULL, on_request,
+                         http, MHD_OPTION_LISTEN_SOCKET, fd, MHD_OPTION_CONNECTION_LIMIT,
+                         (unsigned)CONNECTIONS_MAX, MHD_OPTION_PER_IP_CONNECTION_LIMIT,
+                         http->on_loopback ? 0u : (unsigned)CONNECTIONS_PER_HOST_MAX,
+                         MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_BYTES_MAX,
+                         MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_TIMEOUT_S, MHD_OPTION_END);
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (http->daemon == NULL)
+        return report_error(CLI_EFAILED, "cannot start the HTTP server; check this process's "
+                                         "limits on threads and open files");
+    return 0;
+}
+
+void http_stop(struct http *http)
+{
+    MHD_stop_daemon(http->daemon);
+    http->daemon = NULL;
+}

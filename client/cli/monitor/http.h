@@ -1,0 +1,28 @@
+/* http.h: serves a site over HTTP, on a thread of its own. */
+#ifndef KHO_CLIENT_CLI_MONITOR_HTTP_H
+#define KHO_CLIENT_CLI_MONITOR_HTTP_H
+
+#include <stdbool.h>
+
+#include <base/address.h>
+
+#include "client/cli/monitor/site.h"
+
+#define HTTP_LISTEN_DEFAULT "127.0.0.1:7780"
+enum { HTTP_PORT_DEFAULT = 7780 };
+
+struct http {
+    struct MHD_Daemon *daemon;
+    struct site *site;
+    bool on_loopback;
+    struct address_text address; /* where it listens, with the port that it got */
+};
+
+/* Starts to serve `site` at `listen`, the value of --listen. An address other than loopback needs
+ * `insecure`. `http` and `site` must stay in place until http_stop(). Returns 0, or an exit code
+ * after printing an error. */
+int http_start(struct http *http, struct site *site, const char *listen, bool insecure);
+/* Closes all connections, and waits for the thread. */
+void http_stop(struct http *http);
+
+#endif

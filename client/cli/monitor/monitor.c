@@ -1,0 +1,255 @@
+/* monitor.c: see monitor.h. Every interval, the main thread takes a snapshot, derives the history,
+ * the forecast and the events from it, and publishes them to the site. The HTTP thread serves only
+ * what has been published, so it never waits for a node.
+ *
+ * Failure: until a seed returns the map, each snapshot says that no node responds. After that, the
+ * client reconnects to the nodes by itself. If the main thread hangs, the site reports its data as
+ * stale, and systemd's watchdog restarts the monitor. Nothing is kept across a restart. */
+#include "client/cli/monitor/monitor.h"
+
+#include <errno.h>
+#include <stdlib.h>
+
+#include <base/notify.h>
+#include <base/signals.h>
+
+#include "client/cli/cluster/etcd.h"
+#include "client/cli/health/snapshot.h"
+#include "client/cli/monitor/events.h"
+#include "client/cli/monitor/forecast.h"
+#include "client/cli/monitor/history.h"
+#include "client/cli/monitor/http.h"
+#include "client/cli/util/command.h"
+#include "client/cli/util/logger.h"
+#include "client/cli/util/print.h"
+#include "client/cli/util/progress.h"
+
+enum {
+    DEFAULT_INTERVAL_MS = 5000,
+    DEFAULT_DEADLINE_MS = 3000,
+    PATIENCE_MS = 2000,
+    COLLECTIONS_INTERVALS = 6, /* the collections are measured in every sixth snapshot */
+    /* Data is stale after this many intervals plus this many deadlines. A snapshot has several
+     * steps, and each may last until the deadline. */
+    STALE_INTERVALS = 3,
+    STALE_DEADLINES = 5,
+    SIGNAL_POLL_MS = 100
+};
+
+struct monitor {
+    const struct args *args;
+    uint32_t interval_ms, deadline_ms;
+    char *addresses;               /* the seeds */
+    const char *dir;               /* the local cluster's directory, or NULL */
+    struct connection *connection; /* NULL until a seed has returned the map */
+    bool stopping;
+    uint64_t next_watchdog_ms;
+    struct snapshot_state state;
+    json_t *snapshot;     /* the latest one, or NULL */
+    uint64_t snapshot_ms; /* when it was begun */
+    struct history history;
+    struct forecast forecast;
+    json_t *events;
+    struct site site;
+    struct http http;
+};
+
+static uint64_t now_ms(void)
+{
+    return (uint64_t)(seconds_now() * 1000);
+}
+
+/* Replaces the connection if a new one can be opened. Returns 0 or an error code. */
+static int reconnect(struct monitor *monitor)
+{
+    int status = 0;
+    struct connection *connection = connection_open_at(monitor->args, monitor->addresses,
+                                                       monitor->dir, monitor->deadline_ms, &status);
+    if (connection == NULL)
+        return status;
+    connection->explicit_seeds = monitor->dir == NULL;
+    connection_close(monitor->connection);
+    monitor->connection = connection;
+    return 0;
+}
+
+/* --- Signals and systemd ---------------------------------------------------------------------- */
+
+static volatile sig_atomic_t signals_received[NSIG];
+
+static void on_signal(int number)
+{
+    signals_received[number] = 1;
+}
+
+static void signals_catch(void)
+{
+    struct sigaction action = {.sa_handler = on_signal, .sa_flags = SA_RESTART};
+    sigset_t caught;
+    kho_signals_init();
+    kho_signals_ignored(&caught);
+    sigaddset(&caught, SIGHUP);
+    sigaddset(&caught, SIGINT);
+    sigaddset(&caught, SIGTERM);
+    for (int number = 1; number < NSIG; number++)
+        if (sigismember(&caught, number) == 1)
+            sigaction(number, &action, NULL);
+}
+
+static void reload(struct monitor *monitor)
+{
+    const char *dir;
+    char *addresses = cluster_addresses(monitor->args, &dir);
+    int status = CLI_EUSAGE;
+    if (addresses != NULL) {
+        free(monitor->addresses);
+        monitor->addresses = addresses;
+        monitor->dir = dir;
+        status = reconnect(monitor);
+    }
+    if (status == 0)
+        logger_event(LEVEL_INFO, "reloaded", 0, NULL, "reloaded: connected to the cluster at %s",
+                     monitor->addresses);
+    else
+        logger_event(LEVEL_WARNING, "reload_failed", status, NULL,
+                     "cannot reload: %s; the previous connection stays in use",
+                     addresses != NULL ? kho_strerror(status) : "the seed addresses are invalid");
+}
+
+static void signals_handle(struct monitor *monitor)
+{
+    for (int number = 1; number < NSIG; number++) {
+        if (!signals_received[number])
+            continue;
+        signals_received[number] = 0;
+        struct kho_signal_name name = kho_signal_name(number);
+        if (number == SIGTERM || number == SIGINT)
+            monitor->stopping = true;
+        else if (number == SIGHUP)
+            reload(monitor);
+        else
+            logger_event(LEVEL_WARNING, "signal_ignored", 0,
+                         json_pack("{s:s}", "signal", name.text), KHO_SIGNAL_IGNORED_FORMAT,
+                         name.text);
+    }
+}
+
+/* Runs the client's loop until the next snapshot is due, or a signal stops the monitor. */
+static void wait_for_next_snapshot(struct monitor *monitor)
+{
+    for (;;) {
+        signals_handle(monitor);
+        uint64_t now = now_ms(), due = monitor->snapshot_ms + monitor->interval_ms;
+        if (now >= monitor->next_watchdog_ms && kho_watchdog_interval_ms() != 0) {
+            kho_notify("WATCHDOG=1");
+            monitor->next_watchdog_ms = now + kho_watchdog_interval_ms();
+        }
+        if (monitor->stopping || now >= due)
+            return;
+        uint32_t ms = (uint32_t)kho_min(due - now, SIGNAL_POLL_MS);
+        if (monitor->connection != NULL)
+            connection_sleep(monitor->connection, ms);
+        else
+            uv_sleep(ms);
+    }
+}
+
+/* --- Snapshots -------------------------------------------------------------------------------- */
+
+static json_t *take_snapshot(struct monitor *monitor)
+{
+    const struct snapshot_options options = {
+        .args = monitor->args,
+        .probe = !args_flag(monitor->args, "no-probe"),
+        .patience_ms = PATIENCE_MS,
+        .collections_interval_ms = COLLECTIONS_INTERVALS * monitor->interval_ms,
+    };
+    int status = monitor->connection != NULL ? 0 : reconnect(monitor);
+    if (status != 0)
+        return snapshot_no_response(monitor->addresses, status);
+    return snapshot_take(monitor->connection, &options, &monitor->state);
+}
+
+static void refresh(struct monitor *monitor)
+{
+    uint64_t begun_ms = now_ms();
+    json_t *snapshot = take_snapshot(monitor);
+    struct snapshot_traffic own = snapshot_traffic(monitor->snapshot);
+    const struct history_interval interval = {
+        .before = monitor->snapshot,
+        .after = snapshot,
+        .duration_ms = monitor->snapshot != NULL ? begun_ms - monitor->snapshot_ms : 0,
+        .own_writes = own.writes,
+        .own_reads = own.reads,
+    };
+    history_add(&monitor->history, &interval);
+    forecast_add(&monitor->forecast, snapshot, begun_ms);
+    events_add(monitor->events, monitor->snapshot, snapshot);
+    json_decref(monitor->snapshot);
+    monitor->snapshot = snapshot;
+    monitor->snapshot_ms = begun_ms;
+    json_t *status = exit_if_null(json_pack(
+        "{s:O, s:o, s:o, s:O}", "snapshot", snapshot, "history", history_json(&monitor->history),
+        "capacity", forecast_json(&monitor->forecast, snapshot), "events", monitor->events));
+    site_publish(&monitor->site, status, now_ms());
+    json_decref(status);
+}
+
+static void serve(struct monitor *monitor)
+{
+    char url[sizeof monitor->http.address + 8];
+    snprintf(url, sizeof url, "http://%s/", monitor->http.address.text);
+    logger_event(LEVEL_INFO, "serving", 0, json_pack("{s:s}", "url", url), "serving on %s", url);
+    kho_notify("READY=1");
+    monitor->events = exit_if_null(json_array());
+    while (!monitor->stopping) {
+        refresh(monitor);
+        wait_for_next_snapshot(monitor);
+    }
+    kho_notify("STOPPING=1");
+    logger_event(LEVEL_INFO, "stopped", 0, NULL, "stopped");
+    connection_close(monitor->connection);
+    snapshot_state_fini(&monitor->state);
+    forecast_fini(&monitor->forecast);
+    json_decref(monitor->snapshot);
+    json_decref(monitor->events);
+}
+
+/* Returns false after printing an error. */
+static bool read_options(struct monitor *monitor, const struct args *args)
+{
+    struct kho_options options;
+    kho_options_init(&options);
+    monitor->args = args;
+    monitor->interval_ms = DEFAULT_INTERVAL_MS;
+    monitor->deadline_ms = DEFAULT_DEADLINE_MS;
+    if (!args_duration(args, "interval", &monitor->interval_ms) ||
+        !args_duration(args, "deadline", &monitor->deadline_ms) || !logger_start(args))
+        return false;
+    monitor->addresses = cluster_addresses(args, &monitor->dir);
+    return monitor->addresses != NULL && etcd_options(args, monitor->dir, &options);
+}
+
+int monitor_run(const struct args *args)
+{
+    struct monitor *monitor = exit_if_null(calloc(1, sizeof *monitor));
+    const char *listen = args_text(args, "listen");
+    int code = EXIT_USAGE;
+    if (read_options(monitor, args)) {
+        signals_catch();
+        site_init(&monitor->site, monitor->interval_ms,
+                  STALE_INTERVALS * monitor->interval_ms + STALE_DEADLINES * monitor->deadline_ms,
+                  now_ms());
+        code =
+            http_start(&monitor->http, &monitor->site,
+                       listen != NULL ? listen : HTTP_LISTEN_DEFAULT, args_flag(args, "insecure"));
+        if (code == EXIT_OK) {
+            serve(monitor);
+            http_stop(&monitor->http);
+        }
+        site_fini(&monitor->site);
+    }
+    free(monitor->addresses);
+    free(monitor);
+    return code;
+}

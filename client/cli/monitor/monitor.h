@@ -1,0 +1,11 @@
+/* monitor.h: the main loop of `kho monitor`. */
+#ifndef KHO_CLIENT_CLI_MONITOR_MONITOR_H
+#define KHO_CLIENT_CLI_MONITOR_MONITOR_H
+
+#include "client/cli/util/args.h"
+
+/* Takes snapshots of the cluster and serves them over HTTP, until SIGTERM or SIGINT. Returns an
+ * exit code. Only invalid options and an unusable --listen address are errors. */
+int monitor_run(const struct args *args);
+
+#endif

@@ -1,0 +1,35 @@
+/* site.h: the documents that the monitor serves. One thread publishes what it has rendered from the
+ * latest snapshot, and another responds to requests with that. They share only a mutex, which
+ * neither holds while it waits for the network. Times are those of a monotonic clock. */
+#ifndef KHO_CLIENT_CLI_MONITOR_SITE_H
+#define KHO_CLIENT_CLI_MONITOR_SITE_H
+
+#include <pthread.h>
+#include <stdint.h>
+#include <stdio.h>
+
+#include <jansson.h>
+
+struct site {
+    uint32_t interval_ms;
+    uint64_t stale_after_ms;
+    pthread_mutex_t mutex; /* protects the members below */
+    uint64_t published_ms;
+    char *status;  /* the part of /status.json that changes only with the snapshot */
+    char *metrics; /* NULL before the first snapshot */
+    char health[16];
+};
+
+/* A snapshot that is older than `stale_after_ms` is reported as stale. */
+void site_init(struct site *site, uint32_t interval_ms, uint64_t stale_after_ms, uint64_t now_ms);
+void site_fini(struct site *site);
+
+/* Replaces the documents. `status` is borrowed, and has the members "snapshot", "history",
+ * "capacity" and "events" of /status.json. */
+void site_publish(struct site *site, const json_t *status, uint64_t now_ms);
+/* Writes the document at `path` to `out`, and sets *ret_type to its static media type. Returns the
+ * HTTP status. */
+unsigned site_respond(struct site *site, const char *path, uint64_t now_ms, FILE *out,
+                      const char **ret_type);
+
+#endif

@@ -1,0 +1,109 @@
+# Prometheus alert rules for the metrics of `kho monitor`. They expect a scrape job whose name starts
+# with "kho". Each runbook_url points into the installed documentation; if you publish that on a web
+# server, replace the prefix.
+groups:
+  - name: kho
+    rules:
+      - alert: KhoUnavailable
+        expr: kho_cluster_health{state="unavailable"} == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: Some records cannot be read or cannot be written.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khounavailable
+
+      - alert: KhoNodeDown
+        expr: kho_node_up == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.node }} in zone {{ $labels.zone }} does not respond.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khonodedown
+
+      - alert: KhoNoFailureTolerated
+        expr: >-
+          kho_cluster_tolerated_node_failures == 0 and kho_cluster_short_partitions > 0
+          and kho_cluster_unavailable_partitions == 0
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: One more failure would make some records unavailable.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khonofailuretolerated
+
+      - alert: KhoNodeCondition
+        expr: kho_node_condition == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.node }} has the condition {{ $labels.condition }}.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khonodecondition
+
+      - alert: KhoProbeFailing
+        expr: kho_probe_success == 0 and kho_cluster_unavailable_partitions == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The monitor cannot write and read a record, although the nodes respond.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoprobefailing
+
+      - alert: KhoDiskFilling
+        expr: >-
+          kho_node_disk_free_bytes / kho_node_disk_size_bytes < 0.1
+          or kho_node_disk_free_bytes / kho_node_disk_size_bytes < 0.4
+          and predict_linear(kho_node_disk_free_bytes[6h], 4 * 86400) < 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The disk of node {{ $labels.node }} is over 90 % full, or fills within 4 days.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khodiskfilling
+
+      - alert: KhoMemoryFilling
+        expr: kho_node_index_bytes / kho_node_memory_limit_bytes > 0.7
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The index of node {{ $labels.node }} takes over 70 % of its memory.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khomemoryfilling
+
+      - alert: KhoCommitsSlow
+        expr: histogram_quantile(0.99, rate(kho_node_commit_duration_seconds_bucket[5m])) > 0.25
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Over 1 % of the commits of node {{ $labels.node }} take more than 250 ms.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khocommitsslow
+
+      - alert: KhoRebalanceBlocked
+        expr: kho_cluster_problems{code="rebalance_blocked"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A rebalance cannot continue.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khorebalanceblocked
+
+      - alert: KhoRepairNotRunning
+        expr: >-
+          kho_repair_stale == 1
+          or max without (state) (kho_repair_state{state="failed"}) == 1
+          or kho_probe_success == 1 unless kho_repair_stale
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: No repair daemon is reporting, or its repairs fail.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khorepairnotrunning
+
+      - alert: KhoScrubOverdue
+        expr: kho_cluster_warnings{code="scrub_overdue"} > 0
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: Some data has not been checked for corruption in time.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoscruboverdue
+
+      - alert: KhoMonitorDown
+        expr: up{job=~"kho.*"} == 0 or kho_monitor_stale == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: The monitor at {{ $labels.instance }} has no current data, so no other alert works.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khomonitordown
