@@ -9,6 +9,7 @@ static const struct option_spec monitor_options[] = {
     {"insecure", NULL, "Allow a --listen address that other machines can reach."},
     {"interval", "TIME", "Time between checks of the cluster (default: 5s)."},
     {"no-probe", NULL, "Write nothing to the cluster, not even the probe's record."},
+    {"config", "FILE", "Read KHO_CLUSTER, KHO_ETCD and KHO_MONITOR (further options) from FILE."},
     LOG_LEVEL_OPTION,
     {NULL, NULL, NULL},
 };
@@ -25,8 +26,8 @@ const struct command command_monitor = {
                "stale.\n"
                "/status.json\tThe data of the status page.\n\n"
                "The monitor also runs while no node responds. It logs every change of the cluster; "
-               "with --json each line is an object. Its default --deadline is 3s. SIGHUP makes it "
-               "look up the seed nodes again and reconnect.\n\n"
+               "with --json each line is an object. Its default --deadline is 3s. SIGHUP reloads "
+               "the configuration files.\n\n"
                "The server has neither TLS nor passwords. It shows the names and addresses of "
                "nodes and the names of collections, but no keys or values.",
     .examples = "kho monitor\n"

@@ -92,7 +92,8 @@ static void compare_nodes(const struct change *change)
             add(change, LEVEL_INFO, "node_added", name, NULL, "Node %s was added.", name);
         compare_node(change, known, json_array_get(after, i));
     }
-    for (size_t i = 0; i < json_array_size(before); i++) {
+    /* A snapshot without a map has no nodes. */
+    for (size_t i = 0; i < json_array_size(before) && json_array_size(after) > 0; i++) {
         const char *name = member_text(json_array_get(before, i), "name");
         if (snapshot_node(change->after, name) == NULL)
             add(change, LEVEL_INFO, "node_removed", name, NULL, "Node %s was removed.", name);

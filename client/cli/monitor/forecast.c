@@ -71,7 +71,7 @@ void forecast_add(struct forecast *forecast, const json_t *snapshot, uint64_t no
 {
     const json_t *nodes = json_object_get(snapshot, "nodes");
     for (struct forecast_node **link = &forecast->nodes; *link != NULL;) {
-        if (snapshot_node(snapshot, (*link)->name) == NULL)
+        if (json_array_size(nodes) > 0 && snapshot_node(snapshot, (*link)->name) == NULL)
             remove_node(link);
         else
             link = &(*link)->next;

@@ -20,6 +20,7 @@
 #include "client/cli/monitor/history.h"
 #include "client/cli/monitor/http.h"
 #include "client/cli/util/command.h"
+#include "client/cli/util/daemon_config.h"
 #include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
@@ -36,11 +37,17 @@ enum {
     SIGNAL_POLL_MS = 100
 };
 
-struct monitor {
-    const struct args *args;
+/* The options, which a reload replaces together. */
+struct settings {
+    struct daemon_config config;
     uint32_t interval_ms, deadline_ms;
-    char *addresses;               /* the seeds */
-    const char *dir;               /* the local cluster's directory, or NULL */
+    char *addresses; /* the seeds */
+    const char *dir; /* the local cluster's directory, or NULL */
+};
+
+struct monitor {
+    const struct args *command_line;
+    struct settings settings;
     struct connection *connection; /* NULL until a seed has returned the map */
     bool stopping;
     uint64_t next_watchdog_ms;
@@ -59,17 +66,44 @@ static uint64_t now_ms(void)
     return (uint64_t)(seconds_now() * 1000);
 }
 
-/* Replaces the connection if a new one can be opened. Returns 0 or an error code. */
-static int reconnect(struct monitor *monitor)
+/* Returns false after printing an error. In both cases, call settings_fini() afterwards. */
+static bool settings_read(const struct args *command_line, struct settings *ret_settings)
 {
+    const struct args *args = &ret_settings->config.args;
+    struct kho_options options;
+    kho_options_init(&options);
+    *ret_settings =
+        (struct settings){.interval_ms = DEFAULT_INTERVAL_MS, .deadline_ms = DEFAULT_DEADLINE_MS};
+    if (!daemon_config_read(command_line, &ret_settings->config) ||
+        !args_duration(args, "interval", &ret_settings->interval_ms) ||
+        !args_duration(args, "deadline", &ret_settings->deadline_ms))
+        return false;
+    ret_settings->addresses = cluster_addresses(args, &ret_settings->dir);
+    return ret_settings->addresses != NULL && etcd_options(args, ret_settings->dir, &options);
+}
+
+static void settings_fini(struct settings *settings)
+{
+    daemon_config_fini(&settings->config);
+    free(settings->addresses);
+}
+
+static uint64_t stale_after_ms(const struct settings *settings)
+{
+    return (uint64_t)STALE_INTERVALS * settings->interval_ms +
+           (uint64_t)STALE_DEADLINES * settings->deadline_ms;
+}
+
+/* Returns 0 or an error code. */
+static int connect_to_seeds(struct monitor *monitor)
+{
+    const struct settings *settings = &monitor->settings;
     int status = 0;
-    struct connection *connection = connection_open_at(monitor->args, monitor->addresses,
-                                                       monitor->dir, monitor->deadline_ms, &status);
-    if (connection == NULL)
+    monitor->connection = connection_open_at(&settings->config.args, settings->addresses,
+                                             settings->dir, settings->deadline_ms, &status);
+    if (monitor->connection == NULL)
         return status;
-    connection->explicit_seeds = monitor->dir == NULL;
-    connection_close(monitor->connection);
-    monitor->connection = connection;
+    monitor->connection->explicit_seeds = settings->dir == NULL;
     return 0;
 }
 
@@ -96,24 +130,40 @@ static void signals_catch(void)
             sigaction(number, &action, NULL);
 }
 
+/* Keeps the connection unless its options have changed. It knows all nodes, whereas a new one
+ * depends on a seed being up. */
 static void reload(struct monitor *monitor)
 {
-    const char *dir;
-    char *addresses = cluster_addresses(monitor->args, &dir);
-    int status = CLI_EUSAGE;
-    if (addresses != NULL) {
-        free(monitor->addresses);
-        monitor->addresses = addresses;
-        monitor->dir = dir;
-        status = reconnect(monitor);
+    static const char *const fixed[] = {"listen", "insecure", NULL};
+    static const char *const local[] = {"listen",    "insecure", "interval", "no-probe",
+                                        "log-level", "json",     NULL};
+    struct settings settings;
+    const struct args *before = &monitor->settings.config.args, *after = &settings.config.args;
+    if (!settings_read(monitor->command_line, &settings) || !logger_start(after)) {
+        logger_event(LEVEL_ERROR, "reload_failed", CLI_EUSAGE, NULL,
+                     "the configuration was not reloaded, and the old settings stay in effect; the "
+                     "preceding line on standard error gives the cause");
+        settings_fini(&settings);
+        return;
     }
-    if (status == 0)
-        logger_event(LEVEL_INFO, "reloaded", 0, NULL, "reloaded: connected to the cluster at %s",
-                     monitor->addresses);
-    else
-        logger_event(LEVEL_WARNING, "reload_failed", status, NULL,
-                     "cannot reload: %s; the previous connection stays in use",
-                     addresses != NULL ? kho_strerror(status) : "the seed addresses are invalid");
+    char *applied = daemon_config_changes(before, after, fixed, false);
+    char *deferred = daemon_config_changes(before, after, fixed, true);
+    char *of_connection = daemon_config_changes(before, after, local, false);
+    logger_event(LEVEL_INFO, "reloaded", 0, NULL, "configuration reloaded: %s%s",
+                 applied[0] != '\0' ? "changed " : "no setting in effect has changed", applied);
+    if (deferred[0] != '\0')
+        logger_event(LEVEL_WARNING, "restart_needed", 0, NULL, "restart the monitor to change %s",
+                     deferred);
+    if (of_connection[0] != '\0') {
+        connection_close(monitor->connection);
+        monitor->connection = NULL;
+    }
+    free(applied);
+    free(deferred);
+    free(of_connection);
+    settings_fini(&monitor->settings);
+    monitor->settings = settings;
+    site_set_timing(&monitor->site, settings.interval_ms, stale_after_ms(&settings));
 }
 
 static void signals_handle(struct monitor *monitor)
@@ -139,7 +189,7 @@ static void wait_for_next_snapshot(struct monitor *monitor)
 {
     for (;;) {
         signals_handle(monitor);
-        uint64_t now = now_ms(), due = monitor->snapshot_ms + monitor->interval_ms;
+        uint64_t now = now_ms(), due = monitor->snapshot_ms + monitor->settings.interval_ms;
         if (now >= monitor->next_watchdog_ms && kho_watchdog_interval_ms() != 0) {
             kho_notify("WATCHDOG=1");
             monitor->next_watchdog_ms = now + kho_watchdog_interval_ms();
@@ -159,14 +209,14 @@ static void wait_for_next_snapshot(struct monitor *monitor)
 static json_t *take_snapshot(struct monitor *monitor)
 {
     const struct snapshot_options options = {
-        .args = monitor->args,
-        .probe = !args_flag(monitor->args, "no-probe"),
+        .args = &monitor->settings.config.args,
+        .probe = !args_flag(&monitor->settings.config.args, "no-probe"),
         .patience_ms = PATIENCE_MS,
-        .collections_interval_ms = COLLECTIONS_INTERVALS * monitor->interval_ms,
+        .collections_interval_ms = COLLECTIONS_INTERVALS * monitor->settings.interval_ms,
     };
-    int status = monitor->connection != NULL ? 0 : reconnect(monitor);
+    int status = monitor->connection != NULL ? 0 : connect_to_seeds(monitor);
     if (status != 0)
-        return snapshot_no_response(monitor->addresses, status);
+        return snapshot_no_response(monitor->settings.addresses, status);
     return snapshot_take(monitor->connection, &options, &monitor->state);
 }
 
@@ -215,41 +265,27 @@ static void serve(struct monitor *monitor)
     json_decref(monitor->events);
 }
 
-/* Returns false after printing an error. */
-static bool read_options(struct monitor *monitor, const struct args *args)
-{
-    struct kho_options options;
-    kho_options_init(&options);
-    monitor->args = args;
-    monitor->interval_ms = DEFAULT_INTERVAL_MS;
-    monitor->deadline_ms = DEFAULT_DEADLINE_MS;
-    if (!args_duration(args, "interval", &monitor->interval_ms) ||
-        !args_duration(args, "deadline", &monitor->deadline_ms) || !logger_start(args))
-        return false;
-    monitor->addresses = cluster_addresses(args, &monitor->dir);
-    return monitor->addresses != NULL && etcd_options(args, monitor->dir, &options);
-}
-
-int monitor_run(const struct args *args)
+int monitor_run(const struct args *command_line)
 {
     struct monitor *monitor = exit_if_null(calloc(1, sizeof *monitor));
-    const char *listen = args_text(args, "listen");
+    const struct args *args = &monitor->settings.config.args;
     int code = EXIT_USAGE;
-    if (read_options(monitor, args)) {
+    monitor->command_line = command_line;
+    if (settings_read(command_line, &monitor->settings) && logger_start(args)) {
+        const char *listen =
+            args_flag(args, "listen") ? args_text(args, "listen") : HTTP_LISTEN_DEFAULT;
         signals_catch();
-        site_init(&monitor->site, monitor->interval_ms,
-                  STALE_INTERVALS * monitor->interval_ms + STALE_DEADLINES * monitor->deadline_ms,
-                  now_ms());
-        code =
-            http_start(&monitor->http, &monitor->site,
-                       listen != NULL ? listen : HTTP_LISTEN_DEFAULT, args_flag(args, "insecure"));
+        site_init(&monitor->site, now_ms());
+        site_set_timing(&monitor->site, monitor->settings.interval_ms,
+                        stale_after_ms(&monitor->settings));
+        code = http_start(&monitor->http, &monitor->site, listen, args_flag(args, "insecure"));
         if (code == EXIT_OK) {
             serve(monitor);
             http_stop(&monitor->http);
         }
         site_fini(&monitor->site);
     }
-    free(monitor->addresses);
+    settings_fini(&monitor->settings);
     free(monitor);
     return code;
 }

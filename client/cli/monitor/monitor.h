@@ -4,8 +4,9 @@
 
 #include "client/cli/util/args.h"
 
-/* Takes snapshots of the cluster and serves them over HTTP, until SIGTERM or SIGINT. Returns an
- * exit code. Only invalid options and an unusable --listen address are errors. */
-int monitor_run(const struct args *args);
+/* Takes snapshots of the cluster and serves them over HTTP, until SIGTERM or SIGINT. SIGHUP reloads
+ * the configuration. Returns an exit code. Only invalid options and an unusable --listen address
+ * are errors. */
+int monitor_run(const struct args *command_line);
 
 #endif

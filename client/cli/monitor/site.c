@@ -14,11 +14,9 @@
 
 enum { HTTP_OK = 200, HTTP_NOT_FOUND = 404, HTTP_UNAVAILABLE = 503 };
 
-void site_init(struct site *site, uint32_t interval_ms, uint64_t stale_after_ms, uint64_t now_ms)
+void site_init(struct site *site, uint64_t now_ms)
 {
     *site = (struct site){
-        .interval_ms = interval_ms,
-        .stale_after_ms = stale_after_ms,
         .published_ms = now_ms,
         .status = exit_if_null(
             strdup("\"snapshot\":null,\"history\":[],\"capacity\":null,\"events\":[]")),
@@ -32,6 +30,14 @@ void site_fini(struct site *site)
     pthread_mutex_destroy(&site->mutex);
     free(site->status);
     free(site->metrics);
+}
+
+void site_set_timing(struct site *site, uint32_t interval_ms, uint64_t stale_after_ms)
+{
+    pthread_mutex_lock(&site->mutex);
+    site->interval_ms = interval_ms;
+    site->stale_after_ms = stale_after_ms;
+    pthread_mutex_unlock(&site->mutex);
 }
 
 void site_publish(struct site *site, const json_t *status, uint64_t now_ms)

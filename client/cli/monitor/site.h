@@ -11,18 +11,19 @@
 #include <jansson.h>
 
 struct site {
+    pthread_mutex_t mutex; /* protects all other members */
     uint32_t interval_ms;
     uint64_t stale_after_ms;
-    pthread_mutex_t mutex; /* protects the members below */
     uint64_t published_ms;
     char *status;  /* the part of /status.json that changes only with the snapshot */
     char *metrics; /* NULL before the first snapshot */
     char health[16];
 };
 
-/* A snapshot that is older than `stale_after_ms` is reported as stale. */
-void site_init(struct site *site, uint32_t interval_ms, uint64_t stale_after_ms, uint64_t now_ms);
+void site_init(struct site *site, uint64_t now_ms);
 void site_fini(struct site *site);
+/* Sets the time between snapshots, and the age above which one is reported as stale. */
+void site_set_timing(struct site *site, uint32_t interval_ms, uint64_t stale_after_ms);
 
 /* Replaces the documents. `status` is borrowed, and has the members "snapshot", "history",
  * "capacity" and "events" of /status.json. */

@@ -13,7 +13,8 @@
  * unreachable, everything continues except map changes. With --auto-replace, the lease holder
  * replaces nodes that stay unreachable, one at a time, as chosen by health_node_to_replace().
  * Killing the daemon is always safe: copied records remain, and the next daemon continues from
- * there. SIGTERM cancels the current work, and SIGHUP reloads the configuration (config.h). */
+ * there. SIGTERM cancels the current work, and SIGHUP reloads the configuration (daemon_config.h).
+ */
 #include "client/cli/repaird/daemon.h"
 
 #include <errno.h>
@@ -31,12 +32,12 @@
 #include "client/cli/cluster/repair_run.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/repaird/auto_replace.h"
-#include "client/cli/repaird/config.h"
 #include "client/cli/repaird/health.h"
 #include "client/cli/repaird/job.h"
 #include "client/cli/repaird/map_diff.h"
 #include "client/cli/repaird/schedule.h"
 #include "client/cli/util/command.h"
+#include "client/cli/util/daemon_config.h"
 #include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
@@ -60,7 +61,7 @@ enum role { ROLE_UNKNOWN, ROLE_ACTIVE, ROLE_PASSIVE };
 struct repaird {
     const struct args *command_line;
     /* The options at startup, which the connection borrows, and at the last successful reload. */
-    struct repaird_config started, reloaded;
+    struct daemon_config started, reloaded;
     const struct args *args; /* the newer of those */
     struct connection *connection;
     struct kho_repair_options options;
@@ -156,19 +157,22 @@ static bool options_apply(struct repaird *repaird, const struct args *args)
 
 static void reload(struct repaird *repaird)
 {
+    static const char *const reloadable[] = {
+        "max-rate", "interval", "auto-replace", "standby", "log-level", "json", NULL};
     const char *path = args_text(repaird->command_line, "config");
     uint64_t old_rate = repaird->options.bytes_per_second;
-    struct repaird_config config;
-    if (!config_read(repaird->command_line, &config) || !options_apply(repaird, &config.args)) {
+    struct daemon_config config;
+    if (!daemon_config_read(repaird->command_line, &config) ||
+        !options_apply(repaird, &config.args)) {
         logger_event(LEVEL_ERROR, "reload_failed", CLI_EUSAGE, NULL,
                      "%s was not reloaded, and the old settings stay in effect; the preceding line "
                      "on standard error gives the cause",
                      path);
-        config_fini(&config);
+        daemon_config_fini(&config);
         return;
     }
-    char *applied = config_changes(repaird->args, &config.args, true);
-    char *deferred = config_changes(&repaird->started.args, &config.args, false);
+    char *applied = daemon_config_changes(repaird->args, &config.args, reloadable, true);
+    char *deferred = daemon_config_changes(&repaird->started.args, &config.args, reloadable, false);
     logger_event(LEVEL_INFO, "reloaded", 0, NULL, "configuration reloaded from %s: %s%s", path,
                  applied[0] != '\0' ? "changed " : "no setting in effect has changed", applied);
     if (deferred[0] != '\0')
@@ -176,7 +180,7 @@ static void reload(struct repaird *repaird)
                      deferred);
     free(applied);
     free(deferred);
-    config_fini(&repaird->reloaded);
+    daemon_config_fini(&repaird->reloaded);
     repaird->reloaded = config;
     repaird->args = &repaird->reloaded.args;
     /* A repair keeps its rate, so start it again. What it has copied remains. */
@@ -694,7 +698,7 @@ int repaird_run(const struct args *command_line)
     repaird.options =
         (struct kho_repair_options){.struct_size = sizeof repaird.options, .settle_ms = SETTLE_MS};
     const struct args *args = repaird.args = &repaird.started.args;
-    if (!config_read(command_line, &repaird.started) || !options_apply(&repaird, args))
+    if (!daemon_config_read(command_line, &repaird.started) || !options_apply(&repaird, args))
         return EXIT_USAGE;
     repaird.options.collection = args->words[0];
     signals_ignore();
@@ -724,8 +728,8 @@ int repaird_run(const struct args *command_line)
     uv_close((uv_handle_t *)&repaird.interrupt, NULL);
     connection_close(repaird.connection);
     health_fini(&repaird.health);
-    config_fini(&repaird.started);
-    config_fini(&repaird.reloaded);
+    daemon_config_fini(&repaird.started);
+    daemon_config_fini(&repaird.reloaded);
     free(repaird.map_bytes);
     return EXIT_OK;
 }

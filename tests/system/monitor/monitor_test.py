@@ -58,8 +58,13 @@ def check_metrics(port):
     return response.text
 
 
+def configure(options):
+    with open(path("monitor.conf"), "w", encoding="utf-8") as file:
+        file.write("KHO_MONITOR=%s\n" % options)
+
+
 def query(expression):
-    response = request(prometheus_port, "/api/v1/query?" + urllib.parse.urlencode({"query": expression}))
+    response = request(prometheus_port, "/api/v1/query?query=" + urllib.parse.quote(expression))
     if response is None or response.status == 503:  # Prometheus is still starting.
         return []
     check(response.status == 200, "the query %s is valid: %s" % (expression, response.text))
@@ -74,8 +79,22 @@ def firing():
             query('ALERTS{alertstate="firing", alertname!~"Kho(Disk|Commits|Repair).*"}')}
 
 
-say("every alert passes its test cases, and links to its own entry of the runbook")
 rules = source("client/dist/prometheus-alerts.yml")
+# Prometheus takes seconds to begin scraping, so it starts first. Its rules are the shipped ones, but
+# fire without delay.
+port, prometheus_port = free_ports(2)
+with open(path("alerts.yml"), "w", encoding="utf-8") as file:
+    file.write(re.sub(r"for: \w+", "for: 0s", rules))
+with open(path("prometheus.yml"), "w", encoding="utf-8") as file:
+    json.dump({"global": {"scrape_interval": "500ms", "evaluation_interval": "500ms"},
+               "rule_files": [path("alerts.yml")],
+               "scrape_configs": [{"job_name": "kho",
+                                   "static_configs": [{"targets": ["127.0.0.1:%d" % port]}]}]}, file)
+prometheus = Program("prometheus", "--config.file", path("prometheus.yml"), "--log.level", "error",
+                     "--storage.tsdb.path", path("tsdb"),
+                     "--web.listen-address", "127.0.0.1:%d" % prometheus_port)
+
+say("every alert passes its test cases, and links to its own entry of the runbook")
 alerts = re.findall(r"- alert: (\w+)", rules)
 check(alerts and re.findall(r"runbook_url: \S+/runbook\.md#(\S+)", rules) ==
       [alert.lower() for alert in alerts], "each alert links to the anchor of its name")
@@ -83,7 +102,7 @@ for alert in alerts:
     check("\n### %s\n" % alert in source("node/doc/runbook.md"), "the runbook explains " + alert)
     check("- alertname: %s\n" % alert in source("tests/system/monitor/alert_cases.yml"),
           "a test case fires " + alert)
-run("promtool", "test", "rules", os.path.join(HERE, "alert_cases.yml"), within=WAIT)
+rule_tests = Program("promtool", "test", "rules", os.path.join(HERE, "alert_cases.yml"))
 
 say("an address that other machines can reach needs --insecure")
 result = run(KHO, "monitor", "--cluster", "127.0.0.1:1", "--listen", "0.0.0.0:0", expect=2)
@@ -107,12 +126,12 @@ cluster.kho("local", "down")
 check(request(local_port, "/") is None, "kho local down stops the monitor")
 
 say("a monitor that starts before the nodes reports the cluster as unavailable until they are up")
-port, prometheus_port = free_ports(2)
 notifications = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
 notifications.bind(path("notify"))
 notifications.settimeout(WAIT)
+configure("--interval 200ms --deadline 2s")
 monitor = Program(KHO, "--dir", cluster.dir, "monitor", "--listen", "127.0.0.1:%d" % port, "--json",
-                  "--interval", "200ms", "--deadline", "2s",
+                  "--config", path("monitor.conf"),
                   environment={"NOTIFY_SOCKET": path("notify"), "WATCHDOG_USEC": "60000000"})
 check([notifications.recv(64) for _ in range(2)] == [b"READY=1", b"WATCHDOG=1"],
       "systemd is notified")
@@ -120,18 +139,6 @@ wait_for_health(port, "unavailable", 503)
 check('kho_cluster_health{state="unavailable"} 1\n' in check_metrics(port), "the metrics agree")
 cluster.start("a", "b", "c")
 wait_for_health(port, "healthy", 200)
-
-# The rules are the shipped ones, but fire without delay.
-with open(path("alerts.yml"), "w", encoding="utf-8") as file:
-    file.write(re.sub(r"for: \w+", "for: 0s", rules))
-with open(path("prometheus.yml"), "w", encoding="utf-8") as file:
-    json.dump({"global": {"scrape_interval": "500ms", "evaluation_interval": "500ms"},
-               "rule_files": [path("alerts.yml")],
-               "scrape_configs": [{"job_name": "kho",
-                                   "static_configs": [{"targets": ["127.0.0.1:%d" % port]}]}]}, file)
-prometheus = Program("prometheus", "--config.file", path("prometheus.yml"), "--log.level", "error",
-                     "--storage.tsdb.path", path("tsdb"),
-                     "--web.listen-address", "127.0.0.1:%d" % prometheus_port)
 
 say("the history shows a client's writes, but not the monitor's probes")
 wait_for("a point with the latency of probes, but without load", lambda: any(
@@ -177,14 +184,21 @@ for panel in json.loads(source("client/dist/grafana-dashboard.json"))["panels"]:
         wait_for("data for " + expression, lambda: query(expression), WAIT)
 wait_for("no alerts", lambda: not firing(), WAIT)
 
-say("a reload keeps the events, and a scrape succeeds while a node hangs")
+say("a reload applies new options")
+configure("--interval 250ms --deadline 3s")
 monitor.process.send_signal(signal.SIGHUP)
+wait_for("the new interval", lambda: status(port)["interval_ms"] == 250, WAIT)
+configure("--interval never")
+monitor.process.send_signal(signal.SIGHUP)
+
+say("a scrape succeeds while a node hangs")
 hung = cluster.pid("c")
 os.kill(hung, signal.SIGSTOP)
 wait_for_health(port, "degraded", 200)
 wait_for("Prometheus sees the hung node", lambda: query('kho_node_up{node="c"} == 0'), WAIT)
 os.kill(hung, signal.SIGCONT)
 wait_for_health(port, "healthy", 200)
+check(status(port)["interval_ms"] == 250, "the invalid options were not applied")
 check(not receive(silent, 1), "a silent client is disconnected")
 
 say("killing two nodes fires the alerts for them and for the cluster")
@@ -198,7 +212,8 @@ check(events[-1][0] == "monitor_started" and
       {("node_up", "c"), ("node_down", "b"), ("health_changed", "unavailable")} <= set(events),
       "the events tell the story: %s" % events)
 
+rule_tests.wait(within=WAIT)
 prometheus.stop(within=WAIT)
 logged = {json.loads(line)["event"] for line in monitor.stop().out.splitlines()}
-check({"serving", "reloaded", "node_down", "stopped"} <= logged, "the log has them too: %s" % logged)
+check({"serving", "reloaded", "reload_failed", "node_down", "stopped"} <= logged, "the log has them too: %s" % logged)
 done()

@@ -299,7 +299,8 @@ static void test_stale(void **state)
 {
     (void)state;
     struct site site;
-    site_init(&site, 10, 100, 1000);
+    site_init(&site, 1000);
+    site_set_timing(&site, 10, 100);
     assert_response(&site, "/health", 1000, 503, "\"unknown\"");
     assert_response(&site, "/status.json", 1000, 200, "\"snapshot\":null");
     json_t *status = json_pack("{s:o}", "snapshot", cluster(0, 0));

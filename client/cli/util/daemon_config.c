@@ -1,16 +1,18 @@
-/* config.c: reads kho-repair.conf (config.h).
+/* daemon_config.c: reads kho-repair.conf and kho-monitor.conf (daemon_config.h).
  *
  * A line is empty, a comment that starts with "#" or ";", or NAME=VALUE, where the value may be in
- * quotes. KHO_CLUSTER and KHO_ETCD stand for --cluster and --etcd, and KHO_REPAIR holds further
- * arguments, separated by spaces. Any other name is an error, because a mistyped one would
- * otherwise be ignored silently. */
-#include "client/cli/repaird/config.h"
+ * quotes. KHO_CLUSTER and KHO_ETCD stand for --cluster and --etcd, and KHO_REPAIR or KHO_MONITOR,
+ * after the command, holds further arguments, separated by spaces. Any other name is an error,
+ * because a mistyped one would otherwise be ignored silently. */
+#include "client/cli/util/daemon_config.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "client/cli/util/command.h"
+#include "client/cli/util/config.h"
 #include "client/cli/util/print.h"
 
 enum { WORDS_MAX = 2 * ARGS_OPTIONS_MAX };
@@ -49,53 +51,60 @@ static char *trim(char *text)
     return text + quoted;
 }
 
-/* Appends the arguments that a line stands for. Returns NULL, or what is wrong with the line. */
-static const char *line_parse(char *line, struct words *words)
+/* Appends the arguments that a line stands for. Returns 0, -EINVAL or -E2BIG. */
+static int line_parse(char *line, const char *variable, struct words *words)
 {
     static char cluster[] = "--cluster", etcd[] = "--etcd";
     line += strspn(line, " \t\r");
     if (line[0] == '\0' || line[0] == '#' || line[0] == ';')
-        return NULL;
+        return 0;
     const char *name = trim(strsep(&line, "="));
     char *option = strcmp(name, "KHO_CLUSTER") == 0 ? cluster
                    : strcmp(name, "KHO_ETCD") == 0  ? etcd
                                                     : NULL;
-    if (line == NULL || (option == NULL && strcmp(name, "KHO_REPAIR") != 0))
-        return "expected KHO_CLUSTER=, KHO_ETCD= or KHO_REPAIR=";
+    if (line == NULL || (option == NULL && strcmp(name, variable) != 0))
+        return -EINVAL;
     char *value = trim(line);
     for (char *word; (word = strsep(&value, option != NULL ? "" : " \t")) != NULL;) {
         if (word[0] == '\0')
             continue;
         if (words->count + 2 > WORDS_MAX)
-            return "too many options";
+            return -E2BIG;
         if (option != NULL)
             words->list[words->count++] = option;
         words->list[words->count++] = word;
     }
-    return NULL;
+    return 0;
 }
 
-bool config_read(const struct args *command_line, struct repaird_config *ret_config)
+bool daemon_config_read(const struct args *command_line, struct daemon_config *ret_config)
 {
     const char *path = args_text(command_line, "config");
     struct args *args = &ret_config->args;
     struct words words = {.count = 0};
-    *ret_config = (struct repaird_config){.args = {.command = command_line->command}};
+    *ret_config = (struct daemon_config){.args = {.command = command_line->command}};
     if (path != NULL && (ret_config->text = file_read(path)) == NULL)
         return false;
-    char *rest = ret_config->text;
+    char *rest = ret_config->text, variable[32];
+    snprintf(variable, sizeof variable, "KHO_%s", args->command->words);
+    for (char *at = variable; *at != '\0'; at++)
+        *at = (char)toupper((unsigned char)*at);
     for (int number = 1; rest != NULL; number++) {
-        const char *problem = line_parse(strsep(&rest, "\n"), &words);
-        if (problem != NULL) {
-            report_message("--config %s, line %d: %s", path, number, problem);
+        int rc = line_parse(strsep(&rest, "\n"), variable, &words);
+        if (rc == -EINVAL)
+            report_message("--config %s, line %d: expected KHO_CLUSTER=, KHO_ETCD= or %s=", path,
+                           number, variable);
+        else if (rc != 0)
+            report_message("--config %s, line %d: too many options", path, number);
+        if (rc != 0)
             return false;
-        }
     }
     if (!args_parse_argv(args, words.count, words.list, 0))
         return false;
-    if (args->word_count > 1 || args->given_count + command_line->given_count > ARGS_OPTIONS_MAX) {
-        report_message("--config %s: KHO_REPAIR has too many arguments; see 'kho help repair'",
-                       path);
+    if (args->word_count > (size_t)args->command->words_max ||
+        args->given_count + command_line->given_count > ARGS_OPTIONS_MAX) {
+        report_message("--config %s: %s has too many arguments; see 'kho help %s'", path, variable,
+                       args->command->words);
         return false;
     }
     /* The last value of an option counts. */
@@ -105,24 +114,21 @@ bool config_read(const struct args *command_line, struct repaird_config *ret_con
         args->words[0] = command_line->words[0];
         args->word_count = 1;
     }
-    return true;
+    return config_load(args);
 }
 
-void config_fini(struct repaird_config *config)
+void daemon_config_fini(struct daemon_config *config)
 {
     args_fini(&config->args);
     free(config->text);
     config->text = NULL;
 }
 
-static bool is_reloadable(const char *name)
+static bool is_listed(const char *const *names, const char *name)
 {
-    static const char *const names[] = {"max-rate", "interval",  "auto-replace",
-                                        "standby",  "log-level", "json"};
-    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++)
-        if (strcmp(name, names[i]) == 0)
-            return true;
-    return false;
+    while (*names != NULL && strcmp(*names, name) != 0)
+        names++;
+    return *names != NULL;
 }
 
 static void change_print(FILE *list, const char *prefix, const char *name, const char *from,
@@ -137,7 +143,8 @@ static void change_print(FILE *list, const char *prefix, const char *name, const
         fprintf(list, " from %s to %s", from, to);
 }
 
-char *config_changes(const struct args *before, const struct args *after, bool reloadable)
+char *daemon_config_changes(const struct args *before, const struct args *after,
+                            const char *const *names, bool among)
 {
     const struct option_spec *tables[] = {before->command->options, args_globals};
     char *text = NULL;
@@ -145,10 +152,10 @@ char *config_changes(const struct args *before, const struct args *after, bool r
     FILE *list = exit_if_null(open_memstream(&text, &size));
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++)
         for (const struct option_spec *spec = tables[i]; spec->name != NULL; spec++)
-            if (is_reloadable(spec->name) == reloadable)
+            if (is_listed(names, spec->name) == among)
                 change_print(list, "--", spec->name, args_text(before, spec->name),
                              args_text(after, spec->name));
-    if (!reloadable)
+    if (!among)
         change_print(list, "the ", "collection", before->words[0], after->words[0]);
     fclose(list);
     return exit_if_null(text);

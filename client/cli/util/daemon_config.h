@@ -1,0 +1,24 @@
+/* daemon_config.h: the options of the repair daemon or the monitor, from its command line and from
+ * the file of --config. */
+#ifndef KHO_CLIENT_CLI_UTIL_DAEMON_CONFIG_H
+#define KHO_CLIENT_CLI_UTIL_DAEMON_CONFIG_H
+
+#include "client/cli/util/args.h"
+
+struct daemon_config {
+    struct args args; /* the file's options, overridden by those of the command line */
+    char *text;       /* the file's contents, which `args` points into */
+};
+
+/* Reads the file, if --config names one, and then the defaults of config_load(). `command_line`
+ * must outlive the result. Returns false after printing an error. In both cases, call
+ * daemon_config_fini() afterwards. */
+bool daemon_config_read(const struct args *command_line, struct daemon_config *ret_config);
+void daemon_config_fini(struct daemon_config *config);
+
+/* Lists the options that differ, as "--name from OLD to NEW, ...". If `among` is set, it lists
+ * those in `names`, which ends with NULL, and otherwise the rest. The caller frees the result. */
+char *daemon_config_changes(const struct args *before, const struct args *after,
+                            const char *const *names, bool among);
+
+#endif
