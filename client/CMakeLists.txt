@@ -64,7 +64,8 @@ if(KHO_CLI)
   add_executable(kho_cli ${KHO_CLI})
   set_target_properties(kho_cli PROPERTIES OUTPUT_NAME kho)
   target_link_libraries(kho_cli PRIVATE kho_flags kho_cli_formats kho_cli_page kho_static PkgConfig::UV
-    PkgConfig::INIH PkgConfig::JANSSON PkgConfig::MICROHTTPD PkgConfig::XXHASH Threads::Threads)
+    PkgConfig::CURL PkgConfig::LZ4 PkgConfig::INIH PkgConfig::JANSSON PkgConfig::MICROHTTPD
+    PkgConfig::XXHASH Threads::Threads)
   set_source_files_properties(cli/util/config.c PROPERTIES COMPILE_DEFINITIONS
     KHO_INSTALLED_CONF="${CMAKE_INSTALL_FULL_SYSCONFDIR}/kho/kho.conf")
   kho_install_conf(kho.conf)

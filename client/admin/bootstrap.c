@@ -15,7 +15,6 @@
 #include <base/address.h>
 
 #include "client/admin/bootstrap_spec.h"
-#include "client/placement/placement.h"
 #include "client/rpc/session.h"
 
 #define INIT_POLL_NS            (10 * CLIENT_MS_NS) /* how often the sessions are checked */
@@ -153,22 +152,10 @@ static int init_encode_and_install_map(struct client *client, struct cluster_ini
                                        const uint16_t *table, const uint32_t *since,
                                        struct kho_now now)
 {
-    const struct plan *plan = &init->plan;
-    struct map_parts parts = {
-        .cluster = kho_random_id(&client->random),
-        .epoch = 1,
-        .seed = kho_random_next(&client->random),
-        .changed_ms = now.wall_ms,
-        .partitions = plan->partitions,
-        .replicas = plan->replicas,
-        .write_quorum = plan->write_quorum,
-        .read_quorum = plan->read_quorum,
-        .width = plan->replicas,
-        .node_count = plan->node_count,
-        .nodes = plan->nodes,
-        .table = table,
-        .since = since,
-    };
+    struct map_parts parts = bootstrap_spec_parts(&init->plan, table, since);
+    parts.cluster = kho_random_id(&client->random);
+    parts.seed = kho_random_next(&client->random);
+    parts.changed_ms = now.wall_ms;
     init->map_len = map_size(&parts);
     /* The MAP_PUSH header stays zeroed, which tells a node to store the map only if it has none
      * yet. */
@@ -186,13 +173,7 @@ static int init_build_map(struct client *client, struct cluster_init *init, stru
     size_t table_len = (size_t)plan->partitions * plan->replicas;
     uint16_t *table = client_allocate(client, table_len * sizeof *table);
     uint32_t *since = client_allocate(client, table_len * sizeof *since);
-    int rc = -ENOMEM;
-    if (table != NULL && since != NULL) {
-        for (size_t i = 0; i < table_len; i++)
-            since[i] = 1;
-        rc = placement_balance(plan->nodes, plan->node_count, plan->partitions, plan->replicas,
-                               NULL, table);
-    }
+    int rc = table != NULL && since != NULL ? bootstrap_spec_place(plan, table, since) : -ENOMEM;
     if (rc == 0)
         rc = init_encode_and_install_map(client, init, table, since, now);
     client_release(client, table);

@@ -9,6 +9,8 @@
 
 #include <base/address.h>
 
+#include "client/placement/placement.h"
+
 struct plan_list {
     const char *next; /* the next item, or NULL after the last */
 };
@@ -270,4 +272,29 @@ void bootstrap_spec_fini(struct plan *plan)
 {
     free(plan->nodes);
     plan->nodes = NULL;
+}
+
+int bootstrap_spec_place(const struct plan *plan, uint16_t *ret_table, uint32_t *ret_since)
+{
+    for (size_t i = 0; i < (size_t)plan->partitions * plan->replicas; i++)
+        ret_since[i] = 1;
+    return placement_balance(plan->nodes, plan->node_count, plan->partitions, plan->replicas, NULL,
+                             ret_table);
+}
+
+struct map_parts bootstrap_spec_parts(const struct plan *plan, const uint16_t *table,
+                                      const uint32_t *since)
+{
+    return (struct map_parts){
+        .epoch = 1,
+        .partitions = plan->partitions,
+        .replicas = plan->replicas,
+        .write_quorum = plan->write_quorum,
+        .read_quorum = plan->read_quorum,
+        .width = plan->replicas,
+        .node_count = plan->node_count,
+        .nodes = plan->nodes,
+        .table = table,
+        .since = since,
+    };
 }

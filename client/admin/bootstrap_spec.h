@@ -28,4 +28,12 @@ void bootstrap_spec_fini(struct plan *plan);
 int bootstrap_spec_check_loopback(const struct plan *plan, uint32_t routable, char *message,
                                   size_t size);
 
+/* Fills the first map's assignment table, and the epoch since which each cell holds. Both arrays
+ * have partitions * replicas elements. Returns 0 or -ENOMEM. */
+int bootstrap_spec_place(const struct plan *plan, uint16_t *ret_table, uint32_t *ret_since);
+/* Returns the parts of the first map, which borrow from the arguments. The caller adds the cluster
+ * id, the seed and the time. */
+struct map_parts bootstrap_spec_parts(const struct plan *plan, const uint16_t *table,
+                                      const uint32_t *since);
+
 #endif

@@ -37,6 +37,7 @@ static const struct {
     {&command_monitor, NULL},
     {&command_verify, NULL},
     {&command_repair, NULL},
+    {&command_debug_bundle, NULL},
     {&command_cluster_init, "Cluster"},
     {&command_cluster_map, NULL},
     {&command_cluster_rebalance, NULL},

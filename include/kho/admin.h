@@ -616,6 +616,19 @@ typedef void (*kho_init_cb)(int status, const char *message, const void *map, si
  * machines. */
 KHO_API int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_plan *plan,
                              uint32_t deadline_ms, kho_init_cb cb, void *arg);
+/* Computes the first map that kho_cluster_init would create, without contacting any node. Its
+ * settings and placement are exact. Its ids, time and shard counts are placeholders, so it is only
+ * for kho_map_decode. `ret_map` must have room for KHO_MAP_SIZE_MAX bytes.
+ *
+ * Returns the map's length. Otherwise returns -EINVAL, KHO_EADDRESS, KHO_ETOOLARGE or -ENOMEM, and
+ * writes the cause to `ret_message`, a buffer of `message_size` bytes. */
+KHO_API int kho_cluster_preview(const struct kho_cluster_plan *plan, void *ret_map,
+                                char *ret_message, size_t message_size);
+/* Computes the share of all records, from 0 to 1, that each of `count` nodes holds once the cluster
+ * is balanced. Only a node's zone, weight and state matter, and the nodes need not be those of a
+ * map. Returns 0, -EINVAL if `replicas` is invalid or fewer nodes accept records, or -ENOMEM. */
+KHO_API int kho_node_shares(const struct kho_map_node *nodes, uint32_t count, unsigned replicas,
+                            double *ret_shares);
 
 #ifdef __cplusplus
 }

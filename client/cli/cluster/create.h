@@ -5,6 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include <jansson.h>
 #include <kho/admin.h>
 
 struct connection;
@@ -18,5 +19,12 @@ int cluster_init_at(const struct kho_cluster_plan *plan, uint32_t deadline_ms, c
 /* Moves the map authority to or from etcd and waits for the result. Returns 0, or an error code
  * after printing it. */
 int etcd_set_authority(struct connection *connection, const struct kho_set_authority *move);
+
+/* Computes the map that the plan would create, which is valid until the next call. Returns 0, or an
+ * error code after printing it. */
+int cluster_preview(const struct kho_cluster_plan *plan, struct kho_map *ret_map);
+/* Prints the zones of such a map, each node's share of the records, and the failures that the
+ * cluster would tolerate. The JSON form includes `warnings`, which is borrowed. */
+void cluster_print_preview(const struct kho_map *map, json_t *warnings, bool as_json);
 
 #endif

@@ -186,3 +186,112 @@ unsigned topology_partitions_sharing_zone(struct kho *client)
         sharing += shares_zone(&map, partition);
     return sharing;
 }
+
+/* --- Unequal zones ---------------------------------------------------------------------------- */
+
+/* A node is overloaded if it holds more than this many times its share by weight. Three zones of 4,
+ * 4 and 3 nodes exceed it, and zones of 5, 5 and 4 nodes do not. */
+#define OVERLOAD_RATIO 1.2
+
+enum { WEIGHT_DEFAULT = 100 };
+
+/* Applies a change to the members that decide the nodes' shares. `nodes` has room for one more
+ * node. Returns the new number of nodes. */
+static uint32_t predict_change(struct kho_map_node *nodes, uint32_t count,
+                               const struct kho_node_change *change)
+{
+    struct kho_map_node *node = nodes;
+    if (change->name == NULL)
+        return count;
+    while (node < nodes + count && strcmp(node->name, change->name) != 0)
+        node++;
+    if (node == nodes + count) {
+        if (change->verb != KHO_NODE_ADD)
+            return count;
+        *node = (struct kho_map_node){.weight = WEIGHT_DEFAULT};
+        snprintf(node->name, sizeof node->name, "%s", change->name);
+        snprintf(node->zone, sizeof node->zone, "%s", change->name);
+        count++;
+    }
+    if (change->verb == KHO_NODE_DRAIN || change->verb == KHO_NODE_REMOVE)
+        node->state = KHO_STATE_OUT;
+    else if (change->verb == KHO_NODE_ADD || change->verb == KHO_NODE_UNDRAIN ||
+             change->verb == KHO_NODE_REPLACE)
+        node->state = KHO_STATE_UP;
+    if (change->replacement != NULL)
+        snprintf(node->name, sizeof node->name, "%s", change->replacement);
+    if (change->zone != NULL)
+        snprintf(node->zone, sizeof node->zone, "%s", change->zone);
+    if (change->weight != 0)
+        node->weight = change->weight;
+    return count;
+}
+
+/* Returns the warning for the most overloaded node, or NULL if no node is overloaded. */
+static json_t *overload_warning(const struct kho_map_node *nodes, uint32_t count, unsigned replicas)
+{
+    struct kho_map_node *zoneless = exit_if_null(calloc(count, sizeof *zoneless));
+    double *shares = exit_if_null(calloc(count, sizeof *shares));
+    double *by_weight = exit_if_null(calloc(count, sizeof *by_weight));
+    for (uint32_t i = 0; i < count; i++)
+        zoneless[i] = (struct kho_map_node){.weight = nodes[i].weight, .state = nodes[i].state};
+    bool known = kho_node_shares(nodes, count, replicas, shares) == 0 &&
+                 kho_node_shares(zoneless, count, replicas, by_weight) == 0;
+    uint32_t most = count, least = count;
+    double highest = OVERLOAD_RATIO, lowest = OVERLOAD_RATIO;
+    for (uint32_t i = 0; known && i < count; i++) {
+        if (by_weight[i] == 0)
+            continue;
+        double ratio = shares[i] / by_weight[i];
+        if (ratio > highest) {
+            highest = ratio;
+            most = i;
+        }
+        if (ratio < lowest) {
+            lowest = ratio;
+            least = i;
+        }
+    }
+    json_t *warning = NULL;
+    if (most < count && least < count) {
+        const char *name = nodes[most].name, *zone = nodes[most].zone;
+        json_t *message = json_sprintf(
+            "The zones are unequal, so node %s holds %.0f %% of the records instead of %.0f %% and "
+            "fills up first. Add nodes to %s%s until it is as large as zone %s.",
+            name, 100 * shares[most], 100 * by_weight[most], *zone != '\0' ? "zone " : "its zone",
+            zone, nodes[least].zone);
+        warning = exit_if_null(json_pack("{s:s, s:s, s:o}", "code", "zones_unequal", "node", name,
+                                         "message", message));
+    }
+    free(zoneless);
+    free(shares);
+    free(by_weight);
+    return warning;
+}
+
+json_t *topology_map_warnings(const struct kho_map *map, const struct kho_node_change *change)
+{
+    uint32_t count = map->node_count;
+    struct kho_map_node *nodes = exit_if_null(calloc(count + 1, sizeof *nodes));
+    for (uint32_t i = 0; i < count; i++)
+        kho_map_node(map, i, &nodes[i]);
+    if (change != NULL)
+        count = predict_change(nodes, count, change);
+    json_t *warning = overload_warning(nodes, count, map->replicas);
+    free(nodes);
+    return exit_if_null(json_pack("[o*]", warning));
+}
+
+json_t *topology_warnings(struct kho *client, const struct kho_node_change *change)
+{
+    struct kho_map map;
+    return decode_map(client, &map) ? topology_map_warnings(&map, change)
+                                    : exit_if_null(json_array());
+}
+
+void topology_report_warnings(const json_t *warnings)
+{
+    for (size_t i = 0; i < json_array_size(warnings); i++)
+        print_wrapped(stderr, 0, 2, "kho: warning: %s",
+                      json_string_value(json_object_get(json_array_get(warnings, i), "message")));
+}

@@ -5,6 +5,7 @@
 
 #include <stdbool.h>
 
+#include <jansson.h>
 #include <kho/admin.h>
 
 /* Returns the addresses of all nodes as "HOST:PORT,...", for the caller to free. */
@@ -30,5 +31,16 @@ unsigned topology_zone_count(struct kho *client);
 /* Returns the number of partitions that will have two replicas in one zone after the current round
  * of rebalancing. */
 unsigned topology_partitions_sharing_zone(struct kho *client);
+
+/* Returns a list of warnings {"code", "node", "message"}, which the caller owns. It has the warning
+ * "zones_unequal" if the zones make a node hold much more than its weight calls for, once the
+ * cluster is balanced. If `change` is not NULL, it judges the nodes as that change would leave
+ * them.
+ */
+json_t *topology_map_warnings(const struct kho_map *map, const struct kho_node_change *change);
+/* Like topology_map_warnings(), for the client's map. */
+json_t *topology_warnings(struct kho *client, const struct kho_node_change *change);
+/* Prints such a list on stderr. */
+void topology_report_warnings(const json_t *warnings);
 
 #endif

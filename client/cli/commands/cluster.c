@@ -63,6 +63,32 @@ static int move_authority_to_etcd(const struct args *args, const char *addresses
     return status;
 }
 
+/* Creates the cluster and prints the result. Returns 0, or an error code after printing it. */
+static int create_cluster(const struct args *args, const struct kho_cluster_plan *plan,
+                          uint32_t deadline_ms, json_t *warnings)
+{
+    const char *addresses = plan->addresses;
+    const char *map = args_text(args, "map") != NULL ? args_text(args, "map") : "kho.map";
+    bool map_saved = false;
+    int rc = cluster_init_at(plan, deadline_ms, map, &map_saved);
+    bool created = rc == 0;
+    if (created) {
+        topology_warn_loopback_names(addresses, addresses);
+        topology_report_warnings(warnings);
+    }
+    if (rc == 0 && args_given(args, "etcd"))
+        rc = move_authority_to_etcd(args, addresses, deadline_ms);
+    if (created && args_flag(args, "json"))
+        print_json_result(json_pack("{s:s, s:o, s:O}", "addresses", addresses, "map",
+                                    map_saved ? text_json(map, strlen(map)) : json_null(),
+                                    "warnings", warnings),
+                          false);
+    else if (rc == 0)
+        printf("cluster created%s%s\nexport KHO_CLUSTER=%s\n",
+               map_saved ? "; its first map is in " : "", map_saved ? map : "", addresses);
+    return rc;
+}
+
 static int init_run(const struct args *args)
 {
     uint64_t partitions = 0, replicas = 0, write_quorum = 0, read_quorum = 0;
@@ -89,21 +115,18 @@ static int init_run(const struct args *args)
         .write_quorum = (unsigned)write_quorum,
         .read_quorum = (unsigned)read_quorum,
     };
-    const char *map = args_text(args, "map") != NULL ? args_text(args, "map") : "kho.map";
-    bool map_saved = false;
-    int rc = cluster_init_at(&plan, deadline_ms, map, &map_saved);
-    bool created = rc == 0;
-    if (created)
-        topology_warn_loopback_names(addresses, addresses);
-    if (rc == 0 && args_given(args, "etcd"))
-        rc = move_authority_to_etcd(args, addresses, deadline_ms);
-    if (created && args_flag(args, "json"))
-        print_json_result(json_pack("{s:s, s:o}", "addresses", addresses, "map",
-                                    map_saved ? text_json(map, strlen(map)) : json_null()),
-                          false);
-    else if (rc == 0)
-        printf("cluster created%s%s\nexport KHO_CLUSTER=%s\n",
-               map_saved ? "; its first map is in " : "", map_saved ? map : "", addresses);
+    struct kho_map preview;
+    int rc = cluster_preview(&plan, &preview);
+    if (rc == 0) {
+        json_t *warnings = topology_map_warnings(&preview, NULL);
+        if (args_flag(args, "plan")) {
+            cluster_print_preview(&preview, warnings, args_flag(args, "json"));
+            topology_report_warnings(warnings);
+        } else {
+            rc = create_cluster(args, &plan, deadline_ms, warnings);
+        }
+        json_decref(warnings);
+    }
     free(addresses);
     return exit_code_for_status(rc);
 }
@@ -121,6 +144,9 @@ static const struct option_spec init_options[] = {
     {"partitions", "P",
      "Number of partitions: a power of two that cannot be changed later (default: 4096)."},
     {"map", "FILE", "File for a copy of the first map (default: kho.map)."},
+    {"plan", NULL,
+     "Show the zones, each node's share of the records and the failures that the cluster would "
+     "tolerate. No node is contacted, and nothing is changed."},
     {NULL, NULL, NULL},
 };
 
@@ -134,7 +160,8 @@ const struct command command_cluster_init = {
                "The default port is 7700. Clients must be able to use the addresses as they are "
                "given, so use loopback addresses for all nodes or for none.",
     .examples = "kho cluster init 10.0.0.1 10.0.0.2 10.0.0.3\n"
-                "kho cluster init db1 db2 db3 --names a,b,c --zones rack1,rack2,rack3",
+                "kho cluster init db1 db2 db3 --names a,b,c --zones rack1,rack2,rack3\n"
+                "kho cluster init db1 db2 db3 db4 db5 --zones x,x,y,y,z --plan",
     .options = init_options,
     .words_min = 1,
     .words_max = -1,

@@ -3,6 +3,8 @@
  * A saved map can be inspected, but never restored to the cluster. That is not needed, because the
  * nodes store the map themselves, and it would undo all changes committed since the copy was saved.
  */
+#include "client/cli/commands/map.h"
+
 #include <errno.h>
 #include <string.h>
 
@@ -177,7 +179,7 @@ static json_t *partitions_json(const struct kho_map *map)
     return list;
 }
 
-static json_t *map_json(const struct kho_map *map)
+json_t *map_json(const struct kho_map *map)
 {
     char cluster[33];
     struct kho_map_node authority;

@@ -262,6 +262,17 @@ static void report_zones(struct kho *client, const struct kho_node_change *wante
             zones, zones == 1 ? "" : "s", info.replicas);
 }
 
+/* Warns if the change overloads a node, or would do so. The JSON result must have been set. */
+static void report_unequal_zones(struct kho *client, const struct kho_node_change *wanted)
+{
+    if (wanted->verb == KHO_NODE_SET_ADDRESS || wanted->verb == KHO_NODE_SET_AUTHORITY)
+        return;
+    json_t *warnings = topology_warnings(client, wanted->plan ? wanted : NULL);
+    print_flush();
+    topology_report_warnings(warnings);
+    print_json_member("warnings", warnings);
+}
+
 /* Prints the result of a change, and the new seed list if one of the user's seeds has left the map.
  * `before` lists the addresses of all nodes before the change. */
 static void report_done(const struct args *args, const struct rebalance *rebalance,
@@ -490,6 +501,8 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
         print_plan(args, &rebalance);
     else if (rc == 0)
         report_done(args, &rebalance, wanted, outcome, before);
+    if (rc == 0)
+        report_unequal_zones(rebalance.connection->client, wanted);
     if (rc == 0 && wanted->address != NULL)
         warn_loopback_name(rebalance.connection->client, wanted->address);
     if (rc == 0 && wanted->plan && wanted->verb == KHO_NODE_REMOVE &&

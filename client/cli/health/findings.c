@@ -362,6 +362,9 @@ static json_t *step_for_warning(const json_t *snapshot, const json_t *warning)
     if (member_is(warning, "code", "zones_shared"))
         return step(warning, json_string("kho cluster rebalance"),
                     "Spread the replicas over the zones.");
+    if (member_is(warning, "code", "zones_unequal"))
+        return step(warning, json_string("kho node add NAME HOST:PORT --zone ZONE"),
+                    "Add a node to the zone of node %s.", member_text(warning, "node"));
     if (member_is(warning, "code", "versions_mixed"))
         return step(warning, NULL, "Finish the upgrade, one node at a time.");
     if (member_is(warning, "code", "scrub_overdue"))
@@ -384,9 +387,11 @@ void findings_add_next(json_t *snapshot)
     json_object_set_new(snapshot, "next", next != NULL ? next : json_null());
 }
 
-void findings_add(json_t *snapshot)
+void findings_add(json_t *snapshot, json_t *map_warnings)
 {
     add_problems(snapshot);
     add_warnings(snapshot);
+    json_array_extend(json_object_get(snapshot, "warnings"), map_warnings);
+    json_decref(map_warnings);
     findings_add_next(snapshot);
 }

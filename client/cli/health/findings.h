@@ -10,8 +10,9 @@ json_t *findings_problem(const char *code, const char *node, const char *cause, 
                          ...) __attribute__((format(printf, 4, 5)));
 
 /* Completes "problems", sets "warnings" and "next", and lowers "health" if the probe has failed or
- * a rebalance is blocked. */
-void findings_add(json_t *snapshot);
+ * a rebalance is blocked. It takes ownership of `map_warnings`, the result of topology_warnings().
+ */
+void findings_add(json_t *snapshot, json_t *map_warnings);
 /* Sets "next" to the step that addresses the most urgent problem or warning, or to null. */
 void findings_add_next(json_t *snapshot);
 

@@ -20,6 +20,7 @@
 
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/cluster/peer_errors.h"
+#include "client/cli/cluster/topology.h"
 #include "client/cli/health/downtime.h"
 #include "client/cli/health/findings.h"
 #include "client/cli/health/health_report.h"
@@ -365,7 +366,7 @@ json_t *snapshot_take(struct connection *connection, const struct snapshot_optio
     json_t *live = measure_live(&collector);
     measure_stored(&collector);
     json_object_set_new(collector.snapshot, "quality", quality_json(collector.snapshot, live));
-    findings_add(collector.snapshot);
+    findings_add(collector.snapshot, topology_warnings(connection->client, NULL));
     connection->impatient = collector.hurried;
     return collector.snapshot;
 }

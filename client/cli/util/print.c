@@ -636,6 +636,13 @@ void print_json_result(json_t *json, bool pretty)
     final_report.pretty = pretty;
 }
 
+void print_json_member(const char *name, json_t *value)
+{
+    if (final_report.result != NULL)
+        json_object_set(final_report.result, name, value);
+    json_decref(value);
+}
+
 void print_set_json_stream(FILE *file)
 {
     final_report.stream = file;

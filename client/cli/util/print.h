@@ -136,6 +136,8 @@ void table_print(const struct table *table);
 /* Sets the command's JSON result, an object of which it takes ownership. print_finish() adds "code"
  * and prints it, indented if `pretty` is set. */
 void print_json_result(json_t *json, bool pretty);
+/* Adds a member to the JSON result, if the command has set one. Takes ownership of `value`. */
+void print_json_member(const char *name, json_t *value);
 /* Prints the object of one record immediately, on one line. Takes ownership of it. */
 void print_json_line(json_t *json);
 /* Selects the stream on which print_finish() prints JSON. With NULL, the default, it prints none.
