@@ -70,6 +70,14 @@ for listen, wanted in (("# listen = a", "127.0.0.1:7700 "), ("listen = 127.0.0.9
 write("node/kho-node.conf", "listen = 0.0.0.0:%d\n" % production.port("a"))
 check("production" in kho("collection", "ls", KHO_CONFIG=shipped).text, "a wildcard address")
 
+# The repair daemon merges in a file of its own, and keeps the other sources when it does.
+for environment in (dict(KHO_CONFIG=shipped), dict(KHO_CLUSTER=seed)):
+    daemon = Program(KHO, "repair", "--watch", "--json", "--config", write("repair.conf", ""),
+                     environment=environment)
+    check(any(b'"watching"' in line for line in daemon.process.stdout),
+          "the daemon finds the cluster through %s" % environment)
+    daemon.stop()
+
 # A trial on that node stays with its own cluster, and does not use the file's etcd options.
 conf = write("production.conf", "cluster = %s\netcd = 127.0.0.1:1\netcd-password-file = none\n" % seed)
 os.mkdir(path("kho-local"))
