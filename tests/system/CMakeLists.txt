@@ -28,6 +28,10 @@ target_link_libraries(kho-history-check PRIVATE kho_flags system_history kho_sim
 add_library(clock_shift SHARED lib/clock_shift.c)
 target_compile_options(clock_shift PRIVATE -Wall -Wextra -Werror)
 target_compile_definitions(clock_shift PRIVATE _GNU_SOURCE)
+# Makes a shard spin or sleep, in the same way.
+add_library(shard_hang SHARED lib/shard_hang.c)
+target_compile_options(shard_hang PRIVATE -Wall -Wextra -Werror)
+target_compile_definitions(shard_hang PRIVATE _GNU_SOURCE)
 set(KHO_SYSTEM_SECONDS 300) # the harness fails a test shortly before this timeout
 file(GLOB_RECURSE KHO_SYSTEM_TESTS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *_test.py)
 foreach(script ${KHO_SYSTEM_TESTS})

@@ -37,6 +37,35 @@ static void keeps_all(void **state)
     check_all(rig, &model);
 }
 
+/* A running store can enable compaction. If it is disabled in the middle of a segment, that segment
+ * is finished, the memory is released, and no other segment is begun. */
+static void rate_changes(void **state)
+{
+    struct rig *rig = *state;
+    struct model model = {0};
+    rig_ready(rig);
+    fill(rig, &model, 24);
+    const struct compaction *compaction = &rig->store->compaction;
+    rig_pass(rig, 100000); /* A high recent rate of writes would lift the throttle. */
+    store_tune(rig->store, &(struct shard_tuning){.compact_rate = 1u << 20});
+    for (uint32_t i = 0; compaction->next_ns <= rig->now.mono_ns; i++) {
+        assert_true(i < 1000);
+        rig_pass(rig, 20);
+    }
+    uint64_t begun = compaction->started_count;
+    assert_true(compaction->segments < begun);
+    store_tune(rig->store, &(struct shard_tuning){.compact_rate = 0});
+    fill(rig, &model, 24);
+    settle(rig);
+    assert_int_equal(compaction->started_count, begun);
+    assert_int_equal(compaction->segments, begun);
+    assert_null(compaction->memory);
+    store_tune(rig->store, &(struct shard_tuning){.compact_rate = 1u << 30});
+    settle(rig);
+    assert_true(compaction->segments > begun);
+    check_all(rig, &model);
+}
+
 /* Under continuous writes the log stays close to the size of the live data, and segment slots and
  * file handles are reused. */
 static void keeps_up(void **state)
@@ -846,6 +875,7 @@ int main(void)
         COMPACT_TEST(padding_stays_dead),
         COMPACT_TEST(unread_at_a_start),
         COMPACT_TEST(keeps_up),
+        COMPACT_TEST(rate_changes),
         COMPACT_TEST(recycling_crashes),
         COMPACT_TEST(looks_in_time),
         COMPACT_TEST(compressed),

@@ -226,17 +226,28 @@ static void transient_failure(void **state)
     assert_int_equal(readable(rig), KEYS);
 }
 
+/* A running store can disable the scrub and enable it again. */
+static void period_changes(void **state)
+{
+    struct rig *rig = *state;
+    uint64_t bytes = rig->store->scrub.bytes;
+    store_tune(rig->store, &(struct shard_tuning){.scrub_ms = 0});
+    pass(rig);
+    assert_int_equal(rig->store->scrub.bytes, bytes);
+    store_tune(rig->store, &(struct shard_tuning){.scrub_ms = PASS_MS});
+    pass(rig);
+    pass(rig);
+    assert_true(rig->store->scrub.bytes >= bytes + (uint64_t)KEYS * LEN);
+}
+
 int main(void)
 {
 #define SCRUB_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
-        SCRUB_TEST(reads_all),
-        SCRUB_TEST(body),
-        SCRUB_TEST(corrupt_commit_header),
-        SCRUB_TEST(unsealed),
-        SCRUB_TEST(clock_goes_back),
-        SCRUB_TEST(failed_write),
-        SCRUB_TEST(transient_failure),
+        SCRUB_TEST(reads_all),    SCRUB_TEST(period_changes),
+        SCRUB_TEST(body),         SCRUB_TEST(corrupt_commit_header),
+        SCRUB_TEST(unsealed),     SCRUB_TEST(clock_goes_back),
+        SCRUB_TEST(failed_write), SCRUB_TEST(transient_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

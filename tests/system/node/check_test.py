@@ -1,0 +1,105 @@
+"""`kho-node check` works before init, after it and beside a running node, changes nothing, and
+names each problem with its remedy."""
+
+import os
+import socket
+
+from harness import NODE, Node, check, done, path, run, say
+
+NAMES = ["configuration", "address", "kernel", "io_uring", "directory", "ownership", "file_system",
+         "disk_space", "direct_io", "sync_latency", "memory", "locked_memory", "open_files", "clock"]
+LISTEN = ("--listen", "127.0.0.1:0")
+
+
+def results(*args, expect=0, prefix=()):
+    document = run(*prefix, NODE, "check", *LISTEN, *args, "--json", expect=expect).json()
+    check(document["code"] == ("OK" if expect == 0 else "EFAILED"), "the code: %s" % document)
+    return {line["name"]: (line["result"], line["message"]) for line in document["checks"]}
+
+
+def finds(name, result, text, *args, prefix=()):
+    found = results(*args, expect=1 if result == "failure" else 0, prefix=prefix)
+    check(found[name][0] == result and text in found[name][1],
+          "%s is %s, with '%s': %s" % (name, result, text, found))
+    return found
+
+
+def tree(top):
+    """Returns every path below `top` with its time of last change."""
+    paths = [os.path.join(directory, name) for directory, _, files in os.walk(top)
+             for name in files + ["."]]
+    return {one: os.stat(one).st_mtime_ns for one in paths}
+
+
+def write(name, text):
+    with open(path(name), "w") as file:
+        file.write(text)
+    return path(name)
+
+
+say("before init")
+os.makedirs(path("new", "empty", "shard-000"))  # as an interrupted init leaves it
+unchanged = tree(path("new"))
+found = finds("directory", "warning", "kho-node init", path("new", "absent"))
+check(list(found) == NAMES, "every check runs: %s" % found)
+check("median" in found["sync_latency"][1], "the latency is measured: %s" % found)
+finds("directory", "warning", "is empty", path("new", "empty"))
+finds("directory", "failure", "not empty", path("new"))
+finds("directory", "failure", "mount its disk", path("new", "no-parent", "data"))
+check(tree(path("new")) == unchanged, "nothing was created or removed")
+
+say("after init")
+node = Node("one", shards=2)
+unchanged = tree(node.data)
+check(list(finds("directory", "ok", "2 shards; no node", node.data)) == NAMES, "every check runs")
+lines = run(NODE, "check", node.data, *LISTEN).text.splitlines()
+check(all(len(line) <= 80 or node.data in line for line in lines) and
+      any(line.split()[:2] == ["ok", "io_uring"] for line in lines) and
+      lines[-1].startswith("0 failures"), "the text is readable: %s" % lines)
+check(tree(node.data) == unchanged, "the data directory is unchanged")
+
+say("limits")
+found = finds("memory", "warning", "lower --memory", node.data, "--memory", "16T", "--reserve", "16T")
+check("enlarge the volume" in found["disk_space"][1], "the volume is too small: %s" % found)
+unprivileged = ("setpriv", "--bounding-set=-ipc_lock") if os.geteuid() == 0 else ()
+found = finds("open_files", "warning", "ulimit -n", node.data,
+              prefix=("prlimit", "--nofile=500", "--memlock=4194304", *unprivileged))
+check(found["locked_memory"][0] == "warning", "too little memory can be locked: %s" % found)
+
+say("the configuration")
+good = write("good.conf", "data = %s\n" % node.data)
+finds("directory", "ok", node.data, "--config", good)
+finds("configuration", "warning", "another data directory", path("other"), "--config", good)
+bad = write("bad.conf", "memroy = 1G\n")
+check(list(finds("configuration", "failure", "line 1", node.data, "--config", bad)) == NAMES,
+      "the other checks run although the file is invalid")
+finds("configuration", "failure", "144 MiB", node.data, "--memory", "100M")
+check(list(results("--config-only", "--config", good)) == ["configuration"], "--config-only")
+results("--config-only", "--config", bad, expect=1)
+finds("address", "failure", "--insecure", node.data, "--listen", "0.0.0.0:0")
+with socket.create_server(("127.0.0.1", 0)) as taken:
+    finds("address", "failure", "in use", node.data, "--listen", "127.0.0.1:%d" % taken.getsockname()[1])
+check(run(NODE, "check", "--json", expect=2).json()["code"] == "EUSAGE", "DIR is required")
+
+say("ownership and missing shards")
+os.chmod(node.data, 0o755)
+finds("ownership", "warning", "chmod 700", node.data)
+os.chmod(node.data, 0o700)
+shard = os.path.join(node.data, "shard-001")
+if os.geteuid() == 0:
+    os.chown(shard, 12345, 12345)
+    finds("ownership", "failure", "shard-001", node.data)
+    os.chown(shard, 0, 0)
+os.rename(shard, path("away"))
+finds("directory", "failure", "mount its disk", node.data)
+os.rename(path("away"), shard)
+
+say("beside a running node")
+node.start()
+found = finds("directory", "ok", "pid %d" % node.process.pid, node.data,
+              "--listen", "127.0.0.1:%d" % node.port)
+check(list(found) == NAMES, "every check runs: %s" % found)
+node.process.terminate()
+check(node.wait() == 0, "the node was not disturbed")
+finds("directory", "ok", "no node is running", node.data)
+done()

@@ -1,0 +1,153 @@
+/* map_changes_test.c: the node's log names every difference between two cluster maps. */
+#include "node/base/map_changes.h"
+#include "tests/lib/unit.h"
+
+enum { NODES_MAX = 60 };
+
+struct example {
+    struct map_node nodes[NODES_MAX];
+    struct map_collection collections[2];
+    struct map_parts parts;
+    uint8_t bytes[16384];
+    struct map map;
+};
+
+static struct example before, after;
+
+/* Fills in a map of the nodes n0 to n2, with one partition on n0 and two collections. */
+static void example_init(struct example *e, uint64_t epoch)
+{
+    static const uint16_t table[] = {0};
+    static const uint32_t since[] = {1};
+    memset(e, 0, sizeof *e);
+    for (uint32_t i = 0; i < NODES_MAX; i++) {
+        e->nodes[i] = (struct map_node){.incarnation = {{(uint8_t)(i + 1)}},
+                                        .address = "10.0.0.1",
+                                        .port = (uint16_t)(7700 + i),
+                                        .shards = 1,
+                                        .weight = 100,
+                                        .zone = "hue",
+                                        .state = MAP_NODE_UP,
+                                        .since = 1};
+        snprintf(e->nodes[i].name, sizeof e->nodes[i].name, "n%u", i);
+    }
+    e->collections[0] =
+        (struct map_collection){.name = "notes", .id = 1, .separator = 0xFFFF, .since = 1};
+    e->collections[1] =
+        (struct map_collection){.name = "drafts", .id = 2, .separator = 0xFFFF, .since = 2};
+    e->parts = (struct map_parts){.cluster = {{1}},
+                                  .epoch = epoch,
+                                  .partitions = 1,
+                                  .replicas = 1,
+                                  .write_quorum = 1,
+                                  .read_quorum = 1,
+                                  .width = 1,
+                                  .node_count = 3,
+                                  .collection_count = 2,
+                                  .nodes = e->nodes,
+                                  .collections = e->collections,
+                                  .table = table,
+                                  .since = since};
+}
+
+static const struct map *encoded(struct example *e)
+{
+    assert_true(map_size(&e->parts) <= sizeof e->bytes);
+    map_encode(&e->parts, e->bytes);
+    assert_int_equal(map_decode(e->bytes, map_size(&e->parts), &e->map), 0);
+    return &e->map;
+}
+
+static int reset(void **state)
+{
+    (void)state;
+    example_init(&before, 10);
+    example_init(&after, 11);
+    return 0;
+}
+
+/* Checks the description, and makes the two maps equal again. */
+static void expect(const char *expected)
+{
+    char text[MAP_CHANGES_TEXT_SIZE];
+    map_changes_describe(encoded(&before), encoded(&after), text);
+    assert_string_equal(text, expected);
+    reset(NULL);
+}
+
+/* Nodes are matched by name, whatever their index. */
+static void nodes(void **state)
+{
+    (void)state;
+    expect("nodes and collections are unchanged");
+    after.nodes[1] = after.nodes[2];
+    after.nodes[2] = after.nodes[3];
+    after.nodes[2].state = MAP_NODE_JOINING;
+    expect("node n3 added at 10.0.0.1:7703 in zone 'hue' (joining); node n1 removed");
+    after.nodes[1].state = MAP_NODE_DRAINING;
+    after.nodes[2].port = 7800;
+    expect("node n1 is now draining (was up); node n2 moved from 10.0.0.1:7702 to 10.0.0.1:7800");
+    after.nodes[0].incarnation.bytes[1] = 1;
+    after.nodes[1].weight = 50;
+    snprintf(after.nodes[2].zone, sizeof after.nodes[2].zone, "hcm");
+    expect("node n0 has a new data directory; node n1 has weight 50 (was 100); node n2 moved from "
+           "zone 'hue' to 'hcm'");
+}
+
+/* Collections are matched by id, so a new one of the same name is not mistaken for the old one. */
+static void collections(void **state)
+{
+    (void)state;
+    after.parts.collection_count = 1;
+    expect("collection 'drafts' dropped");
+    after.collections[1].id = 11;
+    after.collections[1].since = 11;
+    expect("collection 'drafts' dropped; collection 'drafts' created");
+    snprintf(after.collections[0].name, sizeof after.collections[0].name, "memos");
+    expect("collection 'notes' renamed to 'memos'");
+}
+
+/* Changes of the authority, of rebalancing and of the watermark are named. */
+static void cluster(void **state)
+{
+    static const uint8_t row[] = {0, 0, 0, 0, 1, 0, 1, 0, 0, 0}; /* partition 0 was on n1 */
+    (void)state;
+    after.parts.authority = 2;
+    expect("the map authority is now node n2 (was node n0)");
+    after.parts.etcd_id = 5;
+    after.parts.etcd_since = 11;
+    expect("the map authority is now etcd (was node n0)");
+    after.parts.previous = row;
+    after.parts.previous_count = 1;
+    expect("rebalancing of 1 partition started");
+    before.parts.previous = row;
+    before.parts.previous_count = 1;
+    after.parts.watermark = 7;
+    expect("rebalancing ended; the purge watermark rose");
+}
+
+/* The changes that do not fit in a line are counted. */
+static void too_many(void **state)
+{
+    char text[MAP_CHANGES_TEXT_SIZE], tail[40];
+    uint32_t named = 0;
+    (void)state;
+    after.parts.node_count = NODES_MAX;
+    map_changes_describe(encoded(&before), encoded(&after), text);
+    for (const char *at = text; (at = strstr(at, " added ")) != NULL; at++)
+        named++;
+    snprintf(tail, sizeof tail, "; and %u more changes", NODES_MAX - 3 - named);
+    assert_true(named >= 10);
+    assert_string_equal(text + strlen(text) - strlen(tail), tail);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(nodes, reset),
+        cmocka_unit_test_setup(collections, reset),
+        cmocka_unit_test_setup(cluster, reset),
+        cmocka_unit_test_setup(too_many, reset),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
