@@ -7,7 +7,8 @@ import socket
 from harness import NODE, Node, check, done, path, run, say
 
 NAMES = ["configuration", "address", "kernel", "io_uring", "directory", "ownership", "file_system",
-         "disk_space", "direct_io", "sync_latency", "memory", "locked_memory", "open_files", "clock"]
+         "disk_space", "direct_io", "sync_latency", "memory", "locked_memory", "open_files",
+         "clock"]
 LISTEN = ("--listen", "127.0.0.1:0")
 
 
@@ -59,7 +60,8 @@ check(all(len(line) <= 80 or node.data in line for line in lines) and
 check(tree(node.data) == unchanged, "the data directory is unchanged")
 
 say("limits")
-found = finds("memory", "warning", "lower --memory", node.data, "--memory", "16T", "--reserve", "16T")
+found = finds("memory", "warning", "lower --memory", node.data,
+              "--memory", "16T", "--reserve", "16T")
 check("enlarge the volume" in found["disk_space"][1], "the volume is too small: %s" % found)
 unprivileged = ("setpriv", "--bounding-set=-ipc_lock") if os.geteuid() == 0 else ()
 found = finds("open_files", "warning", "ulimit -n", node.data,
@@ -78,7 +80,8 @@ check(list(results("--config-only", "--config", good)) == ["configuration"], "--
 results("--config-only", "--config", bad, expect=1)
 finds("address", "failure", "--insecure", node.data, "--listen", "0.0.0.0:0")
 with socket.create_server(("127.0.0.1", 0)) as taken:
-    finds("address", "failure", "in use", node.data, "--listen", "127.0.0.1:%d" % taken.getsockname()[1])
+    finds("address", "failure", "in use", node.data,
+          "--listen", "127.0.0.1:%d" % taken.getsockname()[1])
 check(run(NODE, "check", "--json", expect=2).json()["code"] == "EUSAGE", "DIR is required")
 
 say("ownership and missing shards")

@@ -57,12 +57,12 @@ def put(expect):
 say("the version and map changes")
 manager = Manager("node.notify")
 write("node.conf", "")
-node = Member("a", "127.0.0.1:%d" % free_ports(1)[0], shards=2,
-              options=("--config", path("node.conf"), "--scrub-days", "3"),
-              environment={"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libshard_hang.so"),
-                           "KHO_HANG_SPIN": path("spin"), "KHO_HANG_SLEEP": path("sleep"),
-                           "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0",
-                           **manager.environment})
+environment = {"LD_PRELOAD": os.path.join(os.path.dirname(BIN), "lib", "libshard_hang.so"),
+               "KHO_HANG_SPIN": path("spin"), "KHO_HANG_SLEEP": path("sleep"),
+               "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0",
+               **manager.environment}
+node = Member("a", "127.0.0.1:%d" % free_ports(1)[0], shards=2, environment=environment,
+              options=("--config", path("node.conf"), "--scrub-days", "3"))
 members = Members([node], collection="drafts")
 check(" info kho-node 0." in node.log().splitlines()[0], "the first line has the version")
 members.kho("collection", "rename", "drafts", "records")
@@ -73,7 +73,8 @@ say("the node reloads its configuration")
 put(0)
 reload_node("reserve = 16T\nmemory = 2G\nscrub-days = 5\n",
             "warning restart the node to change memory from 1.0 GiB to 2.0 GiB\n")
-check("changed reserve from 1.0 GiB to 16.0 TiB\n" in node.log(), "the command line still overrides the file")
+check("changed reserve from 1.0 GiB to 16.0 TiB\n" in node.log(),
+      "the command line still overrides the file")
 wait_for("both shards to apply the reserve", lambda: node.log().count("full to its reserve") == 2)
 reload_node("reserve = 1M\nlog-level = loud\n", "old settings stay in effect")
 check(members.kho("put", "records", "key", "value", "--json", expect=None).json()["code"] ==
@@ -88,11 +89,13 @@ say("the repair daemon reloads its configuration")
 missing = run(KHO, "repair", "--watch", "--config", path("repair.conf"), expect=2)
 check("repair.conf: No such file" in missing.text, "a missing file is an error: %s" % missing)
 daemon_manager = Manager("repair.notify")
-write("repair.conf", "# a comment\nKHO_CLUSTER=%s\nKHO_REPAIR=\"--json --interval 7s\"\n" % members.cluster)
+write("repair.conf", "# a comment\nKHO_REPAIR=\"--json --interval 7s\"\n")
+write("kho.conf", "cluster = %s\n" % members.cluster)
 with open(path("daemon.log"), "wb") as output:
     daemon = subprocess.Popen([KHO, "repair", "--watch", "--config", path("repair.conf")],
                               stdin=subprocess.DEVNULL, stdout=output,
-                              env=dict(os.environ, **daemon_manager.environment))
+                              env=dict(os.environ, KHO_CONFIG=path("kho.conf"),
+                                       **daemon_manager.environment))
 cleanups.append(daemon.kill)
 
 
@@ -104,7 +107,7 @@ def await_event(name):
     return wait_for("the daemon to log " + name, messages, 90)[0]
 
 
-check("every 7.0 s" in await_event("watching"), "the file's options are used")
+check("every 7.0 s" in await_event("watching"), "the options of both files are used")
 write("repair.conf", "KHO_CLUSTER=127.0.0.1:1\nKHO_REPAIR=--json --interval 1s --max-rate 1M\n")
 daemon.send_signal(signal.SIGHUP)
 check(await_event("reloaded").endswith("--max-rate from unset to 1M, --interval from 7s to 1s"),
