@@ -43,6 +43,7 @@ struct etcd_request {
     int member;
     int error;         /* why the request failed to start, or 0 */
     bool end_reported; /* for a WATCH: the final report was delivered */
+    char message[CURL_ERROR_SIZE]; /* libcurl's description of a failure */
 };
 
 struct etcd_poll {
@@ -334,6 +335,9 @@ static bool set_options(struct etcd_request *request)
            curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_bytes) == CURLE_OK &&
            curl_easy_setopt(easy, CURLOPT_WRITEDATA, request) == CURLE_OK &&
            curl_easy_setopt(easy, CURLOPT_PRIVATE, request) == CURLE_OK &&
+           curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, request->message) == CURLE_OK &&
+           /* With HTTP/2, libcurl does not report the TLS alert that status_of() looks for. */
+           curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1) == CURLE_OK &&
            curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
            /* Without this, ending a request blocks the loop while a name server does not
             * respond. */
@@ -459,7 +463,7 @@ static void handle_response(struct etcd_request *request, long http)
     free(value);
 }
 
-static int status_of(CURLcode code)
+static int status_of(const struct etcd_request *request, CURLcode code)
 {
     switch (code) {
     case CURLE_OK:
@@ -472,13 +476,22 @@ static int status_of(CURLcode code)
     case CURLE_SSL_CIPHER:
     case CURLE_SSL_CONNECT_ERROR:
         return KHO_EETCDTLS;
+    case CURLE_SEND_ERROR:
+    case CURLE_RECV_ERROR:
+        /* In TLS 1.3 the server rejects a client's certificate, or its absence, only after the
+         * client has finished the handshake. Only the message tells that from a lost connection. */
+        return strstr(request->message, "alert") != NULL &&
+                       (strstr(request->message, "certificate") != NULL ||
+                        strstr(request->message, "unknown ca") != NULL)
+                   ? KHO_EETCDTLS
+                   : KHO_EETCDUNREACHABLE;
     default:
         return KHO_EETCDUNREACHABLE;
     }
 }
 
 /* Returns why a transfer failed, in more detail than the status that the core acts on. */
-static int cause_of(CURL *easy, CURLcode code)
+static int cause_of(const struct etcd_request *request, CURLcode code)
 {
     long error = 0;
     if (code == CURLE_COULDNT_RESOLVE_HOST)
@@ -486,20 +499,20 @@ static int cause_of(CURL *easy, CURLcode code)
     if (code == CURLE_OPERATION_TIMEDOUT)
         return -ETIMEDOUT;
     if (code == CURLE_COULDNT_CONNECT &&
-        curl_easy_getinfo(easy, CURLINFO_OS_ERRNO, &error) == CURLE_OK && error > 0)
+        curl_easy_getinfo(request->easy, CURLINFO_OS_ERRNO, &error) == CURLE_OK && error > 0)
         return (int)-error;
-    return status_of(code);
+    return status_of(request, code);
 }
 
 static void finish(struct etcd_request *request, CURLcode code)
 {
     struct etcd *etcd = request->etcd;
-    int status = request->error != 0 ? request->error : status_of(code);
+    int status = request->error != 0 ? request->error : status_of(request, code);
     long http = 0;
     if (request->easy != NULL)
         curl_easy_getinfo(request->easy, CURLINFO_RESPONSE_CODE, &http);
     if (request->easy != NULL && !request->end_reported)
-        etcd->causes[request->member] = cause_of(request->easy, code);
+        etcd->causes[request->member] = cause_of(request, code);
     if (status != 0 && request->member == etcd->member)
         etcd->member = (etcd->member + 1) % etcd->member_count;
     if (request->op == NULL)

@@ -454,7 +454,13 @@ enum kho_node_verb {
     KHO_NODE_DRAIN,   /* move all partitions off `name`, which keeps serving meanwhile */
     KHO_NODE_UNDRAIN, /* assign partitions to `name` again */
     /* Replace `name`, which may be permanently lost, with the new node `replacement` at
-     * `address`. */
+     * `address`.
+     *
+     * If both names are equal, no partition moves, and `zone` and `weight` must not be set. The
+     * change records the address and readmits the node; run kho_repair next to fill it. The old
+     * data directory is refused from then on. The result counts the partitions that the node still
+     * lacks, and those are at risk that too few other replicas can restore. If the node was the
+     * map authority and keeps its address, another node becomes the authority. */
     KHO_NODE_REPLACE,
     KHO_NODE_REMOVE,        /* remove `name`, which holds no partitions, from the map */
     KHO_NODE_SET,           /* set the `weight` and `zone` of `name` */
@@ -508,7 +514,9 @@ typedef void (*kho_node_change_cb)(struct kho *client, int status,
  * - -EINVAL: a name, address, zone or weight is invalid; SET_AUTHORITY names a joining or draining
  *   node; or fewer nodes would remain than a record has replicas.
  * - -EBUSY: REMOVE names a node that still holds partitions, or SET_ADDRESS names a new data
- *   directory while the node still responds at its old address.
+ *   directory while the node still responds at its old address. The errors of SET_ADDRESS also
+ *   apply to a REPLACE that keeps the name.
+ * - KHO_EOVERLAP: a REPLACE keeps the name and changes the address, but partitions are at risk.
  * - KHO_EREBALANCING: the round of another change is in progress; run kho_repair.
  * - A `cause` of struct kho_peer_error: no node responds at the address.
  * - KHO_EADDRESS: the address cannot work from other machines.

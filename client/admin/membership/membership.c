@@ -5,7 +5,7 @@
  * - For add, replace and set-address, it connects to the given address. The node's HELLO reports
  *   its incarnation and shard count.
  * - For a dry run (`dry_run`), it collects the digests of all nodes to estimate how many bytes
- *   would move.
+ *   would move. A replacement that keeps the name also needs them (membership_rebuild.c).
  * - It has the map authority commit the new map, and pushes the map to all nodes. A dry run only
  *   computes the map.
  *
@@ -18,6 +18,7 @@
 
 #include "client/admin/membership/locate.h"
 #include "client/admin/membership/membership_edit.h"
+#include "client/admin/membership/membership_rebuild.h"
 
 #define MEMBER_PAUSE_NS (100 * CLIENT_MS_NS)
 
@@ -110,6 +111,8 @@ static void member_digests_ready(struct client *client, struct digest_set *diges
         return;
     }
     member->has_digests = status == 0;
+    if (status == 0 && member->rebuilds)
+        member_rebuild_plan(client, member);
     if (status != 0)
         member_end(client, member, status, now);
     else
@@ -119,7 +122,7 @@ static void member_digests_ready(struct client *client, struct digest_set *diges
 /* Continues the call once the node at the new address, if there is one, has been identified. */
 static void member_continue(struct client *client, struct member *member, struct kho_now now)
 {
-    if (!member->dry_run) {
+    if (!member->dry_run && !member->rebuilds) {
         member_start_update(client, member, now);
         return;
     }
@@ -198,7 +201,8 @@ static void member_contact(struct client *client, struct member *member, struct 
 static void member_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct member *member = member_of(base);
-    if (member->verb == KHO_NODE_REPLACE && map_node_by_name(&client->map, member->name) < 0) {
+    bool replaces = member->verb == KHO_NODE_REPLACE || member->rebuilds;
+    if (replaces && map_node_by_name(&client->map, member->name) < 0) {
         member_end(client, member, -ENOENT, now);
         return;
     }
@@ -266,7 +270,11 @@ static int member_copy_arguments(struct member *member, const struct kho_node_ch
         memcpy(member->address, address.host, sizeof member->address);
         member->port = address.port;
     }
-    member->verb = change->verb;
+    member->rebuilds =
+        change->verb == KHO_NODE_REPLACE && strcmp(member->name, member->replacement) == 0;
+    if (member->rebuilds && (change->zone != NULL || change->weight != 0))
+        return -EINVAL;
+    member->verb = member->rebuilds ? KHO_NODE_SET_ADDRESS : change->verb;
     member->weight = change->weight;
     member->force = change->force != 0;
     member->dry_run = change->plan != 0;

@@ -24,6 +24,7 @@
 #include <stdio.h>
 
 #include "client/admin/membership/membership_address.h"
+#include "client/admin/membership/membership_rebuild.h"
 #include "client/base/quorum.h"
 #include "client/placement/placement.h"
 
@@ -165,8 +166,6 @@ static int member_edit_nodes(struct member *member, struct map_update_parts *par
         node->state = node->state == MAP_NODE_DRAINING ? MAP_NODE_UP : node->state;
         return 0;
     case KHO_NODE_REPLACE:
-        if (strcmp(member->name, member->replacement) == 0)
-            return -EEXIST;
         node->state = MAP_NODE_DRAINING;
         return member_add(member, parts, member->replacement,
                           member->weight != 0 ? member->weight : node->weight,
@@ -494,7 +493,7 @@ static int member_check_old_address(struct client *client, const struct member *
 }
 
 /* Checks a requested change of the map authority, and selects a new authority if the current one is
- * draining. */
+ * draining or has lost its data directory. */
 static int member_edit_authority(struct client *client, struct member *member,
                                  struct map_update_parts *parts, struct kho_now now)
 {
@@ -516,7 +515,11 @@ static int member_edit_authority(struct client *client, struct member *member,
             (session != NULL && session_unavailable(client, session, now)))
             member->change.lost_authority = client->map.authority;
     }
-    if (parts->nodes[parts->parts.authority].state == MAP_NODE_UP)
+    bool lost = member->rebuilds && member_rebuild_lost_authority(client, member);
+    if (lost)
+        member->change.lost_authority = client->map.authority;
+    if (parts->nodes[parts->parts.authority].state == MAP_NODE_UP &&
+        (!lost || parts->parts.node_count == 1))
         return 0;
     int authority = member_new_authority(client, parts, now);
     bool some_node_up = false;
@@ -586,6 +589,8 @@ int member_edit(struct client *client, struct map_update *change, struct map_upd
         rc = member_check_old_address(client, member, member->change.now);
     if (rc == 0 && member->identified)
         rc = member_address_check(client, member, member->change.now);
+    if (rc == 0 && member->rebuilds)
+        rc = member_rebuild_check(client, member, parts);
     if (rc == 0 && !rolls_back && !no_data_moves && member->verb != KHO_NODE_REMOVE)
         rc = member_edit_placement(client, member, parts);
     if (rc == 0 && rolls_back)

@@ -14,6 +14,10 @@ struct member {
     uint16_t port;
     bool has_zone, force, dry_run;
     uint32_t weight, partitions_max;
+    /* Set for a replacement that keeps the name. `verb` is then KHO_NODE_SET_ADDRESS, and
+     * `rebuild_plan` describes what a repair must copy to the node (membership_rebuild.h). */
+    bool rebuilds;
+    struct kho_node_change_result rebuild_plan;
     /* The ad hoc connection to the new address. If the node there is the map authority, the
      * connection stays open until the call ends. `identified` is set once that node's HELLO is in
      * `hello`. */

@@ -52,6 +52,27 @@ const char *peers_describe_error(int cause)
     }
 }
 
+/* Returns the remedy for a node that responds but is refused, or NULL for any other peer. */
+static const char *refused_remedy(const struct kho_peer_error *peer, struct remedy_text *text)
+{
+    if (peer->kind != KHO_PEER_NODE || peer->cause != KHO_EINCARNATION)
+        return NULL;
+    snprintf(text->text, sizeof text->text,
+             "if node %s was reinitialised, run 'kho node readmit %s' and then 'kho repair'",
+             peer->name, peer->name);
+    return text->text;
+}
+
+const char *peers_remedy(struct kho *client, const char *otherwise, struct remedy_text *text)
+{
+    struct peers peers = peers_get(client);
+    const char *remedy = NULL;
+    for (size_t i = 0; i < peers.count && remedy == NULL; i++)
+        remedy = refused_remedy(&peers.errors[i], text);
+    free(peers.errors);
+    return remedy != NULL ? remedy : otherwise;
+}
+
 void peers_report_moved(const struct peers *peers)
 {
     size_t moved = 0;
@@ -127,7 +148,12 @@ static void report_saved_errors(const struct peers *located)
             peer->kind == KHO_PEER_NODE ? peers_find(located, peer->name) : NULL;
         if ((found != NULL && found->found_at[0] != '\0') || lines++ >= LINES_MAX)
             continue;
-        if (peer->kind == KHO_PEER_NODE)
+        struct remedy_text remedy;
+        if (refused_remedy(peer, &remedy) != NULL)
+            report_message(
+                "node %s (%s): its data directory is not the one that the cluster map names; %s",
+                peer->name, peer->address, remedy.text);
+        else if (peer->kind == KHO_PEER_NODE)
             report_message("node %s (%s): %s", peer->name, peer->address,
                            peers_describe_error(peer->cause));
         else

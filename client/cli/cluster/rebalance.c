@@ -4,6 +4,8 @@
  * kho/admin.h). */
 #include "client/cli/cluster/rebalance.h"
 
+#include <string.h>
+
 static void changed_cb(struct kho *client, int status, const struct kho_node_change_result *result,
                        void *arg)
 {
@@ -84,8 +86,36 @@ static int run_rounds(struct rebalance *rebalance)
     return rc;
 }
 
+bool rebalance_keeps_name(const struct kho_node_change *wanted)
+{
+    return wanted->verb == KHO_NODE_REPLACE && strcmp(wanted->name, wanted->replacement) == 0;
+}
+
+/* Replaces a node with one of the same name, and fills it with a repair. The repair may fail for
+ * unrelated reasons, so a plan of the same change decides whether the node is complete. */
+static int rebuild_node(struct rebalance *rebalance, const struct kho_node_change *wanted)
+{
+    struct kho_node_change remaining = *wanted;
+    remaining.plan = 1;
+    int rc = rebalance_commit(rebalance, wanted);
+    rebalance->unchanged =
+        rc == 0 && rebalance->change.unchanged != 0 && rebalance->change.partitions == 0;
+    if (rc != 0 || wanted->plan || rebalance->unchanged)
+        return rc;
+    rebalance->rounds++;
+    rc = copy_round(rebalance);
+    int repaired = rc != 0 ? rc : rebalance->status;
+    if (repaired == 0)
+        rebalance->change.epoch = rebalance->repair.epoch;
+    else if (rebalance_commit(rebalance, &remaining) != 0 || rebalance->change.partitions > 0)
+        return repaired;
+    return 0;
+}
+
 int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
+    if (rebalance_keeps_name(wanted))
+        return rebuild_node(rebalance, wanted);
     int rc = rebalance_commit(rebalance, wanted);
     bool already_in_map = rc == 0 && rebalance->change.unchanged != 0;
     uint64_t epoch = rebalance->change.epoch;

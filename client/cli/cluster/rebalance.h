@@ -33,4 +33,7 @@ int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *
  * kho_node_change() or kho_repair(). */
 int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wanted);
 
+/* Returns true if the change replaces a node with one of the same name. */
+bool rebalance_keeps_name(const struct kho_node_change *wanted);
+
 #endif

@@ -39,6 +39,7 @@ void repair_run_wait(struct connection *connection, const struct kho_repair_opti
         connection_wait(connection, &ret_run->done);
     else
         ret_run->status = rc;
+    peers_remedy(connection->client, NULL, &ret_run->remedy);
 }
 
 void repair_run_fini(struct repair_run *run)
@@ -122,15 +123,19 @@ void repair_run_report(const struct repair_run *run)
         report_message("%s old tombstones were purged from all replicas",
                        human_count(r->tombstones_purged, &text));
     if (status == KHO_EUNAVAILABLE)
-        report_error(status,
-                     "%s; run 'kho repair' again when 'kho status' shows that the node is up",
-                     repair_run_describe(status));
+        report_error(status, "%s; %s", repair_run_describe(status),
+                     run->remedy.text[0] != '\0'
+                         ? run->remedy.text
+                         : "start or replace the node, and then run 'kho repair' again");
     else if (status == KHO_EDAMAGED)
         report_error(status, "%s records are lost: no replica has their newest value",
                      human_count(r->records_lost, &text));
     else if (status != 0)
         report_error(status, "%s", kho_strerror(status));
-    if (r->loss_count > 0)
+    /* No loss can be accepted while a node is refused, so its remedy comes first. */
+    if (status != 0 && status != KHO_EUNAVAILABLE && run->remedy.text[0] != '\0')
+        report_message("%s", run->remedy.text);
+    else if (r->loss_count > 0)
         report_message(
             "'kho repair --accept-loss' lists what is or may be lost, and offers to continue with "
             "the remaining data");

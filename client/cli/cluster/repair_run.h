@@ -5,6 +5,7 @@
 #include <jansson.h>
 
 #include "client/cli/cluster/connect.h"
+#include "client/cli/cluster/peer_errors.h"
 #include "client/cli/util/args.h"
 #include "client/cli/util/progress.h"
 
@@ -13,6 +14,7 @@ struct repair_run {
     struct kho_repair_result result; /* `losses` is a copy, freed by repair_run_fini() */
     struct progress progress;
     bool done;
+    struct remedy_text remedy; /* for a node that the repair could not use; may be empty */
 };
 
 /* Runs a repair. If it cannot start, `status` is the error of kho_repair(). */

@@ -218,8 +218,11 @@ int accept_loss_run(const struct args *args, const struct kho_repair_options *op
         report_error(
             KHO_EUNAVAILABLE,
             "a node is unreachable and may have the missing data, so no loss can be accepted "
-            "until all nodes respond (see 'kho status'); if its data directory is lost, "
-            "reinitialise it and run 'kho node readmit'");
+            "until all nodes respond (see 'kho status'); %s",
+            run.remedy.text[0] != '\0'
+                ? run.remedy.text
+                : "if its data directory is lost, start it on a new one from 'kho-node init' and "
+                  "run 'kho node readmit NAME'");
         code = EXIT_UNAVAILABLE;
     } else if (run.result.loss_count > 0) {
         code = accept_losses(args, connection, options, &run);

@@ -73,28 +73,31 @@ static int report_invalid_change(const struct kho_node_change *wanted)
 static int report_change_status(const struct kho_node_change *wanted, int rc)
 {
     const char *name = wanted->name != NULL ? wanted->name : "";
+    bool sets_address = wanted->verb == KHO_NODE_SET_ADDRESS || rebalance_keeps_name(wanted);
     switch (rc) {
     case 0:
         return EXIT_OK;
     case -ENOENT:
         return report_no_node(name);
     case -EEXIST:
-        if (wanted->verb == KHO_NODE_SET_ADDRESS)
+        if (sets_address)
             report_error(rc, "another node of the map responds at %s; 'kho status' shows which",
                          wanted->address);
         else
             report_error(rc,
                          "the map already has a node %s, or has the same node under another name; "
-                         "'kho status' lists the nodes",
+                         "'kho status' lists the nodes, and 'kho help node replace' explains how a "
+                         "new node keeps an old name",
                          wanted->replacement != NULL ? wanted->replacement : name);
         return EXIT_OTHER;
     case -EBUSY:
-        if (wanted->verb == KHO_NODE_SET_ADDRESS) {
+        if (sets_address) {
             report_error(
                 rc,
-                "node %s still responds at its old address, and the node at %s is empty; use 'kho "
-                "node replace' to move its records there, or stop it first if they are lost",
-                name, wanted->address);
+                "node %s still responds at its old address, and the node at %s is empty; move "
+                "its records there under a new name with 'kho node replace %s NEW %s', or stop it "
+                "first if they are lost",
+                name, wanted->address, name, wanted->address);
             return EXIT_OTHER;
         }
         report_error(rc, "node %s still holds partitions; run 'kho node drain %s' first", name,
@@ -111,11 +114,18 @@ static int report_change_status(const struct kho_node_change *wanted, int rc)
             rc, "some partitions could not be moved, because a required node is unreachable or "
                 "records are damaged; see 'kho status --why', and run the same command to resume");
         return EXIT_UNAVAILABLE;
+    case KHO_EINCARNATION:
+        report_error(rc,
+                     "the node at %s runs on a data directory that has been in the cluster, and "
+                     "may hold deleted records; start it on a new directory from 'kho-node init', "
+                     "and run the same command again",
+                     wanted->address != NULL ? wanted->address : "that address");
+        return EXIT_OTHER;
     case KHO_ECLUSTER:
         report_error(
             rc,
-            "the node at %s belongs to another cluster; check the address, and reinitialise "
-            "it with 'kho-node init' only if nobody needs its data",
+            "the node at %s belongs to another cluster; check the address, or start the node "
+            "on a new directory from 'kho-node init' if nobody needs its data",
             wanted->address != NULL ? wanted->address : "that address");
         return EXIT_OTHER;
     case KHO_EADDRESS:
@@ -172,7 +182,8 @@ static double plan_seconds(const struct rebalance *rebalance)
     return max_rate == KHO_RATE_UNLIMITED ? -1 : (double)rebalance->change.bytes / (double)max_rate;
 }
 
-static void print_plan(const struct args *args, const struct rebalance *rebalance)
+static void print_plan(const struct args *args, const struct rebalance *rebalance,
+ const struct kho_node_change *wanted)
 {
     static const char *const titles[] = {">PARTITIONS",   ">REPLICAS",       ">RECORDS",
                                          ">BYTES",        ">TIME",           ">AT RISK",
@@ -213,9 +224,10 @@ static void print_plan(const struct args *args, const struct rebalance *rebalanc
     table_fini(&table);
     if (r->partitions_at_risk > 0)
         print_wrapped(stdout, 0, 2,
-                      "at risk: %s of these partitions already have an unreachable replica; 'kho "
-                      "status' shows the node",
-                      human_count(r->partitions_at_risk, &text));
+                      "at risk: %s of these partitions %s; 'kho status' shows the node",
+                      human_count(r->partitions_at_risk, &text),
+                      rebalance_keeps_name(wanted) ? "have too few other intact replicas"
+                                                   : "already have an unreachable replica");
 }
 
 static void print_done(const struct args *args, const struct rebalance *rebalance,
@@ -293,6 +305,11 @@ static void report_done(const struct args *args, const struct rebalance *rebalan
     }
     if (wanted->verb == KHO_NODE_SET_ADDRESS)
         topology_warn_addresses(connection->client);
+    struct kho_map_node node;
+    if (wanted->verb == KHO_NODE_SET_ADDRESS && !rebalance->unchanged &&
+        topology_find(connection->client, wanted->name, &node) &&
+        node.readmitted == rebalance->change.epoch)
+        report_message("node %s is readmitted and empty; run 'kho repair' now", node.name);
     if (rebalance->change.partitions_left > 0)
         report_message(
             "%u partitions are not placed as the weights and zones require; 'kho cluster "
@@ -416,7 +433,7 @@ static int check_repeated_add(const struct connection *connection,
     struct kho_map_node node;
     struct address address;
     if ((wanted->verb != KHO_NODE_ADD && wanted->verb != KHO_NODE_REPLACE) ||
-        wanted->address == NULL || !topology_find(connection->client, name, &node) ||
+        rebalance_keeps_name(wanted) || wanted->address == NULL || !topology_find(connection->client, name, &node) ||
         address_parse(wanted->address, strlen(wanted->address), &address) != NULL)
         return EXIT_OK;
     bool old_missing = !topology_has_node(connection->client, wanted->name);
@@ -436,27 +453,76 @@ static int check_repeated_add(const struct connection *connection,
     int code = old_missing ? report_change_status(wanted, -ENOENT) : EXIT_OTHER;
     if (draining)
         report_error(-EEXIST,
-                     "node %s is already in the map, but it is draining; see 'kho node undrain'",
-                     name);
+                     "node %s is already in the map, but it is draining; 'kho node undrain %s' cancels that",
+                     name, name);
     if (other_address)
         report_error(
             -EEXIST,
-            "node %s is already in the map, but at %s, not %s; choose another name, or use "
-            "'kho node set-address' if it has moved",
+            "node %s is already in the map, but at %s, not %s; choose another name, or run "
+            "'kho node set-address %s %s' if it has moved",
             name, address_format(node.address, node.port, &(struct address_text){0}),
-            wanted->address);
+            wanted->address, name, wanted->address);
     if (other_zone)
         report_error(-EEXIST,
                      "node %s is already in the map, but its zone is '%s', not '%s'; 'kho node "
-                     "set-zone' changes it",
-                     name, node.zone, wanted->zone);
+                     "set-zone %s %s' changes it",
+                     name, node.zone, wanted->zone, name, wanted->zone);
     if (other_weight)
         report_error(
             -EEXIST,
-            "node %s is already in the map, but its weight is %u, not %u; 'kho node reweight' "
-            "changes it",
-            name, node.weight, wanted->weight);
+            "node %s is already in the map, but its weight is %u, not %u; 'kho node reweight %s "
+            "%u' changes it",
+            name, node.weight, wanted->weight, name, wanted->weight);
     return code;
+}
+
+/* Explains that the change failed because the map authority does not respond, and names a node
+ * that can take over. Returns false, and prints nothing, if there is none. */
+static bool report_lost_authority(struct kho *client)
+{
+    const void *bytes;
+    size_t len;
+    struct kho_map map;
+    struct kho_map_node authority, node;
+    bool found = false;
+    if (kho_map_export(client, &bytes, &len) != 0 || kho_map_decode(bytes, len, &map) != 0)
+        return false;
+    struct peers peers = peers_get(client);
+    kho_map_node(&map, map.authority, &authority);
+    for (uint32_t i = 0; i < map.node_count && !found; i++) {
+        kho_map_node(&map, i, &node);
+        found = i != map.authority && node.state == KHO_STATE_UP &&
+                peers_find(&peers, node.name) == NULL;
+    }
+    free(peers.errors);
+    if (found)
+        report_error(KHO_EAUTHORITYUNREACHABLE,
+                     "the authority node, %s, does not respond at its address in the map; start "
+                     "it, or if it is permanently lost, run 'kho cluster set-authority %s "
+                     "--force'; then run the same command again",
+                     authority.name, node.name);
+    return found;
+}
+
+/* Explains why a replacement that keeps the name was refused or is incomplete. Returns false, and
+ * prints nothing, if report_change_status() explains the status. */
+static bool report_rebuild_failure(const struct rebalance *rebalance,
+                                   const struct kho_node_change *wanted, int rc)
+{
+    const char *name = wanted->name;
+    if (rc == KHO_EOVERLAP && rebalance->rounds == 0)
+        report_error(rc,
+                     "nothing was changed, because the old node %s may hold the only copy of some "
+                     "records: too few other replicas are reachable and undamaged; start and "
+                     "repair the other nodes first, or give up its data with 'kho node "
+                     "set-address %s %s'",
+                     name, name, wanted->address);
+    else if (rc == KHO_EOVERLAP || rc == KHO_EDAMAGED)
+        report_error(rc,
+                     "node %s is replaced, but the other replicas cannot restore all its records; "
+                     "'kho repair --accept-loss' lists what is or may be lost",
+                     name);
+    return rc == KHO_EOVERLAP || rc == KHO_EDAMAGED;
 }
 
 /* Commits a change, moves the data, prints the result and closes the connection. `outcome`
@@ -467,7 +533,8 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
     int code;
     wanted->struct_size = sizeof *wanted;
     wanted->plan = args_flag(args, "plan");
-    if (wanted->verb == KHO_NODE_SET_ADDRESS || wanted->verb == KHO_NODE_SET_AUTHORITY)
+    bool keeps_name = rebalance_keeps_name(wanted);
+    if (wanted->verb == KHO_NODE_SET_ADDRESS || wanted->verb == KHO_NODE_SET_AUTHORITY || keeps_name)
         peers_locate(rebalance.connection, wanted->address);
     code = wanted->force && authority_has_moved(rebalance.connection->client)
                ? EXIT_OTHER
@@ -480,7 +547,7 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
         decide_force(rebalance.connection, wanted);
     struct interrupted interrupted = {.rebalance = &rebalance, .wanted = wanted};
     char *before = topology_addresses(rebalance.connection->client);
-    bool replacement_in_map = wanted->replacement != NULL &&
+    bool replacement_in_map = wanted->replacement != NULL && !keeps_name &&
                               topology_has_node(rebalance.connection->client, wanted->replacement);
     if (!wanted->plan)
         connection_on_interrupt(rebalance.connection, interrupted_cb, &interrupted);
@@ -498,7 +565,7 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
     if (rc == 0 && rebalance.unchanged)
         report_unchanged();
     if (rc == 0 && wanted->plan)
-        print_plan(args, &rebalance);
+        print_plan(args, &rebalance, wanted);
     else if (rc == 0)
         report_done(args, &rebalance, wanted, outcome, before);
     if (rc == 0)
@@ -509,8 +576,13 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
         rebalance.change.partitions_left > 0)
         report_message("the removal itself moves nothing; this plan shows what 'kho cluster "
                        "rebalance' would move afterwards");
+    bool reported = rc == KHO_EAUTHORITYUNREACHABLE
+                        ? report_lost_authority(rebalance.connection->client)
+                        : keeps_name && report_rebuild_failure(&rebalance, wanted, rc);
     connection_close(rebalance.connection);
     free(before);
+    if (reported)
+        return exit_code_for_status(rc);
     if (rc == KHO_EMAP && replacement_in_map) {
         report_error(
             rc,
@@ -559,6 +631,11 @@ static int replace_run(const struct args *args)
                                      .replacement = args->words[1],
                                      .address = args->words[2],
                                      .zone = args_text(args, "zone")};
+    if (rebalance_keeps_name(&wanted) && (wanted.zone != NULL || args_text(args, "weight") != NULL)) {
+        report_message("a node that keeps its name also keeps its zone and weight; change them "
+                       "afterwards with 'kho node set-zone' or 'kho node reweight'");
+        return EXIT_USAGE;
+    }
     return parse_weight(args, &wanted.weight) ? run(args, &wanted, "replaced") : EXIT_USAGE;
 }
 
@@ -716,8 +793,12 @@ const struct command command_node_replace = {
     .arguments = "OLD NEW HOST:PORT",
     .summary = "Move a node's data to a new node that replaces it.",
     .details = "If the old node is permanently lost, the data is copied from the other replicas. "
-               "The old node is removed from the map at the end.\n\n" RESUMABLE,
-    .examples = "kho node replace b d 10.0.0.4:7700",
+               "The old node is removed from the map at the end.\n\n"
+               "NEW may be the same name as OLD, at the same or at a new address. The old node "
+               "must then be stopped, and its data directory can never be used again. The new "
+               "node counts as damaged until its data has been copied.\n\n" RESUMABLE,
+    .examples = "kho node replace b d 10.0.0.4:7700\n"
+                "kho node replace b b 10.0.0.2:7700 --plan",
     .options = join_options,
     .words_min = 3,
     .words_max = 3,

@@ -258,9 +258,10 @@ untrusted = members.kho("--etcd", other.urls, "cluster", "set-authority", "etcd"
                         expect=None)
 check(untrusted.code == 6 and "certificate" in untrusted.text,
       "an untrusted server certificate is rejected: %s" % untrusted)
-unknown = members.kho(*trusting, "--deadline", "1s", "cluster", "set-authority", "etcd", "--force",
+unknown = members.kho(*trusting, "cluster", "set-authority", "etcd", "--force", "--json",
                       expect=None)
-check(unknown.code != 0, "a client without a certificate is rejected: %s" % unknown)
+check(unknown.json()["code"] == "EETCDTLS" and "--etcd-cert" in unknown.text,
+      "a client without a certificate is told to give one: %s" % unknown)
 members.kho(*secured, "cluster", "set-authority", "etcd", "--force")
 o = other.members[0]
 o.call("auth/user/add", name="root", password="secret")
