@@ -40,7 +40,8 @@ enum client_verb {
     CLIENT_CLUSTER_INIT,
     CLIENT_HEALTH,
     CLIENT_CLOSED,
-    CLIENT_CAPACITY
+    CLIENT_CAPACITY,
+    CLIENT_VERIFY_DEEP
 };
 
 #define CLIENT_INIT_MESSAGE_SIZE 1024u
@@ -50,7 +51,7 @@ struct client_done {
     kho_call_id call;
     void *context;
     int status;
-    bool last; /* false only in the progress reports of a repair */
+    bool last; /* false only in the progress reports of a repair or a deep verification */
     union {
         struct {
             const struct kho_result *results;
@@ -71,6 +72,7 @@ struct client_done {
             size_t count;
         } verify;
         struct kho_health_report health;
+        struct kho_verify_deep_result verify_deep;
         struct kho_repair_result repair;
         struct kho_node_change_result member;
         struct kho_rebalance_status rebalance;

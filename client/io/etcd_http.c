@@ -41,8 +41,8 @@ struct etcd_request {
     struct curl_slist *headers;
     struct text in;
     int member;
-    int error;         /* why the request failed to start, or 0 */
-    bool end_reported; /* for a WATCH: the final report was delivered */
+    int error;                     /* why the request failed to start, or 0 */
+    bool end_reported;             /* for a WATCH: the final report was delivered */
     char message[CURL_ERROR_SIZE]; /* libcurl's description of a failure */
 };
 

@@ -289,6 +289,50 @@ typedef void (*kho_verify_cb)(struct kho *client, int status,
 KHO_API int kho_verify(struct kho *client, const char *collection, uint32_t deadline_ms,
                        kho_verify_cb cb, void *arg);
 
+/* What a deep verification found in one collection on one node. */
+struct kho_replica_check {
+    char collection[65];
+    char node[33];
+    int status;       /* 0 if all records were checked, or the reason why they were not */
+    uint64_t records; /* records that were checked, including tombstones and corrupt ones */
+    uint64_t bytes;   /* their uncompressed size, without those that are damaged */
+    /* Records that the node cannot read. It has set a damage marker, so kho_repair restores them.
+     */
+    uint64_t records_damaged;
+    /* Records that the node takes for intact, but that do not match their content hashes or keys.
+     * kho_repair cannot find them. The node must be replaced. */
+    uint64_t records_mismatched;
+    /* 1 if the node is too old to bypass its cache. The disk's copy of a cached record was then not
+     * checked. */
+    int cached;
+};
+struct kho_verify_deep_result {
+    uint64_t records, bytes; /* checked so far, counted once per replica */
+    /* Set in the final result: one entry per node and collection, valid during the callback. */
+    const struct kho_replica_check *checks;
+    size_t check_count;
+};
+typedef void (*kho_verify_deep_cb)(struct kho *client, int status,
+                                   const struct kho_verify_deep_result *result, int done,
+                                   void *arg);
+struct kho_verify_deep_options {
+    size_t struct_size;
+    const char *collection; /* NULL for all collections */
+    /* The maximum rate over all nodes. 0 selects 64 MiB per second; see also KHO_RATE_UNLIMITED. */
+    uint64_t bytes_per_second;
+};
+/* Reads every live record from the disk of every replica. The nodes check the blocks' checksums,
+ * and the client checks the content hashes. It does not compare the replicas; kho_verify does. A
+ * record that is written or rebalanced meanwhile may be missed. `options` is copied; NULL is
+ * allowed.
+ *
+ * Once the client has a map, the call has no deadline; use ret_call and kho_cancel to stop it. `cb`
+ * runs with `done` 0 up to twice per second. It runs once with `done` 1 and the status 0,
+ * KHO_ENOCOLLECTION, KHO_ECANCELED (the result is then partial) or -ENOMEM. Corruption and
+ * unreachable nodes are results, not errors. */
+KHO_API int kho_verify_deep(struct kho *client, const struct kho_verify_deep_options *options,
+                            kho_verify_deep_cb cb, void *arg, kho_call_id *ret_call);
+
 /* A partition of a collection that may have lost acknowledged writes, because too many of its
  * replicas are damaged or were reinitialised. */
 struct kho_loss {

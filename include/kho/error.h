@@ -29,7 +29,7 @@
     X(ECLUSTER, -1015, "the node belongs to another cluster; check its address")                   \
     X(EINCARNATION, -1016,                                                                         \
       "the node's data directory is not the one that the cluster map names; if it was "            \
-      "reinitialised, run 'kho node readmit NAME'")                                                     \
+      "reinitialised, run 'kho node readmit NAME'")                                                \
     X(ESHARD, -1017,                                                                               \
       "shard mismatch: the node lacks the requested shard, or a file belongs to another shard")    \
     X(EEPOCHOLD, -1018,                                                                            \
@@ -37,7 +37,9 @@
     X(EBEHIND, -1019,                                                                              \
       "the node has an older cluster map than the request; retry, because clients send it the "    \
       "new map")                                                                                   \
-    X(ENOMAP, -1020, "the node has no cluster map yet; if the cluster exists, connect to another of its nodes, " "and otherwise run 'kho cluster init'")                    \
+    X(ENOMAP, -1020,                                                                               \
+      "the node has no cluster map yet; if the cluster exists, connect to another of its nodes, "  \
+      "and otherwise run 'kho cluster init'")                                                      \
     X(EMAP, -1021, "the cluster map is invalid, or differs from another map with the same epoch")  \
     X(ENOTREPLICA, -1022, "the cluster map does not assign the record's partition to this node")   \
     X(ESTALE, -1023,                                                                               \
@@ -101,11 +103,13 @@
     X(EETCDUNREACHABLE, -1052,                                                                     \
       "no etcd member responds; the change may have been committed, so check etcd and retry")      \
     X(EETCDTLS, -1053,                                                                             \
-      "TLS with etcd failed: its certificate is not trusted, it requires a client certificate " "(--etcd-cert and --etcd-key), or a CA, certificate or key file "    \
+      "TLS with etcd failed: its certificate is not trusted, it requires a client certificate "    \
+      "(--etcd-cert and --etcd-key), or a CA, certificate or key file "                            \
       "is invalid")                                                                                \
     X(EAUTHORITYUNREACHABLE, -1054,                                                                \
       "the authority node, which commits map changes, does not respond at its address in the "     \
-      "map; start it, or list its new address among the seeds and run 'kho node set-address " "--all'; "    \
+      "map; start it, or list its new address among the seeds and run 'kho node set-address "      \
+      "--all'; "                                                                                   \
       "if it is permanently lost, see 'kho help cluster set-authority'")                           \
     X(ERESOLVE, -1062, "unknown host: the name does not resolve; check its spelling and DNS")      \
     X(ERESOLVER, -1063,                                                                            \

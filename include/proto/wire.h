@@ -127,6 +127,10 @@
  * continue, and `done` is 1 if the range is exhausted. KHO_FRAME_DAMAGED means that a partition in
  * the range has a damage marker.
  *
+ * Mode KHO_LIST_FROM_DISK (KHO_FEATURE_FROM_DISK) is like KHO_LIST_RECORDS, but the shard first
+ * evicts each listed record's block if it was cached before the listing began. A listing begins
+ * with a request for partition 0 and fingerprint 0.
+ *
  * DIGEST returns the digest of each non-empty table, that is, of each (collection, partition).
  * Collection KHO_ALL selects all collections. The field `count` includes tombstones. `marker` is
  * the id of the partition's damage marker, or 0. A partition that has a marker but no records is
@@ -287,9 +291,10 @@
 #define KHO_FEATURE_RELAY      16u  /* MAP_PUSH of a relayed map */
 #define KHO_FEATURE_LONG_HOSTS 64u  /* reads map format 5 */
 #define KHO_FEATURE_HEALTH     128u /* a report in the STATUS request */
+#define KHO_FEATURE_FROM_DISK  512u /* LIST with KHO_LIST_FROM_DISK */
 #define KHO_FEATURES                                                                               \
     (KHO_FEATURE_LEASE | KHO_FEATURE_ACCEPT | KHO_FEATURE_STREAM | KHO_FEATURE_SCAN |              \
-     KHO_FEATURE_RELAY | KHO_FEATURE_LONG_HOSTS | KHO_FEATURE_HEALTH)
+     KHO_FEATURE_RELAY | KHO_FEATURE_LONG_HOSTS | KHO_FEATURE_HEALTH | KHO_FEATURE_FROM_DISK)
 
 /* Frame flags. */
 #define KHO_FRAME_MORE      1u  /* more frames of this response or value follow */
@@ -303,10 +308,11 @@
 #define KHO_FRAME_QUIET 64u
 #define KHO_QUIET_NS    1000000000ull
 
-#define KHO_READ_RECORD  0u
-#define KHO_READ_HEADER  1u
-#define KHO_LIST_RECORDS 1u
-#define KHO_PUSH_RELAY   2u /* a value of `commit` in MAP_PUSH */
+#define KHO_READ_RECORD    0u
+#define KHO_READ_HEADER    1u
+#define KHO_LIST_RECORDS   1u
+#define KHO_LIST_FROM_DISK 2u
+#define KHO_PUSH_RELAY     2u /* a value of `commit` in MAP_PUSH */
 
 enum wire_type {
     WIRE_PROBE = 1,

@@ -119,6 +119,7 @@ struct server {
     uint8_t *raw_blocks;
     uint8_t *chunk_buffer; /* scratch space for one decompressed chunk of a value */
     struct stream_queue streams;
+    uint64_t disk_listing_ns; /* when the latest LIST with KHO_LIST_FROM_DISK began */
 };
 
 static inline struct server *server_of(const struct conn *conn)

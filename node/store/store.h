@@ -136,6 +136,9 @@ void store_lookup(struct store *store, struct store_read *reads, uint32_t count)
  * at most STORE_LOOKUP_BATCH. */
 uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32_t count);
 void store_read_end(struct store *store, struct store_read *read);
+/* Evicts the block of a listed record from the cache, if it was cached at or before `mono_ns`. */
+void store_evict(struct store *store, uint32_t collection, const struct wire_list_entry *entry,
+                 uint64_t mono_ns);
 /* Keeps the bytes of a large record (one with its own block) valid after store_read_end(). Returns
  * a handle to pass to store_release_retained() when they are no longer needed. Returns NULL if the
  * bytes cannot be kept, because they are in the reserved buffer that other reads depend on. */

@@ -96,6 +96,13 @@ uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32
     return reader_read_cached(&store->reader, reads, count);
 }
 
+void store_evict(struct store *store, uint32_t collection, const struct wire_list_entry *entry,
+                 uint64_t mono_ns)
+{
+    reader_evict(&store->reader,
+                 (struct index_key){collection, entry->partition, entry->fingerprint}, mono_ns);
+}
+
 void store_read_end(struct store *store, struct store_read *read)
 {
     reader_release_read(&store->reader, read);

@@ -183,7 +183,7 @@ static double plan_seconds(const struct rebalance *rebalance)
 }
 
 static void print_plan(const struct args *args, const struct rebalance *rebalance,
- const struct kho_node_change *wanted)
+                       const struct kho_node_change *wanted)
 {
     static const char *const titles[] = {">PARTITIONS",   ">REPLICAS",       ">RECORDS",
                                          ">BYTES",        ">TIME",           ">AT RISK",
@@ -433,7 +433,8 @@ static int check_repeated_add(const struct connection *connection,
     struct kho_map_node node;
     struct address address;
     if ((wanted->verb != KHO_NODE_ADD && wanted->verb != KHO_NODE_REPLACE) ||
-        rebalance_keeps_name(wanted) || wanted->address == NULL || !topology_find(connection->client, name, &node) ||
+        rebalance_keeps_name(wanted) || wanted->address == NULL ||
+        !topology_find(connection->client, name, &node) ||
         address_parse(wanted->address, strlen(wanted->address), &address) != NULL)
         return EXIT_OK;
     bool old_missing = !topology_has_node(connection->client, wanted->name);
@@ -452,9 +453,10 @@ static int check_repeated_add(const struct connection *connection,
     }
     int code = old_missing ? report_change_status(wanted, -ENOENT) : EXIT_OTHER;
     if (draining)
-        report_error(-EEXIST,
-                     "node %s is already in the map, but it is draining; 'kho node undrain %s' cancels that",
-                     name, name);
+        report_error(
+            -EEXIST,
+            "node %s is already in the map, but it is draining; 'kho node undrain %s' cancels that",
+            name, name);
     if (other_address)
         report_error(
             -EEXIST,
@@ -504,6 +506,25 @@ static bool report_lost_authority(struct kho *client)
     return found;
 }
 
+/* Explains that the change failed because the map authority has another data directory. Returns
+ * false, and prints nothing, if that is not so. */
+static bool report_refused_authority(struct kho *client)
+{
+    struct kho_cluster_info info;
+    struct peers peers = peers_get(client);
+    const struct kho_peer_error *authority =
+        kho_cluster(client, &info) == 0 ? peers_find(&peers, info.authority) : NULL;
+    bool refused = authority != NULL && authority->cause == KHO_EINCARNATION;
+    if (refused)
+        report_error(KHO_EINCARNATION,
+                     "the authority node, %s, cannot commit the change, because its data directory "
+                     "is not the one that the map names; if it was reinitialised, run 'kho node "
+                     "readmit %s' first",
+                     authority->name, authority->name);
+    free(peers.errors);
+    return refused;
+}
+
 /* Explains why a replacement that keeps the name was refused or is incomplete. Returns false, and
  * prints nothing, if report_change_status() explains the status. */
 static bool report_rebuild_failure(const struct rebalance *rebalance,
@@ -534,7 +555,8 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
     wanted->struct_size = sizeof *wanted;
     wanted->plan = args_flag(args, "plan");
     bool keeps_name = rebalance_keeps_name(wanted);
-    if (wanted->verb == KHO_NODE_SET_ADDRESS || wanted->verb == KHO_NODE_SET_AUTHORITY || keeps_name)
+    if (wanted->verb == KHO_NODE_SET_ADDRESS || wanted->verb == KHO_NODE_SET_AUTHORITY ||
+        keeps_name)
         peers_locate(rebalance.connection, wanted->address);
     code = wanted->force && authority_has_moved(rebalance.connection->client)
                ? EXIT_OTHER
@@ -576,9 +598,10 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
         rebalance.change.partitions_left > 0)
         report_message("the removal itself moves nothing; this plan shows what 'kho cluster "
                        "rebalance' would move afterwards");
-    bool reported = rc == KHO_EAUTHORITYUNREACHABLE
-                        ? report_lost_authority(rebalance.connection->client)
-                        : keeps_name && report_rebuild_failure(&rebalance, wanted, rc);
+    struct kho *client = rebalance.connection->client;
+    bool reported = (rc == KHO_EAUTHORITYUNREACHABLE && report_lost_authority(client)) ||
+                    (rc == KHO_EINCARNATION && report_refused_authority(client)) ||
+                    (keeps_name && report_rebuild_failure(&rebalance, wanted, rc));
     connection_close(rebalance.connection);
     free(before);
     if (reported)
@@ -631,7 +654,8 @@ static int replace_run(const struct args *args)
                                      .replacement = args->words[1],
                                      .address = args->words[2],
                                      .zone = args_text(args, "zone")};
-    if (rebalance_keeps_name(&wanted) && (wanted.zone != NULL || args_text(args, "weight") != NULL)) {
+    if (rebalance_keeps_name(&wanted) &&
+        (wanted.zone != NULL || args_text(args, "weight") != NULL)) {
         report_message("a node that keeps its name also keeps its zone and weight; change them "
                        "afterwards with 'kho node set-zone' or 'kho node reweight'");
         return EXIT_USAGE;

@@ -45,10 +45,11 @@ static int readmit_run(const struct args *args)
             "there, and readmit it again",
             name);
     else if (rc == KHO_EUNAVAILABLE)
-        report_error(rc,
-                     "node %s or a majority of the nodes is unreachable; start them, or run 'kho "
-                     "node replace %s %s HOST:PORT' if the new data directory is at another address",
-                     name, name, name);
+        report_error(
+            rc,
+            "node %s or a majority of the nodes is unreachable; start them, or run 'kho "
+            "node replace %s %s HOST:PORT' if the new data directory is at another address",
+            name, name, name);
     else if (rc != 0)
         report_error(rc, "node %s: %s", name, kho_strerror(rc));
     else if (args_flag(args, "json"))

@@ -1,14 +1,18 @@
 /* verify.c: `kho verify` compares the digests of all replicas, partition by partition, and says
- * what to do if they differ. */
+ * what to do if they differ. With --deep it first reads all records (cluster/verify_deep.c). */
+#include <signal.h>
 #include <stdlib.h>
 
 #include "client/cli/cluster/connect.h"
+#include "client/cli/cluster/repair_run.h"
+#include "client/cli/cluster/verify_deep.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/print.h"
 
 struct verifying {
     const struct args *args;
+    const struct deep_run *deep; /* NULL without --deep */
     bool done;
     int exit;
 };
@@ -56,9 +60,10 @@ static void print_results(const struct kho_verify_result *results, size_t count)
     table_fini(&table);
 }
 
-static void report_results(struct verifying *verifying, int status,
+static void report_results(struct kho *client, struct verifying *verifying, int status,
                            const struct kho_verify_result *results, size_t count)
 {
+    const struct deep_run *deep = verifying->deep;
     int code = exit_code_for_status(status);
     for (size_t i = 0; i < count; i++)
         code = more_serious_exit_code(code, exit_of_result(&results[i]));
@@ -73,16 +78,42 @@ static void report_results(struct verifying *verifying, int status,
         json_t *list = exit_if_null(json_array());
         for (size_t i = 0; i < count; i++)
             json_array_append_new(list, verify_json(&results[i]));
-        print_json_result(json_pack("{s:b, s:o}", "equal", code == EXIT_OK, "collections", list),
-                          true);
-    } else if (count > 0) {
-        print_results(results, count);
+        json_t *json =
+            exit_if_null(json_pack("{s:b, s:o}", "equal", code == EXIT_OK, "collections", list));
+        if (deep != NULL)
+            json_object_set_new(json, "replicas", deep_run_json(deep));
+        print_json_result(json, true);
+    } else {
+        if (count > 0)
+            print_results(results, count);
+        if (deep != NULL && deep->count > 0) {
+            putchar('\n');
+            deep_run_print(deep);
+        }
     }
+    if (deep != NULL)
+        verifying->exit = more_serious_exit_code(code, deep_run_report(deep));
+    struct remedy_text remedy;
     if (count > 0 && code == EXIT_DAMAGE)
-        report_error(KHO_EDAMAGED, "replicas differ or are damaged; 'kho repair' makes them equal");
+        report_error(KHO_EDAMAGED, "replicas differ or are damaged; %s",
+                     peers_remedy(client, "'kho repair' makes them equal", &remedy));
     else if (count > 0 && code == EXIT_UNAVAILABLE)
-        report_error(KHO_EUNAVAILABLE,
-                     "a replica is unreachable; 'kho status' shows which node and why");
+        report_error(KHO_EUNAVAILABLE, "a replica is unreachable; %s",
+                     peers_remedy(client, "'kho status' shows which node and why", &remedy));
+}
+
+/* Prints what an interrupted deep verification has found so far, and ends the process. */
+static void end_interrupted(const struct args *args, const struct deep_run *deep)
+{
+    if (args_flag(args, "json"))
+        print_json_result(json_pack("{s:o}", "replicas", deep_run_json(deep)), true);
+    else
+        deep_run_print(deep);
+    int code = deep_run_report(deep);
+    report_error(KHO_ECANCELED, "interrupted: the remaining records were not checked");
+    print_finish(more_serious_exit_code(code, EXIT_OTHER));
+    print_flush();
+    raise(SIGINT);
 }
 
 /* Reserved collections are reported only if they are named. Probes and daemons write to them at any
@@ -93,11 +124,10 @@ static void verify_cb(struct kho *client, int status, const struct kho_verify_re
     struct verifying *verifying = arg;
     struct kho_verify_result *shown = exit_if_null(calloc(count + 1, sizeof *shown));
     size_t shown_count = 0;
-    (void)client;
     for (size_t i = 0; i < count; i++)
         if (verifying->args->word_count > 0 || !collection_is_reserved(results[i].collection))
             shown[shown_count++] = results[i];
-    report_results(verifying, status, shown, shown_count);
+    report_results(client, verifying, status, shown, shown_count);
     free(shown);
     verifying->done = true;
 }
@@ -106,23 +136,47 @@ static int verify_run(const struct args *args)
 {
     struct verifying verifying = {.args = args};
     const char *collection = args->word_count > 0 ? args->words[0] : NULL;
+    struct kho_verify_deep_options options = {.struct_size = sizeof options,
+                                              .collection = collection};
+    struct deep_run deep = {.status = 0};
     int code;
+    if (args_text(args, "max-rate") != NULL && !args_flag(args, "deep")) {
+        report_message("--max-rate requires --deep");
+        return EXIT_USAGE;
+    }
+    if (!parse_max_rate(args, &options.bytes_per_second))
+        return EXIT_USAGE;
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
     if (collection != NULL)
         connection_refresh_if_missing(connection, collection);
-    int rc =
-        kho_verify(connection->client, collection, connection->deadline_ms, verify_cb, &verifying);
-    if (rc == 0) {
-        connection_wait(connection, &verifying.done);
-    } else {
-        report_error(rc, "%s", kho_strerror(rc));
-        verifying.exit = exit_code_for_status(rc);
+    if (args_flag(args, "deep")) {
+        deep_run_wait(connection, &options, &deep);
+        verifying.deep = &deep;
     }
+    if (deep.status == KHO_ECANCELED)
+        end_interrupted(args, &deep);
+    int rc = deep.status;
+    if (rc == 0)
+        rc = kho_verify(connection->client, collection, connection->deadline_ms, verify_cb,
+                        &verifying);
+    if (rc == 0)
+        connection_wait(connection, &verifying.done);
+    else if (rc == KHO_ENOCOLLECTION)
+        verifying.exit = report_no_collection(collection);
+    else
+        verifying.exit = report_error(rc, "%s", kho_strerror(rc));
     connection_close(connection);
+    free(deep.checks);
     return verifying.exit;
 }
+
+static const struct option_spec verify_options[] = {
+    {"deep", NULL, "Also read every record from every replica's disk, and check its hashes."},
+    {"max-rate", "SIZE", "With --deep: bytes read per second, or 'unlimited' (default: 64M)."},
+    {NULL, NULL, NULL},
+};
 
 const struct command command_verify = {
     .words = "verify",
@@ -131,9 +185,14 @@ const struct command command_verify = {
     .details = "Compares the digests (checksums of keys and versions) of all replicas, and changes "
                "nothing. The record counts include tombstones, which mark deleted keys. Under "
                "load, the writes in flight show as differences.\n\n"
+               "The digests come from the nodes' memory, so they do not show corruption on a disk. "
+               "--deep finds it, and names the node and the collection. Ctrl-C prints what it has "
+               "found so far.\n\n"
                "The exit code is 5 if replicas differ or are damaged, and 3 if one is unreachable.",
     .examples = "kho verify\n"
-                "kho verify notes --json",
+                "kho verify notes --json\n"
+                "kho verify --deep --max-rate 200M",
+    .options = verify_options,
     .words_min = 0,
     .words_max = 1,
     .run = verify_run,

@@ -22,7 +22,7 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
 {
     struct wire_list_request query;
     struct access_policy policy = {0};
-    if (len != WIRE_LIST_REQUEST || body[13] > KHO_LIST_RECORDS || kho_load16(body + 14) != 0 ||
+    if (len != WIRE_LIST_REQUEST || body[13] > KHO_LIST_FROM_DISK || kho_load16(body + 14) != 0 ||
         kho_load32(body + 28) != 0)
         return FRAME_MALFORMED;
     wire_list_request_decode(body, &query);
@@ -37,6 +37,10 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
     struct request *request = request_begin(conn, header);
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
+    struct server *server = server_of(conn);
+    if (query.mode == KHO_LIST_FROM_DISK && query.partition_from == 0 &&
+        key_fingerprint_compare(query.fingerprint, (struct key_fingerprint){0}) == 0)
+        server->disk_listing_ns = server->shared.now.mono_ns;
     request->query = query;
     request->replicas = policy.replicas;
     if (query.limit == 0 || query.limit > KHO_FRAME_ENTRIES_MAX)
@@ -193,8 +197,10 @@ static bool list_issue(struct request *request, const struct wire_list_entry *en
 {
     struct server *server = server_of(request->conn);
     bool readable = entry->state == WIRE_PRESENT || entry->state == WIRE_TOMBSTONE;
-    bool wanted = request->query.mode == KHO_LIST_RECORDS && readable &&
-                  entry->record_len <= KHO_LIST_RECORD_MAX;
+    bool wanted = request->query.mode != 0 && readable && entry->record_len <= KHO_LIST_RECORD_MAX;
+    /* This includes records that are too large to list, because the client reads them next. */
+    if (request->query.mode == KHO_LIST_FROM_DISK)
+        store_evict(server->store, request->query.collection, entry, server->disk_listing_ns);
     if (!wanted && queue_empty(&request->queued_slots)) {
         struct wire_list_entry bare = *entry;
         bare.record_len = 0;

@@ -363,6 +363,13 @@ void cache_invalidate(struct cache *cache, uint64_t location)
         remove_block(cache, block);
 }
 
+void cache_invalidate_old(struct cache *cache, uint64_t location, uint64_t mono_ns)
+{
+    struct cache_block *block = find(cache, location);
+    if (block != NULL && block->loaded_ns <= mono_ns)
+        remove_block(cache, block);
+}
+
 static void invalidate_in_queue(struct cache *cache, struct queue *queue, uint32_t slot)
 {
     QUEUE_FOREACH_SAFE (link, queue) {

@@ -20,7 +20,8 @@ struct cache_block {
     struct queue link;
     struct cache_block *chain;
     uint64_t location;
-    uint8_t *data; /* the block's records, uncompressed */
+    uint64_t loaded_ns; /* when the block was read from disk; set by the caller of cache_add() */
+    uint8_t *data;      /* the block's records, uncompressed */
     uint32_t data_bytes;
     uint32_t pins;
     uint8_t hits;  /* saturating count of cache hits */
@@ -46,6 +47,8 @@ void cache_publish(struct cache *cache, struct cache_block *block);
 void cache_unpin(struct cache *cache, struct cache_block *block);
 /* Removes a block from the cache, for example because it is corrupt on disk. */
 void cache_invalidate(struct cache *cache, uint64_t location);
+/* Like cache_invalidate(), but keeps a block that was loaded after `mono_ns`. */
+void cache_invalidate_old(struct cache *cache, uint64_t location, uint64_t mono_ns);
 /* Removes all blocks of the segment in `slot`. This visits every cached block. */
 void cache_invalidate_segment(struct cache *cache, uint32_t slot);
 /* Returns the bytes used by all blocks, including their structs. For tests. */

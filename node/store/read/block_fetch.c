@@ -483,6 +483,7 @@ static void resolve_packed(struct reader *reader, struct queue *reads, uint64_t 
     } else {
         block_lookup_fill(lookup);
         if (block != NULL) {
+            block->loaded_ns = now.mono_ns;
             cache_publish(reader->cache, block);
             resolve_cached(reader, reads, block);
         } else {

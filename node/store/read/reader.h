@@ -85,6 +85,8 @@ bool reader_read(struct reader *reader, struct store_read *read);
 /* Completes those of at most STORE_LOOKUP_BATCH reads that need no disk access. Returns a mask in
  * which bit i is set if reads[i] has completed. */
 uint32_t reader_read_cached(struct reader *reader, struct store_read *reads, uint32_t count);
+/* Evicts the block of the key's record from the cache, if it was cached at or before `mono_ns`. */
+void reader_evict(struct reader *reader, struct index_key key, uint64_t mono_ns);
 void reader_release_read(struct reader *reader, struct store_read *read);
 /* Returns an additional reference to the read's page, or NULL if that is the reserved page. */
 void *reader_retain_page(struct reader *reader, const struct store_read *read);

@@ -408,6 +408,12 @@ void store_release_retained(struct store *store, void *kept)
     KHO_ASSERT(kept == store && store->kept > 0);
     store->kept--;
 }
+void store_evict(struct store *store, uint32_t collection, const struct wire_list_entry *entry,
+                 uint64_t mono_ns)
+{
+    (void)store, (void)collection, (void)entry, (void)mono_ns; /* the fake store has no cache */
+}
+
 uint32_t store_read_cached(struct store *store, struct store_read *reads, uint32_t count)
 {
     KHO_ASSERT(count <= STORE_LOOKUP_BATCH);

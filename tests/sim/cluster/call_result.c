@@ -54,6 +54,7 @@ void call_result_fini(struct call_result *result)
     }
     free(result->results);
     free(result->verify);
+    free(result->checks);
     free(result->digests);
     free(result->nodes);
     memset(result, 0, sizeof *result);
@@ -99,6 +100,12 @@ static void copy_completion(struct call_result *result, const struct client_done
             result->verify[i] = done->verify.results[i];
             result->verify[i].collection = copy_string(result->verify[i].collection);
         }
+        break;
+    case CLIENT_VERIFY_DEEP:
+        result->count = done->verify_deep.check_count;
+        result->checks = alloc_array(result->count, sizeof *result->checks);
+        for (size_t i = 0; i < result->count; i++)
+            result->checks[i] = done->verify_deep.checks[i];
         break;
     case CLIENT_DIGESTS:
         result->count = done->digests.count;
@@ -357,6 +364,15 @@ int submit_health(struct call_result *result, struct sim_client *sim_client,
     return finish_submit(result, sim_client,
                          client_health(sim_client->client, options, deadline_ms, result,
                                        sim_client_now(sim_client), &result->call));
+}
+
+int submit_verify_deep(struct call_result *result, struct sim_client *sim_client,
+                       const struct kho_verify_deep_options *options)
+{
+    call_result_reset(result, sim_client, CLIENT_VERIFY_DEEP);
+    return finish_submit(result, sim_client,
+                         client_verify_deep(sim_client->client, options, result,
+                                            sim_client_now(sim_client), &result->call));
 }
 
 int submit_repair_with(struct call_result *result, struct sim_client *sim_client,

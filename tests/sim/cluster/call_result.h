@@ -21,6 +21,7 @@ struct call_result {
     int list_done;
     struct kho_verify_result *verify; /* `count` entries; names are copies */
     struct kho_digest *digests;
+    struct kho_replica_check *checks; /* `count` entries */
     /* Only name, status, epoch, map_conflict, stats, version and the metrics are filled in. */
     struct kho_node_status *nodes;
     struct kho_health_report health; /* its pointers are NULL */
@@ -50,6 +51,8 @@ int submit_scan(struct call_result *result, struct sim_client *sim_client, struc
                 uint32_t deadline_ms);
 int submit_verify(struct call_result *result, struct sim_client *sim_client, enum client_verb verb,
                   const char *collection, uint32_t deadline_ms);
+int submit_verify_deep(struct call_result *result, struct sim_client *sim_client,
+                       const struct kho_verify_deep_options *options);
 int submit_status(struct call_result *result, struct sim_client *sim_client, uint32_t deadline_ms);
 int submit_health(struct call_result *result, struct sim_client *sim_client,
                   const struct kho_health_options *options, uint32_t deadline_ms);

@@ -10,7 +10,7 @@
  * `unreached` in VERIFY. If a node does not have the current map yet, the call queries it again for
  * up to client->unavailable_after_ns. The call fails only if there is no map, memory runs out, the
  * collection does not exist, or the deadline passes. */
-#include "client/admin/verify.h"
+#include "client/admin/verify/verify.h"
 
 #include "client/admin/admin_call.h"
 #include "client/base/quorum.h"

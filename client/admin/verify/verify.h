@@ -1,6 +1,6 @@
 /* verify.h: the calls that collect the digests of the replicas and compare them. */
-#ifndef KHO_CLIENT_ADMIN_VERIFY_H
-#define KHO_CLIENT_ADMIN_VERIFY_H
+#ifndef KHO_CLIENT_ADMIN_VERIFY_VERIFY_H
+#define KHO_CLIENT_ADMIN_VERIFY_VERIFY_H
 
 #include "client/base/result.h"
 
