@@ -43,6 +43,11 @@ target_sources(unit_map_view_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/map_v
 target_sources(unit_status_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
 
+# The conclusions that the CLI draws from a snapshot.
+target_sources(unit_findings_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/findings.c
+  ${PROJECT_SOURCE_DIR}/client/cli/health/downtime.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+
 # The scheduling decisions of the repair daemon.
 target_sources(unit_schedule_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c
   ${PROJECT_SOURCE_DIR}/client/cli/repaird/health.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c

@@ -195,7 +195,17 @@ static json_t *measure_live(struct collector *collector)
     int rc = ensure_collection(collector);
     if (rc != 0)
         return probe_not_run(rc);
-    return probe_run(collector->connection, collector->snapshot, deadline_of_records(collector));
+    /* If another program has just created the collection, this client returns to the older map
+     * until most nodes have the new one. */
+    for (uint32_t waited_ms = 0;; waited_ms += MAP_RETRY_MS) {
+        json_t *live =
+            probe_run(collector->connection, collector->snapshot, deadline_of_records(collector));
+        if (!member_is(live, "code", "ENOCOLLECTION") || collector->hurried ||
+            waited_ms >= MAP_WAIT_MS)
+            return live;
+        json_decref(live);
+        connection_sleep(collector->connection, MAP_RETRY_MS);
+    }
 }
 
 /* --- Collections and jobs --------------------------------------------------------------------- */

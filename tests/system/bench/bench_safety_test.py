@@ -5,7 +5,8 @@ import os
 import re
 import signal
 
-from harness import BIN, KHO, NODE, Cluster, Node, Program, check, done, path, run, say, wait_for
+from harness import (BIN, KHO, NODE, STATUS, Cluster, Node, Program, check, done, path, run, say,
+                     wait_for)
 
 BENCH = os.path.join(BIN, "kho-bench")
 cluster = Cluster("population")
@@ -26,7 +27,7 @@ def expect_collections(*names):
 
 
 def epoch():
-    return cluster.kho("status", "--json").json()["epoch"]
+    return cluster.kho(*STATUS, "--json").json()["epoch"]
 
 
 say("a run succeeds beside real data and leaves nothing behind")

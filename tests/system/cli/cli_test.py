@@ -11,7 +11,7 @@ import subprocess
 import time
 import uuid
 
-from harness import KHO, Cluster, check, done, path, run, say, wait_for
+from harness import KHO, STATUS, Cluster, check, done, path, run, say, wait_for
 from members import Member, free_ports
 
 say("a usage error names the remedy, and needs no cluster")
@@ -243,7 +243,7 @@ check(cluster.kho("collection", "ls", "--json").json()["collections"][0]["name"]
       "collection ls")
 for args in (("put", "notes", "j2", "v"), ("get", "notes", "j2"), ("stat", "notes", "j2"),
              ("del", "notes", "j2"), ("append", "notes", "v"), ("ls",), ("collection", "ls"),
-             ("collection", "create", "notes", "--if-missing"), ("status",), ("repair",),
+             ("collection", "create", "notes", "--if-missing"), STATUS, ("repair",),
              ("verify",), ("cluster", "map"), ("local", "status"),
              ("export", "notes", path("notes.kho"))):
     result = cluster.kho(*args, "--json")
@@ -268,21 +268,21 @@ for args, exit_code, code in (
 verify = cluster.kho("verify", "--json").json()
 check(verify["equal"] and verify["collections"][0]["collection"] == "notes", "verify: %s" % verify)
 check(cluster.kho("repair", "--json").json()["records_copied"] == 0, "nothing to repair")
-status = cluster.kho("status", "--json").json()
+status = cluster.kho(*STATUS, "--json").json()
 check(len(status["nodes"]) == 3 and all(node["reachable"] for node in status["nodes"]), "status")
 check((status["zones"], status["collections"]) == (3, 1),
       "status counts the zones and collections: %s" % status)
-lines = cluster.kho("status").out.decode().splitlines()
+lines = cluster.kho(*STATUS, "--details").out.decode().splitlines()
 check(max(len(line) for line in lines) <= 80, "status fits in 80 columns: %s" % lines)
-second_table = lines.index("") + 5  # skip an empty line, the titles and three nodes
-check(lines[second_table] == "" and len(lines) == second_table + 5,
-      "status has two tables: %s" % lines)
+second_table = len(lines) - 5  # an empty line, the titles and three nodes
+check(lines[second_table] == "" and lines[second_table - 4].split()[:2] == ["NODE", "ADDRESS"],
+      "status --details ends with two tables: %s" % lines)
 ends = [lines[second_table + 1].index(title) + len(title) for title in
         ("MEMORY", "LOG", "DEAD", "COMPACTED", "SCRUBBED", "SCRUB AGE", "CACHE")]
 for line in lines[second_table + 2:]:
     check(line[0] in "abc" and len(line) == ends[-1] and all(line[at - 1] != " " for at in ends),
           "each value is aligned with its column title: %s" % lines)
-for args in (("status",), ("verify",), ("repair",), ("collection", "ls"), ("stat", "notes", "j")):
+for args in (STATUS, ("verify",), ("repair",), ("collection", "ls"), ("stat", "notes", "j")):
     lines = cluster.kho(*args).out.decode().splitlines()
     check(len(lines) >= 2 and "\033" not in "".join(lines), "a plain table of %s" % (args,))
 
@@ -384,14 +384,14 @@ for name, zones in (("a", 3), ("b", 2), ("c", 1)):
     result = cluster.kho("node", "set-zone", name, "x")
     check(("in %d zone" % zones in result.text) == (zones < 3),
           "a warning appears if fewer than 3 zones remain: %s" % result)
-check("zones: 1 for 3 replicas" in cluster.kho("status").text, "status reports the shared zone")
+check("1 zone for 3 replicas" in cluster.kho(*STATUS).text, "status reports the shared zone")
 check(status["partitions_sharing_zone"] == 0, "no partition shared a zone before: %s" % status)
-status = cluster.kho("status", "--json").json()
+status = cluster.kho(*STATUS, "--json").json()
 check((status["zones"], status["partitions_sharing_zone"]) == (1, status["partitions"]),
       "status --json reports the shared zone")
 for name in cluster.names:
     cluster.kho("node", "set-zone", name, name)
-check("zones:" not in cluster.kho("status").text,
+check("share a zone" not in cluster.kho(*STATUS).text,
       "the warning disappears when each node has its own zone")
 check("another node of the map" in cluster.kho(
     "node", "set-address", "a", "127.0.0.1:%d" % cluster.port("b"), expect=6).text,
@@ -428,10 +428,10 @@ cluster.kill("b")
 cluster.kho("put", "notes", "one-down", "v", within=10)
 check(cluster.kho("get", "notes", "one-down", within=10).out == b"v",
       "a get succeeds with one node down")
-result = cluster.kho("status", expect=3)
-check(b"unreachable" in result.out, "status shows the unreachable node: %s" % result)
-status = cluster.kho("status", "--json", expect=3).json()
-check(status["code"] == "EUNAVAILABLE" and
+result = cluster.kho(*STATUS, expect=8)
+check(b"Node b is down" in result.out, "status shows the unreachable node: %s" % result)
+status = cluster.kho(*STATUS, "--json", expect=8).json()
+check(status["code"] == "EUNHEALTHY" and
       [(node["state"], node["code"]) for node in status["nodes"]] ==
       [("up", "OK"), ("unreachable", "EUNAVAILABLE"), ("up", "OK")],
       "status --json shows the unreachable node: %s" % status)

@@ -6,7 +6,7 @@ import socket
 import subprocess
 import threading
 
-from harness import KHO, OWN_NETWORK, check, done, path, run, say
+from harness import KHO, OWN_NETWORK, STATUS, check, done, path, run, say
 from members import Member, free_ports
 
 
@@ -56,7 +56,8 @@ def kho(*args, **options):
 
 
 def listed():
-    return dict(re.findall(r"^([abc]) +(\S+:\d+) ", kho("status").out.decode(), re.MULTILINE))
+    table = kho(*STATUS, "--details").out.decode()
+    return dict(re.findall(r"^([abc]) +(\S+:\d+) ", table, re.MULTILINE))
 
 
 ports = free_ports(8)
@@ -104,9 +105,9 @@ def swap_and_restart():
 
 
 def expect_moved(moved):
-    table = kho("status", expect=3).out.decode()
-    found = dict(re.findall(r"^node ([abc]): moved to (\S+): run 'kho node set-address'$", table,
-                            re.MULTILINE))
+    table = kho(*STATUS, "--details", expect=3).out.decode()
+    found = dict(re.findall(r"^Node ([abc]) has moved to (\S+)\.$", table, re.MULTILINE))
+    check("kho node set-address --all" in table, table)
     check(found == {node.name: node.address for node in moved} and "readmit" not in table, table)
     check(re.findall(r"^([abc]) .* moved$", table, re.MULTILINE) == [node.name for node in moved],
           table)
@@ -124,9 +125,10 @@ for node, port in zip(nodes, ports[3:]):
     node.address = "127.0.0.1:%d" % port
     node.start()
 expect_moved(nodes)
-result = kho("status", "--json", expect=3)
+result = kho(*STATUS, "--json", expect=3)
 check([node["cause"]["code"] for node in result.json()["nodes"]] == ["ECONNREFUSED"] * 3,
       str(result))
+result = kho("verify", expect=3)
 for node in nodes:
     expect_line(result,
                 "node %s has moved from %s to %s; record that with 'kho node set-address %s %s'" % (

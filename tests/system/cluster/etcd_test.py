@@ -18,7 +18,7 @@ import subprocess
 import time
 
 from etcd_cluster import EtcdCluster, b64, certificate, missing
-from harness import KHO, check, cleanups, done, options, path, run, say, skip, wait_for
+from harness import KHO, STATUS, check, cleanups, done, options, path, run, say, skip, wait_for
 from history import Story
 from members import Member, free_ports, loopback
 
@@ -61,7 +61,7 @@ def local_etcd():
     cleanups.append(lambda: subprocess.run([KHO, "--dir", directory, "local", "down", "--destroy"]))
     run(KHO, "--dir", directory, "local", "up", "--nodes", "1", "--etcd")
     run(KHO, "--dir", directory, "collection", "create", "local")
-    report = run(KHO, "--dir", directory, "status", "--json").json()
+    report = run(KHO, "--dir", directory, *STATUS, "--json").json()
     check(in_etcd(report), "the local etcd is the map authority: %s" % report)
     run(KHO, "--dir", directory, "local", "down", "--destroy")
     check(not os.path.exists(directory), "the cluster's directory is removed")
@@ -74,7 +74,7 @@ def init_with_etcd():
     run(KHO, "--etcd", etcd.urls, "cluster", "init", "--map", path("map-first"),
         node.address)
     run(KHO, *target, "collection", "create", "begun")
-    report = run(KHO, *target, "status", "--json").json()
+    report = run(KHO, *target, *STATUS, "--json").json()
     check(in_etcd(report), "etcd is the map authority: %s" % report)
     node.stop()
 
@@ -85,7 +85,7 @@ say("clusters that use etcd from the start")
 local_etcd()
 init_with_etcd()
 members = loopback()
-KEY = "/kho/%s/map" % members.kho("status", "--json").json()["cluster"]
+KEY = "/kho/%s/map" % members.kho(*STATUS, "--json").json()["cluster"]
 
 
 def kho(*args, **opts):
@@ -98,7 +98,7 @@ def admin(*args):
 
 
 def state():
-    return members.kho("status", "--json", expect=None).json()
+    return members.kho(*STATUS, "--json", expect=None).json()
 
 
 def epochs():
@@ -213,7 +213,7 @@ a.start()
 story.wait_for_progress(load)
 kho("node", "readmit", "a")
 kho("repair", within=120)
-members.kho("status", expect=0)
+members.kho(*STATUS, expect=0)
 
 say("the map authority moves to a node and back to etcd")
 refused = members.kho("cluster", "set-authority", "b", expect=6)

@@ -9,7 +9,7 @@ import random
 import signal
 import subprocess
 
-from harness import KHO, Program, check, done, flip_bit, path, say, wait_for
+from harness import KHO, STATUS, Program, check, done, flip_bit, path, say, wait_for
 from members import loopback
 
 random.seed(5)
@@ -36,7 +36,7 @@ members.kho("import", "records", "lines.txt", "--encoding", "binary")
 def why():
     """Returns the text and the JSON output. The two commands run concurrently, because each takes
     two samples one second apart. The text is joined into one line, because kho wraps it."""
-    args = (KHO, "--cluster", members.cluster, "status", "--why", "--deadline", "1s")
+    args = (KHO, "--cluster", members.cluster, "status", "--why", "--no-probe", "--deadline", "1s")
     both = Program(*args), Program(*args, "--json")
     text, report = [program.wait(expect=None) for program in both]
     return " ".join(text.text.split()), report.json().get("rebalancing", {})
@@ -90,7 +90,7 @@ check("blocked, first at partition " in text and
       ": node a is damaged in that partition, and too few other nodes hold the data" in text, text)
 d.start()
 members.kho("repair", "--max-rate", "unlimited", within=120)
-check("rebalancing" not in members.kho("status", "--json", expect=0).json(),
+check("rebalancing" not in members.kho(*STATUS, "--json", expect=0).json(),
       "the rebalance is complete")
 
 say("the values of some records are lost")

@@ -5,7 +5,7 @@ own addresses."""
 import re
 import subprocess
 
-from harness import KHO, NODE, Cluster, check, done, path, run, say, wait_for
+from harness import KHO, NODE, STATUS, Cluster, check, done, path, run, say, wait_for
 
 ours, theirs = Cluster("records", "ours"), Cluster("records", "theirs")
 for cluster, text in ((ours, "ours"), (theirs, "theirs")):
@@ -44,9 +44,10 @@ def puts_and_gets(expect):
 say("one foreign node: the other two serve, and status names the cause")
 replace("b")
 puts_and_gets(0)
-result = ours.kho("status", expect=3)
-check("belongs to another cluster" in result.text, "status reports the foreign node: %s" % result)
-check("another cluster" in ours.kho("status", "--json", expect=3).json()["nodes"][1]["message"],
+result = ours.kho(*STATUS, expect=8)
+check("belongs to another cluster" in " ".join(result.text.split()),
+      "status reports the foreign node: %s" % result)
+check("another cluster" in ours.kho(*STATUS, "--json", expect=8).json()["nodes"][1]["message"],
       "status --json reports the foreign node")
 ours.kho("repair", expect=3, within=60)
 ours.kho("verify", expect=3)

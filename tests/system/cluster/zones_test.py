@@ -17,7 +17,7 @@ import random
 import subprocess
 import time
 
-from harness import KHO, check, cleanups, done, options, path, say
+from harness import KHO, STATUS, check, cleanups, done, options, path, say
 from history import Load, Story
 from members import Member, Members
 import network
@@ -93,7 +93,7 @@ def run_until_success(machine, *args):
         text = process.communicate(timeout=60)[0].decode()
         if process.returncode == 0:
             return
-        why = "" if time.monotonic() < end else members.kho("status", "--why", expect=None).text
+        why = "" if time.monotonic() < end else members.kho(*STATUS, "--why", expect=None).text
         check(time.monotonic() < end, "%s succeeds: %s\n%s" % (args, text, why))
         time.sleep(0.1)
 
@@ -140,7 +140,7 @@ def repair_all():
     for member in members:
         check(member.running(), "%s runs" % member.name)
     run_until_success("m", "repair")
-    report = members.kho("status", "--json", expect=0).json()
+    report = members.kho(*STATUS, "--json", expect=0).json()
     check("rebalancing" not in report,
           "no rebalance is in progress: %s" % report.get("rebalancing"))
 

@@ -7,7 +7,7 @@ import pty
 import shutil
 import subprocess
 
-from harness import KHO, NODE, Cluster, check, done, path, run, say
+from harness import KHO, NODE, STATUS, Cluster, check, done, path, run, say
 
 cluster = Cluster(collection=None)
 with open(path("lines.txt"), "w") as file:
@@ -56,13 +56,13 @@ check([node["node"] for node in report["damaged_nodes"]] == ["b", "c"],
       "the damaged nodes are named")
 code, text = accept_loss_on_terminal("no")
 check(code == 5 and "nothing was accepted" in text, text)
-cluster.kho("status", expect=5)  # the damage markers are still set
+cluster.kho(*STATUS, expect=3)  # the damage markers are still set
 
 say("the admin confirms")
 code, text = accept_loss_on_terminal("yes")
 check(code == 0 and "accepted: " in text, text)
 cluster.kho("verify")
-cluster.kho("status", expect=0)
+cluster.kho(*STATUS, expect=0)
 check("an admin accepted" in cluster.log("b"), "the node logs the accepted loss")
 cluster.kill("a")
 cluster.kho("export", "records", path("out.txt"), within=60)

@@ -61,7 +61,7 @@ def read_until_detected(name):
 
 
 read_until_detected("b")
-status = cluster.status(expect=5)
+status = cluster.status(expect=8)
 check(damaged(status["b"]) and not damaged(status["a"]) and not damaged(status["c"]),
       "status reports damage only on b: %s" % status)
 repair_and_check("after the first repair")
@@ -72,7 +72,7 @@ flip("b", "record-3")
 cluster.start("b")
 check_all_records("while b has a corrupt block in its log")
 read_until_detected("b")
-check(damaged(cluster.status(expect=5)["b"]), "status reports the damage")
+check(damaged(cluster.status(expect=8)["b"]), "status reports the damage")
 verify = cluster.kho("verify", "--json", expect=5).json()
 check(not verify["equal"], "verify reports the damage: %s" % verify)
 check_all_records("after verify")

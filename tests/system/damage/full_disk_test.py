@@ -9,7 +9,7 @@ import ctypes
 import os
 import subprocess
 
-from harness import NODE, Cluster, check, done, path, say, skip, wait_for
+from harness import NODE, STATUS, Cluster, check, done, path, say, skip, wait_for
 
 MIB = 1 << 20
 SIZE = 1400 * MIB  # a node keeps 1 GiB free by default
@@ -91,7 +91,7 @@ try:
     for name in cluster.names:
         wait_for("node %s logs the change in free space" % name,
                  lambda: "the disk is full to its reserve" in cluster.log(name))
-    check("disk low" in cluster.kho("status", expect=6).text,
+    check("disk low" in cluster.kho(*STATUS, expect=3).text,
           "kho status reports the full disk")
 
     say("less than half of the reserve is free: deletes are refused too")
@@ -106,7 +106,7 @@ try:
         cluster.start(name)
     check(cluster.kho("get", "records", "key-17").out == b"value 17", "reads still succeed")
     wait_refused("a put is refused", "put", "records", "more", "v")
-    check("disk full" in cluster.kho("status", expect=6).text, "kho status reports the full disk")
+    check("disk full" in cluster.kho(*STATUS, expect=3).text, "kho status reports the full disk")
 
     say("writes resume when space is freed")
     free_space()
@@ -130,7 +130,7 @@ try:
             stdin=subprocess.DEVNULL, stdout=log, stderr=log)
         with open(os.path.join(cluster.dir, name, "pid"), "w", encoding="ascii") as file:
             file.write("%d\n" % process.pid)  # lets `kho local` manage the process
-    wait_accepted("the cluster serves", "status")
+    wait_accepted("the cluster serves", *STATUS)
     fill(40 * MIB)  # a segment is 32 MiB, so only one node can create another
     with open(path("blob"), "wb") as blob:
         blob.write(os.urandom(4 * MIB))

@@ -3,7 +3,7 @@
 
 import shutil
 
-from harness import NODE, Cluster, check, done, path, run, say
+from harness import NODE, STATUS, Cluster, check, done, path, run, say
 
 cluster = Cluster(collection=None)
 with open(path("lines.txt"), "w") as file:
@@ -19,7 +19,7 @@ shutil.move(cluster.data("b"), path("old"))
 created = run(NODE, "init", cluster.data("b"), "--segment-size", "32M", "--json").json()
 check(created["incarnation"] != incarnation, "a new data directory has a new incarnation")
 cluster.kho("local", "start", "b", expect=None)
-result = cluster.kho("status", expect=3)
+result = cluster.kho(*STATUS, expect=8)
 check("node readmit" in " ".join(result.text.split()), "status names the remedy: %s" % result)
 result = cluster.kho("repair", expect=None)
 check(result.code != 0, "repair does not mistake the node for its old incarnation: %s" % result)
@@ -35,7 +35,7 @@ cluster.start("a")
 say("a readmitted node does not vote while it is empty")
 cluster.kho("node", "readmit", "unknown", expect=7)
 cluster.kho("node", "readmit", "b")
-check(cluster.status(expect=5)["b"]["incarnation"] == created["incarnation"],
+check(cluster.status(expect=8)["b"]["incarnation"] == created["incarnation"],
       "the map names the new incarnation")
 cluster.kill("a")
 result = cluster.kho("--deadline", "4s", "get", "records", "lines.txt:1", expect=None, within=20)
@@ -46,7 +46,7 @@ cluster.start("a")
 say("the node is repaired")
 cluster.kho("repair", within=120)
 cluster.kho("verify")
-cluster.kho("status")
+cluster.kho(*STATUS)
 cluster.kill("a")
 cluster.kho("export", "records", path("out.txt"), within=60)
 with open(path("lines.txt"), "rb") as before, open(path("out.txt"), "rb") as after:

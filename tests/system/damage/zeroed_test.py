@@ -5,7 +5,7 @@ import glob
 import os
 import struct
 
-from harness import NODE, Cluster, check, done, path, run, say, wait_for
+from harness import NODE, STATUS, Cluster, check, done, path, run, say, wait_for
 
 cluster = Cluster(shards=2)
 KEYS = ["key-%d" % number for number in range(40)]
@@ -49,13 +49,13 @@ for how, offset in (("stop", 0), ("kill", 4096)):
     for segment in shard_files("segment-" + "?" * 16):
         zero(segment, offset)
     cluster.start("a", "c")
-    check(cluster.status(expect=5)["a"]["stats"]["damage_markers"] == 2,
+    check(cluster.status(expect=8)["a"]["stats"]["damage_markers"] == 2,
           "both shards of a are damaged")
     cluster.stop("b")
     cluster.kho("--deadline", "1s", "get", "records", KEYS[0], expect=3)
     cluster.start("b")
     cluster.kho("repair")
-    cluster.kho("status")
+    cluster.kho(*STATUS)
     cluster.stop("b")
     cluster.kho("export", "records", path("out.jsonl"))
     with open(path("out.jsonl")) as file:

@@ -3,7 +3,7 @@ fail as unavailable in time. Nothing is lost when the nodes return."""
 
 import signal
 
-from harness import Cluster, check, done, say
+from harness import STATUS, Cluster, check, done, say
 
 cluster = Cluster()
 
@@ -55,5 +55,5 @@ for number in range(5):
     check(get("before-%d" % number).out == b"value %d" % number, "the records are there")
 cluster.kho("repair", within=60)
 cluster.kho("verify")
-cluster.kho("status")
+cluster.kho(*STATUS)
 done()

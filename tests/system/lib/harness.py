@@ -31,6 +31,8 @@ if len(sys.argv) < 2 or not os.access(os.path.join(sys.argv[1], "kho-node"), os.
 BIN = os.path.abspath(sys.argv[1])
 KHO = os.path.join(BIN, "kho")
 NODE = os.path.join(BIN, "kho-node")
+# `kho status` for tests that only observe: it writes nothing, and waits for a slow node.
+STATUS = ("status", "--no-probe", "--deadline", "10s")
 
 # The configuration of this machine must never lead a test to a real cluster.
 os.environ["KHO_CONFIG"] = os.devnull
@@ -299,7 +301,7 @@ class Cluster:
 
     def status(self, expect=None):
         """Returns the rows of `kho status`, keyed by node name."""
-        result = self.kho("status", "--json", expect=expect)
+        result = self.kho(*STATUS, "--json", expect=expect)
         return {node["name"]: node for node in result.json()["nodes"]}
 
     def pid(self, name):

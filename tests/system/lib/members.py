@@ -8,7 +8,7 @@ import socket
 import subprocess
 import time
 
-from harness import KHO, NODE, check, fail, path, run, wait_for
+from harness import KHO, NODE, STATUS, check, fail, path, run, wait_for
 import harness
 
 
@@ -105,14 +105,14 @@ class Members:
 
     def status(self, expect=None):
         return {node["name"]: node
-                for node in self.kho("status", "--json", expect=expect).json()["nodes"]}
+                for node in self.kho(*STATUS, "--json", expect=expect).json()["nodes"]}
 
     def repair(self):
         """Retries `kho repair` until it succeeds, then verifies the cluster. Writes that clients
         still retain for lagging replicas can make an attempt fail."""
         wait_for("a repair", lambda: self.kho("repair", expect=None, within=120).code == 0, 120)
         self.kho("verify", within=60)
-        self.kho("status", expect=0)
+        self.kho(*STATUS, expect=0)
 
 
 def loopback(names="abc", **options):

@@ -5,7 +5,7 @@ import glob
 import os
 import signal
 
-from harness import KHO, Node, check, done, run, say, wait_for
+from harness import KHO, STATUS, Node, check, done, run, say, wait_for
 
 MIB = 1 << 20
 KEYS, ROUNDS = 12, 16
@@ -35,7 +35,7 @@ def check_all():
 
 
 def stats():
-    return kho("status", "--json").json()["nodes"][0]["stats"]
+    return kho(*STATUS, "--json").json()["nodes"][0]["stats"]
 
 
 kho("cluster", "init", "127.0.0.1:%d" % node.port)

@@ -4,7 +4,7 @@ few connections serves a burst of large values from more clients than it has con
 import os
 import resource
 
-from harness import BIN, KHO, Node, Program, check, done, options, run, say, skip
+from harness import BIN, KHO, STATUS, Node, Program, check, done, options, run, say, skip
 
 opts = options(clients=2000, large_clients=12, large_bytes=4 << 20)
 hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
@@ -21,7 +21,7 @@ def crowd(node, clients, size):
     program = Program(os.path.join(BIN, "system_crowd"), seed, "records", str(clients), str(size))
     if program.process.stdout.readline() != b"0 failures\n":
         program.wait()
-    status = run(KHO, "--cluster", seed, "status", "--json", expect=None).json()["nodes"][0]
+    status = run(KHO, "--cluster", seed, *STATUS, "--json", expect=None).json()["nodes"][0]
     program.wait()
     return status.get("stats", status)
 

@@ -10,7 +10,7 @@ import signal
 import struct
 import subprocess
 
-from harness import BIN, KHO, Node, check, cleanups, done, fail, path, say, wait_for
+from harness import BIN, KHO, STATUS, Node, check, cleanups, done, fail, path, say, wait_for
 from members import Member, Members, free_ports
 
 IGNORED = (signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM)
@@ -30,7 +30,7 @@ def events(name, fact):
 
 
 def conditions(expect):
-    nodes = members.kho("status", "--json", expect=expect).json()["nodes"]
+    nodes = members.kho(*STATUS, "--json", expect=expect).json()["nodes"]
     return {node["name"]: (node["state"], node["conditions"]) for node in nodes}
 
 
@@ -74,11 +74,11 @@ with open(path("daemon.log"), "wb") as output:
                               stdin=subprocess.DEVNULL, stdout=output)
 cleanups.append(daemon.kill)
 UP = ("up", [])
-found = conditions(expect=6)
+found = conditions(expect=8)
 check(found == {"a": UP, "b": UP, "c": ("clock behind", ["clock_behind"])},
       str(found))
-text = members.kho("status", expect=6).text
-check("node c: clock behind: synchronise it (" in text, "the text has the skew: " + text)
+text = members.kho(*STATUS, expect=8).text
+check("Node c: clock behind: synchronise it (" in text, "the text has the skew: " + text)
 wait_for("the node logs it",
          lambda: "warning the clock is behind the cluster's time by 48 h" in c.log())
 wait_for("the daemon logs it", lambda: events("condition_started", "condition") == ["clock_behind"])
@@ -100,7 +100,7 @@ names = sorted([number.name for number in IGNORED] + ["signal %d" % (signal.SIGR
 wait_for("the node logs them",
          lambda: all("warning %s ignored" % name in a.log() for name in names))
 wait_for("the daemon logs them", lambda: sorted(events("signal_ignored", "signal")) == names)
-members.kho("status", expect=0)
+members.kho(*STATUS, expect=0)
 daemon.terminate()
 check(daemon.wait(20) == 0, "the daemon stops cleanly")
 

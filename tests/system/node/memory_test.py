@@ -8,7 +8,7 @@ import select
 import struct
 import time
 
-from harness import KHO, NODE, Node, check, connect, done, hello, path, receive, run, say
+from harness import KHO, NODE, STATUS, Node, check, connect, done, hello, path, receive, run, say
 
 MIB = 1 << 20
 MEMORY = 192 * MIB
@@ -160,7 +160,7 @@ if not SANITIZED:
         result = kho("import", "records", path("keys"), "--format", "lines", "--all", "--json",
                      expect=6, within=200)
         check("memory limit" in result.text, "new keys are refused as full: %s" % result)
-        check("memory full: it rejects new keys" in kho("status", expect=6).text,
+        check("memory full: it rejects new keys" in kho(*STATUS, expect=3).text,
               "kho status reports the full memory")
         return result.json()["stored"]
 

@@ -1,0 +1,149 @@
+/* findings_test.c: tests the conclusions that are drawn from a snapshot's measurements. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "client/cli/health/downtime.h"
+#include "client/cli/health/findings.h"
+#include "client/cli/util/member.h"
+
+enum { NOW_MS = 100 * DOWNTIME_GAP_MS };
+
+/* Returns the measurements of a healthy cluster of the nodes a, b and c. */
+static json_t *healthy(void)
+{
+    json_t *snapshot =
+        json_pack("{s:s, s:i, s:s, s:i, s:i, s:i, s:[], s:[], s:{s:{s:b}, s:{}}}", "health",
+                  "healthy", "taken_at_ms", NOW_MS, "authority", "a", "zones", 3, "replicas", 3,
+                  "partitions", 16, "problems", "nodes", "quality", "live", "ok", true, "complete");
+    for (const char *name = "abc"; *name != '\0'; name++)
+        json_array_append_new(json_object_get(snapshot, "nodes"),
+                              json_pack("{s:s#, s:b, s:s, s:s, s:i}", "name", name, 1, "reachable",
+                                        true, "state", "up", "version", "0.2.0", "partitions", 16));
+    return snapshot;
+}
+
+static json_t *node_of(const json_t *snapshot, const char *name)
+{
+    return member_find(json_object_get(snapshot, "nodes"), "name", name);
+}
+
+static json_t *quality_of(const json_t *snapshot, const char *name)
+{
+    return json_object_get(json_object_get(snapshot, "quality"), name);
+}
+
+static void fail_node(json_t *snapshot, const char *name, const char *state, const char *code)
+{
+    json_object_set_new(snapshot, "health", json_string("degraded"));
+    json_object_update_new(node_of(snapshot, name),
+                           json_pack("{s:b, s:s, s:s, s:{s:s}}", "reachable", false, "state", state,
+                                     "code", code, "cause", "code", code));
+}
+
+/* Draws the conclusions, checks them and frees the snapshot. "" stands for null. */
+static void expect(json_t *snapshot, const char *health, const char *code, const char *command)
+{
+    findings_add(snapshot);
+    assert_string_equal(member_text(snapshot, "health"), health);
+    assert_string_equal(member_text(json_object_get(snapshot, "next"), "code"), code);
+    assert_string_equal(member_text(json_object_get(snapshot, "next"), "command"), command);
+    json_decref(snapshot);
+}
+
+/* A probe that fails makes the cluster unavailable, but one that did not run does not. */
+static void test_probe(void **state)
+{
+    (void)state;
+    json_t *snapshot = healthy();
+    json_object_set_new(quality_of(snapshot, "live"), "ok", json_false());
+    expect(snapshot, "unavailable", "probe_failed", "");
+    snapshot = healthy();
+    json_object_set_new(quality_of(snapshot, "live"), "ok", json_null());
+    expect(snapshot, "healthy", "", "");
+}
+
+/* A rebalance is healthy unless it is blocked, and needs a repair if nothing is being copied. */
+static void test_rebalance(void **state)
+{
+    (void)state;
+    json_t *snapshot = healthy();
+    json_object_set_new(snapshot, "rebalancing", json_pack("{s:i}", "records_left", 5));
+    expect(snapshot, "healthy", "rebalancing", "");
+    snapshot = healthy();
+    json_object_set_new(snapshot, "rebalancing",
+                        json_pack("{s:i, s:b}", "records_left", 5, "idle", true));
+    expect(snapshot, "healthy", "rebalancing", "kho repair");
+    snapshot = healthy();
+    json_object_set_new(snapshot, "rebalancing",
+                        json_pack("{s:s, s:s}", "why", "rejects writes", "blocked_node", "b"));
+    expect(snapshot, "degraded", "rebalance_blocked", "kho status --why");
+}
+
+/* A remedy that changes the map is not suggested while the map authority is down. */
+static void test_authority_first(void **state)
+{
+    (void)state;
+    json_t *snapshot = healthy();
+    fail_node(snapshot, "b", "error", "EINCARNATION");
+    expect(json_deep_copy(snapshot), "degraded", "node_wiped", "kho node readmit b");
+    fail_node(snapshot, "a", "unreachable", "EUNAVAILABLE");
+    expect(snapshot, "degraded", "node_down", "kho cluster set-authority c --force");
+}
+
+/* Warnings get a next step, but leave the cluster healthy. */
+static void test_warnings(void **state)
+{
+    (void)state;
+    json_t *snapshot = healthy();
+    json_object_set_new(node_of(snapshot, "c"), "version", json_null());
+    expect(snapshot, "healthy", "versions_mixed", "");
+    snapshot = healthy();
+    json_object_set_new(node_of(snapshot, "c"), "stats",
+                        json_pack("{s:i}", "scrub_age", 29 * 86400));
+    expect(snapshot, "healthy", "scrub_overdue", "");
+    snapshot = healthy();
+    member_set_count(quality_of(snapshot, "complete"), "partitions_differing", 2);
+    expect(json_deep_copy(snapshot), "healthy", "replicas_differ", "kho repair");
+    json_object_set_new(snapshot, "jobs", json_pack("{s:{s:s}}", "repair", "state", "idle"));
+    expect(snapshot, "healthy", "", "");
+}
+
+/* Returns since when b is down according to a stored observation, which it frees, or 0. */
+static uint64_t down_since(uint64_t age_ms, json_t *down)
+{
+    json_t *snapshot = healthy();
+    json_t *stored =
+        json_pack("{s:I, s:o}", "seen_at_ms", (json_int_t)(NOW_MS - age_ms), "down", down);
+    fail_node(snapshot, "b", "unreachable", "EUNAVAILABLE");
+    json_decref(downtime_observe(snapshot, NULL, stored));
+    uint64_t since_ms = member_count(node_of(snapshot, "b"), "down_since_at_ms");
+    json_decref(stored);
+    json_decref(snapshot);
+    return since_ms;
+}
+
+/* A node's downtime is known only if it was seen to begin, and has been observed without gaps. */
+static void test_downtime(void **state)
+{
+    (void)state;
+    assert_int_equal(down_since(1000, json_object()), NOW_MS);
+    assert_int_equal(down_since(DOWNTIME_GAP_MS, json_pack("{s:i}", "b", 77)), 77);
+    assert_int_equal(down_since(DOWNTIME_GAP_MS + 1, json_pack("{s:i}", "b", 77)), 0);
+    assert_int_equal(down_since(DOWNTIME_GAP_MS + 1, json_object()), 0);
+    assert_int_equal(down_since(1000, json_pack("{s:n}", "b")), 0);
+    assert_int_equal(down_since(1000, json_string("malformed")), 0);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_probe),           cmocka_unit_test(test_rebalance),
+        cmocka_unit_test(test_authority_first), cmocka_unit_test(test_warnings),
+        cmocka_unit_test(test_downtime),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
