@@ -103,6 +103,8 @@ wait_for("a healthy snapshot", lambda: json.loads(watcher.stdout.readline())["co
 hn2.signal(signal.SIGSTOP)
 wait_for("a snapshot with the hung node", lambda: problems(
     json.loads(watcher.stdout.readline())) == [("node_down", "hn2")], 60)
+wait_for("the watcher has recorded it", lambda: "hn2" in members.kho(
+    "get", "kho.health", "nodes/down").json()["down"])
 watcher.kill()
 watcher.wait()
 
