@@ -2,15 +2,17 @@
  *
  * 1. kho_health() queries every node (health_report.c).
  * 2. If a node did not respond, a search finds out whether it has moved.
- * 3. The probe writes and reads its keys (probe.c). It runs alone, so that its latency is its own.
- * 4. The digests, the reserved records and the progress of a rebalance are fetched concurrently.
- * 5. findings.c draws the conclusions.
+ * 3. The reserved records are read, and the nodes that are down are recorded (downtime.c).
+ * 4. The probe writes and reads its keys (probe.c).
+ * 5. The digests and the progress of a rebalance are fetched concurrently.
+ * 6. findings.c draws the conclusions.
  *
  * Only a failure of step 1 leaves no snapshot. After any other, the affected figures are null.
  *
- * The calls of steps 2 and 4 query every node, so they would wait again for one that step 1 has
- * given up on. In that case they get a short deadline. They cannot make the cluster unavailable.
- * The probe can, so it keeps the full deadline. It needs only quorums. */
+ * The calls of steps 2 and 5 query every node, so they would wait again for one that step 1 has
+ * given up on. In that case they get a short deadline, and the digests are requested early. They
+ * cannot make the cluster unavailable. The probe can, so it keeps the full deadline. It needs only
+ * quorums. */
 #include "client/cli/health/snapshot.h"
 
 #include <errno.h>
@@ -190,11 +192,6 @@ static int ensure_collection(struct collector *collector)
 
 static json_t *measure_live(struct collector *collector)
 {
-    if (!collector->options->probe)
-        return probe_not_run(0);
-    int rc = ensure_collection(collector);
-    if (rc != 0)
-        return probe_not_run(rc);
     /* If another program has just created the collection, this client returns to the older map
      * until most nodes have the new one. */
     for (uint32_t waited_ms = 0;; waited_ms += MAP_RETRY_MS) {
@@ -274,19 +271,15 @@ static json_t *job_json(json_t *record, uint64_t now_ms)
     return json_incref(record);
 }
 
-static void measure_stored(struct collector *collector)
+static void exchange_records(struct collector *collector)
 {
     struct connection *connection = collector->connection;
     struct snapshot_state *state = collector->state;
     json_t *snapshot = collector->snapshot;
     struct health_records records;
-    start_digests(collector);
     health_store_get(connection,
                      kho_min(deadline_of_records(collector), deadline_of_optional(collector)),
                      &records);
-    rebalance_progress_add(connection, snapshot, deadline_of_query(collector),
-                           collector->hurried ? 0 : collector->options->sample_ms,
-                           &state->rebalance);
     connection_wait(connection, &records.done);
 
     json_t *observation = downtime_observe(snapshot, state->down, records.down);
@@ -298,10 +291,6 @@ static void measure_stored(struct collector *collector)
     json_object_set_new(snapshot, "jobs", json_pack("{s:o}", "repair", job));
     json_decref(records.down);
     json_decref(records.repair_job);
-
-    connection_wait(connection, &collector->digests_done);
-    json_object_set(snapshot, "collection_stats",
-                    state->collections != NULL ? state->collections : json_null());
 }
 
 /* --- Quality ---------------------------------------------------------------------------------- */
@@ -373,8 +362,19 @@ json_t *snapshot_take(struct connection *connection, const struct snapshot_optio
     }
     if (options->args != NULL)
         find_moved_nodes(&collector);
-    json_t *live = measure_live(&collector);
-    measure_stored(&collector);
+    rc = options->probe ? ensure_collection(&collector) : 0;
+    if (collector.hurried)
+        start_digests(&collector);
+    exchange_records(&collector);
+    json_t *live = options->probe && rc == 0 ? measure_live(&collector) : probe_not_run(rc);
+    /* The digests would add to the probe's latency, so they normally come after it. */
+    if (!collector.hurried)
+        start_digests(&collector);
+    rebalance_progress_add(connection, collector.snapshot, deadline_of_query(&collector),
+                           collector.hurried ? 0 : options->sample_ms, &state->rebalance);
+    connection_wait(connection, &collector.digests_done);
+    json_object_set(collector.snapshot, "collection_stats",
+                    state->collections != NULL ? state->collections : json_null());
     json_object_set_new(collector.snapshot, "quality", quality_json(collector.snapshot, live));
     findings_add(collector.snapshot, topology_warnings(connection->client, NULL));
     connection->impatient = collector.hurried;
