@@ -70,7 +70,7 @@ overview = run(KHO, "help").out.decode()
 check("Exit codes" in overview and "7  no such collection or node" in overview,
       "help lists the exit codes")
 commands = re.findall(r"^  ([a-z-]+(?: [a-z-]+)?)(?:  |$)", overview.split("\nOther:")[0], re.M)
-check(len(commands) == 36, "help lists all commands: %s" % commands)
+check(len(commands) == 37, "help lists all commands: %s" % commands)
 for topic in ["", "collection", "cluster", "node", "local"] + commands:
     text = run(KHO, "help", *topic.split()).out.decode()
     check(max(map(len, text.splitlines())) <= 80, "the help fits in 80 columns: %s" % text)
@@ -428,7 +428,7 @@ cluster.kill("b")
 cluster.kho("put", "notes", "one-down", "v", within=10)
 check(cluster.kho("get", "notes", "one-down", within=10).out == b"v",
       "a get succeeds with one node down")
-result = cluster.kho(*STATUS, expect=8)
+result = cluster.kho(*STATUS, "--details", expect=8)
 check(b"Node b is down" in result.out, "status shows the unreachable node: %s" % result)
 status = cluster.kho(*STATUS, "--json", expect=8).json()
 check(status["code"] == "EUNHEALTHY" and
@@ -438,8 +438,8 @@ check(status["code"] == "EUNHEALTHY" and
 report = cluster.kho("repair", "--json", expect=3).json()
 check(report["code"] == "EUNAVAILABLE" and "a replica was unreachable" in report["message"],
       "repair reports the unreachable replica: %s" % report)
-check(result.out.count(b"\nb ") == 1 and result.out.count(b"\na ") == 2,
-      "b has one row: %s" % result)
+check(result.out.count(b"\nb ") == 2 and result.out.count(b"\na ") == 3,
+      "b has no row in the table of disk and memory: %s" % result)
 cluster.kho("verify", expect=3)
 cluster.kho("repair", expect=3)
 cluster.kill("c")

@@ -3,7 +3,7 @@ changes the zones warns if they overload a node."""
 
 import os
 
-from harness import KHO, check, done, path, run
+from harness import KHO, STATUS, check, done, path, run
 from members import Member, free_ports
 
 
@@ -53,7 +53,7 @@ def kho(*args):
 
 check([node["partitions"] for node in kho("cluster", "map")["nodes"]] ==
       [node["partitions"] for node in planned["nodes"]], "the cluster is placed as planned")
-check(overloaded(kho("status", "--no-probe")) == ["e"], "kho status warns, and stays healthy")
+check(overloaded(kho(*STATUS)) == ["e"], "kho status warns, and stays healthy")
 
 new = members[5].address
 for change, nodes in ((("node", "add", "f", new, "--zone", "z"), []),
@@ -65,6 +65,6 @@ for change, nodes in ((("node", "add", "f", new, "--zone", "z"), []),
     check(overloaded(kho(*change, "--plan")) == nodes, "the plan of %s names %s" % (change, nodes))
 
 check(overloaded(kho("node", "add", "f", new, "--zone", "z")) == [], "the remedy works")
-check(overloaded(kho("status", "--no-probe")) == [], "kho status no longer warns")
+check(overloaded(kho(*STATUS)) == [], "kho status no longer warns")
 check(overloaded(kho("node", "drain", "a")) == ["b"], "a change that overloads a node warns")
 done()
