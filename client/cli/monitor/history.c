@@ -61,8 +61,10 @@ static void measure(struct history_point *point, const struct history_interval *
     if (replicas == 0)
         return;
     writes *= member_number(interval->after, "partitions") / replicas;
-    point->writes += writes - (double)interval->own_writes;
-    point->reads += reads - (double)interval->own_reads;
+    point->writes += writes;
+    point->reads += reads;
+    point->own_writes += interval->own_writes;
+    point->own_reads += interval->own_reads;
     point->measured_ms += interval->duration_ms;
 }
 
@@ -84,13 +86,15 @@ void history_add(struct history *history, const struct history_interval *interva
     measure(point, interval);
 }
 
-/* Only whole records count. The sum is off by a fraction if a probe has not reached all replicas
- * yet, and is too low if a probe has failed. */
-static json_t *rate_json(double records, uint64_t duration_ms)
+/* Hedged reads, read repair and lagging replicas make the cost of probes vary. A remainder below a
+ * tenth of that cost is therefore not load. */
+static json_t *rate_json(double all_records, uint64_t own_records, uint64_t duration_ms)
 {
     if (duration_ms == 0)
         return json_null();
-    return json_real(records < 1 ? 0 : records * 1000 / (double)duration_ms);
+    double records = all_records - (double)own_records;
+    return json_real(records < 1 + (double)own_records / 10 ? 0
+                                                            : records * 1000 / (double)duration_ms);
 }
 
 /* Interpolates within the bucket, as Prometheus's histogram_quantile() does. */
@@ -122,8 +126,10 @@ json_t *history_json(const struct history *history)
             continue;
         json_array_append_new(
             list, json_pack("{s:I, s:o, s:o, s:o, s:o, s:o, s:s}", "at_ms", point->at_ms,
-                            "writes_per_second", rate_json(point->writes, point->measured_ms),
-                            "reads_per_second", rate_json(point->reads, point->measured_ms),
+                            "writes_per_second",
+                            rate_json(point->writes, point->own_writes, point->measured_ms),
+                            "reads_per_second",
+                            rate_json(point->reads, point->own_reads, point->measured_ms),
                             "write_p99_ms", p99_ms_json(point->buckets[HISTORY_WRITE]),
                             "read_p99_ms", p99_ms_json(point->buckets[HISTORY_READ]),
                             "commit_p99_ms", p99_ms_json(point->buckets[HISTORY_COMMIT]), "health",

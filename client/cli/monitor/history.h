@@ -24,7 +24,8 @@ struct history_point {
     uint64_t end_ms;      /* history.elapsed_ms at its end */
     uint64_t duration_ms; /* the time that it covers */
     uint64_t measured_ms; /* the part of that time for which a node's counters are known */
-    double writes, reads;
+    double writes, reads; /* including the monitor's own */
+    uint64_t own_writes, own_reads;
     uint64_t buckets[HISTORY_LATENCIES][KHO_LATENCY_BUCKETS];
     enum kho_verdict worst;
 };

@@ -87,7 +87,7 @@ static void test_rates(void **state)
     assert_number(point, "write_p99_ms", 0.512 + 0.99 * 0.512);
     json_decref(point);
 
-    point = point_between(cluster(10, 10), cluster(11, 10), 1);
+    point = point_between(cluster(10, 10), cluster(115, 10), 100);
     assert_number(point, "writes_per_second", 0);
     assert_number(point, "reads_per_second", 0);
     assert_true(json_is_null(json_object_get(point, "read_p99_ms")));
