@@ -18,6 +18,9 @@ _/etc/kho/kho.conf_, _~/.config/kho/kho.conf_
 _/etc/kho/kho-repair.conf_
 	The environment of *kho-repair.service*, which runs *kho repair --watch*.
 
+_/etc/kho/kho-monitor.conf_
+	The options of _kho-monitor.service_, which runs *kho monitor*.
+
 # SEE ALSO
 
 *kho.conf*(5), *kho-node*(8), *kho-bench*(1), *libkho*(3)
