@@ -47,7 +47,7 @@ static void fail_node(json_t *snapshot, const char *name, const char *state, con
 /* Draws the conclusions, checks them and frees the snapshot. "" stands for null. */
 static void expect(json_t *snapshot, const char *health, const char *code, const char *command)
 {
-    findings_add(snapshot);
+    findings_add(snapshot, json_array());
     assert_string_equal(member_text(snapshot, "health"), health);
     assert_string_equal(member_text(json_object_get(snapshot, "next"), "code"), code);
     assert_string_equal(member_text(json_object_get(snapshot, "next"), "command"), command);
