@@ -71,6 +71,7 @@ if(KHO_CLI)
   kho_install_conf(kho.conf)
   install(TARGETS kho_cli RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR})
   kho_man_page(dist/man/kho.1.scd kho_cli)
+  kho_man_page(dist/man/kho.conf.5.scd kho_cli)
   install(FILES dist/kho.bash-completion RENAME kho
     DESTINATION ${CMAKE_INSTALL_DATADIR}/bash-completion/completions)
   # The systemd unit of the repair daemon.

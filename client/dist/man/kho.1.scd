@@ -16,7 +16,13 @@ _/etc/kho/kho.conf_, _~/.config/kho/kho.conf_
 	Defaults for the global options; see *kho.conf*(5).
 
 _/etc/kho/kho-repair.conf_
-	The environment of *kho-repair.service*, which runs *kho repair --watch*.
+	The options of *kho-repair.service*, which runs *kho repair --watch*.
+
+_/etc/kho/kho-monitor.conf_
+	The options of *kho-monitor.service*, which runs *kho monitor*.
+
+_/usr/share/kho_
+	Alert rules for Prometheus, and a dashboard for Grafana.
 
 _/etc/kho/kho-monitor.conf_
 	The options of _kho-monitor.service_, which runs *kho monitor*.

@@ -12,7 +12,7 @@ function escape(text) {
 
 function flush(    name) {
     if (settings != "") {
-        if (section == settings && term ~ /^--/ && term !~ /^--config /) {
+        if (section == settings && term ~ /^--/ && term !~ /^--(config |json$|help$)/) {
             name = substr(term, 3)
             if (!sub(/ /, " = ", name))
                 name = name " = yes|no"

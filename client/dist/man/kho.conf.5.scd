@@ -1,0 +1,54 @@
+kho.conf(5) "kho" "kho manual"
+
+# NAME
+
+kho.conf - defaults for the global options of the kho command
+
+# SYNOPSIS
+
+_/etc/kho/kho.conf_++
+_~/.config/kho/kho.conf_
+
+# DESCRIPTION
+
+*kho*(1) takes each global option from the first of these sources that sets it:
+the command line, the environment, the user's file, and the system's file. The
+repair daemon and the monitor read the system's file too. The library reads
+neither file.
+
+Each line has the form _name_ = _value_, and is at the top of the file or in the
+section *[kho]*. Lines that start with # or ; are comments. A relative path
+starts at the file's directory. An unknown name is an error.
+
+If the current directory has a local test cluster in _./kho-local_, *kho* uses
+that cluster instead of the one that the files name.
+
+# SETTINGS
+
+@settings GLOBAL OPTIONS
+*node-config = FILE*
+	The configuration file of a node on this machine. If it exists and neither
+	*cluster* nor *dir* is set, the node's *listen* address is the seed.
+
+# ENVIRONMENT
+
+*KHO_CLUSTER*, *KHO_ETCD*
+	Override the settings *cluster* and *etcd*.
+
+*KHO_CONFIG*
+	The only file to read. _/dev/null_ turns the files off.
+
+*XDG_CONFIG_HOME*
+	Replaces _~/.config_ in the path of the user's file.
+
+# EXAMPLE
+
+```
+[kho]
+cluster = 10.0.0.1:7700,10.0.0.2:7700,10.0.0.3:7700
+deadline = 5s
+```
+
+# SEE ALSO
+
+*kho*(1), *kho-node.conf*(5)
