@@ -25,8 +25,10 @@ def free_ports(count):
 class Member(harness.Node):
     """A node at a fixed address. The harness terminates it when the test ends."""
 
-    def __init__(self, name, address, prefix=(), environment=None, options=(), data=None, shards=1):
+    def __init__(self, name, address, prefix=(), environment=None, options=(), data=None, shards=1,
+                 program=NODE):
         self.name, self.address, self.prefix = name, address, list(prefix)
+        self.program = program
         super().__init__(name, *options, init=False, environment=environment)
         self.data = data or self.data
         self.shards = shards
@@ -34,13 +36,14 @@ class Member(harness.Node):
 
     def init_data_dir(self):
         """Initialises a new data directory."""
-        run(NODE, "init", self.data, "--segment-size", "32M", "--shards", str(self.shards))
+        run(self.program, "init", self.data, "--segment-size", "32M", "--shards", str(self.shards))
 
     def start(self, serving=True):
         log_offset = os.path.getsize(self.log_path) if os.path.exists(self.log_path) else 0
         with open(self.log_path, "ab") as log:
             self.process = subprocess.Popen(
-                [*self.prefix, NODE, "run", self.data, "--listen", self.address, *self.options],
+                [*self.prefix, self.program, "run", self.data, "--listen", self.address,
+                 *self.options],
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
         self.log_offset = log_offset
         if serving:
