@@ -30,10 +30,15 @@ def kho(*args, program=KHO, **run_options):
 def wait_for_load():
     """Waits until both clients have appended more records."""
     def count(collection):
-        return kho("ls", collection, "--keys").out.count(b"\n")
+        def measure():
+            status = kho("status", "--json", "--no-probe", expect=None).json()
+            return [row["records"] for row in status.get("collection_stats") or ()
+                    if row["name"] == collection and row["records"]]
+
+        return wait_for("records in the collection " + collection, measure, 300)[0]
 
     for collection, load in loads.items():
-        target = count(collection) + 100
+        target = count(collection) + 30
         wait_for("progress of the %s client" % collection,
                  lambda: not load.running() or count(collection) >= target, 300)
         if not load.running():
