@@ -309,6 +309,23 @@ static json_t *sum_of_nodes(const json_t *snapshot, const char *stat)
     return known ? json_integer((json_int_t)sum) : json_null();
 }
 
+/* A corrupt block stays in the log until compaction frees its segment, but it no longer matters
+ * once a repair has restored its records. Only nodes that await a repair therefore count. */
+static json_t *corrupt_blocks(const json_t *snapshot)
+{
+    const json_t *node;
+    uint64_t sum = 0;
+    bool known = false;
+    size_t i;
+    json_array_foreach (json_object_get(snapshot, "nodes"), i, node) {
+        const json_t *stats = json_object_get(node, "stats");
+        known |= member_flag(node, "reachable");
+        if (member_count(stats, "damage_markers") > 0 || member_count(stats, "damaged_values") > 0)
+            sum += member_count(stats, "damaged_blocks");
+    }
+    return known ? json_integer((json_int_t)sum) : json_null();
+}
+
 /* The scrub checks only sealed segments, so the age is null until there is one. */
 static json_t *oldest_scrub(const json_t *snapshot)
 {
@@ -339,7 +356,7 @@ static json_t *partitions_differing(const json_t *snapshot)
 static json_t *quality_json(const json_t *snapshot, json_t *live)
 {
     json_t *correct = json_pack("{s:o, s:o}", "scrub_age_seconds", oldest_scrub(snapshot),
-                                "corrupt_blocks", sum_of_nodes(snapshot, "damaged_blocks"));
+                                "corrupt_blocks", corrupt_blocks(snapshot));
     json_t *complete = json_pack(
         "{s:o, s:O}", "partitions_differing", partitions_differing(snapshot), "partitions_short",
         json_object_get(json_object_get(snapshot, "availability"), "partitions_short"));
