@@ -31,6 +31,8 @@ unsigned topology_zone_count(struct kho *client);
 /* Returns the number of partitions that will have two replicas in one zone after the current round
  * of rebalancing. */
 unsigned topology_partitions_sharing_zone(struct kho *client);
+/* Returns the number of partitions that move in the current round of rebalancing. */
+unsigned topology_partitions_rebalancing(struct kho *client);
 
 /* Returns a list of warnings {"code", "node", "message"}, which the caller owns. It has the warning
  * "zones_unequal" if the zones make a node hold much more than its weight calls for, once the

@@ -191,6 +191,7 @@ json_t *health_report_json(struct kho *client, const struct kho_health_report *r
     add_map(snapshot, &info);
     member_set_count(snapshot, "zones", topology_zone_count(client));
     member_set_count(snapshot, "partitions_sharing_zone", topology_partitions_sharing_zone(client));
+    member_set_count(snapshot, "partitions_rebalancing", topology_partitions_rebalancing(client));
     json_object_set_new(snapshot, "availability", availability_json(report));
     json_object_set_new(snapshot, "problems", condition_problems_json(report));
     struct peers peers = peers_get(client);

@@ -105,10 +105,10 @@ static void compare_map(const struct change *change)
     char epoch[24];
     uint64_t from = member_count(change->before, "epoch");
     uint64_t to = member_count(change->after, "epoch");
-    bool was_rebalancing = json_is_object(json_object_get(change->before, "rebalancing"));
-    bool is_rebalancing = json_is_object(json_object_get(change->after, "rebalancing"));
-    /* A rebalance starts and finishes with a new map. Within an epoch, the member only comes and
-     * goes if it could not be measured. */
+    /* This count comes from the same map as the epoch. The member "rebalancing" is measured later,
+     * so it may belong to a newer map, or be missing. */
+    bool was_rebalancing = member_count(change->before, "partitions_rebalancing") > 0;
+    bool is_rebalancing = member_count(change->after, "partitions_rebalancing") > 0;
     if (from == 0 || to == 0 || from == to)
         return;
     snprintf(epoch, sizeof epoch, "%llu", (unsigned long long)to);

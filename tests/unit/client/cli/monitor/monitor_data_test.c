@@ -201,7 +201,9 @@ static void test_events(void **state)
     set_stat(changed, "a", "uptime_ms", 5);
     json_array_remove(json_object_get(changed, "nodes"), 2);
     json_object_set_new(changed, "epoch", json_integer(2));
-    json_object_set_new(changed, "rebalancing", json_object());
+    json_object_set_new(changed, "partitions_rebalancing", json_integer(8));
+    /* The rebalance started while the earlier snapshot was being taken. */
+    json_object_set_new(quiet, "rebalancing", json_object());
     assert_events(quiet, changed, "map_changed rebalance_started node_restarted node_removed");
     assert_events(changed, quiet, "map_changed rebalance_finished node_added");
 
