@@ -25,6 +25,8 @@ NOW, GIB = int(time.time() * 1000), 1 << 30
 FIVE = {"hn1": "hanoi", "hn2": "hanoi", "dn1": "danang", "dn2": "danang", "hcm1": "hcm"}
 browser = Browser()
 served = None  # the content of status.json; None makes the request fail
+responding = threading.Event()
+responding.set()
 
 
 def source(name):
@@ -34,10 +36,12 @@ def source(name):
 
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
+        responding.wait()
         name = self.path.split("?")[0].removeprefix(PREFIX)
         code, kind, body = 204, "text/plain", ""
         if name in FILES:
-            code, kind, body = 200, FILES[name][1], source("client/cli/monitor/page/" + FILES[name][0])
+            file, kind = FILES[name]
+            code, body = 200, source("client/cli/monitor/page/" + file)
         elif name == "status.json":
             code, kind, body = 200 if served else 502, "application/json", json.dumps(served)
         self.send_response(code)
@@ -193,6 +197,8 @@ for name, status, query, phrases in (
          ("3 corrupt blocks", "hn2 has damaged data")),
         ("rebalance", busy(), "?lang=vi", ("Tái cân bằng 37 %", "Sửa chữa 25 %", "đang gia nhập")),
         ("no-response", silent_cluster(), "?lang=en", ("No node responds", "Not measured")),
+        ("zone-down", troubled("node_down", range(0, 48, 3), zones=MANY), "?lang=en",
+         ("13 more are listed", "0 of 16 respond")),
         ("3-nodes", healthy(dict.fromkeys("abc", "")), "?lang=en", ("any one node",)),
         ("48-nodes", troubled("disk_stalled", zones=MANY), "?lang=en", ("n01 disk stalled",))):
     say(name)
@@ -202,7 +208,7 @@ for name, status, query, phrases in (
     check(node_states() == {node["name"]: node["state"] for node in status["snapshot"]["nodes"]},
           "each node has its state: %s" % node_states())
     expect("body", *phrases)
-    check_layout(name)
+    check_layout(name, one_screen=name != "zone-down")
 
 say("both languages have every string, with the same placeholders")
 strings = browser.evaluate("TEXT")
@@ -214,7 +220,7 @@ conditions = re.findall(r"^\| `(\w+)` \|", source("node/doc/health.md").split("#
                         .split("\n#")[0], re.M)
 check("disk_full" in conditions, "the documented conditions were found: %s" % conditions)
 for key in (kind + "." + code for code in conditions for kind in ("problem", "next", "state")):
-    check(key in strings, "the page has the string " + key)
+    check(key in strings or key + ".repair" in strings, "the page has the string " + key)
 
 say("the browser chooses the language unless the address does")
 browser.call("Emulation.setUserAgentOverride", userAgent="test", acceptLanguage="fr,vi-VN,en")
@@ -231,6 +237,8 @@ for selector in ("h3", "code", "#capacity", "#problems", ".node.warn"):
     expect(selector, HOSTILE)
 check(browser.evaluate("document.images.length") == 0, "no element was injected")
 check_layout("hostile", one_screen=False)
+show(troubled("node_down", command="kho node unheard-of hn2"))
+expect("#next", "A remedy. kho node unheard-of hn2")
 check(not browser.errors, "the console is empty: %s" % browser.errors)
 
 say("stale data is never shown as current")
@@ -240,6 +248,7 @@ for name, status, notice in (("stale", dict(healthy(), stale=True, age_ms=300000
                              ("malformed", dict(healthy(), events=0), "does not respond")):
     check(not browser.text("#stale"), "current data has no notice")
     served = status
+    browser.evaluate("poll()")  # instead of waiting for the timer
     wait_for("the notice", lambda: notice in browser.text("#stale"), 60)
     check(verdict() == "unknown" and set(node_states().values()) == {"unknown"},
           "the verdict and the states of the nodes are withdrawn")
@@ -247,7 +256,14 @@ for name, status, notice in (("stale", dict(healthy(), stale=True, age_ms=300000
           "OK" not in browser.text("#quality"), "neither the title nor a tile claims health")
     screenshots(name)
     served = healthy()
+    browser.evaluate("poll()")
     wait_for("the page recovers", lambda: verdict() == "healthy", 60)
+
+say("the page notices by itself that the monitor hangs")
+responding.clear()
+browser.evaluate("{const timeout = AbortSignal.timeout.bind(AbortSignal);"
+                 "AbortSignal.timeout = ms => timeout(ms / 8)}")
+wait_for("the notice", lambda: "does not respond" in browser.text("#stale"), 60)
 
 foreign = [url for url in browser.requests
            if not url.startswith(URL) and url != ORIGIN + "/favicon.ico"]

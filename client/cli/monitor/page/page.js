@@ -11,6 +11,7 @@
 const POLL_MS = 2000;
 const TIMEOUT_MS = 8000; // for one request
 const SILENCE_MS = 15000; // without a response for this long, the data is not current
+const SAMPLE_MS = 10000; // the shortest time between two samples of the history
 const CARDS_MAX = 9; // a cluster with more nodes gets small tiles instead of cards
 const PROBLEMS_MAX = 4; // problems, and warnings, that are listed next to the verdict
 
@@ -46,7 +47,8 @@ const TEXT = {
     "Mọi bản ghi đều đọc và ghi được."],
   "summary.both": ["{share} of records cannot be read or written.",
     "{share} số bản ghi không đọc và không ghi được."],
-  "summary.unreadable": ["{share} of records cannot be read.", "{share} số bản ghi không đọc được."],
+  "summary.unreadable": ["{share} of records cannot be read.",
+    "{share} số bản ghi không đọc được."],
   "summary.unwritable": ["{share} of records cannot be written.",
     "{share} số bản ghi không ghi được."],
   "summary.none": ["Records cannot be read or written.", "Không thể đọc hay ghi bản ghi."],
@@ -55,8 +57,8 @@ const TEXT = {
   "summary.stale": ["The cluster's current state is not known.",
     "Không xác định được trạng thái hiện tại của cụm."],
   "copies.all": ["Every record has all its copies.", "Mọi bản ghi đều có đủ bản sao."],
-  "copies.short": ["{share} of records are short of copies, with as few as {min} of {wanted}.",
-    "{share} số bản ghi thiếu bản sao, ít nhất chỉ còn {min} trên {wanted}."],
+  "copies.short": ["{share} of records are short of copies; some have only {min} of {wanted}.",
+    "{share} số bản ghi thiếu bản sao; có bản ghi chỉ còn {min}/{wanted} bản."],
   "margin.nodes": ["The cluster can lose any one node.|The cluster can lose any {n} nodes.",
     "Cụm vẫn hoạt động nếu mất {n} nút bất kỳ."],
   "margin.zones": ["The cluster can lose any one zone.|The cluster can lose any {n} zones.",
@@ -65,6 +67,7 @@ const TEXT = {
     "Thêm một sự cố ở vùng {zones} có thể làm gián đoạn một phần dữ liệu."],
   "margin.none": ["One more failure can make some records unavailable.",
     "Thêm một sự cố nữa có thể làm gián đoạn một phần dữ liệu."],
+  "rebalancing": ["A rebalance is in progress.", "Cụm đang tái cân bằng dữ liệu."],
   "more": ["{n} more is listed by kho status.|{n} more are listed by kho status.",
     "Xem thêm {n} mục bằng lệnh kho status."],
   "since": ["since {time}", "từ {time}"],
@@ -73,11 +76,15 @@ const TEXT = {
   "cause.ECONNRESET": ["connection reset", "kết nối bị ngắt"],
   "cause.ETIMEDOUT": ["timed out", "quá thời gian chờ"],
   "cause.EDEADLINE": ["no response in time", "không phản hồi kịp"],
+  "cause.EUNAVAILABLE": ["too few replicas respond", "không đủ bản sao phản hồi"],
+  "cause.EINDOUBT": ["too few replicas confirmed the write", "không đủ bản sao xác nhận đã ghi"],
+  "cause.ENOSPACE": ["no disk space", "hết dung lượng đĩa"],
   "cause.EHOSTUNREACH": ["no route to the host", "không tới được máy chủ"],
   "cause.ENETUNREACH": ["network unreachable", "không tới được mạng"],
 
   "problem.node_down": ["{node} is down", "Nút {node} mất liên lạc"],
-  "problem.node_wiped": ["{node} has lost its data directory", "Nút {node} đã mất thư mục dữ liệu"],
+  "problem.node_wiped": ["{node} runs on a new data directory",
+    "Nút {node} đang chạy trên thư mục dữ liệu mới"],
   "problem.node_moved": ["{node} has moved to another address", "Nút {node} đã đổi địa chỉ"],
   "problem.node_error": ["{node} responds with an error", "Nút {node} trả về lỗi"],
   "problem.map_conflict": ["{node} has a conflicting cluster map",
@@ -95,7 +102,8 @@ const TEXT = {
     "Nút {node} sắp đầy đĩa nên từ chối ghi"],
   "problem.writes_stalled": ["Writes on {node} are stalled", "Việc ghi trên nút {node} bị nghẽn"],
   "problem.connections_full": ["{node} refuses new connections", "Nút {node} từ chối kết nối mới"],
-  "problem.map_outdated": ["{node} has an outdated cluster map", "Nút {node} đang dùng sơ đồ cụm cũ"],
+  "problem.map_outdated": ["{node} has an outdated cluster map",
+    "Nút {node} đang dùng sơ đồ cụm cũ"],
   "problem.clock_behind": ["The clock of {node} is behind", "Đồng hồ của nút {node} chạy chậm"],
   "problem.clock_ahead": ["The clock of {node} is ahead", "Đồng hồ của nút {node} chạy nhanh"],
   "problem.probe_failed": ["A test write or read failed", "Phép thử ghi và đọc thất bại"],
@@ -108,51 +116,72 @@ const TEXT = {
     "Các vùng không đều nhau nên nút {node} phải chứa nhiều dữ liệu hơn."],
   "warning.versions_mixed": ["The nodes run different versions.",
     "Các nút đang chạy phiên bản khác nhau."],
-  "warning.replicas_differ": ["Some replicas differ.", "Một số bản sao chưa khớp nhau."],
+  "warning.replicas_differ": ["Some replicas differ, and no repair daemon is working.",
+    "Một số bản sao lệch nhau và dịch vụ sửa chữa không hoạt động."],
   "warning.scrub_overdue": ["The scrub of {node} is overdue.",
     "Nút {node} đã quá hạn rà soát dữ liệu."],
 
   "next": ["Next:", "Việc cần làm:"],
   "next.estimate": ["(about {duration})", "(khoảng {duration})"],
-  "next.node_down": ["Start {node}. If it is permanently lost, replace it.",
-    "Khởi động lại nút {node}. Nếu nút đã hỏng hẳn, hãy thay nút."],
-  "next.node_wiped": ["Readmit {node} and copy its data back.",
-    "Nhận lại nút {node} vào cụm và chép lại dữ liệu."],
-  "next.node_moved": ["Record the new address of {node}.", "Cập nhật địa chỉ mới của nút {node}."],
-  "next.node_error": ["Read the log of {node}.", "Xem nhật ký của nút {node}."],
-  "next.map_conflict": ["Run a repair to resolve the conflict.", "Chạy sửa chữa để xử lý xung đột."],
+  "next.node_down": [
+    "Start {node} and any other node that is down. If they are lost, follow the runbook.",
+    "Khởi động nút {node} và các nút đang dừng khác. Nếu đã hỏng hẳn, làm theo sổ tay vận hành."],
+  "next.node_down.replace": [
+    "Start {node}. If it is permanently lost, replace it with an empty node.",
+    "Khởi động lại nút {node}. Nếu nút đã hỏng hẳn, hãy thay bằng một nút trống."],
+  "next.node_down.set-authority": [
+    "Start {node}, the map authority. Only if it is permanently lost, choose another.",
+    "Khởi động lại nút quản lý sơ đồ {node}. Chỉ khi nút đã hỏng hẳn mới chọn nút khác."],
+  "next.node_down.remove": ["{node} holds no partitions. Start it, or remove it.",
+    "Nút {node} không còn giữ phân vùng nào. Hãy khởi động lại hoặc gỡ nút."],
+  "next.node_wiped.readmit": ["If {node} was reinitialised, readmit it, and then run kho repair.",
+    "Nếu nút {node} đã được khởi tạo lại, hãy nhận lại nút rồi chạy kho repair."],
+  "next.node_moved.set-address": ["Record the new address of {node}.",
+    "Cập nhật địa chỉ mới của nút {node}."],
+  "next.node_error": ["Check the address and the log of {node}.",
+    "Kiểm tra địa chỉ và nhật ký của nút {node}."],
+  "next.map_conflict.repair": ["Run a repair to resolve the conflict.",
+    "Chạy sửa chữa để xử lý xung đột."],
   "next.disk_stalled": ["Check the disk and the kernel log of {node}.",
     "Kiểm tra ổ đĩa và nhật ký kernel của nút {node}."],
-  "next.suspect": ["Repair {node} from the other replicas.",
+  "next.suspect.repair": ["Repair {node} from the other replicas.",
     "Sửa chữa nút {node} từ các bản sao khác."],
   "next.read_only": ["Check the disk of {node}, then restart or replace the node.",
     "Kiểm tra ổ đĩa của nút {node}, rồi khởi động lại hoặc thay nút."],
-  "next.damaged": ["Repair {node} from the other replicas.",
+  "next.damaged.repair": ["Repair {node} from the other replicas.",
     "Sửa chữa nút {node} từ các bản sao khác."],
-  "next.disk_full": ["Free disk space on {node}, or add a node.",
-    "Giải phóng dung lượng đĩa trên nút {node}, hoặc thêm nút."],
-  "next.memory_full": ["Raise --memory on {node}, or add a node.",
-    "Tăng --memory cho nút {node}, hoặc thêm nút."],
-  "next.disk_low": ["Free disk space on {node}, or add a node.",
-    "Giải phóng dung lượng đĩa trên nút {node}, hoặc thêm nút."],
+  "next.disk_full": ["Enlarge the file system of {node}, or remove files that are not kho's.",
+    "Mở rộng ổ đĩa của nút {node}, hoặc xóa các tệp không thuộc kho."],
+  "next.memory_full": ["Raise --memory on {node}, and restart it.",
+    "Tăng --memory rồi khởi động lại nút {node}."],
+  "next.disk_low": ["Enlarge the file system of {node}, or remove files that are not kho's.",
+    "Mở rộng ổ đĩa của nút {node}, hoặc xóa các tệp không thuộc kho."],
   "next.writes_stalled": ["Read the log of {node}, and check its limits on files and memory.",
     "Xem nhật ký của nút {node}, kiểm tra giới hạn số tệp và bộ nhớ."],
-  "next.connections_full": ["Raise --connections on {node}.", "Tăng --connections cho nút {node}."],
-  "next.map_outdated": ["Send the current map to {node}.", "Gửi sơ đồ cụm hiện hành tới nút {node}."],
+  "next.connections_full": ["Raise --connections on {node}, and restart it.",
+    "Tăng --connections rồi khởi động lại nút {node}."],
+  "next.map_outdated.repair": ["Send the current map to {node}.",
+    "Gửi sơ đồ cụm hiện hành tới nút {node}."],
   "next.clock_behind": ["Synchronise the clock of {node}.", "Đồng bộ đồng hồ của nút {node}."],
   "next.clock_ahead": ["Synchronise the clock of {node}.", "Đồng bộ đồng hồ của nút {node}."],
   "next.probe_failed": ["Read the logs of the nodes.", "Xem nhật ký của các nút."],
-  "next.rebalance_blocked": ["Find out what blocks the rebalance.",
+  "next.rebalance_blocked.status": ["Find out what blocks the rebalance.",
     "Tìm nguyên nhân khiến việc tái cân bằng bị chặn."],
   "next.no_response": ["Start the nodes, or check the network and the addresses.",
     "Khởi động các nút, hoặc kiểm tra mạng và địa chỉ."],
-  "next.rebalancing": ["Let the rebalance finish. If it has stopped, resume it.",
-    "Chờ tái cân bằng xong. Nếu bị dừng giữa chừng, hãy chạy tiếp."],
-  "next.zones_shared": ["Spread the replicas over the zones.", "Phân bố lại bản sao ra các vùng."],
-  "next.zones_unequal": ["Add a node to the zone of {node}.", "Thêm nút vào vùng của nút {node}."],
+  "next.rebalancing": ["Wait for the rebalance to finish.", "Chờ tái cân bằng hoàn tất."],
+  "next.rebalancing.repair": ["Unless another command is running the rebalance, finish it.",
+    "Nếu không có lệnh nào đang chạy tái cân bằng, hãy chạy tiếp cho xong."],
+  "next.zones_shared.rebalance": ["Spread the replicas over the zones.",
+    "Phân bố lại bản sao ra các vùng."],
+  "next.zones_shared.set-zone": ["Add a node in another zone, or correct the zone of a node.",
+    "Thêm nút ở một vùng khác, hoặc sửa lại vùng của một nút."],
+  "next.zones_unequal.add": ["Add a node to the zone of {node}.",
+    "Thêm nút vào vùng của nút {node}."],
   "next.versions_mixed": ["Finish the upgrade, one node at a time.",
     "Nâng cấp nốt các nút còn lại, lần lượt từng nút."],
-  "next.replicas_differ": ["Run a repair.", "Chạy sửa chữa."],
+  "next.replicas_differ.repair": ["Unless writes in flight explain the differences, repair them.",
+    "Nếu chênh lệch không phải do dữ liệu đang được ghi, hãy chạy sửa chữa."],
   "next.scrub_overdue": ["Check the scrub settings of {node}.",
     "Kiểm tra cấu hình rà soát của nút {node}."],
 
@@ -168,8 +197,10 @@ const TEXT = {
   "correct.blocks": ["{n} corrupt block|{n} corrupt blocks", "{n} khối dữ liệu hỏng"],
   "correct.scrub": ["Oldest scrub: {age} ago", "Lần rà soát cũ nhất: {age} trước"],
   "correct.unscrubbed": ["Nothing to scrub yet", "Chưa có dữ liệu cần rà soát"],
-  "complete.short": ["{n} partition short|{n} partitions short", "{n} phân vùng thiếu bản sao"],
+  "complete.short": ["{n} partition lacks a copy|{n} partitions lack a copy",
+    "{n} phân vùng thiếu bản sao"],
   "complete.agree": ["The replicas agree", "Các bản sao khớp nhau"],
+  "complete.rest_agree": ["The remaining replicas agree", "Các bản sao còn lại khớp nhau"],
   "complete.differ": ["Replicas differ in {n} partition|Replicas differ in {n} partitions",
     "Bản sao lệch nhau ở {n} phân vùng"],
   "complete.unknown": ["The replicas were not compared", "Chưa đối chiếu được các bản sao"],
@@ -182,6 +213,7 @@ const TEXT = {
 
   "nodes": ["Zones and nodes", "Vùng và nút"],
   "nodes.count": ["{up} of {n} respond", "{up}/{n} nút phản hồi"],
+  "nodes.bars": ["the bars show disk use", "thanh ngang là mức dùng đĩa"],
   "zone.none": ["No zone", "Chưa gán vùng"],
   "node.disk": ["Disk", "Ổ đĩa"],
   "node.memory": ["Memory", "Bộ nhớ"],
@@ -216,7 +248,8 @@ const TEXT = {
   "chart.rate": ["Records per second", "Số bản ghi mỗi giây"],
   "chart.latency": ["Latency, 99th percentile", "Độ trễ, phân vị 99"],
   "chart.health": ["Health", "Tình trạng cụm"],
-  "chart.span": ["The last {duration}", "{duration} gần nhất"],
+  "chart.span": ["The last {duration}; worst per sample",
+    "{duration} qua; mức xấu nhất mỗi lần đo"],
   "chart.empty": ["No data yet", "Chưa có số liệu"],
   "chart.write": ["Write", "Ghi"],
   "chart.read": ["Read", "Đọc"],
@@ -226,10 +259,11 @@ const TEXT = {
   "capacity.used": ["{used} of {total}", "{used} / {total}"],
   "capacity.left": ["About {duration} left", "Còn khoảng {duration}"],
   "capacity.years": ["More than 3 years left", "Còn hơn 3 năm"],
-  "capacity.full": ["No room left", "Đã hết chỗ"],
+  "capacity.full": ["No room left on {node}", "Nút {node} đã hết chỗ"],
   "capacity.disk": ["The disk of {node} fills first.", "Ổ đĩa của nút {node} đầy trước tiên."],
   "capacity.memory": ["The memory of {node} fills first.", "Bộ nhớ của nút {node} đầy trước tiên."],
-  "capacity.steady": ["Days left: no growth measured yet.", "Số ngày còn lại: chưa thấy dữ liệu tăng."],
+  "capacity.steady": ["Days left: no growth measured yet.",
+    "Số ngày còn lại: chưa thấy dữ liệu tăng."],
 
   "jobs": ["Background jobs", "Tác vụ nền"],
   "job.partitions": ["{done} of {total} partitions", "{done}/{total} phân vùng"],
@@ -266,15 +300,16 @@ const TEXT = {
  * preferences apply. */
 const parameter = name => new URLSearchParams(location.search).get(name);
 const prefersDark = matchMedia("(prefers-color-scheme: dark)");
-const isDark = () => parameter("theme") ? parameter("theme") === "dark" : prefersDark.matches;
-const chooseLanguage = () => [parameter("lang"), ...navigator.languages, "en"]
-  .map(tag => tag?.split("-")[0]).find(tag => LANGUAGES.includes(tag));
+const isDark = () => (parameter("theme") ? parameter("theme") === "dark" : prefersDark.matches);
+const chooseLanguage = () =>
+  [parameter("lang"), ...navigator.languages, "en"]
+    .map(tag => tag?.split("-")[0])
+    .find(tag => LANGUAGES.includes(tag));
 let language = chooseLanguage();
 
 /* Returns the text of `key`, or `fallback` if the key is unknown or a placeholder has no value. */
 function text(key, values = {}, fallback = key) {
-  if (!Object.hasOwn(TEXT, key))
-    return fallback;
+  if (!Object.hasOwn(TEXT, key)) return fallback;
   const forms = TEXT[key][LANGUAGES.indexOf(language)].split("|");
   let complete = true;
   const result = forms.at(values.n === 1 ? 0 : -1).replace(/\{(\w+)\}/g, (_, name) => {
@@ -297,42 +332,44 @@ function number(value, decimals = 0) {
 }
 
 const rounded = value => number(value, value < 1 ? 2 : value < 10 ? 1 : 0);
-const ratio = (part, total) => part == null || !total ? null : part / total;
+const ratio = (part, total) => (part == null || !total ? null : part / total);
 
 /* Rounding never turns "some" into 0 % or 100 %. */
 function percent(share) {
-  if (share == null)
-    return DASH;
-  if (share > 0 && share < 0.01)
-    return "<1\u00a0%";
+  if (share == null) return DASH;
+  if (share > 0 && share < 0.01) return "<1\u00a0%";
   return number(share < 1 ? Math.min(share * 100, 99) : 100) + "\u00a0%";
 }
 
 function bytes(value) {
-  if (value == null)
-    return DASH;
+  if (value == null) return DASH;
   const units = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
   const power = Math.min(Math.floor(Math.log2(Math.max(value, 1)) / 10), units.length - 1);
   return rounded(value / 1024 ** power) + "\u00a0" + units[power];
 }
 
 function latency(ms) {
-  if (ms == null)
-    return DASH;
+  if (ms == null) return DASH;
   return ms < 1000 ? rounded(ms) + "\u00a0ms" : rounded(ms / 1000) + "\u00a0s";
 }
 
 function duration(seconds) {
-  const [unit, size] = seconds < 60 ? ["seconds", 1] : seconds < 7200 ? ["minutes", 60] :
-    seconds < 172800 ? ["hours", 3600] : ["days", 86400];
+  const [unit, size] =
+    seconds < 60
+      ? ["seconds", 1]
+      : seconds < 7200
+        ? ["minutes", 60]
+        : seconds < 172800
+          ? ["hours", 3600]
+          : ["days", 86400];
   return text(unit, {n: Math.round(Math.max(seconds, 0) / size)});
 }
 
 /* Returns the local time of day, with the date unless it is today. */
 function clock(atMs, withSeconds = false) {
-  const at = new Date(atMs), time = at.toTimeString().slice(0, withSeconds ? 8 : 5);
-  if (at.toDateString() === new Date().toDateString())
-    return time;
+  const at = new Date(atMs),
+    time = at.toTimeString().slice(0, withSeconds ? 8 : 5);
+  if (at.toDateString() === new Date().toDateString()) return time;
   return at.toLocaleDateString(language, {day: "numeric", month: "short"}) + " " + time;
 }
 
@@ -342,26 +379,27 @@ const byId = id => document.getElementById(id);
 
 /* `content` is a string, or a list of elements in which false and null are skipped. */
 function build(element, attributes, content) {
-  for (const [name, value] of Object.entries(attributes))
-    element.setAttribute(name, value);
-  if (Array.isArray(content))
-    element.append(...content.filter(Boolean));
-  else
-    element.textContent = content;
+  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
+  if (Array.isArray(content)) element.append(...content.filter(Boolean));
+  else element.textContent = content;
   return element;
 }
 
 const html = (tag, classes, content = [], attributes = {}) =>
-  build(document.createElement(tag), classes ? {class: classes, ...attributes} : attributes, content);
+  build(
+    document.createElement(tag),
+    classes ? {class: classes, ...attributes} : attributes,
+    content,
+  );
 const svg = (tag, attributes, content = []) =>
   build(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, content);
 
 /* Replaces an element's content only if it differs. That keeps a selected command selected, and
  * keeps a screen reader from repeating the verdict. */
 function fill(id, content) {
-  const element = byId(id), fresh = build(element.cloneNode(false), {}, content);
-  if (!element.isEqualNode(fresh))
-    element.replaceChildren(...fresh.childNodes);
+  const element = byId(id),
+    fresh = build(element.cloneNode(false), {}, content);
+  if (!element.isEqualNode(fresh)) element.replaceChildren(...fresh.childNodes);
 }
 
 /* Each tone has a shape of its own: a tick, a triangle, an octagon and a question mark. */
@@ -376,91 +414,155 @@ const ICONS = {
 const HEALTH_TONES = {healthy: "good", degraded: "warn", unavailable: "bad", unknown: "none"};
 
 const icon = tone =>
-  svg("svg", {class: "icon", viewBox: "0 0 24 24", "aria-hidden": true}, [svg("path", {d: ICONS[tone]})]);
-const stateLabel = (tone, label) => html("span", "state " + tone, [icon(tone), html("span", "", label)]);
+  svg("svg", {class: "icon", viewBox: "0 0 24 24", "aria-hidden": true}, [
+    svg("path", {d: ICONS[tone]}),
+  ]);
+const stateLabel = (tone, label) =>
+  html("span", "state " + tone, [icon(tone), html("span", "", label)]);
 const row = (...content) => html("div", "row", content);
-const meter = (share, tone = "") => svg("svg", {class: "meter " + tone, "aria-hidden": true},
-  [svg("rect", {width: (100 * Math.min(share ?? 0, 1)).toFixed(1) + "%", height: "100%"})]);
+const meter = (share, tone = "") =>
+  svg("svg", {class: "meter " + tone, "aria-hidden": true}, [
+    svg("rect", {width: (100 * Math.min(share ?? 0, 1)).toFixed(1) + "%", height: "100%"}),
+  ]);
 const usageMeter = share => meter(share, share >= 0.95 ? "bad" : share >= 0.85 ? "warn" : "");
 
 /* --- The verdict ------------------------------------------------------------------------------ */
 
 function summary(snapshot) {
-  if (snapshot.health !== "unavailable")
-    return text("summary.available");
-  const {partitions_unreadable: unreadable, partitions_unwritable: unwritable,
-    partitions_unavailable: either} = snapshot.availability ?? {};
+  if (snapshot.health !== "unavailable") return text("summary.available");
+  const {
+    partitions_unreadable: unreadable,
+    partitions_unwritable: unwritable,
+    partitions_unavailable: either,
+  } = snapshot.availability ?? {};
   const sentence = (key, count) => text(key, {share: percent(count / snapshot.partitions)});
-  if (!either)
-    return text("summary.none");
-  if (unreadable === either && unwritable === either)
-    return sentence("summary.both", either);
-  return [unreadable && sentence("summary.unreadable", unreadable),
-    unwritable && sentence("summary.unwritable", unwritable)].filter(Boolean).join(" ");
+  if (!either) return text("summary.none");
+  if (unreadable === either && unwritable === either) return sentence("summary.both", either);
+  return [
+    unreadable && sentence("summary.unreadable", unreadable),
+    unwritable && sentence("summary.unwritable", unwritable),
+  ]
+    .filter(Boolean)
+    .join(" ");
 }
 
-const causeText = code => code ? text("cause." + code, {}, code) : null;
+const capitalised = words => words[0].toUpperCase() + words.slice(1);
+const causeText = code => (code ? text("cause." + code, {}, code) : null);
+
+/* A full disk is always low on space too, which the page need not repeat. */
+const isImplied = (code, node) => code === "disk_low" && node?.conditions.includes("disk_full");
 
 function problemText(problem) {
   const sentence = text("problem." + problem.code, problem, null);
-  if (sentence === null)
-    return problem.message;
-  const details = [problem.since_at_ms && text("since", {time: clock(problem.since_at_ms)}),
-    causeText(problem.cause)].filter(Boolean);
+  if (sentence === null) return problem.message;
+  const details = [
+    problem.since_at_ms && text("since", {time: clock(problem.since_at_ms)}),
+    causeText(problem.cause),
+  ].filter(Boolean);
   return sentence + (details.length > 0 ? ` (${details.join(", ")}).` : ".");
 }
 
 /* Returns sentences on how many copies remain, and on how many more failures they can take. */
 function redundancy({availability, partitions, health, nodes}) {
-  if (!availability)
-    return [];
-  const copies = availability.partitions_short === 0 ? text("copies.all") : text("copies.short", {
-    share: percent(availability.partitions_short / partitions),
-    min: availability.copies_min, wanted: availability.copies_wanted});
-  if (health === "unavailable")
-    return [copies];
+  if (!availability) return [];
+  const copies =
+    availability.partitions_short === 0
+      ? text("copies.all")
+      : text("copies.short", {
+          share: percent(availability.partitions_short / partitions),
+          min: availability.copies_min,
+          wanted: availability.copies_wanted,
+        });
+  if (health === "unavailable") return [copies];
   if (availability.node_failures_tolerated > 0) {
     const wholeZones = nodes.some(node => node.zone) && availability.zone_failures_tolerated > 0;
-    return [copies, wholeZones ? text("margin.zones", {n: availability.zone_failures_tolerated}) :
-      text("margin.nodes", {n: availability.node_failures_tolerated})];
+    return [
+      copies,
+      wholeZones
+        ? text("margin.zones", {n: availability.zone_failures_tolerated})
+        : text("margin.nodes", {n: availability.node_failures_tolerated}),
+    ];
   }
   const zones = (availability.critical_zones ?? []).filter(Boolean);
-  return [copies, zones.length === 0 || zones.length > 4 ? text("margin.none") :
-    text("margin.critical", {zones: new Intl.ListFormat(language, {type: "disjunction"}).format(zones)})];
+  return [
+    copies,
+    zones.length === 0 || zones.length > 4
+      ? text("margin.none")
+      : text("margin.critical", {
+          zones: new Intl.ListFormat(language, {type: "disjunction"}).format(zones),
+        }),
+  ];
 }
 
 function listed(sentences, classes, tone) {
   const shown = sentences.slice(0, PROBLEMS_MAX);
   if (sentences.length > shown.length)
     shown[shown.length - 1] = text("more", {n: sentences.length - shown.length + 1});
-  return shown.map(sentence => html("li", classes, [tone && icon(tone), html("span", "", sentence)]));
+  return shown.map(sentence =>
+    html("li", classes, [tone && icon(tone), html("span", "", sentence)]),
+  );
 }
 
+/* One code can come with different commands, so the command's verb is part of the key. A command
+ * therefore never appears next to a sentence that was written for another. */
+function nextText(next) {
+  const verb = next.command?.replace(/^kho (node |cluster )?/, "").split(" ")[0];
+  return text(["next", next.code, verb].filter(Boolean).join("."), next, next.message);
+}
+
+/* Each word is an element of its own, so that a line does not break after an option's hyphens. */
+const commandElement = command =>
+  html(
+    "code",
+    "",
+    command.split(/(?<= )/).map(word => html("span", "", word)),
+  );
+
 function nextStep(sentence, command, seconds) {
-  return [html("strong", "", text("next")), html("span", "", sentence),
-    command && html("code", "", command),
-    seconds != null && html("span", "", text("next.estimate", {duration: duration(seconds)}))];
+  return [
+    html("strong", "", text("next")),
+    html("span", "", sentence),
+    command && commandElement(command),
+    seconds != null && html("span", "", text("next.estimate", {duration: duration(seconds)})),
+  ];
 }
 
 /* `snapshot` is null unless it is current. */
 function renderVerdict(snapshot, stale) {
-  const health = snapshot?.health ?? "unknown", word = text("health." + health, {}, health);
+  const health = snapshot?.health ?? "unknown",
+    word = text("health." + health, {}, health);
   document.title = word + " · kho";
   byId("verdict").dataset.health = health;
   fill("summary", [
     html("h1", "", [icon(HEALTH_TONES[health] ?? "none"), html("span", "", word)]),
-    html("p", "", snapshot ? summary(snapshot) : text(stale ? "summary.stale" : "summary.waiting"))]);
+    html("p", "", snapshot ? summary(snapshot) : text(stale ? "summary.stale" : "summary.waiting")),
+  ]);
   if (!snapshot) {
     fill("problems", []);
     fill("next", stale ? nextStep(text("stale.next"), "kho status") : []);
     return;
   }
-  const {problems = [], warnings = [], next} = snapshot;
-  fill("problems", [html("ul", "", [
-    ...listed(problems.map(problemText), "problem"),
-    ...listed(redundancy(snapshot), ""),
-    ...listed(warnings.map(one => text("warning." + one.code, one, one.message)), "warning", "info")])]);
-  fill("next", next ? nextStep(text("next." + next.code, next, next.message), next.command, next.seconds) : []);
+  const {warnings = [], next} = snapshot;
+  const problems = snapshot.problems.filter(
+    ({code, node}) =>
+      !isImplied(
+        code,
+        snapshot.nodes.find(one => one.name === node),
+      ),
+  );
+  fill("problems", [
+    html("ul", "", [
+      ...listed(problems.map(problemText), "problem"),
+      snapshot.rebalancing && html("li", "problem", text("rebalancing")),
+      ...listed(redundancy(snapshot), ""),
+      ...listed(
+        warnings.map(one => text("warning." + one.code, one, one.message)),
+        "warning",
+        "info",
+      ),
+    ]),
+  ]);
+  fill("next", next ? nextStep(nextText(next), next.command, next.seconds) : []);
 }
 
 /* --- Data quality ----------------------------------------------------------------------------- */
@@ -468,35 +570,82 @@ function renderVerdict(snapshot, stale) {
 /* Each function returns a tile's tone, its main figure and its second line, or null if the figure
  * was not measured. `has` tells whether the snapshot has a problem or warning with a given code. */
 const QUALITY = {
-  correct: ({corrupt_blocks: n, scrub_age_seconds: age}, has) => n == null ? null : [
-    n > 0 ? "bad" : has("scrub_overdue") || has("damaged") || has("suspect") ? "warn" : "good",
-    text("correct.blocks", {n}),
-    age == null ? text("correct.unscrubbed") : text("correct.scrub", {age: duration(age)})],
-  complete: ({partitions_short: n, partitions_differing: differing}, has) => n == null ? null : [
-    n > 0 || has("replicas_differ") ? "warn" : "good",
-    text("complete.short", {n}),
-    text(differing == null ? "complete.unknown" : differing > 0 ? "complete.differ" : "complete.agree",
-      {n: differing})],
-  clean: ({dead_bytes: dead, tombstones: n}) => dead == null ? null : [
-    "good", text("clean.dead", {bytes: bytes(dead)}), text("clean.tombstones", {n}, DASH)],
-  live: ({ok, write_ms: write, read_ms: read, code}) => ok == null ? null : ok ?
-    ["good", text("live.ok", {write: latency(write), read: latency(read)}), text("live.probe")] :
-    ["bad", text("live.failed"), causeText(code) ?? DASH],
+  correct: ({corrupt_blocks: n, scrub_age_seconds: age}, has) =>
+    n == null
+      ? null
+      : [
+          n > 0
+            ? "bad"
+            : has("scrub_overdue") || has("damaged") || has("suspect")
+              ? "warn"
+              : "good",
+          text("correct.blocks", {n}),
+          age == null ? text("correct.unscrubbed") : text("correct.scrub", {age: duration(age)}),
+        ],
+  complete: ({partitions_short: n, partitions_differing: differing}, has) =>
+    n == null
+      ? null
+      : [
+          n > 0 || has("replicas_differ") ? "warn" : "good",
+          text("complete.short", {n}),
+          text(
+            differing == null
+              ? "complete.unknown"
+              : differing > 0
+                ? "complete.differ"
+                : n > 0
+                  ? "complete.rest_agree"
+                  : "complete.agree",
+            {n: differing},
+          ),
+        ],
+  clean: ({dead_bytes: dead, tombstones: n}) =>
+    dead == null
+      ? null
+      : ["good", text("clean.dead", {bytes: bytes(dead)}), text("clean.tombstones", {n}, DASH)],
+  live: ({ok, write_ms: write, read_ms: read, code}) =>
+    ok == null
+      ? null
+      : ok
+        ? [
+            "good",
+            text("live.ok", {write: latency(write), read: latency(read)}),
+            text("live.probe"),
+          ]
+        : ["bad", text("live.failed"), capitalised(causeText(code) ?? DASH)],
 };
 
 function renderQuality(snapshot, stale) {
-  const findings = [...snapshot.problems ?? [], ...snapshot.warnings ?? []];
+  const findings = [...(snapshot.problems ?? []), ...(snapshot.warnings ?? [])];
   const has = code => findings.some(finding => finding.code === code);
-  fill("quality", Object.entries(QUALITY).map(([name, describe]) => {
-    const [measured, figure, detail] =
-      describe(snapshot.quality?.[name] ?? {}, has) ?? ["none", text("unmeasured"), DASH];
-    const tone = stale ? "none" : measured;
-    const otherName = TEXT["quality." + name].find(word => word !== text("quality." + name));
-    return html("section", "tile " + tone, [
-      row(html("h2", "", [html("span", "", text("quality." + name)), html("small", "", " · " + otherName)]),
-        stateLabel(tone, text("tone." + tone))),
-      html("p", "figure", figure), html("p", "", detail)], {"data-quality": name});
-  }));
+  fill(
+    "quality",
+    Object.entries(QUALITY).map(([name, describe]) => {
+      const [measured, figure, detail] = describe(snapshot.quality?.[name] ?? {}, has) ?? [
+        "none",
+        text("unmeasured"),
+        DASH,
+      ];
+      const tone = stale ? "none" : measured;
+      const otherName = TEXT["quality." + name].find(word => word !== text("quality." + name));
+      return html(
+        "section",
+        "tile " + tone,
+        [
+          row(
+            html("h2", "", [
+              html("span", "", text("quality." + name)),
+              html("small", "", " · " + otherName),
+            ]),
+            stateLabel(tone, text("tone." + tone)),
+          ),
+          html("p", "figure", figure),
+          html("p", "", detail),
+        ],
+        {"data-quality": name},
+      );
+    }),
+  );
 }
 
 /* --- Zones and nodes -------------------------------------------------------------------------- */
@@ -504,114 +653,204 @@ function renderQuality(snapshot, stale) {
 /* Returns a node's tone and the words for its state. */
 function nodeState(node, snapshot) {
   if (!node.reachable) {
-    const problem = snapshot.problems?.find(one => one.node === node.name && one.code.startsWith("node_"));
+    const problem = snapshot.problems?.find(
+      one => one.node === node.name && one.code.startsWith("node_"),
+    );
     const since = node.down_since_at_ms;
-    return ["bad", text("state." + (problem?.code ?? "node_down"), {}, node.state) +
-      (since ? " " + duration((snapshot.taken_at_ms - since) / 1000) : "")];
+    return [
+      "bad",
+      text("state." + (problem?.code ?? "node_down"), {}, node.state) +
+        (since ? " " + duration((snapshot.taken_at_ms - since) / 1000) : ""),
+    ];
   }
   if (node.conditions?.length > 0)
-    return ["warn", node.conditions.map(code => text("state." + code, {}, code)).join(", ")];
+    return [
+      "warn",
+      node.conditions
+        .filter(code => !isImplied(code, node))
+        .map(code => text("state." + code, {}, code))
+        .join(", "),
+    ];
   return ["good", text("state." + node.state, {}, node.state)];
 }
 
 function nodeElement(node, snapshot, stale, compact) {
   const [tone, label] = stale ? ["none", text("state.unknown")] : nodeState(node, snapshot);
-  const stats = node.reachable && node.stats || {};
+  const stats = (node.reachable && node.stats) || {};
   const disk = ratio(stats.disk_total - stats.disk_free, stats.disk_total);
   const memory = ratio(stats.memory_bytes, stats.memory_max);
   const figures = [
     ["node.disk", percent(disk), usageMeter(disk)],
     ["node.memory", percent(memory), usageMeter(memory)],
     ["node.commit", latency(stats.commit_p99_us ? stats.commit_p99_us / 1000 : null)],
-    ["node.safe", node.reachable && !stale ? text(node.safe_to_stop ? "yes" : "no") : DASH]];
-  const version = node.reachable ? node.version ?? text("node.no_version") : "";
+    ["node.safe", node.reachable && !stale ? text(node.safe_to_stop ? "yes" : "no") : DASH],
+  ];
+  const version = node.reachable ? (node.version ?? text("node.no_version")) : "";
   const attributes = {
-    "data-node": node.name, "data-state": stale ? "unknown" : node.state,
-    title: [`${node.address}:${node.port} ${version}`, label,
-      ...figures.map(([key, value]) => `${text(key)}: ${value}`)].join("\n")};
+    "data-node": node.name,
+    "data-state": stale ? "unknown" : node.state,
+    title: [
+      `${node.address}:${node.port} ${version}`,
+      label,
+      ...figures.map(([key, value]) => `${text(key)}: ${value}`),
+    ].join("\n"),
+  };
   const name = html("strong", "name", node.name);
 
   if (compact && (stale || node.state === "up"))
-    return html("li", "node " + tone, [html("span", "state", [icon(tone), name]), usageMeter(disk)], attributes);
+    return html(
+      "li",
+      "node " + tone,
+      [html("span", "state", [icon(tone), name]), usageMeter(disk)],
+      attributes,
+    );
   if (compact)
     return html("li", "node wide " + tone, [row(name, stateLabel(tone, label))], attributes);
-  return html("li", "node " + tone, [
-    row(html("span", "", [name, html("small", "", " " + version)]), stateLabel(tone, label)),
-    html("dl", "", figures.map(([key, value, bar]) => html("div", "", [
-      html("dt", "", text(key)), html("dd", "", [html("span", "", value), bar])])))], attributes);
+  return html(
+    "li",
+    "node " + tone,
+    [
+      row(html("span", "", [name, html("small", "", " " + version)]), stateLabel(tone, label)),
+      html(
+        "dl",
+        "",
+        figures.map(([key, value, bar]) =>
+          html("div", "", [
+            html("dt", "", text(key)),
+            html("dd", "", [html("span", "", value), bar]),
+          ]),
+        ),
+      ),
+    ],
+    attributes,
+  );
 }
 
 function renderNodes(snapshot, stale) {
-  const nodes = snapshot.nodes ?? [], compact = nodes.length > CARDS_MAX, zones = new Map();
-  const count = some => stale ? "" :
-    text("nodes.count", {up: some.filter(node => node.reachable).length, n: some.length});
-  for (const node of nodes)
-    zones.set(node.zone, [...zones.get(node.zone) ?? [], node]);
+  const nodes = snapshot.nodes ?? [],
+    compact = nodes.length > CARDS_MAX,
+    zones = new Map();
+  const count = some =>
+    stale
+      ? ""
+      : text("nodes.count", {up: some.filter(node => node.reachable).length, n: some.length});
+  for (const node of nodes) zones.set(node.zone, [...(zones.get(node.zone) ?? []), node]);
   byId("zones").classList.toggle("compact", compact);
-  fill("node-count", count(nodes));
-  fill("zones", [...zones].map(([zone, members]) => html("section", "", [
-    (zone || zones.size > 1) && html("h3", "",
-      [html("span", "", zone || text("zone.none")), html("small", "", " " + count(members))]),
-    html("ul", "", members.map(node => nodeElement(node, snapshot, stale, compact)))])));
+  fill("node-count", [count(nodes), compact && text("nodes.bars")].filter(Boolean).join(" · "));
+  fill(
+    "zones",
+    [...zones].map(([zone, members]) =>
+      html("section", "", [
+        (zone || zones.size > 1) &&
+          html("h3", "", [
+            html("span", "", zone || text("zone.none")),
+            html("small", "", " " + count(members)),
+          ]),
+        html(
+          "ul",
+          "",
+          members.map(node => nodeElement(node, snapshot, stale, compact)),
+        ),
+      ]),
+    ),
+  );
 }
 
 /* --- Charts ----------------------------------------------------------------------------------- */
 
 /* A scale has `ticks`, a `label` for a value, and its `position` from 0 (bottom) to 1 (top). */
 function linearScale(values) {
-  const highest = Math.max(...values, 3), power = 10 ** Math.floor(Math.log10(highest / 3));
+  const highest = Math.max(...values, 3),
+    power = 10 ** Math.floor(Math.log10(highest / 3));
   const step = [1, 2, 5, 10].map(factor => factor * power).find(one => one * 3 >= highest);
   const steps = Math.ceil(highest / step);
-  return {ticks: Array.from({length: steps + 1}, (_, i) => i * step),
-    label: value => number(value) + "/s", position: value => value / (steps * step)};
+  return {
+    ticks: Array.from({length: steps + 1}, (_, i) => i * step),
+    label: value => number(value) + "/s",
+    position: value => value / (steps * step),
+  };
 }
 
 /* Latencies span orders of magnitude, and one spike must not flatten the rest of the hour. */
 function latencyScale(values) {
   const powers = values.filter(value => value > 0).map(Math.log10);
-  const low = Math.floor(Math.min(...powers, 0)), high = Math.ceil(Math.max(...powers, 1));
-  const stride = high - low > 4 ? 2 : 1, steps = Math.ceil((high - low) / stride);
-  return {ticks: Array.from({length: steps + 1}, (_, i) => 10 ** (low + i * stride)), label: latency,
-    position: value => Math.max(Math.log10(value) - low, 0) / (steps * stride)};
+  const low = Math.floor(Math.min(...powers, 0)),
+    high = Math.ceil(Math.max(...powers, 1));
+  const stride = high - low > 4 ? 2 : 1,
+    steps = Math.ceil((high - low) / stride);
+  return {
+    ticks: Array.from({length: steps + 1}, (_, i) => 10 ** (low + i * stride)),
+    label: latency,
+    position: value => Math.max(Math.log10(value) - low, 0) / (steps * stride),
+  };
 }
 
 const HEALTH_ROWS = ["unavailable", "degraded", "healthy"];
-const healthScale = {ticks: HEALTH_ROWS, label: health => text("health." + health),
-  position: health => (HEALTH_ROWS.indexOf(health) + 0.5) / HEALTH_ROWS.length};
+const healthScale = {
+  ticks: HEALTH_ROWS,
+  label: health => text("health." + health),
+  position: health => (HEALTH_ROWS.indexOf(health) + 0.5) / HEALTH_ROWS.length,
+};
 
 /* The time axis covers the last hour, or less while the monitor's history is shorter. Samples that
  * are more than `gapMs` apart are not connected. */
 function timeAxis({history, now_at_ms: end, interval_ms: intervalMs}) {
   const covered = history.length > 0 ? end - history[0].at_ms : 0;
-  const [minutes, tickMinutes] =
-    [[3, 1], [6, 2], [15, 5], [30, 10]].find(([span]) => span * 60000 >= covered) ?? [60, 15];
-  const start = end - minutes * 60000, step = tickMinutes * 60000, ticks = [];
-  for (let at = Math.ceil(start / step) * step; at <= end; at += step)
-    ticks.push(at);
-  return {start, end, ticks, gapMs: 3 * Math.max(intervalMs, 10000)};
+  const [minutes, tickMinutes] = [
+    [3, 1],
+    [6, 2],
+    [15, 5],
+    [30, 10],
+  ].find(([span]) => span * 60000 >= covered) ?? [60, 15];
+  const start = end - minutes * 60000,
+    step = tickMinutes * 60000,
+    ticks = [];
+  for (let at = Math.ceil(start / step) * step; at <= end; at += step) ticks.push(at);
+  return {start, end, ticks, gapMs: 3 * Math.max(intervalMs, SAMPLE_MS)};
 }
 
 /* Draws the axes, and the elements that `plot` returns when it is given the functions that map a
  * time and a value to pixels. The chart is drawn at its real size, so its labels never shrink. */
 function drawChart(name, axis, scale, plot) {
-  const box = byId(name + "-chart"), width = box.clientWidth, height = box.clientHeight;
+  const box = byId(name + "-chart"),
+    width = box.clientWidth,
+    height = box.clientHeight;
   const rem = parseFloat(getComputedStyle(document.documentElement).fontSize);
   const left = rem * (0.6 + 0.5 * Math.max(...scale.ticks.map(tick => scale.label(tick).length)));
-  const right = width - rem, top = 0.8 * rem, bottom = height - 1.4 * rem;
-  const x = at => +(left + (right - left) * (at - axis.start) / (axis.end - axis.start)).toFixed(1);
+  const right = width - rem,
+    top = 0.8 * rem,
+    bottom = height - 1.4 * rem;
+  const x = at =>
+    +(left + ((right - left) * (at - axis.start)) / (axis.end - axis.start)).toFixed(1);
   const y = value => +(bottom - (bottom - top) * scale.position(value)).toFixed(1);
   const marks = plot(x, y).filter(mark => mark.getAttribute("d"));
-  fill(box.id, [svg("svg", {role: "img", "aria-label": text("chart." + name)}, [
-    ...scale.ticks.flatMap(tick => [
-      svg("path", {class: "grid", d: `M${left} ${y(tick)}H${right}`}),
-      svg("text", {x: left - 0.4 * rem, y: y(tick) + 0.3 * rem, "text-anchor": "end"}, scale.label(tick))]),
-    ...axis.ticks.flatMap(at => [
-      svg("path", {class: "grid", d: `M${x(at)} ${top}V${bottom + 0.25 * rem}`}),
-      svg("text", {x: x(at), y: height - 0.2 * rem, "text-anchor": "middle"},
-        new Date(at).toTimeString().slice(0, 5))]),
-    ...marks,
-    marks.length === 0 && svg("text",
-      {x: (left + right) / 2, y: (top + bottom) / 2 - 0.4 * rem, "text-anchor": "middle"}, text("chart.empty"))])]);
+  fill(box.id, [
+    svg("svg", {role: "img", "aria-label": text("chart." + name)}, [
+      ...scale.ticks.flatMap(tick => [
+        svg("path", {class: "grid", d: `M${left} ${y(tick)}H${right}`}),
+        svg(
+          "text",
+          {x: left - 0.4 * rem, y: y(tick) + 0.3 * rem, "text-anchor": "end"},
+          scale.label(tick),
+        ),
+      ]),
+      ...axis.ticks.flatMap(at => [
+        svg("path", {class: "grid", d: `M${x(at)} ${top}V${bottom + 0.25 * rem}`}),
+        svg(
+          "text",
+          {x: x(at), y: height - 0.2 * rem, "text-anchor": "middle"},
+          new Date(at).toTimeString().slice(0, 5),
+        ),
+      ]),
+      ...marks,
+      marks.length === 0 &&
+        svg(
+          "text",
+          {x: (left + right) / 2, y: (top + bottom) / 2 - 0.4 * rem, "text-anchor": "middle"},
+          text("chart.empty"),
+        ),
+    ]),
+  ]);
 }
 
 /* `series` maps the key of each line's label to its member in the samples. The lines differ in
@@ -619,101 +858,184 @@ function drawChart(name, axis, scale, plot) {
 function drawLines(name, axis, samples, series, createScale, format) {
   const members = Object.values(series);
   const values = samples.flatMap(sample => members.map(member => sample[member] ?? 0));
-  fill(name + "-legend", Object.keys(series).map((key, i) => html("span", "", [
-    svg("svg", {"aria-hidden": true},
-      [svg("line", {class: "series series-" + i, x1: 1, x2: "100%", y1: "50%", y2: "50%"})]),
-    html("span", "", text(key) + " "), html("strong", "", format(samples.at(-1)?.[members[i]]))])));
-  drawChart(name, axis, createScale(values), (x, y) => members.map((member, i) => {
-    const d = samples.map((sample, at) => {
-      const previous = samples[at - 1];
-      if (sample[member] == null)
-        return "";
-      const point = `${x(sample.at_ms)} ${y(sample[member])}`;
-      const connected = previous?.[member] != null && sample.at_ms - previous.at_ms <= axis.gapMs;
-      return connected ? "L" + point : `M${point}h0`;
-    }).join("");
-    return svg("path", {class: "series series-" + i, d});
-  }));
+  fill(
+    name + "-legend",
+    Object.keys(series).map((key, i) =>
+      html("span", "", [
+        svg("svg", {"aria-hidden": true}, [
+          svg("line", {class: "series series-" + i, x1: 1, x2: "100%", y1: "50%", y2: "50%"}),
+        ]),
+        html("span", "", text(key) + " "),
+        html("strong", "", format(samples.at(-1)?.[members[i]])),
+      ]),
+    ),
+  );
+  drawChart(name, axis, createScale(values), (x, y) =>
+    members.map((member, i) => {
+      const d = samples
+        .map((sample, at) => {
+          const previous = samples[at - 1];
+          if (sample[member] == null) return "";
+          const point = `${x(sample.at_ms)} ${y(sample[member])}`;
+          const connected =
+            previous?.[member] != null && sample.at_ms - previous.at_ms <= axis.gapMs;
+          return connected ? "L" + point : `M${point}h0`;
+        })
+        .join("");
+      return svg("path", {class: "series series-" + i, d});
+    }),
+  );
 }
 
 function renderCharts(status) {
-  const axis = timeAxis(status), samples = status.history.filter(sample => sample.at_ms >= axis.start);
-  drawLines("rate", axis, samples, {"chart.write": "writes_per_second", "chart.read": "reads_per_second"},
-    linearScale, value => value == null ? DASH : rounded(value) + "/s");
-  drawLines("latency", axis, samples,
+  const axis = timeAxis(status),
+    samples = status.history.filter(sample => sample.at_ms >= axis.start);
+  drawLines(
+    "rate",
+    axis,
+    samples,
+    {"chart.write": "writes_per_second", "chart.read": "reads_per_second"},
+    linearScale,
+    value => (value == null ? DASH : rounded(value) + "/s"),
+  );
+  drawLines(
+    "latency",
+    axis,
+    samples,
     {"chart.write": "write_p99_ms", "chart.read": "read_p99_ms", "chart.commit": "commit_p99_ms"},
-    latencyScale, latency);
+    latencyScale,
+    latency,
+  );
   fill("health-legend", text("chart.span", {duration: duration((axis.end - axis.start) / 1000)}));
-  drawChart("health", axis, healthScale, (x, y) => HEALTH_ROWS.map(health => {
-    const d = samples.map((sample, at) => {
-      const until = Math.min(samples[at + 1]?.at_ms ?? axis.end, sample.at_ms + axis.gapMs);
-      return sample.health === health ? `M${x(sample.at_ms)} ${y(health)}H${x(until) + 1}` : "";
-    }).join("");
-    return svg("path", {class: "span " + HEALTH_TONES[health], d});
-  }));
+  drawChart("health", axis, healthScale, (x, y) =>
+    HEALTH_ROWS.map(health => {
+      const d = samples
+        .map((sample, at) => {
+          // A sample describes the time since the previous one.
+          const from = Math.max(
+            samples[at - 1]?.at_ms ?? sample.at_ms - SAMPLE_MS,
+            sample.at_ms - axis.gapMs,
+            axis.start,
+          );
+          return sample.health === health ? `M${x(from)} ${y(health)}H${x(sample.at_ms) + 1}` : "";
+        })
+        .join("");
+      return svg("path", {class: "span " + HEALTH_TONES[health], d});
+    }),
+  );
 }
 
 /* --- Capacity, jobs and events ---------------------------------------------------------------- */
 
-function renderCapacity(capacity) {
-  const usage = (key, used, total) => html("div", "", [
-    row(html("span", "", `${text(key)} ${percent(ratio(used, total))}`),
-      total && html("small", "", text("capacity.used", {used: bytes(used), total: bytes(total)}))),
-    usageMeter(ratio(used, total))]);
-  const days = capacity.days_left;
-  const forecast = days == null ? [html("small", "", text("capacity.steady"))] : [
-    stateLabel(days < 7 ? "bad" : days < 30 ? "warn" : "good",
-      text(days <= 0 ? "capacity.full" : days > 3 * 365 ? "capacity.years" : "capacity.left",
-        {duration: duration(days * 86400)})),
-    html("small", "", text("capacity." + capacity.limit, capacity, ""))];
-  fill("capacity", [usage("node.disk", capacity.disk_used, capacity.disk_total),
-    usage("node.memory", capacity.memory_used, capacity.memory_total), row(...forecast)]);
+/* A node that already refuses records matters more than any forecast. */
+function forecast({days_left: days, limit, node}, problems) {
+  const full = problems.find(one => ["disk_full", "disk_low", "memory_full"].includes(one.code));
+  if (full || days === 0) return [stateLabel("bad", text("capacity.full", full ?? {node}))];
+  if (days == null) return [html("small", "", text("capacity.steady"))];
+  const tone = days < 7 ? "bad" : days < 30 ? "warn" : "good";
+  const key = days > 3 * 365 ? "capacity.years" : "capacity.left";
+  return [
+    stateLabel(tone, text(key, {duration: duration(days * 86400)})),
+    html("small", "", text("capacity." + limit, {node}, "")),
+  ];
+}
+
+function renderCapacity(capacity, snapshot) {
+  const usage = (key, used, total) =>
+    html("div", "", [
+      row(
+        html("span", "", `${text(key)} ${percent(ratio(used, total))}`),
+        total && html("small", "", text("capacity.used", {used: bytes(used), total: bytes(total)})),
+      ),
+      usageMeter(ratio(used, total)),
+    ]);
+  fill("capacity", [
+    usage("node.disk", capacity.disk_used, capacity.disk_total),
+    usage("node.memory", capacity.memory_used, capacity.memory_total),
+    row(...forecast(capacity, snapshot.problems)),
+  ]);
 }
 
 const jobRow = (key, state) => row(html("span", "", text(key)), state);
 
 function jobProgress(key, state, share, details) {
-  return html("div", "", [jobRow(key, state ?? html("strong", "", percent(share))), meter(share),
-    html("small", "", details.filter(Boolean).join(" · "))]);
+  return html("div", "", [
+    jobRow(key, state ?? html("strong", "", percent(share))),
+    meter(share),
+    html("small", "", details.filter(Boolean).join(" · ")),
+  ]);
 }
 
 function rebalanceElement(job) {
-  if (!job)
-    return jobRow("rebalance", html("small", "", text("rebalance.none")));
-  return jobProgress("rebalance",
-    job.blocked_node ? stateLabel("warn", text("rebalance.blocked", {node: job.blocked_node})) : null,
-    ratio(job.records - job.records_left, job.records) ?? ratio(job.partitions_complete, job.partitions), [
+  if (!job) return jobRow("rebalance", html("small", "", text("rebalance.none")));
+  return jobProgress(
+    "rebalance",
+    job.blocked_node
+      ? stateLabel("warn", text("rebalance.blocked", {node: job.blocked_node}))
+      : null,
+    ratio(job.records - job.records_left, job.records) ??
+      ratio(job.partitions_complete, job.partitions),
+    [
       text("job.partitions", {done: job.partitions_complete, total: job.partitions}),
-      text("rebalance.left", {bytes: bytes(job.bytes_left)}) + (job.seconds_left == null ? "" :
-        " " + text("next.estimate", {duration: duration(job.seconds_left)}))]);
+      text("rebalance.left", {bytes: bytes(job.bytes_left)}) +
+        (job.seconds_left == null
+          ? ""
+          : " " + text("next.estimate", {duration: duration(job.seconds_left)})),
+    ],
+  );
 }
 
 function repairElement(job) {
-  if (!job)
-    return jobRow("repair", html("small", "", text("repair.none")));
+  if (!job) return jobRow("repair", html("small", "", text("repair.none")));
   if (job.stale)
-    return jobRow("repair", stateLabel("warn", text("repair.stale", {time: clock(job.updated_at_ms)})));
+    return jobRow(
+      "repair",
+      stateLabel("warn", text("repair.stale", {time: clock(job.updated_at_ms)})),
+    );
   if (job.state === "failed")
-    return jobRow("repair", stateLabel("warn", text("repair.failed") + (job.code ? ` (${job.code})` : "")));
+    return jobRow(
+      "repair",
+      stateLabel("warn", text("repair.failed") + (job.code ? ` (${job.code})` : "")),
+    );
   if (job.state === "running")
     return jobProgress("repair", null, ratio(job.partitions_done, job.partitions), [
       text("job.partitions", {done: job.partitions_done, total: job.partitions}, ""),
-      text("repair.copied", {n: job.records_copied}, "")]);
-  return jobRow("repair", html("small", "",
-    job.finished_at_ms ? text("repair.finished", {time: clock(job.finished_at_ms)}) : text("repair.idle")));
+      text("repair.copied", {n: job.records_copied}, ""),
+    ]);
+  return jobRow(
+    "repair",
+    html(
+      "small",
+      "",
+      job.finished_at_ms
+        ? text("repair.finished", {time: clock(job.finished_at_ms)})
+        : text("repair.idle"),
+    ),
+  );
 }
 
 function renderJobs(snapshot) {
-  fill("jobs", snapshot.jobs ? [rebalanceElement(snapshot.rebalancing), repairElement(snapshot.jobs.repair)] :
-    [html("small", "", text("unmeasured"))]);
+  fill(
+    "jobs",
+    snapshot.jobs
+      ? [rebalanceElement(snapshot.rebalancing), repairElement(snapshot.jobs.repair)]
+      : [html("small", "", text("unmeasured"))],
+  );
 }
 
 function eventElement(event) {
   const tone = {warning: "warn", error: "bad"}[event.level];
-  const detail = event.code === "health_changed" ? text("health." + event.detail, {}, null)?.toLowerCase() :
-    event.code.startsWith("condition_") ? text("state." + event.detail, {}, null) : event.detail;
-  return html("li", tone ?? "none", [html("time", "", clock(event.at_ms, true)), icon(tone ?? "info"),
-    html("span", "", text("event." + event.code, {node: event.node, detail}, event.message))]);
+  const detail =
+    event.code === "health_changed"
+      ? text("health." + event.detail, {}, null)?.toLowerCase()
+      : event.code.startsWith("condition_")
+        ? text("state." + event.detail, {}, null)
+        : event.detail;
+  return html("li", tone ?? "none", [
+    html("time", "", clock(event.at_ms, true)),
+    icon(tone ?? "info"),
+    html("span", "", text("event." + event.code, {node: event.node, detail}, event.message)),
+  ]);
 }
 
 /* --- Polling ---------------------------------------------------------------------------------- */
@@ -726,10 +1048,24 @@ function renderNotice(stale, silent) {
   const snapshot = latest?.snapshot;
   byId("stale").hidden = !stale;
   document.body.classList.toggle("stale", stale);
-  fill("stale", !stale ? [] : [
-    html("strong", "", text(silent ? "stale.silent" : "stale.old")),
-    snapshot && html("span", "", text("stale.age", {time: clock(snapshot.taken_at_ms, true),
-      age: duration((latest.age_ms + Date.now() - receivedAtMs) / 1000)}), {"aria-live": "off"})]);
+  fill(
+    "stale",
+    !stale
+      ? []
+      : [
+          html("strong", "", text(silent ? "stale.silent" : "stale.old")),
+          snapshot &&
+            html(
+              "span",
+              "",
+              text("stale.age", {
+                time: clock(snapshot.taken_at_ms, true),
+                age: duration((latest.age_ms + Date.now() - receivedAtMs) / 1000),
+              }),
+              {"aria-live": "off"},
+            ),
+        ],
+  );
 }
 
 function renderHeader(snapshot) {
@@ -745,17 +1081,17 @@ function renderHeader(snapshot) {
 }
 
 function render() {
-  const silent = failed || Date.now() - receivedAtMs > SILENCE_MS, snapshot = latest?.snapshot;
+  const silent = failed || Date.now() - receivedAtMs > SILENCE_MS,
+    snapshot = latest?.snapshot;
   const stale = silent || Boolean(snapshot && latest.stale);
   renderHeader(snapshot);
   renderNotice(stale, silent);
   renderVerdict(stale ? null : snapshot, stale);
   document.querySelector("main").hidden = !snapshot;
-  if (!snapshot)
-    return;
+  if (!snapshot) return;
   renderQuality(snapshot, stale);
   renderNodes(snapshot, stale);
-  renderCapacity(latest.capacity ?? {});
+  renderCapacity(latest.capacity, snapshot);
   renderJobs(snapshot);
   fill("events", latest.events.map(eventElement));
   renderCharts(latest); // last, because the charts take the space that remains
@@ -766,9 +1102,11 @@ function render() {
 async function poll() {
   const previous = [latest, receivedAtMs];
   try {
-    const response = await fetch("status.json", {cache: "no-store", signal: AbortSignal.timeout(TIMEOUT_MS)});
-    if (!response.ok)
-      throw new Error("status.json: HTTP status " + response.status);
+    const response = await fetch("status.json", {
+      cache: "no-store",
+      signal: AbortSignal.timeout(TIMEOUT_MS),
+    });
+    if (!response.ok) throw new Error("status.json: HTTP status " + response.status);
     [latest, receivedAtMs, failed] = [await response.json(), Date.now(), false];
     render();
   } catch (error) {
