@@ -9,6 +9,9 @@ endif()
 # A mixed workload that several tests use.
 add_executable(system_load lib/load.c)
 target_link_libraries(system_load PRIVATE kho_flags kho Threads::Threads)
+# Puts or gets a record in every partition.
+add_executable(system_partitions lib/partitions.c)
+target_link_libraries(system_partitions PRIVATE kho_flags kho PkgConfig::XXHASH)
 # Runs many clients at once.
 add_executable(system_crowd lib/crowd.c)
 target_link_libraries(system_crowd PRIVATE kho_flags kho PkgConfig::UV)
@@ -45,7 +48,7 @@ foreach(script ${KHO_SYSTEM_TESTS})
 endforeach()
 # tests/run runs these only with the release build. They take longest, and the other tests and the
 # simulator cover the same code under sanitizers. memory_test checks a limit that sanitizers exceed.
-foreach(name network_partition engine large membership pause replace repair_daemon)
+foreach(name network_partition engine large membership pause replace repair_daemon page states)
   set_tests_properties(system.${name}_test PROPERTIES LABELS "system;long")
 endforeach()
 set_tests_properties(system.memory_test PROPERTIES LABELS "system;long")

@@ -9,41 +9,17 @@ The nodes keep no reserve, so the file system itself fails their operations. ful
 covers the reserve and the errors that a caller sees.
 """
 
-import ctypes
 import os
 import random
-import subprocess
 
-from harness import check, cleanups, done, options, path, run, say, skip, wait_for
+from disks import disk, enter_mount_namespace, fill_disk
+from harness import check, done, options, say, wait_for
 from history import OUTAGE_ERRORS, Story
 from members import Member, Members, free_ports
 
 MIB = 1 << 20
 opts = options(rounds=1, seed=1, json="")
 random.seed(opts.seed)
-
-
-def enter_mount_namespace():
-    """Enters a private mount namespace, which disappears with the test's last process."""
-    clone_newns = 0x20000
-    if os.geteuid() != 0 or ctypes.CDLL(None, use_errno=True).unshare(clone_newns) != 0:
-        skip("mounting requires root (CAP_SYS_ADMIN)")
-    if subprocess.run(("mount", "--make-rprivate", "/"), check=False).returncode != 0:
-        skip("cannot make the mounts private")
-
-
-def disk(name, size):
-    """Creates and mounts an ext4 image. Returns the mount point."""
-    directory, image = path("disk-" + name), path("image-" + name)
-    os.mkdir(directory)
-    with open(image, "wb") as file:
-        file.truncate(size)
-    run("mkfs.ext4", "-q", "-m", "0", "-E", "nodiscard", image)
-    result = run("mount", "-o", "loop", image, directory, expect=None)
-    if result.code != 0:
-        skip("cannot mount a file system image: %s" % result.text.strip())
-    cleanups.append(lambda: subprocess.run(("umount", directory), check=False))
-    return directory
 
 
 def free(member):
@@ -56,16 +32,7 @@ def ballast(member):
 
 
 def fill(member):
-    """Grows a ballast file until the node's disk is full."""
-    with open(ballast(member), "ab") as file:
-        size = os.path.getsize(file.name)
-        for unit in (MIB, 4096):
-            while True:
-                try:
-                    os.posix_fallocate(file.fileno(), size, unit)
-                except OSError:
-                    break
-                size += unit
+    fill_disk(os.path.dirname(member.data))
 
 
 def free_space(member):

@@ -88,7 +88,7 @@ class Member(harness.Node):
 class Members:
     """A cluster of Member nodes with one collection."""
 
-    def __init__(self, members, collection="records", prefix=(), zones=()):
+    def __init__(self, members, collection="records", prefix=(), zones=(), partitions=None):
         self.members = members
         self.prefix = list(prefix)
         self.cluster = ",".join(member.address for member in members)
@@ -97,6 +97,7 @@ class Members:
         run(*self.prefix, KHO, "cluster", "init", "--names",
             ",".join(member.name for member in members), "--map", path("map"),
             *(("--zones", ",".join(zones)) if zones else ()),
+            *(("--partitions", str(partitions)) if partitions else ()),
             *[member.address for member in members])
         self.kho("collection", "create", collection)
 
