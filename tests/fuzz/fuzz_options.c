@@ -10,6 +10,7 @@
 
 #include <base/units.h>
 
+#include "node/daemon/capacity.h"
 #include "node/daemon/options.h"
 
 enum { WORDS_MAX = 24 };
@@ -44,11 +45,16 @@ static void check_options(const struct options *options)
     KHO_ASSERT(kho_max(bytes, options->memory_bytes) - kho_min(bytes, options->memory_bytes) <=
                options->memory_bytes / 20);
     KHO_ASSERT(options->shards <= 1024);
-    for (uint32_t shards = 1; shards <= 8; shards++)
-        if (options_shards_check(options, shards, error) == 0)
-            g_sink += options_shard_memory(options, shards);
-        else
+    for (uint32_t shards = 1; shards <= 8; shards++) {
+        struct shard_options shard;
+        char warning[CAPACITY_TEXT_MAX];
+        if (options_shards_check(options, shards, error) != 0) {
             KHO_ASSERT(error[0] != '\0' && memchr(error, 0, sizeof error) != NULL);
+            continue;
+        }
+        options_shard(options, shards, &shard, warning);
+        g_sink += shard.memory_max;
+    }
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
