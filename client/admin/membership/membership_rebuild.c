@@ -60,29 +60,6 @@ static bool is_replica(const struct map *map, uint32_t node, uint32_t partition)
     return false;
 }
 
-void member_rebuild_plan(const struct client *client, struct member *member)
-{
-    const struct map *map = &client->map;
-    struct kho_node_change_result *plan = &member->rebuild_plan;
-    int index = map_node_by_name(map, member->name);
-    uint32_t self = (uint32_t)index;
-    *plan = (struct kho_node_change_result){0};
-    for (uint32_t partition = 0; index >= 0 && partition < map->partitions; partition++) {
-        if (!is_replica(map, self, partition) ||
-            replica_intact(&member->digest_set, self, partition))
-            continue;
-        bool at_risk = false;
-        for (uint32_t c = 0; c < map->collection_count; c++) {
-            struct map_collection collection;
-            map_collection(map, c, &collection);
-            at_risk |= plan_table(map, member, self, &collection, partition);
-        }
-        plan->partitions++;
-        plan->replicas++;
-        plan->partitions_at_risk += at_risk;
-    }
-}
-
 /* What the change does to the node's entry in the current map. */
 struct rebuild_edit {
     uint32_t index;
@@ -99,6 +76,33 @@ static struct rebuild_edit rebuild_edit(const struct map *map, const struct memb
         .index = (uint32_t)index,
         .new_directory = !kho_id_equal(&node.incarnation, &member->hello.incarnation),
         .new_address = !address_equal(node.address, node.port, member->address, member->port)};
+}
+
+void member_rebuild_plan(const struct client *client, struct member *member)
+{
+    const struct map *map = &client->map;
+    struct kho_node_change_result *plan = &member->rebuild_plan;
+    *plan = (struct kho_node_change_result){0};
+    if (map_node_by_name(map, member->name) < 0)
+        return;
+    struct rebuild_edit edit = rebuild_edit(map, member);
+    uint32_t self = edit.index;
+    for (uint32_t partition = 0; partition < map->partitions; partition++) {
+        /* The old node may have sent digests before it stopped. A new directory has none of that
+         * data. */
+        bool has_data = !edit.new_directory && replica_intact(&member->digest_set, self, partition);
+        if (!is_replica(map, self, partition) || has_data)
+            continue;
+        bool at_risk = false;
+        for (uint32_t c = 0; c < map->collection_count; c++) {
+            struct map_collection collection;
+            map_collection(map, c, &collection);
+            at_risk |= plan_table(map, member, self, &collection, partition);
+        }
+        plan->partitions++;
+        plan->replicas++;
+        plan->partitions_at_risk += at_risk;
+    }
 }
 
 int member_rebuild_check(const struct client *client, struct member *member,
