@@ -16,6 +16,8 @@
 
 enum { NODES = 3, PARTITIONS = 4, CONNS = 256, CALLS = 3, STEPS_MAX = 20000, BODY_MAX = 4096 };
 enum { DEADLINE_MS = 400, RESPONSES_MAX = 200 };
+/* If the second call is a verification, a deep verification follows it. */
+enum { SECOND_VERIFY = 10 };
 
 enum response_mode {
     RESPOND_CORRECT,
@@ -55,6 +57,7 @@ static uint32_t g_responses;
 static uint8_t g_frame[KHO_FRAME_MAX];
 static struct ended g_ended;
 static bool g_scans;
+static bool g_omits_records; /* listings omit the records, so that the client must read them */
 
 /* --- Environment ------------------------------------------------------------------------------ */
 
@@ -218,7 +221,7 @@ static size_t list_response(const uint8_t *body, uint8_t *to, uint16_t *ret_coun
         (partition == request.partition_from &&
          key_fingerprint_compare(entry.fingerprint, request.fingerprint) < 0))
         return used;
-    if (request.mode == KHO_LIST_RECORDS) {
+    if (request.mode != 0 && !g_omits_records) {
         struct wire_read_request whole = {.collection = 1};
         entry.record_len = (uint32_t)record_put(to + used + WIRE_LIST_ENTRY, &whole, false);
     }
@@ -406,7 +409,9 @@ static void hello(int at, int node)
                                     .epoch = kho_load64(g_map + 24),
                                     .map_hash = kho_load64(g_map + 32),
                                     .durable = 10,
-                                    .features = KHO_FEATURE_SCAN,
+                                    /* The last node is too old to list from its disk. */
+                                    .features = KHO_FEATURE_SCAN |
+                                                (node < NODES - 1 ? KHO_FEATURE_FROM_DISK : 0),
                                     .wall_ms = g_now.wall_ms};
     wire_hello_node_encode(&hello, bytes);
     g_conns[at].handshake_done = true;
@@ -648,12 +653,16 @@ static int call_make(uint8_t what, uint32_t *ended)
     }
 }
 
-/* Runs a repair for a while and then cancels it, because a repair has no deadline. */
-static void repair(void)
+/* Runs a repair or a deep verification for a while and then cancels it, because it has no deadline.
+ */
+static void run_without_deadline(enum client_verb verb)
 {
+    const struct kho_verify_deep_options all = {0};
     kho_call_id call = 0;
     uint32_t ended = 0;
-    if (client_repair(g_client, NULL, &ended, g_now, &call) != 0)
+    int rc = verb == CLIENT_REPAIR ? client_repair(g_client, NULL, &ended, g_now, &call)
+                                   : client_verify_deep(g_client, &all, &ended, g_now, &call);
+    if (rc != 0)
         return;
     for (int i = 0; i < 300 && ended == 0; i++)
         if (!move()) {
@@ -698,6 +707,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     KHO_ASSERT(client_create(&options, 42, g_now, &g_client) == 0);
     uint8_t first = (uint8_t)fuzz_take(&in, 1), second = (uint8_t)fuzz_take(&in, 1);
     g_scans = second % 16 == 7;
+    g_omits_records = second == SECOND_VERIFY + 16;
     if (call_make(first, &g_ended.calls[count]) == 0)
         count++;
     if (second % 16 < 15 && call_make(second, &g_ended.calls[count]) == 0)
@@ -707,7 +717,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     KHO_ASSERT(g_now.mono_ns <=
                1000000000ull + (DEADLINE_MS + RESPONSES_MAX * 70 + 1000) * 1000000ull);
     if (second % 16 == 15)
-        repair();
+        run_without_deadline(CLIENT_REPAIR);
+    if (second % 16 == SECOND_VERIFY)
+        run_without_deadline(CLIENT_VERIFY_DEEP);
     if (g_scans)
         scan();
     g_in->len = 0;
@@ -720,11 +732,29 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     return 0;
 }
 
+/* The seeds of a deep verification differ in which response is changed, and in whether the listings
+ * omit the records. */
+enum { DEEP_SEEDS = 32, DEEP_SEED_BYTES = 40 };
+
+static size_t seed_verify_deep(unsigned n, uint8_t *to)
+{
+    memset(to, RESPOND_CORRECT, DEEP_SEED_BYTES);
+    to[0] = 15; /* only waits for the map */
+    to[1] = (uint8_t)(SECOND_VERIFY + n % 2 * 16);
+    uint8_t *at = to + 8 + n / 2;
+    at[0] = RESPOND_CHANGED;
+    at[1] = (uint8_t)(KHO_FRAME_HEADER + 3 * n);
+    at[3] = 0xFF;
+    return DEEP_SEED_BYTES;
+}
+
 size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
     enum { SEED = 60 };
-    if (n >= 4 * 16 || max < SEED)
+    if (n >= 4 * 16 + DEEP_SEEDS || max < SEED)
         return 0;
+    if (n >= 4 * 16)
+        return seed_verify_deep(n - 4 * 16, to);
     to[0] = (uint8_t)(n * 17);
     to[1] = (uint8_t)(n % 3 == 0 ? 15 : n * 5);
     memset(to + 2, RESPOND_CORRECT, SEED - 2);

@@ -336,6 +336,14 @@ static size_t seed_list(uint8_t *to, uint8_t mode)
     return len + seed_frame(to + len, &f, WIRE_LIST, 0);
 }
 
+/* Reads records into the cache, and then lists them in the mode that evicts them. */
+static size_t seed_list_from_disk(uint8_t *to)
+{
+    size_t len = seed_list(to, KHO_LIST_RECORDS);
+    to[len++] = STEP_RUN_LOOP;
+    return len + seed_list(to + len, KHO_LIST_FROM_DISK);
+}
+
 static size_t seed_map(uint8_t *to, bool commit)
 {
     static struct serving_frame f;
@@ -407,6 +415,8 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         static const uint8_t types[] = {WIRE_DAMAGE_MARKERS, WIRE_STATUS, WIRE_MAP, WIRE_FLUSH};
         return seed_zeros(to, types[n - 15], 0, 0);
     }
+    case 19:
+        return seed_list_from_disk(to);
     default:
         return 0;
     }

@@ -65,6 +65,9 @@ target_link_libraries(unit_job_test PRIVATE PkgConfig::UV)
 # These tests make the N-th allocation fail.
 target_link_options(unit_startup_memory_test PRIVATE LINKER:--wrap=env_allocate)
 target_link_options(unit_placement_memory_test PRIVATE LINKER:--wrap=malloc LINKER:--wrap=calloc)
+target_link_options(unit_preview_memory_test PRIVATE LINKER:--wrap=malloc LINKER:--wrap=calloc)
+target_sources(unit_preview_memory_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/preview.c
+  ${PROJECT_SOURCE_DIR}/client/api/options.c)
 
 target_compile_definitions(unit_wire_vectors_test PRIVATE
   KHO_WIRE_VECTORS="${CMAKE_CURRENT_SOURCE_DIR}/include/proto/wire_vectors.txt")
