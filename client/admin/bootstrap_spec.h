@@ -28,8 +28,8 @@ void bootstrap_spec_fini(struct plan *plan);
 int bootstrap_spec_check_loopback(const struct plan *plan, uint32_t routable, char *message,
                                   size_t size);
 
-/* Fills the first map's assignment table, and the epoch since which each cell holds. Both arrays
- * have partitions * replicas elements. Returns 0 or -ENOMEM. */
+/* Fills the first map's assignment table, and the epoch in which each entry was assigned. Both
+ * arrays have partitions * replicas elements. Returns 0 or -ENOMEM. */
 int bootstrap_spec_place(const struct plan *plan, uint16_t *ret_table, uint32_t *ret_since);
 /* Returns the parts of the first map, which borrow from the arguments. The caller adds the cluster
  * id, the seed and the time. */

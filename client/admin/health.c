@@ -38,11 +38,13 @@ struct damage_query {
 
 struct health {
     struct status status;
-    uint32_t patience_ms;
-    uint64_t map_hash;        /* of the map that the arrays below describe */
-    uint64_t patience_end_ns; /* CLIENT_NEVER until the shards heard so far can serve everything */
-    uint64_t retry_ns;        /* when the paused damage queries start again, or CLIENT_NEVER */
-    uint32_t collection;      /* the collection with the most replicas, or KHO_ALL if none exists */
+    uint32_t patience_ms; /* see struct kho_health_options */
+    uint64_t map_hash;    /* of the map that the arrays below describe */
+    /* When to stop waiting for slow shards. It is CLIENT_NEVER until the shards that have responded
+     * can serve every partition. */
+    uint64_t patience_end_ns;
+    uint64_t retry_ns;   /* when the paused damage queries start again, or CLIENT_NEVER */
+    uint32_t collection; /* the collection with the most replicas, or KHO_ALL if none exists */
     /* These two arrays are parallel to status.shard_queries. */
     struct damage_query **damage;
     struct availability_shard *shards;

@@ -15,7 +15,7 @@ void status_metrics_add(struct status_metrics *metrics, uint32_t count, const ui
 {
     struct wire_metrics shard;
     size_t offset = (size_t)count * WIRE_STAT_VALUE;
-    metrics->old_statistics |= count <= STAT_uptime_ms;
+    metrics->lacks_uptime |= count <= STAT_uptime_ms;
     if (offset >= len || !wire_metrics_decode(body + offset, len - offset, &shard)) {
         metrics->incomplete = true;
         return;
@@ -34,7 +34,7 @@ void status_metrics_add(struct status_metrics *metrics, uint32_t count, const ui
 
 void status_metrics_publish(const struct status_metrics *metrics, struct kho_node_status *result)
 {
-    if (metrics->old_statistics)
+    if (metrics->lacks_uptime)
         result->stat_count = kho_min(result->stat_count, STAT_uptime_ms);
     if (result->status != 0 || metrics->incomplete || metrics->sum.version[0] == '\0')
         return;

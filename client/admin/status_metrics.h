@@ -7,8 +7,8 @@
 /* A zeroed struct is empty. */
 struct status_metrics {
     struct wire_metrics sum;
-    bool incomplete;     /* some shard sent no valid metrics */
-    bool old_statistics; /* some shard sent no `uptime_ms`, nor the statistics that follow it */
+    bool incomplete;   /* some shard sent no valid metrics */
+    bool lacks_uptime; /* some shard sent no `uptime_ms`, nor the statistics that follow it */
 };
 
 /* Adds one shard's STATUS response. `count` is the header's count, and `body` is the whole body. */

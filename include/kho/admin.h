@@ -299,7 +299,7 @@ struct kho_replica_check {
     /* Records that the node cannot read. It has set a damage marker, so kho_repair restores them.
      */
     uint64_t records_damaged;
-    /* Records that the node takes for intact, but that do not match their content hashes or keys.
+    /* Records that the node considers intact, but that do not match their content hashes or keys.
      * kho_repair cannot find them. The node must be replaced. */
     uint64_t records_mismatched;
     /* 1 if the node is too old to bypass its cache. The disk's copy of a cached record was then not
@@ -503,8 +503,8 @@ enum kho_node_verb {
      * If both names are equal, no partition moves, and `zone` and `weight` must not be set. The
      * change records the address and readmits the node; run kho_repair next to fill it. The old
      * data directory is refused from then on. The result counts the partitions that the node still
-     * lacks, and those are at risk that too few other replicas can restore. If the node was the
-     * map authority and keeps its address, another node becomes the authority. */
+     * lacks. Such a partition is at risk if too few other replicas are intact to restore it. If the
+     * node was the map authority and keeps its address, another node becomes the authority. */
     KHO_NODE_REPLACE,
     KHO_NODE_REMOVE,        /* remove `name`, which holds no partitions, from the map */
     KHO_NODE_SET,           /* set the `weight` and `zone` of `name` */

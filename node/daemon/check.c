@@ -487,7 +487,7 @@ bool check_run(const struct options *options, const char *file_error)
     bool complete = !options->config_only && options->data[0] != '\0';
     int status = complete ? datadir_inspect(options->data, &check.datadir, error) : -ENOENT;
     check.initialised = status == 0;
-    check.node_pid = check.initialised ? datadir_user(&check.datadir) : 0;
+    check.node_pid = check.initialised ? datadir_lock_holder(&check.datadir) : 0;
     configuration_check(&check, file_error);
     if (complete) {
         options_shard(options, shard_count(&check), &check.shard, files_warning);

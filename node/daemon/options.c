@@ -288,7 +288,8 @@ static int file_entry(void *argument, const char *section, const char *name, con
         const struct spec *spec = &reader->specs[i];
         if (spec->scope == COMMAND_LINE || strcmp(spec->name, name) != 0)
             continue;
-        if (i == 0 && reader->given[0])
+        /* `check` warns if the command line overrides the file's data directory. */
+        if (spec->offset == FIELD(data) && reader->given[i])
             return text_set(reader, spec, value, reader->options->data_in_file);
         return reader->given[i] || option_set(reader, spec, value);
     }

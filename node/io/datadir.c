@@ -678,7 +678,7 @@ int datadir_inspect(const char *path, struct datadir *ret_datadir, char *error)
 
 /* Testing the lock with flock() could make a starting node fail, so this looks it up in
  * /proc/locks; see proc(5). */
-long datadir_user(const struct datadir *datadir)
+long datadir_lock_holder(const struct datadir *datadir)
 {
     struct stat st;
     char line[256], holder[32], inode[32];

@@ -50,7 +50,7 @@ int datadir_open(const char *path, struct datadir *ret_datadir, char *error);
 int datadir_inspect(const char *path, struct datadir *ret_datadir, char *error);
 void datadir_close(struct datadir *datadir);
 /* Returns the pid of the node that has locked the directory, or 0. It does not touch the lock. */
-long datadir_user(const struct datadir *datadir);
+long datadir_lock_holder(const struct datadir *datadir);
 /* Returns 0 if datadir_init() would accept the contents of the open directory `fd`. Otherwise it
  * returns -ENOTEMPTY or another -errno, with the reason in `error`. It changes nothing. */
 int datadir_check_empty(const char *path, int fd, char *error);

@@ -243,9 +243,10 @@ static void outputs_execute(struct driver *driver)
     }
     while (shard_next_event(driver->shard, &event))
         event_write(driver, &event);
-    if (shard_healthy(driver->shard) == driver->unhealthy) {
-        driver->unhealthy = !driver->unhealthy;
-        mailbox_report_health(driver->options->mailboxes, !driver->unhealthy);
+    bool unhealthy = !shard_healthy(driver->shard);
+    if (unhealthy != driver->unhealthy) {
+        driver->unhealthy = unhealthy;
+        mailbox_report_health(driver->options->mailboxes, !unhealthy);
     }
 }
 

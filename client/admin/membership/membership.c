@@ -100,7 +100,7 @@ static void member_start_update(struct client *client, struct member *member, st
         admin_call_set_timer(client, &member->base);
 }
 
-/* --- Digests for a dry run -------------------------------------------------------------------- */
+/* --- Digests for a dry run or a replacement that keeps the name ------------------------------- */
 
 static void member_digests_ready(struct client *client, struct digest_set *digest_set, int status,
                                  struct kho_now now)

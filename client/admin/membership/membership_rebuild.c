@@ -24,8 +24,8 @@ static bool replica_intact(const struct digest_set *digests, uint32_t node, uint
 
 /* Adds the records that node `self` must hold of one collection in one partition to the plan.
  * Returns true if too few other replicas are intact to restore them (R2). */
-static bool plan_table(const struct map *map, struct member *member, uint32_t self,
-                       const struct map_collection *collection, uint32_t partition)
+static bool plan_add_collection(const struct map *map, struct member *member, uint32_t self,
+                                const struct map_collection *collection, uint32_t partition)
 {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
@@ -97,7 +97,7 @@ void member_rebuild_plan(const struct client *client, struct member *member)
         for (uint32_t c = 0; c < map->collection_count; c++) {
             struct map_collection collection;
             map_collection(map, c, &collection);
-            at_risk |= plan_table(map, member, self, &collection, partition);
+            at_risk |= plan_add_collection(map, member, self, &collection, partition);
         }
         plan->partitions++;
         plan->replicas++;

@@ -22,9 +22,9 @@
 enum {
     DEEP_PAGE_MIN = 16, /* entries per page, which depend on the rate */
     DEEP_PAGE_MAX = 1024,
-    DEEP_FETCH = 4,             /* records per READ; each may have 16 MiB */
+    DEEP_FETCH_MAX = 4,         /* records per READ; each may have 16 MiB */
     DEEP_ATTEMPTS_BUSY = 25,    /* consecutive failures of a node that is busy or behind */
-    DEEP_ATTEMPTS_OTHERWISE = 2 /* a broken connection gets a second chance */
+    DEEP_ATTEMPTS_OTHERWISE = 2 /* consecutive failures of any other kind */
 };
 
 struct page {
@@ -103,7 +103,8 @@ static void checker_idle(struct client *client, struct checker *checker, int sta
         checker->failures = 0;
     if (status != 0)
         checker_failed(checker, status, now);
-    /* The time that the request took counts towards its cost, up to a bound on bursts. */
+    /* Delay the next request by the time that `bytes` take at the rate. Time that has already
+     * passed is deducted, but at most DEEP_PAUSE_NS, which limits bursts. */
     uint64_t earliest = now.mono_ns - kho_min(now.mono_ns, DEEP_PAUSE_NS);
     deep->throttled_until_ns = kho_max(deep->throttled_until_ns, earliest) +
                                bytes * 1000 * CLIENT_MS_NS / deep->bytes_per_second;
@@ -183,8 +184,9 @@ static void checker_list_frame(struct client *client, struct request *request,
     checker->page.shard_end = list.done;
 }
 
-/* A fetch reports a hash mismatch like a block that the node found corrupt, so the result is read
- * from the state: a node that has sent the record takes it for intact. */
+/* A fetch reports KHO_EDAMAGED both for a hash mismatch and for a block that the node found
+ * corrupt. The state distinguishes them: it is WIRE_PRESENT only if the node has sent the record.
+ */
 static void checker_fetched(struct client *client, struct fetch *fetch, uint32_t tag, int status,
                             uint8_t state, const struct record *record, struct kho_now now)
 {
@@ -227,7 +229,7 @@ static int checker_fetch(struct client *client, struct checker *checker, uint32_
     fetch->end = checker_fetch_ended;
     fetch->owner = checker;
     return fetch_start(client, fetch, checker->omitted + page->fetched,
-                       kho_min(page->omitted_count - page->fetched, (uint32_t)DEEP_FETCH), now);
+                       kho_min(page->omitted_count - page->fetched, (uint32_t)DEEP_FETCH_MAX), now);
 }
 
 /* Requests the next page. The mode depends on the shard's features, so if there is no connection
@@ -247,6 +249,7 @@ static int checker_list(struct client *client, struct checker *checker, uint32_t
                                         .owner = checker};
     if (session->state == SESSION_UP) {
         bool from_disk = (session->hello.features & KHO_FEATURE_FROM_DISK) != 0;
+        /* With records of 16 KiB, one page takes about a second at the configured rate. */
         uint64_t limit = kho_max(deep->bytes_per_second >> 14, (uint64_t)DEEP_PAGE_MIN);
         const struct wire_list_request query = {
             .collection = deep->collection_ids[checker->collection],

@@ -24,11 +24,11 @@ void job_ended(struct job *job, int status, uint64_t now_at_ms)
     job->status = status;
 }
 
-bool job_due(const struct job *job, bool accepted, uint64_t now_ms)
+bool job_due(const struct job *job, bool writes_accepted, uint64_t now_ms)
 {
     uint64_t age_ms = now_ms - job->written_ms;
     return job->written_ms == 0 || age_ms >= HEALTH_JOB_REFRESH_MS ||
-           (accepted && (!job->written || (job->running && age_ms >= JOB_PROGRESS_MS)));
+           (writes_accepted && (!job->written || (job->running && age_ms >= JOB_PROGRESS_MS)));
 }
 
 json_t *job_json(const struct job *job, const char *holder, uint64_t now_at_ms)

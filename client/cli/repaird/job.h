@@ -32,10 +32,10 @@ struct job {
 void job_progress(struct job *job, const struct kho_repair_result *result);
 /* Records the end of any repair. */
 void job_ended(struct job *job, int status, uint64_t now_at_ms);
-/* Returns true if the record should be written now. `accepted` says whether all responding nodes
- * accept writes. If they do not, the record is only refreshed, and not written after each change.
- * Otherwise each write would cause a repair, and each repair a write. */
-bool job_due(const struct job *job, bool accepted, uint64_t now_ms);
+/* Returns true if the record should be written now. `writes_accepted` says whether all responding
+ * nodes accept writes. If they do not, the record is only refreshed, and not written after each
+ * change. Otherwise each write would cause a repair, and each repair a write. */
+bool job_due(const struct job *job, bool writes_accepted, uint64_t now_ms);
 /* Returns the record, which the caller owns. */
 json_t *job_json(const struct job *job, const char *holder, uint64_t now_at_ms);
 

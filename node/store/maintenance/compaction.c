@@ -709,8 +709,8 @@ void compaction_set_rates(struct compaction *compaction, uint64_t compact_rate,
                           uint64_t recluster_rate)
 {
     struct shard_options *options = &compaction->shared->options;
-    compaction->compact_ending = compact_rate == 0;
-    compaction->recluster_ending = recluster_rate == 0;
+    compaction->disable_compaction = compact_rate == 0;
+    compaction->disable_reclustering = recluster_rate == 0;
     if (compact_rate != 0)
         options->compact_rate = compact_rate;
     if (recluster_rate != 0)
@@ -719,14 +719,14 @@ void compaction_set_rates(struct compaction *compaction, uint64_t compact_rate,
 }
 
 /* Applies the rates of 0 that compaction_set_rates() has deferred. */
-static void rates_end(struct compaction *compaction)
+static void apply_zero_rates(struct compaction *compaction)
 {
     struct shard_options *options = &compaction->shared->options;
-    if (compaction->recluster_ending)
+    if (compaction->disable_reclustering)
         options->recluster_rate = 0;
-    if (compaction->compact_ending)
+    if (compaction->disable_compaction)
         options->compact_rate = 0;
-    if (compaction->compact_ending && compaction->memory != NULL)
+    if (compaction->disable_compaction && compaction->memory != NULL)
         memory_release(compaction);
 }
 
@@ -735,7 +735,7 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
     struct store_state *shared = compaction->shared;
     reclaim_step(&compaction->reclaim);
     if (compaction->phase == PHASE_IDLE)
-        rates_end(compaction);
+        apply_zero_rates(compaction);
     if (shared->options.compact_rate == 0 || shared->index == NULL || shared->read_only ||
         shared->metadata_failed)
         return;

@@ -89,8 +89,8 @@ struct compaction {
     uint64_t write_rate; /* bytes per second written by clients, at the last sample */
     /* Bytes of the victim that were read to fill `recluster`, including dead records. */
     uint64_t buffered_source_bytes;
-    /* These rates become 0 when the current victim is finished (compaction_set_rates()). */
-    bool compact_ending, recluster_ending;
+    /* If set, the rate becomes 0 when the current victim is finished (compaction_set_rates()). */
+    bool disable_compaction, disable_reclustering;
     struct recluster recluster;
     uint8_t *memory;  /* backs `outputs` and `scratch`; NULL while there is no work */
     uint8_t *scratch; /* holds one decompressed block */

@@ -363,7 +363,7 @@ void cache_invalidate(struct cache *cache, uint64_t location)
         remove_block(cache, block);
 }
 
-void cache_invalidate_old(struct cache *cache, uint64_t location, uint64_t mono_ns)
+void cache_invalidate_loaded_by(struct cache *cache, uint64_t location, uint64_t mono_ns)
 {
     struct cache_block *block = find(cache, location);
     if (block != NULL && block->loaded_ns <= mono_ns)

@@ -48,7 +48,7 @@ void cache_unpin(struct cache *cache, struct cache_block *block);
 /* Removes a block from the cache, for example because it is corrupt on disk. */
 void cache_invalidate(struct cache *cache, uint64_t location);
 /* Like cache_invalidate(), but keeps a block that was loaded after `mono_ns`. */
-void cache_invalidate_old(struct cache *cache, uint64_t location, uint64_t mono_ns);
+void cache_invalidate_loaded_by(struct cache *cache, uint64_t location, uint64_t mono_ns);
 /* Removes all blocks of the segment in `slot`. This visits every cached block. */
 void cache_invalidate_segment(struct cache *cache, uint32_t slot);
 /* Returns the bytes used by all blocks, including their structs. For tests. */

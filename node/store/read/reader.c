@@ -170,7 +170,7 @@ void reader_evict(struct reader *reader, struct index_key key, uint64_t mono_ns)
 {
     struct index_entry entry;
     if (index_get_group(reader->index, &key, 1, &entry) != 0 && entry.location != LOCATION_UNKNOWN)
-        cache_invalidate_old(reader->cache, location_block(entry.location), mono_ns);
+        cache_invalidate_loaded_by(reader->cache, location_block(entry.location), mono_ns);
 }
 
 /* --- Reads ------------------------------------------------------------------------------------ */

@@ -236,8 +236,7 @@ static int phase_manifest(struct recovery *recovery, bool completed)
                 return fail_start(recovery, "the file 'manifest' is missing, but other files exist",
                                   -ENOENT,
                                   "move it back if it was moved, or else reinitialise the data "
-                                  "directory with 'kho-node "
-                                  "init' and run 'kho node readmit'");
+                                  "directory with 'kho-node init' and run 'kho node readmit'");
         recovery->directory_empty = true;
         return phase_begin(recovery, PHASE_DONE);
     }
