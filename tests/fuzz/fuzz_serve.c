@@ -336,7 +336,7 @@ static size_t seed_list(uint8_t *to, uint8_t mode)
     return len + seed_frame(to + len, &f, WIRE_LIST, 0);
 }
 
-/* Reads records into the cache, and then lists them in the mode that evicts them. */
+/* Lists stored records in the mode of a deep verification. */
 static size_t seed_list_from_disk(uint8_t *to)
 {
     size_t len = seed_list(to, KHO_LIST_RECORDS);
