@@ -415,7 +415,8 @@ enum wire_marker_kind {
     X(epochs_behind, "how many epochs the node's map is behind the cluster's")                     \
     X(uptime_ms, "time since the node started")                                                    \
     X(disk_total, "size of the data directory's file system in bytes")                             \
-    X(commit_p99_us, "99th percentile of commit latency in the last 1 to 2 minutes; 0 if none")
+    X(commit_p99_us, "99th percentile of commit latency in the last 1 to 2 minutes; 0 if none")    \
+    X(disk_reserve, "free disk space below which user writes are refused, in bytes")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,

@@ -255,6 +255,7 @@ void store_stats(const struct store *store, uint64_t *stats)
     stats[STAT_memory_max] += shared->env->memory_max;
     stats[STAT_disk_free] += shared->disk_free == UINT64_MAX ? 0 : shared->disk_free;
     stats[STAT_disk_total] += shared->disk_total;
+    stats[STAT_disk_reserve] += shared->options.reserve_bytes;
     stats[STAT_commit_p99_us] += commit_latency_p99_us(&store->log.latency);
     stats[STAT_damaged_blocks] += manifest_damage_count(manifest);
     stats[STAT_damaged_values] += shared->damaged_values;

@@ -115,6 +115,7 @@ json_t *forecast_json(const struct forecast *forecast, const json_t *snapshot)
         const json_int_t room[] = {[DISK] = snapshot_node_stat(node, "disk_free"),
                                    [MEMORY] =
                                        size[MEMORY] - snapshot_node_stat(node, "memory_bytes")};
+        const json_int_t reserve[RESOURCES] = {[DISK] = snapshot_node_stat(node, "disk_reserve")};
         for (enum resource resource = DISK; resource < RESOURCES; resource++) {
             if (size[resource] == 0)
                 continue;
@@ -123,7 +124,8 @@ json_t *forecast_json(const struct forecast *forecast, const json_t *snapshot)
             double per_day = growth(find_node(forecast, name), resource);
             if (per_day < 1)
                 continue;
-            double days = room[resource] > 0 ? (double)room[resource] / per_day : 0;
+            double usable = (double)room[resource] - (double)reserve[resource];
+            double days = usable > 0 ? usable / per_day : 0;
             if (limit == NULL || days < days_left) {
                 days_left = days;
                 limit = resource_names[resource];

@@ -1,5 +1,5 @@
 /* forecast.h: the cluster's capacity, and the time until its first node is full at the growth that
- * was measured over the last day. */
+ * was measured over the last day. A disk counts as full when only the node's --reserve is free. */
 #ifndef KHO_CLIENT_CLI_MONITOR_FORECAST_H
 #define KHO_CLIENT_CLI_MONITOR_FORECAST_H
 

@@ -100,6 +100,7 @@ static const struct metric stat_metrics[] = {
     {"memory_max", "memory_limit_bytes", 1, NULL},
     {"disk_free", "disk_free_bytes", 1, NULL},
     {"disk_total", "disk_size_bytes", 1, NULL},
+    {"disk_reserve", "disk_reserve_bytes", 1, NULL},
     {"scrub_age", "scrub_age_seconds", 1, NULL},
     {"recovery_ms", "recovery_duration_seconds", MILLI, NULL},
     {"disk_stalled_ms", "disk_stalled_seconds", MILLI, NULL},
@@ -272,7 +273,10 @@ static void write_cluster(FILE *out, const json_t *snapshot)
                              member_text(snapshot, "authority")),
                  1);
     family = family_of(out, "kho_rebalance_active", "1 during a rebalance.");
-    write_sample(&family, no_labels, json_is_object(json_object_get(snapshot, "rebalancing")));
+    /* The member "rebalancing" is missing if the progress could not be measured. */
+    write_sample(&family, no_labels,
+                 member_known(snapshot, "rebalancing") ||
+                     member_count(snapshot, "partitions_rebalancing") > 0);
     write_states(family_of(out, "kho_repair_state", "1 for the repair daemon's current state."),
                  repair_states, member_text(follow_path(snapshot, "jobs.repair"), "state"));
     for (size_t i = 0; i < KHO_COUNT_OF(cluster_metrics); i++) {

@@ -23,6 +23,7 @@ static void test_shards_combined(void **state)
             stats[STAT_dead_bytes] = 7;
             stats[STAT_disk_free] = 5000 + shard;
             stats[STAT_disk_total] = 9000;
+            stats[STAT_disk_reserve] = 800;
             stats[STAT_uptime_ms] = stats[STAT_commit_p99_us] = 50 + shard;
             stats[STAT_scrub_age] = 3600 * (2 - shard);
             stats[STAT_epoch] = 4 - shard;
@@ -40,6 +41,7 @@ static void test_shards_combined(void **state)
     assert_int_equal(node_stat(node, "dead_bytes"), 14);
     assert_int_equal(node_stat(node, "disk_free"), 5001);
     assert_int_equal(node_stat(node, "disk_total"), 9000);
+    assert_int_equal(node_stat(node, "disk_reserve"), 800);
     assert_int_equal(node_stat(node, "uptime_ms"), 51);
     assert_int_equal(node_stat(node, "commit_p99_us"), 51);
     assert_int_equal(node_stat(node, "scrub_age"), 7200);

@@ -161,6 +161,11 @@ static void test_forecast(void **state)
     assert_int_equal(member_count(capacity, "disk_total"), 2LL * GIB);
     json_decref(capacity);
 
+    set_stat(snapshot, "a", "disk_reserve", 1440000); /* the growth of one day */
+    capacity = forecast_json(&forecast, snapshot);
+    assert_number(capacity, "days_left", 2);
+    json_decref(capacity);
+
     set_stat(snapshot, "b", "memory_bytes", GIB - 14400);
     capacity = forecast_json(&forecast, snapshot);
     assert_number(capacity, "days_left", 1);
