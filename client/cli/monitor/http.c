@@ -1,7 +1,8 @@
 /* http.c: see http.h. libmicrohttpd parses the requests, and the site produces the responses.
  *
  * A connection carries one request, whose body is never read. The number of connections, their
- * memory and their idle time are bounded; further clients wait in the listen queue. */
+ * memory and their idle time are bounded. A client that sends or reads a byte now and then is never
+ * idle, so the connection that takes the last free place makes the server close the oldest one. */
 #include "client/cli/monitor/http.h"
 
 #include <errno.h>
@@ -17,7 +18,6 @@
 #include "client/cli/util/progress.h"
 
 enum {
-    CONNECTIONS_MAX = 128,
     CONNECTIONS_PER_HOST_MAX = 32, /* not on loopback, where all clients have one address */
     CONNECTION_BYTES_MAX = 32 << 10,
     IDLE_TIMEOUT_S = 5
@@ -99,6 +99,36 @@ static enum MHD_Result on_request(void *arg, struct MHD_Connection *connection, 
     return result;
 }
 
+static void forget_connection(struct http *http, const struct MHD_Connection *connection)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < http->connection_count; i++)
+        if (http->connections[i] != connection)
+            http->connections[kept++] = http->connections[i];
+    http->connection_count = kept;
+}
+
+/* Keeps one place free for the next client. The library closes a socket that has been shut down. */
+static void on_connection(void *arg, struct MHD_Connection *connection, void **state,
+                          enum MHD_ConnectionNotificationCode event)
+{
+    struct http *http = arg;
+    (void)state;
+    if (event != MHD_CONNECTION_NOTIFY_STARTED) {
+        forget_connection(http, connection);
+        return;
+    }
+    http->connections[http->connection_count++] = connection;
+    if (http->connection_count < HTTP_CONNECTIONS_MAX)
+        return;
+    struct MHD_Connection *oldest = http->connections[0];
+    const union MHD_ConnectionInfo *info =
+        MHD_get_connection_info(oldest, MHD_CONNECTION_INFO_CONNECTION_FD);
+    if (info != NULL)
+        shutdown(info->connect_fd, SHUT_RDWR);
+    forget_connection(http, oldest);
+}
+
 /* Returns a listening socket and stores its address in `http`, or returns -errno. */
 static int open_socket(struct http *http, const struct addrinfo *info)
 {
@@ -171,8 +201,9 @@ int http_start(struct http *http, struct site *site, const char *listen, bool in
     pthread_sigmask(SIG_BLOCK, &blocked, &before);
     http->daemon =
         MHD_start_daemon(MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC, 0, NULL, NULL, on_request,
-                         http, MHD_OPTION_LISTEN_SOCKET, fd, MHD_OPTION_CONNECTION_LIMIT,
-                         (unsigned)CONNECTIONS_MAX, MHD_OPTION_PER_IP_CONNECTION_LIMIT,
+                         http, MHD_OPTION_NOTIFY_CONNECTION, on_connection, http,
+                         MHD_OPTION_LISTEN_SOCKET, fd, MHD_OPTION_CONNECTION_LIMIT,
+                         (unsigned)HTTP_CONNECTIONS_MAX, MHD_OPTION_PER_IP_CONNECTION_LIMIT,
                          http->on_loopback ? 0u : (unsigned)CONNECTIONS_PER_HOST_MAX,
                          MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_BYTES_MAX,
                          MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_TIMEOUT_S, MHD_OPTION_END);

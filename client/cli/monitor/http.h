@@ -9,13 +9,16 @@
 #include "client/cli/monitor/site.h"
 
 #define HTTP_LISTEN_DEFAULT "127.0.0.1:7780"
-enum { HTTP_PORT_DEFAULT = 7780 };
+enum { HTTP_PORT_DEFAULT = 7780, HTTP_CONNECTIONS_MAX = 128 };
 
 struct http {
     struct MHD_Daemon *daemon;
     struct site *site;
     bool on_loopback;
     struct address_text address; /* where it listens, with the port that it got */
+    /* The open connections, oldest first. Only the server's thread uses them. */
+    struct MHD_Connection *connections[HTTP_CONNECTIONS_MAX];
+    size_t connection_count;
 };
 
 /* Starts to serve `site` at `listen`, the value of --listen. An address other than loopback needs

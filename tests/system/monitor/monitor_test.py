@@ -1,10 +1,12 @@
 """A real Prometheus scrapes `kho monitor` while nodes hang and die, and clients misbehave. The
 shipped alert rules and dashboard are checked against it."""
 
+import contextlib
 import http.client
 import json
 import os
 import re
+import select
 import shutil
 import signal
 import socket
@@ -151,6 +153,7 @@ wait_for("a rate of writes", lambda: any((point["writes_per_second"] or 0) > 10
 wait_for("the collection's records in the metrics", lambda: (
     'kho_collection_records{collection="records"} 3000\n' in request(port, "/metrics").text), WAIT)
 check(status(port)["capacity"]["disk_total"] > 0, "the capacity is known")
+check(status(port)["snapshot"]["nodes"][0]["stats"]["disk_reserve"] > 0, "the reserve is known")
 check_metrics(port)
 
 say("bad requests do no harm")
@@ -161,8 +164,6 @@ for host, code in (("localhost:8080", 200), ("[::1]", 200), ("kho.example", 403)
                    ("127.0.0.1.example", 403), ("", 403)):
     check(request(port, "/status.json", Host=host).status == code,
           "the host '%s' gets the status %d" % (host, code))
-silent = connect(port)
-silent.settimeout(WAIT)
 for garbage in (bytes(range(256)) * 8, b"GET /" + b"a" * 100000, b"GET /%00%zz HTTP/9.9\r\n\r\n",
                 b"GET / HTTP/1.1\r\n" + b"a: b\r\n" * 20000,
                 b"PUT / HTTP/1.1\r\nContent-Length: 99999999999\r\n\r\n",
@@ -175,6 +176,26 @@ for garbage in (bytes(range(256)) * 8, b"GET /" + b"a" * 100000, b"GET /%00%zz H
 for connection in [connect(port) for _ in range(300)]:
     connection.close()
 wait_for_health(port, "healthy", 200)
+
+say("clients that trickle bytes do not lock out the others")
+tricklers = [connect(port) for _ in range(200)]
+waiting = connect(port)
+waiting.sendall(b"GET /page.css HTTP/1.0\r\n\r\n")
+
+
+def trickle_and_poll():
+    for trickler in tricklers:
+        with contextlib.suppress(ConnectionError):
+            trickler.send(b"G")
+    return select.select([waiting], [], [], 0.2)[0]
+
+
+wait_for("a response while the other clients trickle", trickle_and_poll, WAIT)
+check(receive(waiting, 12).endswith(b" 200"), "the request succeeds")
+for connection in tricklers + [waiting]:
+    connection.close()
+silent = connect(port)
+silent.settimeout(WAIT)
 
 say("every query of the dashboard returns data, and no alert fires")
 for panel in json.loads(source("client/dist/grafana-dashboard.json"))["panels"]:
