@@ -47,6 +47,8 @@ target_sources(unit_status_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/cluster
 target_sources(unit_findings_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/findings.c
   ${PROJECT_SOURCE_DIR}/client/cli/health/downtime.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+target_sources(unit_job_record_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/job_record.c
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
 
 # The scheduling decisions of the repair daemon.
 target_sources(unit_schedule_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c

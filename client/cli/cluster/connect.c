@@ -21,7 +21,7 @@
 #include "client/cli/util/config.h"
 #include "client/cli/util/print.h"
 
-enum { CLOSE_GRACE_MS = 300, CLOSE_IMPATIENT_MS = 20, REPORT_WAITING_MS = 2000 };
+enum { CLOSE_GRACE_MS = 300, CLOSE_SILENT_MS = 20, REPORT_WAITING_MS = 2000 };
 
 static struct connection *closing_connections; /* connections that did not close in time */
 
@@ -351,7 +351,7 @@ void connection_close(struct connection *connection)
 {
     if (connection == NULL)
         return;
-    timer_begin(connection, connection->impatient ? CLOSE_IMPATIENT_MS : CLOSE_GRACE_MS);
+    timer_begin(connection, connection->node_silent ? CLOSE_SILENT_MS : CLOSE_GRACE_MS);
     if (connection->client != NULL) {
         peers_save(connection);
         kho_close(connection->client, closed_cb, connection);

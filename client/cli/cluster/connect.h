@@ -22,7 +22,7 @@ struct connection {
     uint32_t deadline_ms;
     int refresh_error; /* 0, or why the map authority did not confirm the map at the last refresh */
     bool located;      /* peers_locate() has searched for nodes at new addresses */
-    bool impatient;    /* a node is known to be silent, so connection_close() hardly waits */
+    bool node_silent;  /* a node does not respond, so connection_close() waits only briefly */
     bool closed;
     bool timed_out;
     struct connection *next; /* link in the list of connections that did not close in time */

@@ -17,11 +17,11 @@ struct peers peers_get(struct kho *client);
 const struct kho_peer_error *peers_find(const struct peers *peers, const char *name);
 /* Returns a static sentence with the meaning and the remedy of a connection error. */
 const char *peers_describe_error(int cause);
-/* Returns what to do before a command that missed a replica can succeed: readmit a node that has
- * a new data directory, or else `otherwise`. The result may point into `text`. */
 struct remedy_text {
     char text[256];
 };
+/* If a node is refused because it has a new data directory, writes the advice to readmit it to
+ * `text`, and returns that. If there is no such node, returns `otherwise`. */
 const char *peers_remedy(struct kho *client, const char *otherwise, struct remedy_text *text);
 /* Prints one line per node that was found at another address, and how to record the addresses. */
 void peers_report_moved(const struct peers *peers);

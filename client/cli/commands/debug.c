@@ -1,8 +1,8 @@
 /* debug.c: `kho debug bundle` collects what a bug report needs into one JSON file.
  *
- * It reads no record of a user's collection and opens no secret for the file's sake, so neither can
- * appear there. The one secret that an option's value can hold, a password in a URL, is removed.
- * A cluster that does not respond is a finding and not a failure. */
+ * It reads no record of a user's collection, and lists only the names of password and key files. A
+ * password in an etcd URL is removed. If the cluster does not respond, the bundle records that, and
+ * the command succeeds. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>

@@ -8,7 +8,7 @@ static const struct option_spec monitor_options[] = {
     {"listen", "HOST:PORT", "Address of the HTTP server (default: " HTTP_LISTEN_DEFAULT ")."},
     {"insecure", NULL, "Allow a --listen address that other machines can reach."},
     {"interval", "TIME", "Time between checks of the cluster (default: 5s)."},
-    {"no-probe", NULL, "Write nothing to the cluster, not even the probe's record."},
+    {"no-probe", NULL, "Write nothing to the cluster, not even the probe's records."},
     {"config", "FILE", "Read KHO_CLUSTER, KHO_ETCD and KHO_MONITOR (further options) from FILE."},
     LOG_LEVEL_OPTION,
     {NULL, NULL, NULL},

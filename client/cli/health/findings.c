@@ -176,7 +176,9 @@ static void warn_replicas_differ(json_t *snapshot)
 {
     uint64_t differing = member_count(quality_of(snapshot, "complete"), "partitions_differing");
     struct small_text count;
-    if (differing > 0 && !repair_daemon_works(snapshot) && !member_known(snapshot, "rebalancing"))
+    bool rebalancing = member_known(snapshot, "rebalancing") ||
+                       member_count(snapshot, "partitions_rebalancing") > 0;
+    if (differing > 0 && !repair_daemon_works(snapshot) && !rebalancing)
         warn(snapshot, "replicas_differ", NULL,
              "Replicas differ in %s partition%s, and no repair daemon is working.",
              human_count(differing, &count), plural(differing));

@@ -7,6 +7,9 @@
 
 #include "client/cli/util/print.h"
 
+/* A larger record is not parsed. Any client of the cluster can write these records. */
+enum { RECORD_BYTES_MAX = 256 << 10 };
+
 bool collection_is_reserved(const char *name)
 {
     return strncmp(name, "kho.", strlen("kho.")) == 0;
@@ -52,8 +55,8 @@ int health_store_put(struct connection *connection, const char *key, const json_
 
 static json_t *parse_object(const struct kho_result *result)
 {
-    json_t *json =
-        result->status == 0 ? json_loadb(result->value, result->value_len, 0, NULL) : NULL;
+    bool readable = result->status == 0 && result->value_len <= RECORD_BYTES_MAX;
+    json_t *json = readable ? json_loadb(result->value, result->value_len, 0, NULL) : NULL;
     if (json_is_object(json))
         return json;
     json_decref(json);

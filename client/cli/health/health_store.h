@@ -19,7 +19,8 @@
 #define HEALTH_KEY_REPAIR_JOB "job/repair"
 
 /* The owner of a job rewrites its record at least every HEALTH_JOB_REFRESH_MS, even while it is
- * idle. A record whose "updated_at_ms" is older than HEALTH_JOB_STALE_MS is reported as stale. */
+ * idle. A record whose "updated_at_ms" is more than HEALTH_JOB_STALE_MS in the past is
+ * reported as stale. So is one that far in the future, which would otherwise hide a dead daemon. */
 enum { HEALTH_JOB_REFRESH_MS = 60000, HEALTH_JOB_STALE_MS = 3 * HEALTH_JOB_REFRESH_MS };
 
 /* Returns true if the name starts with "kho.". Such collections are reserved for kho itself. */

@@ -10,9 +10,9 @@
  * Only a failure of step 1 leaves no snapshot. After any other, the affected figures are null.
  *
  * The calls of steps 2 and 5 query every node, so they would wait again for one that step 1 has
- * given up on. In that case they get a short deadline, and the digests are requested early. They
- * cannot make the cluster unavailable. The probe can, so it keeps the full deadline. It needs only
- * quorums. */
+ * given up on. In that case they get a short deadline, and the digests are requested early. A
+ * timeout of these calls does not change the verdict. A timeout of the probe does, so the probe
+ * keeps the full deadline. It needs only quorums, so it does not wait for the silent node. */
 #include "client/cli/health/snapshot.h"
 
 #include <errno.h>
@@ -27,6 +27,7 @@
 #include "client/cli/health/findings.h"
 #include "client/cli/health/health_report.h"
 #include "client/cli/health/health_store.h"
+#include "client/cli/health/job_record.h"
 #include "client/cli/health/probe.h"
 #include "client/cli/util/member.h"
 
@@ -34,7 +35,7 @@
  * every MAP_RETRY_MS, for up to MAP_WAIT_MS. That is a little longer than the node itself waits
  * before it logs that its map is outdated. */
 enum { MAP_RETRY_MS = 250, MAP_WAIT_MS = 2500 };
-/* The deadline of calls that may well fail, and whose failure does not change the verdict. */
+/* The deadline of calls whose failure does not change the verdict. */
 enum { OPTIONAL_MS = 2000 };
 
 struct collector {
@@ -43,8 +44,8 @@ struct collector {
     struct snapshot_state *state;
     json_t *snapshot;
     struct waited_status health;
-    bool map_behind; /* a node has an outdated map */
-    bool hurried;    /* step 1 has given up on a node when its patience ended */
+    bool map_behind;  /* a node has an outdated map */
+    bool node_silent; /* a node did not respond to step 1 within options->patience_ms */
     bool digests_done;
 };
 
@@ -64,7 +65,7 @@ enum kho_verdict snapshot_verdict(const json_t *snapshot)
 
 struct snapshot_traffic snapshot_traffic(const json_t *snapshot)
 {
-    /* Besides the probe keys, measure_stored() reads two records, and writes one if it may. */
+    /* Besides the probe keys, exchange_records() reads two records, and writes one if it may. */
     const json_t *live = json_object_get(json_object_get(snapshot, "quality"), "live");
     if (!member_known(live, "ok"))
         return (struct snapshot_traffic){.reads = 2};
@@ -88,8 +89,8 @@ json_t *snapshot_no_response(const char *addresses, int status)
 /* Returns the deadline of a call that would wait for a node that is known to be silent. */
 static uint32_t deadline_of_query(const struct collector *collector)
 {
-    return collector->hurried ? collector->options->patience_ms / 2 + 1
-                              : collector->connection->deadline_ms;
+    return collector->node_silent ? collector->options->patience_ms / 2 + 1
+                                  : collector->connection->deadline_ms;
 }
 
 static uint32_t deadline_of_optional(const struct collector *collector)
@@ -116,10 +117,10 @@ static void health_cb(struct kho *client, int status, const struct kho_health_re
     collector->snapshot = status == 0 ? health_report_json(client, report) : NULL;
     collector->health.done = true;
     collector->health.status = status == 0 && collector->snapshot == NULL ? KHO_ENOMAP : status;
-    collector->map_behind = collector->hurried = false;
+    collector->map_behind = collector->node_silent = false;
     for (size_t i = 0; status == 0 && i < report->node_count; i++) {
         collector->map_behind |= node_stat(&report->nodes[i], "epochs_behind") != 0;
-        collector->hurried |=
+        collector->node_silent |=
             collector->options->patience_ms != 0 && report->nodes[i].status == KHO_EDEADLINE;
     }
 }
@@ -149,7 +150,8 @@ static void find_moved_nodes(struct collector *collector)
     uint32_t deadline_ms = collector->connection->deadline_ms;
     size_t i;
     json_array_foreach (nodes, i, node)
-        if (collector->hurried && member_is(json_object_get(node, "cause"), "code", "ETIMEDOUT"))
+        if (collector->node_silent &&
+            member_is(json_object_get(node, "cause"), "code", "ETIMEDOUT"))
             deadline_ms = deadline_of_query(collector) / 2 + 1;
     struct peers found = peers_search(collector->options->args, collector->connection, deadline_ms);
     json_array_foreach (nodes, i, node) {
@@ -181,8 +183,8 @@ static int ensure_collection(struct collector *collector)
         return KHO_ENOCOLLECTION;
     /* After the commit, the call waits for a while until every node has the new map. */
     int rc = kho_collection_create(connection->client, HEALTH_COLLECTION, -1, 0,
-                                   collector->hurried ? deadline_of_query(collector) / 2 + 1
-                                                      : deadline_of_optional(collector),
+                                   collector->node_silent ? deadline_of_query(collector) / 2 + 1
+                                                          : deadline_of_optional(collector),
                                    waited_status_cb, &waited);
     if (rc != 0)
         return rc;
@@ -197,7 +199,7 @@ static json_t *measure_live(struct collector *collector)
     for (uint32_t waited_ms = 0;; waited_ms += MAP_RETRY_MS) {
         json_t *live =
             probe_run(collector->connection, collector->snapshot, deadline_of_records(collector));
-        if (!member_is(live, "code", "ENOCOLLECTION") || collector->hurried ||
+        if (!member_is(live, "code", "ENOCOLLECTION") || collector->node_silent ||
             waited_ms >= MAP_WAIT_MS)
             return live;
         json_decref(live);
@@ -262,15 +264,6 @@ static void start_digests(struct collector *collector)
         collector->digests_done = true;
 }
 
-static json_t *job_json(json_t *record, uint64_t now_ms)
-{
-    if (member_text(record, "state")[0] == '\0')
-        return json_null();
-    bool stale = member_count(record, "updated_at_ms") + HEALTH_JOB_STALE_MS < now_ms;
-    json_object_set_new(record, "stale", json_boolean(stale));
-    return json_incref(record);
-}
-
 static void exchange_records(struct collector *collector)
 {
     struct connection *connection = collector->connection;
@@ -287,7 +280,7 @@ static void exchange_records(struct collector *collector)
     state->down = observation;
     if (collector->options->probe)
         (void)health_store_put(connection, HEALTH_KEY_DOWN, observation);
-    json_t *job = job_json(records.repair_job, member_count(snapshot, "taken_at_ms"));
+    json_t *job = job_record_json(records.repair_job, member_count(snapshot, "taken_at_ms"));
     json_object_set_new(snapshot, "jobs", json_pack("{s:o}", "repair", job));
     json_decref(records.down);
     json_decref(records.repair_job);
@@ -380,20 +373,20 @@ json_t *snapshot_take(struct connection *connection, const struct snapshot_optio
     if (options->args != NULL)
         find_moved_nodes(&collector);
     rc = options->probe ? ensure_collection(&collector) : 0;
-    if (collector.hurried)
+    if (collector.node_silent)
         start_digests(&collector);
     exchange_records(&collector);
     json_t *live = options->probe && rc == 0 ? measure_live(&collector) : probe_not_run(rc);
     /* The digests would add to the probe's latency, so they normally come after it. */
-    if (!collector.hurried)
+    if (!collector.node_silent)
         start_digests(&collector);
     rebalance_progress_add(connection, collector.snapshot, deadline_of_query(&collector),
-                           collector.hurried ? 0 : options->sample_ms, &state->rebalance);
+                           collector.node_silent ? 0 : options->sample_ms, &state->rebalance);
     connection_wait(connection, &collector.digests_done);
     json_object_set(collector.snapshot, "collection_stats",
                     state->collections != NULL ? state->collections : json_null());
     json_object_set_new(collector.snapshot, "quality", quality_json(collector.snapshot, live));
     findings_add(collector.snapshot, topology_warnings(connection->client, NULL));
-    connection->impatient = collector.hurried;
+    connection->node_silent = collector.node_silent;
     return collector.snapshot;
 }

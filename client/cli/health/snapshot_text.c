@@ -20,7 +20,7 @@ enum {
 /* --- The verdict ------------------------------------------------------------------------------ */
 
 /* Keys are spread evenly over the partitions, so a share of the partitions is also a share of the
- * records. Only none and all of them are shown as 0 % and 100 %. */
+ * records. A share between the extremes is never rounded to 0 % or 100 %. */
 static const char *share_text(const json_t *snapshot, const char *name, struct small_text *text)
 {
     uint64_t part = member_count(json_object_get(snapshot, "availability"), name);
@@ -127,8 +127,10 @@ static void print_tolerance(const json_t *snapshot)
     if (nodes == 0)
         print_critical_zones(snapshot);
     else if (zones == 0)
-        printf("The cluster tolerates the failure of any %u node%s, but not of every zone.\n",
-               nodes, plural(nodes));
+        print_wrapped(stdout, 0, 2,
+                      "The cluster tolerates the failure of any %u node%s, but losing a whole zone "
+                      "can make some records unavailable.",
+                      nodes, plural(nodes));
     else
         printf("The cluster tolerates the failure of any %u node%s or any %u zone%s.\n", nodes,
                plural(nodes), zones, plural(zones));
@@ -320,7 +322,7 @@ static void print_rebalance(const json_t *snapshot, bool why)
         print_why(snapshot, rebalancing);
 }
 
-/* An idle daemon is not worth a line. */
+/* Prints nothing for a daemon that is idle or has never reported. */
 static void print_repair_job(const json_t *snapshot)
 {
     const json_t *job = json_object_get(json_object_get(snapshot, "jobs"), "repair");
@@ -328,7 +330,10 @@ static void print_repair_job(const json_t *snapshot)
     const char *code = member_text(job, "code");
     struct small_text done, total;
     struct key_text escaped;
-    if (member_flag(job, "stale"))
+    if (member_flag(job, "stale") && silent_ms < 0)
+        printf("%-*sthe repair daemon's report is dated in the future; check the clocks\n",
+               LABEL_WIDTH, "Repair");
+    else if (member_flag(job, "stale"))
         printf("%-*sthe repair daemon has not reported for %s\n", LABEL_WIDTH, "Repair",
                human_seconds(silent_ms / 1000, &total));
     else if (member_is(job, "state", "running"))
@@ -402,7 +407,8 @@ static void print_live(const json_t *live)
     else if (member_is(live, "code", "EAUTHORITYUNREACHABLE"))
         puts("not measured; the first probe needs the map authority");
     else if (member_known(live, "code"))
-        printf("not measured; kho.health cannot be created yet (%s)\n", member_text(live, "code"));
+        printf("not measured; the probe could not use kho.health (%s)\n",
+               member_text(live, "code"));
     else
         puts("not measured");
 }

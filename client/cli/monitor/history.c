@@ -86,8 +86,8 @@ void history_add(struct history *history, const struct history_interval *interva
     measure(point, interval);
 }
 
-/* Hedged reads, read repair and lagging replicas make the cost of probes vary. A remainder below a
- * tenth of that cost is therefore not load. */
+/* Hedged reads, read repair and lagging replicas make `own_records` inexact. A rest below a
+ * tenth of it is therefore reported as 0. */
 static json_t *rate_json(double all_records, uint64_t own_records, uint64_t duration_ms)
 {
     if (duration_ms == 0)

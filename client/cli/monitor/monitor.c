@@ -28,7 +28,7 @@
 enum {
     DEFAULT_INTERVAL_MS = 5000,
     DEFAULT_DEADLINE_MS = 3000,
-    PATIENCE_MS = 2000,
+    PATIENCE_MS = 2000,        /* see struct snapshot_options */
     COLLECTIONS_INTERVALS = 6, /* the collections are measured in every sixth snapshot */
     /* Data is stale after this many intervals plus this many deadlines. A snapshot has several
      * steps, and each may last until the deadline. */
@@ -130,13 +130,13 @@ static void signals_catch(void)
             sigaction(number, &action, NULL);
 }
 
-/* Keeps the connection unless its options have changed. It knows all nodes, whereas a new one
- * depends on a seed being up. */
+/* Keeps the connection unless its options have changed, because it knows all nodes, whereas a new
+ * connection depends on a seed being up. */
 static void reload(struct monitor *monitor)
 {
-    static const char *const fixed[] = {"listen", "insecure", NULL};
-    static const char *const local[] = {"listen",    "insecure", "interval", "no-probe",
-                                        "log-level", "json",     NULL};
+    static const char *const need_restart[] = {"listen", "insecure", NULL};
+    static const char *const not_of_connection[] = {"listen",    "insecure", "interval", "no-probe",
+                                                    "log-level", "json",     NULL};
     struct settings settings;
     const struct args *before = &monitor->settings.config.args, *after = &settings.config.args;
     if (!settings_read(monitor->command_line, &settings) || !logger_start(after)) {
@@ -146,9 +146,9 @@ static void reload(struct monitor *monitor)
         settings_fini(&settings);
         return;
     }
-    char *applied = daemon_config_changes(before, after, fixed, false);
-    char *deferred = daemon_config_changes(before, after, fixed, true);
-    char *of_connection = daemon_config_changes(before, after, local, false);
+    char *applied = daemon_config_changes(before, after, need_restart, false);
+    char *deferred = daemon_config_changes(before, after, need_restart, true);
+    char *of_connection = daemon_config_changes(before, after, not_of_connection, false);
     logger_event(LEVEL_INFO, "reloaded", 0, NULL, "configuration reloaded: %s%s",
                  applied[0] != '\0' ? "changed " : "no setting in effect has changed", applied);
     if (deferred[0] != '\0')

@@ -214,7 +214,7 @@ static bool read_files(struct config *config)
     return good;
 }
 
-/* Keeps the node's address. The other settings of its file are the node's own business. */
+/* Keeps the node's address. The other settings of its file are ignored. */
 static int listen_cb(void *arg, const char *section, const char *name, const char *value)
 {
     struct reader *reader = arg;
@@ -274,8 +274,8 @@ static bool choose_cluster(struct args *args, struct config *config, bool is_loc
         args_add_default(args, "cluster", seeds, "KHO_CLUSTER");
         return true;
     }
-    /* The directory counts even if its cluster is damaged or half created. A trial must then fail,
-     * and not continue on the cluster that the files name. */
+    /* The directory counts even if its cluster is damaged or half created. The command must then
+     * fail, and not continue on the cluster that the files name. */
     if (choice == NULL || access(LOCAL_DIR, F_OK) == 0)
         return true;
     if (is_local_command && strcmp(choice->spec->name, "dir") != 0)

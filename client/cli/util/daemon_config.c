@@ -2,8 +2,8 @@
  *
  * A line is empty, a comment that starts with "#" or ";", or NAME=VALUE, where the value may be in
  * quotes. KHO_CLUSTER and KHO_ETCD stand for --cluster and --etcd, and KHO_REPAIR or KHO_MONITOR,
- * after the command, holds further arguments, separated by spaces. Any other name is an error,
- * because a mistyped one would otherwise be ignored silently. */
+ * whichever matches the command, holds further arguments, separated by spaces. Any other name is an
+ * error, because a mistyped one would otherwise be ignored silently. */
 #include "client/cli/util/daemon_config.h"
 
 #include <ctype.h>

@@ -16,8 +16,9 @@ struct daemon_config {
 bool daemon_config_read(const struct args *command_line, struct daemon_config *ret_config);
 void daemon_config_fini(struct daemon_config *config);
 
-/* Lists the options that differ, as "--name from OLD to NEW, ...". If `among` is set, it lists
- * those in `names`, which ends with NULL, and otherwise the rest. The caller frees the result. */
+/* Lists the options that differ, as "--name from OLD to NEW, ...". It considers only the options
+ * in `names` if `among` is set, and only the others if not. `names` ends with NULL. The caller
+ * frees the result. */
 char *daemon_config_changes(const struct args *before, const struct args *after,
                             const char *const *names, bool among);
 

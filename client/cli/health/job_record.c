@@ -1,0 +1,45 @@
+/* job_record.c: see job_record.h. */
+#include "client/cli/health/job_record.h"
+
+#include <base/base.h>
+
+#include "client/cli/health/health_store.h"
+#include "client/cli/util/member.h"
+#include "client/cli/util/print.h"
+
+enum { JOB_TEXT_MAX = 128 };
+
+/* Returns a copy of the member if it is a short text in printable ASCII, and null otherwise. */
+static json_t *checked_text(const json_t *record, const char *name)
+{
+    const char *text = member_text(record, name);
+    size_t len = 0;
+    while (text[len] >= ' ' && text[len] <= '~')
+        len++;
+    return len > 0 && len <= JOB_TEXT_MAX && text[len] == '\0' ? json_string(text) : json_null();
+}
+
+json_t *job_record_json(const json_t *record, uint64_t now_ms)
+{
+    static const char *const counts[] = {"updated_at_ms",  "partitions",   "partitions_done",
+                                         "records_copied", "bytes_copied", "finished_at_ms"};
+    if (!member_is(record, "state", "idle") && !member_is(record, "state", "running") &&
+        !member_is(record, "state", "failed"))
+        return json_null();
+    json_t *job =
+        exit_if_null(json_pack("{s:o, s:s, s:o}", "holder", checked_text(record, "holder"), "state",
+                               member_text(record, "state"), "code", checked_text(record, "code")));
+    for (size_t i = 0; i < KHO_COUNT_OF(counts); i++) {
+        const json_t *value = json_object_get(record, counts[i]);
+        json_int_t count = json_is_integer(value) ? json_integer_value(value) : -1;
+        json_object_set_new(job, counts[i], count >= 0 ? json_integer(count) : json_null());
+    }
+    if (!member_known(job, "updated_at_ms")) {
+        json_decref(job);
+        return json_null();
+    }
+    uint64_t updated_ms = member_count(job, "updated_at_ms");
+    uint64_t distance_ms = kho_max(updated_ms, now_ms) - kho_min(updated_ms, now_ms);
+    json_object_set_new(job, "stale", json_boolean(distance_ms > HEALTH_JOB_STALE_MS));
+    return job;
+}
