@@ -79,7 +79,7 @@ try:
           "the first line has the version: %s" % first.lines())
 
     say("the daemon logs a map change, and publishes its job once the reserved collection exists")
-    cluster.kho("collection", "create", "kho.health")
+    cluster.kho("status", expect=None)  # The probe creates kho.health.
     wait_for("the daemon logs the new collection",
              lambda: any("collection 'kho.health' created" in line["message"]
                          for line in first.lines() if line["event"] == "map_changed"))
