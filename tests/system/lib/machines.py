@@ -140,7 +140,9 @@ class Machine:
                 stdin=subprocess.DEVNULL, stdout=console, stderr=console, preexec_fn=enter_cgroups)
         self.init = wait_for("systemd on " + self.address, find_init)
         link = "veth" + self.init
-        host("sh", "-ec", f"ip link add {link} type veth peer eth0 netns {self.init}; "
+        # The MAC address survives a reboot, so that the other machines' ARP caches stay valid.
+        host("sh", "-ec", f"ip link add {link} type veth peer eth0 "
+             f"address 02:00:00:00:00:{self.number:02x} netns {self.init}; "
              f"ip link set {link} master bridge0 up; nsenter -t {self.init} -n sh -ec "
              f"'ip address add {self.address}/24 dev eth0; ip link set eth0 up'")
         self.run("systemctl is-system-running --wait", expect=None)
