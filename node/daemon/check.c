@@ -273,6 +273,15 @@ static void new_directory_check(struct check *check)
     const char *path = check->options->data;
     char error[DATADIR_ERROR_MAX], parent[OPTIONS_PATH_MAX];
     int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int cause = errno;
+    struct stat link;
+    if (fd < 0 && lstat(path, &link) == 0 && S_ISLNK(link.st_mode)) {
+        report(check, "directory", RESULT_FAILURE,
+               "cannot open the target of the symbolic link %s: %s; mount its disk, or correct the "
+               "link",
+               path, strerror(cause));
+        return;
+    }
     check->absent = fd < 0;
     snprintf(parent, sizeof parent, "%s", path);
     if (check->absent)

@@ -173,6 +173,7 @@ static void connection_free(struct connection *connection)
     uv_run(&connection->loop, UV_RUN_DEFAULT);
     uv_loop_close(&connection->loop);
     free(connection->cluster);
+    free(connection->local_dir);
     free(connection);
 }
 
@@ -212,6 +213,7 @@ struct connection *connection_open_at(const struct args *args, const char *addre
         return NULL;
     }
     connection->cluster = exit_if_null(strdup(addresses));
+    connection->local_dir = dir != NULL ? exit_if_null(strdup(dir)) : NULL;
     uv_timer_init(&connection->loop, &connection->timer);
     connection->timer.data = connection;
     options.cluster = connection->cluster;
@@ -307,6 +309,16 @@ void connection_refresh_if_missing(struct connection *connection, const char *co
 {
     if (!connection_has_collection(connection, collection))
         connection_refresh(connection);
+}
+
+int connection_plan_status(const struct connection *connection)
+{
+    if (connection->refresh_error == KHO_EAUTHORITYUNREACHABLE)
+        return connection->refresh_error;
+    if (connection->refresh_error != 0)
+        report_message("the map authority did not confirm the map, so the change may fail: %s",
+                       kho_strerror(connection->refresh_error));
+    return 0;
 }
 
 void report_unchanged(void)

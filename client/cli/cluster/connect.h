@@ -19,6 +19,7 @@ struct connection {
     struct kho *client;
     char *cluster;       /* the seed addresses */
     bool explicit_seeds; /* the seeds are not those of the local cluster */
+    char *local_dir;     /* the directory of the local cluster, or NULL */
     uint32_t deadline_ms;
     int refresh_error; /* 0, or why the map authority did not confirm the map at the last refresh */
     bool located;      /* peers_locate() has searched for nodes at new addresses */
@@ -56,6 +57,9 @@ struct connection *connection_open_admin(const struct args *args, int *ret_exit)
  * content of the map, and may be wrong if the map authority has not confirmed that map. In that
  * case it returns `refresh_error`, and otherwise `status`. */
 int connection_final_status(const struct connection *connection, int status);
+/* Returns the status of a plan that has succeeded: KHO_EAUTHORITYUNREACHABLE if the change itself
+ * would fail with it, else 0. It prints a warning if the map is unconfirmed for another reason. */
+int connection_plan_status(const struct connection *connection);
 /* Prints that there is nothing to do, because the cluster map already contains the change. */
 void report_unchanged(void);
 /* Returns true if the client's map has a collection of that name. */

@@ -230,6 +230,8 @@ static int drop_run(const struct args *args)
         rc = collection_size.status;
     }
     bool plan = args_flag(args, "plan");
+    if (rc == 0 && plan)
+        rc = connection_plan_status(connection);
     bool proceed = rc == 0 && (plan || confirm_drop(args, name, &collection_size));
     if (proceed && !plan)
         rc = drop_collection(connection, name);

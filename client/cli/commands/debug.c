@@ -168,6 +168,14 @@ static int bundle_run(const struct args *args)
     strftime(dated, sizeof dated, "kho-debug-%Y%m%d-%H%M%S.json", gmtime_r(&now, &utc));
     const char *name = args->word_count > 0 ? args->words[0] : dated;
     bool to_stdout = strcmp(name, "-") == 0;
+    struct stat link;
+    if (!to_stdout && lstat(name, &link) == 0 && S_ISLNK(link.st_mode)) {
+        report_error(
+            -ELOOP,
+            "cannot write the bundle to %s, because it is a symbolic link; name another file",
+            name);
+        return EXIT_OTHER;
+    }
     json_t *bundle = collect(args);
     if (bundle == NULL)
         return EXIT_USAGE;

@@ -165,12 +165,19 @@ static int report_change_status(const struct kho_node_change *wanted, int rc)
     default:
         /* Errors of the kernel and of the resolver come from the connection to the new address. */
         if (wanted->address != NULL && (kho_error_name(rc) == NULL || rc == KHO_ERESOLVE ||
-                                        rc == KHO_ERESOLVER || rc == KHO_ENOTKHO))
-            report_error(rc, "node %s (%s): %s",
-                         wanted->replacement != NULL ? wanted->replacement : name, wanted->address,
-                         peers_describe_error(rc));
-        else
+                                        rc == KHO_ERESOLVER || rc == KHO_ENOTKHO)) {
+            bool needs_empty_node =
+                wanted->verb == KHO_NODE_ADD || wanted->verb == KHO_NODE_REPLACE;
+            peers_forget_saved();
+            report_error(
+                rc, "node %s (%s): %s%s", wanted->replacement != NULL ? wanted->replacement : name,
+                wanted->address, peers_describe_error(rc),
+                needs_empty_node && rc == -ECONNREFUSED
+                    ? "; first initialise an empty node there with 'kho-node init', and start it"
+                    : "");
+        } else {
             report_error(rc, "node %s: %s", name, kho_strerror(rc));
+        }
         return exit_code_for_status(rc);
     }
 }
@@ -579,6 +586,8 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
      * errors that depend on the map are reported as they are. */
     if (!wanted->force)
         rc = connection_final_status(rebalance.connection, rc);
+    if (rc == 0 && wanted->plan && !wanted->force)
+        rc = connection_plan_status(rebalance.connection);
     if (rc == -ENOENT && (wanted->verb == KHO_NODE_REMOVE || replacement_in_map)) {
         report_message("node %s is not in the cluster map", wanted->name);
         rebalance.unchanged = true;

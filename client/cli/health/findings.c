@@ -4,6 +4,7 @@
 #include <stdarg.h>
 
 #include "client/cli/cluster/node_table.h"
+#include "client/cli/util/config.h"
 #include "client/cli/util/member.h"
 
 enum {
@@ -210,23 +211,81 @@ static void add_warnings(json_t *snapshot)
 
 /* --- The next step ---------------------------------------------------------------------------- */
 
-/* Returns "next" for a problem or warning. Takes ownership of `command`, which may be NULL. */
-__attribute__((format(printf, 3, 4))) static json_t *step(const json_t *finding, json_t *command,
-                                                          const char *format, ...)
+/* Each distinct advice has a stable code, by which the status page translates it. The advice for a
+ * condition with a remedy of its own has the condition's code instead. */
+static const struct {
+    const char *code, *text;
+} advices[] = {
+    {"start_or_replace", "Start node {node}. If it is lost, replace it with an empty node."},
+    {"start_or_remove", "Start node {node}. It holds no partitions, so you can also remove it."},
+    {"start_authority", "Start node {node}. It is the map authority. Only if it is permanently "
+                        "lost, see 'The map authority is lost' in the runbook."},
+    {"start_all", "Start node {node} and any other node that is down. If they are permanently "
+                  "lost, see 'kho repair exits with code 5' in the runbook."},
+    {"restart_or_replace", "Node {node} does not respond in time. Check it and its network, or "
+                           "restart it. If it is lost, replace it with an empty node."},
+    {"restart_or_remove", "Node {node} does not respond in time. Check it and its network, or "
+                          "restart it. It holds no partitions, so you can also remove it."},
+    {"restart_authority",
+     "Node {node} does not respond in time. Check it and its network, or restart it. It is the map "
+     "authority. Only if it is permanently lost, see 'The map authority is lost' in the runbook."},
+    {"restart_all", "Check or restart node {node} and any other node that is down. If they are "
+                    "permanently lost, see 'kho repair exits with code 5' in the runbook."},
+    {"start_local", "Start node {node} of the local cluster."},
+    {"other_cluster", "The nodes at these addresses belong to another cluster. If the cluster was "
+                      "recreated, restart this command, or reload the monitor, to adopt it."},
+    {"repair_node",
+     "Repair node {node}. If the repair exits with code 5, data may be lost: see 'kho repair exits "
+     "with code 5' in the runbook, and run 'kho repair --accept-loss'."},
+    {"repair_map", "Run a repair to give node {node} the current map."},
+    {"set_addresses", "Record the new addresses in the map."},
+    {"set_address", "Record the new address of node {node} in the map."},
+    {"readmit", "If node {node} was reinitialised, readmit it, and then run 'kho repair'."},
+    {"check_node", "Check the address and the log of node {node}."},
+    {"check_nodes", "Check that the nodes are running, and that this machine can reach them."},
+    {"read_logs", "Read the logs of the nodes, and check their disks and network."},
+    {"explain_rebalance", "Find out what blocks the rebalance."},
+    {"finish_rebalance", "Unless another command is running the rebalance, finish it."},
+    {"finish_rebalance_etcd",
+     "Unless another command is running the rebalance, finish it (this needs the etcd options)."},
+    {"await_rebalance", "Wait for the rebalance to finish."},
+    {"repair_differences", "Unless writes in flight explain the differences, repair them."},
+    {"add_zone", "Add a node in another zone, or correct the zone of a node."},
+    {"spread_replicas", "Spread the replicas over the zones."},
+    {"grow_zone", "Add a node to the zone of node {node}."},
+    {"finish_upgrade", "Finish the upgrade, one node at a time."},
+    {"check_scrub", "Check the option --scrub-days of node {node}."},
+};
+
+static json_t *advice_message(const char *advice, const char *node)
 {
-    va_list list;
-    va_start(list, format);
-    json_t *message = json_vsprintf(format, list);
-    va_end(list);
-    return exit_if_null(json_pack(
-        "{s:s, s:O?, s:o, s:o?, s:n}", "code", member_text(finding, "code"), "node",
-        json_object_get(finding, "node"), "message", message, "command", command, "seconds"));
+    for (size_t i = 0; i < sizeof advices / sizeof advices[0]; i++) {
+        if (strcmp(advices[i].code, advice) != 0)
+            continue;
+        const char *text = advices[i].text, *slot = strstr(text, "{node}");
+        return slot == NULL ? json_string(text)
+                            : json_sprintf("%.*s%s%s", (int)(slot - text), text, node,
+                                           slot + strlen("{node}"));
+    }
+    for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
+        if (strcmp(c->code, advice) == 0)
+            return json_sprintf("On node %s, %s.", node, c->remedy);
+    return NULL;
 }
 
-/* Returns a healthy member that could become the map authority, or NULL. */
-static const json_t *authority_candidate(const json_t *snapshot)
+/* Returns "next" for a problem or warning. Takes ownership of `command`, which may be NULL. */
+static json_t *step(const json_t *finding, const char *advice, json_t *command)
 {
-    return member_find(json_object_get(snapshot, "nodes"), "state", "up");
+    return exit_if_null(json_pack(
+        "{s:s, s:s, s:O?, s:o, s:o?, s:n}", "code", member_text(finding, "code"), "advice", advice,
+        "node", json_object_get(finding, "node"), "message",
+        advice_message(advice, member_text(finding, "node")), "command", command, "seconds"));
+}
+
+/* Returns the node that a problem or warning names, or NULL. */
+static const json_t *node_of(const json_t *snapshot, const json_t *finding)
+{
+    return member_find(json_object_get(snapshot, "nodes"), "name", member_text(finding, "node"));
 }
 
 /* Estimates how long it takes to copy the node's share of all records at the default rate. */
@@ -251,27 +310,27 @@ static bool is_authority(const json_t *snapshot, const char *name)
 
 static json_t *step_for_down(const json_t *snapshot, const json_t *problem)
 {
-    const char *name = member_text(problem, "node");
-    const json_t *node = member_find(json_object_get(snapshot, "nodes"), "name", name);
-    const json_t *candidate = authority_candidate(snapshot);
-    if (member_count(json_object_get(snapshot, "availability"), "partitions_unreadable") > 0 ||
-        (is_authority(snapshot, name) && candidate == NULL))
-        return step(problem, NULL,
-                    "Start node %s and any other node that is down. If they are permanently lost, "
-                    "follow the runbook.",
-                    name);
+    const char *name = member_text(problem, "node"), *dir = member_text(snapshot, "local_dir");
+    const json_t *node = node_of(snapshot, problem);
+    bool hung =
+        member_is(problem, "cause", "ETIMEDOUT") || member_is(problem, "cause", "EDEADLINE");
+    bool drained = member_is(node, "role", "out") ||
+                   (member_is(node, "role", "draining") && member_count(node, "partitions") == 0);
+    if (drained && !is_authority(snapshot, name))
+        return step(problem, hung ? "restart_or_remove" : "start_or_remove",
+                    json_sprintf("kho node remove %s", name));
+    if (dir[0] != '\0' && !hung)
+        return step(problem, "start_local",
+                    strcmp(dir, LOCAL_DIR) == 0
+                        ? json_sprintf("kho local start %s", name)
+                        : json_sprintf("kho local start %s --dir %s", name, dir));
+    if (member_count(json_object_get(snapshot, "availability"), "partitions_unreadable") > 0)
+        return step(problem, hung ? "restart_all" : "start_all", NULL);
+    /* Forcing another authority is dangerous while this one can return, so it is not offered. */
     if (is_authority(snapshot, name))
-        return step(
-            problem,
-            json_sprintf("kho cluster set-authority %s --force", member_text(candidate, "name")),
-            "Start node %s, the map authority. Only if it is permanently lost, choose another "
-            "authority, and then replace the node.",
-            name);
-    if (member_is(node, "role", "out"))
-        return step(problem, json_sprintf("kho node remove %s", name),
-                    "Node %s holds no partitions. Start it, or remove it from the map.", name);
-    json_t *next = step(problem, json_sprintf("kho node replace %s %s HOST:PORT", name, name),
-                        "Start node %s. If it is lost, replace it with an empty node.", name);
+        return step(problem, hung ? "restart_authority" : "start_authority", NULL);
+    json_t *next = step(problem, hung ? "restart_or_replace" : "start_or_replace",
+                        json_sprintf("kho node replace %s %s HOST:PORT", name, name));
     json_object_set_new(next, "seconds", replacement_seconds(snapshot, node));
     return next;
 }
@@ -284,37 +343,48 @@ static json_t *step_for_moved(const json_t *snapshot, const json_t *problem)
     json_array_foreach (nodes, i, node)
         moved += member_known(node, "moved_to");
     if (moved > 1)
-        return step(problem, json_string("kho node set-address --all"),
-                    "Record the new addresses in the map.");
-    return step(problem,
+        return step(problem, "set_addresses", json_string("kho node set-address --all"));
+    return step(problem, "set_address",
                 json_sprintf("kho node set-address %s %s", name,
-                             member_text(member_find(nodes, "name", name), "moved_to")),
-                "Record the new address of node %s in the map.", name);
+                             member_text(node_of(snapshot, problem), "moved_to")));
+}
+
+bool findings_no_node_responds(const json_t *snapshot)
+{
+    const json_t *node;
+    size_t i;
+    json_array_foreach (json_object_get(snapshot, "nodes"), i, node)
+        if (member_flag(node, "reachable"))
+            return false;
+    return true;
 }
 
 static json_t *step_for_problem(const json_t *snapshot, const json_t *problem)
 {
     const char *name = member_text(problem, "node");
+    if (findings_no_node_responds(snapshot) &&
+        member_find(json_object_get(snapshot, "problems"), "cause", "ECLUSTER") != NULL &&
+        member_known(snapshot, "authority"))
+        return step(problem, "other_cluster", NULL);
     if (member_is(problem, "code", "node_down"))
         return step_for_down(snapshot, problem);
     if (member_is(problem, "code", "node_moved"))
         return step_for_moved(snapshot, problem);
     if (member_is(problem, "code", "node_wiped"))
-        return step(problem, json_sprintf("kho node readmit %s", name),
-                    "If node %s was reinitialised, readmit it, and then run 'kho repair'.", name);
+        return step(problem, "readmit", json_sprintf("kho node readmit %s", name));
     if (member_is(problem, "code", "node_error"))
-        return step(problem, NULL, "Check the address and the log of node %s.", name);
+        return step(problem, "check_node", NULL);
     if (member_is(problem, "code", "no_response"))
-        return step(problem, NULL,
-                    "Check that the nodes are running, and that this machine can reach them.");
+        return step(problem, "check_nodes", NULL);
     if (member_is(problem, "code", "rebalance_blocked"))
-        return step(problem, json_string("kho status --why"), "Find out what blocks it.");
+        return step(problem, "explain_rebalance", json_string("kho status --why"));
+    if (member_is(problem, "code", "map_conflict") || member_is(problem, "code", "map_outdated"))
+        return step(problem, "repair_map", json_string("kho repair"));
     for (const struct node_condition *c = node_conditions; c->code != NULL; c++)
         if (member_is(problem, "code", c->code))
-            return c->remedy != NULL
-                       ? step(problem, NULL, "On node %s, %s.", name, c->remedy)
-                       : step(problem, json_string("kho repair"), "Repair node %s.", name);
-    return step(problem, NULL, "Read the logs of the nodes, and check their disks and network.");
+            return c->remedy != NULL ? step(problem, c->code, NULL)
+                                     : step(problem, "repair_node", json_string("kho repair"));
+    return step(problem, "read_logs", NULL);
 }
 
 /* Returns the problem to address first, or NULL. Most remedies change the map, so they work only
@@ -339,11 +409,11 @@ static json_t *step_for_rebalance(const json_t *snapshot)
     const json_t *rebalancing = json_object_get(snapshot, "rebalancing");
     json_t *finding = exit_if_null(json_pack("{s:s}", "code", "rebalancing")), *next;
     if (member_flag(rebalancing, "idle") || member_count(rebalancing, "records_left") == 0) {
-        next = step(finding, json_string("kho repair"),
-                    "Unless another command is running the rebalance, finish it%s.",
-                    member_flag(snapshot, "in_etcd") ? " (this needs the etcd options)" : "");
+        next = step(finding,
+                    member_flag(snapshot, "in_etcd") ? "finish_rebalance_etcd" : "finish_rebalance",
+                    json_string("kho repair"));
     } else {
-        next = step(finding, NULL, "Wait for the rebalance to finish.");
+        next = step(finding, "await_rebalance", NULL);
         if (member_known(rebalancing, "seconds_left"))
             member_set_count(next, "seconds",
                              (uint64_t)member_number(rebalancing, "seconds_left") + 1);
@@ -355,23 +425,21 @@ static json_t *step_for_rebalance(const json_t *snapshot)
 /* Returns NULL if the warning has no step. */
 static json_t *step_for_warning(const json_t *snapshot, const json_t *warning)
 {
+    const char *zone = member_text(node_of(snapshot, warning), "zone");
     if (member_is(warning, "code", "replicas_differ"))
-        return step(warning, json_string("kho repair"),
-                    "Unless writes in flight explain the differences, repair them.");
+        return step(warning, "repair_differences", json_string("kho repair"));
     if (member_is(warning, "code", "zones_shared") && has_too_few_zones(snapshot))
-        return step(warning, json_string("kho node set-zone NAME ZONE"),
-                    "Add a node in another zone, or correct the zone of a node.");
+        return step(warning, "add_zone", json_string("kho node set-zone NAME ZONE"));
     if (member_is(warning, "code", "zones_shared"))
-        return step(warning, json_string("kho cluster rebalance"),
-                    "Spread the replicas over the zones.");
+        return step(warning, "spread_replicas", json_string("kho cluster rebalance"));
     if (member_is(warning, "code", "zones_unequal"))
-        return step(warning, json_string("kho node add NAME HOST:PORT --zone ZONE"),
-                    "Add a node to the zone of node %s.", member_text(warning, "node"));
+        return step(
+            warning, "grow_zone",
+            json_sprintf("kho node add NAME HOST:PORT --zone %s", zone[0] != '\0' ? zone : "ZONE"));
     if (member_is(warning, "code", "versions_mixed"))
-        return step(warning, NULL, "Finish the upgrade, one node at a time.");
+        return step(warning, "finish_upgrade", NULL);
     if (member_is(warning, "code", "scrub_overdue"))
-        return step(warning, NULL, "Check the option --scrub-days of node %s.",
-                    member_text(warning, "node"));
+        return step(warning, "check_scrub", NULL);
     return NULL;
 }
 

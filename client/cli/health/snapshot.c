@@ -386,6 +386,7 @@ json_t *snapshot_take(struct connection *connection, const struct snapshot_optio
     json_object_set(collector.snapshot, "collection_stats",
                     state->collections != NULL ? state->collections : json_null());
     json_object_set_new(collector.snapshot, "quality", quality_json(collector.snapshot, live));
+    json_object_set_new(collector.snapshot, "local_dir", json_pack("s?", connection->local_dir));
     findings_add(collector.snapshot, topology_warnings(connection->client, NULL));
     connection->node_silent = collector.node_silent;
     return collector.snapshot;

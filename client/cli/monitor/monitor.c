@@ -14,6 +14,7 @@
 #include <base/signals.h>
 
 #include "client/cli/cluster/etcd.h"
+#include "client/cli/health/findings.h"
 #include "client/cli/health/snapshot.h"
 #include "client/cli/monitor/events.h"
 #include "client/cli/monitor/forecast.h"
@@ -22,6 +23,7 @@
 #include "client/cli/util/command.h"
 #include "client/cli/util/daemon_config.h"
 #include "client/cli/util/logger.h"
+#include "client/cli/util/member.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 
@@ -107,6 +109,19 @@ static int connect_to_seeds(struct monitor *monitor)
     return 0;
 }
 
+/* Adopts the cluster that the seeds belong to now. Keeps the connection if no seed responds. */
+static void reconnect(struct monitor *monitor)
+{
+    struct connection *old = monitor->connection;
+    if (connect_to_seeds(monitor) != 0) {
+        monitor->connection = old;
+        return;
+    }
+    connection_close(old);
+    snapshot_state_fini(&monitor->state);
+    monitor->state = (struct snapshot_state){0};
+}
+
 /* --- Signals and systemd ---------------------------------------------------------------------- */
 
 static volatile sig_atomic_t signals_received[NSIG];
@@ -130,8 +145,8 @@ static void signals_catch(void)
             sigaction(number, &action, NULL);
 }
 
-/* Keeps the connection unless its options have changed, because it knows all nodes, whereas a new
- * connection depends on a seed being up. */
+/* Keeps the connection unless its options have changed or it reaches no node, because it knows all
+ * nodes, whereas a new connection depends on a seed being up. */
 static void reload(struct monitor *monitor)
 {
     static const char *const need_restart[] = {"listen", "insecure", NULL};
@@ -164,6 +179,8 @@ static void reload(struct monitor *monitor)
     settings_fini(&monitor->settings);
     monitor->settings = settings;
     site_set_timing(&monitor->site, settings.interval_ms, stale_after_ms(&settings));
+    if (monitor->connection != NULL && findings_no_node_responds(monitor->snapshot))
+        reconnect(monitor);
 }
 
 static void signals_handle(struct monitor *monitor)
@@ -235,6 +252,11 @@ static void refresh(struct monitor *monitor)
     history_add(&monitor->history, &interval);
     forecast_add(&monitor->forecast, snapshot, begun_ms);
     events_add(monitor->events, monitor->snapshot, snapshot);
+    const json_t *next = json_object_get(snapshot, "next");
+    if (member_is(next, "advice", "other_cluster") &&
+        !member_is(json_object_get(monitor->snapshot, "next"), "advice", "other_cluster"))
+        logger_event(LEVEL_ERROR, "other_cluster", KHO_ECLUSTER, NULL, "%s",
+                     member_text(next, "message"));
     json_decref(monitor->snapshot);
     monitor->snapshot = snapshot;
     monitor->snapshot_ms = begun_ms;

@@ -249,8 +249,11 @@ static void log_node_status(struct kho *client, const struct health_node *node)
         logger_event(LEVEL_WARNING, "node_unreachable", KHO_EUNAVAILABLE, facts,
                      "node %s is unreachable", node->name);
     else
-        logger_event(LEVEL_WARNING, "node_refused", node->status, facts, "node %s: %s", node->name,
-                     kho_strerror(node->status));
+        logger_event(LEVEL_WARNING, "node_refused", node->status, facts, "node %s: %s%s",
+                     node->name, kho_strerror(node->status),
+                     node->status == KHO_ECLUSTER
+                         ? ", or restart this daemon if the cluster was recreated"
+                         : "");
     free(peers.errors);
 }
 

@@ -47,6 +47,9 @@ check(cluster.kho("cluster", "map", "--json").json() == before, "no probe create
 check(cluster.kho("debug", "bundle", "-").json()["seeds"] == seeds, "'-' is standard output")
 check("name another file" in cluster.kho("debug", "bundle", "missing/file", expect=6).text,
       "a file that cannot be written")
+os.symlink("target", path("link"))
+check("symbolic link" in cluster.kho("debug", "bundle", path("link"), expect=6).text and
+      not os.path.exists(path("target")), "a symbolic link is not followed")
 
 cluster.stop("a", "b", "c")
 os.chmod(path(name), 0o644)

@@ -53,7 +53,8 @@ report = members.kho("status", "--json", expect=8).json()
 check(report["quality"]["live"] == {"ok": None, "write_ms": None, "read_ms": None,
                                     "code": "EAUTHORITYUNREACHABLE"}, str(report["quality"]))
 check(report["nodes"][0]["down_since_at_ms"] is None, "nobody saw hn1 stop")
-check(report["next"]["command"].startswith("kho cluster set-authority "), str(report["next"]))
+check(report["next"]["advice"] == "start_authority" and report["next"]["command"] is None,
+      str(report["next"]))
 hn1.start()
 
 say("concurrent probes succeed, and reach every node")

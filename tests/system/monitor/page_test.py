@@ -88,6 +88,9 @@ def healthy(zones=None):
             "jobs": {"repair": {"state": "idle", "finished_at_ms": NOW - 900000}}}}
 
 
+ADVICE = {"node_down": "start_or_replace", "damaged": "repair_node"}
+
+
 def troubled(code, indexes=(1,), command=None, zones=None):
     """Returns the status.json of a cluster in which some nodes have the problem `code`."""
     status = healthy(zones)
@@ -103,7 +106,7 @@ def troubled(code, indexes=(1,), command=None, zones=None):
                                     "code": code if down else "condition_started", "detail": code,
                                     "message": "An event."})
     snapshot["next"] = dict(snapshot["problems"][0], message="A remedy.", command=command,
-                            seconds=720 if down else None)
+                            advice=ADVICE.get(code, code), seconds=720 if down else None)
     snapshot["availability"].update(
         partitions_short=2048 + lost, copies_min=1 if lost else 2, node_failures_tolerated=0,
         partitions_unreadable=lost, partitions_unwritable=lost, partitions_unavailable=lost,
@@ -120,7 +123,7 @@ def busy():
     status = healthy()
     status["snapshot"]["nodes"][3]["state"] = "joining"
     status["snapshot"].update(
-        next={"code": "rebalancing", "command": "kho repair", "seconds": 1500},
+        next={"advice": "finish_rebalance", "command": "kho repair", "seconds": 1500},
         rebalancing={"partitions": 2048, "partitions_complete": 700, "records": 1000,
                      "records_left": 630, "bytes_left": 140 * GIB, "seconds_left": 1500},
         jobs={"repair": {"state": "running", "partitions": 2048, "partitions_done": 512,
@@ -132,7 +135,7 @@ def silent_cluster():
     status = troubled("node_down", range(5))
     status["snapshot"] = {"health": "unavailable", "taken_at_ms": NOW,
                           "nodes": status["snapshot"]["nodes"],
-                          "problems": [{"code": "no_response"}], "next": {"code": "no_response"}}
+                          "problems": [{"code": "no_response"}], "next": {"advice": "check_nodes"}}
     status["capacity"] = dict.fromkeys(status["capacity"])
     status["history"] = []
     return status
@@ -219,8 +222,15 @@ for key, pair in strings.items():
 conditions = re.findall(r"^\| `(\w+)` \|", source("node/doc/health.md").split("## Conditions")[1]
                         .split("\n#")[0], re.M)
 check("disk_full" in conditions, "the documented conditions were found: %s" % conditions)
+REPAIRED = ("next.map_conflict", "next.map_outdated", "next.suspect", "next.damaged")
 for key in (kind + "." + code for code in conditions for kind in ("problem", "next", "state")):
-    check(key in strings or key + ".repair" in strings, "the page has the string " + key)
+    check(key in strings or key in REPAIRED, "the page has the string " + key)
+table = source("client/cli/health/findings.c").split("advices[] = {")[1].split("};")[0]
+advices = re.findall(r'{"(\w+)",\s*((?:"[^"]*"\s*)+)}', table)
+check(len(advices) > 20, "the advice of kho status was found")
+for code, literals in advices:
+    check(strings["next." + code][0] == "".join(re.findall(r'"([^"]*)"', literals)),
+          "the page gives the same advice as kho status for " + code)
 
 say("the browser chooses the language unless the address does")
 browser.call("Emulation.setUserAgentOverride", userAgent="test", acceptLanguage="fr,vi-VN,en")
@@ -237,7 +247,9 @@ for selector in ("h3", "code", "#capacity", "#problems", ".node.warn"):
     expect(selector, HOSTILE)
 check(browser.evaluate("document.images.length") == 0, "no element was injected")
 check_layout("hostile", one_screen=False)
-show(troubled("node_down", command="kho node unheard-of hn2"))
+future = troubled("node_down", command="kho node unheard-of hn2")
+future["snapshot"]["next"]["advice"] = "unheard_of"
+show(future)
 expect("#next", "A remedy. kho node unheard-of hn2")
 check(not browser.errors, "the console is empty: %s" % browser.errors)
 

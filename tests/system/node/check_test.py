@@ -47,6 +47,8 @@ check("median" in found["sync_latency"][1], "the latency is measured: %s" % foun
 finds("directory", "warning", "is empty", path("new", "empty"))
 finds("directory", "failure", "not empty", path("new"))
 finds("directory", "failure", "mount its disk", path("new", "no-parent", "data"))
+os.symlink("nowhere", path("dangling"))
+finds("directory", "failure", "symbolic link", path("dangling"))
 check(tree(path("new")) == unchanged, "nothing was created or removed")
 
 say("after init")

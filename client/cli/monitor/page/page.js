@@ -123,33 +123,114 @@ const TEXT = {
 
   "next": ["Next:", "Việc cần làm:"],
   "next.estimate": ["(about {duration})", "(khoảng {duration})"],
-  "next.node_down": [
-    "Start {node} and any other node that is down. If they are lost, follow the runbook.",
-    "Khởi động nút {node} và các nút đang dừng khác. Nếu đã hỏng hẳn, làm theo sổ tay vận hành."],
-  "next.node_down.replace": [
-    "Start {node}. If it is permanently lost, replace it with an empty node.",
-    "Khởi động lại nút {node}. Nếu nút đã hỏng hẳn, hãy thay bằng một nút trống."],
-  "next.node_down.set-authority": [
-    "Start {node}, the map authority. Only if it is permanently lost, choose another.",
-    "Khởi động lại nút quản lý sơ đồ {node}. Chỉ khi nút đã hỏng hẳn mới chọn nút khác."],
-  "next.node_down.remove": ["{node} holds no partitions. Start it, or remove it.",
-    "Nút {node} không còn giữ phân vùng nào. Hãy khởi động lại hoặc gỡ nút."],
-  "next.node_wiped.readmit": ["If {node} was reinitialised, readmit it, and then run kho repair.",
-    "Nếu nút {node} đã được khởi tạo lại, hãy nhận lại nút rồi chạy kho repair."],
-  "next.node_moved.set-address": ["Record the new address of {node}.",
+  "next.start_or_replace": [
+    "Start node {node}. If it is lost, replace it with an empty node.",
+    "Khởi động nút {node}. Nếu nút đã hỏng hẳn, hãy thay bằng một nút trống."],
+  "next.start_or_remove": [
+    "Start node {node}. It holds no partitions, so you can also remove it.",
+    "Khởi động nút {node}. Nút không còn giữ phân vùng nào nên cũng có thể gỡ nút."],
+  "next.start_authority": [
+    "Start node {node}. It is the map authority. Only if it is permanently lost, see 'The map" +
+      " authority is lost' in the runbook.",
+    "Khởi động nút {node}. Đây là nút quản lý sơ đồ. Chỉ khi nút đã hỏng hẳn mới làm theo mục" +
+      " 'The map authority is lost' trong sổ tay vận hành."],
+  "next.start_all": [
+    "Start node {node} and any other node that is down. If they are permanently lost, see " +
+      "'kho repair exits with code 5' in the runbook.",
+    "Khởi động nút {node} và các nút mất liên lạc khác. Nếu chúng đã hỏng hẳn, làm theo mục " +
+      "'kho repair exits with code 5' trong sổ tay vận hành."],
+  "next.restart_or_replace": [
+    "Node {node} does not respond in time. Check it and its network, or restart it. If it is " +
+      "lost, replace it with an empty node.",
+    "Nút {node} không phản hồi kịp. Hãy kiểm tra nút và mạng, hoặc khởi động lại nút. Nếu nút" +
+      " đã hỏng hẳn, hãy thay bằng một nút trống."],
+  "next.restart_or_remove": [
+    "Node {node} does not respond in time. Check it and its network, or restart it. It holds " +
+      "no partitions, so you can also remove it.",
+    "Nút {node} không phản hồi kịp. Hãy kiểm tra nút và mạng, hoặc khởi động lại nút. Nút " +
+      "không còn giữ phân vùng nào nên cũng có thể gỡ nút."],
+  "next.restart_authority": [
+    "Node {node} does not respond in time. Check it and its network, or restart it. It is the" +
+      " map authority. Only if it is permanently lost, see 'The map authority is lost' in the " +
+      "runbook.",
+    "Nút {node} không phản hồi kịp. Hãy kiểm tra nút và mạng, hoặc khởi động lại nút. Đây là " +
+      "nút quản lý sơ đồ. Chỉ khi nút đã hỏng hẳn mới làm theo mục 'The map authority is lost' " +
+      "trong sổ tay vận hành."],
+  "next.restart_all": [
+    "Check or restart node {node} and any other node that is down. If they are permanently " +
+      "lost, see 'kho repair exits with code 5' in the runbook.",
+    "Kiểm tra hoặc khởi động lại nút {node} và các nút mất liên lạc khác. Nếu chúng đã hỏng " +
+      "hẳn, làm theo mục 'kho repair exits with code 5' trong sổ tay vận hành."],
+  "next.start_local": [
+    "Start node {node} of the local cluster.",
+    "Khởi động nút {node} của cụm cục bộ."],
+  "next.other_cluster": [
+    "The nodes at these addresses belong to another cluster. If the cluster was recreated, " +
+      "restart this command, or reload the monitor, to adopt it.",
+    "Các nút ở những địa chỉ này thuộc một cụm khác. Nếu cụm đã được tạo lại, hãy khởi động " +
+      "lại hoặc nạp lại trình giám sát để chuyển sang cụm mới."],
+  "next.repair_node": [
+    "Repair node {node}. If the repair exits with code 5, data may be lost: see 'kho repair " +
+      "exits with code 5' in the runbook, and run 'kho repair --accept-loss'.",
+    "Sửa chữa nút {node}. Nếu lệnh kết thúc với mã 5, dữ liệu có thể đã mất: xem mục 'kho " +
+      "repair exits with code 5' trong sổ tay vận hành rồi chạy 'kho repair --accept-loss'."],
+  "next.repair_map": [
+    "Run a repair to give node {node} the current map.",
+    "Chạy sửa chữa để gửi sơ đồ cụm hiện hành tới nút {node}."],
+  "next.set_addresses": [
+    "Record the new addresses in the map.",
+    "Cập nhật các địa chỉ mới vào sơ đồ cụm."],
+  "next.set_address": [
+    "Record the new address of node {node} in the map.",
     "Cập nhật địa chỉ mới của nút {node}."],
-  "next.node_error": ["Check the address and the log of {node}.",
+  "next.readmit": [
+    "If node {node} was reinitialised, readmit it, and then run 'kho repair'.",
+    "Nếu nút {node} đã được khởi tạo lại, hãy nhận lại nút rồi chạy 'kho repair'."],
+  "next.check_node": [
+    "Check the address and the log of node {node}.",
     "Kiểm tra địa chỉ và nhật ký của nút {node}."],
-  "next.map_conflict.repair": ["Run a repair to resolve the conflict.",
-    "Chạy sửa chữa để xử lý xung đột."],
+  "next.check_nodes": [
+    "Check that the nodes are running, and that this machine can reach them.",
+    "Kiểm tra các nút có đang chạy và máy này có kết nối được tới chúng không."],
+  "next.read_logs": [
+    "Read the logs of the nodes, and check their disks and network.",
+    "Xem nhật ký của các nút, kiểm tra ổ đĩa và mạng."],
+  "next.explain_rebalance": [
+    "Find out what blocks the rebalance.",
+    "Tìm nguyên nhân khiến việc tái cân bằng bị chặn."],
+  "next.finish_rebalance": [
+    "Unless another command is running the rebalance, finish it.",
+    "Nếu không có lệnh nào đang chạy tái cân bằng, hãy chạy tiếp cho xong."],
+  "next.finish_rebalance_etcd": [
+    "Unless another command is running the rebalance, finish it (this needs the etcd " +
+      "options).",
+    "Nếu không có lệnh nào đang chạy tái cân bằng, hãy chạy tiếp cho xong (cần các tùy chọn " +
+      "etcd)."],
+  "next.await_rebalance": [
+    "Wait for the rebalance to finish.",
+    "Chờ tái cân bằng hoàn tất."],
+  "next.repair_differences": [
+    "Unless writes in flight explain the differences, repair them.",
+    "Nếu chênh lệch không phải do dữ liệu đang được ghi, hãy chạy sửa chữa."],
+  "next.add_zone": [
+    "Add a node in another zone, or correct the zone of a node.",
+    "Thêm nút ở một vùng khác, hoặc sửa lại vùng của một nút."],
+  "next.spread_replicas": [
+    "Spread the replicas over the zones.",
+    "Phân bố lại bản sao ra các vùng."],
+  "next.grow_zone": [
+    "Add a node to the zone of node {node}.",
+    "Thêm nút vào vùng của nút {node}."],
+  "next.finish_upgrade": [
+    "Finish the upgrade, one node at a time.",
+    "Nâng cấp nốt các nút còn lại, lần lượt từng nút."],
+  "next.check_scrub": [
+    "Check the option --scrub-days of node {node}.",
+    "Kiểm tra tùy chọn --scrub-days của nút {node}."],
   "next.disk_stalled": ["Check the disk and the kernel log of {node}.",
     "Kiểm tra ổ đĩa và nhật ký kernel của nút {node}."],
-  "next.suspect.repair": ["Repair {node} from the other replicas.",
-    "Sửa chữa nút {node} từ các bản sao khác."],
   "next.read_only": ["Check the disk of {node}, then restart or replace the node.",
     "Kiểm tra ổ đĩa của nút {node}, rồi khởi động lại hoặc thay nút."],
-  "next.damaged.repair": ["Repair {node} from the other replicas.",
-    "Sửa chữa nút {node} từ các bản sao khác."],
   "next.disk_full": ["Enlarge the file system of {node}, or remove files that are not kho's.",
     "Mở rộng ổ đĩa của nút {node}, hoặc xóa các tệp không thuộc kho."],
   "next.memory_full": ["Raise --memory on {node}, and restart it.",
@@ -160,30 +241,8 @@ const TEXT = {
     "Xem nhật ký của nút {node}, kiểm tra giới hạn số tệp và bộ nhớ."],
   "next.connections_full": ["Raise --connections on {node}, and restart it.",
     "Tăng --connections rồi khởi động lại nút {node}."],
-  "next.map_outdated.repair": ["Send the current map to {node}.",
-    "Gửi sơ đồ cụm hiện hành tới nút {node}."],
   "next.clock_behind": ["Synchronise the clock of {node}.", "Đồng bộ đồng hồ của nút {node}."],
   "next.clock_ahead": ["Synchronise the clock of {node}.", "Đồng bộ đồng hồ của nút {node}."],
-  "next.probe_failed": ["Read the logs of the nodes.", "Xem nhật ký của các nút."],
-  "next.rebalance_blocked.status": ["Find out what blocks the rebalance.",
-    "Tìm nguyên nhân khiến việc tái cân bằng bị chặn."],
-  "next.no_response": ["Start the nodes, or check the network and the addresses.",
-    "Khởi động các nút, hoặc kiểm tra mạng và địa chỉ."],
-  "next.rebalancing": ["Wait for the rebalance to finish.", "Chờ tái cân bằng hoàn tất."],
-  "next.rebalancing.repair": ["Unless another command is running the rebalance, finish it.",
-    "Nếu không có lệnh nào đang chạy tái cân bằng, hãy chạy tiếp cho xong."],
-  "next.zones_shared.rebalance": ["Spread the replicas over the zones.",
-    "Phân bố lại bản sao ra các vùng."],
-  "next.zones_shared.set-zone": ["Add a node in another zone, or correct the zone of a node.",
-    "Thêm nút ở một vùng khác, hoặc sửa lại vùng của một nút."],
-  "next.zones_unequal.add": ["Add a node to the zone of {node}.",
-    "Thêm nút vào vùng của nút {node}."],
-  "next.versions_mixed": ["Finish the upgrade, one node at a time.",
-    "Nâng cấp nốt các nút còn lại, lần lượt từng nút."],
-  "next.replicas_differ.repair": ["Unless writes in flight explain the differences, repair them.",
-    "Nếu chênh lệch không phải do dữ liệu đang được ghi, hãy chạy sửa chữa."],
-  "next.scrub_overdue": ["Check the scrub settings of {node}.",
-    "Kiểm tra cấu hình rà soát của nút {node}."],
 
   "quality.correct": ["Correct", "Đúng"],
   "quality.complete": ["Complete", "Đủ"],
@@ -503,12 +562,7 @@ function listed(sentences, classes, tone) {
   );
 }
 
-/* One code can come with different commands, so the command's verb is part of the key. A command
- * therefore never appears next to a sentence that was written for another. */
-function nextText(next) {
-  const verb = next.command?.replace(/^kho (node |cluster )?/, "").split(" ")[0];
-  return text(["next", next.code, verb].filter(Boolean).join("."), next, next.message);
-}
+const nextText = next => text("next." + next.advice, next, next.message);
 
 /* Each word is an element of its own, so that a line does not break after an option's hyphens. */
 const commandElement = command =>

@@ -91,7 +91,71 @@ static void test_authority_first(void **state)
     fail_node(snapshot, "b", "error", "EINCARNATION");
     expect(json_deep_copy(snapshot), "degraded", "node_wiped", "kho node readmit b");
     fail_node(snapshot, "a", "unreachable", "EUNAVAILABLE");
-    expect(snapshot, "degraded", "node_down", "kho cluster set-authority c --force");
+    expect(snapshot, "degraded", "node_down", "");
+}
+
+/* Draws the conclusions, checks the advice and frees the snapshot. */
+static void expect_advice(json_t *snapshot, const char *advice, const char *command)
+{
+    findings_add(snapshot, json_array());
+    assert_string_equal(member_text(json_object_get(snapshot, "next"), "advice"), advice);
+    assert_string_equal(member_text(json_object_get(snapshot, "next"), "command"), command);
+    json_decref(snapshot);
+}
+
+static json_t *with_down(const char *name, const char *cause)
+{
+    json_t *snapshot = healthy();
+    fail_node(snapshot, name, "unreachable", cause);
+    return snapshot;
+}
+
+/* The advice for a node that is down depends on the cause, on its role and on the cluster. */
+static void test_advice_for_down(void **state)
+{
+    (void)state;
+    expect_advice(with_down("a", "ECONNREFUSED"), "start_authority", "");
+    expect_advice(with_down("b", "ETIMEDOUT"), "restart_or_replace",
+                  "kho node replace b b HOST:PORT");
+    json_t *snapshot = with_down("b", "ECONNREFUSED");
+    json_object_set_new(node_of(snapshot, "b"), "role", json_string("draining"));
+    expect_advice(json_deep_copy(snapshot), "start_or_replace", "kho node replace b b HOST:PORT");
+    member_set_count(node_of(snapshot, "b"), "partitions", 0);
+    expect_advice(snapshot, "start_or_remove", "kho node remove b");
+    snapshot = with_down("b", "ECONNREFUSED");
+    json_object_set_new(snapshot, "availability", json_pack("{s:i}", "partitions_unreadable", 1));
+    expect_advice(json_deep_copy(snapshot), "start_all", "");
+    json_object_set_new(snapshot, "local_dir", json_string("trial"));
+    expect_advice(snapshot, "start_local", "kho local start b --dir trial");
+}
+
+/* One foreign node has a wrong address. If no other node responds, the cluster was recreated. */
+static void test_other_cluster(void **state)
+{
+    (void)state;
+    json_t *snapshot = healthy();
+    fail_node(snapshot, "b", "error", "ECLUSTER");
+    expect_advice(json_deep_copy(snapshot), "check_node", "");
+    fail_node(snapshot, "a", "error", "EINCARNATION");
+    fail_node(snapshot, "c", "error", "ECLUSTER");
+    expect_advice(snapshot, "other_cluster", "");
+}
+
+/* The advice names the zone to enlarge, and what to do if a repair cannot help. */
+static void test_advice_details(void **state)
+{
+    (void)state;
+    json_t *snapshot = healthy();
+    json_object_set_new(node_of(snapshot, "c"), "zone", json_string("hue"));
+    findings_add(snapshot, json_pack("[{s:s, s:s}]", "code", "zones_unequal", "node", "c"));
+    assert_string_equal(member_text(json_object_get(snapshot, "next"), "command"),
+                        "kho node add NAME HOST:PORT --zone hue");
+    json_array_append_new(json_object_get(snapshot, "problems"),
+                          findings_problem("damaged", "b", NULL, "Damaged."));
+    findings_add_next(snapshot);
+    assert_non_null(
+        strstr(member_text(json_object_get(snapshot, "next"), "message"), "--accept-loss"));
+    json_decref(snapshot);
 }
 
 /* Warnings get a next step, but leave the cluster healthy. */
@@ -143,7 +207,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_probe),           cmocka_unit_test(test_rebalance),
         cmocka_unit_test(test_authority_first), cmocka_unit_test(test_warnings),
-        cmocka_unit_test(test_downtime),
+        cmocka_unit_test(test_downtime),        cmocka_unit_test(test_advice_for_down),
+        cmocka_unit_test(test_other_cluster),   cmocka_unit_test(test_advice_details),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
