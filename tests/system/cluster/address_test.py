@@ -89,7 +89,9 @@ result = run(KHO, "--cluster", nowhere + " " + not_a_node, "--deadline", "1500ms
              expect=None)
 check(lines(result)[1:] == ["kho: seed %s: %s" % (nowhere, REFUSED),
                             "kho: seed %s: %s" % (not_a_node, NOT_KHO)], str(result))
-expect_line(kho("node", "add", "d", nowhere, expect=3), "node d (%s): %s" % (nowhere, REFUSED))
+expect_line(kho("node", "add", "d", nowhere, expect=3),
+            "node d (%s): %s; first initialise an empty node there with 'kho-node init', and "
+            "start it" % (nowhere, REFUSED))
 
 result = run(KHO, "--cluster", "a,,b", "status", expect=2)
 expect_line(result,
