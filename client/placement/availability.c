@@ -16,7 +16,7 @@ struct replica_set {
     struct placements placements;
     uint32_t replicas, read_quorum, write_quorum;
     /* The replicas that have each ability. */
-    replica_mask_t respond, vote, supply, copy, write, on_time;
+    replica_mask_t respond, vote, supply, copy, write, on_time, intact;
     replica_mask_t working; /* the replicas that have all abilities */
     replica_mask_t stopping;
 };
@@ -63,6 +63,7 @@ static void replica_set_init(struct replica_set *set, const struct map *map,
         set->copy |= bit_if(has_all(abilities, ABILITY_COPY), k);
         set->write |= bit_if(has_all(abilities, ABILITY_WRITE), k);
         set->on_time |= bit_if(has_all(abilities, ABILITY_ON_TIME), k);
+        set->intact |= bit_if(has_all(abilities, ABILITY_INTACT), k);
         set->working |= bit_if(abilities == ABILITY_ALL, k);
         set->stopping |= bit_if(nodes[set->nodes[k]].stopping, k);
     }
@@ -91,13 +92,29 @@ static bool can_vote(const struct replica_set *set, replica_mask_t up)
 
 /* A get needs votes, a source for the value, and R - Q + 1 replicas that have the record or accept
  * its write-back. A joining replica may not have received the record yet. */
-static bool can_read(const struct replica_set *set, replica_mask_t up)
+static bool has_read_quorum(const struct replica_set *set, replica_mask_t up)
 {
     replica_mask_t old = set->placements.previous;
     replica_mask_t holders = (replica_mask_t)((set->respond & old) | set->copy);
     return can_vote(set, up) && (set->supply & old & up) != 0 &&
            placements_have_quorum(set->placements, holders & up,
                                   set->replicas - set->read_quorum + 1);
+}
+
+/* Returns the replicas that are certain to have every value. */
+static replica_mask_t intact_sources(const struct replica_set *set, replica_mask_t up)
+{
+    return set->supply & set->intact & set->placements.previous & up;
+}
+
+/* Damaged replicas may all have lost the same value, so an intact one must remain. A suspect
+ * replica is trusted as in R3, that is, if all replicas respond. */
+static bool can_read(const struct replica_set *set, replica_mask_t up)
+{
+    replica_mask_t old = set->placements.previous;
+    bool trusted_suspect =
+        (set->respond & up & old) == old && (set->supply & old & ~set->vote) != 0;
+    return has_read_quorum(set, up) && (intact_sources(set, up) != 0 || trusted_suspect);
 }
 
 /* A put needs votes for its version query, and W acknowledgements. Its version follows the lowest
@@ -172,18 +189,31 @@ static unsigned failures_tolerated(const struct replica_set *set,
 
 /* What holds for at least one replica set of a partition. */
 struct findings {
-    bool unreadable, unwritable, short_of_copies, lost_if_stopped;
+    bool unreadable, unwritable, no_read_quorum, lost_if_stopped, single_if_stopped;
+    /* The working and the wanted replicas of the worst set. `wanted` is 0 if no set is short. */
+    uint32_t copies, wanted;
 };
 
-static void note_copies(const struct replica_set *set, struct kho_health_report *report)
+static void note_copies(const struct replica_set *set, struct findings *findings)
 {
     uint32_t copies =
         (uint32_t)kho_min(replica_mask_count(set->working & set->placements.current),
                           replica_mask_count(set->working & set->placements.previous));
-    if (report->copies_min == report->copies_wanted || copies < report->copies_min) {
-        report->copies_min = copies;
-        report->copies_wanted = set->replicas;
+    if (findings->wanted == 0 || copies < findings->copies) {
+        findings->copies = copies;
+        findings->wanted = set->replicas;
     }
+}
+
+static void count_short_partition(const struct findings *findings, struct kho_health_report *report)
+{
+    if (report->partitions_short++ == 0 || findings->copies < report->copies_min) {
+        report->copies_min = findings->copies;
+        report->copies_wanted = findings->wanted;
+        report->partitions_worst = 0;
+    }
+    report->partitions_worst +=
+        findings->copies == report->copies_min && findings->wanted == report->copies_wanted;
 }
 
 static void examine(const struct replica_set *set, const struct availability_node *nodes,
@@ -197,10 +227,12 @@ static void examine(const struct replica_set *set, const struct availability_nod
     findings->unwritable |= !writable;
     findings->lost_if_stopped |=
         set->stopping != 0 && !(available && available_without(set, set->stopping));
-    if (set->working != all) {
-        findings->short_of_copies = true;
-        note_copies(set, report);
-    }
+    findings->no_read_quorum |= !has_read_quorum(set, all);
+    findings->single_if_stopped |=
+        intact_sources(set, set->stopping) != 0 &&
+        replica_mask_count(intact_sources(set, (replica_mask_t)~set->stopping)) == 1;
+    if (set->working != all)
+        note_copies(set, findings);
     report->node_failures_tolerated =
         failures_tolerated(set, nodes, false, report->node_failures_tolerated);
     report->zone_failures_tolerated =
@@ -252,7 +284,10 @@ void availability_compute(const struct map *map, const struct availability_node 
         ret_report->partitions_unreadable += findings.unreadable;
         ret_report->partitions_unwritable += findings.unwritable;
         ret_report->partitions_unavailable += findings.unreadable || findings.unwritable;
-        ret_report->partitions_short += findings.short_of_copies;
+        ret_report->partitions_damaged += findings.unreadable && !findings.no_read_quorum;
+        if (findings.wanted != 0)
+            count_short_partition(&findings, ret_report);
+        ret_report->partitions_single_if_stopped += findings.single_if_stopped;
         ret_report->partitions_lost_if_stopped += findings.lost_if_stopped;
     }
 }

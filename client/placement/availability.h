@@ -37,7 +37,7 @@ struct availability_node {
 
 /* Returns true if every partition can be read and written. */
 bool availability_complete(const struct map *map, const struct availability_node *nodes);
-/* Sets the members of `ret_report` from `epoch` to `partitions_lost_if_stopped`, and zeroes the
+/* Sets the members of `ret_report` from `epoch` to `partitions_worst`, and zeroes the
  * others. `ret_nodes` receives one entry per node. */
 void availability_compute(const struct map *map, const struct availability_node *nodes,
                           struct kho_health_report *ret_report, struct kho_node_health *ret_nodes);

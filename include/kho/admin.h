@@ -209,7 +209,8 @@ struct kho_node_health {
 /* The counts of partitions apply the quorum rules (R2 to R5) to what each shard has reported. A
  * partition is readable if a get of an existing record succeeds, and writable if a put of a new key
  * does. It counts as soon as a rule fails for one collection, or would fail for a new collection
- * with the cluster's number of replicas. The loss of single values is not considered. */
+ * with the cluster's number of replicas. A partition is also unreadable if every replica that could
+ * supply its values is damaged, because some of its records may then have no intact copy. */
 struct kho_health_report {
     enum kho_verdict verdict;
     uint64_t epoch;
@@ -229,6 +230,12 @@ struct kho_health_report {
     /* Partitions that have a replica among the nodes in options.stopping, and that are unavailable
      * now or would be without those nodes. It is safe to stop the nodes together if this is 0. */
     uint32_t partitions_lost_if_stopped;
+    /* Partitions from which those nodes would take an intact copy, and leave exactly one. */
+    uint32_t partitions_single_if_stopped;
+    /* The unreadable partitions that have their read quorum, and only lack an intact replica. */
+    uint32_t partitions_damaged;
+    /* The short partitions that have `copies_min` of `copies_wanted` working replicas. */
+    uint32_t partitions_worst;
     size_t node_count;
     const struct kho_node_status *nodes;       /* as kho_status reports them */
     const struct kho_node_health *node_health; /* parallel to `nodes` */

@@ -414,7 +414,7 @@ enum wire_marker_kind {
     X(clients_refused_ms, "how long new clients have been refused, if 10 s or more")               \
     X(epochs_behind, "how many epochs the node's map is behind the cluster's")                     \
     X(uptime_ms, "time since the node started")                                                    \
-    X(disk_total, "size of the data directory's file system in bytes")                             \
+    X(disk_total, "used plus available bytes of the data file system")                             \
     X(commit_p99_us, "99th percentile of commit latency in the last 1 to 2 minutes; 0 if none")    \
     X(disk_reserve, "free disk space below which user writes are refused, in bytes")
 

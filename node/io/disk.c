@@ -303,7 +303,8 @@ static void space_query(struct disk *disk, struct op *op)
         result = -errno;
     } else {
         op->offset = (uint64_t)fs.f_bavail * fs.f_frsize;
-        op->total_bytes = (uint64_t)fs.f_blocks * fs.f_frsize;
+        /* As in df, blocks that are free but not available to the node do not count. */
+        op->total_bytes = (uint64_t)(fs.f_blocks - fs.f_bfree + fs.f_bavail) * fs.f_frsize;
     }
     op_end(disk, op, result);
 }

@@ -74,6 +74,19 @@ static int show_once(struct observer *observer)
     return exit_code_for_status(status);
 }
 
+/* On a terminal, the last line has no newline, which would scroll the verdict off the screen. */
+static void print_refresh(const struct args *args, const json_t *snapshot)
+{
+    struct small_text time;
+    bool terminal = isatty(STDOUT_FILENO);
+    if (terminal)
+        print_screen_begin();
+    print_text(args, snapshot);
+    bool whole = !terminal || print_screen_end();
+    printf("%supdated at %s; press Ctrl-C to stop%s", whole ? "" : "more lines do not fit; ",
+           clock_time(member_count(snapshot, "taken_at_ms"), true, &time), terminal ? "" : "\n\n");
+}
+
 /* Runs until a signal ends the process, or until the output cannot be written. */
 static int watch(struct observer *observer)
 {
@@ -86,14 +99,7 @@ static int watch(struct observer *observer)
             json_object_update(line, snapshot);
             print_json_line(line);
         } else {
-            struct small_text time;
-            if (isatty(STDOUT_FILENO))
-                fputs("\033[H\033[2J", stdout); /* clears the screen */
-            print_text(observer->args, snapshot);
-            printf("updated at %s; press Ctrl-C to stop\n",
-                   clock_time(member_count(snapshot, "taken_at_ms"), true, &time));
-            if (!isatty(STDOUT_FILENO))
-                putchar('\n');
+            print_refresh(observer->args, snapshot);
         }
         json_decref(snapshot);
         if (!print_flush())

@@ -136,6 +136,8 @@ static json_t *availability_json(const struct kho_health_report *report)
     member_set_count(json, "partitions_unwritable", report->partitions_unwritable);
     member_set_count(json, "partitions_unavailable", report->partitions_unavailable);
     member_set_count(json, "partitions_short", report->partitions_short);
+    member_set_count(json, "partitions_damaged", report->partitions_damaged);
+    member_set_count(json, "partitions_worst", report->partitions_worst);
     member_set_count(json, "copies_min", report->copies_min);
     member_set_count(json, "copies_wanted", report->copies_wanted);
     member_set_count(json, "node_failures_tolerated", report->node_failures_tolerated);

@@ -61,6 +61,10 @@ static void print_verdict(const json_t *snapshot)
         puts("The cluster cannot be reached from this machine.");
     else if (unavailable == 0)
         puts("The nodes respond, but reads or writes fail.");
+    else if (unavailable == member_count(availability, "partitions_damaged") &&
+             member_count(availability, "partitions_unwritable") == 0)
+        printf("%s may be unreadable: no intact replica responds.\n",
+               share_text(snapshot, "partitions_damaged", &share));
     else if (unavailable == member_count(snapshot, "partitions"))
         printf("No record can be %s.\n", failing_operations(availability));
     else
@@ -88,7 +92,9 @@ static void print_copies(const json_t *snapshot)
     if (member_count(availability, "partitions_short") == 0)
         return;
     const char *subject = share_text(snapshot, "partitions_short", &share);
-    if (fewest + 1 == wanted)
+    if (wanted == member_count(snapshot, "replicas") &&
+        member_count(availability, "partitions_worst") ==
+            member_count(availability, "partitions_short"))
         printf("%s have %u of %u working copies.\n", subject, fewest, wanted);
     else
         printf("%s are short of copies. The worst have %u of %u.\n", subject, fewest, wanted);

@@ -46,6 +46,11 @@ int more_serious_exit_code(int a, int b);
 /* Returns true if the stream is a terminal, NO_COLOR is not set and TERM is not "dumb". */
 bool print_colored(FILE *file);
 
+/* Collects what is printed on stdout, until print_screen_end() replaces the terminal's content with
+ * as much of it as fits above one last line. That function returns false if it omitted lines. */
+void print_screen_begin(void);
+bool print_screen_end(void);
+
 /* The width that help texts and tables must fit in. */
 enum { PRINT_COLUMNS = 80 };
 /* Prints one paragraph and a newline, breaking lines at spaces. `column` is the number of

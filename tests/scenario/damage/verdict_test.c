@@ -120,7 +120,7 @@ static void wipe(struct story *s, unsigned node, bool readmit)
     story_run_ms(s, 3000);
 }
 
-/* Corrupts a value that no get of this test requests. The scrub will find it. */
+/* Corrupts the values of the batch "lost". The scrub will find that. */
 static void lose_value(struct story *s, struct vdisk *disk)
 {
     struct batch batch;
@@ -230,6 +230,9 @@ static void test_random_faults(void **state)
         EXPECT_EQUAL(result.status, 0);
         unsigned unwritable = failing(s, CLIENT_PUT, "new");
         unsigned unreadable = failing(s, CLIENT_GET, "old");
+        /* A get of a corrupt value repairs it if it can, which would outdate the prediction. */
+        if (report->partitions_damaged > 0)
+            unreadable |= failing(s, CLIENT_GET, "lost");
         EXPECT_EQUAL(report->partitions_unreadable, count(unreadable));
         EXPECT_EQUAL(report->partitions_unwritable, count(unwritable));
         EXPECT_EQUAL(report->partitions_unavailable, count(unreadable | unwritable));
@@ -239,6 +242,7 @@ static void test_random_faults(void **state)
             if ((i == first || i == second) && s->nodes[i].up)
                 node_kill(&s->nodes[i]);
         unsigned lost = failing(s, CLIENT_PUT, "last") | failing(s, CLIENT_GET, "old");
+        lost |= failing(s, CLIENT_GET, "lost");
         lost &= partitions_of(s, 1u << first | 1u << second);
         EXPECT_EQUAL(report->partitions_lost_if_stopped, count(lost));
         if (first == second)
@@ -283,6 +287,28 @@ static void test_kinds_of_damage(void **state)
     assert_int_equal(expect(s, KHO_DEGRADED, "b").node_failures_tolerated, 0);
     node_kill(&s->nodes[2]);
     expect(s, KHO_UNAVAILABLE, "c");
+    story_end(s);
+}
+
+/* If two replicas have lost the same values, the third must not stop. */
+static void test_last_intact_copy(void **state)
+{
+    (void)state;
+    struct story *s = begin(9, 3, 2);
+    assert_int_equal(failing(s, CLIENT_PUT, "lost"), 0);
+    story_run_ms(s, 1000);
+    for (unsigned i = 0; i < NODES - 1; i++)
+        for (unsigned shard = 0; shard < SHARDS; shard++)
+            lose_value(s, s->nodes[i].shards[shard].disk);
+    story_run_ms(s, 30000);
+    struct call_result before = health(s, "n4", 0);
+    assert_false(before.node_health[4].safe_to_stop);
+    assert_int_equal(before.health.partitions_lost_if_stopped, count(partitions_of(s, 1u << 4)));
+    node_kill(&s->nodes[4]);
+    struct kho_health_report after = health(s, NULL, 0).health;
+    assert_int_equal(after.verdict, KHO_UNAVAILABLE);
+    assert_int_equal(after.partitions_damaged, PARTITIONS);
+    assert_int_equal(count(failing(s, CLIENT_GET, "lost")), PARTITIONS);
     story_end(s);
 }
 
@@ -402,7 +428,7 @@ int main(void)
         cmocka_unit_test(test_clock_behind),  cmocka_unit_test(test_hung_disk),
         cmocka_unit_test(test_outdated_map),  cmocka_unit_test(test_node_out),
         cmocka_unit_test(test_patience),      cmocka_unit_test(test_unknown_node),
-        cmocka_unit_test(test_map_changes),
+        cmocka_unit_test(test_map_changes),   cmocka_unit_test(test_last_intact_copy),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,10 +1,14 @@
 """`kho status` gives the verdict, its reasons and a next step that works, on one screen. Its probe
 reaches every node, and `kho node ok-to-stop` agrees with the quorums."""
 
+import fcntl
 import json
+import os
 import shutil
 import signal
+import struct
 import subprocess
+import termios
 
 from harness import KHO, Program, check, cleanups, done, run, say, wait_for
 from members import Member, Members, free_ports
@@ -95,6 +99,25 @@ answer = members.kho("node", "ok-to-stop", "hn2", "hcm1", "--json", expect=3).js
 check(not answer["ok_to_stop"] and 0 < answer["partitions_lost"] < answer["partitions"],
       str(answer))
 members.kho("node", "ok-to-stop", "hn1", "unknown", expect=7)
+
+check(members.kho("node", "ok-to-stop", "hn1", "--json").json()["probed"] and
+      not members.kho("node", "ok-to-stop", "hn1", "--json", "--no-probe").json()["probed"],
+      "ok-to-stop writes the probe unless it is told not to")
+
+say("--watch keeps the verdict on a small terminal")
+master, terminal = os.openpty()
+fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("4H", 8, 80, 0, 0))
+watcher = subprocess.Popen([KHO, "--cluster", members.cluster, "status", "--watch"],
+                           stdin=subprocess.DEVNULL, stdout=terminal)
+cleanups.append(watcher.kill)
+os.close(terminal)
+shown = b""
+while b"Ctrl-C" not in shown:
+    shown += os.read(master, 4096)
+watcher.kill()
+watcher.wait()
+lines = shown.split(b"Ctrl-C")[0].split(b"\n")
+check(len(lines) == 8 and b"All records" in lines[0] and b"do not fit" in lines[-1], str(lines))
 
 say("a node hangs while --watch runs")
 watcher = subprocess.Popen([KHO, "--cluster", members.cluster, "status", "--watch", "--json"],

@@ -221,6 +221,8 @@ agree("healthy", "healthy", phrase="can lose any one zone")
 
 # A node reports a hung disk after 10 s, so the random sets run meanwhile on a second cluster.
 thaw = freeze(DISK)
+refusal = members.kho("node", "ok-to-stop", "hcm1", "--deadline", "3s", expect=None)
+check(refusal.code == 3, "an idle disk that hangs forbids a stop in another zone: %s" % refusal)
 every_partition(members, "put", "new").wait(stdin=VALUES)
 say("random sets of stopped nodes")
 second = create("x")

@@ -49,6 +49,8 @@ const TEXT = {
     "{share} số bản ghi không đọc và không ghi được."],
   "summary.unreadable": ["{share} of records cannot be read.",
     "{share} số bản ghi không đọc được."],
+  "summary.damaged": ["{share} of records may be unreadable: no intact replica responds.",
+    "{share} số bản ghi có thể không đọc được: không có bản sao nguyên vẹn nào phản hồi."],
   "summary.unwritable": ["{share} of records cannot be written.",
     "{share} số bản ghi không ghi được."],
   "summary.none": ["Records cannot be read or written.", "Không thể đọc hay ghi bản ghi."],
@@ -493,9 +495,11 @@ function summary(snapshot) {
     partitions_unreadable: unreadable,
     partitions_unwritable: unwritable,
     partitions_unavailable: either,
+    partitions_damaged: damaged,
   } = snapshot.availability ?? {};
   const sentence = (key, count) => text(key, {share: percent(count / snapshot.partitions)});
   if (!either) return text("summary.none");
+  if (damaged === either && !unwritable) return sentence("summary.damaged", damaged);
   if (unreadable === either && unwritable === either) return sentence("summary.both", either);
   return [
     unreadable && sentence("summary.unreadable", unreadable),

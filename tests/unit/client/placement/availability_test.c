@@ -97,6 +97,7 @@ static void test_failures(void **state)
     report = expect(&f, 0, 0);
     assert_true(report.node_failures_tolerated == 0 && report.partitions_short == PARTITIONS);
     assert_true(report.copies_min == 2 && report.copies_wanted == 3);
+    assert_int_equal(report.partitions_worst, PARTITIONS);
     assert_true(f.health[0].safe_to_stop && !f.health[1].safe_to_stop && !f.health[0].can_read);
     set(&f, 1, 0);
     f.nodes[3].stopping = true;
@@ -133,6 +134,29 @@ static void test_shards_and_markers(void **state)
     assert_true(!f.health[1].can_read && f.health[1].can_write);
     f.shards[2][1].abilities = FULL;
     assert_int_equal(expect(&f, 1, 3).partitions_unavailable, 3);
+}
+
+/* An intact replica must remain, although damaged ones still vote. */
+static void test_intact_copy(void **state)
+{
+    static const uint8_t partition_2[] = {1 << 2};
+    struct fixture f;
+    (void)state;
+    make(&f, 3, false);
+    f.nodes[2].stopping = true;
+    assert_int_equal(expect(&f, 0, 0).partitions_single_if_stopped, 0);
+    f.shards[0][0].marked = partition_2;
+    assert_int_equal(expect(&f, 0, 0).partitions_single_if_stopped, 1);
+    f.shards[1][0].marked = partition_2;
+    struct kho_health_report report = expect(&f, 0, 0);
+    assert_true(report.partitions_lost_if_stopped == 1 && report.node_failures_tolerated == 0);
+    assert_true(f.health[0].safe_to_stop && !f.health[2].safe_to_stop);
+    set(&f, 2, 0);
+    report = expect(&f, 1, 0);
+    assert_true(report.partitions_damaged == 1 && report.partitions_worst == 1);
+    assert_true(report.partitions_short == PARTITIONS && report.copies_min == 0);
+    set(&f, 0, 0);
+    assert_int_equal(expect(&f, PARTITIONS, PARTITIONS).partitions_damaged, 0);
 }
 
 /* Suspect replicas serve as long as all replicas respond (R3). */
@@ -209,7 +233,7 @@ int main(void)
         cmocka_unit_test(test_failures),           cmocka_unit_test(test_shared_zone),
         cmocka_unit_test(test_shards_and_markers), cmocka_unit_test(test_suspects),
         cmocka_unit_test(test_clock_behind),       cmocka_unit_test(test_replica_counts),
-        cmocka_unit_test(test_rebalancing),
+        cmocka_unit_test(test_rebalancing),        cmocka_unit_test(test_intact_copy),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -190,6 +190,27 @@ static uint64_t down_since(uint64_t age_ms, json_t *down)
     return since_ms;
 }
 
+/* Returns an observation in which b is down since `since_ms`, or up if that is 0. */
+static json_t *observation(uint64_t age_ms, uint64_t since_ms)
+{
+    return json_pack("{s:I, s:o}", "seen_at_ms", (json_int_t)(NOW_MS - age_ms), "down",
+                     since_ms != 0 ? json_pack("{s:I}", "b", (json_int_t)since_ms) : json_object());
+}
+
+/* Checks since when b is down, whichever of the observations is the stored one. Frees both. */
+static void expect_since(json_t *one, json_t *other, uint64_t since_ms)
+{
+    for (int swap = 0; swap < 2; swap++) {
+        json_t *snapshot = healthy();
+        fail_node(snapshot, "b", "unreachable", "EUNAVAILABLE");
+        json_decref(downtime_observe(snapshot, swap ? one : other, swap ? other : one));
+        assert_int_equal(member_count(node_of(snapshot, "b"), "down_since_at_ms"), since_ms);
+        json_decref(snapshot);
+    }
+    json_decref(one);
+    json_decref(other);
+}
+
 /* A node's downtime is known only if it was seen to begin, and has been observed without gaps. */
 static void test_downtime(void **state)
 {
@@ -200,6 +221,10 @@ static void test_downtime(void **state)
     assert_int_equal(down_since(DOWNTIME_GAP_MS + 1, json_object()), 0);
     assert_int_equal(down_since(1000, json_pack("{s:n}", "b")), 0);
     assert_int_equal(down_since(1000, json_string("malformed")), 0);
+    /* Only one of two observers has seen the node return. */
+    expect_since(observation(5000, 77), observation(2000, 0), NOW_MS);
+    expect_since(observation(5000, 77), observation(1000, NOW_MS - 1500), NOW_MS - 1500);
+    expect_since(observation(5000, 0), observation(1000, NOW_MS - 1500), NOW_MS - 1500);
 }
 
 int main(void)
