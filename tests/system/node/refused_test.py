@@ -51,6 +51,6 @@ if os.geteuid() == 0:
     probe = subprocess.run([*unshared, mount + "true"], stderr=subprocess.DEVNULL)
     if probe.returncode == 0:
         refused("a read-only file system", *unshared, mount + "'%s' run '%s' --listen 127.0.0.1:0" %
-                (NODE, path("data")), code=1,
+                (NODE, path("data")), code=4,
                 expected_texts=[path("data"), "Read-only", "read-write"])
 done()
