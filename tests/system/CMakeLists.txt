@@ -48,17 +48,19 @@ foreach(script ${KHO_SYSTEM_TESTS})
 endforeach()
 # tests/run runs these only with the release build. They take longest, and the other tests and the
 # simulator cover the same code under sanitizers. memory_test checks a limit that sanitizers exceed.
-foreach(name network_partition engine large membership pause replace repair_daemon page states)
+foreach(name network_partition engine large membership pause replace repair_daemon page states
+    zones bench_safety)
   set_tests_properties(system.${name}_test PROPERTIES LABELS "system;long")
 endforeach()
 set_tests_properties(system.memory_test PROPERTIES LABELS "system;long")
 # The default test run includes these short tests. tests/run --full runs all of them.
 foreach(name address cli crash damage import lifecycle load local options relay wiped wire_vectors
-    zeroed)
+    zeroed status config monitor)
   set_tests_properties(system.${name}_test PROPERTIES LABELS "system;basic")
 endforeach()
 # tests/run repeats these under TSan.
 set_tests_properties(system.threads_test system.shards_test PROPERTIES LABELS "system;threads")
 # Start the longest tests first, so that none runs alone at the end. A fresh build has no timings.
 set_tests_properties(system.replace_test system.bench_test system.etcd_test PROPERTIES COST 90)
-set_tests_properties(system.membership_test system.repair_daemon_test system.zones_test PROPERTIES COST 50)
+set_tests_properties(system.membership_test system.repair_daemon_test system.zones_test
+  system.states_test PROPERTIES COST 50)
