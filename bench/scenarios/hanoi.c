@@ -563,8 +563,7 @@ static void print_rows(const struct hanoi *h)
 {
     size_t i;
     json_t *r;
-    json_array_foreach(h->report.rows, i, r)
-    {
+    json_array_foreach (h->report.rows, i, r) {
         const char *name = json_string_value(json_object_get(r, "name"));
         double value = json_number_value(json_object_get(r, "value"));
         char text[32];

@@ -115,8 +115,7 @@ double report_ratio_or_value(const struct report *report, const char *name)
 {
     size_t i;
     json_t *row;
-    json_array_foreach(report->rows, i, row)
-    {
+    json_array_foreach (report->rows, i, row) {
         const json_t *ratio = json_object_get(row, "ratio");
         if (strcmp(json_string_value(json_object_get(row, "name")), name) == 0)
             return json_number_value(json_is_null(ratio) ? json_object_get(row, "value") : ratio);
@@ -128,8 +127,7 @@ void report_print(const struct report *report)
 {
     size_t i;
     json_t *row;
-    json_array_foreach(report->rows, i, row)
-    {
+    json_array_foreach (report->rows, i, row) {
         double value = json_number_value(json_object_get(row, "value"));
         char text[32];
         if (value >= 1000 || value == floor(value))

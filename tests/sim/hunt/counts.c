@@ -156,10 +156,9 @@ static void counts_from_json(struct counts *c, const json_t *root)
     c->simulated_s = json_number_value(json_object_get(root, "simulated_s"));
     c->cpu_s = json_number_value(json_object_get(root, "cpu_s"));
     c->real_s = json_number_value(json_object_get(root, "real_s"));
-    json_array_foreach(json_object_get(root, "done"), i, item)
+    json_array_foreach (json_object_get(root, "done"), i, item)
         done_add(c, (uint64_t)json_integer_value(item));
-    json_array_foreach(json_object_get(root, "violations"), i, item)
-    {
+    json_array_foreach (json_object_get(root, "violations"), i, item) {
         const char *failure = json_string_value(json_object_get(item, "failure"));
         violation_add(c, json_get_number(item, "seed"), failure != NULL ? failure : "");
     }
