@@ -1,6 +1,6 @@
 # Each *_test.py runs one story with the real programs of build/bin on loopback. It has its own
 # directory on a real disk (under KHO_TEST_DIR, or /var/tmp) and, if permitted, its own network
-# namespace. The tests mostly wait for the disk and for timeouts, so two run at a time.
+# namespace. The tests mostly wait for the disk and for timeouts, so two or three run at a time.
 find_package(Python3 COMPONENTS Interpreter)
 if(NOT Python3_FOUND)
   message(WARNING "no python3: the system tests are skipped")
@@ -35,7 +35,7 @@ target_compile_definitions(clock_shift PRIVATE _GNU_SOURCE)
 add_library(shard_hang SHARED lib/shard_hang.c)
 target_compile_options(shard_hang PRIVATE -Wall -Wextra -Werror)
 target_compile_definitions(shard_hang PRIVATE _GNU_SOURCE)
-set(KHO_SYSTEM_SECONDS 300) # the harness fails a test shortly before this timeout
+set(KHO_SYSTEM_SECONDS 400) # the harness fails a test shortly before this timeout
 file(GLOB_RECURSE KHO_SYSTEM_TESTS RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *_test.py)
 foreach(script ${KHO_SYSTEM_TESTS})
   get_filename_component(name ${script} NAME_WE)

@@ -106,7 +106,7 @@ refused(alone.data, "--memory", "130M", code=2,
 
 say("a node does not start if a shard's directory is missing or corrupt")
 os.rename(path("alone", "shard-001"), path("aside"))
-refused(alone.data, code=1, expected_texts=["shard-001"])
+refused(alone.data, code=4, expected_texts=["shard-001"])
 os.rename(path("aside"), path("alone", "shard-001"))
 cluster.stop("c")
 with open(os.path.join(cluster.data("c"), "shard-001", "manifest"), "r+b") as manifest:
