@@ -329,7 +329,7 @@ int routing_map_adopt(struct client *client, const uint8_t *bytes, size_t len, s
 {
     struct map map;
     int status = map_decode(bytes, len, &map);
-    if (status < 0)
+    if (status != 0)
         return status;
     KHO_ASSERT(map.epoch <= client->map.epoch && kho_id_equal(&map.cluster, &client->map.cluster));
     return routing_map_replace(client, bytes, len, now);

@@ -628,6 +628,7 @@ static int shards_open(const char *path, struct datadir *datadir, bool inspectin
 {
     uint32_t count = datadir->identity.shard_count;
     int result = 0;
+    KHO_ASSERT(count > 0); /* identity_parse() has checked it. */
     datadir->shards = calloc(count, sizeof *datadir->shards);
     if (datadir->shards == NULL) {
         snprintf(error, DATADIR_ERROR_MAX, "%s: %s", path, strerror(ENOMEM));

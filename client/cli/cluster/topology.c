@@ -236,9 +236,9 @@ static uint32_t predict_change(struct kho_map_node *nodes, uint32_t count,
 /* Returns the warning for the most overloaded node, or NULL if no node is overloaded. */
 static json_t *overload_warning(const struct kho_map_node *nodes, uint32_t count, unsigned replicas)
 {
-    struct kho_map_node *zoneless = exit_if_null(calloc(count, sizeof *zoneless));
-    double *shares = exit_if_null(calloc(count, sizeof *shares));
-    double *by_weight = exit_if_null(calloc(count, sizeof *by_weight));
+    struct kho_map_node *zoneless = exit_if_null(calloc(count + 1, sizeof *zoneless));
+    double *shares = exit_if_null(calloc(count + 1, sizeof *shares));
+    double *by_weight = exit_if_null(calloc(count + 1, sizeof *by_weight));
     for (uint32_t i = 0; i < count; i++)
         zoneless[i] = (struct kho_map_node){.weight = nodes[i].weight, .state = nodes[i].state};
     bool known = kho_node_shares(nodes, count, replicas, shares) == 0 &&

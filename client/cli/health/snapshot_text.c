@@ -189,10 +189,10 @@ static const char *state_text(const json_t *snapshot, const json_t *node, struct
         return "down <1m";
     if (minutes < 120)
         snprintf(text->text, sizeof text->text, "down %llum", minutes);
-    else if (minutes < 48 * 60)
+    else if (minutes < 48ull * 60)
         snprintf(text->text, sizeof text->text, "down %lluh", minutes / 60);
     else
-        snprintf(text->text, sizeof text->text, "down %llud", minutes / (24 * 60));
+        snprintf(text->text, sizeof text->text, "down %llud", minutes / (24ull * 60));
     return text->text;
 }
 

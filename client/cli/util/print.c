@@ -397,7 +397,8 @@ const char *key_escape(const void *key, size_t len, struct key_text *text)
     if (prints_as_uuid(key, len))
         return uuid_format(key, text);
     bytes_escape(key, len, text);
-    escape_uuid_lookalike(text);
+    if (len == UUID_TEXT_LEN)
+        escape_uuid_lookalike(text);
     return text->text;
 }
 
