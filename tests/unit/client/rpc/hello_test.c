@@ -16,7 +16,10 @@ enum lie {
     ROLLED_BACK_AND_SAYS_SO,
     NO_FRAME,
     HALF_AND_NO_FRAME,
-    LIES
+    LIES,
+    /* Valid refusals, as older nodes send them when they are overloaded. */
+    OLD_BUSY,
+    OLD_FULL
 };
 
 /* Modifies the HELLO at the start of a connection's pending bytes. */
@@ -30,6 +33,12 @@ static void lie_in(struct fake_conn *conn, enum lie lie)
     switch (lie) {
     case REFUSES:
         hello.status = KHO_ESTOPPING;
+        break;
+    case OLD_BUSY:
+        hello.status = KHO_EBUSY;
+        break;
+    case OLD_FULL:
+        hello.status = KHO_EFULL;
         break;
     case OTHER_CLUSTER:
         hello.cluster.bytes[0] ^= 1;
@@ -261,6 +270,51 @@ static void test_many_shards(void **state)
     fake_destroy(cluster);
 }
 
+static void store_status(struct client *client, struct request *request, int status,
+                         struct kho_now now)
+{
+    (void)client, (void)now;
+    *(int *)request->owner = status;
+}
+
+/* The overload codes of older nodes count as the current ones. A request that waits for such a node
+ * fails at its deadline with the overload as its cause. */
+static void test_older_overload_codes(void **state)
+{
+    (void)state;
+    for (enum lie lie = OLD_BUSY; lie <= OLD_FULL; lie++) {
+        struct fake_cluster *cluster = fake_open();
+        int status = 1, expected = lie == OLD_BUSY ? KHO_ECONNLIMIT : KHO_ENODEBUSY;
+        fake_call(cluster, CLIENT_PUT, "a", "1");
+        fake_run(cluster, 100, NULL);
+        fake_disconnect(cluster, 1);
+        struct request request = {.type = WIRE_STATUS,
+                                  .deadline_ns = cluster->now.mono_ns + 1000 * CLIENT_MS_NS,
+                                  .end = store_status,
+                                  .owner = &status};
+        assert_int_equal(request_send(cluster->client, &request, 1, 0, cluster->now), 0);
+        run_lying(cluster, 1, lie, 900);
+        assert_int_equal(session_of(cluster, 1)->error, expected);
+        assert_int_equal(status, 1);
+        run_lying(cluster, 1, lie, 200);
+        assert_int_equal(status, expected);
+        fake_destroy(cluster);
+    }
+}
+
+/* A client that is destroyed in the middle of a response frees the part that has arrived. */
+static void test_destroyed_within_a_response(void **state)
+{
+    static const uint8_t start[2] = {KHO_FRAME_HEADER, 0};
+    (void)state;
+    struct fake_cluster *cluster = fake_open();
+    fake_call(cluster, CLIENT_PUT, "a", "1");
+    fake_run(cluster, 100, NULL);
+    session_received(cluster->client, session_of(cluster, 1), start, sizeof start, cluster->now);
+    assert_non_null(session_of(cluster, 1)->partial_input);
+    fake_destroy(cluster); /* asserts that no allocation is left */
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -270,6 +324,8 @@ int main(void)
         cmocka_unit_test(test_split_garbage),
         cmocka_unit_test(test_map_is_gone),
         cmocka_unit_test(test_many_shards),
+        cmocka_unit_test(test_older_overload_codes),
+        cmocka_unit_test(test_destroyed_within_a_response),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -382,14 +382,91 @@ static void test_unexpected_responses(void **state)
     }
 }
 
+/* Delivers the refusal of a DIGEST request. `map` may be NULL if `len` is 0. */
+static void refuse(struct fake_cluster *cluster, struct session *session, uint64_t id, int status,
+                   uint64_t epoch, const uint8_t *map, size_t len)
+{
+    struct wire_header header = {.length = (uint32_t)(KHO_FRAME_HEADER + len),
+                                 .type = WIRE_DIGEST,
+                                 .request = id,
+                                 .epoch = epoch,
+                                 .status = status};
+    uint8_t *frame = malloc(header.length);
+    assert_non_null(frame);
+    if (len > 0)
+        memcpy(frame + KHO_FRAME_HEADER, map, len);
+    wire_frame_seal(frame, &header, true);
+    session_received(cluster->client, session, frame, header.length, cluster->now);
+    free(frame);
+}
+
+/* The refusal of a cancelled request pauses gets and puts only if the node's epoch still differs
+ * from the client's. */
+static void test_outdated_refusals(void **state)
+{
+    static const struct {
+        int status;
+        uint64_t epoch;
+        bool pauses;
+    } cases[] = {{KHO_EEPOCHOLD, 1, false},
+                 {KHO_EEPOCHOLD, 2, true},
+                 {KHO_EBEHIND, 1, false},
+                 {KHO_EBEHIND, 0, true}};
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
+        struct fake_cluster *cluster = open_up();
+        struct session *session = session_of_node(cluster, 1);
+        struct tracked tracked;
+        send_request(cluster, &tracked, WIRE_DIGEST, 1, 0);
+        client_step_end(cluster->client, cluster->now);
+        const struct inflight *inflight = &session->inflights[tracked.request.inflight_index];
+        request_drop(cluster->client, &tracked.request);
+        refuse(cluster, session, inflight->id, cases[i].status, cases[i].epoch, NULL, 0);
+        assert_false(inflight->used);
+        assert_int_equal(tracked.ends, 0);
+        assert_int_equal(session->state, SESSION_UP);
+        assert_int_equal(session->paused_until_ns != 0, cases[i].pauses);
+        fake_destroy(cluster);
+    }
+}
+
+/* If the map in a refusal replaces the node that sent it, the request ends exactly once. */
+static void test_refusal_retires_its_session(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = open_up();
+    struct session *session = session_of_node(cluster, 1);
+    struct tracked tracked;
+    struct fake_done verify = {0}; /* verification adopts the newest map immediately */
+    send_request(cluster, &tracked, WIRE_DIGEST, 1, 0);
+    client_step_end(cluster->client, cluster->now);
+    cluster->nodes[1].incarnation.bytes[5] ^= 1;
+    for (int i = 0; i < FAKE_NODES; i++)
+        fake_node_map(cluster, i, 2);
+    client_verify(cluster->client, CLIENT_VERIFY, NULL, 0, &verify, cluster->now, NULL);
+    refuse(cluster, session, session->inflights[tracked.request.inflight_index].id, KHO_EEPOCHOLD,
+           2, cluster->nodes[1].map, cluster->nodes[1].map_len);
+    assert_int_equal(client_map(cluster->client)->epoch, 2);
+    assert_null(session->endpoint);
+    ended(&tracked, KHO_EEPOCHOLD);
+    fake_destroy(cluster);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_deadlines),    cmocka_unit_test(test_cancelled),
-        cmocka_unit_test(test_new_map),      cmocka_unit_test(test_behind),
-        cmocka_unit_test(test_out_of_reach), cmocka_unit_test(test_inflight_limit),
-        cmocka_unit_test(test_no_memory),    cmocka_unit_test(test_refusals),
-        cmocka_unit_test(test_other_map),    cmocka_unit_test(test_unexpected_responses),
+        cmocka_unit_test(test_deadlines),
+        cmocka_unit_test(test_cancelled),
+        cmocka_unit_test(test_new_map),
+        cmocka_unit_test(test_behind),
+        cmocka_unit_test(test_out_of_reach),
+        cmocka_unit_test(test_inflight_limit),
+        cmocka_unit_test(test_no_memory),
+        cmocka_unit_test(test_refusals),
+        cmocka_unit_test(test_other_map),
+        cmocka_unit_test(test_unexpected_responses),
+        cmocka_unit_test(test_outdated_refusals),
+        cmocka_unit_test(test_refusal_retires_its_session),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
