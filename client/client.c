@@ -21,11 +21,6 @@
 
 #include <proto/value_codec.h>
 
-#define CLIENT_DEADLINE_MS    10000u
-#define CLIENT_UNAVAILABLE_MS 2000u
-#define CLIENT_HEDGE_MS       50u
-#define CLIENT_BYTES_MAX      (64u << 20)
-
 /* --- Creation and destruction ----------------------------------------------------------------- */
 
 static const struct rpc_hooks client_hooks = {
@@ -39,7 +34,7 @@ static const struct rpc_hooks client_hooks = {
     .epochs_differ = relay_schedule,
 };
 
-static void client_apply_options(struct client *client, const struct kho_options *options)
+static void client_apply_options(struct client *client, const struct client_options *options)
 {
     client->heap = options->heap;
     client->default_deadline_ms =
@@ -62,7 +57,7 @@ static void client_apply_options(struct client *client, const struct kho_options
     client->compress_min = options->compress_min != 0 ? options->compress_min : CLIENT_COMPRESS_MIN;
 }
 
-int client_create_unseeded(const struct kho_options *options, uint64_t seed, struct kho_now now,
+int client_create_unseeded(const struct client_options *options, uint64_t seed, struct kho_now now,
                            struct client **ret_client)
 {
     struct client heap_only = {.heap = options->heap};
@@ -102,7 +97,7 @@ int client_create_unseeded(const struct kho_options *options, uint64_t seed, str
     return 0;
 }
 
-int client_create(const struct kho_options *options, uint64_t seed, struct kho_now now,
+int client_create(const struct client_options *options, uint64_t seed, struct kho_now now,
                   struct client **ret_client)
 {
     struct client *client = NULL;
@@ -350,12 +345,14 @@ static const struct call_kind opened_kind = {
     .release = call_free,
 };
 
-int client_opened(struct client *client, void *context, struct kho_now now, kho_call_id *ret_call)
+int client_opened(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
+                  kho_call_id *ret_call)
 {
     struct call *call = (struct call *)client_allocate_zeroed(client, sizeof *call);
     if (call == NULL)
         return -ENOMEM;
-    int status = call_submit(client, call, &opened_kind, CLIENT_OPENED, 0, context, now, ret_call);
+    int status =
+        call_submit(client, call, &opened_kind, CLIENT_OPENED, deadline_ms, context, now, ret_call);
     if (status != 0)
         return status;
     if (client_has_map(client))

@@ -35,6 +35,7 @@
 #include "client/admin/verify/verify_deep.h"
 #include "client/base/etcd_op.h"
 #include "client/base/op.h"
+#include "client/base/options.h"
 #include "client/base/result.h"
 #include "client/kv/flush.h"
 #include "client/kv/kv_call.h"
@@ -45,10 +46,10 @@
 /* Creates a client and starts to look for the cluster map. `seed` initialises the only random
  * generator, which supplies the writer id, generated keys and jitter. The real driver gets the seed
  * from the kernel, and gets a new one after fork(). The simulator derives it from its own seed. */
-int client_create(const struct kho_options *options, uint64_t seed, struct kho_now now,
+int client_create(const struct client_options *options, uint64_t seed, struct kho_now now,
                   struct client **ret_client);
 /* Creates a client for client_cluster_init(). It ignores options.cluster and looks for no map. */
-int client_create_unseeded(const struct kho_options *options, uint64_t seed, struct kho_now now,
+int client_create_unseeded(const struct client_options *options, uint64_t seed, struct kho_now now,
                            struct client **ret_client);
 /* Frees the client, either after client_closed() or abruptly, as in a crash. NULL is allowed. */
 void client_destroy(struct client *client);
@@ -76,7 +77,8 @@ struct client_op *client_next_op(struct client *client);
 
 /* Starts a call that ends when the client has a map. At its deadline, it ends with the latest
  * reason why there is none, or with KHO_EDEADLINE. */
-int client_opened(struct client *client, void *context, struct kho_now now, kho_call_id *ret_call);
+int client_opened(struct client *client, uint32_t deadline_ms, void *context, struct kho_now now,
+                  kho_call_id *ret_call);
 void client_cancel(struct client *client, kho_call_id call, struct kho_now now);
 /* Requests a single CLIENT_CAPACITY result. It is delivered once at most half of
  * `inflight_bytes_max` is in flight, and the smallest call that was refused for lack of capacity

@@ -38,7 +38,6 @@ static void print_peer_errors(struct kho *client)
 
 int connection_open(struct connection *connection, const char *seeds, bool no_compression)
 {
-    struct kho_options options;
     *connection = (struct connection){.client = NULL};
     char message[ADDRESS_MESSAGE_SIZE];
     if (!address_list_check(seeds, message, sizeof message)) {
@@ -48,11 +47,12 @@ int connection_open(struct connection *connection, const char *seeds, bool no_co
     int error = uv_loop_init(&connection->loop);
     if (error != 0)
         return error;
-    kho_options_init(&options);
-    options.cluster = seeds;
+    struct kho_options *options = kho_options_create();
+    kho_options_set(options, "cluster", seeds);
     if (no_compression)
-        options.compress_min = UINT32_MAX;
-    error = kho_open(&connection->loop, &options, connection_done, connection, &connection->client);
+        kho_options_set(options, "compress_min", "off");
+    error = kho_open(&connection->loop, options, connection_done, connection, &connection->client);
+    kho_options_destroy(options);
     if (error != 0) {
         uv_loop_close(&connection->loop);
         return error;

@@ -209,6 +209,8 @@ static void core_deliver(void *owner)
         closed = d.verb == CLIENT_CLOSED;
         deliver_one(client, &d);
     }
+    if (client->delivered.done != NULL)
+        client->delivered.done(client, 0, client->delivered.arg);
     if (closed) {
         client_destroy(client->core);
         client->core = NULL;
@@ -268,7 +270,8 @@ static void on_unopened_closed(void *owner)
     (void)owner;
 }
 
-int async_create(struct uv_loop_s *loop, const struct kho_options *options, struct kho **ret_client)
+int async_create(struct uv_loop_s *loop, const struct client_options *options,
+                 struct kho **ret_client)
 {
     struct kho *client = os_allocate_zeroed(&options->heap, sizeof *client);
     if (client == NULL)
@@ -288,35 +291,43 @@ int async_create(struct uv_loop_s *loop, const struct kho_options *options, stru
     return 0;
 }
 
-int kho_open(struct uv_loop_s *loop, const struct kho_options *options, kho_done_cb opened,
-             void *arg, struct kho **ret_client)
+int async_connect(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg,
+                  kho_call_id *ret_call)
 {
-    struct kho_options copy;
-    struct kho_now now = os_now();
+    struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_opened(client->core, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, ret_call);
+}
+
+int async_open(struct uv_loop_s *loop, const struct client_options *options, kho_done_cb opened,
+               void *arg, struct kho **ret_client)
+{
     struct kho *client;
-    int error = options_copy(options, &copy);
-    if (loop == NULL || ret_client == NULL || error != 0)
-        return -EINVAL;
-    error = async_create(loop, &copy, &client);
+    int error = async_create(loop, options, &client);
     if (error != 0)
         return error;
-    error = client_create(&copy, os_seed(), now, &client->core);
-    if (error == 0) {
-        struct submission s =
-            submission_begin(client, true, (struct callback){.done = opened, .arg = arg});
-        if (s.error == 0)
-            s.error = client_opened(client->core, s.callback, now, &s.call);
-        error = submission_end(client, &s, NULL);
-    }
+    error = client_create(options, os_seed(), os_now(), &client->core);
+    if (error == 0 && opened != NULL)
+        error = async_connect(client, 0, opened, arg, NULL);
     if (error != 0) {
         if (client->etcd != NULL)
             etcd_close(client->etcd, on_unopened_closed);
         async_destroy(client);
         return error;
     }
+    net_request_step(&client->net);
     net_start(&client->net);
     *ret_client = client;
     return 0;
+}
+
+int kho_open(struct uv_loop_s *loop, const struct kho_options *options, kho_done_cb opened,
+             void *arg, struct kho **ret_client)
+{
+    struct client_options resolved;
+    int error = loop == NULL || ret_client == NULL ? -EINVAL : options_resolve(options, &resolved);
+    return error != 0 ? error : async_open(loop, &resolved, opened, arg, ret_client);
 }
 
 void kho_close(struct kho *client, kho_done_cb closed, void *arg)
@@ -338,9 +349,9 @@ void kho_cancel(struct kho *client, kho_call_id call)
 
 /* --- Records --------------------------------------------------------------------------------- */
 
-static int call_records(struct kho *client, enum client_verb verb, const char *collection,
-                        const struct kho_item *items, size_t count, uint32_t deadline_ms,
-                        kho_records_cb cb, void *arg, kho_call_id *ret_call)
+int async_records(struct kho *client, enum client_verb verb, const char *collection,
+                  const struct kho_item *items, size_t count, uint32_t deadline_ms,
+                  kho_records_cb cb, void *arg, kho_call_id *ret_call)
 {
     bool valid = collection != NULL && items != NULL && count >= 1 && count <= ITEMS_MAX;
     struct submission s =
@@ -354,37 +365,37 @@ static int call_records(struct kho *client, enum client_verb verb, const char *c
 int kho_put(struct kho *client, const char *collection, const struct kho_item *items, size_t count,
             uint32_t deadline_ms, kho_records_cb cb, void *arg, kho_call_id *ret_call)
 {
-    return call_records(client, CLIENT_PUT, collection, items, count, deadline_ms, cb, arg,
-                        ret_call);
+    return async_records(client, CLIENT_PUT, collection, items, count, deadline_ms, cb, arg,
+                         ret_call);
 }
 
 int kho_del(struct kho *client, const char *collection, const struct kho_item *items, size_t count,
             uint32_t deadline_ms, kho_records_cb cb, void *arg, kho_call_id *ret_call)
 {
-    return call_records(client, CLIENT_DEL, collection, items, count, deadline_ms, cb, arg,
-                        ret_call);
+    return async_records(client, CLIENT_DEL, collection, items, count, deadline_ms, cb, arg,
+                         ret_call);
 }
 
 int kho_append(struct kho *client, const char *collection, const struct kho_item *items,
                size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                kho_call_id *ret_call)
 {
-    return call_records(client, CLIENT_APPEND, collection, items, count, deadline_ms, cb, arg,
-                        ret_call);
+    return async_records(client, CLIENT_APPEND, collection, items, count, deadline_ms, cb, arg,
+                         ret_call);
 }
 
 int kho_get(struct kho *client, const char *collection, const struct kho_item *items, size_t count,
             uint32_t deadline_ms, kho_records_cb cb, void *arg, kho_call_id *ret_call)
 {
-    return call_records(client, CLIENT_GET, collection, items, count, deadline_ms, cb, arg,
-                        ret_call);
+    return async_records(client, CLIENT_GET, collection, items, count, deadline_ms, cb, arg,
+                         ret_call);
 }
 
 int kho_stat(struct kho *client, const char *collection, const struct kho_item *items, size_t count,
              uint32_t deadline_ms, kho_records_cb cb, void *arg, kho_call_id *ret_call)
 {
-    return call_records(client, CLIENT_STAT, collection, items, count, deadline_ms, cb, arg,
-                        ret_call);
+    return async_records(client, CLIENT_STAT, collection, items, count, deadline_ms, cb, arg,
+                         ret_call);
 }
 
 uint64_t kho_inflight_bytes(const struct kho *client)

@@ -34,10 +34,11 @@ struct kho {
     struct kho_heap heap;
     struct client *core; /* NULL after the core has closed */
     unsigned forks;      /* the value of os_forks() when the client was opened */
-    struct etcd *etcd;   /* NULL unless options.etcd is set */
+    struct etcd *etcd;   /* NULL unless the option etcd is set */
     unsigned closing;    /* how many of `net` and `etcd` are still closing */
     struct callback capacity;
     struct callback closed;
+    struct callback delivered; /* if set, runs after the callbacks of each step */
     struct callback *free_callbacks;
     unsigned free_callback_count;
     struct cluster_info_cache cluster;
@@ -52,8 +53,21 @@ struct submission {
 
 /* Creates a client that has no core yet. Returns 0, or an error, in which case nothing stays
  * allocated. */
-int async_create(struct uv_loop_s *loop, const struct kho_options *options,
+int async_create(struct uv_loop_s *loop, const struct client_options *options,
                  struct kho **ret_client);
+
+/* Works like kho_open, with options that have been resolved. */
+int async_open(struct uv_loop_s *loop, const struct client_options *options, kho_done_cb opened,
+               void *arg, struct kho **ret_client);
+
+/* Starts a call that ends when the client has a map (client_opened()). */
+int async_connect(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg,
+                  kho_call_id *ret_call);
+
+/* Works like kho_put, kho_del, kho_append, kho_get or kho_stat, depending on `verb`. */
+int async_records(struct kho *client, enum client_verb verb, const char *collection,
+                  const struct kho_item *items, size_t count, uint32_t deadline_ms,
+                  kho_records_cb cb, void *arg, kho_call_id *ret_call);
 
 /* Frees a client whose network has closed or was never started. */
 void async_destroy(struct kho *client);

@@ -42,15 +42,14 @@ static void on_init_closed(struct kho *client, int status, void *arg)
 int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_plan *plan,
                      uint32_t deadline_ms, kho_init_cb cb, void *arg)
 {
-    struct kho_options options, defaults = {.struct_size = sizeof defaults, .cluster = ""};
+    struct client_options options;
     struct kho_cluster_plan copy;
     struct kho *client;
     if (loop == NULL || !options_copy_struct(plan, &copy, sizeof copy) || copy.addresses == NULL ||
         copy.struct_size < offsetof(struct kho_cluster_plan, names))
         return -EINVAL;
-    int error = options_copy(&defaults, &options);
-    KHO_ASSERT(error == 0);
-    error = async_create(loop, &options, &client);
+    options_defaults(&options);
+    int error = async_create(loop, &options, &client);
     if (error != 0)
         return error;
     struct init_result *result = os_allocate_zeroed(&client->heap, sizeof *result);

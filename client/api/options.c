@@ -1,17 +1,148 @@
-/* options.c: the default options, and copying of the structs that callers pass in. */
+/* options.c: implements <kho/options.h>.
+ *
+ * Each option is a row of OPTIONS, with a parser and a member of struct client_options. A value is
+ * checked when it is set, so that the error can name the option. To add an option, add its row, its
+ * member and its description in the public header. */
 #include "client/api/options.h"
 
 #include <errno.h>
+#include <stdarg.h>
 #include <string.h>
 
+#include <base/address.h>
 #include <base/base.h>
+#include <base/units.h>
+#include <proto/key.h>
 
-enum {
-    DEADLINE_MS_DEFAULT = 10000,
-    UNAVAILABLE_AFTER_MS_DEFAULT = 2000,
-    HEDGE_MS_DEFAULT = 50,
-    BYTES_MAX_DEFAULT = 64 << 20,
-    COMPRESS_MIN_DEFAULT = 8000
+enum { MESSAGE_SIZE = 600, ZONE_MAX = 32, QUOTED_MAX = 80 };
+
+/* A value while it is being parsed. */
+struct setting {
+    const char *text; /* owned by the options, so a parser may store the pointer */
+    void *member;     /* the option's member of struct client_options */
+    struct kho_id *id;
+    char problem[ADDRESS_MESSAGE_SIZE];
+};
+
+/* Each parser returns NULL, or leaves the member untouched and returns what is wrong. */
+
+static const char *parse_text(struct setting *s)
+{
+    *(const char **)s->member = s->text;
+    return NULL;
+}
+
+static const char *parse_cluster(struct setting *s)
+{
+    return address_list_check(s->text, s->problem, sizeof s->problem) ? parse_text(s) : s->problem;
+}
+
+static const char *parse_etcd(struct setting *s)
+{
+    struct address_list list = {.rest = s->text};
+    char url[ADDRESS_URL_SIZE];
+    while (address_list_next(&list)) {
+        const char *problem = address_parse_etcd(list.item, list.len, true, url);
+        if (problem != NULL)
+            return problem;
+    }
+    return list.item != NULL ? parse_text(s) : "write http://HOST:PORT,http://HOST:PORT";
+}
+
+static const char *parse_zone(struct setting *s)
+{
+    return strlen(s->text) <= ZONE_MAX ? parse_text(s) : "a zone has at most 32 characters";
+}
+
+static const char *parse_id(struct setting *s)
+{
+    size_t digits = 2 * sizeof s->id->bytes;
+    if (strlen(s->text) != digits || strspn(s->text, "0123456789abcdefABCDEF") != digits)
+        return "write the 32 hexadecimal digits that 'kho status --json' shows";
+    for (size_t i = 0; i < digits; i += 2)
+        s->id->bytes[i / 2] = (uint8_t)strtoul((char[]){s->text[i], s->text[i + 1], 0}, NULL, 16);
+    *(const uint8_t **)s->member = s->id->bytes;
+    return NULL;
+}
+
+static const char *parse_ms(struct setting *s)
+{
+    uint64_t ms;
+    if (!units_parse_count(s->text, &ms) || ms < 1 || ms > KHO_DEADLINE_MAX_MS)
+        return "write a whole number of milliseconds from 1 to 86400000";
+    *(uint32_t *)s->member = (uint32_t)ms;
+    return NULL;
+}
+
+static bool parse_off(struct setting *s)
+{
+    if (strcmp(s->text, "off") != 0)
+        return false;
+    *(uint32_t *)s->member = UINT32_MAX;
+    return true;
+}
+
+static const char *parse_ms_or_off(struct setting *s)
+{
+    if (parse_off(s) || parse_ms(s) == NULL)
+        return NULL;
+    return "write a whole number of milliseconds from 1 to 86400000, or 'off'";
+}
+
+static const char *parse_size(struct setting *s)
+{
+    uint64_t bytes;
+    if (!units_parse_size(s->text, &bytes) || bytes < 1 || bytes > INT64_MAX)
+        return "write a positive size, such as 65536 or 64M";
+    *(uint64_t *)s->member = bytes;
+    return NULL;
+}
+
+static const char *parse_value_size_or_off(struct setting *s)
+{
+    uint64_t bytes;
+    if (parse_off(s))
+        return NULL;
+    if (!units_parse_size(s->text, &bytes) || bytes < 1 || bytes > KHO_VALUE_MAX)
+        return "write a size from 1 to 16M, or 'off'";
+    *(uint32_t *)s->member = (uint32_t)bytes;
+    return NULL;
+}
+
+#define OPTION(name, parser)                                                                       \
+    {                                                                                              \
+#name, parser, offsetof(struct client_options, name),                                      \
+            sizeof(__typeof__((struct client_options){0}.name))                                    \
+    }
+
+static const struct option {
+    const char *name;
+    const char *(*parse)(struct setting *s);
+    size_t offset, size;
+} OPTIONS[] = {
+    OPTION(cluster, parse_cluster),
+    OPTION(cluster_id, parse_id),
+    OPTION(deadline_ms, parse_ms),
+    OPTION(unavailable_after_ms, parse_ms),
+    OPTION(hedge_ms, parse_ms_or_off),
+    OPTION(inflight_bytes_max, parse_size),
+    OPTION(retained_bytes_max, parse_size),
+    OPTION(compress_min, parse_value_size_or_off),
+    OPTION(zone, parse_zone),
+    OPTION(etcd, parse_etcd),
+    OPTION(etcd_user, parse_text),
+    OPTION(etcd_password, parse_text),
+    OPTION(etcd_ca, parse_text),
+    OPTION(etcd_cert, parse_text),
+    OPTION(etcd_key, parse_text),
+};
+
+struct kho_options {
+    struct client_options values;
+    char *texts[KHO_COUNT_OF(OPTIONS)]; /* what each option was set to, or NULL */
+    struct kho_id cluster_id;
+    int error; /* the first error, which `message` explains */
+    char message[MESSAGE_SIZE];
 };
 
 static void *heap_allocate(size_t size, void *arg)
@@ -26,44 +157,123 @@ static void heap_release(void *memory, void *arg)
     free(memory);
 }
 
-void kho_options_init_sized(struct kho_options *options, size_t struct_size)
+void options_defaults(struct client_options *ret)
 {
-    struct kho_options all = {.struct_size = struct_size,
-                              .deadline_ms = DEADLINE_MS_DEFAULT,
-                              .unavailable_after_ms = UNAVAILABLE_AFTER_MS_DEFAULT,
-                              .hedge_ms = HEDGE_MS_DEFAULT,
-                              .inflight_bytes_max = BYTES_MAX_DEFAULT,
-                              .retained_bytes_max = BYTES_MAX_DEFAULT,
-                              .compress_min = COMPRESS_MIN_DEFAULT};
-    memcpy(options, &all, kho_min(struct_size, sizeof all));
+    *ret = (struct client_options){.deadline_ms = CLIENT_DEADLINE_MS,
+                                   .inflight_bytes_max = CLIENT_BYTES_MAX,
+                                   .heap = {.allocate = heap_allocate, .release = heap_release}};
 }
 
-int options_copy(const struct kho_options *options, struct kho_options *ret_options)
+struct kho_options *kho_options_create(void)
 {
-    struct kho_options copy = {0}, defaults;
-    kho_options_init(&defaults);
-    if (options == NULL ||
-        options->struct_size < offsetof(struct kho_options, cluster) + sizeof options->cluster)
-        return -EINVAL;
-    memcpy(&copy, options, kho_min(options->struct_size, sizeof copy));
-    if (copy.cluster == NULL || (copy.heap.allocate == NULL) != (copy.heap.release == NULL))
-        return -EINVAL;
-    copy.struct_size = sizeof copy;
-    if (copy.deadline_ms == 0)
-        copy.deadline_ms = defaults.deadline_ms;
-    if (copy.unavailable_after_ms == 0)
-        copy.unavailable_after_ms = defaults.unavailable_after_ms;
-    if (copy.hedge_ms == 0)
-        copy.hedge_ms = defaults.hedge_ms;
-    if (copy.inflight_bytes_max == 0)
-        copy.inflight_bytes_max = defaults.inflight_bytes_max;
-    if (copy.retained_bytes_max == 0)
-        copy.retained_bytes_max = defaults.retained_bytes_max;
-    if (copy.compress_min == 0)
-        copy.compress_min = defaults.compress_min;
-    if (copy.heap.allocate == NULL)
-        copy.heap = (struct kho_heap){.allocate = heap_allocate, .release = heap_release};
-    *ret_options = copy;
+    struct kho_options *options = calloc(1, sizeof *options);
+    if (options != NULL)
+        options_defaults(&options->values);
+    return options;
+}
+
+/* Erases the text before it frees it, because it may be a password. */
+static void text_free(char *text)
+{
+    if (text != NULL)
+        explicit_bzero(text, strlen(text));
+    free(text);
+}
+
+void kho_options_destroy(struct kho_options *options)
+{
+    for (size_t i = 0; options != NULL && i < KHO_COUNT_OF(OPTIONS); i++)
+        text_free(options->texts[i]);
+    free(options);
+}
+
+__attribute__((format(printf, 3, 4))) static int options_fail(struct kho_options *options,
+                                                              int error, const char *format, ...)
+{
+    if (options->error != 0)
+        return error;
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(options->message, sizeof options->message, format, arguments);
+    va_end(arguments);
+    options->error = error;
+    return error;
+}
+
+static int options_fail_unknown(struct kho_options *options, const char *name)
+{
+    char names[MESSAGE_SIZE];
+    size_t len = 0;
+    for (size_t i = 0; i < KHO_COUNT_OF(OPTIONS) && len < sizeof names; i++)
+        len += (size_t)snprintf(names + len, sizeof names - len, "%s%s", i > 0 ? ", " : "",
+                                OPTIONS[i].name);
+    return options_fail(options, -EINVAL, "unknown option '%.*s'; this libkho has the options %s",
+                        QUOTED_MAX, name, names);
+}
+
+static int options_store(struct kho_options *options, const struct option *option,
+                         const char *value)
+{
+    char *text = NULL, *member = (char *)&options->values + option->offset;
+    if (value == NULL) {
+        struct client_options defaults;
+        options_defaults(&defaults);
+        memcpy(member, (char *)&defaults + option->offset, option->size);
+    } else {
+        text = strdup(value);
+        if (text == NULL)
+            return options_fail(options, -ENOMEM, "no memory for the option %s", option->name);
+        struct setting setting = {.text = text, .member = member, .id = &options->cluster_id};
+        const char *problem = option->parse(&setting);
+        if (problem != NULL) {
+            text_free(text);
+            return options_fail(options, -EINVAL, "invalid value '%.*s' for the option %s: %s",
+                                QUOTED_MAX, value, option->name, problem);
+        }
+    }
+    text_free(options->texts[option - OPTIONS]);
+    options->texts[option - OPTIONS] = text;
+    return 0;
+}
+
+int kho_options_set(struct kho_options *options, const char *name, const char *value)
+{
+    if (options == NULL)
+        return -ENOMEM;
+    for (size_t i = 0; name != NULL && i < KHO_COUNT_OF(OPTIONS); i++)
+        if (strcmp(OPTIONS[i].name, name) == 0)
+            return options_store(options, &OPTIONS[i], value);
+    return options_fail_unknown(options, name != NULL ? name : "");
+}
+
+int kho_options_set_heap(struct kho_options *options, const struct kho_heap *heap)
+{
+    if (options == NULL)
+        return -ENOMEM;
+    if (heap == NULL || heap->allocate == NULL || heap->release == NULL)
+        return options_fail(options, -EINVAL, "a heap needs both allocate and release");
+    options->values.heap = *heap;
+    return 0;
+}
+
+const char *kho_options_error(const struct kho_options *options)
+{
+    if (options == NULL)
+        return "no memory for the options";
+    if (options->error != 0)
+        return options->message;
+    if (options->values.cluster == NULL)
+        return "the option cluster is not set; give the address of a node, as HOST:PORT";
+    return NULL;
+}
+
+int options_resolve(const struct kho_options *options, struct client_options *ret)
+{
+    if (options == NULL)
+        return -ENOMEM;
+    if (kho_options_error(options) != NULL)
+        return options->error != 0 ? options->error : -EINVAL;
+    *ret = options->values;
     return 0;
 }
 

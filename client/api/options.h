@@ -1,20 +1,21 @@
-/* options.h: copies the structs that callers pass in. A caller that was compiled against an older
- * header passes a shorter struct. */
+/* options.h: turns the options and structs that callers pass in into what the library uses. */
 #ifndef KHO_CLIENT_API_OPTIONS_H
 #define KHO_CLIENT_API_OPTIONS_H
 
 #include <stdbool.h>
 
-#include <kho/kho.h>
+#include "client/base/options.h"
 
-/* Copies the caller's options, and replaces members that are zero or missing with their defaults.
- * Strings remain borrowed. Returns 0, or -EINVAL if `cluster` (the seed addresses) is missing or
- * only one of the two heap functions is set. */
-int options_copy(const struct kho_options *options, struct kho_options *ret_options);
+/* Sets the default of every option. The driver needs the heap's functions to be set. */
+void options_defaults(struct client_options *ret);
 
-/* Copies a caller's struct, whose first member is its struct_size, into `size` bytes at `ret`.
- * Members that the caller's version lacks become zero. Returns false if `from` is NULL or its
- * struct_size is not set. */
+/* Stores the parsed options in *ret, which borrows their strings. Returns 0, the first error of
+ * kho_options_set, -ENOMEM if `options` is NULL, or -EINVAL if `cluster` is not set. */
+int options_resolve(const struct kho_options *options, struct client_options *ret);
+
+/* Copies a caller's struct, whose first member is its struct_size, into `size` bytes at `ret`. A
+ * caller that was compiled against an older header passes a shorter struct, and the members that it
+ * lacks become zero. Returns false if `from` is NULL or its struct_size is not set. */
 bool options_copy_struct(const void *from, void *ret, size_t size);
 
 #endif

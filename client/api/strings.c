@@ -1,4 +1,5 @@
 /* strings.c: the library's version, and the descriptions of error codes and statistics. */
+#include <errno.h>
 #include <string.h>
 
 #include <kho/admin.h>
@@ -18,6 +19,46 @@ const char *kho_strerror(int code)
         sentence = strerrordesc_np(-code);
     return sentence != NULL ? sentence
                             : "unknown error code; it may come from a newer version of kho";
+}
+
+const char *kho_strerror_name(int code)
+{
+    const char *name = code == 0 ? "OK" : kho_error_name(code);
+    if (name == NULL && code < 0 && code > -1000)
+        name = strerrorname_np(-code);
+    return name != NULL ? name : "EUNRECOGNISED";
+}
+
+int kho_error_is_retryable(int code)
+{
+    switch (code) {
+    case KHO_EUNAVAILABLE:
+    case KHO_EDEADLINE:
+    case KHO_EINDOUBT:
+    case KHO_EBUSY:
+    case KHO_ECONNLIMIT:
+    case KHO_ENODEBUSY:
+    case KHO_ESTOPPING:
+    case KHO_EEPOCHOLD:
+    case KHO_EBEHIND:
+    case KHO_EPURGED:
+    case KHO_ECOLLECTIONGONE:
+    case KHO_EAUTHORITYUNREACHABLE:
+    case KHO_EETCDUNREACHABLE:
+    case KHO_ERESOLVER:
+    case -ECONNREFUSED:
+    case -ECONNRESET:
+    case -ECONNABORTED:
+    case -EPIPE:
+    case -ETIMEDOUT:
+    case -EHOSTUNREACH:
+    case -ENETUNREACH:
+    case -EAGAIN:
+    case -ENOMEM:
+        return 1;
+    default:
+        return 0;
+    }
 }
 
 const char *kho_stat_description(const char *name)

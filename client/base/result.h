@@ -44,6 +44,15 @@ enum client_verb {
     CLIENT_VERIFY_DEEP
 };
 
+/* Returns true if a caller has left the `reserved` members of a public struct zero. */
+static inline bool reserved_is_zero(const uint64_t *reserved, size_t count)
+{
+    uint64_t bits = 0;
+    for (size_t i = 0; i < count; i++)
+        bits |= reserved[i];
+    return bits == 0;
+}
+
 #define CLIENT_INIT_MESSAGE_SIZE 1024u
 
 struct client_done {

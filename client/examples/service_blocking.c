@@ -5,6 +5,7 @@
  * Two threads share one client. Each stores dossiers (small JSON records), reads them back,
  * compares every byte, and deletes the last one. The exit code is 0 if everything succeeded. */
 #include <pthread.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -55,17 +56,14 @@ static int retry_put(struct kho_blocking *client, const struct kho_item *item,
     struct kho_item retry = *item;
     retry.token = &token;
     for (int i = 0; i < RETRIES_MAX; i++) {
-        struct kho_results *results;
-        int error = kho_blocking_put(client, "dossiers", &retry, 1, 0, &results);
-        if (error != 0)
-            return report_failure("put", item, error);
-        struct kho_result r = results->records[0];
-        kho_results_free(results);
-        if (r.outcome == KHO_APPLIED)
-            return 0;
-        if (r.outcome == KHO_NOT_APPLIED)
-            return report_failure("put", item, r.status);
-        token = r.token;
+        struct kho_completion put;
+        int status = kho_blocking_put(client, "dossiers", &retry, 0, &put);
+        bool in_doubt = put.count == 1 && put.records[0].outcome == KHO_IN_DOUBT;
+        if (in_doubt)
+            token = put.records[0].token;
+        kho_completions_release(&put, 1);
+        if (!in_doubt)
+            return status == 0 ? 0 : report_failure("put", item, status);
         sleep(1);
     }
     return report_failure("put", item, KHO_EINDOUBT);
@@ -75,58 +73,48 @@ static int retry_put(struct kho_blocking *client, const struct kho_item *item,
  * every call, the deadline 0 selects the client's default. */
 static int store(struct kho_blocking *client, const struct kho_item *items, size_t count)
 {
-    struct kho_results *results;
+    struct kho_completion results;
     int failures = 0;
-    int error = kho_blocking_put(client, "dossiers", items, count, 0, &results);
-    if (error != 0)
-        return report_failure("put", &items[0], error);
-    for (size_t i = 0; i < count; i++) {
-        const struct kho_result *r = &results->records[i];
+    int status = kho_blocking_batch(client, KHO_OP_PUT, "dossiers", items, count, 0, &results);
+    if (status < 0) /* the call failed as a whole, so there are no records */
+        failures += report_failure("put", &items[0], status);
+    for (size_t i = 0; i < results.count; i++) {
+        const struct kho_result *r = &results.records[i];
         if (r->outcome == KHO_IN_DOUBT)
             failures += retry_put(client, &items[i], r->token);
         else if (r->outcome != KHO_APPLIED)
             failures += report_failure("put", &items[i], r->status);
     }
-    kho_results_free(results);
+    kho_completions_release(&results, 1);
     return failures;
 }
 
 /* Reads the items back and compares their values. Returns the number of failures. */
 static int read_and_compare(struct kho_blocking *client, const struct kho_item *items)
 {
-    struct kho_results *results;
+    struct kho_completion results;
     int failures = 0;
-    int error = kho_blocking_get(client, "dossiers", items, DOSSIERS, 0, &results);
-    if (error != 0)
-        return report_failure("get", &items[0], error);
-    for (size_t i = 0; i < results->count; i++) {
-        const struct kho_result *r = &results->records[i];
+    int status = kho_blocking_batch(client, KHO_OP_GET, "dossiers", items, DOSSIERS, 0, &results);
+    if (status < 0)
+        failures += report_failure("get", &items[0], status);
+    for (size_t i = 0; i < results.count; i++) {
+        const struct kho_result *r = &results.records[i];
         if (r->status != 0)
             failures += report_failure("get", &items[i], r->status);
         else if (r->value_len != items[i].value_len ||
                  memcmp(r->value, items[i].value, r->value_len) != 0)
             failures += report_failure("wrong value for", &items[i], 0);
     }
-    kho_results_free(results);
+    kho_completions_release(&results, 1);
     return failures;
 }
 
 static int delete_last(struct kho_blocking *client, const struct kho_item *item)
 {
-    struct kho_results *results;
-    int status;
-    int error = kho_blocking_del(client, "dossiers", item, 1, 0, &results);
-    if (error != 0)
-        return report_failure("del", item, error);
-    status = results->records[0].status;
-    kho_results_free(results);
+    int status = kho_blocking_del(client, "dossiers", item, 0, NULL);
     if (status != 0)
         return report_failure("del", item, status);
-    error = kho_blocking_stat(client, "dossiers", item, 1, 0, &results);
-    if (error != 0)
-        return report_failure("stat", item, error);
-    status = results->records[0].status;
-    kho_results_free(results);
+    status = kho_blocking_stat(client, "dossiers", item, 0, NULL);
     return status == KHO_ENOTFOUND ? 0 : report_failure("stat after del", item, status);
 }
 
@@ -177,18 +165,17 @@ static int run(struct kho_blocking *client)
 
 int main(int argc, char **argv)
 {
-    struct kho_options options;
     struct kho_blocking *client;
-    kho_options_init(&options);
-    if (argc == 3 && strcmp(argv[1], "--cluster") == 0)
-        options.cluster = argv[2];
-    if (options.cluster == NULL) {
+    if (argc != 3 || strcmp(argv[1], "--cluster") != 0) {
         fprintf(stderr, "usage: %s --cluster HOST:PORT[,HOST:PORT...]\n", argv[0]);
         return 2;
     }
-    int error = kho_blocking_open(&options, &client);
+    struct kho_options *options = kho_options_create();
+    kho_options_set(options, "cluster", argv[2]);
+    int error = kho_blocking_open(options, &client);
+    kho_options_destroy(options);
     if (error != 0) {
-        fprintf(stderr, "%s: %s\n", options.cluster, kho_strerror(error));
+        fprintf(stderr, "%s: %s\n%s\n", argv[2], kho_strerror(error), kho_blocking_detail());
         return 1;
     }
     int failures = run(client);

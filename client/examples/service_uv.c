@@ -231,19 +231,18 @@ static void on_opened(struct kho *client, int status, void *arg)
 int main(int argc, char **argv)
 {
     struct service service = {.loop = uv_default_loop()};
-    struct kho_options options;
-    kho_options_init(&options);
-    if (argc == 3 && strcmp(argv[1], "--cluster") == 0)
-        options.cluster = argv[2];
-    if (options.cluster == NULL) {
+    if (argc != 3 || strcmp(argv[1], "--cluster") != 0) {
         fprintf(stderr, "usage: %s --cluster HOST:PORT[,HOST:PORT...]\n", argv[0]);
         return 2;
     }
     uv_timer_init(service.loop, &service.traffic);
     service.traffic.data = &service;
-    int error = kho_open(service.loop, &options, on_opened, &service, &service.client);
+    struct kho_options *options = kho_options_create();
+    kho_options_set(options, "cluster", argv[2]);
+    int error = kho_open(service.loop, options, on_opened, &service, &service.client);
+    kho_options_destroy(options);
     if (error != 0) {
-        fprintf(stderr, "%s: %s\n", options.cluster, kho_strerror(error));
+        fprintf(stderr, "%s: %s\n", argv[2], kho_strerror(error));
         return 1;
     }
     uv_run(service.loop, UV_RUN_DEFAULT);

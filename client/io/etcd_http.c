@@ -99,7 +99,7 @@ static int parse_members(struct etcd *etcd, const char *text)
     return etcd->member_count > 0 ? 0 : -EINVAL;
 }
 
-static int copy_options(struct etcd *etcd, const struct kho_options *options)
+static int copy_options(struct etcd *etcd, const struct client_options *options)
 {
     const char *all[] = {options->etcd_user, options->etcd_password, options->etcd_ca,
                          options->etcd_cert, options->etcd_key};
@@ -553,7 +553,7 @@ static void finish_all(struct etcd *etcd)
 
 /* --- Interface -------------------------------------------------------------------------------- */
 
-int etcd_create(uv_loop_t *loop, const struct kho_options *options, etcd_report_fn report,
+int etcd_create(uv_loop_t *loop, const struct client_options *options, etcd_report_fn report,
                 void *owner, struct etcd **ret_etcd)
 {
     struct etcd *etcd = os_allocate_zeroed(&options->heap, sizeof *etcd);

@@ -6,6 +6,7 @@
 #include <uv.h>
 
 #include "client/base/etcd_op.h"
+#include "client/base/options.h"
 #include "client/io/os.h"
 
 struct etcd;
@@ -14,7 +15,7 @@ typedef void (*etcd_report_fn)(void *owner, struct etcd_op *op,
 
 /* Creates an etcd client from the etcd options, which it copies. It does not use the loop before
  * the first op. Returns 0, -ENOMEM, or -EINVAL if the list of endpoints is invalid. */
-int etcd_create(uv_loop_t *loop, const struct kho_options *options, etcd_report_fn report,
+int etcd_create(uv_loop_t *loop, const struct client_options *options, etcd_report_fn report,
                 void *owner, struct etcd **ret_etcd);
 /* Starts an op. It is reported later, or within this call if memory is exhausted. */
 void etcd_start(struct etcd *etcd, struct etcd_op *op);

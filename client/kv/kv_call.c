@@ -88,7 +88,7 @@ static void kv_call_free(struct client *client, struct kv_call *call)
 
 /* --- Submission ------------------------------------------------------------------------------- */
 
-static int kv_call_check(enum client_verb verb, const char *collection,
+int client_records_check(enum client_verb verb, const char *collection,
                          const struct kho_item *items, size_t count, uint64_t *ret_bytes)
 {
     uint64_t bytes = 0;
@@ -101,6 +101,8 @@ static int kv_call_check(enum client_verb verb, const char *collection,
     for (size_t i = 0; i < count; i++) {
         const struct kho_item *key_op = &items[i];
         size_t key_len = key_op->key_len;
+        if (!reserved_is_zero(key_op->reserved, KHO_COUNT_OF(key_op->reserved)))
+            return -EINVAL;
         if (verb == CLIENT_APPEND && key_len == 0)
             key_len = KV_CALL_GENERATED_KEY_SIZE;
         else if (key_op->key == NULL || key_len < 1 || key_len > KHO_KEY_MAX ||
@@ -222,7 +224,7 @@ int client_records(struct client *client, enum client_verb verb, const char *col
                    struct kho_now now, kho_call_id *ret_call)
 {
     uint64_t bytes;
-    int status = kv_call_check(verb, collection, items, count, &bytes);
+    int status = client_records_check(verb, collection, items, count, &bytes);
     if (status != 0)
         return status;
     if (client->closing)

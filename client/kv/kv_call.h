@@ -7,6 +7,10 @@
 struct call;
 struct kv_call;
 
+/* Checks the arguments of client_records(), except the tokens. Returns 0 and the bytes of the keys
+ * and values, or the error that client_records() would return. It uses no client. */
+int client_records_check(enum client_verb verb, const char *collection,
+                         const struct kho_item *items, size_t count, uint64_t *ret_bytes);
 int client_records(struct client *client, enum client_verb verb, const char *collection,
                    const struct kho_item *items, size_t count, uint32_t deadline_ms, void *context,
                    struct kho_now now, kho_call_id *ret_call);

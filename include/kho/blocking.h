@@ -1,12 +1,19 @@
 /* blocking.h: libkho for programs without an event loop.
  *
- * A blocking client runs an asynchronous client (kho.h) on a loop in its own thread. Any number of
- * threads may call it at once. A call returns when its operation has ended, and uses its arguments
- * only until then. Deadlines, limits and error codes are those of kho.h. */
+ * A blocking client is a thin layer over a completion queue (queue.h). Any number of threads may
+ * call it at once. A call returns when its operation has ended, and uses its arguments only until
+ * then. Deadlines, limits and error codes are those of kho.h, but no call fails with KHO_EBUSY. If
+ * the option inflight_bytes_max is reached, calls wait in order until there is room.
+ *
+ * A call returns 0 only if all of it has succeeded.
+ *
+ * Calls that have results fill in a struct kho_completion, whether they succeed or not. The caller
+ * frees its memory with kho_completions_release. `ret` may be NULL if the results are not needed,
+ * but the token of a write that is in doubt is then lost. */
 #ifndef KHO_BLOCKING_H
 #define KHO_BLOCKING_H
 
-#include <kho/kho.h>
+#include <kho/queue.h>
 
 #ifdef __cplusplus
 extern "C" {
@@ -14,62 +21,76 @@ extern "C" {
 
 struct kho_blocking;
 
-/* The results of a blocking call. The struct owns all keys and values that it points to. The caller
- * frees it with kho_results_free, which accepts NULL. */
-struct kho_results {
-    size_t count;
-    const struct kho_result *records;
-    struct kho_cursor next; /* kho_blocking_list sets `next` and `done` */
-    int done;
-};
-KHO_API void kho_results_free(struct kho_results *results);
-
-/* Creates a client and waits for the cluster map for at most options->deadline_ms. Returns 0, or an
- * error of kho_open or its callback; no client exists after an error.
- *
- * Calls on this client do not fail with KHO_EBUSY. If options->inflight_bytes_max is reached, they
- * wait in order until there is capacity or their deadlines pass. */
+/* Creates a client and waits for the cluster map, for at most the option deadline_ms. Returns 0, or
+ * an error of kho_open or its callback; no client exists after an error. */
 KHO_API int kho_blocking_open(const struct kho_options *options, struct kho_blocking **ret_client);
 /* Waits for outstanding writes as kho_close does, then frees the client. No other call on the
  * client may be in flight or follow. NULL is allowed. */
 KHO_API void kho_blocking_close(struct kho_blocking *client);
 
-/* These work like kho_put, kho_del, kho_append, kho_get, kho_stat and kho_list. On success they
- * return 0 and set *ret_results, which the caller must free. Each record has its own status, so
- * check those too. On failure they return a negative code and leave *ret_results untouched. */
+/* Explains the calling thread's latest blocking call, including kho_blocking_open, if it failed.
+ * The text names the nodes or the option that caused the failure, and is empty if there is nothing
+ * to add to kho_strerror. It is valid until the thread's next blocking call. */
+KHO_API const char *kho_blocking_detail(void);
+
+/* These work like kho_put, kho_del, kho_append, kho_get and kho_stat with one item, and return the
+ * record's own status. So a get of an absent key returns KHO_ENOTFOUND, and a write that is in
+ * doubt returns KHO_EINDOUBT. The result is ret->records[0]. It exists if ret->count is 1, which is
+ * always the case after success and after a write that is in doubt. */
 KHO_API int kho_blocking_put(struct kho_blocking *client, const char *collection,
-                             const struct kho_item *items, size_t count, uint32_t deadline_ms,
-                             struct kho_results **ret_results);
+                             const struct kho_item *item, uint32_t deadline_ms,
+                             struct kho_completion *ret);
 KHO_API int kho_blocking_del(struct kho_blocking *client, const char *collection,
-                             const struct kho_item *items, size_t count, uint32_t deadline_ms,
-                             struct kho_results **ret_results);
+                             const struct kho_item *item, uint32_t deadline_ms,
+                             struct kho_completion *ret);
 KHO_API int kho_blocking_append(struct kho_blocking *client, const char *collection,
-                                const struct kho_item *items, size_t count, uint32_t deadline_ms,
-                                struct kho_results **ret_results);
+                                const struct kho_item *item, uint32_t deadline_ms,
+                                struct kho_completion *ret);
 KHO_API int kho_blocking_get(struct kho_blocking *client, const char *collection,
-                             const struct kho_item *items, size_t count, uint32_t deadline_ms,
-                             struct kho_results **ret_results);
+                             const struct kho_item *item, uint32_t deadline_ms,
+                             struct kho_completion *ret);
 KHO_API int kho_blocking_stat(struct kho_blocking *client, const char *collection,
-                              const struct kho_item *items, size_t count, uint32_t deadline_ms,
-                              struct kho_results **ret_results);
+                              const struct kho_item *item, uint32_t deadline_ms,
+                              struct kho_completion *ret);
+
+/* Performs one of KHO_OP_PUT to KHO_OP_STAT on `count` items. Returns a negative code if the call
+ * failed as a whole, and otherwise the number of records whose own status is not 0. */
+KHO_API int kho_blocking_batch(struct kho_blocking *client, enum kho_operation operation,
+                               const char *collection, const struct kho_item *items, size_t count,
+                               uint32_t deadline_ms, struct kho_completion *ret);
+
+/* Works like kho_list, and sets ret->records, ret->next and ret->done. Returns a negative code if
+ * the page failed, and otherwise the number of damaged records in it. */
 KHO_API int kho_blocking_list(struct kho_blocking *client, const char *collection,
                               const struct kho_cursor *from, size_t limit, unsigned flags,
-                              uint32_t deadline_ms, struct kho_results **ret_results);
-/* Scans a whole collection (see kho_scan_open). The deadline applies to each page. `each` runs on
- * the calling thread and may call the client. Its records are valid until it returns. If `each`
- * returns a nonzero value, the scan stops and returns that value. Otherwise the result is 0, or the
- * error of the page that failed. */
-typedef int (*kho_blocking_scan_cb)(const struct kho_result *results, size_t count, void *arg);
-KHO_API int kho_blocking_scan(struct kho_blocking *client, const char *collection,
-                              size_t memory_max, uint32_t deadline_ms, kho_blocking_scan_cb each,
-                              void *arg);
-/* Works like kho_peer_errors. Returns 0 if the client is closed. */
-KHO_API size_t kho_blocking_peer_errors(struct kho_blocking *client,
-                                        struct kho_peer_error *ret_errors, size_t capacity);
+                              uint32_t deadline_ms, struct kho_completion *ret);
+
+struct kho_blocking_scan;
+
+/* Works like kho_scan_open. Close the scan with kho_blocking_scan_close before its client. */
+KHO_API int kho_blocking_scan_open(struct kho_blocking *client, const char *collection,
+                                   size_t memory_max, struct kho_blocking_scan **ret_scan);
+/* Fetches the next page, sets ret->records and ret->done, and returns like kho_blocking_list. After
+ * a failed page, call it again to continue: no record is skipped or repeated. */
+KHO_API int kho_blocking_scan_next(struct kho_blocking_scan *scan, uint32_t deadline_ms,
+                                   struct kho_completion *ret);
+/* Frees a scan, complete or not. NULL is allowed. */
+KHO_API void kho_blocking_scan_close(struct kho_blocking_scan *scan);
+
 /* These work like kho_flush and kho_collection_create, and return the status of the operation. */
 KHO_API int kho_blocking_flush(struct kho_blocking *client, uint32_t deadline_ms);
 KHO_API int kho_blocking_collection_create(struct kho_blocking *client, const char *name,
                                            int separator, unsigned replicas, uint32_t deadline_ms);
+/* Lists the collections in ret->collections, as KHO_OP_COLLECTIONS does. */
+KHO_API int kho_blocking_collections(struct kho_blocking *client, uint32_t deadline_ms,
+                                     struct kho_completion *ret);
+
+/* Reads the client's counters (observe.h) into ret->counters. */
+KHO_API int kho_blocking_counters(struct kho_blocking *client, struct kho_completion *ret);
+/* Takes the oldest log event of the latest 256, and waits for one for at most `timeout_ms`. Returns
+ * 0, -ETIMEDOUT, -EINVAL or KHO_ECLOSED. */
+KHO_API int kho_blocking_event(struct kho_blocking *client, uint32_t timeout_ms,
+                               struct kho_event *ret_event);
 
 #ifdef __cplusplus
 }

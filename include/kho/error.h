@@ -1,10 +1,16 @@
 /* error.h: kho's error codes and their descriptions.
  *
  * Functions return 0 or a count on success, and a negative code on failure. Kernel errors are
- * passed on as -errno, which is above -1000. kho's own codes are below -1000. kho_error_sentence()
- * describes a code, and kho_error_name() returns its stable name, such as "EDAMAGED". */
+ * passed on as -errno, which is above -1000. kho's own codes are below -1000. kho_strerror()
+ * describes a code, and kho_strerror_name() returns its stable name, such as "EDAMAGED". */
 #ifndef KHO_ERROR_H
 #define KHO_ERROR_H
+
+#if defined(__GNUC__)
+#define KHO_API __attribute__((visibility("default")))
+#else
+#define KHO_API
+#endif
 
 /* X(name, code, description). Codes are sent on the wire, so never renumber one. */
 #define KHO_ERRORS(X)                                                                              \
@@ -128,6 +134,17 @@ enum kho_error {
 #ifdef __cplusplus
 extern "C" {
 #endif
+
+/* Returns a static description of any code, including -errno. Never returns NULL. */
+KHO_API const char *kho_strerror(int code);
+/* Returns the static name of any code: "ENOTFOUND" for KHO_ENOTFOUND, "ENOMEM" for -ENOMEM, "OK"
+ * for 0, and "EUNRECOGNISED" for a code that this library does not know. */
+KHO_API const char *kho_strerror_name(int code);
+/* Returns 1 if the same call may succeed after a pause, although nobody has intervened, and 0
+ * otherwise. It returns 1 for KHO_EINDOUBT, but such a write must be retried with its token. */
+KHO_API int kho_error_is_retryable(int code);
+
+/* The two functions below are for programs that do not link with libkho. */
 
 /* Returns the static description of one of kho's own codes, or NULL for any other code. */
 static inline const char *kho_error_sentence(int code)

@@ -1,7 +1,9 @@
 /* kho.h: the part of libkho that a service needs to store and read records.
  *
- * The other installed headers are blocking.h (the same calls for programs without an event loop),
- * admin.h (inspecting, repairing and changing a cluster) and error.h (the error codes).
+ * This header has the calls for programs with a libuv loop. blocking.h has the same calls for
+ * programs without an event loop, and queue.h has them for other event loops and for bindings. The
+ * other installed headers are options.h (a client's options), observe.h (its counters and log
+ * events), admin.h (inspecting, repairing and changing a cluster) and error.h (the error codes).
  *
  * The guarantee: a write that ends with KHO_APPLIED is on stable storage on W of the record's R
  * replicas (2 of 3 by default). Every read that begins later returns that write or a newer one. No
@@ -17,14 +19,15 @@
  *   returns -EINVAL for an invalid argument.
  * - The library copies names, keys, values and items before the call returns.
  * - The data passed to a callback (results, keys, values) is valid only until the callback returns.
- * - Each call ends by its deadline, which is in milliseconds from now. 0 selects
- *   options.deadline_ms. A longer deadline than KHO_DEADLINE_MAX_MS is shortened to that. While a
+ * - Each call ends by its deadline, which is in milliseconds from now. 0 selects the option
+ *   deadline_ms. A longer deadline than KHO_DEADLINE_MAX_MS is shortened to that. While a
  *   majority of the replicas is unreachable, calls fail immediately, so wait before you retry.
  * - A batch is not atomic. Each record has its own result, in the order of the items. Items with
  *   equal keys are applied in array order. One client sends its puts of a key in submission order,
  *   with increasing versions.
- * - Set `struct_size` to the size of the struct. A program built against an older header has a
- *   shorter struct. The library treats the missing members as zero, which selects their defaults.
+ * - Structs that are passed as arrays never change their size. New members take the place of
+ *   `reserved` ones, and zero selects their defaults, so zero every struct that you pass in. A
+ *   library that does not know a member returns -EINVAL if it is set, and never ignores it.
  * - A client keeps its loop alive until it has closed. It never raises SIGPIPE and changes no
  *   signal disposition.
  * - A child created by fork() must open its own clients. Calls on an inherited client, asynchronous
@@ -36,15 +39,11 @@
 #include <stdint.h>
 
 #include <kho/error.h>
+#include <kho/observe.h>
+#include <kho/options.h>
 
 #ifdef __cplusplus
 extern "C" {
-#endif
-
-#if defined(__GNUC__)
-#define KHO_API __attribute__((visibility("default")))
-#else
-#define KHO_API
 #endif
 
 struct uv_loop_s;
@@ -85,12 +84,13 @@ struct kho_item {
     const void *value;             /* for put and append */
     size_t value_len;              /* 0 to 16,777,216 bytes */
     const struct kho_token *token; /* the token of an in-doubt put, del or append, or NULL */
+    uint64_t reserved[7];          /* must be zero */
 };
 
 /* The result for one record. */
 struct kho_result {
     /* 0, KHO_ENOTFOUND or another error code. A write that is in doubt has KHO_EINDOUBT,
-     * KHO_ECANCELED or KHO_ESTALE. */
+     * KHO_ECONFLICT or KHO_ESTALE. */
     int status;
     enum kho_outcome outcome;   /* set for writes */
     struct kho_version version; /* the version that was read or written; zero if there is none */
@@ -100,6 +100,10 @@ struct kho_result {
     size_t value_len;       /* set by get, stat and list, even if `value` is NULL */
     uint8_t hash[16];       /* XXH3-128 of the value, in canonical order; not set by del */
     struct kho_token token; /* set if the outcome is KHO_IN_DOUBT */
+    /* After a failure, the nodes that caused it, as text for people. For example: "node b at
+     * 10.0.0.2:7700: Connection refused". NULL if no node is to blame or memory was short. */
+    const char *detail;
+    uint64_t reserved[4];
 };
 
 /* The longest deadline: one day. Nodes keep tombstones for longer than this, so a delayed write
@@ -113,85 +117,8 @@ struct kho_result {
 #define KHO_PORT_DEFAULT 7700
 #define KHO_ADDRESS_SIZE 264 /* bytes for the longest "HOST:PORT" and its terminator */
 
-/* The allocator that the client uses. If both functions are NULL, the client uses malloc and free.
- * `release` must accept NULL. A blocking client calls the functions from several threads at
- * once. */
-struct kho_heap {
-    void *(*allocate)(size_t size, void *arg);
-    void (*release)(void *memory, void *arg);
-    void *arg;
-};
-
-/* The options of a client. Call kho_options_init, then change what you need. A number that is 0
- * selects its default. */
-struct kho_options {
-    size_t struct_size;
-    const char *cluster;  /* seed addresses, "HOST:PORT,HOST:PORT"; one reachable seed is enough */
-    uint32_t deadline_ms; /* for calls whose own deadline is 0; default 10,000 */
-    /* Calls fail with KHO_EUNAVAILABLE if a majority of the replicas has not responded for this
-     * long and fresh connection attempts have failed. A busy node counts as responding. Default
-     * 2,000. */
-    uint32_t unavailable_after_ms;
-    /* A read first queries only a quorum of the replicas. If a request takes longer than the recent
-     * 99th percentile (at least 1 ms), the client hedges: it also sends the request to another
-     * replica. At most 5 % of the reads are hedged in this way.
-     *
-     * hedge_ms is the delay that applies until the client has measured the latency. If a node is
-     * silent for hedge_ms, all reads that wait for it are hedged. Default 50. UINT32_MAX turns
-     * hedging off, and reads then query all replicas from the start. */
-    uint32_t hedge_ms;
-    /* The limit on the bytes of keys and values in calls that are in flight; default 64 MiB. Values
-     * that are read do not count, so a batch of gets needs memory for all values that it finds. */
-    uint64_t inflight_bytes_max;
-    /* The limit on the bytes of acknowledged writes that the client retains for lagging replicas.
-     * Beyond it, the client stops sending the oldest of those writes to the lagging replicas, and
-     * kho_repair copies them later. The newest call is retained even if it alone exceeds the limit.
-     * Default 64 MiB. */
-    uint64_t retained_bytes_max;
-    struct kho_heap heap;
-    /* The expected cluster id (16 bytes, copied), as kho_cluster reports it. The client rejects a
-     * seed of another cluster with KHO_ECLUSTER, so a reassigned address cannot make a service use
-     * the wrong cluster. If NULL, the client uses the cluster of the first seed that responds. */
-    const uint8_t *cluster_id;
-    /* A put compresses each value of at least this many bytes, once for all replicas, if that saves
-     * at least an eighth of its size. This takes about 1 ms per MiB on the calling thread. Readers
-     * receive the original bytes. Default 8,000; UINT32_MAX turns it off. Independently, values
-     * below 8,000 bytes are compressed together if several are waiting to be sent. */
-    uint32_t compress_min;
-    uint32_t reserved; /* must be 0 */
-    /* The addresses of the etcd members, "http://HOST:PORT,https://HOST:PORT", or NULL. One
-     * reachable member is enough. An address without a scheme has the default port 2379, and uses
-     * https if a PEM file is given.
-     *
-     * If etcd is the map authority (see kho_set_authority), calls that change the cluster map need
-     * this option. Reads and writes never do: they continue under the current map while etcd is
-     * unreachable. A client with this option also watches etcd, and pushes each new map to the
-     * nodes that are behind.
-     *
-     * All etcd options are copied. libcurl and jansson, which communicate with etcd, allocate with
-     * malloc instead of `heap`. */
-    const char *etcd;
-    const char *etcd_user, *etcd_password; /* NULL for no authentication */
-    /* PEM files for https. NULL selects the system's CAs, and no client certificate. */
-    const char *etcd_ca, *etcd_cert, *etcd_key;
-    /* The zone in which this client runs, named as in the cluster map (copied). Reads prefer the
-     * replicas in this zone unless they are slow, and still need a quorum. If NULL, reads rotate
-     * among all replicas. kho_open returns -EINVAL if the name has more than 32 characters. */
-    const char *zone;
-};
-
-/* Sets the first struct_size bytes of `options` to the defaults, so that an older program works
- * with a newer library. Call it through kho_options_init, which passes the size. */
-KHO_API void kho_options_init_sized(struct kho_options *options, size_t struct_size);
-static inline void kho_options_init(struct kho_options *options)
-{
-    kho_options_init_sized(options, sizeof *options);
-}
-
 /* Returns the library's version as a static string, such as "0.1.0". */
 KHO_API const char *kho_version_string(void);
-/* Returns a static description of any code, including -errno. Never returns NULL. */
-KHO_API const char *kho_strerror(int code);
 
 typedef void (*kho_done_cb)(struct kho *client, int status, void *arg);
 typedef void (*kho_records_cb)(struct kho *client, const struct kho_result *results, size_t count,
@@ -204,10 +131,10 @@ typedef uint64_t kho_call_id;
 
 /* Creates a client on `loop`, stores it in *ret_client, and starts to connect to the seeds. The
  * options are copied. `opened` may be NULL. It runs with 0 when the client has the cluster map, or
- * with an error if options->deadline_ms passes first; the client then keeps trying. Calls may be
+ * with an error if the option deadline_ms passes first; the client then keeps trying. Calls may be
  * submitted before `opened` has run. The caller must call kho_close in either case.
  *
- * Returns 0, -EINVAL (no seeds, or an invalid address or option) or -ENOMEM. */
+ * Returns 0, -EINVAL (the option cluster is not set) or -ENOMEM. */
 KHO_API int kho_open(struct uv_loop_s *loop, const struct kho_options *options, kho_done_cb opened,
                      void *arg, struct kho **ret_client);
 
@@ -231,7 +158,7 @@ KHO_API void kho_cancel(struct kho *client, kho_call_id call);
  * collection that another client has created may be unknown to this one for up to a second.
  *
  * Errors of the call: KHO_EKEYSIZE, KHO_EVALUESIZE, KHO_ECOLLECTIONNAME, KHO_ETOKEN, KHO_ECLOSED,
- * -ENOMEM, -EINVAL, and KHO_EBUSY if options.inflight_bytes_max is reached (wait with
+ * -ENOMEM, -EINVAL, and KHO_EBUSY if the option inflight_bytes_max is reached (wait with
  * kho_on_capacity). A call never gets KHO_EBUSY while nothing else is in flight.
  *
  * Errors in a result: KHO_ENOCOLLECTION, KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_ECANCELED,
@@ -259,8 +186,8 @@ KHO_API int kho_stat(struct kho *client, const char *collection, const struct kh
                      size_t count, uint32_t deadline_ms, kho_records_cb cb, void *arg,
                      kho_call_id *ret_call);
 
-/* Returns the bytes of keys and values in flight, which options.inflight_bytes_max limits. Returns
- * 0 if the client is closed. */
+/* Returns the bytes of keys and values in flight, which the option inflight_bytes_max limits.
+ * Returns 0 if the client is closed. */
 KHO_API uint64_t kho_inflight_bytes(const struct kho *client);
 /* Runs `cb` once when the client can accept calls again. That is when the bytes in flight have
  * fallen to half of the limit, and the smallest call that was rejected with KHO_EBUSY would fit.
@@ -270,9 +197,9 @@ KHO_API void kho_on_capacity(struct kho *client, kho_done_cb cb, void *arg);
 /* Waits until all writes submitted earlier are on all R replicas. The callback then receives 0.
  *
  * It receives KHO_EUNAVAILABLE if the client gave up sending a write to some replica, because the
- * replica was unreachable for too long or options.retained_bytes_max was reached. kho_repair copies
- * such writes. Such a write does not make this flush fail if another flush had already failed
- * because of it before this one began. */
+ * replica was unreachable for too long or the option retained_bytes_max was reached. kho_repair
+ * copies such writes. Such a write does not make this flush fail if another flush had already
+ * failed because of it before this one began. */
 KHO_API int kho_flush(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
 /* --- Listing ---------------------------------------------------------------------------------- */
@@ -348,6 +275,7 @@ struct kho_collection_info {
     /* Keys that are equal up to the first occurrence of this byte value share a partition. -1 means
      * no separator. */
     int separator;
+    uint64_t reserved[5];
 };
 
 struct kho_cluster_info {
@@ -392,7 +320,7 @@ KHO_API size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_er
  * default. The call ends when a majority of the nodes has the new map.
  *
  * The call can fail with KHO_ECOLLECTIONNAME, KHO_ECOLLECTIONEXISTS, or KHO_EETCD if etcd is the
- * map authority and options.etcd is NULL. After KHO_EUNAVAILABLE, KHO_EDEADLINE,
+ * map authority and the option etcd is not set. After KHO_EUNAVAILABLE, KHO_EDEADLINE,
  * KHO_EAUTHORITYUNREACHABLE or KHO_EETCDUNREACHABLE, the change may have been committed. In that
  * case a retry reports KHO_ECOLLECTIONEXISTS. */
 KHO_API int kho_collection_create(struct kho *client, const char *name, int separator,

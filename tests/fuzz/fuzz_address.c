@@ -56,7 +56,7 @@ static void check_plan(const char *const lines[LINES], const struct kho_cluster_
 static void check_client(const char *addresses)
 {
     struct kho_now now = {.mono_ns = 1000000000, .wall_ms = 1700000000000};
-    struct kho_options options = {.struct_size = sizeof options, .cluster = addresses};
+    struct client_options options = {.cluster = addresses};
     struct client *client = NULL;
     if (client_create(&options, 1, now, &client) == 0)
         client_destroy(client);

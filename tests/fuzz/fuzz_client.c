@@ -649,7 +649,7 @@ static int call_make(uint8_t what, uint32_t *ended)
     case 14:
         return client_flush(g_client, DEADLINE_MS, ended, g_now, &call);
     default:
-        return client_opened(g_client, ended, g_now, &call);
+        return client_opened(g_client, 0, ended, g_now, &call);
     }
 }
 
@@ -693,10 +693,9 @@ static void scan(void)
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     struct fuzz_input in = {bytes, len};
-    struct kho_options options = {.struct_size = sizeof options,
-                                  .cluster = "node-a:7000,node-b:7001,node-c:7002",
-                                  .deadline_ms = DEADLINE_MS,
-                                  .heap = {.allocate = allocate, .release = release}};
+    struct client_options options = {.cluster = "node-a:7000,node-b:7001,node-c:7002",
+                                     .deadline_ms = DEADLINE_MS,
+                                     .heap = {.allocate = allocate, .release = release}};
     uint32_t count = 0;
     g_in = &in;
     g_responses = 0;

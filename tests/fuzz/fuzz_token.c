@@ -87,7 +87,7 @@ static void token_fix(struct kho_token *token, const struct kho_item *key_op, bo
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
-    struct kho_options options = {.struct_size = sizeof options, .cluster = "node-a:7000"};
+    struct client_options options = {.cluster = "node-a:7000"};
     struct fuzz_input in = {bytes, len};
     size_t key_len, value_len, got;
     struct kho_token token = {{0}};

@@ -192,15 +192,38 @@ static void free_closed_connections(void)
     }
 }
 
+/* Returns the client's options, which the caller destroys, or NULL after printing an error. */
+static struct kho_options *options_create(const struct args *args, const char *addresses,
+                                          const char *dir, uint32_t deadline_ms)
+{
+    struct kho_options *options = exit_if_null(kho_options_create());
+    uint8_t cluster_id[LOCAL_CLUSTER_ID];
+    char text[2 * LOCAL_CLUSTER_ID + 1];
+    if (!etcd_options(args, dir, options)) {
+        kho_options_destroy(options);
+        return NULL;
+    }
+    kho_options_set(options, "cluster", addresses);
+    if (deadline_ms != 0) {
+        snprintf(text, sizeof text, "%u",
+                 deadline_ms < KHO_DEADLINE_MAX_MS ? deadline_ms : KHO_DEADLINE_MAX_MS);
+        kho_options_set(options, "deadline_ms", text);
+    }
+    if (dir != NULL && local_cluster_id(dir, cluster_id)) {
+        for (size_t i = 0; i < sizeof cluster_id; i++)
+            snprintf(text + 2 * i, 3, "%02x", cluster_id[i]);
+        kho_options_set(options, "cluster_id", text);
+    }
+    return options;
+}
+
 struct connection *connection_open_at(const struct args *args, const char *addresses,
                                       const char *dir, uint32_t deadline_ms, int *ret_status)
 {
-    uint8_t cluster_id[LOCAL_CLUSTER_ID];
-    struct kho_options options;
     struct waited_status opened = {.done = false};
-    kho_options_init(&options);
     free_closed_connections();
-    if (!etcd_options(args, dir, &options)) {
+    struct kho_options *options = options_create(args, addresses, dir, deadline_ms);
+    if (options == NULL) {
         *ret_status = -EPERM;
         return NULL;
     }
@@ -208,6 +231,7 @@ struct connection *connection_open_at(const struct args *args, const char *addre
     connection->deadline_ms = deadline_ms;
     int rc = uv_loop_init(&connection->loop);
     if (rc < 0) {
+        kho_options_destroy(options);
         free(connection);
         *ret_status = rc;
         return NULL;
@@ -216,11 +240,8 @@ struct connection *connection_open_at(const struct args *args, const char *addre
     connection->local_dir = dir != NULL ? exit_if_null(strdup(dir)) : NULL;
     uv_timer_init(&connection->loop, &connection->timer);
     connection->timer.data = connection;
-    options.cluster = connection->cluster;
-    options.deadline_ms = deadline_ms;
-    if (dir != NULL && local_cluster_id(dir, cluster_id))
-        options.cluster_id = cluster_id;
-    rc = kho_open(&connection->loop, &options, waited_status_cb, &opened, &connection->client);
+    rc = kho_open(&connection->loop, options, waited_status_cb, &opened, &connection->client);
+    kho_options_destroy(options);
     if (rc == 0) {
         report_waiting(connection);
         connection_wait(connection, &opened.done);

@@ -53,18 +53,31 @@ bool etcd_options(const struct args *args, const char *dir, struct kho_options *
         etcd = local_etcd(dir);
     if (etcd == NULL)
         etcd = getenv("KHO_ETCD");
-    options->etcd = etcd != NULL && *etcd != '\0' ? etcd : NULL;
-    if (options->etcd != NULL && !check_endpoints(etcd, source))
-        return false;
+    if (etcd != NULL && *etcd != '\0') {
+        if (!check_endpoints(etcd, source))
+            return false;
+        kho_options_set(options, "etcd", etcd);
+    }
     if (args == NULL)
         return true;
-    options->etcd_user = args_text(args, "etcd-user");
-    options->etcd_ca = args_text(args, "etcd-ca");
-    options->etcd_cert = args_text(args, "etcd-cert");
-    options->etcd_key = args_text(args, "etcd-key");
-    if (file != NULL)
-        options->etcd_password = first_line(file, args_source(args, "etcd-password-file"));
-    if (file != NULL && options->etcd_user == NULL)
+    const char *user = args_text(args, "etcd-user");
+    kho_options_set(options, "etcd_user", user);
+    kho_options_set(options, "etcd_ca", args_text(args, "etcd-ca"));
+    kho_options_set(options, "etcd_cert", args_text(args, "etcd-cert"));
+    kho_options_set(options, "etcd_key", args_text(args, "etcd-key"));
+    if (file == NULL)
+        return true;
+    const char *password = first_line(file, args_source(args, "etcd-password-file"));
+    kho_options_set(options, "etcd_password", password);
+    if (user == NULL)
         report_message("%s requires --etcd-user", args_source(args, "etcd-password-file"));
-    return file == NULL || (options->etcd_password != NULL && options->etcd_user != NULL);
+    return password != NULL && user != NULL;
+}
+
+bool etcd_options_check(const struct args *args, const char *dir)
+{
+    struct kho_options *options = exit_if_null(kho_options_create());
+    bool valid = etcd_options(args, dir, options);
+    kho_options_destroy(options);
+    return valid;
 }

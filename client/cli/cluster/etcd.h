@@ -8,9 +8,10 @@
 
 struct args;
 
-/* Fills in the etcd members of `options`. They point to memory that lives as long as the process.
- * `dir` is the local cluster's directory, or NULL. If `args` is NULL, the command line is ignored.
- * Returns false after printing an error. */
+/* Sets the etcd options in `options`. `dir` is the local cluster's directory, or NULL. If `args` is
+ * NULL, the command line is ignored. Returns false after printing an error. */
 bool etcd_options(const struct args *args, const char *dir, struct kho_options *options);
+/* Works like etcd_options, but only checks the options. */
+bool etcd_options_check(const struct args *args, const char *dir);
 
 #endif

@@ -100,9 +100,7 @@ static int init_run(const struct args *args)
         !args_duration(args, "deadline", &deadline_ms))
         return EXIT_USAGE;
     /* Check the etcd options first, so that a mistake in them creates no cluster. */
-    struct kho_options checked_options;
-    kho_options_init(&checked_options);
-    if (args_given(args, "etcd") && !etcd_options(args, NULL, &checked_options))
+    if (args_given(args, "etcd") && !etcd_options_check(args, NULL))
         return EXIT_USAGE;
     char *addresses = join_addresses(args);
     struct kho_cluster_plan plan = {

@@ -72,8 +72,6 @@ static uint64_t now_ms(void)
 static bool settings_read(const struct args *command_line, struct settings *ret_settings)
 {
     const struct args *args = &ret_settings->config.args;
-    struct kho_options options;
-    kho_options_init(&options);
     *ret_settings =
         (struct settings){.interval_ms = DEFAULT_INTERVAL_MS, .deadline_ms = DEFAULT_DEADLINE_MS};
     if (!daemon_config_read(command_line, &ret_settings->config) ||
@@ -81,7 +79,7 @@ static bool settings_read(const struct args *command_line, struct settings *ret_
         !args_duration(args, "deadline", &ret_settings->deadline_ms))
         return false;
     ret_settings->addresses = cluster_addresses(args, &ret_settings->dir);
-    return ret_settings->addresses != NULL && etcd_options(args, ret_settings->dir, &options);
+    return ret_settings->addresses != NULL && etcd_options_check(args, ret_settings->dir);
 }
 
 static void settings_fini(struct settings *settings)

@@ -252,7 +252,7 @@ void cluster_rig_opened(struct cluster_rig *t)
 {
     struct call_result a = {0};
     a.verb = CLIENT_OPENED;
-    int rc = client_opened(t->client->client, &a, sim_client_now(t->client), &a.call);
+    int rc = client_opened(t->client->client, 0, &a, sim_client_now(t->client), &a.call);
     if (rc == 0) {
         queue_push(&t->client->calls, &a.link);
         sim_client_step_soon(t->client);

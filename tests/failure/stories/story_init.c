@@ -81,7 +81,7 @@ static void play(struct scene *s)
 static int make(void)
 {
     struct scene s = {.now = {.mono_ns = 5000000000u, .wall_ms = 1700000000000u}};
-    struct kho_options options = {.struct_size = sizeof options};
+    struct client_options options = {0};
     struct client_done done = {0};
     struct map map;
     int rc = client_create_unseeded(&options, 42, s.now, &s.client);

@@ -161,21 +161,18 @@ static void put(struct real *r, struct kho_blocking *client, int i, uint32_t dea
 {
     static uint8_t value[LARGE];
     char key[16];
-    struct kho_results *results = NULL;
+    struct kho_completion results;
     snprintf(key, sizeof key, "key-%d", i);
     value_fill(value, value_len(i), i);
     struct kho_item item = {
         .key = key, .key_len = strlen(key), .value = value, .value_len = value_len(i)};
-    int rc = kho_blocking_put(client, "real", &item, 1, deadline_ms, &results);
-    failure_check_status(rc, "kho_blocking_put");
-    if (rc != 0)
-        return;
-    failure_check_status(results->records[0].status, "a put");
-    if ((results->records[0].status == 0) != (results->records[0].outcome == KHO_APPLIED))
-        failure_violation("a put ended with %d and outcome %d", results->records[0].status,
-                          (int)results->records[0].outcome);
-    r->acked[i] |= results->records[0].outcome == KHO_APPLIED;
-    kho_results_free(results);
+    int status = kho_blocking_put(client, "real", &item, deadline_ms, &results);
+    bool applied = results.count == 1 && results.records[0].outcome == KHO_APPLIED;
+    failure_check_status(status, "a put");
+    if ((status == 0) != applied)
+        failure_violation("a put ended with %d, but was %sapplied", status, applied ? "" : "not ");
+    r->acked[i] |= applied;
+    kho_completions_release(&results, 1);
 }
 
 static void get(const struct real *r, struct kho_blocking *client, int i, uint32_t deadline_ms,
@@ -183,36 +180,35 @@ static void get(const struct real *r, struct kho_blocking *client, int i, uint32
 {
     static uint8_t value[LARGE];
     char key[16];
-    struct kho_results *results = NULL;
+    struct kho_completion results;
     snprintf(key, sizeof key, "key-%d", i);
     value_fill(value, value_len(i), i);
     struct kho_item item = {.key = key, .key_len = strlen(key)};
-    int rc = kho_blocking_get(client, "real", &item, 1, deadline_ms, &results);
-    failure_check_status(rc, "kho_blocking_get");
-    int status = rc != 0 ? rc : results->records[0].status;
+    int status = kho_blocking_get(client, "real", &item, deadline_ms, &results);
     failure_check_status(status, "a get");
     if (status == KHO_ENOTFOUND && r->acked[i])
         failure_violation("record %d was not found, although it was acknowledged", i);
     if (must && status != 0 && status != KHO_ENOTFOUND)
         failure_violation("record %d cannot be read after the failure ended: %d", i, status);
-    if (status == 0 && (results->records[0].value_len != value_len(i) ||
-                        memcmp(results->records[0].value, value, value_len(i)) != 0))
+    if (status == 0 && (results.records[0].value_len != value_len(i) ||
+                        memcmp(results.records[0].value, value, value_len(i)) != 0))
         failure_violation("record %d: wrong bytes", i);
-    if (rc == 0)
-        kho_results_free(results);
+    kho_completions_release(&results, 1);
 }
 
 static void use(struct real *r, uint32_t deadline_ms, bool must)
 {
     struct kho_blocking *client = NULL;
-    struct kho_options options;
-    struct kho_results *results = NULL;
+    struct kho_options *options = kho_options_create();
+    struct kho_completion results;
     struct kho_cursor from = {{0}};
-    kho_options_init(&options);
-    options.cluster = r->address;
-    options.deadline_ms = deadline_ms;
-    options.unavailable_after_ms = deadline_ms;
-    int rc = kho_blocking_open(&options, &client);
+    char deadline[16];
+    snprintf(deadline, sizeof deadline, "%u", deadline_ms);
+    kho_options_set(options, "cluster", r->address);
+    kho_options_set(options, "deadline_ms", deadline);
+    kho_options_set(options, "unavailable_after_ms", deadline);
+    int rc = kho_blocking_open(options, &client);
+    kho_options_destroy(options);
     failure_check_status(rc, "kho_blocking_open");
     if (rc != 0 && must)
         failure_violation("cannot open a client after the failure ended: %d", rc);
@@ -234,9 +230,8 @@ static void use(struct real *r, uint32_t deadline_ms, bool must)
     for (int i = 0; i < RECORDS && (must || r->acked[i]); i++)
         get(r, client, i, deadline_ms, must);
     rc = kho_blocking_list(client, "real", &from, 100, KHO_LIST_WITH_VALUES, deadline_ms, &results);
-    failure_check_status(rc, "a list");
-    if (rc == 0)
-        kho_results_free(results);
+    failure_check_status(rc < 0 ? rc : 0, "a list");
+    kho_completions_release(&results, 1);
     failure_check_status(kho_blocking_flush(client, deadline_ms), "a flush");
     kho_blocking_close(client);
 }

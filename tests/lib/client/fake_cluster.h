@@ -210,10 +210,9 @@ static void fake_run(struct fake_cluster *cluster, uint64_t ms, const struct fak
     }
 }
 
-static struct kho_options fake_options(struct fake_cluster *cluster)
+static struct client_options fake_options(struct fake_cluster *cluster)
 {
-    return (struct kho_options){
-        .struct_size = sizeof(struct kho_options),
+    return (struct client_options){
         .cluster = "node-a:7000,node-b:7001,node-c:7002",
         .heap = {.allocate = fake_allocate, .release = fake_release, .arg = cluster},
     };
@@ -240,7 +239,7 @@ static struct fake_cluster *fake_create(void)
 static inline struct fake_cluster *fake_open(void)
 {
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
     return cluster;
 }

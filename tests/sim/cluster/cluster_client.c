@@ -119,10 +119,9 @@ void sim_client_etcd_reported(void *owner, uint32_t index, struct etcd_op *op,
 void sim_client_start(struct sim_client *sim_client)
 {
     struct cluster *cluster = sim_client->cluster;
-    struct kho_options options;
+    struct client_options options;
     KHO_ASSERT(sim_client->client == NULL);
     memset(&options, 0, sizeof options);
-    options.struct_size = sizeof options;
     options.cluster = cluster->seeds;
     options.deadline_ms = cluster->options.deadline_ms;
     options.unavailable_after_ms = 2000;

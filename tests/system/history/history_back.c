@@ -114,29 +114,31 @@ static int list_all(struct caller *caller, struct keys *keys, uint64_t *ret_list
     uint64_t begun = call_clock_ns();
     int tries = 0;
     for (int done = 0; !done;) {
-        struct kho_results *results;
+        struct kho_completion results;
         int error = kho_blocking_list(caller->client, caller->collection, &cursor, PAGE,
                                       KHO_LIST_WITH_VALUES, DEADLINE_MS, &results);
-        if (error != 0) {
+        if (error < 0) {
+            kho_completions_release(&results, 1);
             if (++tries > TRIES)
                 return error;
             call_sleep_ms(RETRY_MS);
             continue;
         }
-        for (size_t i = 0; i < results->count; i++) {
-            const struct kho_result *r = &results->records[i];
+        for (size_t i = 0; i < results.count; i++) {
+            const struct kho_result *r = &results.records[i];
             if (r->status != 0 || r->key_len > HISTORY_KEY_MAX) {
-                kho_results_free(results);
-                return r->status != 0 ? KHO_EDAMAGED : KHO_EKEYSIZE;
+                error = r->status != 0 ? KHO_EDAMAGED : KHO_EKEYSIZE;
+                kho_completions_release(&results, 1);
+                return error;
             }
             keys_add(keys, r->key, r->key_len); /* the key is new if its append never returned it */
             keys_find(keys, r->key, r->key_len)->listed++;
             call_record_listed(caller, begun, r->key, r->key_len, r);
             (*ret_listed)++;
         }
-        cursor = results->next;
-        done = results->done;
-        kho_results_free(results);
+        cursor = results.next;
+        done = results.done;
+        kho_completions_release(&results, 1);
     }
     for (size_t i = 0; i < keys->count; i++)
         if (keys->keys[i].listed == 0)
@@ -170,19 +172,17 @@ static int run(struct caller *caller, struct keys *keys)
 
 int main(int argc, char **argv)
 {
-    struct kho_options options;
     struct keys keys = {0};
     _Atomic uint64_t next_op = 1, next_value = 1;
     struct caller caller = {.next_op = &next_op,
                             .next_value = &next_value,
                             .deadline_ms = DEADLINE_MS,
                             .value_max = 20000};
-    const char *out = NULL;
+    const char *cluster = NULL, *out = NULL;
     int i = 1;
-    kho_options_init(&options);
     for (; i + 1 < argc && strncmp(argv[i], "--", 2) == 0; i += 2) {
         if (strcmp(argv[i], "--cluster") == 0)
-            options.cluster = argv[i + 1];
+            cluster = argv[i + 1];
         else if (strcmp(argv[i], "--collection") == 0)
             caller.collection = argv[i + 1];
         else if (strcmp(argv[i], "--out") == 0)
@@ -192,7 +192,7 @@ int main(int argc, char **argv)
         else if (strcmp(argv[i], "--value-max") == 0)
             caller.value_max = strtoul(argv[i + 1], NULL, 10);
     }
-    if (options.cluster == NULL || caller.collection == NULL || out == NULL || i == argc) {
+    if (cluster == NULL || caller.collection == NULL || out == NULL || i == argc) {
         fprintf(stderr,
                 "usage: %s --cluster HOST:PORT,… --collection NAME --out FILE --number N "
                 "[--value-max BYTES] HISTORY…\n",
@@ -209,8 +209,11 @@ int main(int argc, char **argv)
         free(lines);
     }
     caller.file = history_file_create(out);
+    struct kho_options *options = kho_options_create();
+    kho_options_set(options, "cluster", cluster);
     int code = 1,
-        error = caller.file < 0 ? caller.file : kho_blocking_open(&options, &caller.client);
+        error = caller.file < 0 ? caller.file : kho_blocking_open(options, &caller.client);
+    kho_options_destroy(options);
     if (error != 0) {
         fprintf(stderr, "%s: %s\n", argv[0], kho_strerror(error));
     } else {

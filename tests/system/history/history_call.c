@@ -227,16 +227,15 @@ static void call_refused(struct caller *caller, const struct call *call, int err
 
 /* --- Calls ------------------------------------------------------------------------------------ */
 
+/* Returns 0 if the call has results, or the error with which it failed as a whole. */
 static int call_execute(struct caller *caller, const struct call *call,
-                        struct kho_results **results)
+                        struct kho_completion *ret_results)
 {
-    typedef int (*verb_call)(struct kho_blocking *, const char *, const struct kho_item *, size_t,
-                             uint32_t, struct kho_results **);
-    static const verb_call verbs[] = {[HISTORY_PUT] = kho_blocking_put,
-                                      [HISTORY_DEL] = kho_blocking_del,
-                                      [HISTORY_APPEND] = kho_blocking_append,
-                                      [HISTORY_GET] = kho_blocking_get,
-                                      [HISTORY_STAT] = kho_blocking_stat};
+    static const enum kho_operation operations[] = {[HISTORY_PUT] = KHO_OP_PUT,
+                                                    [HISTORY_DEL] = KHO_OP_DEL,
+                                                    [HISTORY_APPEND] = KHO_OP_APPEND,
+                                                    [HISTORY_GET] = KHO_OP_GET,
+                                                    [HISTORY_STAT] = KHO_OP_STAT};
     struct kho_item items[CALL_ITEMS_MAX];
     memset(items, 0, sizeof items);
     for (size_t i = 0; i < call->count; i++) {
@@ -247,39 +246,40 @@ static int call_execute(struct caller *caller, const struct call *call,
                                      .value_len = item->value != NULL ? item->value_len : 0,
                                      .token = item->retry ? &item->token : NULL};
     }
-    return verbs[call->verb](caller->client, caller->collection, items, call->count,
-                             caller->deadline_ms, results);
+    int failed = kho_blocking_batch(caller->client, operations[call->verb], caller->collection,
+                                    items, call->count, caller->deadline_ms, ret_results);
+    return failed < 0 ? failed : 0;
 }
 
 /* Makes one attempt and records its results. Returns false if the whole call was refused. */
 static bool attempt(struct caller *caller, struct call *call)
 {
     struct history_line lines[CALL_ITEMS_MAX];
-    struct kho_results *results = NULL;
+    struct kho_completion results;
     uint64_t begun = call_clock_ns();
     int error = call_execute(caller, call, &results);
     uint64_t ended = call_clock_ns();
     double seconds = (double)(ended - begun) / 1e9;
     caller->tally.calls++;
     caller->tally.slowest = seconds > caller->tally.slowest ? seconds : caller->tally.slowest;
-    if (error == 0 && results->count != call->count) {
+    if (error == 0 && results.count != call->count) {
         report_failure(caller, &call->items[0],
                        "the number of results differs from the number of items", 0);
         error = KHO_EINTERNAL;
     }
     if (error != 0) {
         call_refused(caller, call, error);
-        kho_results_free(results);
+        kho_completions_release(&results, 1);
         return false;
     }
     for (size_t i = 0; i < call->count; i++) {
         lines[i] = history_line_for(caller, call->verb, &call->items[i], ended);
         if (is_read(call->verb))
-            record_read(caller, &lines[i], &call->items[i], &results->records[i]);
+            record_read(caller, &lines[i], &call->items[i], &results.records[i]);
         else
-            record_write(caller, &lines[i], &call->items[i], &results->records[i]);
+            record_write(caller, &lines[i], &call->items[i], &results.records[i]);
     }
-    kho_results_free(results);
+    kho_completions_release(&results, 1);
     history_file_append(caller->file, lines, call->count);
     return true;
 }

@@ -33,7 +33,7 @@ enum {
 static const uint64_t HOT_NS = 2000000000u;
 
 struct load {
-    struct kho_options options;
+    struct kho_options *options;
     const char *collection, *out;
     uint64_t number, seconds, operations, clients, threads, rate, hot, base_ns, value_max, seed;
     uint64_t patient; /* if 1, no call gets a shortened deadline */
@@ -187,7 +187,7 @@ static int run(struct load *load)
         return 1;
     }
     for (size_t i = 0; i < load->clients; i++) {
-        int error = kho_blocking_open(&load->options, &clients[i]);
+        int error = kho_blocking_open(load->options, &clients[i]);
         if (error != 0) {
             fprintf(stderr, "history_load: cannot connect to the cluster: %s\n",
                     kho_strerror(error));
@@ -279,15 +279,19 @@ int main(int argc, char **argv)
         fprintf(stderr, "history_load: --cluster, --collection, --out and --number are required\n");
         return 2;
     }
-    kho_options_init(&load.options);
-    load.options.cluster = cluster;
-    load.options.etcd = getenv("KHO_ETCD"); /* if set, the clients watch the map in etcd */
-    load.options.deadline_ms = (uint32_t)deadline_ms;
+    char deadline[16];
+    snprintf(deadline, sizeof deadline, "%u", (unsigned)deadline_ms);
+    load.options = kho_options_create();
+    kho_options_set(load.options, "cluster", cluster);
+    kho_options_set(load.options, "etcd", getenv("KHO_ETCD")); /* if set, the clients watch etcd */
+    kho_options_set(load.options, "deadline_ms", deadline);
     load.next_op = 1;
     load.next_value = load.number << 40 | 1;
     struct sigaction action = {.sa_handler = stop};
     sigaction(SIGTERM, &action, NULL);
     sigaction(SIGINT, &action, NULL);
     prctl(PR_SET_PDEATHSIG, SIGTERM); /* stop the load if the test is killed */
-    return run(&load);
+    int code = run(&load);
+    kho_options_destroy(load.options);
+    return code;
 }

@@ -12,7 +12,7 @@
 #include <kho/kho.h>
 #include <uv.h>
 
-enum { DEADLINE_MS = 200000 };
+#define DEADLINE_MS "200000"
 
 struct member {
     struct kho *client;
@@ -67,22 +67,22 @@ int main(int argc, char **argv)
     struct member *members = calloc(count, sizeof *members);
     uint8_t *value = malloc(bytes);
     uv_loop_t *loop = uv_default_loop();
-    struct kho_options options;
+    struct kho_options *options = kho_options_create();
     if (members == NULL || value == NULL || uv_random(NULL, NULL, value, bytes, 0, NULL) != 0)
         abort();
     collection = argv[2];
-    kho_options_init(&options);
-    options.cluster = argv[1];
-    options.deadline_ms = DEADLINE_MS;
+    kho_options_set(options, "cluster", argv[1]);
+    kho_options_set(options, "deadline_ms", DEADLINE_MS);
     for (running = 0; running < count; running++) {
         struct member *member = &members[running];
         int len = snprintf(member->key, sizeof member->key, "crowd-%zu", running);
         member->item = (struct kho_item){
             .key = member->key, .key_len = (size_t)len, .value = value, .value_len = bytes};
-        if (kho_open(loop, &options, ignore, NULL, &member->client) != 0 ||
+        if (kho_open(loop, options, ignore, NULL, &member->client) != 0 ||
             kho_put(member->client, collection, &member->item, 1, 0, on_put, member, NULL) != 0)
             abort();
     }
+    kho_options_destroy(options);
     while (running > 0)
         uv_run(loop, UV_RUN_ONCE);
     printf("%zu failures\n", failures);

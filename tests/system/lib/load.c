@@ -112,7 +112,7 @@ static void batch_draw(struct worker *w, struct batch *batch)
 
 static void put(struct worker *w, struct batch *batch)
 {
-    struct kho_results *results;
+    struct kho_completion results;
     for (size_t i = 0; i < batch->count; i++) {
         int key = batch->keys[i];
         uint32_t generation = w->known[key].generation + 1;
@@ -124,35 +124,34 @@ static void put(struct worker *w, struct batch *batch)
         batch->items[i].value = value;
         batch->items[i].value_len = len;
     }
-    int error = kho_blocking_put(w->client, w->collection, batch->items, batch->count, 0, &results);
-    if (error != 0)
+    int error = kho_blocking_batch(w->client, KHO_OP_PUT, w->collection, batch->items, batch->count,
+                                   0, &results);
+    if (error < 0)
         report_failure(w, "put", batch->names[0], error);
     for (size_t i = 0; i < batch->count; i++) {
         struct known *known = &w->known[batch->keys[i]];
         known->generation++;
         known->exists = true;
-        if (error == 0 && results->records[i].status != 0)
-            report_failure(w, "put", batch->names[i], results->records[i].status);
+        if (error > 0 && results.records[i].status != 0)
+            report_failure(w, "put", batch->names[i], results.records[i].status);
         free((void *)batch->items[i].value);
     }
-    if (error == 0)
-        kho_results_free(results);
+    kho_completions_release(&results, 1);
 }
 
 static void del(struct worker *w, struct batch *batch)
 {
-    struct kho_results *results;
-    int error = kho_blocking_del(w->client, w->collection, batch->items, batch->count, 0, &results);
-    if (error != 0) {
+    struct kho_completion results;
+    int error = kho_blocking_batch(w->client, KHO_OP_DEL, w->collection, batch->items, batch->count,
+                                   0, &results);
+    if (error < 0)
         report_failure(w, "del", batch->names[0], error);
-        return;
-    }
-    for (size_t i = 0; i < batch->count; i++) {
+    for (size_t i = 0; i < results.count; i++) {
         w->known[batch->keys[i]].exists = false;
-        if (results->records[i].status != 0)
-            report_failure(w, "del", batch->names[i], results->records[i].status);
+        if (results.records[i].status != 0)
+            report_failure(w, "del", batch->names[i], results.records[i].status);
     }
-    kho_results_free(results);
+    kho_completions_release(&results, 1);
 }
 
 static void check_result(struct worker *w, const struct batch *batch, size_t i,
@@ -177,64 +176,53 @@ static void check_result(struct worker *w, const struct batch *batch, size_t i,
 
 static void read_batch(struct worker *w, struct batch *batch, bool with_value)
 {
-    struct kho_results *results;
-    int error = (with_value ? kho_blocking_get : kho_blocking_stat)(
-        w->client, w->collection, batch->items, batch->count, 0, &results);
-    if (error != 0) {
+    struct kho_completion results;
+    int error = kho_blocking_batch(w->client, with_value ? KHO_OP_GET : KHO_OP_STAT, w->collection,
+                                   batch->items, batch->count, 0, &results);
+    if (error < 0)
         report_failure(w, with_value ? "get" : "stat", batch->names[0], error);
-        return;
-    }
-    for (size_t i = 0; i < batch->count; i++)
-        check_result(w, batch, i, &results->records[i], with_value);
-    kho_results_free(results);
+    for (size_t i = 0; i < results.count; i++)
+        check_result(w, batch, i, &results.records[i], with_value);
+    kho_completions_release(&results, 1);
 }
 
 static void append(struct worker *w)
 {
-    struct kho_results *stored = NULL, *read;
+    struct kho_completion stored;
     struct kho_item item = {.value = "an event", .value_len = 8};
-    int error = kho_blocking_append(w->client, w->collection, &item, 1, 0, &stored);
-    if (error != 0 || stored->records[0].status != 0) {
-        report_failure(w, "append", "", error != 0 ? error : stored->records[0].status);
+    int error = kho_blocking_append(w->client, w->collection, &item, 0, &stored);
+    if (error != 0) {
+        report_failure(w, "append", "", error);
     } else {
-        struct kho_item key = {.key = stored->records[0].key,
-                               .key_len = stored->records[0].key_len};
-        error = kho_blocking_get(w->client, w->collection, &key, 1, 0, &read);
-        if (error != 0 || read->records[0].status != 0)
-            report_failure(w, "get", "the appended record",
-                           error != 0 ? error : read->records[0].status);
-        if (error == 0)
-            kho_results_free(read);
+        struct kho_item key = {.key = stored.records[0].key, .key_len = stored.records[0].key_len};
+        error = kho_blocking_get(w->client, w->collection, &key, 0, NULL);
+        if (error != 0)
+            report_failure(w, "get", "the appended record", error);
     }
-    kho_results_free(stored);
+    kho_completions_release(&stored, 1);
 }
 
-enum { SCAN_ENOUGH = 1 };
-
-static int on_scanned(const struct kho_result *results, size_t count, void *arg)
-{
-    size_t *left = arg;
-    *left -= count < *left ? count : *left;
-    return results[0].status != 0 ? results[0].status : *left == 0 ? SCAN_ENOUGH : 0;
-}
-
-/* Scans the collection. Threads with an even number stop the scan early. */
+/* Scans the collection. Threads with an even number stop after the first page. */
 static void scan(struct worker *w)
 {
-    size_t left = w->number % 2 == 0 ? 1 : SIZE_MAX;
-    int status = kho_blocking_scan(w->client, w->collection, 0, 0, on_scanned, &left);
-    if (status != (left == 0 ? SCAN_ENOUGH : 0))
-        report_failure(w, "scan", "", status);
+    struct kho_blocking_scan *pages = NULL;
+    int status = kho_blocking_scan_open(w->client, w->collection, 0, &pages);
+    for (bool done = false; status == 0 && !done;) {
+        struct kho_completion page;
+        status = kho_blocking_scan_next(pages, 0, &page);
+        done = page.done || w->number % 2 == 0;
+        kho_completions_release(&page, 1);
+    }
+    kho_blocking_scan_close(pages);
+    if (status != 0)
+        report_failure(w, "scan", "", status < 0 ? status : KHO_EDAMAGED);
 }
 
 static void list(struct worker *w)
 {
-    struct kho_results *results;
-    int error = kho_blocking_list(w->client, w->collection, NULL, 50, 0, 0, &results);
-    if (error != 0)
-        report_failure(w, "list", "", error);
-    else
-        kho_results_free(results);
+    int status = kho_blocking_list(w->client, w->collection, NULL, 50, 0, 0, NULL);
+    if (status < 0)
+        report_failure(w, "list", "", status);
 }
 
 static void *worker_main(void *arg)
@@ -276,27 +264,28 @@ int main(int argc, char **argv)
 {
     static struct worker workers[THREADS_MAX];
     pthread_t threads[THREADS_MAX];
-    struct kho_options options;
     struct kho_blocking *client;
-    const char *collection = NULL;
+    const char *cluster = NULL, *collection = NULL;
     double slowest = 0;
     int count = 4;
-    kho_options_init(&options);
     for (int i = 1; i + 1 < argc; i += 2) {
         if (strcmp(argv[i], "--cluster") == 0)
-            options.cluster = argv[i + 1];
+            cluster = argv[i + 1];
         else if (strcmp(argv[i], "--collection") == 0)
             collection = argv[i + 1];
         else if (strcmp(argv[i], "--threads") == 0)
             count = atoi(argv[i + 1]);
     }
-    if (options.cluster == NULL || collection == NULL || count < 1 || count > THREADS_MAX) {
+    if (cluster == NULL || collection == NULL || count < 1 || count > THREADS_MAX) {
         fprintf(stderr, "usage: %s --cluster HOST:PORT,… --collection NAME [--threads N]\n",
                 argv[0]);
         return 2;
     }
     signal(SIGTERM, on_term);
-    int error = kho_blocking_open(&options, &client);
+    struct kho_options *options = kho_options_create();
+    kho_options_set(options, "cluster", cluster);
+    int error = kho_blocking_open(options, &client);
+    kho_options_destroy(options);
     if (error != 0) {
         fprintf(stderr, "system_load: cannot connect to the cluster: %s\n", kho_strerror(error));
         return 1;

@@ -14,7 +14,7 @@
 #include <proto/key.h>
 #include <proto/map.h>
 
-enum { DEADLINE_MS = 30000, FLUSH_MS = 1000, KEY_MAX = 64 };
+enum { FLUSH_MS = 1000, KEY_MAX = 64 };
 
 static struct kho_item items[KHO_PARTITIONS_MAX];
 
@@ -70,22 +70,21 @@ int main(int argc, char **argv)
     map_collection(&map, (uint32_t)index, &collection);
     choose_keys(&map, collection.id, argv[5]);
 
-    struct kho_options options;
+    struct kho_options *options = kho_options_create();
     struct kho_blocking *client = NULL;
-    struct kho_results *results = NULL;
-    kho_options_init(&options);
-    options.cluster = argv[1];
-    options.deadline_ms = DEADLINE_MS;
-    require(kho_blocking_open(&options, &client), "connect");
-    if (strcmp(argv[4], "put") == 0) {
+    struct kho_completion results;
+    kho_options_set(options, "cluster", argv[1]);
+    kho_options_set(options, "deadline_ms", "30000");
+    require(kho_blocking_open(options, &client), "connect");
+    kho_options_destroy(options);
+    enum kho_operation operation = strcmp(argv[4], "put") == 0 ? KHO_OP_PUT : KHO_OP_GET;
+    if (operation == KHO_OP_PUT)
         read_values(map.partitions);
-        require(kho_blocking_put(client, argv[3], items, map.partitions, 0, &results), "put");
-    } else {
-        require(kho_blocking_get(client, argv[3], items, map.partitions, 0, &results), "get");
-    }
+    int status = kho_blocking_batch(client, operation, argv[3], items, map.partitions, 0, &results);
+    require(status < 0 ? status : 0, argv[4]);
     putchar('[');
-    for (size_t i = 0, failed = 0; i < results->count; i++)
-        if (results->records[i].status != 0)
+    for (size_t i = 0, failed = 0; i < results.count; i++)
+        if (results.records[i].status != 0)
             printf("%s%zu", failed++ > 0 ? "," : "", i);
     puts("]");
     fflush(stdout);

@@ -18,7 +18,7 @@ static void test_close_drains(void **state)
     assert_int_equal(client_records(cluster->client, CLIENT_GET, "people", &item, 1, 0, NULL,
                                     cluster->now, &call),
                      KHO_ECLOSED);
-    assert_int_equal(client_opened(cluster->client, NULL, cluster->now, &call), KHO_ECLOSED);
+    assert_int_equal(client_opened(cluster->client, 0, NULL, cluster->now, &call), KHO_ECLOSED);
     fake_run(cluster, 2000, &closed);
     assert_int_equal(put.first.status, 0);
     assert_false(closed.completed);
@@ -134,7 +134,7 @@ static void test_again_from_the_callback(void **state)
 static void run_with_failing_allocation(uint64_t fail_at, bool on, bool *ret_over)
 {
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     static const enum client_verb verbs[] = {CLIENT_PUT, CLIENT_GET,    CLIENT_DEL,
                                              CLIENT_GET, CLIENT_APPEND, CLIENT_STAT};
     static char big[400000], text[400000];

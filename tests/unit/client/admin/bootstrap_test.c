@@ -130,7 +130,7 @@ static void run_ops(struct fixture *s)
 
 static void submit(struct fixture *s, const struct kho_cluster_plan *plan)
 {
-    struct kho_options options = {.struct_size = sizeof options};
+    struct client_options options = {0};
     assert_int_equal(client_create_unseeded(&options, 42, s->now, &s->client), 0);
     assert_int_equal(client_cluster_init(s->client, plan, 3000, NULL, s->now, NULL), 0);
     client_tick(s->client, s->now);

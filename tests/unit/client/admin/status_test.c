@@ -12,7 +12,7 @@ static void test_shards_combined(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     struct fake_done done = {0};
     cluster->shards = 2;
     for (int i = 0; i < FAKE_NODES; i++) {

@@ -61,13 +61,14 @@ static void heap_release(void *memory, void *arg)
     free(memory);
 }
 
-static struct kho_options options_of(const char *cluster, uint32_t deadline_ms)
+static struct kho_options *options_of(const char *cluster, uint32_t deadline_ms)
 {
-    struct kho_options options;
-    kho_options_init(&options);
-    options.cluster = cluster;
-    options.deadline_ms = deadline_ms;
-    options.heap = (struct kho_heap){heap_allocate, heap_release, &heap_count};
+    struct kho_options *options = kho_options_create();
+    char deadline[16];
+    snprintf(deadline, sizeof deadline, "%u", deadline_ms);
+    kho_options_set(options, "cluster", cluster);
+    kho_options_set(options, "deadline_ms", deadline);
+    kho_options_set_heap(options, &(struct kho_heap){heap_allocate, heap_release, &heap_count});
     return options;
 }
 
@@ -102,24 +103,21 @@ static void options_refused(void **state)
     (void)state;
     assert_int_equal(uv_loop_init(&loop), 0);
     for (size_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
-        struct kho_options options = options_of(wrong[i], 100);
-        assert_int_equal(kho_open(&loop, &options, NULL, NULL, &client), -EINVAL);
-        assert_int_equal(kho_blocking_open(&options, &blocking), -EINVAL);
+        struct kho_options *options = options_of(wrong[i], 100);
+        assert_int_equal(kho_open(&loop, options, NULL, NULL, &client), -EINVAL);
+        assert_int_equal(kho_blocking_open(options, &blocking), -EINVAL);
+        kho_options_destroy(options);
     }
-    struct kho_options options = options_of(NULL, 100);
-    assert_int_equal(kho_open(&loop, &options, NULL, NULL, &client), -EINVAL);
-    options = options_of(nowhere, 100);
-    options.heap.release = NULL;
-    assert_int_equal(kho_open(&loop, &options, NULL, NULL, &client), -EINVAL);
-    options = options_of(nowhere, 100);
-    options.struct_size = 0;
-    assert_int_equal(kho_open(&loop, &options, NULL, NULL, &client), -EINVAL);
+    struct kho_options *options = options_of(NULL, 100);
+    assert_int_equal(kho_open(&loop, options, NULL, NULL, &client), -EINVAL);
+    kho_options_destroy(options);
     assert_null(client);
     assert_null(blocking);
     /* A shorter struct, from a program built with an older header, is accepted. A size of 0 is
      * not. */
     options = options_of(nowhere, 100);
-    assert_int_equal(kho_open(&loop, &options, NULL, NULL, &client), 0);
+    assert_int_equal(kho_open(&loop, options, NULL, NULL, &client), 0);
+    kho_options_destroy(options);
     struct kho_repair_options repair = {.struct_size = 0};
     assert_int_equal(kho_repair(client, &repair, NULL, NULL, NULL), -EINVAL);
     repair.struct_size = offsetof(struct kho_repair_options, settle_ms);
@@ -181,12 +179,13 @@ static const struct kho_item item = {.key = "key", .key_len = 3, .value = "value
 
 static struct kho *open_nowhere(uv_loop_t *loop, uint32_t deadline_ms)
 {
-    struct kho_options options = options_of(nowhere, deadline_ms);
+    struct kho_options *options = options_of(nowhere, deadline_ms);
     struct kho *client = NULL;
     memset(&seen, 0, sizeof seen);
     assert_int_equal(uv_loop_init(loop), 0);
     seen.inside = true;
-    assert_int_equal(kho_open(loop, &options, on_opened, NULL, &client), 0);
+    assert_int_equal(kho_open(loop, options, on_opened, NULL, &client), 0);
+    kho_options_destroy(options);
     seen.inside = false;
     return client;
 }
@@ -332,10 +331,11 @@ static void init_fails(void **state)
 
 static void *open_blocking(void *arg)
 {
-    struct kho_options options = options_of(nowhere, 200);
+    struct kho_options *options = options_of(nowhere, 200);
     struct kho_blocking *client = NULL;
-    int error = kho_blocking_open(&options, &client);
+    int error = kho_blocking_open(options, &client);
     (void)arg;
+    kho_options_destroy(options);
     return error < 0 && client == NULL ? NULL : &heap_count;
 }
 
@@ -356,7 +356,6 @@ static void blocking_open_fails(void **state)
     assert_in_range((uv_hrtime() - began) / 1000000, 0, 5000);
     assert_int_equal(heap_count, 0);
     kho_blocking_close(NULL);
-    kho_results_free(NULL);
 }
 
 int main(void)

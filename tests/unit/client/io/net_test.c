@@ -220,14 +220,14 @@ __attribute__((visibility("default"))) int getaddrinfo(const char *name, const c
 
 static int setup(void **state)
 {
-    struct kho_options given = {.struct_size = sizeof given, .cluster = ""}, options;
+    struct client_options options;
     (void)state;
     memset(&core, 0, sizeof core);
     core.in_order = true;
     core.deadline_ns = UINT64_MAX;
     for (size_t i = 0; i < CHUNK; i++)
         chunk[i] = (char)(i % 251);
-    assert_int_equal(options_copy(&given, &options), 0);
+    options_defaults(&options);
     assert_int_equal(uv_loop_init(&loop), 0);
     assert_int_equal(net_init(&net, &loop, &options.heap, &script, NULL), 0);
     net_start(&net);

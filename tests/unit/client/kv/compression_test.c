@@ -175,7 +175,7 @@ static void test_uncompressed(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     text_fill(300000);
     fake_random_bytes(big, 300000, 4);
     options.compress_min = 100;
@@ -234,7 +234,7 @@ static void test_write_back(void **state)
     for (size_t l = 0; l < KHO_COUNT_OF(lens); l++)
         for (int stat = 0; stat < 2; stat++) {
             struct fake_cluster *cluster = fake_open();
-            struct kho_options options = fake_options(cluster);
+            struct client_options options = fake_options(cluster);
             put(cluster, "k", text, lens[l]);
             struct fake_record *record = fake_find(&cluster->nodes[0], 1, "k", 1);
             record->version.counter++;

@@ -9,7 +9,7 @@
 static struct fake_cluster *open_with(uint32_t hedge_ms)
 {
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     options.hedge_ms = hedge_ms;
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
     return cluster;
@@ -74,7 +74,7 @@ static void test_near(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     char zone[33] = "zone-b";
     options.hedge_ms = 500;
     options.zone = zone;

@@ -290,7 +290,7 @@ static void test_other_replicas(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     static struct bulk people, events;
     kho_call_id call;
     cluster->two_replicas = true;

@@ -120,7 +120,7 @@ static void test_submission_errors(void **state)
     fake_run(cluster, 5000, &done);
     assert_int_equal(done.first.status, KHO_ENOCOLLECTION);
     assert_int_equal(done.first.outcome, KHO_NOT_APPLIED);
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     struct client *other = NULL;
     static const char *const bad[] = {"",       "[::1",       "host:",    ":7000",
                                       "host:0", "host:65536", "host:70x", ","};
@@ -202,7 +202,7 @@ static void test_large_call_is_retained(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     struct fake_done flush = {0};
     kho_call_id call;
     char value[300];
@@ -226,7 +226,7 @@ static void test_capacity_for_refused_call(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     struct fake_done small, capacity = {0};
     kho_call_id call;
     static const char large[900];
@@ -260,7 +260,7 @@ static void test_retained_values_are_bounded(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     char key[16], value[200];
     options.retained_bytes_max = 1000;
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
@@ -291,7 +291,7 @@ static void test_batches_and_capacity(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     options.inflight_bytes_max = 20000;
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
     static struct kho_item items[300];

@@ -108,7 +108,7 @@ static bool etcd_run_ops(struct fake_cluster *cluster)
 static struct fake_cluster *etcd_open(bool kept)
 {
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     etcd = (struct fake_etcd){.id = ETCD_ID, .now = 1};
     if (kept) {
         cluster->etcd_id = ETCD_ID;

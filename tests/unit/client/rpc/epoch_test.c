@@ -123,7 +123,7 @@ static void test_newest_map_wanted(void **state)
 static void map_too_early(uint16_t shards)
 {
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     struct fake_done young;
     options.cluster = "node-a:7000";
     cluster->shards = shards;
@@ -201,13 +201,13 @@ static void test_no_cluster(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     struct fake_done opened = {0}, put, get;
     kho_call_id call;
     for (int i = 0; i < FAKE_NODES; i++)
         cluster->nodes[i].down = true;
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
-    assert_int_equal(client_opened(cluster->client, &opened, cluster->now, &call), 0);
+    assert_int_equal(client_opened(cluster->client, 0, &opened, cluster->now, &call), 0);
     fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 0, &put);
     fake_submit(cluster, CLIENT_GET, "people", "k", NULL, NULL, 500, &get);
     fake_run(cluster, 1000, NULL);
@@ -223,11 +223,11 @@ static void test_no_cluster(void **state)
         cluster->nodes[i].map = NULL;
     }
     opened.completed = false;
-    assert_int_equal(client_opened(cluster->client, &opened, cluster->now, &call), 0);
+    assert_int_equal(client_opened(cluster->client, 0, &opened, cluster->now, &call), 0);
     fake_run(cluster, 30000, &opened);
     assert_int_equal(opened.done.status, KHO_ENOMAP);
     opened.completed = false;
-    assert_int_equal(client_opened(cluster->client, &opened, cluster->now, &call), 0);
+    assert_int_equal(client_opened(cluster->client, 0, &opened, cluster->now, &call), 0);
     fake_node_map(cluster, 2, 1);
     fake_run(cluster, 5000, &opened);
     fake_assert_succeeded(&opened);
@@ -240,7 +240,7 @@ static void test_named_cluster(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     struct map map;
     struct fake_done opened = {0}, put;
     struct fake_node *node = &cluster->nodes[0];
@@ -252,7 +252,7 @@ static void test_named_cluster(void **state)
     options.cluster_id = id;
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);
     id[0] ^= 1; /* the client has its own copy */
-    assert_int_equal(client_opened(cluster->client, &opened, cluster->now, &call), 0);
+    assert_int_equal(client_opened(cluster->client, 0, &opened, cluster->now, &call), 0);
     fake_submit(cluster, CLIENT_PUT, "people", "k", "v", NULL, 0, &put);
     fake_run(cluster, 30000, &opened);
     assert_int_equal(opened.done.status, KHO_ECLUSTER);

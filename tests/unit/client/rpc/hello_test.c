@@ -148,7 +148,7 @@ static void test_lying_seeds(void **state)
     (void)state;
     for (enum lie lie = TRUTH; lie <= BAD_CHECKSUM; lie++) {
         struct fake_cluster *cluster = fake_create();
-        struct kho_options options = fake_options(cluster);
+        struct client_options options = fake_options(cluster);
         struct fake_done get;
         struct map map;
         assert_int_equal(map_decode(cluster->nodes[0].map, cluster->nodes[0].map_len, &map), 0);
@@ -249,7 +249,7 @@ static void test_many_shards(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     char key[8];
     cluster->shards = FAKE_PARTITIONS;
     for (int i = 0; i < FAKE_NODES; i++)

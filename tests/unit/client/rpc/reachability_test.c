@@ -145,7 +145,7 @@ static void test_seeds_are_queried_again(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     options.cluster = "seed:7100";
     cluster->nodes[0].port = 7100;
     assert_int_equal(client_create(&options, 42, cluster->now, &cluster->client), 0);

@@ -250,7 +250,7 @@ static void test_no_memory(void **state)
 {
     (void)state;
     struct fake_cluster *cluster = fake_create();
-    struct kho_options options = fake_options(cluster);
+    struct client_options options = fake_options(cluster);
     struct tracked tracked = {.request = {.type = WIRE_STATUS, .deadline_ns = CLIENT_NEVER}};
     cluster->shards = 2;
     for (int i = 0; i < FAKE_NODES; i++)

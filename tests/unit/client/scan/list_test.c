@@ -128,7 +128,7 @@ static void test_without_a_map(void **state)
     } cases[] = {{false, KHO_EDEADLINE}, {true, -ECONNREFUSED}};
     for (size_t i = 0; i < KHO_COUNT_OF(cases); i++) {
         struct fake_cluster *cluster = fake_create();
-        struct kho_options options = fake_options(cluster);
+        struct client_options options = fake_options(cluster);
         struct page page = {0}, cancelled = {0}, late = {.value = "v"};
         kho_call_id call;
         for (int node = 0; node < FAKE_NODES; node++) {
@@ -388,7 +388,7 @@ static void test_ranges(void **state)
     (void)state;
     for (int two_replicas = 0; two_replicas < 2; two_replicas++) {
         struct fake_cluster *cluster = fake_create();
-        struct kho_options options = fake_options(cluster);
+        struct client_options options = fake_options(cluster);
         struct page page = {.value = "v"};
         cluster->shards = two_replicas ? 1 : 2;
         cluster->two_replicas = two_replicas != 0;

@@ -1,0 +1,96 @@
+/* options.h: the options of a client.
+ *
+ * Options are named strings on an opaque object. A new option therefore changes neither the ABI nor
+ * any binding. Numbers are decimal. A size may have a unit, as in "64M" (powers of 1,024).
+ *
+ * cluster (required)
+ *     The seed addresses, "HOST:PORT,HOST:PORT". One reachable seed is enough.
+ * cluster_id
+ *     The expected cluster id, as 32 hexadecimal digits. The client rejects a seed of another
+ *     cluster with KHO_ECLUSTER, so a reassigned address cannot make a service use the wrong
+ *     cluster. By default, the client uses the cluster of the first seed that responds.
+ * deadline_ms (1 to 86,400,000; default 10,000)
+ *     The deadline of calls whose own deadline is 0.
+ * unavailable_after_ms (1 to 86,400,000; default 2,000)
+ *     Calls fail with KHO_EUNAVAILABLE if a majority of the replicas has not responded for this
+ *     long and fresh connection attempts have failed. A busy node counts as responding.
+ * hedge_ms (1 to 86,400,000, or "off"; default 50)
+ *     A read first queries only a quorum of the replicas. If a request takes longer than the recent
+ *     99th percentile (at least 1 ms), the client hedges: it also sends the request to another
+ *     replica. At most 5 % of the reads are hedged in this way. hedge_ms is the delay that applies
+ *     until the client has measured the latency. If a node is silent for hedge_ms, all reads that
+ *     wait for it are hedged. With "off", reads query all replicas from the start.
+ * inflight_bytes_max (a size; default 64M)
+ *     The limit on the bytes of keys and values in calls that are in flight. Values that are read
+ *     do not count, so a batch of gets needs memory for all values that it finds.
+ * retained_bytes_max (a size; default 64M)
+ *     The limit on the bytes of acknowledged writes that the client retains for lagging replicas.
+ *     Beyond it, the client stops sending the oldest of those writes to the lagging replicas, and
+ *     kho_repair copies them later. The newest call is retained even if it alone exceeds the limit.
+ * compress_min (a size up to 16M, or "off"; default 8000)
+ *     A put compresses each value of at least this many bytes, once for all replicas, if that saves
+ *     at least an eighth of its size. This takes about 1 ms per MiB on the client's thread. Readers
+ *     receive the original bytes. Independently, values below 8,000 bytes are compressed together
+ *     if several are waiting to be sent.
+ * zone (at most 32 characters)
+ *     The zone in which this client runs, named as in the cluster map. Reads prefer the replicas in
+ *     this zone unless they are slow, and still need a quorum. By default, reads rotate among all
+ *     replicas.
+ * etcd
+ *     The addresses of the etcd members, "http://HOST:PORT,https://HOST:PORT". One reachable member
+ *     is enough. An address without a scheme has the default port 2379, and uses https if a PEM
+ *     file is given. If etcd is the map authority (see kho_set_authority), calls that change the
+ *     cluster map need this option. Reads and writes never do: they continue under the current map
+ *     while etcd is unreachable. A client with this option also watches etcd, and pushes each new
+ *     map to the nodes that are behind.
+ * etcd_user, etcd_password
+ *     The credentials for etcd. By default, the client does not authenticate.
+ * etcd_ca, etcd_cert, etcd_key
+ *     PEM files for https. By default, the client uses the system's CAs and no certificate. */
+#ifndef KHO_OPTIONS_H
+#define KHO_OPTIONS_H
+
+#include <stddef.h>
+
+#include <kho/error.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+/* One thread at a time may use a set of options. A client copies them when it opens. */
+struct kho_options;
+
+/* Creates options with the default values, or returns NULL if memory runs out. The caller frees
+ * them with kho_options_destroy. All functions that take options return -ENOMEM for NULL. */
+KHO_API struct kho_options *kho_options_create(void);
+/* Frees the options. NULL is allowed. */
+KHO_API void kho_options_destroy(struct kho_options *options);
+
+/* Sets an option to a copy of `value`, or to its default if `value` is NULL. Returns 0, -ENOMEM,
+ * or -EINVAL for an unknown name or an invalid value.
+ *
+ * The options remember the first error, and opening a client with them returns it. A program may
+ * therefore set several options and check only the open call. */
+KHO_API int kho_options_set(struct kho_options *options, const char *name, const char *value);
+/* Returns a sentence that explains why no client can be opened with these options, or NULL if one
+ * can. The sentence names the option and the remedy, and is valid until the options change. */
+KHO_API const char *kho_options_error(const struct kho_options *options);
+
+/* An allocator. `release` must accept NULL. A blocking client and a queue call the functions from
+ * several threads at once. */
+struct kho_heap {
+    void *(*allocate)(size_t size, void *arg);
+    void (*release)(void *memory, void *arg);
+    void *arg;
+};
+
+/* Makes clients use a copy of `heap` instead of malloc and free. libuv, libcurl and jansson still
+ * use malloc. Returns 0, or -EINVAL if a function is NULL. */
+KHO_API int kho_options_set_heap(struct kho_options *options, const struct kho_heap *heap);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif

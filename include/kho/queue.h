@@ -1,0 +1,166 @@
+/* queue.h: libkho behind a completion queue, for bindings and for event loops other than libuv.
+ *
+ * A queue runs an asynchronous client (kho.h) in a thread of its own. Any thread submits a request
+ * with a tag. The request's completion has the same tag. Completions are taken in batches, and a
+ * file descriptor shows when there are some. The queue never calls the program back.
+ *
+ * Every function may be called from any number of threads at once, except kho_queue_destroy.
+ * Guarantees, limits and error codes are those of kho.h. Requests start in the order in which they
+ * were accepted. In a child created by fork(), calls on an inherited queue return KHO_ECLOSED or
+ * have no effect.
+ *
+ * Backpressure. The option inflight_bytes_max limits the memory of the requests in flight, which
+ * includes about 400 bytes per record. A request that does not fit gets a place in line, and is
+ * not copied. Its turn comes in order of submission, and it is then submitted again:
+ *
+ *     if (kho_queue_submit(queue, &request) == KHO_QUEUE_WAITING) {
+ *         ... take the completion with request.tag ...
+ *         if (completion.status == KHO_EBUSY)
+ *             kho_queue_submit(queue, &request);    // there is now room for it
+ *     }
+ *
+ * A thread that may block sets KHO_REQUEST_BLOCK instead. A request always fits if nothing else is
+ * in flight. */
+#ifndef KHO_QUEUE_H
+#define KHO_QUEUE_H
+
+#include <kho/kho.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+struct kho_queue;
+
+/* What a request does. Each comment lists the members of struct kho_request that apply. */
+enum kho_operation {
+    /* `collection`, `items` and `count`, as for kho_put, kho_del, kho_append, kho_get, kho_stat. */
+    KHO_OP_PUT = 1,
+    KHO_OP_DEL = 2,
+    KHO_OP_APPEND = 3,
+    KHO_OP_GET = 4,
+    KHO_OP_STAT = 5,
+    /* One page of kho_list: `collection`, `cursor`, `count` as the page's size, and the flag
+     * KHO_REQUEST_WITH_VALUES. */
+    KHO_OP_LIST = 6,
+    /* The next page of a scan: `scan`, `collection`, and `count` as the `memory_max` of
+     * kho_scan_open. The first request with a new `scan` number opens that scan, and
+     * kho_queue_scan_close frees it. After a failed page, the next request continues where that
+     * page began. Only after -ENOMEM may all later pages fail. */
+    KHO_OP_SCAN = 7,
+    /* kho_flush. */
+    KHO_OP_FLUSH = 8,
+    /* Waits until the client has the cluster map. This is optional, but reports a wrong address
+     * early. */
+    KHO_OP_CONNECT = 9,
+    /* kho_collection_create: `collection`, `separator` and `replicas`. */
+    KHO_OP_COLLECTION_CREATE = 10,
+    /* Fetches the newest map that is reachable, and lists its collections. */
+    KHO_OP_COLLECTIONS = 11,
+    /* kho_counters. It never waits in line. */
+    KHO_OP_COUNTERS = 12,
+    /* Not a request: the completion carries a log event, and has the tag 0. The queue keeps the
+     * latest 256 events that have not been taken. */
+    KHO_OP_EVENT = 13
+};
+
+enum kho_request_flag {
+    KHO_REQUEST_WITH_VALUES = 1,
+    /* If the request does not fit, kho_queue_submit blocks until it does, and never returns
+     * KHO_QUEUE_WAITING. The wait needs no other thread to take completions. */
+    KHO_REQUEST_BLOCK = 2,
+    /* The completion goes to kho_queue_wait, and not to kho_queue_take. */
+    KHO_REQUEST_PRIVATE = 4
+};
+
+/* Zero the struct, then set what applies. The queue copies everything that it points to. */
+struct kho_request {
+    uint64_t tag;         /* not 0, and not in use: a tag is free once its completion is taken */
+    int operation;        /* enum kho_operation */
+    unsigned flags;       /* enum kho_request_flag */
+    uint32_t deadline_ms; /* includes the wait in line; 0 selects the option deadline_ms */
+    unsigned replicas;
+    const char *collection;
+    const struct kho_item *items;
+    size_t count;
+    struct kho_cursor cursor;
+    uint64_t scan;         /* any number except 0, chosen by the caller */
+    const char *separator; /* points to the separator byte; NULL for none */
+    uint64_t reserved[6];  /* must be zero */
+};
+
+/* The end of a request. It owns the memory that it points to until kho_completions_release, even if
+ * the queue is destroyed first. */
+struct kho_completion {
+    uint64_t tag;
+    int operation; /* as in the request */
+    /* Negative if the request failed as a whole. `count` is then 0, and nothing was written.
+     * Otherwise it is the number of records whose own status is not 0. So 0 means that everything
+     * has succeeded. */
+    int status;
+    size_t count; /* the length of the array below */
+    union {
+        const struct kho_result *records;              /* KHO_OP_PUT to KHO_OP_SCAN */
+        const struct kho_collection_info *collections; /* KHO_OP_COLLECTIONS */
+        const struct kho_counter *counters;            /* KHO_OP_COUNTERS */
+        const struct kho_event *event;                 /* KHO_OP_EVENT */
+    };
+    const char *detail;     /* if `status` is negative: like kho_result.detail, so possibly NULL */
+    struct kho_cursor next; /* KHO_OP_LIST: the cursor of the next page */
+    int done;               /* KHO_OP_LIST and KHO_OP_SCAN: this is the last page */
+    void *memory;           /* private to the library */
+    uint64_t reserved[3];
+};
+
+/* Creates a queue and starts to connect, without waiting. The options are copied. Returns 0, the
+ * errors of kho_open, or -errno if a thread or a file descriptor cannot be created. */
+KHO_API int kho_queue_open(const struct kho_options *options, struct kho_queue **ret_queue);
+/* Begins to close the queue, and returns at once. New requests and those in line fail with
+ * KHO_ECLOSED. Accepted requests run to their end, as under kho_close. It may be called again. */
+KHO_API void kho_queue_shutdown(struct kho_queue *queue);
+/* Shuts the queue down, waits until its client has closed, and frees it with all completions that
+ * were not taken. No other call on the queue may be running or follow. NULL is allowed. */
+KHO_API void kho_queue_destroy(struct kho_queue *queue);
+
+enum { KHO_QUEUE_WAITING = 1 };
+
+/* Submits a request. Unless the result is negative, exactly one completion follows.
+ *
+ * Returns 0 if the request was accepted, or KHO_QUEUE_WAITING if it has a place in line. In the
+ * second case the completion's status is KHO_EDEADLINE, KHO_ECANCELED, KHO_ECLOSED, or KHO_EBUSY if
+ * its turn has come. After KHO_EBUSY, submit the same request with the same tag, or cancel the tag.
+ * The room stays reserved until then, and the original deadline applies. If that deadline passes
+ * first, the reservation ends without a completion, and the tag is free.
+ *
+ * Errors: KHO_EKEYSIZE, KHO_EVALUESIZE, KHO_ECOLLECTIONNAME, KHO_ECLOSED, -EEXIST (the tag is in
+ * use), -ENOMEM and -EINVAL. With KHO_REQUEST_BLOCK, also KHO_EDEADLINE and KHO_ECANCELED. */
+KHO_API int kho_queue_submit(struct kho_queue *queue, const struct kho_request *request);
+/* Cancels a request. Its completion still arrives and has the true outcome: a write may have been
+ * applied or be in doubt, and a page may have succeeded. An unknown tag is ignored. */
+KHO_API void kho_queue_cancel(struct kho_queue *queue, uint64_t tag);
+/* Frees a scan, and cancels its page in flight. An unknown number is ignored. */
+KHO_API void kho_queue_scan_close(struct kho_queue *queue, uint64_t scan);
+
+/* Returns a file descriptor that is readable whenever kho_queue_take would not return 0, or
+ * KHO_ECLOSED. Only poll it: the queue reads it and closes it. */
+KHO_API int kho_queue_fd(struct kho_queue *queue);
+/* Takes up to `capacity` completions, and returns their number. If there is none, it waits for at
+ * most `timeout_ms` (without limit if that is negative), and may then return 0. After a shutdown,
+ * it returns KHO_ECLOSED once the client has closed and everything has been taken. It returns
+ * -EINVAL if `capacity` is not positive. */
+KHO_API int kho_queue_take(struct kho_queue *queue, struct kho_completion *ret_completions,
+                           int capacity, int timeout_ms);
+/* Takes the completion of a request with KHO_REQUEST_PRIVATE. Returns 0, -ETIMEDOUT after
+ * `timeout_ms` (never if that is negative), KHO_ECLOSED in a forked child, or -EINVAL if the tag
+ * has no such request or another thread is waiting for it. After -ETIMEDOUT, wait again. */
+KHO_API int kho_queue_wait(struct kho_queue *queue, uint64_t tag, int timeout_ms,
+                           struct kho_completion *ret_completion);
+/* Frees the memory of `count` completions, and zeroes their pointers and counts. Releasing a
+ * completion again, or one that is all zeros, has no effect. */
+KHO_API void kho_completions_release(struct kho_completion *completions, size_t count);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif
