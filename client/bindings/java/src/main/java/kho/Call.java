@@ -1,0 +1,85 @@
+package kho;
+
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+
+/**
+ * The future of an asynchronous call. It fails with the exceptions that the blocking call throws.
+ *
+ * <p>Callbacks that are attached without an executor run on the client's one completion thread.
+ * They may make any call on the client, but they delay all other futures while they run, and must
+ * not wait for one of them. Use {@code thenApplyAsync} and its relatives for slow work.
+ *
+ * @param <T> the result of the call
+ */
+public final class Call<T> extends CompletableFuture<T> {
+    private final NativeQueue queue;
+    private final long tag;
+
+    // These are guarded by `this`. The outcome's future is created on demand.
+    private boolean ended;
+    private T value;
+    private Throwable failure;
+    private CompletableFuture<T> outcome;
+
+    Call(NativeQueue queue, long tag) {
+        this.queue = queue;
+        this.tag = tag;
+    }
+
+    /**
+     * Cancels the call, and completes this future with a {@link CancellationException}. <b>A
+     * cancelled write may still be stored</b>; {@link #outcome} tells what happened. Cancelling a
+     * dependent future, such as that of {@code thenApply}, does not cancel the call.
+     *
+     * @param mayInterruptIfRunning has no effect
+     * @return whether this future is now cancelled
+     */
+    @Override
+    public boolean cancel(boolean mayInterruptIfRunning) {
+        if (!isDone() && completeExceptionally(new CancellationException(
+                "the call was cancelled, but a write may still be stored; see Call.outcome()"))) {
+            queue.cancel(tag);
+        }
+        return isCancelled();
+    }
+
+    /**
+     * Returns a future with the call's true outcome, even if this future was cancelled or timed out
+     * through {@code orTimeout}. After a cancellation, it soon has the call's result, a {@link
+     * KhoException} named {@code ECANCELED} if nothing was written, an {@link InDoubtException}
+     * with the token, or a {@link BatchException} with one of these per record.
+     */
+    public synchronized CompletableFuture<T> outcome() {
+        if (outcome == null) {
+            outcome = new CompletableFuture<>();
+            if (ended) {
+                settle(outcome);
+            }
+        }
+        return outcome;
+    }
+
+    /** Reports the true outcome, exactly once. The failure is null after success. */
+    void end(T value, Throwable failure) {
+        CompletableFuture<T> awaited;
+        synchronized (this) {
+            this.ended = true;
+            this.value = value;
+            this.failure = failure;
+            awaited = outcome;
+        }
+        if (awaited != null) {
+            settle(awaited);
+        }
+        settle(this);
+    }
+
+    private void settle(CompletableFuture<T> future) {
+        if (failure == null) {
+            future.complete(value);
+        } else {
+            future.completeExceptionally(failure);
+        }
+    }
+}

@@ -1,0 +1,146 @@
+package kho;
+
+import java.lang.System.Logger.Level;
+import java.util.Collections;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.function.Supplier;
+import kho.Libkho.CCollectionInfo;
+import kho.Libkho.CCompletion;
+import kho.Libkho.CCounter;
+import kho.Libkho.CEvent;
+import kho.Libkho.CResult;
+import kho.Libkho.Op;
+
+/**
+ * Converts a struct kho_completion into what a call returns or throws. Everything is copied, so the
+ * struct may be released afterwards.
+ */
+record Completion(Request request, long struct) {
+    private static final System.Logger LOGGER = System.getLogger("kho");
+
+    /** Passes the event in a completion with the tag 0 to the logger. */
+    static void log(long struct) {
+        long event = CMemory.getLong(struct + CCompletion.ARRAY);
+        Level level = switch (CMemory.getInt(event + CEvent.LEVEL)) {
+            case CEvent.LEVEL_INFO -> Level.INFO;
+            case CEvent.LEVEL_WARNING -> Level.WARNING;
+            default -> Level.ERROR;
+        };
+        LOGGER.log(level, () -> CMemory.getString(event + CEvent.CODE) + ": "
+                + CMemory.getString(event + CEvent.MESSAGE));
+    }
+
+    /** Returns the length of the completion's array, or throws if the request failed as a whole. */
+    private int count() {
+        int status = CMemory.getInt(struct + CCompletion.STATUS);
+        if (status < 0) {
+            throw request.error(status, stringAt(struct + CCompletion.DETAIL));
+        }
+        return (int) CMemory.getLong(struct + CCompletion.COUNT);
+    }
+
+    private long element(int index, int size) {
+        return CMemory.getLong(struct + CCompletion.ARRAY) + (long) index * size;
+    }
+
+    private static String stringAt(long member) {
+        return CMemory.getString(CMemory.getLong(member));
+    }
+
+    Void nothing() {
+        count();
+        return null;
+    }
+
+    Result written() {
+        count();
+        return result(0).checked();
+    }
+
+    Optional<Result> found() {
+        count();
+        Result result = result(0);
+        return result.isAbsent() ? Optional.empty() : Optional.of(result.checked());
+    }
+
+    List<Result> results() {
+        Result[] results = new Result[count()];
+        for (int i = 0; i < results.length; i++) {
+            results[i] = result(i);
+        }
+        return List.of(results);
+    }
+
+    List<Result> allWritten() {
+        List<Result> results = results();
+        if (CMemory.getInt(struct + CCompletion.STATUS) > 0) {
+            throw BatchException.of(results);
+        }
+        return results;
+    }
+
+    Page page() {
+        return new Page(
+                results(),
+                CMemory.getBytes(struct + CCompletion.NEXT, Libkho.CURSOR_SIZE),
+                CMemory.getInt(struct + CCompletion.DONE) != 0);
+    }
+
+    Map<String, CollectionSettings> collections() {
+        Map<String, CollectionSettings> collections = new LinkedHashMap<>();
+        for (int i = 0, count = count(); i < count; i++) {
+            long info = element(i, CCollectionInfo.SIZE);
+            collections.put(stringAt(info + CCollectionInfo.NAME), new CollectionSettings(
+                    CMemory.getInt(info + CCollectionInfo.SEPARATOR),
+                    CMemory.getInt(info + CCollectionInfo.REPLICAS)));
+        }
+        return Collections.unmodifiableMap(collections);
+    }
+
+    Map<String, Long> counters() {
+        Map<String, Long> counters = new LinkedHashMap<>();
+        for (int i = 0, count = count(); i < count; i++) {
+            long counter = element(i, CCounter.SIZE);
+            counters.put(CMemory.getString(counter + CCounter.NAME),
+                    CMemory.getLong(counter + CCounter.VALUE));
+        }
+        return Collections.unmodifiableMap(counters);
+    }
+
+    private Result result(int index) {
+        long result = element(index, CResult.SIZE);
+        byte[] key = CMemory.getBytes(CMemory.getLong(result + CResult.KEY),
+                (int) CMemory.getLong(result + CResult.KEY_LEN));
+        int status = CMemory.getInt(result + CResult.STATUS);
+        if (status != 0) {
+            return new Result(key, status, failure(index, result, key, status));
+        }
+        int length = (int) CMemory.getLong(result + CResult.VALUE_LEN);
+        boolean hasValue = request.op == Op.GET || request.op == Op.SCAN || request.withValues;
+        return new Result(
+                key,
+                hasValue ? CMemory.getBytes(CMemory.getLong(result + CResult.VALUE), length) : null,
+                length,
+                new Version(CMemory.getLong(result + CResult.COUNTER),
+                        Integer.toUnsignedLong(CMemory.getInt(result + CResult.WRITER))),
+                CMemory.getBytes(result + CResult.HASH, CResult.HASH_SIZE));
+    }
+
+    /** Defers the exception, which is expensive and seldom needed for an absent key. */
+    private Supplier<KhoException> failure(int index, long result, byte[] key, int status) {
+        String detail = stringAt(result + CResult.DETAIL);
+        if (CMemory.getInt(result + CResult.OUTCOME) != Libkho.IN_DOUBT) {
+            return () -> request.error(status, detail);
+        }
+        InDoubtWrite write = new InDoubtWrite(
+                InDoubtWrite.Operation.valueOf(request.op.name()),
+                request.collection,
+                key,
+                request.values == null ? new byte[0] : request.values[index],
+                CMemory.getBytes(result + CResult.TOKEN, Libkho.TOKEN_SIZE));
+        return () -> new InDoubtException(status, request.toString(), detail, write);
+    }
+}

@@ -1,0 +1,49 @@
+package kho;
+
+/**
+ * The failure of a call or of one record. The message names the call, the cause, the remedy and the
+ * nodes to blame. Programs should read {@link #name} instead.
+ *
+ * <p>A write that fails with exactly this class is not stored, and never will be. The subclasses
+ * {@link InDoubtException} and {@link BatchException} report the other cases.
+ */
+public sealed class KhoException extends RuntimeException permits InDoubtException, BatchException {
+    private static final long serialVersionUID = 1;
+
+    /** The error code. */
+    private final int code;
+    /** The code's name. */
+    private final String name;
+    /** Whether a retry may succeed. */
+    private final boolean retryable;
+
+    KhoException(int code, String call, String detail) {
+        this(code, call + " failed with " + Libkho.kho_strerror_name(code) + ": "
+                + Libkho.kho_strerror(code) + (detail == null ? "" : " (" + detail + ")"));
+    }
+
+    KhoException(int code, String message) {
+        super(message);
+        this.code = code;
+        this.name = Libkho.kho_strerror_name(code);
+        this.retryable = Libkho.kho_error_is_retryable(code) != 0;
+    }
+
+    /** Returns the negative error code: one from {@code kho/error.h}, or a negated errno. */
+    public int code() {
+        return code;
+    }
+
+    /** Returns the code's stable name, such as {@code "ENOCOLLECTION"} or {@code "EDEADLINE"}. */
+    public String name() {
+        return name;
+    }
+
+    /**
+     * Returns whether the same call may succeed after a pause, although nobody has intervened.
+     * Retry a write that is in doubt only with {@link Client#resolve}.
+     */
+    public boolean isRetryable() {
+        return retryable;
+    }
+}

@@ -1,0 +1,147 @@
+package kho;
+
+import com.sun.jna.Native;
+import com.sun.jna.NativeLibrary;
+import com.sun.jna.Platform;
+
+/**
+ * The C interface of libkho: its functions, its constants, and the offsets in its structs on 64-bit
+ * Linux. include/kho/queue.h documents them.
+ *
+ * <p>Pointers are passed as {@code long}, because JNA converts primitives without allocating.
+ */
+final class Libkho {
+    static final int ENOTFOUND = -1001;
+    static final int EDEADLINE = -1003;
+    static final int EINDOUBT = -1004;
+    static final int EBUSY = -1030;
+    static final int ECANCELED = -1031;
+    static final int ECLOSED = -1032;
+    static final int ETIMEDOUT = -110;
+
+    static final int QUEUE_WAITING = 1;
+    static final int IN_DOUBT = 2;
+    static final int DEADLINE_MAX_MS = 86_400_000;
+    static final int TOKEN_SIZE = 64;
+    static final int CURSOR_SIZE = 16;
+
+    /** The requests in enum kho_operation, and their names in messages. */
+    enum Op {
+        PUT(1, "put"),
+        DELETE(2, "delete"),
+        APPEND(3, "append"),
+        GET(4, "get"),
+        STAT(5, "stat"),
+        LIST(6, "list"),
+        SCAN(7, "scan"),
+        FLUSH(8, "flush"),
+        CONNECT(9, "connect"),
+        CREATE(10, "create"),
+        COLLECTIONS(11, "list collections"),
+        COUNTERS(12, "read counters");
+
+        final int code;
+        final String verb;
+
+        Op(int code, String verb) {
+            this.code = code;
+            this.verb = verb;
+        }
+    }
+
+    static final class CRequest {
+        static final int TAG = 0, OPERATION = 8, FLAGS = 12, DEADLINE_MS = 16, REPLICAS = 20;
+        static final int COLLECTION = 24, ITEMS = 32, COUNT = 40, CURSOR = 48, SCAN = 64;
+        static final int SEPARATOR = 72, SIZE = 128;
+        static final int FLAG_WITH_VALUES = 1, FLAG_BLOCK = 2, FLAG_PRIVATE = 4;
+    }
+
+    static final class CCompletion {
+        static final int TAG = 0, STATUS = 12, COUNT = 16, ARRAY = 24, DETAIL = 32, NEXT = 40;
+        static final int DONE = 56, SIZE = 96;
+    }
+
+    static final class CItem {
+        static final int KEY = 0, KEY_LEN = 8, VALUE = 16, VALUE_LEN = 24, TOKEN = 32, SIZE = 96;
+    }
+
+    static final class CResult {
+        static final int STATUS = 0, OUTCOME = 4, COUNTER = 8, WRITER = 16, KEY = 24, KEY_LEN = 32;
+        static final int VALUE = 40, VALUE_LEN = 48, HASH = 56, TOKEN = 72, DETAIL = 136;
+        static final int HASH_SIZE = 16, SIZE = 176;
+    }
+
+    static final class CCollectionInfo {
+        static final int NAME = 0, REPLICAS = 12, SEPARATOR = 16, SIZE = 64;
+    }
+
+    static final class CCounter {
+        static final int NAME = 0, VALUE = 72, SIZE = 80;
+    }
+
+    static final class CEvent {
+        static final int LEVEL = 8, CODE = 16, MESSAGE = 88;
+        static final int LEVEL_INFO = 1, LEVEL_WARNING = 2;
+    }
+
+    private static NativeLibrary library;
+
+    private Libkho() {}
+
+    /** Links the functions below. Unlike a static initialiser, it explains every failed attempt. */
+    static synchronized void load() {
+        if (library != null) {
+            return;
+        }
+        if (!Platform.isLinux() || !Platform.is64Bit()) {
+            throw new UnsatisfiedLinkError("kho's client needs a 64-bit JVM on Linux");
+        }
+        String chosen = System.getenv("KHO_LIBRARY");
+        String file = chosen == null || chosen.isEmpty() ? "libkho.so.1" : chosen;
+        try {
+            NativeLibrary found = NativeLibrary.getInstance(file);
+            Native.register(Libkho.class, found);
+            library = found;
+        } catch (UnsatisfiedLinkError cause) {
+            var error = new UnsatisfiedLinkError("cannot load " + file
+                    + ": libkho is missing or too old. Install the Debian package libkho1, or run"
+                    + " 'cmake -S . -B build && cmake --build build && sudo cmake --install build"
+                    + " && sudo ldconfig' in a clone of kho, or set KHO_LIBRARY to the path of"
+                    + " libkho.so.1");
+            error.initCause(cause);
+            throw error;
+        }
+    }
+
+    static native String kho_strerror(int code);
+
+    static native String kho_strerror_name(int code);
+
+    static native int kho_error_is_retryable(int code);
+
+    static native long kho_options_create();
+
+    static native void kho_options_destroy(long options);
+
+    static native int kho_options_set(long options, byte[] name, byte[] value);
+
+    static native long kho_options_error(long options);
+
+    static native int kho_queue_open(long options, long[] retQueue);
+
+    static native void kho_queue_shutdown(long queue);
+
+    static native void kho_queue_destroy(long queue);
+
+    static native int kho_queue_submit(long queue, long request);
+
+    static native void kho_queue_cancel(long queue, long tag);
+
+    static native void kho_queue_scan_close(long queue, long scan);
+
+    static native int kho_queue_take(long queue, long retCompletions, int capacity, int timeoutMs);
+
+    static native int kho_queue_wait(long queue, long tag, int timeoutMs, long retCompletion);
+
+    static native void kho_completions_release(long completions, long count);
+}

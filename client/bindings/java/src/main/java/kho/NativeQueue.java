@@ -1,0 +1,273 @@
+package kho;
+
+import static java.util.concurrent.TimeUnit.NANOSECONDS;
+
+import com.sun.jna.Native;
+import com.sun.jna.Pointer;
+import java.nio.ByteBuffer;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Function;
+import kho.Libkho.CCompletion;
+import kho.Libkho.CRequest;
+
+/**
+ * Owns a struct kho_queue, and the thread that completes its futures.
+ *
+ * <p>A blocking call waits for its own completion in libkho. It does not depend on the completion
+ * thread, and therefore also works in a callback. The queue is reference-counted: the completion
+ * thread holds one reference until libkho has closed, and every C call holds one while it runs.
+ * Whoever drops the last reference destroys the queue.
+ */
+final class NativeQueue {
+    /** As a deadline in milliseconds, this selects the client's default. */
+    static final int DEADLINE_DEFAULT = 0;
+    /** As a deadline in milliseconds, this has already passed. */
+    static final int DEADLINE_PASSED = -1;
+
+    private static final int TAKE_MAX = 256;
+    /** An interrupt does not wake a thread that waits in C, so the thread checks this often. */
+    private static final int INTERRUPT_CHECK_MS = 50;
+
+    /** A thread's reusable memory: room for one completion, and then for a small request. */
+    private record Scratch(ByteBuffer owner, long completion) {
+        static final int REQUEST_SIZE_MAX = 4096;
+
+        static Scratch create() {
+            ByteBuffer owner = ByteBuffer.allocateDirect(CCompletion.SIZE + REQUEST_SIZE_MAX);
+            return new Scratch(owner, Pointer.nativeValue(Native.getDirectBufferPointer(owner)));
+        }
+    }
+
+    private static final ThreadLocal<Scratch> SCRATCH = ThreadLocal.withInitial(Scratch::create);
+
+    private record Pending<T>(Request request, Function<Completion, T> decoder, Call<T> call) {
+        void complete(long struct) {
+            try {
+                call.end(decoder.apply(new Completion(request, struct)), null);
+            } catch (RuntimeException | OutOfMemoryError e) {
+                call.end(null, e);
+            }
+        }
+    }
+
+    private final long queue;
+    private final AtomicInteger references = new AtomicInteger(1);
+    private final AtomicLong lastId = new AtomicLong();
+    private final Map<Long, Pending<?>> pending = new ConcurrentHashMap<>();
+    private final Thread thread = new CompletionThread();
+
+    private NativeQueue(long queue) {
+        this.queue = queue;
+    }
+
+    /** Creates a queue, which starts to connect. */
+    static NativeQueue open(Map<String, String> options) {
+        Libkho.load();
+        long[] queue = new long[1];
+        long cOptions = Libkho.kho_options_create();
+        try {
+            // The options remember their first error, and kho_queue_open returns it.
+            options.forEach((name, value) -> Libkho.kho_options_set(cOptions,
+                    CMemory.encode(name, "an option's name"),
+                    CMemory.encode(value, "the option " + name)));
+            int status = Libkho.kho_queue_open(cOptions, queue);
+            if (status < 0) {
+                throw new KhoException(
+                        status, "open", CMemory.getString(Libkho.kho_options_error(cOptions)));
+            }
+        } finally {
+            Libkho.kho_options_destroy(cOptions);
+        }
+        try {
+            NativeQueue opened = new NativeQueue(queue[0]);
+            opened.thread.start();
+            return opened;
+        } catch (OutOfMemoryError e) {
+            Libkho.kho_queue_destroy(queue[0]);
+            throw e;
+        }
+    }
+
+    /** Returns a new tag or scan number. */
+    long nextId() {
+        return lastId.incrementAndGet();
+    }
+
+    /** Submits a request, and blocks only while the client has no room for it. */
+    <T> Call<T> start(Request request, int deadlineMs, Function<Completion, T> decoder) {
+        long tag = nextId();
+        Call<T> call = new Call<>(this, tag);
+        request.copyValues();
+        pending.put(tag, new Pending<>(request, decoder, call));
+        int status = Libkho.ECLOSED;
+        boolean acquired = acquire();
+        try {
+            if (acquired) {
+                status = submit(request, tag, CRequest.FLAG_BLOCK, deadlineMs);
+            }
+        } finally {
+            if (acquired) {
+                release();
+            }
+            if (status < 0) {
+                pending.remove(tag);
+            }
+        }
+        if (status < 0) {
+            call.end(null, request.error(status, null));
+        }
+        return call;
+    }
+
+    /** Runs a request to its end. An interrupt cancels it, and the thread stays interrupted. */
+    <T> T run(Request request, int deadlineMs, Function<Completion, T> decoder) {
+        if (!acquire()) {
+            throw request.error(Libkho.ECLOSED, null);
+        }
+        try {
+            long tag = nextId();
+            long startNs = System.nanoTime();
+            long completion = SCRATCH.get().completion;
+            for (int remainingMs = deadlineMs; ; remainingMs = remaining(deadlineMs, startNs)) {
+                int status = Thread.currentThread().isInterrupted()
+                        ? Libkho.ECANCELED
+                        : submit(request, tag, CRequest.FLAG_PRIVATE, remainingMs);
+                if (status < 0) {
+                    Libkho.kho_queue_cancel(queue, tag); // Frees the room that may be reserved.
+                    throw request.error(status, null);
+                }
+                await(request, tag, completion);
+                try {
+                    if (status != Libkho.QUEUE_WAITING
+                            || CMemory.getInt(completion + CCompletion.STATUS) != Libkho.EBUSY) {
+                        return decoder.apply(new Completion(request, completion));
+                    }
+                } finally {
+                    Libkho.kho_completions_release(completion, 1);
+                }
+            }
+        } finally {
+            release();
+        }
+    }
+
+    /** Returns what is left of a deadline that began at a reading of System.nanoTime. */
+    static int remaining(int deadlineMs, long startNs) {
+        if (deadlineMs == DEADLINE_DEFAULT) {
+            return DEADLINE_DEFAULT;
+        }
+        long remainingMs = deadlineMs - NANOSECONDS.toMillis(System.nanoTime() - startNs);
+        return remainingMs > 0 ? (int) remainingMs : DEADLINE_PASSED;
+    }
+
+    private int submit(Request request, long tag, int flags, int deadlineMs) {
+        if (deadlineMs == DEADLINE_PASSED) {
+            return Libkho.EDEADLINE;
+        }
+        long size = request.size();
+        boolean small = size <= Scratch.REQUEST_SIZE_MAX;
+        long struct = small ? SCRATCH.get().completion + CCompletion.SIZE : CMemory.allocate(size);
+        try {
+            request.encode(struct, tag, flags, deadlineMs);
+            return Libkho.kho_queue_submit(queue, struct);
+        } finally {
+            if (!small) {
+                Native.free(struct);
+            }
+        }
+    }
+
+    private void await(Request request, long tag, long completion) {
+        int status;
+        while ((status = Libkho.kho_queue_wait(queue, tag, INTERRUPT_CHECK_MS, completion))
+                == Libkho.ETIMEDOUT) {
+            if (Thread.currentThread().isInterrupted()) {
+                Libkho.kho_queue_cancel(queue, tag);
+            }
+        }
+        if (status < 0) {
+            throw request.error(status, null);
+        }
+    }
+
+    void cancel(long tag) {
+        ifAlive(() -> Libkho.kho_queue_cancel(queue, tag));
+    }
+
+    void closeScan(long scan) {
+        ifAlive(() -> Libkho.kho_queue_scan_close(queue, scan));
+    }
+
+    /** Begins to close the queue, and returns at once. */
+    void shutdown() {
+        ifAlive(() -> Libkho.kho_queue_shutdown(queue));
+    }
+
+    /** Shuts down and waits. A callback does not wait, because it could be waiting for itself. */
+    void close() {
+        shutdown();
+        if (!(Thread.currentThread() instanceof CompletionThread)) {
+            try {
+                thread.join();
+            } catch (InterruptedException e) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+
+    private void ifAlive(Runnable action) {
+        if (acquire()) {
+            action.run();
+            release();
+        }
+    }
+
+    private boolean acquire() {
+        return references.getAndUpdate(count -> count == 0 ? 0 : count + 1) > 0;
+    }
+
+    private void release() {
+        if (references.decrementAndGet() == 0) {
+            Libkho.kho_queue_destroy(queue);
+        }
+    }
+
+    private final class CompletionThread extends Thread {
+        CompletionThread() {
+            super("kho-completions");
+            setDaemon(true);
+        }
+
+        @Override
+        public void run() {
+            long structs = CMemory.allocate(TAKE_MAX * CCompletion.SIZE);
+            int count;
+            while ((count = Libkho.kho_queue_take(queue, structs, TAKE_MAX, -1)) >= 0) {
+                for (int i = 0; i < count; i++) {
+                    deliver(structs + (long) i * CCompletion.SIZE);
+                }
+                Libkho.kho_completions_release(structs, count);
+            }
+            Native.free(structs);
+            release();
+        }
+
+        /** Never throws, because all other futures depend on this thread. */
+        private void deliver(long struct) {
+            try {
+                long tag = CMemory.getLong(struct + CCompletion.TAG);
+                if (tag == 0) {
+                    Completion.log(struct);
+                } else {
+                    pending.remove(tag).complete(struct);
+                }
+            } catch (RuntimeException | Error e) {
+                getUncaughtExceptionHandler().uncaughtException(this, e);
+            }
+            Thread.interrupted(); // One callback's interrupt must not cancel the next one's calls.
+        }
+    }
+}

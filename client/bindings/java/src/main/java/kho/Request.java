@@ -1,0 +1,140 @@
+package kho;
+
+import static java.util.Objects.requireNonNull;
+
+import kho.Libkho.CItem;
+import kho.Libkho.CRequest;
+import kho.Libkho.Op;
+
+/** The arguments of one call, and their encoding as a struct kho_request. */
+final class Request {
+    final Op op;
+    /** Null if the operation has no collection. */
+    final String collection;
+
+    private final byte[] encodedCollection;
+
+    // These are the members of the struct. Each operation sets those that apply to it.
+    byte[][] keys;
+    byte[][] values;
+    byte[] token;
+    byte[] cursor;
+    long count;
+    long scan;
+    int replicas;
+    int separator = -1;
+    boolean withValues;
+
+    Request(Op op) {
+        this.op = op;
+        this.collection = null;
+        this.encodedCollection = null;
+    }
+
+    Request(Op op, String collection) {
+        this.op = op;
+        this.collection = requireNonNull(collection, "the collection is null");
+        this.encodedCollection = CMemory.encode(collection, "the collection's name");
+    }
+
+    /** Creates a request for records. One array is null if the operation has no use for it. */
+    static Request records(Op op, String collection, byte[][] keys, byte[][] values) {
+        Request request = new Request(op, collection);
+        request.keys = checked(keys, "a key is null");
+        request.values = checked(values, "a value is null");
+        request.count = (keys != null ? keys : values).length;
+        return request;
+    }
+
+    private static byte[][] checked(byte[][] arrays, String message) {
+        for (int i = 0; arrays != null && i < arrays.length; i++) {
+            requireNonNull(arrays[i], message);
+        }
+        return arrays;
+    }
+
+    private boolean hasItems() {
+        return keys != null || values != null;
+    }
+
+    /** Copies the values, so that a write in doubt has them even if the caller reuses its arrays. */
+    void copyValues() {
+        for (int i = 0; values != null && i < values.length; i++) {
+            values[i] = values[i].clone();
+        }
+    }
+
+    /** Returns an upper bound on the bytes that {@link #encode} writes. */
+    long size() {
+        long size = CRequest.SIZE + Libkho.TOKEN_SIZE + 1;
+        size += collection == null ? 0 : encodedCollection.length;
+        return hasItems() ? size + count * CItem.SIZE + length(keys) + length(values) : size;
+    }
+
+    private static long length(byte[][] arrays) {
+        long length = 0;
+        for (int i = 0; arrays != null && i < arrays.length; i++) {
+            length += arrays[i].length;
+        }
+        return length;
+    }
+
+    /** Writes the struct at an address, followed by its items and the bytes that they point to. */
+    void encode(long struct, long tag, int flags, int deadlineMs) {
+        CMemory.zero(struct, CRequest.SIZE);
+        CMemory.putLong(struct + CRequest.TAG, tag);
+        CMemory.putInt(struct + CRequest.OPERATION, op.code);
+        CMemory.putInt(struct + CRequest.FLAGS, flags | (withValues ? CRequest.FLAG_WITH_VALUES : 0));
+        CMemory.putInt(struct + CRequest.DEADLINE_MS, deadlineMs);
+        CMemory.putInt(struct + CRequest.REPLICAS, replicas);
+        CMemory.putLong(struct + CRequest.COUNT, count);
+        CMemory.putLong(struct + CRequest.SCAN, scan);
+        if (cursor != null) {
+            CMemory.putBytes(struct + CRequest.CURSOR, cursor);
+        }
+        long free = struct + CRequest.SIZE;
+        if (hasItems()) {
+            CMemory.putLong(struct + CRequest.ITEMS, free);
+            free = encodeItems(free);
+        }
+        if (collection != null) {
+            free = attach(struct + CRequest.COLLECTION, free, encodedCollection);
+        }
+        if (separator >= 0) {
+            attach(struct + CRequest.SEPARATOR, free, new byte[] {(byte) separator});
+        }
+    }
+
+    private long encodeItems(long items) {
+        long free = items + count * CItem.SIZE;
+        for (int i = 0; i < count; i++) {
+            long item = items + (long) i * CItem.SIZE;
+            CMemory.zero(item, CItem.SIZE);
+            if (keys != null) {
+                CMemory.putLong(item + CItem.KEY_LEN, keys[i].length);
+                free = attach(item + CItem.KEY, free, keys[i]);
+            }
+            if (values != null) {
+                CMemory.putLong(item + CItem.VALUE_LEN, values[i].length);
+                free = attach(item + CItem.VALUE, free, values[i]);
+            }
+        }
+        return token == null ? free : attach(items + CItem.TOKEN, free, token);
+    }
+
+    /** Copies bytes to the free space, points a member at them, and returns the new free space. */
+    private static long attach(long member, long free, byte[] bytes) {
+        CMemory.putLong(member, free);
+        return CMemory.putBytes(free, bytes);
+    }
+
+    /** Returns the error for a failure of this request. The detail may be null. */
+    KhoException error(int code, String detail) {
+        return new KhoException(code, toString(), detail);
+    }
+
+    @Override
+    public String toString() {
+        return collection == null ? op.verb : op.verb + " (collection '" + collection + "')";
+    }
+}

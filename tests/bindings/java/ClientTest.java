@@ -1,0 +1,406 @@
+// Tests what the conformance suite cannot express about the Java client: misuse, closing, garbage
+// collection, cancellation, backpressure and loading. Calls are held in flight by stopping the nodes.
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.File;
+import java.lang.ref.WeakReference;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CancellationException;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.locks.LockSupport;
+import java.util.function.Supplier;
+import java.util.logging.Logger;
+import java.util.stream.IntStream;
+import kho.BatchException;
+import kho.Call;
+import kho.Client;
+import kho.InDoubtException;
+import kho.InDoubtWrite;
+import kho.Item;
+import kho.KhoException;
+import kho.Listing;
+import kho.Page;
+import kho.Result;
+import kho.Scan;
+
+final class ClientTest {
+    private interface Action {
+        void run() throws Exception;
+    }
+
+    private static final String COLLECTION = "java-" + System.currentTimeMillis();
+    private static final byte[] KEY = bytes("key");
+    private static final byte[] VALUE = bytes("value");
+    private static final Logger LOGGER = Logger.getLogger("kho");
+
+    private static String cluster;
+    private static Client client;
+
+    public static void main(String[] args) throws Exception {
+        cluster = args[0];
+        LOGGER.setUseParentHandlers(false);
+        client = open(Map.of());
+        if (args.length > 1) { // This is the child process of a test below.
+            client.putAsync(args[1], KEY, VALUE);
+            return;
+        }
+        client.createCollection(COLLECTION);
+        run("wrong arguments are rejected", ClientTest::wrongArguments);
+        run("deadlines are rounded, capped or already over", ClientTest::deadlines);
+        run("a failed record cannot be mistaken for data", ClientTest::failedRecords);
+        run("a cancelled future keeps its true outcome", ClientTest::cancelledFuture);
+        run("an interrupt cancels a blocking call", ClientTest::interruptedCall);
+        run("listings and scans continue where they stopped", ClientTest::iterators);
+        run("a full client makes its callers wait", ClientTest::backpressure);
+        run("a callback may block and close", ClientTest::callbacks);
+        run("closing races with calls", ClientTest::closeWhileCalling);
+        run("an unreachable client finishes its calls and closes", ClientTest::garbageCollection);
+        run("a process exits without closing", ClientTest::exitWithoutClose);
+        run("a missing library is explained", ClientTest::missingLibrary);
+        client.close();
+    }
+
+    private static void wrongArguments() {
+        thrown(NullPointerException.class, () -> client.put(null, KEY, VALUE));
+        thrown(NullPointerException.class, () -> client.putAsync(COLLECTION, KEY, null));
+        thrown(NullPointerException.class, () -> client.getBatch(COLLECTION, Arrays.asList(KEY, null)));
+        thrown(IllegalArgumentException.class, () -> client.get(COLLECTION + "\0x", KEY));
+        thrown(IllegalArgumentException.class, () -> Client.open(cluster + "\0x"));
+        thrown(IllegalArgumentException.class, () -> client.list(COLLECTION).from(new byte[17]));
+        thrown(IllegalArgumentException.class, () ->
+                new InDoubtWrite(InDoubtWrite.Operation.PUT, COLLECTION, KEY, VALUE, new byte[65]));
+        fails("EINVAL", () -> client.list(COLLECTION).withPageSize(-1).iterator().next());
+        fails("EKEYSIZE", client.putAsync(COLLECTION, new byte[0], VALUE)::join);
+        String message = fails("EINVAL", () -> open(Map.of("colour", "red"))).getMessage();
+        check(message.contains("colour"), "the error names the option: " + message);
+    }
+
+    private static void deadlines() {
+        byte[] key = bytes("late");
+        fails("EDEADLINE", () -> client.withDeadline(Duration.ZERO).put(COLLECTION, key, VALUE));
+        fails("EDEADLINE", client.withDeadline(Duration.ofDays(-1)).putAsync(COLLECTION, key, VALUE)::join);
+        Client patient = client.withDeadline(Duration.ofSeconds(Long.MAX_VALUE));
+        check(patient.get(COLLECTION, key).isEmpty(), "a call after its deadline writes nothing");
+        withNodesStopped(() ->
+                fails("EDEADLINE", () -> client.withDeadline(Duration.ofNanos(1)).get(COLLECTION, key)));
+    }
+
+    private static void failedRecords() {
+        Result absent = client.getBatch(COLLECTION, List.of(bytes("absent"))).get(0);
+        check(absent.isAbsent(), "the key is absent");
+        fails("ENOTFOUND", absent::value);
+        client.put(COLLECTION, KEY, VALUE);
+        thrown(IllegalStateException.class, client.stat(COLLECTION, KEY).orElseThrow()::value);
+        BatchException batch =
+                thrown(BatchException.class, () -> client.appendBatch("nowhere", List.of(KEY, VALUE)));
+        check(batch.results().size() == 2 && batch.inDoubt().isEmpty(), "each record has a result");
+        fails("ENOCOLLECTION", batch.results().get(1)::version);
+    }
+
+    private static void cancelledFuture() {
+        byte[] value = bytes("original");
+        List<InDoubtWrite> writes = new ArrayList<>();
+        withNodesStopped(() -> {
+            // An append has one round trip, so it is in doubt as soon as it has been sent.
+            eventually("a cancelled append is in doubt", () -> {
+                byte[] reused = value.clone();
+                Call<Result> call = client.appendAsync(COLLECTION, reused);
+                Arrays.fill(reused, (byte) 0);
+                client.counters();
+                check(call.cancel(true) && call.isDone(), "the future is cancelled at once");
+                thrown(CancellationException.class, call::join);
+                return thrown(KhoException.class, call.outcome()::join) instanceof InDoubtException e
+                        && writes.add(e.write());
+            });
+            Client hasty = client.withDeadline(Duration.ofMillis(50));
+            check(thrown(InDoubtException.class, () -> hasty.resolve(writes.get(0)))
+                    .write().equals(writes.get(0)), "the write stays in doubt after the deadline");
+
+            Call<?> get = client.getAsync(COLLECTION, KEY);
+            get.cancel(false);
+            fails("ECANCELED", get.outcome()::join);
+        });
+        Result stored = client.get(COLLECTION, client.resolve(writes.get(0)).key()).orElseThrow();
+        check(Arrays.equals(stored.value(), value), "the write has the value that was submitted");
+
+        Call<Result> ended = client.putAsync(COLLECTION, KEY, VALUE);
+        check(ended.join() == ended.outcome().join() && !ended.cancel(true), "an ended call stays so");
+    }
+
+    private static void interruptedCall() {
+        withNodesStopped(() -> eventually("an interrupted append is in doubt", () -> {
+            Thread caller = Thread.currentThread();
+            CompletableFuture<?> interrupter = inThread(() -> {
+                eventually("the call waits", () -> isIn(caller, "kho_queue_wait"));
+                caller.interrupt();
+                return null;
+            });
+            KhoException e = thrown(KhoException.class, () -> client.append(COLLECTION, VALUE));
+            fails("ECANCELED", () -> client.get(COLLECTION, KEY));
+            interrupter.join();
+            check(Thread.interrupted(), "the thread stays interrupted");
+            return e instanceof InDoubtException;
+        }));
+    }
+
+    private static void iterators() {
+        String collection = COLLECTION + ".pages";
+        int count = 300;
+        client.createCollection(collection);
+        client.putBatch(collection,
+                IntStream.range(0, count).mapToObj(i -> Item.of(bytes("k" + i), VALUE)).toList());
+
+        Listing listing = client.list(collection).withPageSize(50);
+        Page first = listing.firstPageAsync().join();
+        check(!first.isLast(), "the listing has several pages");
+        List<Result> listed = new ArrayList<>(first.records());
+        listing.from(first.cursor()).forEach(page -> listed.addAll(page.records()));
+        checkDistinct(listed, count);
+
+        List<Result> scanned = new ArrayList<>();
+        Scan scan = client.withDeadline(Duration.ofSeconds(30)).scan(collection);
+        withNodesStopped(() -> {
+            CompletableFuture<Thread> reader = new CompletableFuture<>();
+            CompletableFuture<Boolean> page = inThread(() -> {
+                reader.complete(Thread.currentThread());
+                return scan.hasNext();
+            });
+            eventually("the scan waits", () -> isIn(reader.join(), "kho_queue_wait"));
+            reader.join().interrupt();
+            fails("ECANCELED", page::join);
+        });
+        scan.forEach(scanned::add);
+        checkDistinct(scanned, count);
+        scan.close();
+        scan.close();
+        thrown(IllegalStateException.class, scan::hasNext);
+    }
+
+    private static void backpressure() {
+        byte[] value = new byte[40_000];
+        try (Client small = open(Map.of("inflight_bytes_max", "64K"))) {
+            List<CompletableFuture<?>> calls = new ArrayList<>();
+            withNodesStopped(() -> {
+                calls.add(small.putAsync(COLLECTION, KEY, value));
+                Client hasty = small.withDeadline(Duration.ofMillis(20));
+                Call<Result> refused = hasty.appendAsync(COLLECTION, value);
+                check(refused.isDone(), "an asynchronous call blocks while there is no room");
+                fails("EDEADLINE", refused::join);
+                fails("EDEADLINE", () -> hasty.append(COLLECTION, value));
+                for (int i = 0; i < 8; i++) {
+                    calls.add(inThread(() -> small.append(COLLECTION, value)));
+                    calls.add(inThread(() -> small.appendAsync(COLLECTION, value).join()));
+                }
+            });
+            calls.forEach(CompletableFuture::join);
+        }
+    }
+
+    private static void callbacks() {
+        Client own = open(Map.of("inflight_bytes_max", "1K"));
+        List<CompletableFuture<Result>> calls = new ArrayList<>();
+        withNodesStopped(() -> calls.add(own.putAsync(COLLECTION, KEY, VALUE).thenApply(put -> {
+            check(Thread.currentThread().getName().equals("kho-completions"), "this is a callback");
+            for (int i = 0; i < 4; i++) {
+                own.appendAsync(COLLECTION, new byte[1000]);
+            }
+            Result found = own.get(COLLECTION, KEY).orElseThrow();
+            own.close();
+            return found;
+        })));
+        check(Arrays.equals(calls.get(0).join().value(), VALUE), "the callback read the record");
+        own.close();
+        fails("ECLOSED", () -> own.get(COLLECTION, KEY));
+        fails("ECLOSED", own.flushAsync()::join);
+        fails("ECLOSED", own.scan(COLLECTION)::hasNext);
+    }
+
+    private static void closeWhileCalling() throws InterruptedException {
+        int descriptors = new File("/proc/self/fd").list().length;
+        for (int round = 0; round < 5; round++) {
+            Client own = open(Map.of());
+            var futures = new ConcurrentLinkedQueue<Call<Result>>();
+            var busy = new CountDownLatch(20);
+            List<CompletableFuture<?>> callers = new ArrayList<>();
+            for (int i = 0; i < 4; i++) {
+                callers.add(inThread(() -> {
+                    while (true) {
+                        futures.add(own.appendAsync(COLLECTION, VALUE));
+                        own.getAsync(COLLECTION, KEY).cancel(true);
+                        own.get(COLLECTION, KEY);
+                        busy.countDown();
+                    }
+                }));
+            }
+            busy.await();
+            own.close();
+            callers.forEach(caller -> fails("ECLOSED", caller::join));
+            for (Call<Result> future : futures) {
+                check(future.isDone(), "every future is complete after close");
+                if (future.isCompletedExceptionally()) {
+                    fails("ECLOSED", future::join);
+                }
+            }
+        }
+        thrown(KhoException.class, () -> Client.open("127.0.0.1:1", Map.of("deadline_ms", "50")));
+        check(completionThreads() == 1, "only the shared client has a thread");
+        check(new File("/proc/self/fd").list().length <= descriptors, "no descriptor is left");
+    }
+
+    private static void garbageCollection() {
+        Client[] own = {open(Map.of())};
+        WeakReference<Client> reference = new WeakReference<>(own[0]);
+        Client[] view = {own[0].withDeadline(Duration.ofSeconds(30))};
+        own[0] = null;
+        eventually("the client is collected", () -> collected(reference));
+        view[0].scan(COLLECTION).next(); // The view keeps the connection open.
+
+        List<Call<Result>> calls = new ArrayList<>();
+        withNodesStopped(() -> {
+            calls.add(view[0].putAsync(COLLECTION, KEY, VALUE));
+            WeakReference<Client> last = new WeakReference<>(view[0]);
+            view[0] = null;
+            eventually("the view is collected", () -> collected(last));
+        });
+        calls.get(0).join();
+        eventually("the thread ends", () -> completionThreads() == 1);
+    }
+
+    private static void exitWithoutClose() throws Exception {
+        child(System.getenv("KHO_LIBRARY"), 0);
+    }
+
+    private static void missingLibrary() throws Exception {
+        for (String library : List.of("/nowhere/libkho.so.1", "libm.so.6")) {
+            String output = child(library, 1);
+            check(output.contains("cannot load " + library) && output.contains("cmake --install"),
+                    "the error says how to install libkho: " + output);
+        }
+    }
+
+    /** Runs a JVM that starts a put and does not close its client. Returns its output. */
+    private static String child(String library, int exitCode) throws Exception {
+        ProcessBuilder builder = new ProcessBuilder(System.getProperty("java.home") + "/bin/java",
+                "-XX:TieredStopAtLevel=1", "-cp", System.getProperty("java.class.path"),
+                "ClientTest", cluster, COLLECTION);
+        builder.environment().compute("KHO_LIBRARY", (name, inherited) -> library);
+        Process process = builder.redirectErrorStream(true).start();
+        String output = new String(process.getInputStream().readAllBytes(), UTF_8);
+        check(process.waitFor() == exitCode, "the child exits with " + exitCode + ": " + output);
+        return output;
+    }
+
+    private static void run(String name, Action test) throws Exception {
+        System.out.println(name);
+        test.run();
+    }
+
+    /** Opens a client that keeps waiting for stopped nodes, however slow this machine is. */
+    private static Client open(Map<String, String> options) {
+        Map<String, String> all = new HashMap<>(options);
+        all.put("deadline_ms", "60000");
+        all.put("unavailable_after_ms", "60000");
+        return Client.open(cluster, all);
+    }
+
+    private static void withNodesStopped(Runnable action) {
+        String pids = System.getenv("KHO_NODE_PIDS").replace(',', ' ');
+        try {
+            // A signal is asynchronous, so wait until every thread of every node has stopped.
+            shell("kill -STOP " + pids + "; for p in " + pids + "; do"
+                    + " while grep -h ^State /proc/$p/task/*/status | grep -qv stopped; do"
+                    + " sleep 0.01; done; done");
+            action.run();
+        } finally {
+            shell("kill -CONT " + pids);
+        }
+    }
+
+    private static void shell(String command) {
+        Callable<Integer> process = () -> new ProcessBuilder("sh", "-ec", command).start().waitFor();
+        check(inThread(process).join() == 0, command);
+    }
+
+    private static <T> CompletableFuture<T> inThread(Callable<T> task) {
+        CompletableFuture<T> future = new CompletableFuture<>();
+        Thread thread = new Thread(() -> {
+            try {
+                future.complete(task.call());
+            } catch (Exception | AssertionError e) {
+                future.completeExceptionally(e);
+            }
+        });
+        thread.setDaemon(true);
+        thread.start();
+        return future;
+    }
+
+    private static boolean isIn(Thread thread, String method) {
+        return Arrays.stream(thread.getStackTrace()).anyMatch(f -> f.getMethodName().equals(method));
+    }
+
+    private static long completionThreads() {
+        return Thread.getAllStackTraces().keySet().stream()
+                .filter(thread -> thread.getName().equals("kho-completions"))
+                .count();
+    }
+
+    private static boolean collected(WeakReference<?> reference) {
+        System.gc();
+        return reference.refersTo(null);
+    }
+
+    private static void eventually(String what, Supplier<Boolean> condition) {
+        for (int attempt = 0; !condition.get(); attempt++) {
+            check(attempt < 2000, what);
+            LockSupport.parkNanos(10_000_000);
+        }
+    }
+
+    private static void checkDistinct(List<Result> results, int count) {
+        Set<String> keys = new HashSet<>();
+        results.forEach(result -> keys.add(new String(result.key(), UTF_8)));
+        check(results.size() == count && keys.size() == count, "each record appears once");
+    }
+
+    private static KhoException fails(String name, Action action) {
+        KhoException e = thrown(KhoException.class, action);
+        check(e.name().equals(name), "the call fails with " + name + ", not with " + e);
+        return e;
+    }
+
+    private static <T extends Throwable> T thrown(Class<T> type, Action action) {
+        try {
+            action.run();
+        } catch (Exception e) {
+            Throwable cause = e instanceof CompletionException ? e.getCause() : e;
+            if (type.isInstance(cause)) {
+                return type.cast(cause);
+            }
+            throw new AssertionError("expected " + type.getSimpleName(), cause);
+        }
+        throw new AssertionError("expected " + type.getSimpleName() + ", but the call succeeded");
+    }
+
+    private static void check(boolean condition, String expectation) {
+        if (!condition) {
+            throw new AssertionError("expected: " + expectation);
+        }
+    }
+
+    private static byte[] bytes(String text) {
+        return text.getBytes(UTF_8);
+    }
+}

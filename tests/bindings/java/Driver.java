@@ -1,0 +1,215 @@
+// The conformance driver of the Java client. It runs the commands on standard input through the
+// public API. Single records use the blocking calls and batches use futures, so the suite covers both.
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static java.util.concurrent.TimeUnit.MILLISECONDS;
+
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.io.PrintWriter;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.HexFormat;
+import java.util.LinkedHashMap;
+import java.util.List;
+import java.util.Locale;
+import java.util.Map;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import kho.BatchException;
+import kho.Call;
+import kho.Client;
+import kho.CollectionSettings;
+import kho.InDoubtException;
+import kho.InDoubtWrite;
+import kho.Item;
+import kho.KhoException;
+import kho.Listing;
+import kho.Page;
+import kho.Result;
+import kho.Scan;
+
+final class Driver {
+    /** What a result contains besides its key and version. */
+    private enum Shows { NOTHING, LENGTH, VALUE }
+
+    /** The protocol reports an absent key as an error, whereas the API returns an empty Optional. */
+    private static final class Absent extends RuntimeException {
+        private static final long serialVersionUID = 1;
+    }
+
+    private final PrintWriter out = new PrintWriter(System.out, false, UTF_8);
+    private Client opened;
+    private long deadlineMs;
+
+    public static void main(String[] args) throws IOException {
+        Driver driver = new Driver();
+        BufferedReader in = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+        for (String line; (line = in.readLine()) != null; ) {
+            driver.respond(line.split(" "));
+        }
+        if (driver.opened != null) {
+            driver.opened.close();
+        }
+    }
+
+    private void respond(String[] words) {
+        try {
+            execute(words);
+            out.println("ok");
+        } catch (Absent e) {
+            out.println("error ENOTFOUND 0 no record has this key");
+        } catch (IllegalArgumentException e) {
+            out.println("error EINVAL 0 " + e.getMessage());
+        } catch (KhoException e) {
+            if (e instanceof InDoubtException doubt) {
+                printFailure(doubt.write().key(), e);
+            }
+            out.println("error " + e.name() + (e.isRetryable() ? " 1 " : " 0 ")
+                    + e.getMessage().replaceAll("\\R", " "));
+        }
+        out.flush();
+    }
+
+    private void execute(String[] w) {
+        switch (w[0]) {
+            case "open" -> open(w);
+            case "close" -> opened.close();
+            case "flush" -> client().flush();
+            case "deadline" -> deadlineMs = Long.parseLong(w[1]);
+            case "create" -> create(text(w[1]), Integer.parseInt(w[2]), Integer.parseInt(w[3]));
+            case "put" -> print(client().put(text(w[1]), bytes(w[2]), bytes(w[3])), Shows.NOTHING);
+            case "append" -> print(client().append(text(w[1]), bytes(w[2])), Shows.NOTHING);
+            case "delete" -> print(client().delete(text(w[1]), bytes(w[2])), Shows.NOTHING);
+            case "get" -> print(client().get(text(w[1]), bytes(w[2])), Shows.VALUE);
+            case "stat" -> print(client().stat(text(w[1]), bytes(w[2])), Shows.LENGTH);
+            case "put_batch" -> print(client().putBatchAsync(text(w[1]), items(w)), Shows.NOTHING);
+            case "append_batch" -> print(client().appendBatchAsync(text(w[1]), rest(w)), Shows.NOTHING);
+            case "delete_batch" -> print(client().deleteBatchAsync(text(w[1]), rest(w)), Shows.NOTHING);
+            case "get_batch" -> print(client().getBatchAsync(text(w[1]), rest(w)), Shows.VALUE);
+            case "stat_batch" -> print(client().statBatchAsync(text(w[1]), rest(w)), Shows.LENGTH);
+            case "list" -> list(text(w[1]), Integer.parseInt(w[2]), w[3].equals("values"));
+            case "scan" -> {
+                try (Scan scan = client().scan(text(w[1]))) {
+                    scan.forEach(result -> print(result, Shows.VALUE));
+                }
+            }
+            case "resolve" -> print(client().resolve(new InDoubtWrite(
+                    InDoubtWrite.Operation.valueOf(w[1].toUpperCase(Locale.ROOT)),
+                    text(w[2]), bytes(w[3]), bytes(w[4]), bytes(w[5]))), Shows.NOTHING);
+            case "cancel" -> {
+                if (w[2].equals("put")) {
+                    print(cancel(w[1], client().putAsync(text(w[3]), bytes(w[4]), bytes(w[5]))),
+                            Shows.NOTHING);
+                } else {
+                    print(cancel(w[1], client().getAsync(text(w[3]), bytes(w[4]))), Shows.VALUE);
+                }
+            }
+            case "collections" -> client().collections().forEach((name, settings) -> out.println(
+                    "collection " + hex(name.getBytes(UTF_8)) + " "
+                            + settings.separator().orElse(-1) + " " + settings.replicas()));
+            case "counters" -> client().counters().forEach((name, value) -> out.println(
+                    "counter " + name + " " + Long.toUnsignedString(value)));
+            default -> throw new IllegalStateException("unknown command '" + w[0] + "'");
+        }
+    }
+
+    private Client client() {
+        return deadlineMs == 0 ? opened : opened.withDeadline(Duration.ofMillis(deadlineMs));
+    }
+
+    private void open(String[] words) {
+        Map<String, String> options = new LinkedHashMap<>();
+        for (int i = 2; i < words.length; i++) {
+            String[] option = words[i].split("=", 2);
+            options.put(option[0], option[1]);
+        }
+        if (opened != null) {
+            opened.close();
+        }
+        opened = Client.open(words[1], options);
+    }
+
+    private void create(String name, int separator, int replicas) {
+        CollectionSettings settings = CollectionSettings.DEFAULT.withReplicas(replicas);
+        client().createCollection(name, separator == -1 ? settings : settings.withSeparator(separator));
+    }
+
+    private void list(String collection, int pageSize, boolean withValues) {
+        Listing listing = client().list(collection).withPageSize(pageSize);
+        for (Page page : withValues ? listing.withValues() : listing) {
+            page.records().forEach(result -> print(result, withValues ? Shows.VALUE : Shows.LENGTH));
+        }
+    }
+
+    private static <T> T cancel(String ms, Call<T> call) {
+        CompletableFuture.delayedExecutor(Long.parseLong(ms), MILLISECONDS)
+                .execute(() -> call.cancel(true));
+        return join(call.outcome());
+    }
+
+    private static <T> T join(CompletableFuture<T> future) {
+        try {
+            return future.join();
+        } catch (CompletionException e) {
+            throw e.getCause() instanceof KhoException cause ? cause : e;
+        }
+    }
+
+    private void print(Call<List<Result>> batch, Shows shows) {
+        List<Result> results;
+        try {
+            results = join(batch);
+        } catch (BatchException e) {
+            results = e.results();
+        }
+        results.forEach(result -> print(result, shows));
+    }
+
+    private void print(Optional<Result> result, Shows shows) {
+        print(result.orElseThrow(Absent::new), shows);
+    }
+
+    private void print(Result result, Shows shows) {
+        if (!result.isOk()) {
+            printFailure(result.key(), result.error().orElseThrow());
+            return;
+        }
+        out.println("record OK - " + hex(result.key())
+                + " " + (shows == Shows.VALUE ? hex(result.value()) : "-")
+                + " " + (shows == Shows.NOTHING ? 0 : result.length())
+                + " " + result.version() + " -");
+    }
+
+    private void printFailure(byte[] key, KhoException error) {
+        out.println("record " + error.name() + (error instanceof InDoubtException doubt
+                ? " in_doubt " + hex(key) + " - 0 - " + hex(doubt.write().token())
+                : " - " + hex(key) + " - 0 - -"));
+    }
+
+    private static List<byte[]> rest(String[] words) {
+        return List.of(words).subList(2, words.length).stream().map(Driver::bytes).toList();
+    }
+
+    private static List<Item> items(String[] words) {
+        List<Item> items = new ArrayList<>();
+        for (int i = 2; i < words.length; i += 2) {
+            items.add(Item.of(bytes(words[i]), bytes(words[i + 1])));
+        }
+        return items;
+    }
+
+    private static byte[] bytes(String word) {
+        return word.equals("-") ? new byte[0] : HexFormat.of().parseHex(word);
+    }
+
+    private static String text(String word) {
+        return new String(bytes(word), UTF_8);
+    }
+
+    private static String hex(byte[] bytes) {
+        return bytes.length == 0 ? "-" : HexFormat.of().formatHex(bytes);
+    }
+}
