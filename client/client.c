@@ -256,6 +256,8 @@ void client_step_end(struct client *client, struct kho_now now)
     client_capacity_check(client);
     client_close_check(client, now);
     session_free_retired(client);
+    counters_add_ended_calls(client, now);
+    client->observed.now = now;
     queue_append_all(&client->deliverable, &client->ended);
 }
 

@@ -6,6 +6,7 @@
  * runs:
  *
  *     while ((op = client_next_op()))      perform the op
+ *     while (client_next_event(&event))    log the event (this loop is optional)
  *     while (client_next_done(&done))      run the caller's callback
  *
  * A result is valid until the next client_next_done(). No callback runs inside a step. Calls that a
@@ -39,6 +40,8 @@
 #include "client/base/result.h"
 #include "client/kv/flush.h"
 #include "client/kv/kv_call.h"
+#include "client/observe/counters.h"
+#include "client/observe/events.h"
 #include "client/repair/repair.h"
 #include "client/scan/list.h"
 #include "client/scan/scan.h"

@@ -199,12 +199,21 @@ static void deliver_one(struct kho *client, const struct client_done *d)
         deliver_admin(client, d, cb);
 }
 
+static void deliver_events(struct kho *client)
+{
+    struct kho_event event;
+    while (client_next_event(client->core, &event))
+        if (client->on_event != NULL)
+            client->on_event(client, &event, client->on_event_arg);
+}
+
 static void core_deliver(void *owner)
 {
     struct kho *client = owner;
     struct client_done d;
     bool closed = false;
     etcd_submit_ops(client);
+    deliver_events(client);
     while (!closed && client_next_done(client->core, &d)) {
         closed = d.verb == CLIENT_CLOSED;
         deliver_one(client, &d);

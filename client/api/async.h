@@ -39,6 +39,8 @@ struct kho {
     struct callback capacity;
     struct callback closed;
     struct callback delivered; /* if set, runs after the callbacks of each step */
+    kho_event_cb on_event;     /* NULL if events are discarded */
+    void *on_event_arg;
     struct callback *free_callbacks;
     unsigned free_callback_count;
     struct cluster_info_cache cluster;

@@ -72,6 +72,7 @@ int call_begin(struct client *client, struct call *call, const struct call_kind 
     call->timer_index = UINT32_MAX;
     call->timer_ns = CLIENT_NEVER;
     queue_init(&call->timer_link);
+    call->started_ns = now.mono_ns;
     call->deadline_ns = now.mono_ns + (uint64_t)ms * CLIENT_MS_NS;
     call->ended = false;
     call->outlives_result = false;

@@ -44,7 +44,8 @@ struct call {
     struct queue timer_link; /* in client->timers.sorted, or in no list */
     uint32_t timer_index;    /* index in client->timers.heap, or UINT32_MAX */
     uint64_t timer_ns;       /* CLIENT_NEVER if no timer is set */
-    uint64_t deadline_ns;    /* CLIENT_NEVER if there is no deadline, as in a repair */
+    uint64_t started_ns;
+    uint64_t deadline_ns; /* CLIENT_NEVER if there is no deadline, as in a repair */
     bool ended;
     /* If set, the call keeps its id and may stay allocated after its result was delivered and
      * `release` has run. The code of its kind must then call call_unregister() before it frees the

@@ -8,6 +8,7 @@
  *   kv/             put, del, append, get and stat
  *   scan/, admin/   calls that are built on whole-frame requests, as is repair/
  *   map/            map updates, including those that etcd commits
+ *   observe/        the counters and log events
  *
  * All memory comes from client_allocate(), which may fail at any time. A failure at submission
  * returns -ENOMEM. After a later failure, the module abandons what it was about to do: a session
@@ -22,6 +23,7 @@
 #include "client/base/call.h"
 #include "client/base/call_pool.h"
 #include "client/base/etcd_op.h"
+#include "client/base/observations.h"
 #include "client/base/op.h"
 
 #define CLIENT_NEVER UINT64_MAX
@@ -198,6 +200,8 @@ struct client {
     bool closing;
     bool drained; /* all calls have ended, and the sessions are being closed */
     bool closed;
+
+    struct client_observations observed;
 };
 
 /* Allocates from the client's heap. Returns NULL if memory runs out. */

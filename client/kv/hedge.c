@@ -95,6 +95,9 @@ void hedge_frame_ended(struct client *client, struct request_frame *frame, bool 
     queue_remove(&frame->unhedged);
     if (!responded || !hedge_is_kind(kind) || frame->had_large_value)
         return;
+    if (kind == REPLICA_OP_READ && session->endpoint != NULL)
+        latency_window_add(&session->endpoint->observed.read_latency, now.mono_ns - frame->sent_ns,
+                           now.mono_ns);
     struct latency *latency = &session->latency[kind];
     if (!latency_add(latency, now.mono_ns - frame->sent_ns, now.mono_ns))
         return;
@@ -177,6 +180,7 @@ static bool hedge_frame(struct client *client, struct request_frame *frame, bool
         if (!silent && client->hedge_budget < HEDGE_COST)
             return false;
         client->hedge_budget -= kho_min(client->hedge_budget, HEDGE_COST);
+        client->observed.hedges++;
         if (replica_op->kind == REPLICA_OP_READ)
             reader_hedge(client, replica_op->key_op, now);
         else

@@ -23,6 +23,7 @@
  * has neither voted nor responded (R2). */
 #include "client/kv/key_op.h"
 
+#include "client/kv/detail.h"
 #include "client/kv/key_queue.h"
 #include "client/kv/kv_call.h"
 #include "client/kv/read.h"
@@ -191,6 +192,21 @@ static void key_op_ended(struct client *client, struct key_op *key_op)
     kv_call_key_op_ended(client, key_op->call);
 }
 
+/* Counts an applied write that the client stops sending, although some replica lacks it. */
+static void key_op_abandoned(struct client *client, const struct key_op *key_op)
+{
+    struct client_observations *observed = &client->observed;
+    client->writes_abandoned++;
+    observed->abandoned.count++;
+    observed->lagging_node[0] = '\0';
+    for (uint32_t i = 0; key_op->replica_ops != NULL && i < key_op->replica_count; i++) {
+        const struct replica_op *r = &key_op->replica_ops[i];
+        if (!r->acked && r->session->endpoint != NULL)
+            memcpy(observed->lagging_node, r->session->endpoint->name,
+                   sizeof observed->lagging_node);
+    }
+}
+
 static void key_op_applied(struct client *client, struct key_op *key_op)
 {
     struct kho_result *result = &key_op->call->results[key_op->index];
@@ -204,7 +220,7 @@ static void key_op_applied(struct client *client, struct key_op *key_op)
         key_op->retained = true;
         key_op->call->retained_count++;
     } else if (key_op->acks != placements_all(key_op->placements)) {
-        client->writes_abandoned++;
+        key_op_abandoned(client, key_op);
     }
     key_op_ended(client, key_op);
 }
@@ -231,6 +247,7 @@ static void key_op_end_write(struct client *client, struct key_op *key_op, int s
     bool reportable = status == KHO_ECONFLICT || (status == KHO_ESTALE && key_op->has_token);
     result->status = doubt && !reportable ? KHO_EINDOUBT : status;
     result->outcome = doubt ? KHO_IN_DOUBT : KHO_NOT_APPLIED;
+    result->detail = key_op_detail(client, key_op, status);
     if (doubt) {
         result->version = (struct kho_version){.counter = key_op->version.counter,
                                                .writer = key_op->version.writer};
@@ -249,6 +266,8 @@ void key_op_end_read(struct client *client, struct key_op *key_op, int status)
     if (status == 0 || status == KHO_ENOTFOUND)
         result->version = (struct kho_version){.counter = key_op->version.counter,
                                                .writer = key_op->version.writer};
+    else
+        result->detail = key_op_detail(client, key_op, status);
     if (status == 0) {
         result->value = key_op->call->verb == CLIENT_GET ? key_op->raw : NULL;
         result->value_len = key_op->value_len;
@@ -276,7 +295,8 @@ void key_op_retained_end(struct client *client, struct key_op *key_op)
     bool all = key_op->replica_ops != NULL;
     for (struct replica_op *r = replica_ops_begin(key_op); all && r < replica_ops_end(key_op); r++)
         all = r->acked;
-    client->writes_abandoned += !all;
+    if (!all)
+        key_op_abandoned(client, key_op);
     key_op->retained = false;
     kv_call_key_op_settled(client, key_op->call);
 }
@@ -336,6 +356,8 @@ static void key_op_query_response(struct client *client, struct replica_op *repl
     if (plausible) {
         key_op->highest_version = version_max(key_op->highest_version, response->version);
         key_op->watermark = kho_max(key_op->watermark, response->watermark);
+    } else {
+        replica_op_note_error(replica_op, KHO_EMALFORMED);
     }
     if (!plausible || (response->state == WIRE_UNKNOWN && !KHO_MUTATION(unknown_votes))) {
         replica_op->unknown = true;

@@ -606,6 +606,7 @@ void reader_read_response(struct client *client, struct replica_op *replica_op, 
     }
     if (status != 0) {
         /* This replica cannot supply the record. If it has not voted, a PROBE requests its vote. */
+        replica_op_note_error(replica_op, status);
         replica_op->no_value = true;
         /* After KHO_EUNKNOWN, the replica may have lost the version that it reported earlier, so it
          * has to vote again. */
@@ -636,6 +637,7 @@ void reader_write_back_response(struct client *client, struct replica_op *replic
     switch (status) {
     case 0:
         replica_op->acked = true;
+        client->observed.read_repairs++;
         break;
     case KHO_EPURGED:
         reader_start(client, key_op, now);

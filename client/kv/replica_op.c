@@ -41,12 +41,25 @@ static bool replica_op_writes(const struct replica_op *replica_op)
     return replica_op->kind == REPLICA_OP_WRITE || replica_op->kind == REPLICA_OP_WRITE_BACK;
 }
 
+void replica_op_note_error(struct replica_op *replica_op, int status)
+{
+    struct endpoint *endpoint = replica_op->session->endpoint;
+    /* To the application, KHO_EBUSY means that the client's own buffer is full. */
+    int error = status == KHO_EBUSY ? KHO_ENODEBUSY : status;
+    replica_op->error = (int16_t)(error == (int16_t)error ? error : KHO_EMALFORMED);
+    /* A write with a wrong checksum was corrupted on its way, which says nothing about the node. */
+    if (endpoint != NULL && !(error == KHO_ECHECKSUM && replica_op_writes(replica_op)))
+        node_observe_error(&endpoint->observed, error);
+}
+
 /* Passes the response to a WRITE or a write-back to its key op. The call's verb selects the
  * handler, because a write-back is either a read repair or a write that was resent after
  * KHO_ETOOFAR. */
 static void replica_op_write_response(struct client *client, struct replica_op *replica_op,
                                       int status, struct kho_now now)
 {
+    if (status != 0)
+        replica_op_note_error(replica_op, status);
     if (kv_call_is_write(replica_op->key_op->call))
         key_op_write_response(client, replica_op, status, now);
     else
@@ -56,6 +69,7 @@ static void replica_op_write_response(struct client *client, struct replica_op *
 static void replica_op_mark_sent(struct replica_op *replica_op)
 {
     replica_op->stage = REPLICA_OP_SENT;
+    replica_op->error = 0;
     if (replica_op_writes(replica_op)) {
         replica_op->sent_twice = replica_op->maybe_stored;
         replica_op->maybe_stored = true;
@@ -201,6 +215,8 @@ static void replica_op_failed(struct client *client, struct replica_op *replica_
          * KHO_EEPOCHOLD, because the node may have accepted the write before its epoch changed
          * (R5). */
         bool refused = status != KHO_EUNAVAILABLE && status != KHO_EEPOCHOLD && status != 0;
+        if (refused)
+            replica_op_note_error(replica_op, status);
         if (replica_op_writes(replica_op) && refused && !replica_op->sent_twice)
             replica_op->maybe_stored = false;
         if (replica_op->kind == REPLICA_OP_READ) {
@@ -211,6 +227,7 @@ static void replica_op_failed(struct client *client, struct replica_op *replica_
         if (replica_op->kind == REPLICA_OP_PROBE && replica_op->key_op->phase == KEY_OP_READ)
             reader_advance(client, replica_op->key_op, now);
     } else if (replica_op->kind == REPLICA_OP_PROBE) {
+        replica_op_note_error(replica_op, status);
         key_op_probe_response(client, replica_op, &no_vote, false, UINT64_MAX, now);
     } else if (replica_op->kind == REPLICA_OP_READ) {
         reader_read_response(client, replica_op, status, false, NULL, NULL, NULL, now);
@@ -283,8 +300,12 @@ static bool request_frame_probe_response(struct client *client, struct request_f
         if (response.state > WIRE_UNKNOWN || response.version.counter > KHO_COUNTER_MAX)
             return false;
         struct replica_op *replica_op = request_frame_take(frame, frame->responded++);
-        if (replica_op != NULL)
-            key_op_probe_response(client, replica_op, &response, suspect, header->wall_ms, now);
+        if (replica_op == NULL)
+            continue;
+        if (response.state == WIRE_UNKNOWN || response.state == WIRE_VALUE_UNKNOWN)
+            replica_op_note_error(replica_op,
+                                  response.state == WIRE_UNKNOWN ? KHO_EUNKNOWN : KHO_EDAMAGED);
+        key_op_probe_response(client, replica_op, &response, suspect, header->wall_ms, now);
     }
     return true;
 }

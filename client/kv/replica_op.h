@@ -22,5 +22,8 @@ void request_frame_response(struct client *client, struct request *request,
                             struct kho_now now);
 void request_frame_end(struct client *client, struct request *request, int status,
                        struct kho_now now);
+/* Records why the replica could not serve the request, for the result's detail and for the node's
+ * counters and events. It has no effect on how the key op continues. */
+void replica_op_note_error(struct replica_op *replica_op, int status);
 
 #endif

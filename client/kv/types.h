@@ -56,6 +56,7 @@ struct replica_op {
      * `known_for_response`. Only those replicas may get a write-back of the version in that
      * response. */
     replica_mask_t known_at_request, known_for_response;
+    int16_t error; /* why the replica refused the latest request that was sent to it, or 0 */
     struct version version;
     uint64_t purge_generation;
 };
@@ -154,6 +155,7 @@ struct kv_call {
      * NULL. */
     struct replica_op *replica_ops_allocated;
     struct value_arena *arenas;
+    struct detail **details; /* a hash table of the results' details (detail.c), or NULL */
     size_t block_bytes;
     /* Unused bytes at the end of the call's allocation, for values that are read. */
     uint32_t free_bytes;

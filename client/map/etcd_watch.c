@@ -174,6 +174,9 @@ static void etcd_watch_reported(struct client *client, struct etcd_op *op,
     struct etcd_watch *watch = op->owner;
     if (report->last)
         watch->op = NULL;
+    /* A GET follows every failed WATCH, so the GETs alone show whether etcd is usable. */
+    if (op->kind == ETCD_OP_GET)
+        client->observed.etcd_error = report->status;
     if (report->status == 0 && op->kind == ETCD_OP_GET) {
         watch->next_revision = report->store_revision + 1;
         watch->next_op_ns = now.mono_ns;

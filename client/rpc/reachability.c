@@ -15,7 +15,7 @@
 
 /* --- Verdicts --------------------------------------------------------------------------------- */
 
-static bool serving(const struct session *session)
+bool session_serving(const struct session *session)
 {
     return session->state == SESSION_UP && !session->incarnation_mismatch;
 }
@@ -27,7 +27,7 @@ static bool attempting(const struct session *session)
 
 uint64_t session_not_serving_since(const struct session *session)
 {
-    if (!serving(session))
+    if (!session_serving(session))
         return session->down_since_ns;
     uint64_t since = session->inflight_count > 0 ? session->waiting_since_ns : CLIENT_NEVER;
     return session->epoch_refused_since_ns != 0 ? kho_min(since, session->epoch_refused_since_ns)
@@ -65,7 +65,7 @@ bool session_unavailable(const struct client *client, const struct session *sess
 
 bool session_overloaded(const struct session *session)
 {
-    return !serving(session) &&
+    return !session_serving(session) &&
            (session->error == KHO_ECONNLIMIT || session->error == KHO_ENODEBUSY);
 }
 
@@ -98,7 +98,8 @@ static uint64_t unreachable_at(const struct client *client, const struct session
 
 static uint64_t failing_at(const struct session *session)
 {
-    if (serving(session) || session->failing || session->parked || session_overloaded(session))
+    if (session_serving(session) || session->failing || session->parked ||
+        session_overloaded(session))
         return CLIENT_NEVER;
     return session->down_since_ns + REACHABILITY_FAILING_NS;
 }
@@ -119,7 +120,7 @@ void reachability_broke(const struct client *client, struct session *session, st
 {
     if (session->error == KHO_ECONNLIMIT || session->error == KHO_ENODEBUSY) {
         reachability_reset(session, now);
-    } else if (serving(session)) {
+    } else if (session_serving(session)) {
         bool silent = now.mono_ns >= timeout_at(client, session) && session->error == -ETIMEDOUT;
         session->down_since_ns = now.mono_ns - (silent ? silence_ns(client) : 0);
     } else if (session->state_since_ns >= session->down_since_ns + client->unavailable_after_ns) {

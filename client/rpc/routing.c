@@ -243,6 +243,9 @@ static struct endpoint **routing_endpoints(struct client *client, const struct m
             return NULL;
         }
         endpoints[i]->incarnation = node.incarnation;
+        for (uint32_t old = 0; old < client->endpoint_count; old++)
+            if (strcmp(client->endpoints[old]->name, node.name) == 0)
+                endpoints[i]->observed = client->endpoints[old]->observed;
     }
     /* Nothing can fail from here on, so move the endpoints that stay. */
     for (uint32_t i = 0; i < map->node_count; i++) {
@@ -254,6 +257,7 @@ static struct endpoint **routing_endpoints(struct client *client, const struct m
             client->endpoints[old] = NULL;
         }
         KHO_ASSERT(endpoints[i] != NULL);
+        memcpy(endpoints[i]->name, node.name, sizeof node.name);
         endpoints[i]->node = i;
         endpoints[i]->other_zone = client->zone[0] != '\0' && strcmp(client->zone, node.zone) != 0;
     }

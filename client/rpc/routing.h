@@ -8,6 +8,7 @@
  * its endpoint across maps while its incarnation, address, port and shard count stay the same.
  * Otherwise the endpoint is retired and replaced. */
 struct endpoint {
+    char name[33]; /* empty for a seed */
     char address[KHO_HOST_MAX + 1];
     uint16_t port;
     bool seed;
@@ -17,8 +18,9 @@ struct endpoint {
     uint32_t node;             /* index in the current map, or for a seed in client->seeds */
     struct kho_id incarnation; /* zero for a seed */
     uint32_t shards;
-    bool other_zone;            /* the client has a zone, and the node is in another */
-    struct session *sessions[]; /* one per shard; NULL until needed */
+    bool other_zone;                   /* the client has a zone, and the node is in another */
+    struct node_observations observed; /* passed on to the endpoint that replaces this one */
+    struct session *sessions[];        /* one per shard; NULL until needed */
 };
 
 /* Decodes a map and makes a copy of it current, if it is the first map or a newer one of this

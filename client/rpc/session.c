@@ -374,6 +374,8 @@ static void session_up(struct client *client, struct session *session, struct kh
     if (!session->incarnation_mismatch) {
         reachability_reset(session, now);
         session->error = 0;
+        session->endpoint->observed.reconnects += session->was_up;
+        session->was_up = true;
     }
     if (session->endpoint->adhoc)
         return;

@@ -22,7 +22,6 @@
 #define KHO_CLIENT_RPC_SESSION_H
 
 #include "client/base/context.h"
-#include "client/rpc/latency.h"
 #include "client/rpc/reachability.h"
 #include "client/rpc/request.h"
 #include "client/rpc/routing.h"
@@ -80,6 +79,7 @@ struct session {
      * epoch. The node may have been readmitted, so the client requests its map and sends nothing
      * else. */
     bool incarnation_mismatch;
+    bool was_up;      /* a connection has been accepted before, so the next one is a reconnect */
     bool unavailable; /* the last result of session_unavailable() */
     /* The overloaded node closed or refused the connection; the session reconnects only when it has
      * work. */

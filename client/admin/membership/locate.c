@@ -13,6 +13,7 @@
 
 #include <base/address.h>
 
+#include "client/rpc/cause.h"
 #include "client/rpc/relocation.h"
 #include "client/rpc/session.h"
 
@@ -28,13 +29,6 @@ struct locate {
 
 /* --- Causes ----------------------------------------------------------------------------------- */
 
-int locate_cause(const struct session *session)
-{
-    if (session->error != 0)
-        return session->error;
-    return session->connect_op.attempt_ns == UINT64_MAX ? KHO_ERESOLVER : -ETIMEDOUT;
-}
-
 /* Returns the reason why a session of the endpoint has failed or is overdue, or 0 if all its
  * sessions are healthy. */
 static int endpoint_error(const struct endpoint *endpoint, struct kho_now now)
@@ -46,7 +40,7 @@ static int endpoint_error(const struct endpoint *endpoint, struct kho_now now)
         bool pending = session->state == SESSION_CONNECTING || session->state == SESSION_HELLO;
         if (session->error != 0 ||
             (pending && now.mono_ns >= session->state_since_ns + LOCATE_OVERDUE_NS))
-            return locate_cause(session);
+            return session_down_cause(session);
     }
     return 0;
 }
@@ -113,7 +107,7 @@ static int attempt_result(const struct client *client, const struct endpoint *ad
     const struct session *session = adhoc->sessions[0];
     const struct wire_hello_node *hello = &session->hello;
     if (!session->hello_known)
-        return locate_cause(session);
+        return session_down_cause(session);
     if (!kho_id_is_zero(&hello->cluster) && !kho_id_equal(&hello->cluster, &client->map.cluster))
         return KHO_ECLUSTER;
     if (kho_id_equal(&hello->incarnation, &node->incarnation))

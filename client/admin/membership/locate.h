@@ -4,14 +4,10 @@
 
 #include "client/base/result.h"
 
-struct session;
-
 int client_locate(struct client *client, const char *addresses, uint32_t deadline_ms, void *context,
                   struct kho_now now, kho_call_id *ret_call);
 /* Implements kho_peer_errors for nodes and seeds. */
 size_t client_peer_errors(const struct client *client, struct kho_peer_error *ret_errors,
                           size_t capacity, struct kho_now now);
-/* Returns the error that explains why the session is not up. The result is never 0. */
-int locate_cause(const struct session *session);
 
 #endif

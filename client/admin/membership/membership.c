@@ -16,9 +16,9 @@
 
 #include <base/address.h>
 
-#include "client/admin/membership/locate.h"
 #include "client/admin/membership/membership_edit.h"
 #include "client/admin/membership/membership_rebuild.h"
+#include "client/rpc/cause.h"
 
 #define MEMBER_PAUSE_NS (100 * CLIENT_MS_NS)
 
@@ -157,7 +157,7 @@ static void member_contacted(struct client *client, struct request *request, int
     member->requested = false;
     if (!session->hello_known) {
         bool no_response = status == 0 || status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE;
-        member_end(client, member, no_response ? locate_cause(session) : status, now);
+        member_end(client, member, no_response ? session_down_cause(session) : status, now);
         return;
     }
     member->hello = session->hello;

@@ -131,6 +131,10 @@ static void fake_keep_nodes(struct fake_done *to)
 static void fake_collect_completions(struct fake_cluster *cluster)
 {
     struct client_done done;
+    struct kho_event event;
+    while (client_next_event(cluster->client, &event))
+        if (cluster->event_count++ < FAKE_EVENTS)
+            cluster->events[cluster->event_count - 1] = event;
     while (client_next_done(cluster->client, &done)) {
         struct fake_done *to = (struct fake_done *)done.context;
         cluster->dones++;
@@ -146,6 +150,8 @@ static void fake_collect_completions(struct fake_cluster *cluster)
         if (done.verb > CLIENT_STAT)
             continue;
         to->first = done.records.results[0];
+        if (to->first.detail != NULL)
+            snprintf(to->first_detail, sizeof to->first_detail, "%s", to->first.detail);
         if (to->first.value != NULL && to->first.value_len < sizeof to->first_value)
             memcpy(to->first_value, to->first.value, to->first.value_len);
     }
@@ -347,6 +353,17 @@ static inline void fake_outdated_first_map(struct fake_cluster *cluster)
 static inline uint64_t fake_elapsed_ms(const struct fake_cluster *cluster, uint64_t since_ns)
 {
     return (cluster->now.mono_ns - since_ns) / CLIENT_MS_NS;
+}
+
+/* Returns a cluster that holds the key "k", and whose client is connected to all nodes. The events
+ * so far are forgotten. */
+static inline struct fake_cluster *fake_open_connected(void)
+{
+    struct fake_cluster *cluster = fake_open();
+    assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "v").first.status, 0);
+    fake_run(cluster, 100, NULL);
+    cluster->event_count = 0;
+    return cluster;
 }
 
 /* Asserts that the call has completed successfully. */

@@ -20,6 +20,7 @@
 #define FAKE_RECORDS 1024
 #endif
 #define FAKE_DELAYED 256
+#define FAKE_EVENTS  32
 
 struct fake_record {
     bool used;
@@ -98,6 +99,7 @@ struct fake_done {
     struct client_done done;
     struct kho_result first; /* the first result */
     uint8_t first_value[512];
+    char first_detail[512]; /* empty if the first result has no detail */
     /* The results of a status call, and the number of nodes. */
     struct kho_node_status nodes[FAKE_NODES];
     uint64_t stats[FAKE_NODES][STAT_COUNT];
@@ -114,6 +116,8 @@ struct fake_cluster {
     struct fake_conn conns[FAKE_CONNS];
     uint16_t shards; /* shards per node in maps created from now on */
     uint32_t dones;
+    struct kho_event events[FAKE_EVENTS]; /* the first of `event_count` events */
+    uint32_t event_count;
     /* The heap fails allocation number `fail_at`, unless that is 0. */
     uint64_t allocations, fail_at, live;
     bool fail_on;          /* all later allocations fail too */

@@ -114,6 +114,9 @@ struct sim_client {
     uint64_t tick_at;
     struct queue completed_ops;
     struct queue calls; /* calls in flight */
+    /* The records delivered since the client started, by verb and outcome (cluster_client.c). */
+    uint64_t delivered[CLIENT_STAT + 1][3];
+    uint64_t delivering_steps;
     struct kho_random rng;
 };
 

@@ -9,6 +9,50 @@ struct kho_now sim_client_now(const struct sim_client *sim_client)
         .wall_ms = cluster_wall_clock_ms(sim_client->cluster, sim_client->skew_ms)};
 }
 
+/* --- Invariant: the outcome counters equal the results that were delivered -------------------- */
+
+static const char *const outcome_counters[CLIENT_STAT + 1][3] = {
+    [CLIENT_PUT] = {"put.applied", "put.not_applied", "put.in_doubt"},
+    [CLIENT_DEL] = {"delete.applied", "delete.not_applied", "delete.in_doubt"},
+    [CLIENT_APPEND] = {"append.applied", "append.not_applied", "append.in_doubt"},
+    [CLIENT_GET] = {"get.found", "get.not_found", "get.failed"},
+    [CLIENT_STAT] = {"stat.found", "stat.not_found", "stat.failed"}};
+
+static void count_delivered(struct sim_client *sim_client, const struct client_done *done)
+{
+    for (size_t i = 0; done->verb <= CLIENT_STAT && i < done->records.count; i++) {
+        const struct kho_result *result = &done->records.results[i];
+        int read = result->status == 0 ? 0 : result->status == KHO_ENOTFOUND ? 1 : 2;
+        sim_client->delivered[done->verb][done->verb >= CLIENT_GET ? read : (int)result->outcome]++;
+    }
+}
+
+static void check_counter(struct sim_client *sim_client, const struct kho_counter *counters,
+                          size_t count, const char *name, uint64_t delivered)
+{
+    size_t at = 0;
+    while (at < count && strcmp(counters[at].name, name) != 0)
+        at++;
+    if (at == count || counters[at].value != delivered)
+        sim_fail(sim_client->cluster->sim,
+                 "client %u: the counter %s differs from the %llu results that were delivered",
+                 sim_client->index, name, (unsigned long long)delivered);
+}
+
+/* Runs after a step has delivered all its results. A difference would persist, so it is enough to
+ * check every 16th such step. */
+static void check_counters(struct sim_client *sim_client, struct kho_now now)
+{
+    struct kho_counter counters[48]; /* the counters of the verbs come first */
+    if (sim_client->delivering_steps++ % 16 != 0)
+        return;
+    size_t count = client_counters(sim_client->client, counters, KHO_COUNT_OF(counters), now);
+    for (int verb = CLIENT_PUT; verb <= CLIENT_STAT; verb++)
+        for (int outcome = 0; outcome < 3; outcome++)
+            check_counter(sim_client, counters, kho_min(count, KHO_COUNT_OF(counters)),
+                          outcome_counters[verb][outcome], sim_client->delivered[verb][outcome]);
+}
+
 /* --- Steps ------------------------------------------------------------------------------------ */
 
 static void run_client_step(void *owner, uint64_t generation);
@@ -42,6 +86,7 @@ static void run_client_step(void *owner, uint64_t generation)
     struct sim_client *sim_client = owner;
     struct sim *sim = sim_client->cluster->sim;
     struct client_done done;
+    struct kho_event event;
     struct client_op *op;
     struct etcd_op *etcd_op;
     if (sim_client->generation != generation || sim_client->client == NULL)
@@ -60,10 +105,18 @@ static void run_client_step(void *owner, uint64_t generation)
     }
     while ((etcd_op = client_next_etcd_op(sim_client->client)) != NULL)
         vetcd_submit(sim_client->cluster->etcd, sim_client->index, etcd_op);
-    while (sim_client->generation == generation && client_next_done(sim_client->client, &done))
+    while (client_next_event(sim_client->client, &event))
+        sim_trace(sim, "client %u: %s: %s", sim_client->index, event.code, event.message);
+    bool delivered = false;
+    while (sim_client->generation == generation && client_next_done(sim_client->client, &done)) {
+        count_delivered(sim_client, &done);
         call_result_deliver(sim_client, &done);
+        delivered = true;
+    }
     if (sim_client->generation != generation)
         return; /* a callback has crashed this client */
+    if (delivered)
+        check_counters(sim_client, now);
     if (!queue_empty(&sim_client->completed_ops))
         sim_client_step_soon(sim_client);
     uint64_t deadline = client_deadline(sim_client->client);
@@ -141,6 +194,7 @@ void sim_client_start(struct sim_client *sim_client)
     sim_client->generation++;
     sim_client->step_scheduled = false;
     sim_client->tick_at = 0;
+    memset(sim_client->delivered, 0, sizeof sim_client->delivered);
     queue_init(&sim_client->completed_ops);
     struct kho_random rng;
     sim_rng(cluster->sim, "client boot", (uint64_t)sim_client->index << 32 | sim_client->generation,

@@ -550,6 +550,25 @@ static void test_watch(void **state)
     etcd_done(cluster);
 }
 
+/* An outage of etcd causes one event when it begins and one when it ends. */
+static void test_watch_events(void **state)
+{
+    (void)state;
+    struct fake_cluster *cluster = etcd_open(true);
+    fake_run(cluster, 3000, NULL);
+    cluster->event_count = 0;
+    etcd.unreachable = true;
+    fake_run(cluster, 120000, NULL);
+    assert_int_equal(cluster->event_count, 1);
+    assert_string_equal(cluster->events[0].code, "etcd_down");
+    assert_int_equal(cluster->events[0].error, KHO_EETCDUNREACHABLE);
+    etcd.unreachable = false;
+    fake_run(cluster, 12000, NULL);
+    assert_int_equal(cluster->event_count, 2);
+    assert_string_equal(cluster->events[1].code, "etcd_up");
+    etcd_done(cluster);
+}
+
 /* If the watch stream ends and its revision is compacted before it resumes, the client reads the
  * current map and watches from there. */
 static void test_watch_compacted(void **state)
@@ -621,6 +640,7 @@ int main(void)
         cmocka_unit_test(test_set_authority),
         cmocka_unit_test(test_set_authority_interrupted),
         cmocka_unit_test(test_watch),
+        cmocka_unit_test(test_watch_events),
         cmocka_unit_test(test_watch_compacted),
         cmocka_unit_test(test_memory),
     };

@@ -2,14 +2,6 @@
  * seeds again. */
 #include "tests/lib/client/fake_cluster.h"
 
-static struct fake_cluster *open_connected(void)
-{
-    struct fake_cluster *cluster = fake_open();
-    assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "v").first.status, 0);
-    fake_run(cluster, 100, NULL);
-    return cluster;
-}
-
 static void set_mute(struct fake_cluster *cluster, bool mute)
 {
     for (int i = 0; i < FAKE_NODES; i++)
@@ -47,14 +39,14 @@ static void expect_get_ends(struct fake_cluster *cluster, int status, uint64_t m
 static void test_dead_and_hung(void **state)
 {
     (void)state;
-    struct fake_cluster *cluster = open_connected();
+    struct fake_cluster *cluster = fake_open_connected();
     fake_node_down(cluster, 1);
     fake_node_down(cluster, 2);
     expect_get_ends(cluster, KHO_EUNAVAILABLE, 2000);
     expect_get_ends(cluster, KHO_EUNAVAILABLE, 0);
     fake_destroy(cluster);
 
-    cluster = open_connected();
+    cluster = fake_open_connected();
     set_mute(cluster, true);
     uint64_t since = cluster->now.mono_ns;
     assert_int_equal(fake_call(cluster, CLIENT_PUT, "k", "w").first.status, KHO_EUNAVAILABLE);
@@ -66,7 +58,7 @@ static void test_dead_and_hung(void **state)
 static void test_stale_connections(void **state)
 {
     (void)state;
-    struct fake_cluster *cluster = open_connected();
+    struct fake_cluster *cluster = fake_open_connected();
     struct fake_done done = {0};
     kho_call_id call;
     make_stale(cluster);
@@ -117,7 +109,7 @@ static void test_paused_client(void **state)
 {
     (void)state;
     for (int phase = 0; phase < 3; phase++) {
-        struct fake_cluster *cluster = open_connected();
+        struct fake_cluster *cluster = fake_open_connected();
         struct fake_done put;
         set_mute(cluster, true);
         for (int i = 0; phase > 0 && i < FAKE_NODES; i++) {

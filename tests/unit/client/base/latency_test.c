@@ -1,6 +1,6 @@
 /* latency_test.c: tests the histogram of response times: its precision, its decay and its
  * expiry. */
-#include "client/rpc/latency.h"
+#include "client/base/latency.h"
 #include "tests/lib/unit.h"
 
 #define MS UINT64_C(1000000)
@@ -86,6 +86,27 @@ static void test_stale(void **state)
     assert_in_range(latency_p99(&latency), MS, 2 * MS);
 }
 
+/* A window's percentiles are at most a quarter too high, its maximum is exact, and it keeps a
+ * sample until the end of the next minute. */
+static void test_window(void **state)
+{
+    (void)state;
+    const uint64_t minute = LATENCY_MINUTE_NS, ms = 1000000;
+    struct latency_window window = {0};
+    assert_int_equal(latency_window_percentile(&window, 99, 0), 0);
+    for (uint64_t i = 1; i <= 99; i++)
+        latency_window_add(&window, i * ms, 7 * minute);
+    latency_window_add(&window, 30000 * ms, 7 * minute);
+    assert_in_range(latency_window_percentile(&window, 50, 7 * minute), 50 * ms, 62 * ms);
+    assert_in_range(latency_window_percentile(&window, 99, 7 * minute), 99 * ms, 123 * ms);
+    latency_window_add(&window, 3 * ms, 8 * minute);
+    assert_int_equal(latency_window_percentile(&window, 100, 9 * minute - 1), 30000 * ms);
+    assert_int_equal(latency_window_percentile(&window, 100, 9 * minute), 3 * ms);
+    latency_window_add(&window, 2 * ms, 9 * minute);
+    assert_int_equal(latency_window_percentile(&window, 99, 10 * minute), 2 * ms);
+    assert_int_equal(latency_window_percentile(&window, 99, 11 * minute), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -94,6 +115,7 @@ int main(void)
         cmocka_unit_test(test_one_in_a_hundred),
         cmocka_unit_test(test_decay),
         cmocka_unit_test(test_stale),
+        cmocka_unit_test(test_window),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

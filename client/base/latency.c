@@ -1,6 +1,5 @@
-/* latency.c: a decaying histogram of response times, and its 99th percentile. Nothing here can
- * fail. */
-#include "client/rpc/latency.h"
+/* latency.c: histograms of latencies, and their percentiles. Nothing here can fail. */
+#include "client/base/latency.h"
 
 /* Returns the bucket of a duration. Bucket 1 starts at 2^14 ns, and shorter durations go to bucket
  * 0. The last bucket also takes all longer durations. */
@@ -55,4 +54,36 @@ bool latency_add(struct latency *latency, uint64_t took_ns, uint64_t now_ns)
 uint64_t latency_p99(const struct latency *latency)
 {
     return latency->p99_ns;
+}
+
+void latency_window_add(struct latency_window *window, uint64_t took_ns, uint64_t now_ns)
+{
+    uint64_t number = now_ns / LATENCY_MINUTE_NS;
+    struct latency_minute *minute = &window->minutes[number % 2];
+    if (minute->number != number)
+        *minute = (struct latency_minute){.number = number};
+    minute->counts[latency_bucket(took_ns)]++;
+    minute->max_ns = kho_max(minute->max_ns, took_ns);
+}
+
+uint64_t latency_window_percentile(const struct latency_window *window, uint32_t percent,
+                                   uint64_t now_ns)
+{
+    uint64_t counts[LATENCY_BUCKETS] = {0}, total = 0, max_ns = 0, seen = 0;
+    for (size_t i = 0; i < KHO_COUNT_OF(window->minutes); i++) {
+        const struct latency_minute *minute = &window->minutes[i];
+        if (minute->number + 1 < now_ns / LATENCY_MINUTE_NS)
+            continue;
+        max_ns = kho_max(max_ns, minute->max_ns);
+        for (uint32_t bucket = 0; bucket < LATENCY_BUCKETS; bucket++) {
+            counts[bucket] += minute->counts[bucket];
+            total += minute->counts[bucket];
+        }
+    }
+    for (uint32_t bucket = 0; bucket < LATENCY_BUCKETS - 1; bucket++) {
+        seen += counts[bucket];
+        if (seen * 100 >= total * percent)
+            return kho_min(latency_bucket_end(bucket), max_ns);
+    }
+    return max_ns;
 }

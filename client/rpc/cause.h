@@ -1,0 +1,27 @@
+/* cause.h: why a node does not serve the client, as an error code and as text for people. */
+#ifndef KHO_CLIENT_RPC_CAUSE_H
+#define KHO_CLIENT_RPC_CAUSE_H
+
+#include "client/rpc/session.h"
+
+/* Returns the error that explains why the session is not up. The result is never 0. */
+int session_down_cause(const struct session *session);
+/* Returns why the session cannot serve records now: it is not up, or the node refuses our epoch.
+ * Returns 0 if it can. */
+int session_cause(const struct client *client, const struct session *session);
+/* Returns why some session of the endpoint is unavailable (session_unavailable()), or 0. */
+int endpoint_unavailable_cause(const struct client *client, const struct endpoint *endpoint);
+/* Returns true if some session of the endpoint is up, and its peer is the node of the map. */
+bool endpoint_connected(const struct endpoint *endpoint);
+
+/* Returns a static description of an error at one peer. Any remedy follows a semicolon. */
+const char *cause_sentence(int cause);
+
+struct endpoint_text {
+    char text[48 + KHO_ADDRESS_SIZE];
+};
+
+/* Writes "node NAME at HOST:PORT" or "seed HOST:PORT" to `ret` and returns its text. */
+const char *endpoint_format(const struct endpoint *endpoint, struct endpoint_text *ret);
+
+#endif
