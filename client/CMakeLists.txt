@@ -11,12 +11,13 @@ target_link_libraries(kho_client_core PRIVATE kho_flags PUBLIC PkgConfig::LZ4 Pk
 # The shared and static libraries use the same objects. Both export only the KHO_API functions.
 add_library(kho_driver OBJECT ${KHO_CLIENT_DRIVER})
 set_target_properties(kho_driver PROPERTIES C_VISIBILITY_PRESET hidden)
-target_link_libraries(kho_driver PRIVATE kho_flags PkgConfig::UV PkgConfig::CURL PkgConfig::JANSSON
-  PkgConfig::XXHASH Threads::Threads)
+target_link_libraries(kho_driver PRIVATE kho_flags PkgConfig::UV PkgConfig::JANSSON PkgConfig::XXHASH
+  Threads::Threads)
+target_include_directories(kho_driver SYSTEM PRIVATE ${CURL_INCLUDE_DIRS})
 
 set(KHO_OBJECTS $<TARGET_OBJECTS:kho_driver> $<TARGET_OBJECTS:kho_client_core>)
-set(KHO_LIBRARIES PkgConfig::UV PkgConfig::CURL PkgConfig::JANSSON PkgConfig::LZ4 PkgConfig::XXHASH
-  Threads::Threads)
+set(KHO_LIBRARIES PkgConfig::UV PkgConfig::JANSSON PkgConfig::LZ4 PkgConfig::XXHASH Threads::Threads
+  ${CMAKE_DL_LIBS})
 set(KHO_INCLUDES $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include>
   $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 
@@ -25,6 +26,8 @@ set_target_properties(kho PROPERTIES VERSION 1.0.0 SOVERSION 1 LINKER_LANGUAGE C
   LINK_DEPENDS ${CMAKE_CURRENT_SOURCE_DIR}/dist/libkho.map)
 target_link_libraries(kho PRIVATE $<BUILD_INTERFACE:kho_flags> ${KHO_LIBRARIES})
 target_link_options(kho PRIVATE LINKER:--version-script=${CMAKE_CURRENT_SOURCE_DIR}/dist/libkho.map)
+# dlclose() must not unmap the library, because its threads may still be running.
+target_link_options(kho PRIVATE LINKER:-z,nodelete)
 target_include_directories(kho PUBLIC ${KHO_INCLUDES})
 if(NOT KHO_SANITIZE AND NOT KHO_FUZZ)
   target_link_options(kho PRIVATE LINKER:--no-undefined)
@@ -64,7 +67,7 @@ if(KHO_CLI)
   add_executable(kho_cli ${KHO_CLI})
   set_target_properties(kho_cli PROPERTIES OUTPUT_NAME kho)
   target_link_libraries(kho_cli PRIVATE kho_flags kho_cli_formats kho_cli_page kho_static PkgConfig::UV
-    PkgConfig::CURL PkgConfig::LZ4 PkgConfig::INIH PkgConfig::JANSSON PkgConfig::MICROHTTPD
+    PkgConfig::LZ4 PkgConfig::INIH PkgConfig::JANSSON PkgConfig::MICROHTTPD
     PkgConfig::XXHASH Threads::Threads)
   set_source_files_properties(cli/util/config.c PROPERTIES COMPILE_DEFINITIONS
     KHO_INSTALLED_CONF="${CMAKE_INSTALL_FULL_SYSCONFDIR}/kho/kho.conf")

@@ -11,13 +11,13 @@
  * at most RESPONSE_MAX bytes. */
 #include "client/io/etcd_http.h"
 
-#include <curl/curl.h>
 #include <errno.h>
 #include <string.h>
 
 #include <base/address.h>
 
 #include "client/io/etcd_json.h"
+#include "client/io/libcurl.h"
 
 enum {
     MEMBERS_MAX = 16,
@@ -158,7 +158,7 @@ static void on_poll(uv_poll_t *handle, int status, int events)
         flags |= CURL_CSELECT_IN;
     if (events & UV_WRITABLE)
         flags |= CURL_CSELECT_OUT;
-    curl_multi_socket_action(etcd->multi, poll->socket, flags, &running);
+    libcurl.multi_socket_action(etcd->multi, poll->socket, flags, &running);
     finish_all(etcd);
 }
 
@@ -172,7 +172,7 @@ static int on_socket(CURL *easy, curl_socket_t socket, int what, void *arg, void
             return 0;
         uv_poll_stop(&poll->poll);
         uv_close((uv_handle_t *)&poll->poll, on_poll_closed);
-        curl_multi_assign(etcd->multi, socket, NULL);
+        libcurl.multi_assign(etcd->multi, socket, NULL);
         return 0;
     }
     if (poll == NULL) {
@@ -187,7 +187,7 @@ static int on_socket(CURL *easy, curl_socket_t socket, int what, void *arg, void
         poll->etcd = etcd;
         poll->socket = socket;
         poll->poll.data = poll;
-        curl_multi_assign(etcd->multi, socket, poll);
+        libcurl.multi_assign(etcd->multi, socket, poll);
     }
     int events = ((what & CURL_POLL_IN) != 0 ? UV_READABLE : 0) |
                  ((what & CURL_POLL_OUT) != 0 ? UV_WRITABLE : 0);
@@ -199,13 +199,13 @@ static void on_timer(uv_timer_t *timer)
     struct etcd *etcd = timer->data;
     int running;
     long ms = -1;
-    curl_multi_socket_action(etcd->multi, CURL_SOCKET_TIMEOUT, 0, &running);
+    libcurl.multi_socket_action(etcd->multi, CURL_SOCKET_TIMEOUT, 0, &running);
     finish_all(etcd);
     /* libcurl and this module share the timer, and this module starts it with no delay to report a
      * failure. That overwrites libcurl's timeout. libcurl announces its timeout only when it
      * changes, so restore it here. */
     if (!etcd->closing && !uv_is_active((const uv_handle_t *)timer) &&
-        curl_multi_timeout(etcd->multi, &ms) == CURLM_OK && ms >= 0)
+        libcurl.multi_timeout(etcd->multi, &ms) == CURLM_OK && ms >= 0)
         uv_timer_start(timer, on_timer, (uint64_t)kho_max(ms, 1L), 0);
 }
 
@@ -224,18 +224,18 @@ static int open_multi(struct etcd *etcd)
 {
     if (etcd->multi != NULL)
         return 0;
-    if (curl_global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
+    if (libcurl.global_init(CURL_GLOBAL_DEFAULT) != CURLE_OK)
         return -ENOMEM;
-    etcd->multi = curl_multi_init();
+    etcd->multi = libcurl.multi_init();
     if (etcd->multi == NULL)
         return -ENOMEM;
     uv_timer_init(etcd->loop, &etcd->timer);
     etcd->timer.data = etcd;
     etcd->handles++;
-    curl_multi_setopt(etcd->multi, CURLMOPT_SOCKETFUNCTION, on_socket);
-    curl_multi_setopt(etcd->multi, CURLMOPT_SOCKETDATA, etcd);
-    curl_multi_setopt(etcd->multi, CURLMOPT_TIMERFUNCTION, on_timeout);
-    curl_multi_setopt(etcd->multi, CURLMOPT_TIMERDATA, etcd);
+    libcurl.multi_setopt(etcd->multi, CURLMOPT_SOCKETFUNCTION, on_socket);
+    libcurl.multi_setopt(etcd->multi, CURLMOPT_SOCKETDATA, etcd);
+    libcurl.multi_setopt(etcd->multi, CURLMOPT_TIMERFUNCTION, on_timeout);
+    libcurl.multi_setopt(etcd->multi, CURLMOPT_TIMERDATA, etcd);
     return 0;
 }
 
@@ -245,10 +245,10 @@ static void request_free(struct etcd_request *request)
 {
     struct etcd *etcd = request->etcd;
     if (request->easy != NULL) {
-        curl_multi_remove_handle(etcd->multi, request->easy);
-        curl_easy_cleanup(request->easy);
+        libcurl.multi_remove_handle(etcd->multi, request->easy);
+        libcurl.easy_cleanup(request->easy);
     }
-    curl_slist_free_all(request->headers);
+    libcurl.slist_free_all(request->headers);
     free(request->body);
     free(request->in.bytes);
     queue_remove(&request->link);
@@ -302,7 +302,7 @@ static size_t on_bytes(char *bytes, size_t one, size_t count, void *arg)
     memcpy(in->bytes + in->len, bytes, len);
     in->len += len;
     long http = 0;
-    curl_easy_getinfo(request->easy, CURLINFO_RESPONSE_CODE, &http);
+    libcurl.easy_getinfo(request->easy, CURLINFO_RESPONSE_CODE, &http);
     if (request->watch && http == 200)
         report_lines(request);
     return request->end_reported ? 0 : len; /* returning 0 aborts the transfer */
@@ -318,42 +318,43 @@ static bool set_options(struct etcd_request *request)
     if ((size_t)snprintf(url, sizeof url, "%s%s", etcd->members[request->member], path) >=
         sizeof url)
         return false;
-    request->headers = curl_slist_append(NULL, "Content-Type: application/json");
+    request->headers = libcurl.slist_append(NULL, "Content-Type: application/json");
     /* With this header, a member that loses its leader ends the watch instead of stalling it. */
     if (request->headers != NULL && request->watch &&
-        curl_slist_append(request->headers, "Grpc-Metadata-hasleader: true") == NULL)
+        libcurl.slist_append(request->headers, "Grpc-Metadata-hasleader: true") == NULL)
         return false;
     if (request->headers != NULL && request->op != NULL && etcd->token != NULL &&
         ((size_t)snprintf(header, sizeof header, "Authorization: %s", etcd->token) >=
              sizeof header ||
-         curl_slist_append(request->headers, header) == NULL))
+         libcurl.slist_append(request->headers, header) == NULL))
         return false;
     return request->headers != NULL && request->body != NULL &&
-           curl_easy_setopt(easy, CURLOPT_URL, url) == CURLE_OK &&
-           curl_easy_setopt(easy, CURLOPT_HTTPHEADER, request->headers) == CURLE_OK &&
-           curl_easy_setopt(easy, CURLOPT_POSTFIELDS, request->body) == CURLE_OK &&
-           curl_easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_bytes) == CURLE_OK &&
-           curl_easy_setopt(easy, CURLOPT_WRITEDATA, request) == CURLE_OK &&
-           curl_easy_setopt(easy, CURLOPT_PRIVATE, request) == CURLE_OK &&
-           curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, request->message) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_URL, url) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_HTTPHEADER, request->headers) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_POSTFIELDS, request->body) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_WRITEFUNCTION, on_bytes) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_WRITEDATA, request) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_PRIVATE, request) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_ERRORBUFFER, request->message) == CURLE_OK &&
            /* With HTTP/2, libcurl does not report the TLS alert that status_of() looks for. */
-           curl_easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1) == CURLE_OK &&
-           curl_easy_setopt(easy, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1) ==
+               CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_NOSIGNAL, 1L) == CURLE_OK &&
            /* Without this, ending a request blocks the loop while a name server does not
             * respond. */
-           curl_easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L) == CURLE_OK &&
-           curl_easy_setopt(easy, CURLOPT_PROXY, "") == CURLE_OK &&
-           curl_easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https") == CURLE_OK &&
-           curl_easy_setopt(easy, CURLOPT_TCP_KEEPALIVE, 1L) == CURLE_OK &&
-           curl_easy_setopt(easy, CURLOPT_TCP_KEEPIDLE, 10L) == CURLE_OK &&
-           curl_easy_setopt(easy, CURLOPT_TCP_KEEPINTVL, 5L) == CURLE_OK &&
-           curl_easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)CONNECT_MS) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_QUICK_EXIT, 1L) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_PROXY, "") == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_PROTOCOLS_STR, "http,https") == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_TCP_KEEPALIVE, 1L) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_TCP_KEEPIDLE, 10L) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_TCP_KEEPINTVL, 5L) == CURLE_OK &&
+           libcurl.easy_setopt(easy, CURLOPT_CONNECTTIMEOUT_MS, (long)CONNECT_MS) == CURLE_OK &&
            (request->watch ||
-            curl_easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)REQUEST_MS) == CURLE_OK) &&
-           (etcd->ca == NULL || curl_easy_setopt(easy, CURLOPT_CAINFO, etcd->ca) == CURLE_OK) &&
+            libcurl.easy_setopt(easy, CURLOPT_TIMEOUT_MS, (long)REQUEST_MS) == CURLE_OK) &&
+           (etcd->ca == NULL || libcurl.easy_setopt(easy, CURLOPT_CAINFO, etcd->ca) == CURLE_OK) &&
            (etcd->cert == NULL ||
-            curl_easy_setopt(easy, CURLOPT_SSLCERT, etcd->cert) == CURLE_OK) &&
-           (etcd->key == NULL || curl_easy_setopt(easy, CURLOPT_SSLKEY, etcd->key) == CURLE_OK);
+            libcurl.easy_setopt(easy, CURLOPT_SSLCERT, etcd->cert) == CURLE_OK) &&
+           (etcd->key == NULL || libcurl.easy_setopt(easy, CURLOPT_SSLKEY, etcd->key) == CURLE_OK);
 }
 
 /* Starts a request. If that fails, it stores the error and starts the timer, whose callback reports
@@ -367,12 +368,12 @@ static void request_begin(struct etcd_request *request)
         request->op != NULL
             ? etcd_json_request(request->op)
             : etcd_json_authenticate(etcd->user, etcd->password != NULL ? etcd->password : "");
-    request->easy = curl_easy_init();
+    request->easy = libcurl.easy_init();
     if (request->easy != NULL && set_options(request) &&
-        curl_multi_add_handle(etcd->multi, request->easy) == CURLM_OK)
+        libcurl.multi_add_handle(etcd->multi, request->easy) == CURLM_OK)
         return;
     if (request->easy != NULL)
-        curl_easy_cleanup(request->easy);
+        libcurl.easy_cleanup(request->easy);
     request->easy = NULL;
     request->error = -ENOMEM;
     uv_timer_start(&etcd->timer, on_timer, 0, 0);
@@ -499,7 +500,7 @@ static int cause_of(const struct etcd_request *request, CURLcode code)
     if (code == CURLE_OPERATION_TIMEDOUT)
         return -ETIMEDOUT;
     if (code == CURLE_COULDNT_CONNECT &&
-        curl_easy_getinfo(request->easy, CURLINFO_OS_ERRNO, &error) == CURLE_OK && error > 0)
+        libcurl.easy_getinfo(request->easy, CURLINFO_OS_ERRNO, &error) == CURLE_OK && error > 0)
         return (int)-error;
     return status_of(request, code);
 }
@@ -510,7 +511,7 @@ static void finish(struct etcd_request *request, CURLcode code)
     int status = request->error != 0 ? request->error : status_of(request, code);
     long http = 0;
     if (request->easy != NULL)
-        curl_easy_getinfo(request->easy, CURLINFO_RESPONSE_CODE, &http);
+        libcurl.easy_getinfo(request->easy, CURLINFO_RESPONSE_CODE, &http);
     if (request->easy != NULL && !request->end_reported)
         etcd->causes[request->member] = cause_of(request, code);
     if (status != 0 && request->member == etcd->member)
@@ -539,10 +540,10 @@ static void finish_all(struct etcd *etcd)
     CURLMsg *message;
     struct etcd_request *request;
     int left;
-    while (!etcd->closing && (message = curl_multi_info_read(etcd->multi, &left)) != NULL) {
+    while (!etcd->closing && (message = libcurl.multi_info_read(etcd->multi, &left)) != NULL) {
         CURLcode code = message->data.result;
         if (message->msg == CURLMSG_DONE &&
-            curl_easy_getinfo(message->easy_handle, CURLINFO_PRIVATE, &request) == CURLE_OK)
+            libcurl.easy_getinfo(message->easy_handle, CURLINFO_PRIVATE, &request) == CURLE_OK)
             finish(request, code);
     }
     while (!etcd->closing && (request = find_failed(etcd)) != NULL)
@@ -566,6 +567,8 @@ int etcd_create(uv_loop_t *loop, const struct client_options *options, etcd_repo
     queue_init(&etcd->requests);
     queue_init(&etcd->waiting);
     int error = copy_options(etcd, options);
+    if (error == 0)
+        error = libcurl_load();
     if (error == 0) {
         *ret_etcd = etcd;
         return 0;
@@ -620,7 +623,7 @@ void etcd_close(struct etcd *etcd, void (*closed)(void *owner))
     free_requests(&etcd->requests);
     free_requests(&etcd->waiting);
     if (etcd->multi != NULL) {
-        curl_multi_cleanup(etcd->multi); /* closes its sockets and their poll handles */
+        libcurl.multi_cleanup(etcd->multi); /* closes its sockets and their poll handles */
         uv_timer_stop(&etcd->timer);
         uv_close((uv_handle_t *)&etcd->timer, on_timer_closed);
     }

@@ -14,7 +14,8 @@ typedef void (*etcd_report_fn)(void *owner, struct etcd_op *op,
                                const struct etcd_op_report *report);
 
 /* Creates an etcd client from the etcd options, which it copies. It does not use the loop before
- * the first op. Returns 0, -ENOMEM, or -EINVAL if the list of endpoints is invalid. */
+ * the first op. Returns 0, -ENOMEM, KHO_ENOLIBCURL, or -EINVAL if the list of endpoints is
+ * invalid. */
 int etcd_create(uv_loop_t *loop, const struct client_options *options, etcd_report_fn report,
                 void *owner, struct etcd **ret_etcd);
 /* Starts an op. It is reported later, or within this call if memory is exhausted. */

@@ -134,7 +134,7 @@ typedef uint64_t kho_call_id;
  * with an error if the option deadline_ms passes first; the client then keeps trying. Calls may be
  * submitted before `opened` has run. The caller must call kho_close in either case.
  *
- * Returns 0, -EINVAL (the option cluster is not set) or -ENOMEM. */
+ * Returns 0, -EINVAL (the option cluster is not set), KHO_ENOLIBCURL or -ENOMEM. */
 KHO_API int kho_open(struct uv_loop_s *loop, const struct kho_options *options, kho_done_cb opened,
                      void *arg, struct kho **ret_client);
 

@@ -42,7 +42,8 @@
  *     file is given. If etcd is the map authority (see kho_set_authority), calls that change the
  *     cluster map need this option. Reads and writes never do: they continue under the current map
  *     while etcd is unreachable. A client with this option also watches etcd, and pushes each new
- *     map to the nodes that are behind.
+ *     map to the nodes that are behind. libkho loads libcurl.so.4 only for such a client. If that
+ *     is impossible, opening the client fails with KHO_ENOLIBCURL.
  * etcd_user, etcd_password
  *     The credentials for etcd. By default, the client does not authenticate.
  * etcd_ca, etcd_cert, etcd_key

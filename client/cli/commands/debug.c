@@ -3,6 +3,7 @@
  * It reads no record of a user's collection, and lists only the names of password and key files. A
  * password in an etcd URL is removed. If the cluster does not respond, the bundle records that, and
  * the command succeeds. */
+#include <dlfcn.h>
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,7 +12,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include <curl/curl.h>
 #include <lz4.h>
 #include <microhttpd.h>
 #include <xxhash.h>
@@ -25,13 +25,22 @@
 
 enum { BUNDLE_FORMAT = 1 };
 
+/* Returns the version of the libcurl that libkho would load for etcd, or NULL if there is none. */
+static const char *libcurl_version(void)
+{
+    void *library = dlopen("libcurl.so.4", RTLD_NOW | RTLD_LOCAL);
+    char *(*version)(void) =
+        library != NULL ? (char *(*)(void))dlsym(library, "curl_version") : NULL;
+    return version != NULL ? version() : NULL;
+}
+
 static json_t *libraries_json(void)
 {
     char libc[64] = "";
     unsigned xxhash = XXH_versionNumber();
     confstr(_CS_GNU_LIBC_VERSION, libc, sizeof libc);
-    return json_pack("{s:s, s:s, s:s, s:s, s:s, s:o, s:s, s:s}", "libc", libc, "libuv",
-                     uv_version_string(), "libcurl", curl_version(), "jansson",
+    return json_pack("{s:s, s:s, s:s?, s:s, s:s, s:o, s:s, s:s}", "libc", libc, "libuv",
+                     uv_version_string(), "libcurl", libcurl_version(), "jansson",
                      jansson_version_str(), "lz4", LZ4_versionString(), "xxhash",
                      json_sprintf("%u.%u.%u", xxhash / 10000, xxhash / 100 % 100, xxhash % 100),
                      "zlib", zlibVersion(), "libmicrohttpd", MHD_get_version());

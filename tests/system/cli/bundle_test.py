@@ -37,7 +37,8 @@ check(re.fullmatch(r"kho-debug-\d{8}-\d{6}\.json", name), "the default name: " +
 bundle = load(name)
 versions, options = bundle["versions"], bundle["configuration"]
 check(versions["nodes"] == dict.fromkeys("abc", versions["kho"]) and
-      os.uname().release in versions["kernel"] and versions["libraries"]["libuv"], str(versions))
+      os.uname().release in versions["kernel"] and versions["libraries"]["libuv"] and
+      versions["libraries"]["libcurl"].startswith("libcurl/"), str(versions))
 check(bundle["status"]["health"] == "healthy", str(bundle["status"]))
 check(dict(bundle["map"], code="OK") == before, "the bundle has the map")
 check(options["etcd"] == {"value": "http://REMOVED@127.0.0.1:1",
