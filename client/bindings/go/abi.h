@@ -1,0 +1,135 @@
+/* abi.h: the types and constants of libkho that this module uses.
+ *
+ * They are declared here so that a program builds without libkho's headers. "abi_" takes the place
+ * of "kho_", and include/kho/ documents the members. tests/bindings/go/layout.c verifies that both
+ * sets of declarations agree. */
+#ifndef KHO_GO_ABI_H
+#define KHO_GO_ABI_H
+
+#include <stddef.h>
+#include <stdint.h>
+
+enum {
+    ABI_OP_PUT = 1,
+    ABI_OP_DEL = 2,
+    ABI_OP_APPEND = 3,
+    ABI_OP_GET = 4,
+    ABI_OP_STAT = 5,
+    ABI_OP_LIST = 6,
+    ABI_OP_SCAN = 7,
+    ABI_OP_FLUSH = 8,
+    ABI_OP_CONNECT = 9,
+    ABI_OP_COLLECTION_CREATE = 10,
+    ABI_OP_COLLECTIONS = 11,
+    ABI_OP_COUNTERS = 12,
+    ABI_OP_EVENT = 13,
+
+    ABI_REQUEST_WITH_VALUES = 1,
+    ABI_QUEUE_WAITING = 1,
+    ABI_IN_DOUBT = 2,
+    ABI_DEADLINE_MAX_MS = 86400000,
+
+    ABI_EVENT_INFO = 1,
+    ABI_EVENT_WARNING = 2,
+    ABI_EVENT_ERROR = 3,
+
+    ABI_ENOTFOUND = -1001,
+    ABI_EUNAVAILABLE = -1002,
+    ABI_EDEADLINE = -1003,
+    ABI_EINDOUBT = -1004,
+    ABI_EDAMAGED = -1005,
+    ABI_EKEYSIZE = -1007,
+    ABI_EVALUESIZE = -1008,
+    ABI_ECOLLECTIONNAME = -1009,
+    ABI_ENOCOLLECTION = -1010,
+    ABI_ECOLLECTIONEXISTS = -1011,
+    ABI_ESTALE = -1023,
+    ABI_ECONFLICT = -1025,
+    ABI_EBUSY = -1030,
+    ABI_ECANCELED = -1031,
+    ABI_ECLOSED = -1032,
+    ABI_ETOKEN = -1035
+};
+
+struct abi_options;
+struct abi_queue;
+
+struct abi_version {
+    uint64_t counter;
+    uint32_t writer;
+};
+
+struct abi_item {
+    const void *key;
+    size_t key_len;
+    const void *value;
+    size_t value_len;
+    const void *token;
+    uint64_t reserved[7];
+};
+
+struct abi_result {
+    int status;
+    int outcome;
+    struct abi_version version;
+    const void *key;
+    size_t key_len;
+    const void *value;
+    size_t value_len;
+    uint8_t hash[16];
+    uint8_t token[64];
+    const char *detail;
+    uint64_t reserved[4];
+};
+
+struct abi_collection_info {
+    const char *name;
+    uint32_t id;
+    unsigned replicas;
+    int separator;
+    uint64_t reserved[5];
+};
+
+struct abi_counter {
+    char name[72];
+    uint64_t value;
+};
+
+struct abi_event {
+    uint64_t time_ms;
+    int level;
+    int error;
+    char code[32];
+    char node[40];
+    char message[424];
+};
+
+struct abi_request {
+    uint64_t tag;
+    int operation;
+    unsigned flags;
+    uint32_t deadline_ms;
+    unsigned replicas;
+    const char *collection;
+    const struct abi_item *items;
+    size_t count;
+    uint8_t cursor[16];
+    uint64_t scan;
+    const char *separator;
+    uint64_t reserved[6];
+};
+
+struct abi_completion {
+    uint64_t tag;
+    int operation;
+    int status;
+    size_t count;
+    const void *records; /* or collections, counters or an event, depending on the operation */
+    const char *detail;
+    uint8_t next[16];
+    int done;
+    void *memory;
+    uint64_t reserved[3];
+};
+
+#endif

@@ -1,0 +1,193 @@
+// This file has the state of one call, and copies its completion from C memory to Go values.
+
+package kho
+
+// #include "abi.h"
+import "C"
+
+import (
+	"context"
+	"fmt"
+	"time"
+	"unsafe"
+)
+
+type opcode C.int
+
+const (
+	opPut              opcode = C.ABI_OP_PUT
+	opDelete           opcode = C.ABI_OP_DEL
+	opAppend           opcode = C.ABI_OP_APPEND
+	opGet              opcode = C.ABI_OP_GET
+	opStat             opcode = C.ABI_OP_STAT
+	opList             opcode = C.ABI_OP_LIST
+	opScan             opcode = C.ABI_OP_SCAN
+	opFlush            opcode = C.ABI_OP_FLUSH
+	opConnect          opcode = C.ABI_OP_CONNECT
+	opCreateCollection opcode = C.ABI_OP_COLLECTION_CREATE
+	opCollections      opcode = C.ABI_OP_COLLECTIONS
+	opCounters         opcode = C.ABI_OP_COUNTERS
+)
+
+var opNames = [...]string{
+	opPut: string(OpPut), opDelete: string(OpDelete), opAppend: string(OpAppend),
+	opGet: "get", opStat: "stat", opList: "list", opScan: "scan", opFlush: "flush",
+	opConnect: "connect", opCreateCollection: "create collection",
+	opCollections: "list collections", opCounters: "read counters",
+}
+
+// A call is a request and its response. From its submission until the signal on completed, only the
+// dispatcher may write to it.
+type call struct {
+	ctx       context.Context
+	completed chan struct{}
+
+	op         opcode
+	collection string
+	items      []Item
+	token      *Token
+	limit      int // the size of a listing's page, or the memory of a scan
+	withValues bool
+	cursor     Cursor
+	scan       uint64
+	separator  string
+	replicas   int
+
+	err         *Error // set if the call failed as a whole
+	records     []Record
+	next        Cursor
+	lastPage    bool
+	collections []Collection
+	counters    map[string]uint64
+
+	// These back items and records in a single-record call, which therefore allocates nothing.
+	item   [1]Item
+	record [1]Record
+}
+
+// contextError works like ctx.Err, but does not depend on the context's timer having fired.
+func contextError(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) <= 0 {
+		return context.DeadlineExceeded
+	}
+	return nil
+}
+
+// deadlineMs returns the time that the context leaves, in libkho's terms. libkho's clock counts
+// whole milliseconds, so the result has a spare one: the context must expire first.
+func deadlineMs(ctx context.Context) C.uint32_t {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return 0
+	}
+	switch ms := time.Until(deadline).Milliseconds() + 2; {
+	case ms < 1:
+		return 1
+	case ms > C.ABI_DEADLINE_MAX_MS:
+		return C.ABI_DEADLINE_MAX_MS
+	default:
+		return C.uint32_t(ms)
+	}
+}
+
+// failure returns the error for a code that ended the call or one of its records.
+func (c *call) failure(code Code, detail string) *Error {
+	if code == ErrCanceled && contextError(c.ctx) == context.DeadlineExceeded {
+		code = ErrDeadline
+	}
+	err := describe(code)
+	subject := opNames[c.op]
+	if c.collection != "" {
+		subject = fmt.Sprintf("%s %q", subject, c.collection)
+	}
+	err.Message = subject + ": " + err.Message
+	if detail != "" {
+		err.Message += " (" + detail + ")"
+	}
+	return &err
+}
+
+// complete fills in the response. It keeps no pointer into the completion.
+func (c *call) complete(from *C.struct_abi_completion) {
+	if from.status < 0 {
+		c.err = c.failure(Code(from.status), C.GoString(from.detail))
+		return
+	}
+	switch c.op {
+	case opCollections:
+		for _, info := range unsafe.Slice((*C.struct_abi_collection_info)(from.records), from.count) {
+			collection := Collection{Name: C.GoString(info.name), Replicas: int(info.replicas)}
+			if info.separator >= 0 {
+				collection.Separator = string([]byte{byte(info.separator)})
+			}
+			c.collections = append(c.collections, collection)
+		}
+	case opCounters:
+		counters := unsafe.Slice((*C.struct_abi_counter)(from.records), from.count)
+		c.counters = make(map[string]uint64, len(counters))
+		for i := range counters {
+			c.counters[C.GoString(&counters[i].name[0])] = uint64(counters[i].value)
+		}
+	default:
+		results := unsafe.Slice((*C.struct_abi_result)(from.records), from.count)
+		if len(c.records) != len(results) {
+			c.records = make([]Record, len(results))
+		}
+		for i := range results {
+			c.completeRecord(i, &results[i])
+		}
+		c.next = *(*Cursor)(unsafe.Pointer(&from.next))
+		c.lastPage = from.done != 0
+	}
+}
+
+func (c *call) completeRecord(i int, from *C.struct_abi_result) {
+	record := &c.records[i]
+	if c.items != nil && c.op != opAppend {
+		record.Key = c.items[i].Key
+	} else if from.key != nil {
+		record.Key = C.GoBytes(from.key, C.int(from.key_len))
+	}
+	switch {
+	case from.outcome == C.ABI_IN_DOUBT:
+		record.Err = &InDoubtError{
+			Operation:  Operation(opNames[c.op]),
+			Collection: c.collection,
+			Key:        append([]byte(nil), record.Key...),
+			Value:      append([]byte(nil), c.items[i].Value...),
+			Token:      *(*Token)(unsafe.Pointer(&from.token)),
+			cause:      c.failure(Code(from.status), C.GoString(from.detail)),
+			contextErr: contextError(c.ctx),
+		}
+	case from.status != 0:
+		record.Err = c.failure(Code(from.status), C.GoString(from.detail))
+	default:
+		record.Version = Version{uint64(from.version.counter), uint32(from.version.writer)}
+		record.Hash = *(*[16]byte)(unsafe.Pointer(&from.hash))
+		if c.op != opPut && c.op != opAppend {
+			record.Length = int(from.value_len)
+		}
+		if c.op == opGet || c.op == opScan || c.withValues {
+			record.Value = C.GoBytes(from.value, C.int(from.value_len))
+		}
+	}
+}
+
+var levels = map[C.int]Level{
+	C.ABI_EVENT_INFO: LevelInfo, C.ABI_EVENT_WARNING: LevelWarning, C.ABI_EVENT_ERROR: LevelError,
+}
+
+func newEvent(completion *C.struct_abi_completion) Event {
+	from := (*C.struct_abi_event)(completion.records)
+	return Event{
+		Time:    time.UnixMilli(int64(from.time_ms)),
+		Level:   levels[from.level],
+		Name:    C.GoString(&from.code[0]),
+		Node:    C.GoString(&from.node[0]),
+		Cause:   Code(from.error),
+		Message: C.GoString(&from.message[0]),
+	}
+}

@@ -1,0 +1,164 @@
+//go:build cgo
+
+// This file has the client's life cycle, and the calls that do not concern records.
+
+package kho
+
+import (
+	"context"
+	"math"
+	"runtime"
+	"time"
+)
+
+// A Client is a connection to a cluster. Any number of goroutines may use it at once.
+type Client struct {
+	// The queue's goroutines do not refer to the Client, so a forgotten one can be finalized.
+	queue *queue
+}
+
+// An Option configures a client in [Open].
+type Option func(*config)
+
+type config struct {
+	options []namedOption
+	log     func(Event)
+}
+
+type namedOption struct{ name, value string }
+
+// WithOption sets one of the options that libkho's options.h lists, such as "deadline_ms",
+// "inflight_bytes_max" or "zone". Open fails with [ErrInvalid] if libkho rejects it.
+func WithOption(name, value string) Option {
+	return func(c *config) { c.options = append(c.options, namedOption{name, value}) }
+}
+
+// WithLog passes the client's log events to log, in order, on a goroutine of their own. The
+// function may use the client, and may still run after [Client.Close] has returned. If it falls 256
+// events behind, further events are dropped.
+func WithLog(log func(Event)) Option {
+	return func(c *config) { c.log = log }
+}
+
+// An Event belongs in a service's log, like the loss of a node. It never contains a key or a value.
+type Event struct {
+	Time    time.Time
+	Level   Level
+	Name    string // the stable name of the kind of event, such as "node_down"
+	Node    string // the node concerned, or empty
+	Cause   Code   // 0 if there is none
+	Message string // a sentence for people
+}
+
+// A Level is the severity of an [Event].
+type Level int
+
+// The levels have the values of those in log/slog, so slog.Level(event.Level) converts one.
+const (
+	LevelInfo    Level = 0
+	LevelWarning Level = 4
+	LevelError   Level = 8
+)
+
+// Open connects to a cluster and waits for its map. cluster lists seed addresses, as in
+// "HOST:PORT,HOST:PORT", and one reachable seed is enough. The context applies only to this call.
+// The caller must close the client.
+//
+// The error is [ErrLibrary] if libkho cannot be loaded, and [ErrInvalid] for a wrong option.
+// Otherwise it explains why no seed could be used.
+func Open(ctx context.Context, cluster string, options ...Option) (*Client, error) {
+	config := config{options: []namedOption{{"cluster", cluster}}}
+	for _, option := range options {
+		if option != nil {
+			option(&config)
+		}
+	}
+	queue, err := openQueue(&config)
+	if err != nil {
+		return nil, err
+	}
+	c := &Client{queue}
+	runtime.SetFinalizer(c, func(c *Client) { c.queue.shutdown() })
+	if err := c.do(ctx, &call{op: opConnect}); err != nil {
+		c.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+// Close lets the calls in flight end, waits until each acknowledged write has reached all replicas
+// or its deadline, and frees the client. Later calls, and those that were waiting for room, fail
+// with [ErrClosed]. Close may be called repeatedly and concurrently, and always returns nil.
+func (c *Client) Close() error {
+	if c != nil && c.queue != nil {
+		c.queue.shutdown()
+		<-c.queue.destroyed
+	}
+	return nil
+}
+
+// do performs a call, and returns an error if it failed as a whole.
+func (c *Client) do(ctx context.Context, call *call) error {
+	if c == nil || c.queue == nil {
+		return errorf(ErrClosed, "the client was never opened; create it with Open")
+	}
+	if ctx == nil {
+		return errorf(ErrInvalid, "the context is nil; pass context.Background() instead")
+	}
+	if err := checkString("collection name", call.collection); err != nil {
+		return err
+	}
+	call.ctx = ctx
+	c.queue.run(call)
+	runtime.KeepAlive(c)
+	if call.err != nil {
+		return call.err
+	}
+	return nil
+}
+
+// Flush waits until all earlier writes of this client are on all replicas, not only on a majority.
+// It fails with [ErrUnavailable] if the client has given up on a replica; 'kho repair' then copies
+// the missing writes.
+func (c *Client) Flush(ctx context.Context) error {
+	return c.do(ctx, &call{op: opFlush})
+}
+
+// A Collection is a named set of records.
+type Collection struct {
+	Name string // 1 to 64 of a-z 0-9 . _ -
+	// Separator is empty or one byte. Keys that are equal up to its first occurrence share a
+	// partition.
+	Separator string
+	Replicas  int // 0 selects the cluster's default
+}
+
+// CreateCollection creates a collection, or fails with [ErrCollectionExists]. After a timeout or a
+// cancellation, or if nodes were unreachable, the collection may have been created nonetheless.
+// Other clients may need a second to learn of it.
+func (c *Client) CreateCollection(ctx context.Context, collection Collection) error {
+	if len(collection.Separator) > 1 {
+		return errorf(ErrInvalid, "invalid separator %q: use one byte or none", collection.Separator)
+	}
+	if collection.Replicas < 0 || collection.Replicas > math.MaxInt32 {
+		return errorf(ErrInvalid, "invalid number of replicas %d: use 0 for the cluster's default",
+			collection.Replicas)
+	}
+	return c.do(ctx, &call{op: opCreateCollection, collection: collection.Name,
+		separator: collection.Separator, replicas: collection.Replicas})
+}
+
+// Collections returns the collections in the newest cluster map that is reachable.
+func (c *Client) Collections(ctx context.Context) ([]Collection, error) {
+	call := &call{op: opCollections}
+	err := c.do(ctx, call)
+	return call.collections, err
+}
+
+// Counters returns figures about this client by name, such as "put.applied" or "node.a.connected".
+// It does no I/O. client/doc/observing.md in kho's repository lists the names.
+func (c *Client) Counters(ctx context.Context) (map[string]uint64, error) {
+	call := &call{op: opCounters}
+	err := c.do(ctx, call)
+	return call.counters, err
+}

@@ -1,0 +1,154 @@
+// This file has the error types, and their relation to errors.Is and errors.As.
+
+package kho
+
+// #include "abi.h"
+import "C"
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"syscall"
+)
+
+// A Code is one of libkho's error codes, or a negated errno. It is a target for [errors.Is].
+type Code int
+
+// These are the codes that programs commonly handle. libkho's error.h lists all of them.
+const (
+	ErrNotFound         Code = C.ABI_ENOTFOUND         // No record has this key.
+	ErrUnavailable      Code = C.ABI_EUNAVAILABLE      // A majority of the replicas is unreachable.
+	ErrDeadline         Code = C.ABI_EDEADLINE         // It also matches context.DeadlineExceeded.
+	ErrCanceled         Code = C.ABI_ECANCELED         // It also matches context.Canceled.
+	ErrInDoubt          Code = C.ABI_EINDOUBT          // Every InDoubtError matches it.
+	ErrDamaged          Code = C.ABI_EDAMAGED          // No replica has an intact copy.
+	ErrKeySize          Code = C.ABI_EKEYSIZE          // A key must have 1 to 1,024 bytes.
+	ErrValueSize        Code = C.ABI_EVALUESIZE        // A value may have at most 16 MiB.
+	ErrCollectionName   Code = C.ABI_ECOLLECTIONNAME   // A name has 1 to 64 of a-z 0-9 . _ -
+	ErrNoCollection     Code = C.ABI_ENOCOLLECTION     // The collection does not exist.
+	ErrCollectionExists Code = C.ABI_ECOLLECTIONEXISTS // A collection already has this name.
+	ErrStale            Code = C.ABI_ESTALE            // The token has expired.
+	ErrConflict         Code = C.ABI_ECONFLICT         // Another value has the same version.
+	ErrToken            Code = C.ABI_ETOKEN            // The token belongs to another write.
+	ErrClosed           Code = C.ABI_ECLOSED           // The client or the scan is closed.
+	ErrInvalid          Code = -Code(syscall.EINVAL)   // An argument or an option is invalid.
+	ErrLibrary          Code = -Code(syscall.ELIBACC)  // libkho is missing or too old.
+)
+
+// Error returns the general description of the code.
+func (c Code) Error() string { return "kho: " + describe(c).Message }
+
+// An Error describes the failure of a call, or of one record of a call.
+type Error struct {
+	Code      Code
+	Name      string // the stable name of the code, such as "ENOTFOUND"
+	Retryable bool   // whether the same call may succeed after a pause
+	Message   string // for people: the call, the cause, and the nodes to blame
+}
+
+// errorf returns an error whose message replaces the general description of its code.
+func errorf(code Code, format string, args ...any) *Error {
+	err := describe(code)
+	err.Message = fmt.Sprintf(format, args...)
+	return &err
+}
+
+// Error returns the message, with the package's name as a prefix.
+func (e *Error) Error() string { return "kho: " + e.Message }
+
+// Unwrap returns the code.
+func (e *Error) Unwrap() error { return e.Code }
+
+// Is reports whether target is the error of package context that corresponds to the code.
+func (e *Error) Is(target error) bool {
+	return e.Code == ErrCanceled && target == context.Canceled ||
+		e.Code == ErrDeadline && target == context.DeadlineExceeded
+}
+
+// An Operation is a kind of write.
+type Operation string
+
+// These are the operations that can be in doubt.
+const (
+	OpPut    Operation = "put"
+	OpAppend Operation = "append"
+	OpDelete Operation = "delete"
+)
+
+// A Token identifies a write that is in doubt. It is valid for one day, in any process and with the
+// client for any language.
+type Token [64]byte
+
+// An InDoubtError reports a write that may be stored now or later. Pass it to [Client.Resolve].
+//
+// The exported fields are all that Resolve needs, and share no memory with the call's arguments. A
+// program may store them, for example with encoding/json, and resolve the write in another process.
+type InDoubtError struct {
+	Operation  Operation
+	Collection string
+	Key        []byte // for an append, the key that was generated
+	Value      []byte // empty for a delete
+	Token      Token
+
+	cause      *Error // nil if no attempt has reported one
+	contextErr error  // set if the call's context had ended
+}
+
+// Error returns the message of the underlying [*Error].
+func (e *InDoubtError) Error() string { return e.Unwrap().Error() }
+
+// Unwrap returns an [*Error]. Its code is [ErrInDoubt], unless a retry cannot help.
+func (e *InDoubtError) Unwrap() error {
+	if e.cause == nil {
+		err := describe(ErrInDoubt)
+		return &err
+	}
+	return e.cause
+}
+
+// Is reports whether target is [ErrInDoubt], or the error of a context that interrupted the write.
+func (e *InDoubtError) Is(target error) bool {
+	return target == ErrInDoubt || e.contextErr != nil && target == e.contextErr
+}
+
+// A BatchError reports a batch in which some records failed. The others have succeeded.
+//
+// [errors.Is] and [errors.As] examine the errors of all records, and stop at the first match. To
+// resolve every write that is in doubt, go through Records.
+type BatchError struct {
+	Records []Record // the result for each record of the batch, in order
+}
+
+// Error returns the number of failed records and the first failure.
+func (e *BatchError) Error() string {
+	var first error
+	failed := 0
+	for i := range e.Records {
+		if e.Records[i].failed() {
+			if failed++; failed == 1 {
+				first = e.Records[i].Err
+			}
+		}
+	}
+	return fmt.Sprintf("%v (%d of %d records failed)", first, failed, len(e.Records))
+}
+
+// Is reports whether the error of any failed record matches target.
+func (e *BatchError) Is(target error) bool {
+	return e.anyFailure(func(err error) bool { return errors.Is(err, target) })
+}
+
+// As sets target to the first error of a failed record that matches it.
+func (e *BatchError) As(target any) bool {
+	return e.anyFailure(func(err error) bool { return errors.As(err, target) })
+}
+
+func (e *BatchError) anyFailure(matches func(error) bool) bool {
+	for i := range e.Records {
+		if e.Records[i].failed() && matches(e.Records[i].Err) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,39 @@
+// This program stores a record and reads it back. Its argument is the address of a node.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+
+	"kho.example/kho"
+)
+
+func main() {
+	ctx := context.Background()
+	client, err := kho.Open(ctx, os.Args[1])
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+
+	err = client.CreateCollection(ctx, kho.Collection{Name: "notes"})
+	if err != nil && !errors.Is(err, kho.ErrCollectionExists) {
+		log.Fatal(err)
+	}
+	_, err = client.Put(ctx, "notes", []byte("greeting"), []byte("xin chào"))
+	var inDoubt *kho.InDoubtError
+	if errors.As(err, &inDoubt) { // The write may be stored. Resolve applies it exactly once.
+		_, err = client.Resolve(ctx, inDoubt)
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+	record, err := client.Get(ctx, "notes", []byte("greeting"))
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(string(record.Value))
+}

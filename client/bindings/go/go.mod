@@ -1,0 +1,3 @@
+module kho.example/kho
+
+go 1.19

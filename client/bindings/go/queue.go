@@ -1,0 +1,341 @@
+// This file makes every call into libkho: it loads the library and drives a completion queue.
+//
+// A goroutine submits its call and waits on a channel. One dispatcher goroutine per queue waits in
+// the runtime's network poller, takes completions in batches, and wakes their goroutines. After a
+// shutdown, the dispatcher delivers the remaining completions and destroys the queue.
+//
+// The runtime starts a thread for each goroutine that lingers in C. All calls on a queue except the
+// dispatcher's therefore hold one mutex, so a queue never has more than two goroutines in C.
+
+package kho
+
+// #cgo LDFLAGS: -ldl
+// #include "shim.h"
+import "C"
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+	"unsafe"
+)
+
+const (
+	completionsPerTake = 256
+	eventsBuffered     = 256
+)
+
+var library struct {
+	sync.Mutex
+	loaded       bool
+	descriptions map[Code]Error
+}
+
+// loadLibrary loads libkho, unless an earlier call has succeeded.
+func loadLibrary() error {
+	library.Lock()
+	defer library.Unlock()
+	if library.loaded {
+		return nil
+	}
+	path := os.Getenv("KHO_LIBRARY")
+	if path == "" {
+		path = "libkho.so.1"
+	}
+	var cause [1024]C.char
+	if !C.shim_load(cString(path), &cause[0], C.size_t(len(cause))) {
+		return &Error{Code: ErrLibrary, Name: "ELIBACC", Message: "cannot load libkho: " +
+			C.GoString(&cause[0]) + "; install the Debian package libkho1, or run 'cmake -S . -B " +
+			"build && cmake --build build && sudo cmake --install build && sudo ldconfig' in a " +
+			"clone of kho, or set KHO_LIBRARY to the path of libkho.so.1"}
+	}
+	library.loaded, library.descriptions = true, map[Code]Error{}
+	return nil
+}
+
+// describe returns what libkho knows about a code.
+func describe(code Code) Error {
+	if loadLibrary() != nil {
+		return Error{Code: code, Message: fmt.Sprintf("error %d (libkho is not loaded)", int(code))}
+	}
+	library.Lock()
+	defer library.Unlock()
+	err, ok := library.descriptions[code]
+	if !ok {
+		err = Error{
+			Code:      code,
+			Name:      C.GoString(C.shim_strerror_name(C.int(code))),
+			Retryable: C.shim_error_is_retryable(C.int(code)) != 0,
+			Message:   C.GoString(C.shim_strerror(C.int(code))),
+		}
+		library.descriptions[code] = err
+	}
+	return err
+}
+
+func cBytes(b []byte) *C.char {
+	if len(b) == 0 {
+		return nil
+	}
+	return (*C.char)(unsafe.Pointer(&b[0]))
+}
+
+// cString returns a terminated copy of s in Go memory.
+func cString(s string) *C.char { return cBytes(append([]byte(s), 0)) }
+
+// checkString rejects a string that C would silently cut short.
+func checkString(what, s string) error {
+	if strings.IndexByte(s, 0) >= 0 {
+		return errorf(ErrInvalid, "invalid %s: it must not contain a zero byte", what)
+	}
+	return nil
+}
+
+type queue struct {
+	lastID    atomic.Uint64 // of tags and scans
+	events    chan Event    // nil if nobody listens
+	destroyed chan struct{}
+
+	mu      sync.Mutex
+	handle  *C.struct_abi_queue   // nil once the queue is destroyed
+	request C.struct_shim_request // this and the next two are reused by each submission
+	name    []byte
+	lengths []C.struct_shim_lengths
+
+	callsMu sync.Mutex
+	calls   map[uint64]*call // by tag, while a completion is due
+}
+
+// openQueue creates a queue and starts its goroutines, which end after shutdown.
+func openQueue(config *config) (*queue, error) {
+	if err := loadLibrary(); err != nil {
+		return nil, err
+	}
+	options := C.shim_options_create()
+	defer C.shim_options_destroy(options)
+	for _, option := range config.options {
+		if err := checkString("option", option.name+option.value); err != nil {
+			return nil, err
+		}
+		C.shim_options_set(options, cString(option.name), cString(option.value))
+	}
+	var handle *C.struct_abi_queue
+	if code := Code(C.shim_queue_open(options, &handle)); code != 0 {
+		if cause := C.shim_options_error(options); cause != nil {
+			return nil, errorf(code, "%s", C.GoString(cause))
+		}
+		return nil, errorf(code, "cannot create a client: %s", describe(code).Message)
+	}
+	fd := C.shim_queue_fd_duplicate(handle)
+	if fd < 0 {
+		C.shim_queue_destroy(handle)
+		return nil, errorf(Code(fd), "cannot create a client: %v", syscall.Errno(-fd))
+	}
+	// The descriptor is non-blocking, so NewFile registers it with the network poller.
+	ready := os.NewFile(uintptr(fd), "kho completions")
+
+	q := &queue{handle: handle, calls: map[uint64]*call{}, destroyed: make(chan struct{})}
+	if log := config.log; log != nil {
+		q.events = make(chan Event, eventsBuffered)
+		go func() {
+			for event := range q.events {
+				log(event)
+			}
+		}()
+	}
+	go q.dispatch(ready)
+	return q, nil
+}
+
+// dispatch delivers completions until the queue has closed, and then destroys the queue.
+func (q *queue) dispatch(ready *os.File) {
+	// The array is in C memory, because cgo would inspect Go memory for pointers on every call.
+	array := (*C.struct_abi_completion)(C.malloc(completionsPerTake * C.sizeof_struct_abi_completion))
+	drain := func(timeoutMs C.int) (closed bool) {
+		for {
+			count := C.shim_queue_take(q.handle, array, completionsPerTake, timeoutMs)
+			if count <= 0 {
+				return count < 0
+			}
+			q.deliver(unsafe.Slice(array, count))
+			C.shim_completions_release(array, C.size_t(count))
+		}
+	}
+	conn, err := ready.SyscallConn()
+	if err == nil {
+		err = conn.Read(func(uintptr) bool { return drain(0) })
+	}
+	if err != nil {
+		// The poller has refused the descriptor. Waiting in C works too, but occupies a thread.
+		for !drain(-1) {
+		}
+	}
+	C.free(unsafe.Pointer(array))
+	ready.Close()
+
+	q.mu.Lock()
+	C.shim_queue_destroy(q.handle)
+	q.handle = nil
+	q.mu.Unlock()
+	if q.events != nil {
+		close(q.events)
+	}
+	close(q.destroyed)
+}
+
+func (q *queue) deliver(completions []C.struct_abi_completion) {
+	var calls [completionsPerTake]*call
+	q.callsMu.Lock()
+	for i := range completions {
+		tag := uint64(completions[i].tag)
+		calls[i] = q.calls[tag]
+		delete(q.calls, tag)
+	}
+	q.callsMu.Unlock()
+
+	for i := range completions {
+		if completions[i].operation == C.ABI_OP_EVENT {
+			select {
+			case q.events <- newEvent(&completions[i]):
+			default: // A slow log must not delay calls.
+			}
+			continue
+		}
+		calls[i].complete(&completions[i])
+		calls[i].completed <- struct{}{}
+	}
+}
+
+// run performs a call, and leaves its response in c.
+func (q *queue) run(c *call) {
+	if c.completed == nil {
+		c.completed = make(chan struct{}, 1)
+	}
+	tag := q.lastID.Add(1)
+	for contextError(c.ctx) == nil {
+		status := q.submit(tag, c)
+		if status < 0 {
+			c.err = c.failure(Code(status), "")
+			return
+		}
+		q.wait(tag, c)
+		if status != C.ABI_QUEUE_WAITING || c.err == nil || c.err.Code != C.ABI_EBUSY {
+			return
+		}
+		// The call has waited in line, and its turn has come.
+	}
+	if c.err != nil {
+		q.cancel(tag) // This frees the room that is reserved for the call.
+	}
+	c.err = c.failure(ErrCanceled, "")
+}
+
+// wait waits for the completion. It does so even if the context ends, because only the completion
+// has the outcome of a write.
+func (q *queue) wait(tag uint64, c *call) {
+	if done := c.ctx.Done(); done != nil {
+		select {
+		case <-c.completed:
+			return
+		case <-done:
+		}
+		// If the deadline has passed, libkho is about to end the call and name the slow nodes.
+		deadline, ok := c.ctx.Deadline()
+		if !ok || time.Until(deadline) > 0 {
+			q.cancel(tag)
+		}
+	}
+	<-c.completed
+}
+
+// A packedBatch has the keys and the values of a batch back to back, because cgo cannot pass an
+// array of slices.
+type packedBatch struct{ keys, values []byte }
+
+var packedBatches = sync.Pool{New: func() any { return new(packedBatch) }}
+
+// submit returns the result of kho_queue_submit. Unless that is negative, c.completed is signalled.
+func (q *queue) submit(tag uint64, c *call) C.int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.handle == nil {
+		return C.ABI_ECLOSED
+	}
+	q.name = append(append(q.name[:0], c.collection...), 0)
+	q.request = C.struct_shim_request{
+		tag:         C.uint64_t(tag),
+		operation:   C.int(c.op),
+		deadline_ms: deadlineMs(c.ctx),
+		replicas:    C.unsigned(c.replicas),
+		count:       C.size_t(c.limit),
+		cursor:      *(*[len(Cursor{})]C.uint8_t)(unsafe.Pointer(&c.cursor)),
+		scan:        C.uint64_t(c.scan),
+	}
+	if c.withValues {
+		q.request.flags = C.ABI_REQUEST_WITH_VALUES
+	}
+	if c.separator != "" {
+		q.request.has_separator, q.request.separator = true, C.char(c.separator[0])
+	}
+
+	var lengths *C.struct_shim_lengths
+	var keys, values []byte
+	if len(c.items) > 0 {
+		q.lengths = q.lengths[:0]
+		for _, item := range c.items {
+			q.lengths = append(q.lengths,
+				C.struct_shim_lengths{key: C.size_t(len(item.Key)), value: C.size_t(len(item.Value))})
+		}
+		q.request.count, lengths = C.size_t(len(c.items)), &q.lengths[0]
+		keys, values = c.items[0].Key, c.items[0].Value
+	}
+	if len(c.items) > 1 {
+		// Packing under the mutex means that calls which wait for their turn hold no copy.
+		packed := packedBatches.Get().(*packedBatch)
+		defer packedBatches.Put(packed)
+		keys, values = packed.keys[:0], packed.values[:0]
+		for _, item := range c.items {
+			keys, values = append(keys, item.Key...), append(values, item.Value...)
+		}
+		packed.keys, packed.values = keys, values
+	}
+
+	c.err = nil
+	q.callsMu.Lock()
+	q.calls[tag] = c
+	q.callsMu.Unlock()
+	status := C.shim_submit(q.handle, &q.request, cBytes(q.name), lengths, cBytes(keys),
+		cBytes(values), (*C.char)(unsafe.Pointer(c.token)))
+	if status < 0 {
+		q.callsMu.Lock()
+		delete(q.calls, tag)
+		q.callsMu.Unlock()
+	}
+	return status
+}
+
+// unlessDestroyed runs f, which may use q.handle.
+func (q *queue) unlessDestroyed(f func()) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.handle != nil {
+		f()
+	}
+}
+
+func (q *queue) cancel(tag uint64) {
+	q.unlessDestroyed(func() { C.shim_queue_cancel(q.handle, C.uint64_t(tag)) })
+}
+
+func (q *queue) closeScan(scan uint64) {
+	q.unlessDestroyed(func() { C.shim_queue_scan_close(q.handle, C.uint64_t(scan)) })
+}
+
+// shutdown begins to close the queue. q.destroyed is closed when that has ended.
+func (q *queue) shutdown() {
+	q.unlessDestroyed(func() { C.shim_queue_shutdown(q.handle) })
+}

@@ -1,0 +1,141 @@
+/* shim.h: what Go cannot do itself: it loads libkho, calls it through function pointers, and builds
+ * requests that point to Go memory.
+ *
+ * Only queue.go may include this file, because each copy would have its own function pointers. */
+#ifndef KHO_GO_SHIM_H
+#define KHO_GO_SHIM_H
+
+#include <dlfcn.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <stdbool.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <abi.h>
+
+/* X(result, name without "kho_", parameters, arguments) */
+/* clang-format off */
+#define SHIM_FUNCTIONS(X)                                                                          \
+    X(const char *, strerror, (int code), (code))                                                  \
+    X(const char *, strerror_name, (int code), (code))                                             \
+    X(int, error_is_retryable, (int code), (code))                                                 \
+    X(struct abi_options *, options_create, (void), ())                                            \
+    X(int, options_set, (struct abi_options *o, char *name, char *value), (o, name, value))        \
+    X(const char *, options_error, (struct abi_options *o), (o))                                   \
+    X(int, queue_open, (struct abi_options *o, struct abi_queue **ret), (o, ret))                  \
+    X(int, queue_fd, (struct abi_queue *q), (q))                                                   \
+    X(int, queue_submit, (struct abi_queue *q, struct abi_request *request), (q, request))         \
+    X(int, queue_take, (struct abi_queue *q, struct abi_completion *ret, int capacity, int ms),    \
+      (q, ret, capacity, ms))
+#define SHIM_PROCEDURES(X)                                                                         \
+    X(void, options_destroy, (struct abi_options *o), (o))                                         \
+    X(void, queue_cancel, (struct abi_queue *q, uint64_t tag), (q, tag))                           \
+    X(void, queue_scan_close, (struct abi_queue *q, uint64_t scan), (q, scan))                     \
+    X(void, queue_shutdown, (struct abi_queue *q), (q))                                            \
+    X(void, queue_destroy, (struct abi_queue *q), (q))                                             \
+    X(void, completions_release, (struct abi_completion *c, size_t count), (c, count))
+
+/* Each entry becomes a pointer, and a function shim_NAME that calls through it. */
+#define SHIM_FUNCTION(result, name, parameters, arguments)                                         \
+    static result (*name##_pointer) parameters;                                                    \
+    static inline result shim_##name parameters { return name##_pointer arguments; }
+#define SHIM_PROCEDURE(result, name, parameters, arguments)                                        \
+    static result (*name##_pointer) parameters;                                                    \
+    static inline result shim_##name parameters { name##_pointer arguments; }
+SHIM_FUNCTIONS(SHIM_FUNCTION)
+SHIM_PROCEDURES(SHIM_PROCEDURE)
+/* clang-format on */
+
+/* Loads the library at `path` for the life of the process. Returns false after writing the cause to
+ * `ret_error`, which has `error_size` bytes. */
+static inline bool shim_load(const char *path, char *ret_error, size_t error_size)
+{
+    void *library = dlopen(path, RTLD_NOW | RTLD_LOCAL);
+    if (library == NULL) {
+        snprintf(ret_error, error_size, "%s", dlerror());
+        return false;
+    }
+#define SHIM_RESOLVE(result, name, parameters, arguments)                                          \
+    if ((*(void **)&name##_pointer = dlsym(library, "kho_" #name)) == NULL) {                      \
+        snprintf(ret_error, error_size, "%s is too old: it lacks kho_" #name, path);               \
+        dlclose(library);                                                                          \
+        return false;                                                                              \
+    }
+    SHIM_FUNCTIONS(SHIM_RESOLVE)
+    SHIM_PROCEDURES(SHIM_RESOLVE)
+    return true;
+}
+
+/* Returns a duplicate of the queue's file descriptor, which the caller closes, or -errno. */
+static inline int shim_queue_fd_duplicate(struct abi_queue *queue)
+{
+    int fd = fcntl(shim_queue_fd(queue), F_DUPFD_CLOEXEC, 0);
+    return fd < 0 ? -errno : fd;
+}
+
+/* The members of a request that are not pointers. cgo forbids passing Go memory that contains
+ * pointers, so those are separate arguments of shim_submit. */
+struct shim_request {
+    uint64_t tag;
+    int operation;
+    unsigned flags;
+    uint32_t deadline_ms;
+    unsigned replicas;
+    size_t count;
+    uint8_t cursor[16];
+    uint64_t scan;
+    bool has_separator;
+    char separator;
+};
+
+struct shim_lengths {
+    size_t key, value;
+};
+
+/* Works like kho_queue_submit. If the request has items, `lengths` has one entry per item, and
+ * `keys` and `values` hold their bytes back to back. `token` is NULL or belongs to the only item.
+ * No pointer is kept after the call. */
+static inline int shim_submit(struct abi_queue *queue, const struct shim_request *from,
+                              const char *collection, const struct shim_lengths *lengths,
+                              const char *keys, const char *values, const char *token)
+{
+    struct abi_request request = {.tag = from->tag,
+                                  .operation = from->operation,
+                                  .flags = from->flags,
+                                  .deadline_ms = from->deadline_ms,
+                                  .replicas = from->replicas,
+                                  .collection = collection,
+                                  .count = from->count,
+                                  .scan = from->scan,
+                                  .separator = from->has_separator ? &from->separator : NULL};
+    memcpy(request.cursor, from->cursor, sizeof request.cursor);
+    if (lengths == NULL)
+        return shim_queue_submit(queue, &request);
+
+    struct abi_item only;
+    struct abi_item *items = from->count == 1 ? &only : malloc(from->count * sizeof *items);
+    if (items == NULL)
+        return -ENOMEM;
+    for (size_t i = 0; i < from->count; i++) {
+        items[i] = (struct abi_item){.token = token};
+        if (lengths[i].key > 0) {
+            items[i].key = keys;
+            items[i].key_len = lengths[i].key;
+            keys += lengths[i].key;
+        }
+        if (lengths[i].value > 0) {
+            items[i].value = values;
+            items[i].value_len = lengths[i].value;
+            values += lengths[i].value;
+        }
+    }
+    request.items = items;
+    int status = shim_queue_submit(queue, &request);
+    if (items != &only)
+        free(items);
+    return status;
+}
+
+#endif

@@ -1,0 +1,7 @@
+module kho.example/tests
+
+go 1.19
+
+require kho.example/kho v0.0.0
+
+replace kho.example/kho => ../../../client/bindings/go

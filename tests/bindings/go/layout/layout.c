@@ -1,0 +1,118 @@
+/* layout.c: compiles only if the Go module's abi.h agrees with libkho's headers. */
+#include <abi.h>
+#include <kho/queue.h>
+
+#define CONSTANT(name) _Static_assert((int)ABI_##name == (int)KHO_##name, #name " differs")
+#define SIZE(type)                                                                                 \
+    _Static_assert(sizeof(struct abi_##type) == sizeof(struct kho_##type), #type " differs")
+#define MEMBER(type, name)                                                                         \
+    _Static_assert(offsetof(struct abi_##type, name) == offsetof(struct kho_##type, name) &&       \
+                       sizeof((struct abi_##type){0}.name) == sizeof((struct kho_##type){0}.name), \
+                   #type "." #name " differs")
+
+CONSTANT(OP_PUT);
+CONSTANT(OP_DEL);
+CONSTANT(OP_APPEND);
+CONSTANT(OP_GET);
+CONSTANT(OP_STAT);
+CONSTANT(OP_LIST);
+CONSTANT(OP_SCAN);
+CONSTANT(OP_FLUSH);
+CONSTANT(OP_CONNECT);
+CONSTANT(OP_COLLECTION_CREATE);
+CONSTANT(OP_COLLECTIONS);
+CONSTANT(OP_COUNTERS);
+CONSTANT(OP_EVENT);
+CONSTANT(REQUEST_WITH_VALUES);
+CONSTANT(QUEUE_WAITING);
+CONSTANT(IN_DOUBT);
+CONSTANT(DEADLINE_MAX_MS);
+CONSTANT(EVENT_INFO);
+CONSTANT(EVENT_WARNING);
+CONSTANT(EVENT_ERROR);
+CONSTANT(ENOTFOUND);
+CONSTANT(EUNAVAILABLE);
+CONSTANT(EDEADLINE);
+CONSTANT(EINDOUBT);
+CONSTANT(EDAMAGED);
+CONSTANT(EKEYSIZE);
+CONSTANT(EVALUESIZE);
+CONSTANT(ECOLLECTIONNAME);
+CONSTANT(ENOCOLLECTION);
+CONSTANT(ECOLLECTIONEXISTS);
+CONSTANT(ESTALE);
+CONSTANT(ECONFLICT);
+CONSTANT(EBUSY);
+CONSTANT(ECANCELED);
+CONSTANT(ECLOSED);
+CONSTANT(ETOKEN);
+
+SIZE(version);
+MEMBER(version, counter);
+MEMBER(version, writer);
+
+SIZE(item);
+MEMBER(item, key);
+MEMBER(item, key_len);
+MEMBER(item, value);
+MEMBER(item, value_len);
+MEMBER(item, token);
+MEMBER(item, reserved);
+
+SIZE(result);
+MEMBER(result, status);
+MEMBER(result, outcome);
+MEMBER(result, version);
+MEMBER(result, key);
+MEMBER(result, key_len);
+MEMBER(result, value);
+MEMBER(result, value_len);
+MEMBER(result, hash);
+MEMBER(result, token);
+MEMBER(result, detail);
+MEMBER(result, reserved);
+
+SIZE(collection_info);
+MEMBER(collection_info, name);
+MEMBER(collection_info, id);
+MEMBER(collection_info, replicas);
+MEMBER(collection_info, separator);
+MEMBER(collection_info, reserved);
+
+SIZE(counter);
+MEMBER(counter, name);
+MEMBER(counter, value);
+
+SIZE(event);
+MEMBER(event, time_ms);
+MEMBER(event, level);
+MEMBER(event, error);
+MEMBER(event, code);
+MEMBER(event, node);
+MEMBER(event, message);
+
+SIZE(request);
+MEMBER(request, tag);
+MEMBER(request, operation);
+MEMBER(request, flags);
+MEMBER(request, deadline_ms);
+MEMBER(request, replicas);
+MEMBER(request, collection);
+MEMBER(request, items);
+MEMBER(request, count);
+MEMBER(request, cursor);
+MEMBER(request, scan);
+MEMBER(request, separator);
+MEMBER(request, reserved);
+
+SIZE(completion);
+MEMBER(completion, tag);
+MEMBER(completion, operation);
+MEMBER(completion, status);
+MEMBER(completion, count);
+MEMBER(completion, records);
+MEMBER(completion, detail);
+MEMBER(completion, next);
+MEMBER(completion, done);
+MEMBER(completion, memory);
+MEMBER(completion, reserved);
