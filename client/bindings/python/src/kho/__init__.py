@@ -1,0 +1,53 @@
+"""The client of kho, a replicated key-value store.
+
+    with kho.connect("127.0.0.1:7701") as client:
+        client.put("notes", "greeting", "xin chào")
+        print(client.get("notes", "greeting"))
+
+connect() returns a Client, whose calls block. connect_async() returns an
+AsyncClient, which has the same calls for asyncio. These rules apply to both:
+
+- Keys and values are bytes-like objects, or strings, which are stored as
+  UTF-8. Reads return bytes. A key has 1 to 1,024 bytes, a value has at most
+  16 MiB, and a batch has at most 65,536 records.
+- `timeout` is the deadline of a call, in seconds from now and at most a day.
+  None selects the option deadline_ms. If it is not positive, the call fails
+  with EDEADLINE and sends nothing.
+- If the option inflight_bytes_max is reached, calls wait in order for room.
+  That wait counts towards the deadline.
+- A failure raises Error. A write that raises InDoubtError may be stored, and a
+  batch that raises BatchError may be stored in part. After any other Error,
+  nothing was written.
+- An argument that cannot be passed to libkho raises TypeError or ValueError.
+- KeyboardInterrupt and task cancellation cancel a call, and then propagate.
+  interrupted_results() tells what became of a write.
+- libkho's events, such as the loss of a node, go to the logger "kho". Each log
+  record has the extra attributes `kho_event` and `kho_node`.
+- A child created by fork() must connect again. Calls on an inherited client
+  fail with ECLOSED.
+"""
+
+from ._async import AsyncClient, AsyncPages, connect_async
+from ._errors import BatchError, Error, InDoubtError, interrupted_results
+from ._sync import Client, Pages, connect
+from ._types import Collection, Data, Record, Version
+
+__all__ = [
+    "AsyncClient",
+    "AsyncPages",
+    "BatchError",
+    "Client",
+    "Collection",
+    "Data",
+    "Error",
+    "InDoubtError",
+    "Pages",
+    "Record",
+    "Version",
+    "connect",
+    "connect_async",
+    "interrupted_results",
+]
+
+# Tracebacks and pickles show the public names of the exceptions.
+Error.__module__ = InDoubtError.__module__ = BatchError.__module__ = __name__

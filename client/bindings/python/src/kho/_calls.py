@@ -1,0 +1,467 @@
+"""The calls that both clients share, without any waiting.
+
+A call turns arguments into a request, and the request's completion into a
+value or an error. A client runs it like this:
+
+    while call.submit(queue):
+        call.complete(<the completion with call.tag>)
+    return call.result()
+
+The loop repeats if the request had to wait in line. If the client is
+interrupted, it cancels the tag, still passes the completion to complete(), and
+then calls interrupt().
+"""
+
+import functools
+import itertools
+import math
+import random
+import time
+from collections.abc import Iterable, Mapping
+from typing import Generic, NamedTuple, Self, TypeAlias, TypeVar, cast
+
+from . import _native as native
+from ._errors import (
+    OPERATION_CODES,
+    BatchError,
+    Error,
+    InDoubtError,
+    Operation,
+    attach_results,
+)
+from ._native import CData, ffi, from_c_string, library, to_c_string
+from ._types import Collection, Data, Record, Version, to_bytes, to_sized_bytes
+
+T = TypeVar("T")
+
+# The key and the value of one record.
+Item: TypeAlias = tuple[bytes, bytes]
+
+# The key type of a Mapping is invariant, so each usual one is listed.
+Pairs: TypeAlias = (
+    Mapping[str, Data]
+    | Mapping[bytes, Data]
+    | Mapping[str | bytes, Data]
+    | Iterable[tuple[Data, Data]]
+)
+
+_tags = itertools.count(1)
+
+
+def item(key: Data, value: Data = b"") -> Item:
+    """Convert the arguments of a call with one record."""
+    return to_bytes(key, "a key"), to_bytes(value, "a value")
+
+
+def pair_items(records: Pairs) -> list[Item]:
+    """Convert the argument of put_batch()."""
+    pairs = records.items() if isinstance(records, Mapping) else records
+    return [item(key, value) for key, value in pairs]
+
+
+def key_items(keys: Iterable[Data]) -> list[Item]:
+    """Convert the argument of a batch that has only keys."""
+    return [item(key) for key in _reject_string(keys)]
+
+
+def value_items(values: Iterable[Data]) -> list[Item]:
+    """Convert the argument of append_batch()."""
+    return [item(b"", value) for value in _reject_string(values)]
+
+
+def _reject_string(batch: Iterable[Data]) -> Iterable[Data]:
+    if isinstance(batch, str):
+        raise TypeError("a batch must not be a str; put it in a list")
+    return batch
+
+
+def _unsigned(number: int, what: str, bits: int) -> int:
+    if not 0 <= number < 1 << bits:
+        raise ValueError(f"{what} is out of range: {number}")
+    return number
+
+
+@functools.lru_cache(maxsize=256)
+def _collection_name(name: str) -> CData:
+    return to_c_string(name, "a collection's name")
+
+
+def _value(result: CData) -> bytes:
+    """Copy the value of a struct kho_result. An empty one may be NULL."""
+    length = result.value_len
+    return ffi.unpack(result.value, length) if length else b""
+
+
+def _record(result: CData, with_value: bool = False) -> Record:
+    """Copy a struct kho_result whose status is 0."""
+    version = result.version
+    return Record(
+        ffi.unpack(result.key, result.key_len),
+        _value(result) if with_value else None,
+        result.value_len,
+        Version(version.counter, version.writer),
+        ffi.unpack(result.hash, native.HASH_SIZE),
+    )
+
+
+def _error(source: CData) -> Error:
+    """Copy the failure of a struct kho_result or kho_completion."""
+    return Error(source.status, from_c_string(source.detail))
+
+
+class Call(Generic[T]):
+    """One request, and its result once `done` is set."""
+
+    done = False
+    _result: T | Error
+    _expires: float | None = None  # set once the request waits in line
+
+    def __init__(self, operation: int, timeout: float | None) -> None:
+        self.tag = next(_tags)
+        self.request = ffi.new(native.REQUEST, (self.tag, operation))
+        if timeout is not None:
+            self._set_deadline(timeout)
+
+    def submit(self, queue: CData | None) -> bool:
+        """Submit the request, and return whether a completion will follow.
+
+        `queue` is None if the client is closed.
+        """
+        if self.done:
+            return False
+        if queue is None:
+            self.fail(Error(native.ECLOSED))
+            return False
+        if self._expires is not None:
+            self._set_deadline(self._expires - time.monotonic())
+            if self.done:
+                library().kho_queue_cancel(queue, self.tag)
+                return False
+        status = library().kho_queue_submit(queue, self.request)
+        if status < 0:
+            self.fail(Error(status))
+            return False
+        if status == native.QUEUE_WAITING and self.request.deadline_ms:
+            self._expires = time.monotonic() + self.request.deadline_ms / 1000
+        return True
+
+    def complete(self, completion: CData) -> None:
+        """Copy the result from a completion, which the caller releases."""
+        status = completion.status
+        if status >= 0:
+            self._result = self._decode(completion)
+            self.done = True
+        elif status != native.EBUSY:
+            self.fail(_error(completion))
+
+    def fail(self, error: Error) -> None:
+        """End a call that has failed as a whole."""
+        self._result = error
+        self.done = True
+
+    def interrupt(self, interruption: BaseException) -> None:
+        """End a call for which no completion is outstanding."""
+        if not self.done:
+            self.fail(Error(native.ECANCELED))
+
+    def result(self) -> T:
+        """Return the value of a call that is done, or raise its error."""
+        if isinstance(self._result, Error):
+            raise self._result
+        return self._result
+
+    def _decode(self, completion: CData) -> T | Error:
+        raise NotImplementedError
+
+    def _set_deadline(self, timeout: float) -> None:
+        if timeout <= 0:
+            self.fail(Error(native.EDEADLINE))
+        else:
+            milliseconds = min(timeout * 1000, native.DEADLINE_MAX_MS)
+            self.request.deadline_ms = math.ceil(milliseconds)
+
+    def _set_collection(self, name: str) -> None:
+        # A C pointer does not keep its target alive, so the call must.
+        self.request.collection = self._name = _collection_name(name)
+
+
+class Command(Call[None]):
+    """A call that only succeeds or fails."""
+
+    def _decode(self, completion: CData) -> None:
+        return None
+
+
+class CreateCollection(Command):
+    def __init__(
+        self,
+        name: str,
+        separator: Data | None,
+        replicas: int | None,
+        exist_ok: bool,
+        timeout: float | None,
+    ) -> None:
+        self._exist_ok = exist_ok
+        super().__init__(native.OP_COLLECTION_CREATE, timeout)
+        self._set_collection(name)
+        self.request.replicas = _unsigned(replicas or 0, "replicas", 32)
+        if separator is not None:
+            self._separator = to_sized_bytes(separator, "a separator", 1)
+            self.request.separator = ffi.from_buffer(self._separator)
+
+    def fail(self, error: Error) -> None:
+        if self._exist_ok and error.code == native.ECOLLECTIONEXISTS:
+            self._result, self.done = None, True
+        else:
+            super().fail(error)
+
+
+class ListCollections(Call[list[Collection]]):
+    def _decode(self, completion: CData) -> list[Collection]:
+        return [
+            Collection(
+                from_c_string(info.name),
+                bytes([info.separator]) if info.separator >= 0 else None,
+                info.replicas,
+            )
+            for info in completion.collections[0:completion.count]
+        ]
+
+
+class ReadCounters(Call[dict[str, int]]):
+    def _decode(self, completion: CData) -> dict[str, int]:
+        return {
+            from_c_string(counter.name): counter.value
+            for counter in completion.counters[0:completion.count]
+        }
+
+
+class _ItemCall(Call[T]):
+    """A call on records that the caller names."""
+
+    def __init__(
+        self,
+        operation: int,
+        collection: str,
+        items: list[Item],
+        timeout: float | None,
+    ) -> None:
+        self._operation = operation
+        self._collection = collection
+        self._items = items
+        Call.__init__(self, operation, timeout)
+        self._set_collection(collection)
+        # The array points into `items`, so libkho makes the only copy.
+        pointer, rows = ffi.from_buffer, []
+        for key, value in items:
+            rows.append((pointer(key), len(key), pointer(value), len(value)))
+        self.request.items = self._array = ffi.new(native.ITEMS, rows)
+        self.request.count = len(items)
+        if not items:
+            # An empty batch succeeds, although libkho would reject it.
+            self._result, self.done = cast(T, []), True
+
+
+class ReadValue(_ItemCall[bytes | None]):
+    def _decode(self, completion: CData) -> bytes | Error | None:
+        result = completion.records
+        if result.status == 0:
+            return _value(result)
+        return None if result.status == native.ENOTFOUND else _error(result)
+
+
+class _ReadCall(_ItemCall[T]):
+    def _decode_record(self, result: CData) -> Record | Error | None:
+        status = result.status
+        if status == 0:
+            return _record(result, self._operation == native.OP_GET)
+        return None if status == native.ENOTFOUND else _error(result)
+
+
+class Read(_ReadCall[Record | None]):
+    def _decode(self, completion: CData) -> Record | Error | None:
+        return self._decode_record(completion.records)
+
+
+class ReadBatch(_ReadCall[list[Record | None]]):
+    def _decode(self, completion: CData) -> list[Record | None] | Error:
+        records = completion.records[0:completion.count]
+        results = [self._decode_record(record) for record in records]
+        if any(isinstance(result, Error) for result in results):
+            return BatchError(results)
+        return cast(list[Record | None], results)
+
+
+class _WriteCall(_ItemCall[T]):
+    _NAMES: dict[int, Operation] = {
+        code: name for name, code in OPERATION_CODES.items()
+    }
+
+    def interrupt(self, interruption: BaseException) -> None:
+        super().interrupt(interruption)
+        result = self._result
+        results: object
+        if isinstance(result, BatchError):
+            results = result.results
+        elif isinstance(result, list):
+            results = result
+        else:
+            results = [result] * len(self._items)
+        attach_results(interruption, cast(list[Record | Error], results))
+
+    def _decode_record(self, result: CData, index: int) -> Record | Error:
+        if result.status == 0:
+            return _record(result)
+        if result.outcome != native.IN_DOUBT:
+            return _error(result)
+        return InDoubtError(
+            self._NAMES[self._operation],
+            self._collection,
+            ffi.unpack(result.key, result.key_len),
+            self._items[index][1],
+            ffi.unpack(result.token, native.TOKEN_SIZE),
+            code=result.status,
+            detail=from_c_string(result.detail),
+        )
+
+
+class Write(_WriteCall[Record]):
+    def _decode(self, completion: CData) -> Record | Error:
+        return self._decode_record(completion.records, 0)
+
+
+class WriteBatch(_WriteCall[list[Record]]):
+    def _decode(self, completion: CData) -> list[Record] | Error:
+        results = [
+            self._decode_record(completion.records[index], index)
+            for index in range(completion.count)
+        ]
+        if completion.status > 0:
+            return BatchError(results)
+        return cast(list[Record], results)
+
+
+class _Retry(Write):
+    """A write with a token. If it fails, the first attempt stays in doubt."""
+
+    def __init__(self, write: InDoubtError, timeout: float) -> None:
+        self._write = write
+        self._token = to_sized_bytes(write.token, "a token", native.TOKEN_SIZE)
+        super().__init__(
+            OPERATION_CODES[write.operation],
+            write.collection,
+            [item(write.key, write.value)],
+            timeout,
+        )
+        self._array[0].token = ffi.from_buffer(self._token)
+
+    def fail(self, error: Error) -> None:
+        super().fail(self._keep_in_doubt(error))
+
+    def _decode(self, completion: CData) -> Record | Error:
+        result = super()._decode(completion)
+        if isinstance(result, Error):
+            return self._keep_in_doubt(result)
+        return result
+
+    def _keep_in_doubt(self, error: Error) -> Error:
+        if error.code == native.ETOKEN:
+            return error  # The parts describe no write that was ever sent.
+        return InDoubtError(
+            self._write.operation,
+            self._collection,
+            *self._items[0],
+            self._token,
+            code=native.EINDOUBT if error.retryable else error.code,
+            detail=error.detail or self._write.detail,
+        )
+
+
+class Resolution:
+    """The attempts and pauses of resolve().
+
+    As a context manager, it marks the write as in doubt if a pause is
+    interrupted.
+    """
+
+    _PAUSE_FIRST_S = 0.05
+    _PAUSE_MAX_S = 1.0
+
+    def __init__(self, write: InDoubtError, timeout: float) -> None:
+        if not isinstance(write, InDoubtError):
+            raise TypeError(
+                f"resolve() needs an InDoubtError, not {type(write).__name__}"
+            )
+        self._write = write
+        timeout = min(timeout, native.DEADLINE_MAX_MS / 1000)
+        self._expires = time.monotonic() + timeout
+        self._pause = self._PAUSE_FIRST_S
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self, kind: object, error: BaseException | None, traceback: object
+    ) -> None:
+        if error is not None and not isinstance(error, Error):
+            attach_results(error, [self._write])
+
+    def attempt(self) -> Write:
+        """Return the next attempt."""
+        return _Retry(self._write, self._expires - time.monotonic())
+
+    def pause_after(self, error: InDoubtError) -> float:
+        """Return the seconds to the next attempt, or raise `error`."""
+        remaining = self._expires - time.monotonic()
+        if remaining <= 0 or not error.retryable:
+            raise error
+        self._write = error
+        pause = random.uniform(self._pause / 2, self._pause)
+        self._pause = min(self._pause * 2, self._PAUSE_MAX_S)
+        return min(pause, remaining)
+
+
+class Page(NamedTuple):
+    records: list[Record] | BatchError
+    next_cursor: bytes
+    last: bool
+
+
+class ReadPage(Call[Page]):
+    """One page of a listing if `scan` is 0, and otherwise one of that scan."""
+
+    page: Page | None = None  # also set if the call was interrupted
+
+    def __init__(
+        self,
+        collection: str,
+        count: int,
+        values: bool,
+        cursor: bytes | None,
+        scan: int,
+        timeout: float | None,
+    ) -> None:
+        super().__init__(native.OP_SCAN if scan else native.OP_LIST, timeout)
+        self._set_collection(collection)
+        self._values = values
+        self.request.scan = scan
+        what = "memory_max" if scan else "page_size"
+        self.request.count = _unsigned(count, what, 8 * ffi.sizeof("size_t"))
+        if cursor is not None:
+            self.request.cursor = cursor
+        if values and not scan:
+            self.request.flags = native.REQUEST_WITH_VALUES
+
+    def _decode(self, completion: CData) -> Page:
+        results = [
+            _error(record) if record.status else _record(record, self._values)
+            for record in completion.records[0:completion.count]
+        ]
+        self.page = Page(
+            BatchError(results)
+            if completion.status > 0
+            else cast(list[Record], results),
+            ffi.unpack(completion.next, native.CURSOR_SIZE),
+            bool(completion.done),
+        )
+        return self.page

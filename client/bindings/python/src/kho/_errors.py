@@ -1,0 +1,157 @@
+"""The exceptions, and the results that an interruption carries."""
+
+from collections.abc import Sequence
+from typing import Any, Literal, TypeAlias
+
+from . import _native as native
+from ._native import from_c_string, library
+from ._types import Data, Record, to_bytes, to_sized_bytes
+
+Operation: TypeAlias = Literal["put", "append", "delete"]
+
+OPERATION_CODES: dict[Operation, int] = {
+    "put": native.OP_PUT,
+    "append": native.OP_APPEND,
+    "delete": native.OP_DEL,
+}
+
+
+class Error(Exception):
+    """A call has failed. Programs should compare `name`, never the message.
+
+    Attributes:
+        code: The negative error code, from kho/error.h or -errno.
+        detail: The nodes or the option that caused the failure, or "".
+    """
+
+    def __init__(self, code: int, detail: str = "") -> None:
+        super().__init__(code, detail)
+        self.code = code
+        self.detail = detail
+
+    @property
+    def name(self) -> str:
+        """The stable name of the code, such as "EUNAVAILABLE"."""
+        return from_c_string(library().kho_strerror_name(self.code))
+
+    @property
+    def retryable(self) -> bool:
+        """Whether the call may succeed after a pause.
+
+        Retry a write that is in doubt only with resolve().
+        """
+        return bool(library().kho_error_is_retryable(self.code))
+
+    def __str__(self) -> str:
+        message = from_c_string(library().kho_strerror(self.code))
+        detail = f" ({self.detail})" if self.detail else ""
+        return f"{self.name}: {message}{detail}"
+
+
+class InDoubtError(Error):
+    """A write may be stored, now or later. Pass this error to resolve().
+
+    Repeating the call instead would be a second write. Another process can
+    resolve the write too: pickle the error, or store the five attributes below
+    and pass them to the constructor. A token is valid for one day.
+
+    Attributes:
+        operation: "put", "append" or "delete".
+        collection: The name of the collection.
+        key: The key. For an append, this is the key that was generated.
+        value: The value, which is empty for a delete.
+        token: The 64 bytes that identify the write.
+    """
+
+    def __init__(
+        self,
+        operation: Operation,
+        collection: str,
+        key: Data,
+        value: Data,
+        token: bytes,
+        *,
+        code: int = native.EINDOUBT,
+        detail: str = "",
+    ) -> None:
+        if operation not in OPERATION_CODES:
+            raise ValueError(
+                f"invalid operation {operation!r}: use put, append or delete"
+            )
+        super().__init__(code, detail)
+        self.operation = operation
+        self.collection = collection
+        self.key = to_bytes(key, "a key")
+        self.value = to_bytes(value, "a value")
+        self.token = to_sized_bytes(token, "a token", native.TOKEN_SIZE)
+
+    def __str__(self) -> str:
+        if self.code == native.EINDOUBT:
+            return super().__str__()
+        return f"{super().__str__()}; the write is in doubt"
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        parts = self.operation, self.collection, self.key, self.value
+        return type(self), (*parts, self.token), vars(self)
+
+
+class BatchError(Error):
+    """Some records of a batch or a page have failed.
+
+    The code is that of the first write that is in doubt, or else that of the
+    first failure.
+
+    Attributes:
+        results: One entry per record, in the order of the batch. It is a
+            Record after success, None for an absent key, and otherwise an
+            Error, which is an InDoubtError if the write may be stored.
+    """
+
+    def __init__(self, results: Sequence[Record | Error | None]) -> None:
+        errors = [result for result in results if isinstance(result, Error)]
+        doubts = [error for error in errors if isinstance(error, InDoubtError)]
+        first = (doubts or errors)[0]
+        super().__init__(first.code, first.detail)
+        self.results = results
+        self._summary = f"{len(errors)} of {len(results)} records failed"
+        if doubts:
+            self._summary += f" ({len(doubts)} in doubt)"
+
+    def __str__(self) -> str:
+        return f"{self._summary}: {super().__str__()}"
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.results,), vars(self)
+
+
+def interrupted_results(error: BaseException) -> list[Record | Error] | None:
+    """Tell what became of the write that `error` interrupted.
+
+    `error` is a KeyboardInterrupt, a CancelledError or an exception from a
+    signal handler. It may also be an exception that one of these has caused,
+    such as the TimeoutError of asyncio.timeout().
+
+    The result has one entry per record: a Record if it was applied, an
+    InDoubtError if it may be, and another Error if it was not. The result is
+    None if `error` was raised before or after the write, not during it.
+    """
+    cause: BaseException | None = error
+    while cause is not None:
+        results: list[Record | Error] | None = vars(cause).get("_kho_results")
+        if results is not None or not isinstance(cause, Exception):
+            return results
+        cause = cause.__cause__ or cause.__context__
+    return None
+
+
+def attach_results(
+    interruption: BaseException, results: list[Record | Error]
+) -> None:
+    """Store results for interrupted_results(), unless there are some."""
+    if "_kho_results" in vars(interruption):
+        return
+    vars(interruption)["_kho_results"] = results
+    if any(isinstance(result, InDoubtError) for result in results):
+        interruption.add_note(
+            "A write to kho is in doubt; see kho.interrupted_results()."
+        )

@@ -1,0 +1,192 @@
+"""The declarations of libkho's C interface, and the loading of the library.
+
+The declarations follow include/kho/queue.h and the headers that it includes.
+Byte strings are declared as char, which cffi converts to bytes.
+"""
+
+import functools
+import os
+from typing import Any, TypeAlias
+
+import cffi  # type: ignore[import-untyped, unused-ignore]
+
+# A C value. Its members exist only at run time.
+CData: TypeAlias = Any
+
+ffi: Any = cffi.FFI()
+ffi.cdef("""
+struct kho_options;
+struct kho_queue;
+
+struct kho_item {
+    const char *key;
+    size_t key_len;
+    const char *value;
+    size_t value_len;
+    const char *token;
+    uint64_t reserved[7];
+};
+
+struct kho_result {
+    int status;
+    int outcome;
+    struct { uint64_t counter; uint32_t writer; } version;
+    const char *key;
+    size_t key_len;
+    const char *value;
+    size_t value_len;
+    char hash[16];
+    char token[64];
+    const char *detail;
+    uint64_t reserved[4];
+};
+
+struct kho_collection_info {
+    const char *name;
+    uint32_t id;
+    unsigned replicas;
+    int separator;
+    uint64_t reserved[5];
+};
+
+struct kho_counter {
+    char name[72];
+    uint64_t value;
+};
+
+struct kho_event {
+    uint64_t time_ms;
+    int level;
+    int error;
+    char code[32];
+    char node[40];
+    char message[424];
+};
+
+struct kho_request {
+    uint64_t tag;
+    int operation;
+    unsigned flags;
+    uint32_t deadline_ms;
+    unsigned replicas;
+    const char *collection;
+    const struct kho_item *items;
+    size_t count;
+    char cursor[16];
+    uint64_t scan;
+    const char *separator;
+    uint64_t reserved[6];
+};
+
+struct kho_completion {
+    uint64_t tag;
+    int operation;
+    int status;
+    size_t count;
+    union {
+        const struct kho_result *records;
+        const struct kho_collection_info *collections;
+        const struct kho_counter *counters;
+        const struct kho_event *event;
+    };
+    const char *detail;
+    char next[16];
+    int done;
+    void *memory;
+    uint64_t reserved[3];
+};
+
+const char *kho_strerror(int);
+const char *kho_strerror_name(int);
+int kho_error_is_retryable(int);
+
+struct kho_options *kho_options_create(void);
+void kho_options_destroy(struct kho_options *);
+int kho_options_set(struct kho_options *, const char *, const char *);
+const char *kho_options_error(const struct kho_options *);
+
+int kho_queue_open(const struct kho_options *, struct kho_queue **);
+void kho_queue_shutdown(struct kho_queue *);
+void kho_queue_destroy(struct kho_queue *);
+int kho_queue_submit(struct kho_queue *, const struct kho_request *);
+void kho_queue_cancel(struct kho_queue *, uint64_t);
+void kho_queue_scan_close(struct kho_queue *, uint64_t);
+int kho_queue_fd(struct kho_queue *);
+int kho_queue_take(struct kho_queue *, struct kho_completion *, int, int);
+int kho_queue_wait(struct kho_queue *, uint64_t, int, struct kho_completion *);
+void kho_completions_release(struct kho_completion *, size_t);
+""")
+
+REQUEST = ffi.typeof("struct kho_request *")
+ITEMS = ffi.typeof("struct kho_item[]")
+COMPLETIONS = ffi.typeof("struct kho_completion[]")
+CHARS = ffi.typeof("char[]")
+
+OP_PUT = 1
+OP_DEL = 2
+OP_APPEND = 3
+OP_GET = 4
+OP_STAT = 5
+OP_LIST = 6
+OP_SCAN = 7
+OP_FLUSH = 8
+OP_CONNECT = 9
+OP_COLLECTION_CREATE = 10
+OP_COLLECTIONS = 11
+OP_COUNTERS = 12
+
+REQUEST_WITH_VALUES = 1
+REQUEST_PRIVATE = 4
+QUEUE_WAITING = 1
+IN_DOUBT = 2
+
+EVENT_INFO = 1
+EVENT_WARNING = 2
+
+ENOTFOUND = -1001
+EDEADLINE = -1003
+EINDOUBT = -1004
+ECOLLECTIONEXISTS = -1011
+EBUSY = -1030
+ECANCELED = -1031
+ECLOSED = -1032
+ETOKEN = -1035
+
+DEADLINE_MAX_MS = 86_400_000
+CURSOR_SIZE = 16
+HASH_SIZE = 16
+TOKEN_SIZE = 64
+
+
+@functools.cache
+def library() -> Any:
+    """Return libkho, or raise OSError if it is missing or too old."""
+    path = os.environ.get("KHO_LIBRARY") or "libkho.so.1"
+    try:
+        # The library is never unloaded, because its threads may still run
+        # while the interpreter exits.
+        lib = ffi.dlopen(path, os.RTLD_NOW | os.RTLD_NODELETE)
+        for name in dir(lib):
+            getattr(lib, name)
+    except (OSError, AttributeError) as error:
+        raise OSError(
+            f"libkho is missing or too old ({error}). Install the Debian "
+            "package libkho1, or run 'cmake -S . -B build && cmake --build "
+            "build && sudo cmake --install build && sudo ldconfig' in a clone "
+            "of kho, or set KHO_LIBRARY to the path of libkho.so.1."
+        ) from None
+    return lib
+
+
+def from_c_string(pointer: CData) -> str:
+    """Copy a C string. NULL becomes the empty string."""
+    return str(ffi.string(pointer), "utf-8", "replace") if pointer else ""
+
+
+def to_c_string(text: str, what: str) -> CData:
+    """Copy `text` into a C string. `what` names it in errors."""
+    if not isinstance(text, str):
+        raise TypeError(f"{what} must be str, not {type(text).__name__}")
+    if "\0" in text:
+        raise ValueError(f"{what} must not contain a zero byte")
+    return ffi.new(CHARS, text.encode())

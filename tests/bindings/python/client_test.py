@@ -1,0 +1,474 @@
+"""Tests what the conformance suite cannot express: misuse, lifetimes,
+interruption and backpressure.
+
+Usage: client_test.py CLUSTER [unittest's arguments]. KHO_NODE_PIDS lists the
+nodes, which some tests pause. An append needs no version query, so an append
+to paused nodes is in doubt, whereas a put to them is never sent.
+"""
+
+import array
+import asyncio
+import contextlib
+import gc
+import inspect
+import logging
+import os
+import pickle
+import select
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import kho
+from kho import _native
+
+CLUSTER = sys.argv.pop(1)
+NOTES = f"python.{os.getpid()}"
+PAGED = f"{NOTES}.paged"
+PAGED_KEYS = sorted(b"%d" % i for i in range(200))
+# With these options, only the test ends a call on paused nodes.
+PATIENT = {"deadline_ms": 60_000, "unavailable_after_ms": 60_000}
+
+
+def setUpModule():
+    logging.getLogger("kho").addHandler(logging.NullHandler())
+    logging.getLogger("asyncio").setLevel(logging.ERROR)
+    with kho.connect(CLUSTER) as client:
+        client.create_collection(NOTES)
+        client.create_collection(PAGED)
+        client.put_batch(PAGED, {key: key for key in PAGED_KEYS})
+
+
+def wait_until(condition):
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline, "the condition stays false"
+        time.sleep(0.005)
+
+
+@contextlib.contextmanager
+def paused_nodes():
+    pids = os.environ["KHO_NODE_PIDS"].split()
+    stats = [p for pid in pids for p in Path("/proc", pid).glob("task/*/stat")]
+    try:
+        for pid in pids:
+            os.kill(int(pid), signal.SIGSTOP)
+        wait_until(lambda: not any(map(is_running, stats)))
+        yield
+    finally:
+        for pid in pids:
+            os.kill(int(pid), signal.SIGCONT)
+
+
+def is_running(stat):
+    with contextlib.suppress(OSError):  # An io_uring worker may have ended.
+        return stat.read_text().rpartition(")")[2].split()[0] == "R"
+
+
+@contextlib.contextmanager
+def ctrl_c_after(seconds):
+    signal.signal(signal.SIGALRM, signal.default_int_handler)
+    signal.setitimer(signal.ITIMER_REAL, seconds)
+    try:
+        yield
+    finally:
+        signal.setitimer(signal.ITIMER_REAL, 0)
+
+
+def resources():
+    return {kind: set(os.listdir(f"/proc/self/{kind}"))
+            for kind in ("fd", "task")}
+
+
+def are_released(before):
+    return all(now <= before[kind] for kind, now in resources().items())
+
+
+def keys_of(pages):
+    return sorted(record.key for page in pages for record in page)
+
+
+def run_python(program, **environment):
+    return subprocess.run(
+        [sys.executable, "-c", inspect.cleandoc(program), CLUSTER, NOTES],
+        env=os.environ | environment,
+        capture_output=True,
+        text=True,
+        timeout=60,
+    )
+
+
+class Checks:
+    @contextlib.contextmanager
+    def assert_fails(self, name, kind=kho.Error):
+        with self.assertRaises(kho.Error) as caught:
+            yield caught
+        error = caught.exception
+        self.assertEqual((type(error), error.name), (kind, name))
+
+    def assert_not_written(self, interruption):
+        (result,) = kho.interrupted_results(interruption)
+        self.assertEqual((type(result), result.name), (kho.Error, "ECANCELED"))
+
+
+class PackageTest(unittest.TestCase):
+    def test_declarations_match_the_headers(self):
+        ffi = _native.ffi
+        facts = [
+            f"KHO_{name} == {value}"
+            for name, value in vars(_native).items()
+            if isinstance(value, int) and not name.endswith("_SIZE")
+        ]
+        for name in ffi.list_types()[1]:
+            struct = f"struct {name}"
+            if fields := ffi.typeof(struct).fields:
+                facts.append(f"sizeof({struct}) == {ffi.sizeof(struct)}")
+                facts += [f"offsetof({struct}, {member}) == {field.offset}"
+                          for member, field in fields]
+        source = "#include <kho/queue.h>\n" + "".join(
+            f'_Static_assert({fact}, "{fact}");\n' for fact in facts
+        )
+        include = Path(__file__).resolve().parents[3] / "include"
+        command = ["cc", "-fsyntax-only", f"-I{include}", "-xc", "-"]
+        subprocess.run(command, input=source, text=True, check=True)
+
+    def test_both_clients_have_the_same_calls(self):
+        def calls(client):
+            return {name: inspect.signature(method).parameters
+                    for name, method in vars(client).items() if name[0] != "_"}
+
+        self.assertEqual(calls(kho.Client), calls(kho.AsyncClient))
+
+    def test_missing_or_old_library_says_how_to_install_it(self):
+        program = "import kho; print('imported'); kho.connect('localhost')"
+        for path in "/nonexistent/libkho.so.1", "libm.so.6":
+            result = run_python(program, KHO_LIBRARY=path)
+            self.assertEqual(result.stdout, "imported\n")
+            self.assertRegex(result.stderr, f"OSError: .*{path}.*libkho1")
+
+    def test_exit_with_open_clients_and_calls_in_flight(self):
+        result = run_python("""
+            import asyncio, kho, sys, threading
+            _, cluster, notes = sys.argv
+            client, busy = kho.connect(cluster), threading.Event()
+            def write():
+                while client.put(notes, "exit", "value"):
+                    busy.set()
+            threading.Thread(target=write, daemon=True).start()
+            async def main():
+                global other, task
+                other = await kho.connect_async(cluster)
+                task = asyncio.create_task(other.put(notes, "exit", "value"))
+                await asyncio.sleep(0)
+            asyncio.run(main())
+            busy.wait()
+        """)
+        self.assertEqual((result.returncode, result.stderr), (0, ""))
+
+
+class ClientTest(Checks, unittest.TestCase):
+    def setUp(self):
+        self.client = self.enterContext(kho.connect(CLUSTER, **PATIENT))
+        self.client.put(NOTES, "key", "value")
+        self.client.flush()
+
+    def test_bytes_like_objects_and_strings_are_stored_as_bytes(self):
+        for data, expected in [
+            ("Huế", b"Hu\xe1\xba\xbf"),
+            (bytearray(b"a\0b"), b"a\0b"),
+            (memoryview(b"abcdef")[::2], b"ace"),
+            (array.array("H", [0x0101, 0x0202]), b"\1\1\2\2"),
+        ]:
+            self.client.put(NOTES, data, data)
+            self.assertEqual(self.client.get(NOTES, expected), expected)
+        self.assertIsNone(self.client.get(NOTES, "absent"))
+
+    def test_invalid_arguments_are_rejected(self):
+        client = self.client
+        for expected, call in [
+            (TypeError, lambda: client.put(NOTES, 5, "value")),
+            (TypeError, lambda: client.put(NOTES, "key", None)),
+            (TypeError, lambda: client.get(None, "key")),
+            (TypeError, lambda: client.get(NOTES, "key", timeout="1")),
+            (TypeError, lambda: client.delete_batch(NOTES, "key")),
+            (TypeError, lambda: client.resolve(None)),
+            (TypeError, lambda: kho.connect(CLUSTER, zone=None)),
+            (ValueError, lambda: kho.connect(CLUSTER + "\0")),
+            (ValueError, lambda: client.flush(timeout=float("nan"))),
+            (ValueError, lambda: client.list(NOTES, cursor=b"short")),
+            (ValueError, lambda: client.list(NOTES, page_size=-1)),
+            (ValueError, lambda: client.create_collection("c", separator="ế")),
+            (ValueError, lambda: kho.InDoubtError("put", "c", "k", "", b"")),
+        ]:
+            self.assertRaises(expected, call)
+
+    def test_a_deadline_in_the_past_sends_nothing(self):
+        for timeout in 0, -1:
+            with self.assert_fails("EDEADLINE"):
+                self.client.put(NOTES, "key", "late", timeout=timeout)
+        value = self.client.get(NOTES, "key", timeout=float("inf"))
+        self.assertEqual(value, b"value")
+
+    def test_a_tiny_deadline_does_not_select_the_default(self):
+        with paused_nodes(), ctrl_c_after(30), self.assert_fails("EDEADLINE"):
+            self.client.get(NOTES, "key", timeout=1e-9)
+
+    def test_an_interrupted_put_reports_that_it_was_not_sent(self):
+        with paused_nodes(), self.assertRaises(KeyboardInterrupt) as caught:
+            with ctrl_c_after(0.3):
+                self.client.put(NOTES, "key", "other")
+        self.assert_not_written(caught.exception)
+        self.assertEqual(self.client.get(NOTES, "key"), b"value")
+
+    def test_an_interrupted_batch_can_be_resolved_after_pickling(self):
+        with paused_nodes(), self.assertRaises(KeyboardInterrupt) as caught:
+            with ctrl_c_after(0.3):
+                self.client.append_batch(NOTES, ["one", "two"])
+        error = kho.BatchError(kho.interrupted_results(caught.exception))
+        copy = pickle.loads(pickle.dumps(error))
+        self.assertEqual(str(copy), str(error))
+        keys = [self.client.resolve(write).key for write in copy.results]
+        records = self.client.get_batch(NOTES, keys)
+        self.assertEqual([r.value for r in records], [b"one", b"two"])
+
+    def test_a_write_stays_in_doubt_if_its_retry_cannot_start(self):
+        write = kho.InDoubtError("put", NOTES, "key", "value", bytes(64))
+        with self.assert_fails("EINDOUBT", kho.InDoubtError):
+            self.client.resolve(write, timeout=0)
+        self.client.close()
+        with self.assert_fails("ECLOSED", kho.InDoubtError):
+            self.client.resolve(write)
+
+    def test_a_listing_continues_from_its_cursor(self):
+        pages = self.client.list(PAGED, page_size=20)
+        first = next(pages)
+        self.assertLess(len(first), len(PAGED_KEYS))
+        rest = self.client.list(PAGED, cursor=pages.cursor)
+        self.assertEqual(keys_of([first, *rest]), PAGED_KEYS)
+
+    def test_a_scan_continues_after_an_interruption(self):
+        with self.client.scan(PAGED) as pages:
+            with paused_nodes(), self.assertRaises(KeyboardInterrupt):
+                with ctrl_c_after(0.3):
+                    next(pages)
+            self.assertEqual(keys_of(pages), PAGED_KEYS)
+
+    def test_threads_wait_for_room(self):
+        keys = [f"thread {i}" for i in range(64)]
+        with (
+            kho.connect(CLUSTER, inflight_bytes_max=1) as client,
+            ThreadPoolExecutor(8) as pool,
+        ):
+            list(pool.map(lambda key: client.put(NOTES, key, key), keys))
+            values = pool.map(lambda key: client.get(NOTES, key), keys)
+            self.assertEqual([value.decode() for value in values], keys)
+
+    def test_close_ends_the_calls_of_other_threads(self):
+        before = resources()
+        client, started = kho.connect(CLUSTER), threading.Barrier(5)
+        pages = client.scan(PAGED)
+
+        def write():
+            started.wait()
+            with self.assert_fails("ECLOSED"):
+                while True:
+                    client.put(NOTES, "closing", "value")
+
+        with ThreadPoolExecutor(4) as pool:
+            writers = [pool.submit(write) for _ in range(4)]
+            started.wait()
+            client.flush()
+            client.close()
+            for writer in writers:
+                writer.result()
+        client.close()
+        with self.assert_fails("ECLOSED"):
+            next(pages)
+        pages.close()
+        wait_until(lambda: are_released(before))
+
+    def test_garbage_collection_closes_a_client_and_its_scan(self):
+        before = resources()
+        pages = kho.connect(CLUSTER).scan(PAGED)
+        next(pages)
+        self.assertFalse(are_released(before))
+        del pages
+        gc.collect()
+        wait_until(lambda: are_released(before))
+
+    def test_a_forked_child_needs_its_own_client(self):
+        if (child := os.fork()) == 0:
+            try:
+                with self.assert_fails("ECLOSED"):
+                    self.client.get(NOTES, "key")
+                self.client.close()
+                with kho.connect(CLUSTER) as client:
+                    client.put(NOTES, "key", "child")
+            finally:
+                os._exit(0)
+        self.assertEqual(os.waitpid(child, 0)[1], 0)
+        self.assertEqual(self.client.get(NOTES, "key"), b"child")
+
+    def test_a_failed_connection_names_the_address_and_leaves_nothing(self):
+        with socket.socket() as unused:
+            unused.bind(("127.0.0.1", 0))
+            address = "127.0.0.1:%d" % unused.getsockname()[1]
+            before = resources()
+            with self.assertRaisesRegex(kho.Error, address):
+                kho.connect(address, timeout=0.3)
+            wait_until(lambda: are_released(before))
+
+    def test_the_loss_of_the_nodes_is_logged(self):
+        with (
+            kho.connect(CLUSTER, unavailable_after_ms=300) as client,
+            self.assertLogs("kho", logging.WARNING) as logs,
+        ):
+            with paused_nodes(), self.assert_fails("EUNAVAILABLE"):
+                client.get(NOTES, "key")
+            client.close()
+        self.assertEqual(logs.records[0].kho_event, "node_down")
+
+
+class AsyncClientTest(Checks, unittest.IsolatedAsyncioTestCase):
+    async def asyncSetUp(self):
+        self.client = await self.connect()
+
+    async def connect(self, **options):
+        client = await kho.connect_async(CLUSTER, **PATIENT, **options)
+        self.addAsyncCleanup(client.close)
+        await client.put(NOTES, "key", "value")
+        await client.flush()
+        return client
+
+    async def start(self, call):
+        """Return a task that has submitted its call."""
+        task = asyncio.ensure_future(call)
+        await asyncio.sleep(0)
+        return task
+
+    def block_until_completed(self):
+        """Wait for a completion, without letting the event loop take it."""
+        select.select([self.client._dispatcher._fd], [], [])
+
+    async def interruption_of(self, task):
+        with self.assertRaises(asyncio.CancelledError) as caught:
+            await task
+        return caught.exception
+
+    async def test_a_timeout_carries_the_write_that_is_in_doubt(self):
+        with paused_nodes(), self.assertRaises(TimeoutError) as caught:
+            async with asyncio.timeout(0.3):
+                await self.client.append(NOTES, "sent")
+        (write,) = kho.interrupted_results(caught.exception)
+        await self.client.resolve(write)
+        self.assertEqual(await self.client.get(NOTES, write.key), b"sent")
+
+    async def test_a_write_that_outruns_its_cancellation_is_applied(self):
+        task = await self.start(self.client.put(NOTES, "key", "fast"))
+        self.block_until_completed()
+        task.cancel()
+        (record,) = kho.interrupted_results(await self.interruption_of(task))
+        stored = await self.client.stat(NOTES, "key")
+        self.assertEqual(record.version, stored.version)
+
+    async def test_repeated_cancellation_still_reports_the_outcome(self):
+        with paused_nodes():
+            task = await self.start(self.client.put(NOTES, "key", "other"))
+            while task.cancel():
+                await asyncio.sleep(0)
+        self.assert_not_written(await self.interruption_of(task))
+
+    async def test_calls_in_line_end_without_writing_and_keep_order(self):
+        client = await self.connect(inflight_bytes_max=1)
+        with paused_nodes():
+            puts = [await self.start(client.put(NOTES, "line", str(i)))
+                    for i in range(50)]
+            cancelled = await self.start(client.append(NOTES, "never"))
+            cancelled.cancel()
+            self.assert_not_written(await self.interruption_of(cancelled))
+            with self.assert_fails("EDEADLINE"):
+                await client.append(NOTES, "never", timeout=0.02)
+        last = client.put(NOTES, "line", "last", timeout=60)
+        versions = [put.version for put in await asyncio.gather(*puts, last)]
+        self.assertEqual(versions, sorted(versions))
+
+    async def test_a_call_cancelled_at_its_turn_frees_its_room(self):
+        client = await self.connect(inflight_bytes_max=1)
+        second = asyncio.create_task(client.put(NOTES, "key", "second"))
+        await client.put(NOTES, "key", "first")
+        second.cancel()
+        self.assert_not_written(await self.interruption_of(second))
+        self.assertEqual(await client.get(NOTES, "key", timeout=30), b"first")
+
+    async def test_cancelled_waits_lose_no_page(self):
+        for pages in (self.client.scan(PAGED),
+                      self.client.list(PAGED, page_size=20)):
+            found = []
+            while True:
+                task = await self.start(anext(pages, None))
+                if not task.done():
+                    self.block_until_completed()
+                    task.cancel()
+                    await self.interruption_of(task)
+                    task = anext(pages, None)
+                if (page := await task) is None:
+                    break
+                found.append(page)
+            self.assertEqual(keys_of(found), PAGED_KEYS)
+
+    async def test_close_completes_accepted_calls_and_fails_the_others(self):
+        before = resources()
+        client = await self.connect(inflight_bytes_max=1)
+        with paused_nodes():
+            accepted = await self.start(client.put(NOTES, "key", "accepted"))
+            waiting = await self.start(client.put(NOTES, "key", "waiting"))
+            closing = await self.start(client.close())
+            with self.assert_fails("ECLOSED"):
+                await waiting
+        await asyncio.gather(accepted, closing, client.close())
+        with self.assert_fails("ECLOSED"):
+            await client.get(NOTES, "key")
+        self.assertEqual(await self.client.get(NOTES, "key"), b"accepted")
+        wait_until(lambda: are_released(before))
+
+    async def test_garbage_collection_closes_a_client(self):
+        before = resources()
+        client = await kho.connect_async(CLUSTER)
+        task = await self.start(client.put(NOTES, "key", "orphan"))
+        del client
+        gc.collect()
+        await task
+        async with asyncio.timeout(60):
+            while not are_released(before):
+                await asyncio.sleep(0.005)
+
+    async def test_another_event_loop_is_refused(self):
+        call = self.client.put(NOTES, "key", "other")
+        with self.assertRaisesRegex(RuntimeError, "another event loop"):
+            await asyncio.to_thread(asyncio.run, call)
+
+    async def test_a_forked_child_leaves_the_parent_working(self):
+        async def in_child():
+            with self.assert_fails("ECLOSED"):
+                await self.client.get(NOTES, "key")
+            await self.client.close()
+
+        if (child := os.fork()) == 0:
+            status = 1
+            try:
+                asyncio.run(in_child())
+                status = 0
+            finally:
+                os._exit(status)
+        self.assertEqual(os.waitpid(child, 0)[1], 0)
+        self.assertEqual(await self.client.get(NOTES, "key"), b"value")
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -1,0 +1,175 @@
+"""The conformance driver of the blocking client, or with --asyncio of the
+asyncio client. tests/bindings/README.md describes the protocol."""
+
+import asyncio
+import errno
+import inspect
+import signal
+import sys
+
+import kho
+
+ENOTFOUND = -1001
+ECANCELED = -1031
+WRITES = ("put", "append", "delete")
+
+
+def decode(field):
+    return b"" if field == "-" else bytes.fromhex(field)
+
+
+def encode(data):
+    return data.hex() if data else "-"
+
+
+def print_record(result, key=b"", written=False):
+    """Print a Record, an Error, or None for an absent key."""
+    if isinstance(result, kho.Record):
+        data = f"{encode(result.key)} {encode(result.value)}"
+        length = 0 if written else result.length
+        counter, writer = result.version
+        print(f"record OK - {data} {length} {counter}.{writer} -")
+    elif isinstance(result, kho.InDoubtError):
+        key, token = encode(result.key), encode(result.token)
+        print(f"record {result.name} in_doubt {key} - 0 - {token}")
+    else:
+        name = "ENOTFOUND" if result is None else result.name
+        print(f"record {name} - {encode(key)} - 0 - -")
+
+
+async def settle(result):
+    """Return the result of a call of either client."""
+    return await result if inspect.isawaitable(result) else result
+
+
+class Driver:
+    """Has one method per command, which prints the item lines."""
+
+    def __init__(self, use_asyncio):
+        self.use_asyncio = use_asyncio
+        self.client = None
+        self.options = {}
+
+    async def call(self, method, *args, **options):
+        function = getattr(self.client, method)
+        return await settle(function(*args, **options, **self.options))
+
+    async def execute(self, command, *fields):
+        if command in (*WRITES, "get", "stat"):
+            await self.single(command, *fields)
+        elif command.endswith("_batch"):
+            await self.batch(command, *fields)
+        else:
+            await getattr(self, command)(*fields)
+
+    async def open(self, cluster, *options):
+        await self.close()
+        connect = kho.connect_async if self.use_asyncio else kho.connect
+        named = dict(option.split("=", 1) for option in options)
+        self.client = await settle(connect(cluster, **named, **self.options))
+
+    async def close(self):
+        if self.client is not None:
+            await settle(self.client.close())
+
+    async def flush(self):
+        await self.call("flush")
+
+    async def deadline(self, ms):
+        self.options = {"timeout": int(ms) / 1000} if int(ms) else {}
+
+    async def create(self, collection, separator, replicas):
+        await self.call(
+            "create_collection",
+            decode(collection).decode(),
+            separator=None if separator == "-1" else bytes([int(separator)]),
+            replicas=int(replicas),
+        )
+
+    async def single(self, command, collection, *fields):
+        method = "get_record" if command == "get" else command
+        name = decode(collection).decode()
+        record = await self.call(method, name, *map(decode, fields))
+        if record is None:
+            raise kho.Error(ENOTFOUND)
+        print_record(record, written=command in WRITES)
+
+    async def batch(self, command, collection, *fields):
+        keys = items = [decode(field) for field in fields]
+        if command == "put_batch":
+            keys, items = items[::2], zip(items[::2], items[1::2])
+        elif command == "append_batch":
+            keys = [b""] * len(items)
+        name = decode(collection).decode()
+        try:
+            results = await self.call(command, name, items)
+        except kho.BatchError as error:
+            results = error.results
+        for result, key in zip(results, keys, strict=True):
+            print_record(result, key, written=command.startswith(WRITES))
+
+    async def list(self, collection, page_size, content):
+        options = {"page_size": int(page_size), "values": content == "values"}
+        await self.pages("list", collection, **options)
+
+    async def scan(self, collection):
+        await self.pages("scan", collection)
+
+    async def pages(self, method, collection, **options):
+        pages = await self.call(method, decode(collection).decode(), **options)
+        step = anext if self.use_asyncio else next
+        while page := await settle(step(pages, None)):
+            for record in page:
+                print_record(record)
+
+    async def resolve(self, operation, collection, *parts):
+        name = decode(collection).decode()
+        write = kho.InDoubtError(operation, name, *map(decode, parts))
+        print_record(await self.call("resolve", write), written=True)
+
+    async def cancel(self, ms, *command):
+        seconds = int(ms) / 1000
+        try:
+            if self.use_asyncio:
+                async with asyncio.timeout(seconds):
+                    await self.single(*command)
+            else:
+                signal.signal(signal.SIGALRM, signal.default_int_handler)
+                signal.setitimer(signal.ITIMER_REAL, seconds)
+                await self.single(*command)
+        except (TimeoutError, KeyboardInterrupt) as interruption:
+            (result,) = kho.interrupted_results(interruption) or [None]
+            if not isinstance(result, kho.Record):
+                raise result or kho.Error(ECANCELED)
+            print_record(result, written=True)
+        finally:
+            signal.setitimer(signal.ITIMER_REAL, 0)
+
+    async def collections(self):
+        for found in await self.call("collections"):
+            separator = found.separator[0] if found.separator else -1
+            name = encode(found.name.encode())
+            print("collection", name, separator, found.replicas)
+
+    async def counters(self):
+        for name, value in (await self.call("counters")).items():
+            print("counter", name, value)
+
+
+async def main():
+    driver = Driver("--asyncio" in sys.argv)
+    for line in sys.stdin:
+        try:
+            await driver.execute(*line.split())
+            print("ok", flush=True)
+        except (kho.Error, TypeError, ValueError) as error:
+            if isinstance(error, kho.InDoubtError):
+                print_record(error)
+            elif not isinstance(error, kho.Error):
+                error = kho.Error(-errno.EINVAL, str(error))
+            print("error", error.name, int(error.retryable), error, flush=True)
+    await driver.close()
+
+
+if __name__ == "__main__":
+    asyncio.run(main())
