@@ -21,6 +21,8 @@ import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.Supplier;
+import java.util.logging.Level;
+import java.util.logging.LogRecord;
 import java.util.logging.Logger;
 import java.util.stream.IntStream;
 import kho.BatchException;
@@ -67,6 +69,7 @@ final class ClientTest {
         run("a callback may block and close", ClientTest::callbacks);
         run("closing races with calls", ClientTest::closeWhileCalling);
         run("an unreachable client finishes its calls and closes", ClientTest::garbageCollection);
+        run("events reach the logger", ClientTest::events);
         run("a process exits without closing", ClientTest::exitWithoutClose);
         run("a missing library is explained", ClientTest::missingLibrary);
         client.close();
@@ -276,6 +279,20 @@ final class ClientTest {
         });
         calls.get(0).join();
         eventually("the thread ends", () -> completionThreads() == 1);
+    }
+
+    private static void events() {
+        var records = new ConcurrentLinkedQueue<LogRecord>();
+        LOGGER.setFilter(records::add);
+        try (Client own = open(Map.of())) {
+            own.put(COLLECTION, KEY, VALUE);
+            Client hasty = own.withDeadline(Duration.ofMillis(100));
+            withNodesStopped(() -> eventually("a write in doubt is logged as an error", () -> {
+                thrown(KhoException.class, () -> hasty.append(COLLECTION, VALUE));
+                return records.stream().anyMatch(record -> record.getLevel() == Level.SEVERE
+                        && record.getMessage().startsWith("writes_in_doubt: some writes"));
+            }));
+        }
     }
 
     private static void exitWithoutClose() throws Exception {
