@@ -106,8 +106,8 @@ KHO_API int kho_map_cluster_id(const void *bytes, size_t len, uint8_t ret_id[16]
  * Ends with 0 when the client's map is current, or when the authority node has lost its data
  * directory and no other node has a newer map. Otherwise the client has the newest map of the
  * reachable nodes, and the status says why the authority could not confirm it:
- * KHO_EAUTHORITYUNREACHABLE, KHO_EETCDUNREACHABLE, KHO_EETCD (options.etcd is NULL), or another
- * error of kho_set_authority. */
+ * KHO_EAUTHORITYUNREACHABLE, KHO_EETCDUNREACHABLE, KHO_EETCD (the option etcd is not set), or
+ * another error of kho_set_authority. */
 KHO_API int kho_map_refresh(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
 /* Sends the client's map to the nodes that have an older map or no map. Ends with 0, with the first
@@ -584,7 +584,7 @@ KHO_API int kho_node_change(struct kho *client, const struct kho_node_change *ch
 
 struct kho_set_authority {
     size_t struct_size;
-    /* The name of the node that takes over from etcd, or NULL to make etcd (options.etcd) the
+    /* The name of the node that takes over from etcd, or NULL to make etcd (the option etcd) the
      * authority. */
     const char *node;
     /* The meaning depends on the current authority:
@@ -600,7 +600,7 @@ struct kho_set_authority {
 /* Transfers the map authority to or from etcd; `request` is copied. The call may be interrupted at
  * any point and repeated. It ends with 0 when the new authority and a majority of the nodes have
  * the map, or if nothing had to change. It can end with the errors of kho_node_change, and with:
- * - KHO_EETCD: options.etcd is NULL.
+ * - KHO_EETCD: the client's option etcd is not set.
  * - KHO_EETCDUNREACHABLE: no etcd member responds.
  * - KHO_EETCDMAP: this is not the etcd cluster that the map names, or it has lost its data.
  * - KHO_EDENIED: etcd rejected the user or password.

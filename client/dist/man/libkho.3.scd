@@ -9,6 +9,7 @@ libkho - client library of the kho replicated record store
 ```
 #include <kho/kho.h>       /* asynchronous calls on a libuv loop */
 #include <kho/blocking.h>  /* the same calls without an event loop */
+#include <kho/queue.h>     /* the same calls for other loops and bindings */
 #include <kho/admin.h>     /* inspecting, repairing and changing a cluster */
 
 cc service.c $(pkg-config --cflags --libs kho)
@@ -29,8 +30,10 @@ arguments, the ownership of memory and the errors of each call.
 
 ## Clients
 
-Fill in a *struct kho_options* with *kho_options_init*(), and set its member
-_cluster_ to the addresses of some nodes. Then create one of two kinds of client.
+Create options with *kho_options_create*(). Use *kho_options_set*() to set the
+option _cluster_ to the addresses of some nodes. _<kho/options.h>_ lists the other
+options, and *kho_options_error*() explains a mistake in them. Then create one of
+three kinds of client.
 
 *kho_open*(), *kho_close*()
 	An asynchronous client runs on the caller's libuv loop, and may be used only
@@ -39,8 +42,16 @@ _cluster_ to the addresses of some nodes. Then create one of two kinds of client
 
 *kho_blocking_open*(), *kho_blocking_close*()
 	A blocking client has a thread of its own, and any number of threads may call
-	it at once. Its calls have names such as *kho_blocking_put*(). Free their
-	results with *kho_results_free*().
+	it at once. Its calls have names such as *kho_blocking_put*(). They return 0
+	only if everything has succeeded. Free their results with
+	*kho_completions_release*().
+
+*kho_queue_open*(), *kho_queue_destroy*()
+	A completion queue also has a thread of its own. Any thread submits tagged
+	requests with *kho_queue_submit*(), and takes their completions in batches with
+	*kho_queue_take*(). *kho_queue_fd*() returns a file descriptor for *epoll*(7).
+
+Each kind of client offers counters and log events; see _<kho/observe.h>_.
 
 ## Records
 
@@ -76,7 +87,8 @@ record has its own status. Every call ends by its deadline.
 
 Functions return 0 or a count on success, and a negative code on failure. A code
 is either a negated _errno_ value or one of those in _<kho/error.h>_.
-*kho_strerror*() describes any code.
+*kho_strerror*() describes any code, *kho_strerror_name*() returns its stable
+name, and *kho_error_is_retryable*() tells whether a retry may succeed.
 
 # SEE ALSO
 
