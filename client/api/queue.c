@@ -231,6 +231,21 @@ static void line_expire(struct kho_queue *q, uint64_t until_ns, int status)
     line_advance(q);
 }
 
+/* Cancels the pages of a scan in `line` and `reserved`. If one were submitted again after the scan
+ * has been closed, it would open a new scan that nobody closes. */
+static void line_cancel_scan(struct kho_queue *q, uint64_t scan)
+{
+    struct queue *lists[] = {&q->line, &q->reserved};
+    for (size_t i = 0; i < KHO_COUNT_OF(lists); i++) {
+        QUEUE_FOREACH_SAFE (link, lists[i]) {
+            struct job *job = KHO_CONTAINER_OF(link, struct job, line_link);
+            if (job->completion.operation == KHO_OP_SCAN && job->request.scan == scan)
+                line_leave(q, job, KHO_ECANCELED);
+        }
+    }
+    line_advance(q);
+}
+
 /* Puts a job in line. Returns KHO_QUEUE_WAITING, unless `block` is set. It then returns 0 once the
  * job has room, or frees the job and returns why it has none. */
 static int line_join(struct kho_queue *q, struct job *job, bool block)
@@ -271,6 +286,7 @@ static int submit_admit(struct kho_queue *q, const struct kho_request *request, 
             return -ENOMEM;
         job->cost = cost;
         job->deadline_ns = deadline_ns;
+        job->request.scan = request->scan; /* for line_cancel_scan() */
         job->private = private;
         int status = 0;
         if (cost == 0 || (queue_empty(&q->line) && has_room(q, cost)))
@@ -353,6 +369,7 @@ void kho_queue_scan_close(struct kho_queue *q, uint64_t scan)
     if (!usable(q))
         return;
     lock(q);
+    line_cancel_scan(q, scan);
     /* If there is no job to close it now, the scan is freed when the client closes. */
     struct job *job = q->shutting_down ? NULL : job_create(q, 0, JOB_SCAN_CLOSE);
     if (job != NULL) {

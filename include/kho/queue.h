@@ -138,7 +138,8 @@ KHO_API int kho_queue_submit(struct kho_queue *queue, const struct kho_request *
 /* Cancels a request. Its completion still arrives and has the true outcome: a write may have been
  * applied or be in doubt, and a page may have succeeded. An unknown tag is ignored. */
 KHO_API void kho_queue_cancel(struct kho_queue *queue, uint64_t tag);
-/* Frees a scan, and cancels its page in flight. An unknown number is ignored. */
+/* Frees a scan, and cancels its page as kho_queue_cancel does, whether that is in flight or in
+ * line. An unknown number is ignored. */
 KHO_API void kho_queue_scan_close(struct kho_queue *queue, uint64_t scan);
 
 /* Returns a file descriptor that is readable whenever kho_queue_take would not return 0, or

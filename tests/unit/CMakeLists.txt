@@ -33,10 +33,13 @@ target_sources(unit_capacity_test PRIVATE ${PROJECT_SOURCE_DIR}/node/daemon/capa
 target_link_libraries(unit_hunt_test PRIVATE kho_sim_hunt)
 
 # The public API is tested as the archive that services link.
-target_link_libraries(unit_api_test PRIVATE kho_static PkgConfig::UV Threads::Threads)
-set_tests_properties(unit.api_test PROPERTIES LABELS "unit;threads")
+foreach(name api completion_queue)
+  target_link_libraries(unit_${name}_test PRIVATE kho_static PkgConfig::UV Threads::Threads)
+endforeach()
+set_tests_properties(unit.api_test unit.completion_queue_test PROPERTIES LABELS "unit;threads")
 
-# The accessors of the map need no other part of the library.
+# The options and the accessors of the map need no other part of the library.
+target_sources(unit_named_options_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/options.c)
 target_sources(unit_map_view_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/map_view.c)
 
 # The node table that the CLI prints.

@@ -9,6 +9,7 @@
 #include <arpa/inet.h>
 #include <cmocka.h>
 #include <errno.h>
+#include <limits.h>
 #include <pthread.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -86,6 +87,52 @@ static void error_messages(void **state)
     assert_true(strchr(kho_version_string(), '.') != NULL);
 }
 
+/* Every code has a stable name. */
+static void error_names(void **state)
+{
+    (void)state;
+#define CHECK_NAME(name, code, sentence) assert_string_equal(kho_strerror_name(code), #name);
+    KHO_ERRORS(CHECK_NAME)
+#undef CHECK_NAME
+    assert_string_equal(kho_strerror_name(0), "OK");
+    assert_string_equal(kho_strerror_name(-ENOMEM), "ENOMEM");
+    assert_string_equal(kho_strerror_name(-ECONNREFUSED), "ECONNREFUSED");
+    const int unknown[] = {ENOMEM, -999, -1000, -1999, INT_MIN, INT_MAX};
+    for (size_t i = 0; i < sizeof unknown / sizeof unknown[0]; i++) {
+        assert_string_equal(kho_strerror_name(unknown[i]), "EUNRECOGNISED");
+        assert_false(kho_error_is_retryable(unknown[i]));
+    }
+}
+
+/* An error is retryable if it can pass without anybody's help (client/doc/outcomes.md). */
+static void errors_retryable(void **state)
+{
+    const int transient[] = {KHO_EBUSY,           KHO_EUNAVAILABLE, KHO_EDEADLINE,
+                             KHO_ECONNLIMIT,      KHO_ENODEBUSY,    KHO_EINDOUBT,
+                             KHO_ECOLLECTIONGONE, -ECONNREFUSED,    -ENOMEM};
+    const int lasting[] = {0,
+                           KHO_ENOTFOUND,
+                           KHO_ENOCOLLECTION,
+                           KHO_EFULL,
+                           KHO_ENOSPACE,
+                           KHO_EREADONLY,
+                           KHO_EDAMAGED,
+                           KHO_EKEYSIZE,
+                           KHO_EVALUESIZE,
+                           KHO_ECOLLECTIONNAME,
+                           KHO_ETOKEN,
+                           KHO_ESTALE,
+                           KHO_ECLOSED,
+                           KHO_ECANCELED,
+                           KHO_ECLUSTER,
+                           -EINVAL};
+    (void)state;
+    for (size_t i = 0; i < sizeof transient / sizeof transient[0]; i++)
+        assert_int_equal(kho_error_is_retryable(transient[i]), 1);
+    for (size_t i = 0; i < sizeof lasting / sizeof lasting[0]; i++)
+        assert_int_equal(kho_error_is_retryable(lasting[i]), 0);
+}
+
 /* Invalid options are refused before anything is created. */
 static void options_refused(void **state)
 {
@@ -106,11 +153,14 @@ static void options_refused(void **state)
         struct kho_options *options = options_of(wrong[i], 100);
         assert_int_equal(kho_open(&loop, options, NULL, NULL, &client), -EINVAL);
         assert_int_equal(kho_blocking_open(options, &blocking), -EINVAL);
+        assert_string_equal(kho_blocking_detail(), kho_options_error(options));
         kho_options_destroy(options);
     }
     struct kho_options *options = options_of(NULL, 100);
     assert_int_equal(kho_open(&loop, options, NULL, NULL, &client), -EINVAL);
     kho_options_destroy(options);
+    assert_int_equal(kho_open(&loop, NULL, NULL, NULL, &client), -ENOMEM);
+    assert_int_equal(kho_blocking_open(NULL, &blocking), -ENOMEM);
     assert_null(client);
     assert_null(blocking);
     /* A shorter struct, from a program built with an older header, is accepted. A size of 0 is
@@ -239,6 +289,9 @@ static void calls_refused(void **state)
     wrong = item;
     wrong.value_len = (16u << 20) + 1;
     assert_int_equal(kho_put(client, "c", &wrong, 1, 0, on_records, NULL, NULL), KHO_EVALUESIZE);
+    wrong = item;
+    wrong.reserved[0] = 1;
+    assert_int_equal(kho_put(client, "c", &wrong, 1, 0, on_records, NULL, NULL), -EINVAL);
     assert_int_equal(kho_put(client, "C", &item, 1, 0, on_records, NULL, NULL),
                      KHO_ECOLLECTIONNAME);
     assert_int_equal(kho_put(client, NULL, &item, 1, 0, on_records, NULL, NULL), -EINVAL);
@@ -336,10 +389,13 @@ static void *open_blocking(void *arg)
     int error = kho_blocking_open(options, &client);
     (void)arg;
     kho_options_destroy(options);
-    return error < 0 && client == NULL ? NULL : &heap_count;
+    return error < 0 && client == NULL && strstr(kho_blocking_detail(), nowhere) != NULL
+               ? NULL
+               : &heap_count;
 }
 
-/* Without a cluster, a blocking open fails by its deadline, also in several threads at once. */
+/* Without a cluster, a blocking open fails by its deadline and names the seed, also in several
+ * threads at once. */
 static void blocking_open_fails(void **state)
 {
     enum { THREADS = 4 };
@@ -361,7 +417,8 @@ static void blocking_open_fails(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(error_messages),   cmocka_unit_test(options_refused),
+        cmocka_unit_test(error_messages),   cmocka_unit_test(error_names),
+        cmocka_unit_test(errors_retryable), cmocka_unit_test(options_refused),
         cmocka_unit_test(deadlines_kept),   cmocka_unit_test(calls_refused),
         cmocka_unit_test(cancel_and_close), cmocka_unit_test(fork_refused),
         cmocka_unit_test(init_fails),       cmocka_unit_test(blocking_open_fails),
