@@ -15,6 +15,9 @@ target_link_libraries(system_partitions PRIVATE kho_flags kho PkgConfig::XXHASH)
 # Runs many clients at once.
 add_executable(system_crowd lib/crowd.c)
 target_link_libraries(system_crowd PRIVATE kho_flags kho PkgConfig::UV)
+# Uses the completion queue and the blocking API while it suspends the nodes.
+add_executable(system_queue lib/queue.c)
+target_link_libraries(system_queue PRIVATE kho_flags kho Threads::Threads)
 # These programs record the histories of real clients and check them with the simulator's checker.
 add_library(system_history STATIC history/history_file.c)
 target_link_libraries(system_history PRIVATE kho_flags PkgConfig::XXHASH)
@@ -63,7 +66,8 @@ foreach(name address cli crash damage import lifecycle load local options relay 
   set_tests_properties(system.${name}_test PROPERTIES LABELS "system;basic")
 endforeach()
 # tests/run repeats these under TSan.
-set_tests_properties(system.threads_test system.shards_test PROPERTIES LABELS "system;threads")
+set_tests_properties(system.threads_test system.shards_test system.queue_test
+  PROPERTIES LABELS "system;threads")
 # Start the longest tests first, so that none runs alone at the end. A fresh build has no timings.
 set_tests_properties(system.replace_test system.bench_test system.etcd_test PROPERTIES COST 90)
 set_tests_properties(system.membership_test system.repair_daemon_test system.zones_test

@@ -1,0 +1,246 @@
+/* queue.c: the parts of queue_test.py that call libkho.
+ *
+ *   system_queue SEEDS scan|backpressure|cancel NODE-PID...
+ *
+ * Each story creates a collection with its own name. A failed check ends the program with 1. */
+#include <malloc.h>
+#include <pthread.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <unistd.h>
+
+#include <base/base.h>
+#include <kho/blocking.h>
+
+#define CHECK(condition) check(condition, #condition, __LINE__)
+
+enum { KEY_SIZE = 8, VALUE_MAX = 64 << 10 };
+
+static const char *collection;
+static char **node_pids; /* ends with NULL */
+static uint8_t value[VALUE_MAX];
+
+static void nodes_signal(int number)
+{
+    for (char **pid = node_pids; *pid != NULL; pid++)
+        kill(atoi(*pid), number);
+}
+
+static void check(bool holds, const char *condition, int line)
+{
+    if (holds)
+        return;
+    fprintf(stderr, "system_queue: line %d: %s is false\n%s\n", line, condition,
+            kho_blocking_detail());
+    nodes_signal(SIGCONT);
+    _exit(1);
+}
+
+/* The key of a record is its number, which must stay in place while the item is used. */
+static struct kho_item item_of(const uint64_t *number, size_t value_len)
+{
+    return (struct kho_item){
+        .key = number, .key_len = KEY_SIZE, .value = value, .value_len = value_len};
+}
+
+static int put_submit(struct kho_queue *queue, uint64_t number, size_t value_len, unsigned flags)
+{
+    struct kho_item item = item_of(&number, value_len);
+    return kho_queue_submit(queue, &(struct kho_request){.tag = number,
+                                                         .operation = KHO_OP_PUT,
+                                                         .flags = flags,
+                                                         .collection = collection,
+                                                         .items = &item,
+                                                         .count = 1});
+}
+
+/* --- A scan continues after failed pages ------------------------------------------------------ */
+
+enum { SCAN_RECORDS = 20000, SCAN_BATCH = 500, SCAN_VALUE = 1000, SCAN_FAILURES = 3 };
+
+static void scan_fill(struct kho_blocking *client)
+{
+    uint64_t numbers[SCAN_BATCH];
+    struct kho_item items[SCAN_BATCH];
+    for (uint64_t first = 0; first < SCAN_RECORDS; first += SCAN_BATCH) {
+        for (size_t i = 0; i < SCAN_BATCH; i++) {
+            numbers[i] = first + i;
+            items[i] = item_of(&numbers[i], SCAN_VALUE);
+        }
+        CHECK(kho_blocking_batch(client, KHO_OP_PUT, collection, items, SCAN_BATCH, 0, NULL) == 0);
+    }
+}
+
+/* The nodes are suspended until a page fails, at the start and again after each of the next pages
+ * that has records. Every record must still appear exactly once. */
+static void story_scan(struct kho_blocking *client)
+{
+    static bool seen[SCAN_RECORDS];
+    struct kho_blocking_scan *scan;
+    size_t records = 0, failures = 0;
+    bool suspended = true;
+    scan_fill(client);
+    CHECK(kho_blocking_scan_open(client, collection, 0, &scan) == 0);
+    for (bool done = false; !done;) {
+        struct kho_completion page;
+        nodes_signal(suspended ? SIGSTOP : SIGCONT);
+        int status = kho_blocking_scan_next(scan, suspended ? 100 : 0, &page);
+        CHECK(status == 0 || (suspended && kho_error_is_retryable(status) && page.count == 0));
+        for (size_t i = 0; i < page.count; i++, records++) {
+            const struct kho_result *record = &page.records[i];
+            uint64_t number;
+            memcpy(&number, record->key, KEY_SIZE);
+            CHECK(number < SCAN_RECORDS && !seen[number]);
+            CHECK(record->value_len == SCAN_VALUE && memcmp(record->value, value, SCAN_VALUE) == 0);
+            seen[number] = true;
+        }
+        failures += status != 0;
+        suspended = status == 0 && (suspended || page.count > 0) && failures < SCAN_FAILURES;
+        done = page.done;
+        kho_completions_release(&page, 1);
+    }
+    nodes_signal(SIGCONT);
+    kho_blocking_scan_close(scan);
+    printf("%zu records, %zu failed pages\n", records, failures);
+    CHECK(records == SCAN_RECORDS);
+    CHECK(failures >= 2); /* so at least one was in the middle of the scan */
+}
+
+/* --- Backpressure bounds the memory ----------------------------------------------------------- */
+
+enum { FLOOD_PUTS = 800, FLOOD_MEMORY_MAX = 12 << 20 }; /* the puts have 50 MiB */
+
+static atomic_size_t heap_bytes, heap_peak;
+
+static void *heap_allocate(size_t size, void *arg)
+{
+    void *memory = malloc(size);
+    size_t bytes = heap_bytes += malloc_usable_size(memory), peak = heap_peak;
+    (void)arg;
+    while (bytes > peak && !atomic_compare_exchange_weak(&heap_peak, &peak, bytes))
+        continue;
+    return memory;
+}
+
+static void heap_release(void *memory, void *arg)
+{
+    (void)arg;
+    heap_bytes -= malloc_usable_size(memory);
+    free(memory);
+}
+
+/* All puts are submitted while the nodes are suspended, and all must succeed afterwards. */
+static void story_backpressure(struct kho_options *options)
+{
+    struct kho_queue *queue;
+    kho_options_set(options, "inflight_bytes_max", "1M");
+    kho_options_set(options, "retained_bytes_max", "1M");
+    kho_options_set_heap(options, &(struct kho_heap){heap_allocate, heap_release, NULL});
+    nodes_signal(SIGSTOP);
+    CHECK(kho_queue_open(options, &queue) == 0);
+    for (uint64_t number = 1; number <= FLOOD_PUTS; number++)
+        CHECK(put_submit(queue, number, VALUE_MAX, 0) >= 0);
+    nodes_signal(SIGCONT);
+    for (int stored = 0; stored < FLOOD_PUTS;) {
+        struct kho_completion completion;
+        CHECK(kho_queue_take(queue, &completion, 1, -1) == 1);
+        if (completion.status == KHO_EBUSY)
+            CHECK(put_submit(queue, completion.tag, VALUE_MAX, 0) == 0);
+        else
+            CHECK(completion.status == 0);
+        stored += completion.operation == KHO_OP_PUT && completion.status == 0;
+        kho_completions_release(&completion, 1);
+    }
+    kho_queue_destroy(queue);
+    printf("%d puts with at most %zu KiB of memory\n", FLOOD_PUTS, heap_peak >> 10);
+    CHECK(heap_peak <= FLOOD_MEMORY_MAX);
+    CHECK(heap_bytes == 0);
+}
+
+/* --- Cancelled writes report their true outcomes ---------------------------------------------- */
+
+enum { WRITERS = 8, WRITES = 800, WRITE_VALUE = 100 };
+
+static struct {
+    struct kho_queue *queue;
+    atomic_uint_fast64_t last; /* the number of the latest write */
+    enum kho_outcome outcomes[WRITES + 1];
+    struct kho_token tokens[WRITES + 1];
+} writes;
+
+/* Submits writes, and cancels other threads' writes, which may be in any state. */
+static void *writer_main(void *arg)
+{
+    (void)arg;
+    for (uint64_t number; (number = ++writes.last) <= WRITES;) {
+        struct kho_completion completion = {0};
+        int status =
+            put_submit(writes.queue, number, WRITE_VALUE, KHO_REQUEST_BLOCK | KHO_REQUEST_PRIVATE);
+        if (number % 3 == 0)
+            kho_queue_cancel(writes.queue, writes.last - number / 3 % WRITERS);
+        if (status == 0)
+            CHECK(kho_queue_wait(writes.queue, number, -1, &completion) == 0);
+        CHECK(status == KHO_ECANCELED || completion.count == 1);
+        writes.outcomes[number] = status == 0 ? completion.records[0].outcome : KHO_NOT_APPLIED;
+        if (writes.outcomes[number] == KHO_IN_DOUBT)
+            writes.tokens[number] = completion.records[0].token;
+        kho_completions_release(&completion, 1);
+    }
+    return NULL;
+}
+
+static void story_cancel(struct kho_blocking *client, struct kho_options *options)
+{
+    pthread_t threads[WRITERS];
+    size_t applied = 0, in_doubt = 0;
+    kho_options_set(options, "inflight_bytes_max", "3K"); /* fewer writes fit than are submitted */
+    CHECK(kho_queue_open(options, &writes.queue) == 0);
+    for (int i = 0; i < WRITERS; i++)
+        CHECK(pthread_create(&threads[i], NULL, writer_main, NULL) == 0);
+    for (int i = 0; i < WRITERS; i++)
+        pthread_join(threads[i], NULL);
+    kho_queue_destroy(writes.queue);
+    for (uint64_t number = 1; number <= WRITES; number++) {
+        enum kho_outcome outcome = writes.outcomes[number];
+        struct kho_item item = item_of(&number, WRITE_VALUE), retry = item;
+        retry.token = &writes.tokens[number];
+        if (outcome == KHO_IN_DOUBT)
+            CHECK(kho_blocking_put(client, collection, &retry, 0, NULL) == 0);
+        int status = kho_blocking_stat(client, collection, &item, 0, NULL);
+        CHECK(status == (outcome == KHO_NOT_APPLIED ? KHO_ENOTFOUND : 0));
+        applied += outcome == KHO_APPLIED;
+        in_doubt += outcome == KHO_IN_DOUBT;
+    }
+    printf("%d writes: %zu applied, %zu in doubt\n", WRITES, applied, in_doubt);
+    CHECK(applied > 0 && applied < WRITES);
+}
+
+int main(int argc, char **argv)
+{
+    struct kho_blocking *client;
+    struct kho_random random;
+    if (argc < 4) {
+        fprintf(stderr, "usage: system_queue SEEDS scan|backpressure|cancel NODE-PID...\n");
+        return 2;
+    }
+    collection = argv[2];
+    node_pids = argv + 3;
+    kho_random_init(&random, 1);
+    for (size_t i = 0; i < sizeof value; i++)
+        value[i] = (uint8_t)kho_random_next(&random);
+    struct kho_options *options = kho_options_create();
+    kho_options_set(options, "cluster", argv[1]);
+    kho_options_set(options, "deadline_ms", "120000");
+    kho_options_set(options, "unavailable_after_ms", "120000");
+    CHECK(kho_blocking_open(options, &client) == 0);
+    CHECK(kho_blocking_collection_create(client, collection, -1, 0, 0) == 0);
+    if (strcmp(collection, "scan") == 0)
+        story_scan(client);
+    else if (strcmp(collection, "backpressure") == 0)
+        story_backpressure(options);
+    else
+        story_cancel(client, options);
+    kho_blocking_close(client);
+    kho_options_destroy(options);
+    return 0;
+}
