@@ -8,6 +8,7 @@
 #   failure   the N-th allocation, op or completion fails
 #   crash     the disk states that power cuts leave
 #   system    real processes; those also labelled "long" run only without sanitizers
+#   bindings  the clients in all languages, with real processes; these also have the label "system"
 #   fuzz      libFuzzer targets; without KHO_FUZZ, their corpora are only replayed
 find_package(PkgConfig REQUIRED)
 pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
@@ -19,7 +20,7 @@ set(KHO_TEST_CODE -O0)
 if(KHO_SANITIZE MATCHES address AND CMAKE_C_COMPILER_ID STREQUAL GNU)
   list(APPEND KHO_TEST_CODE --param=asan-use-after-return=0)
 endif()
-foreach(kind lib unit sim scenario failure crash system fuzz)
+foreach(kind lib unit sim scenario failure crash system bindings fuzz)
   add_subdirectory(${kind})
 endforeach()
 # These tests only compute, over millions of states or seeds, so sanitizer builds skip them.

@@ -310,6 +310,9 @@ class Cluster:
     def port(self, name):
         return self.local_status()[name]["port"]
 
+    def seeds(self):
+        return ",".join("127.0.0.1:%d" % node["port"] for node in self.local_status().values())
+
     def signal(self, name, number):
         os.kill(self.pid(name), number)
 

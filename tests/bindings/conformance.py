@@ -1,0 +1,352 @@
+"""Runs conformance.toml against a set of drivers on one cluster. README.md describes the format of
+the suite and the drivers' protocol.
+
+All drivers run a step at the same time, and the next step starts when all have finished. They
+therefore share each fault, and a step may use what another driver did in an earlier step. A wrong
+response is recorded and the suite continues. A driver that exits or hangs ends the test.
+
+Bytes stay in the protocol's form throughout: hexadecimal, or "-" if they are empty.
+"""
+
+import collections
+import itertools
+import os
+import pathlib
+import random
+import re
+import resource
+import signal
+import threading
+import time
+import tomllib
+
+from harness import BIN, Cluster, Program, check, fail, say, wait_for
+
+C_DRIVER = os.path.join(BIN, "conformance_driver")
+STEP_SECONDS = 120
+MODIFIERS = {"in", "cluster", "deadline_ms", "cancel_ms", "other_value", "retry_on", "error",
+             "mentions", "status", "value", "holds", "version", "newer_than", "save"}
+VERSION = re.compile(r"[1-9]\d*\.\d+")
+
+Record = collections.namedtuple("Record", "status outcome key value length version token")
+Saved = collections.namedtuple("Saved", "operation collection value record")
+Failure = collections.namedtuple("Failure", "driver case step reason")
+
+
+class Mismatch(Exception):
+    """A response differs from what the suite expects."""
+
+
+def expect(what, actual, expected):
+    if actual != expected:
+        raise Mismatch(f"{what} is {actual!s:.200}, but should be {expected!s:.200}")
+
+
+def expect_record(actual, expected):
+    if actual != expected:
+        for name, field, wanted in zip(Record._fields, actual, expected):
+            expect(f"the {name} of record {actual.key:.40}", field, wanted)
+    if actual.status == "OK" and not VERSION.fullmatch(actual.version):
+        raise Mismatch(f"'{actual.version}' is not a version")
+
+
+def encode(data):
+    return data.hex() or "-"
+
+
+def length(field):
+    return str(len(field) // 2)
+
+
+class Driver:
+    """A driver process. `kind` is "c" or "bindings"."""
+
+    def __init__(self, name, kind, *command):
+        self.name, self.kind = name, kind
+        self.program = Program(*command)
+
+    def exchange(self, fields):
+        """Sends a command. Returns the lines of the response, each as a list of fields."""
+        process = self.program.process
+        process.stdin.write(" ".join(fields).encode() + b"\n")
+        process.stdin.flush()
+        lines = []
+        for line in process.stdout:
+            lines.append(line.decode().rstrip("\n").split(" "))
+            if lines[-1][0] in ("ok", "error"):
+                return lines
+        raise BrokenPipeError
+
+
+class Data:
+    """The named bytes and series of the suite, and the records that steps have saved."""
+
+    def __init__(self, suite):
+        self.retryable = suite["retryable"]
+        self.bytes = {name: encode(self._generate(**how)) for name, how in suite["bytes"].items()}
+        self.series = {name: [(encode(b"k%d" % i), encode(b"v%d" % i)) for i in range(count)]
+                       for name, count in suite["series"].items()}
+        self.saved = {}
+
+    @staticmethod
+    def _generate(counting=0, repeat="", times=1, noise=0):
+        return bytes(range(counting)) + repeat.encode() * times + random.Random(1).randbytes(noise)
+
+
+class Step:
+    """One step as one driver runs it."""
+
+    def __init__(self, step, data, driver, peer):
+        self.step, self.data, self.driver = step, data, driver
+        self.names = {"me": driver.name, "peer": peer.name}
+        (self.call,) = step.keys() - MODIFIERS
+        self.argument = step[self.call]
+        self.operation = self.call.removesuffix("_batch")
+        self.collection = self.field(step["in"])
+        self.items = []  # the key and value of each record; the key is None if it is generated
+
+    def text(self, text):
+        return text.format(**self.names)
+
+    def saved(self, name):
+        if self.text(name) not in self.data.saved:
+            raise Mismatch(f"the step that saves '{self.text(name)}' has failed")
+        return self.data.saved[self.text(name)]
+
+    def field(self, text):
+        if text.startswith("$"):
+            return self.data.bytes[text[1:]]
+        if text.startswith("%"):
+            return self.saved(text[1:]).record.key
+        return encode(self.text(text).encode())
+
+    def pairs(self, pairs):
+        if isinstance(pairs, str):
+            return self.data.series[pairs[1:]]
+        return [(self.field(key), self.field(value)) for key, value in pairs]
+
+    def per_record(self, name, default=None):
+        """Returns a modifier as a list with one element per record."""
+        given = self.step.get(name, default)
+        elements = given if isinstance(given, list) else [given] * len(self.items)
+        assert len(elements) == len(self.items), f"'{name}' has the wrong length in {self.step}"
+        return elements
+
+    # --- The command ------------------------------------------------------------------------------
+
+    def command(self):
+        if self.call == "open":
+            return ["open", self.step["cluster"], *self.argument]
+        if self.call in ("close", "flush", "collections", "counters"):
+            return [self.call]
+        if self.call in ("create", "list", "scan"):
+            return [self.call, self.collection, *map(str, self.argument)]
+        if self.call == "resolve":
+            self.operation, self.collection, value, record = self.saved(self.argument)
+            if "other_value" in self.step:
+                value = self.field(self.step["other_value"])
+            self.items = [(record.key, value)]
+            return ["resolve", self.operation, self.collection, record.key, value, record.token]
+        records = self.argument if self.call.endswith("_batch") else [self.argument]
+        if self.operation == "put" or isinstance(records, str):
+            self.items = self.pairs(records)
+        elif self.operation == "append":
+            self.items = [(None, self.field(value)) for value in records]
+        else:
+            self.items = [(self.field(key), "-") for key in records]
+        parts = {"put": (0, 1), "append": (1,)}.get(self.operation, (0,))
+        cancel = ["cancel", str(self.step["cancel_ms"])] if "cancel_ms" in self.step else []
+        return [*cancel, self.call, self.collection,
+                *(item[part] for item in self.items for part in parts)]
+
+    def run(self):
+        command = self.command()
+        if "deadline_ms" in self.step:
+            self.driver.exchange(["deadline", str(self.step["deadline_ms"])])
+        *lines, final = self.driver.exchange(command)
+        while final[:2] == ["error", self.step.get("retry_on")]:
+            time.sleep(0.1)
+            *lines, final = self.driver.exchange(command)
+        if "deadline_ms" in self.step:
+            self.driver.exchange(["deadline", "0"])
+        self.check_final(final)
+        if self.step.get("error") == "EINDOUBT":
+            self.check_records(self.records(lines), "EINDOUBT")
+        elif "error" in self.step:
+            expect("the response before the error", lines, [])
+        elif self.call in ("list", "scan"):
+            self.check_listing(self.records(lines))
+        elif self.call in ("collections", "counters"):
+            self.check_table(lines)
+        else:
+            self.check_records(self.records(lines), "OK")
+        message = " ".join(final[3:])
+        for text in self.step.get("mentions", ()):
+            if text not in message:
+                raise Mismatch(f"the message '{message}' does not mention '{text}'")
+
+    # --- The response -----------------------------------------------------------------------------
+
+    def check_final(self, final):
+        line = " ".join(final)
+        errors = self.step.get("error")
+        if errors is None:
+            return expect("the last line", line, "ok")
+        if len(final) < 4 or final[1] not in (errors if isinstance(errors, list) else [errors]):
+            raise Mismatch(f"the last line is '{line:.300}', but should be the error {errors}")
+        expect("the retryable flag", final[2], str(int(self.data.retryable[final[1]])))
+
+    @staticmethod
+    def records(lines):
+        for line in lines:
+            if line[0] != "record" or len(line) != 1 + len(Record._fields):
+                raise Mismatch(f"'{' '.join(line):.200}' is not a record")
+        return [Record._make(line[1:]) for line in lines]
+
+    def check_records(self, records, default_status):
+        expect("the number of records", len(records), len(self.items))
+        values = self.step.get("value", "")
+        if isinstance(values, str) and values.startswith("@"):
+            values = [value for _, value in self.pairs(values)]
+        else:
+            values = [self.field(value) if value else "-" for value in self.per_record("value", "")]
+        for record, (key, _), status, value in zip(
+                records, self.items, self.per_record("status", default_status), values):
+            in_doubt = status == "EINDOUBT"
+            expect_record(record, Record(
+                status, "in_doubt" if in_doubt else "-", key or record.key,
+                value if self.operation == "get" else "-", length(value),
+                record.version if status == "OK" else "-", record.token if in_doubt else "-"))
+            if in_doubt:
+                expect("the length of the token", length(record.token), "64")
+            if key is None:
+                expect("the length of the generated key", length(record.key), "16")
+        self.check_versions(records)
+        if "save" in self.step:
+            for record, (_, value), name in zip(records, self.items, self.per_record("save")):
+                self.data.saved[self.text(name)] = Saved(self.operation, self.collection, value,
+                                                         record)
+
+    def check_versions(self, records):
+        def ordered(record):
+            return [int(part) for part in record.version.split(".")]
+
+        for record, same, older in zip(records, self.per_record("version"),
+                                       self.per_record("newer_than")):
+            if same:
+                expect("the version", record.version, self.saved(same).record.version)
+            if older and ordered(record) <= ordered(self.saved(older).record):
+                raise Mismatch(f"version {record.version} is not newer than '{self.text(older)}'")
+
+    def check_listing(self, records):
+        held = dict(self.pairs(self.step["holds"]))
+        expect("the number of records", len(records), len(held))
+        for record in records:
+            if record.key not in held:
+                raise Mismatch(f"the key {record.key} is unexpected or repeated")
+            value = held.pop(record.key)
+            expect_record(record, Record(
+                "OK", "-", record.key, "-" if "keys" in self.argument else value, length(value),
+                record.version, "-"))
+
+    def check_table(self, lines):
+        table = {tuple(line[:2]): line[2:] for line in lines}
+        for name, wanted in self.argument.items():
+            if self.call == "counters":
+                expect(f"the counter {name}", table.get(("counter", name)), [str(wanted)])
+            else:
+                expect(f"the collection {self.text(name)}",
+                       table.get(("collection", self.field(name))), [str(n) for n in wanted])
+
+
+class Nodes:
+    """The cluster, with one method per fault. Asking it for process ids is slow while a node is
+    paused, so they are remembered."""
+
+    FAULTS = {"kill", "start", "pause", "resume", "fail_disk"}
+
+    def __init__(self):
+        self.cluster = Cluster(collection=None)
+        self.seeds = self.cluster.seeds()
+        self.pids = {name: self.cluster.pid(name) for name in self.cluster.names}
+
+    def kill(self, name):
+        self.cluster.kill(name)
+
+    def start(self, name):
+        self.cluster.start(name)
+        self.pids[name] = self.cluster.pid(name)
+
+    def pause(self, name):
+        def stopped(task):
+            try:
+                return (task / "stat").read_text().rsplit(")", 1)[1].split()[0] == "T"
+            except (FileNotFoundError, ProcessLookupError):
+                return True
+
+        tasks = pathlib.Path(f"/proc/{self.pids[name]}/task")
+        os.kill(self.pids[name], signal.SIGSTOP)
+        wait_for(f"every thread of node {name} stops", lambda: all(map(stopped, tasks.iterdir())))
+
+    def resume(self, name):
+        os.kill(self.pids[name], signal.SIGCONT)
+
+    def fail_disk(self, name):
+        """Makes every write to a file fail, until the node is restarted."""
+        resource.prlimit(self.pids[name], resource.RLIMIT_FSIZE, (0, 0))
+
+
+def run_together(steps):
+    """Runs steps of different drivers at once. Returns each step that failed, with its Mismatch."""
+    errors = {}
+
+    def attempt(step):
+        try:
+            step.run()
+        except Exception as error:
+            errors[step] = error
+
+    threads = [threading.Thread(target=attempt, args=[step], daemon=True) for step in steps]
+    for thread in threads:
+        thread.start()
+    for step, thread in zip(steps, threads):
+        thread.join(STEP_SECONDS)
+        check(not thread.is_alive(), f"the driver {step.driver.name} responds to {step.step}")
+    for step, error in errors.items():
+        if isinstance(error, BrokenPipeError):
+            fail(f"the driver {step.driver.name} exited during {step.step}: "
+                 f"{step.driver.program.wait(expect=None)}")
+        if not isinstance(error, Mismatch):
+            raise error
+    return errors.items()
+
+
+def run_suite(drivers, large=True):
+    """Runs the suite on a new cluster, ends the drivers, and returns a list of Failure. A driver's
+    peer is the next one in `drivers`. If `large` is false, the large cases are left out."""
+    with pathlib.Path(__file__).with_suffix(".toml").open("rb") as file:
+        suite = tomllib.load(file)
+    data, nodes, failures = Data(suite), Nodes(), []
+    for name in {name.format(me=each.name) for name in suite["collections"] for each in drivers}:
+        nodes.cluster.kho("collection", "create", name)
+    for case in suite["case"]:
+        if case.get("large") and not large:
+            continue
+        started = time.monotonic()
+        defaults = {"in": case.get("in", "records.{me}"), "cluster": nodes.seeds}
+        distances = range(len(drivers)) if case.get("every_peer") else [1]
+        for distance, step in itertools.product(distances, case["steps"]):
+            if step.keys() <= Nodes.FAULTS:
+                ((fault, names),) = step.items()
+                for name in names:
+                    getattr(nodes, fault)(name)
+                continue
+            steps = [Step(defaults | step, data, driver, drivers[(i + distance) % len(drivers)])
+                     for i, driver in enumerate(drivers)
+                     if case.get("only", driver.kind) == driver.kind]
+            failures += [Failure(failed.driver.name, case["name"], step, str(mismatch))
+                         for failed, mismatch in run_together(steps)]
+        say(f"{time.monotonic() - started:5.1f} s  {case['name']}")
+    for driver in drivers:
+        driver.program.wait()
+    return failures
