@@ -12,6 +12,7 @@
 
 #include "client/api/async.h"
 #include "client/api/queue_internal.h"
+#include "client/rpc/cause.h"
 
 #define MS_NS UINT64_C(1000000)
 
@@ -36,9 +37,11 @@ static void job_blame_peers(struct job *job)
     size_t count = kho_peer_errors(job->queue->thread.client, peers, DETAIL_PEERS_MAX), len = 0;
     for (size_t i = 0; i < kho_min(count, DETAIL_PEERS_MAX) && len < sizeof text; i++) {
         const struct kho_peer_error *peer = &peers[i];
-        len += (size_t)snprintf(text + len, sizeof text - len, "%s%s %s%s%s: %s", i > 0 ? "; " : "",
-                                kinds[peer->kind], peer->name, peer->name[0] != '\0' ? " at " : "",
-                                peer->address, kho_strerror(peer->cause));
+        const char *cause = cause_sentence(peer->cause);
+        len +=
+            (size_t)snprintf(text + len, sizeof text - len, "%s%s %s%s%s: %.*s", i > 0 ? "; " : "",
+                             kinds[peer->kind], peer->name, peer->name[0] != '\0' ? " at " : "",
+                             peer->address, (int)strcspn(cause, ";"), cause);
     }
     if (count > DETAIL_PEERS_MAX && len < sizeof text)
         snprintf(text + len, sizeof text - len, "; and %zu more", count - DETAIL_PEERS_MAX);

@@ -142,8 +142,8 @@ KHO_API void kho_queue_cancel(struct kho_queue *queue, uint64_t tag);
  * line. An unknown number is ignored. */
 KHO_API void kho_queue_scan_close(struct kho_queue *queue, uint64_t scan);
 
-/* Returns a file descriptor that is readable whenever kho_queue_take would not return 0, or
- * KHO_ECLOSED. Only poll it: the queue reads it and closes it. */
+/* Returns a non-blocking file descriptor that is readable whenever kho_queue_take would not return
+ * 0, or KHO_ECLOSED. Only poll it: the queue reads it and closes it. */
 KHO_API int kho_queue_fd(struct kho_queue *queue);
 /* Takes up to `capacity` completions, and returns their number. If there is none, it waits for at
  * most `timeout_ms` (without limit if that is negative), and may then return 0. After a shutdown,
