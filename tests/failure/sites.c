@@ -21,7 +21,8 @@ static uint32_t call_count;
 
 static const char *const pattern =
     "\\b(malloc|calloc|realloc|posix_memalign|strdup|env_allocate|buffers_allocate"
-    "|buffers_allocate_admitted|buffers_get|client_allocate|client_allocate_zeroed) *\\(";
+    "|buffers_allocate_admitted|buffers_get|client_allocate|client_allocate_zeroed|os_allocate"
+    "|os_allocate_zeroed|completion_allocate) *\\(";
 
 /* Returns true if the line is a declaration, a definition or a comment. */
 static bool is_not_a_call(const char *text)
@@ -38,7 +39,8 @@ static void calls_find(void)
 {
     char command[1024], line[512];
     snprintf(command, sizeof command,
-             "cd '%s' && grep -rnE --include='*.[ch]' --exclude-dir=examples '%s' node client"
+             "cd '%s' && grep -rnE --include='*.[ch]' --exclude-dir=examples "
+             "--exclude-dir=bindings '%s' node client"
              " | LC_ALL=C sort -s -t: -k1,1",
              KHO_SOURCE, pattern);
     FILE *grep = popen(command, "r");
@@ -127,7 +129,7 @@ static void stacks_match(const struct failure_sites *sites, bool failed)
     dl_iterate_phdr(program_base, &base);
     for (uint32_t i = 0; i < FAILURE_SITES; i++)
         if (sites->sites[i].depth > 0 && (sites->sites[i].failed || !failed))
-            addresses_write(to, sites->sites[i].stack, (uint32_t)kho_min(sites->sites[i].depth, 6),
+            addresses_write(to, sites->sites[i].stack, (uint32_t)kho_min(sites->sites[i].depth, 8),
                             base);
     fclose(to);
     FILE *from = addr2line_open(name);

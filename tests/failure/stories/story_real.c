@@ -3,7 +3,8 @@
  *
  * Allocations are made to fail, either in the node or in the client. The node must serve or exit
  * cleanly, calls must return a valid status, and a restarted node must have every acknowledged
- * record. Threads race, so the N-th allocation differs slightly between runs. */
+ * record. A put that reports -ENOMEM must not have stored its record. Threads race, so the N-th
+ * allocation differs slightly between runs. */
 #include "tests/failure/stories/stories.h"
 
 #include <arpa/inet.h>
@@ -19,12 +20,14 @@
 #include <uv.h>
 
 enum { RECORDS = 4, VALUE = 300, LARGE = 400000, DEADLINE_MS = 1000, HEALTHY_DEADLINE_MS = 20000 };
+enum { LINE_LENGTH = 260 }; /* more tags than the initial table of a queue has buckets */
 
 struct real {
     char dir[64];
     char address[32];
     pid_t node;
     bool acked[RECORDS];
+    bool sent[RECORDS]; /* a put was applied or in doubt, so the record may exist */
 };
 
 /* The main() of node/daemon/main.c, renamed by the build. */
@@ -172,6 +175,7 @@ static void put(struct real *r, struct kho_blocking *client, int i, uint32_t dea
     if ((status == 0) != applied)
         failure_violation("a put ended with %d, but was %sapplied", status, applied ? "" : "not ");
     r->acked[i] |= applied;
+    r->sent[i] |= results.count == 1 && results.records[0].outcome != KHO_NOT_APPLIED;
     kho_completions_release(&results, 1);
 }
 
@@ -188,12 +192,70 @@ static void get(const struct real *r, struct kho_blocking *client, int i, uint32
     failure_check_status(status, "a get");
     if (status == KHO_ENOTFOUND && r->acked[i])
         failure_violation("record %d was not found, although it was acknowledged", i);
+    if (status == 0 && !r->sent[i])
+        failure_violation("record %d exists, although its put reported that it wrote nothing", i);
     if (must && status != 0 && status != KHO_ENOTFOUND)
         failure_violation("record %d cannot be read after the failure ended: %d", i, status);
     if (status == 0 && (results.records[0].value_len != value_len(i) ||
                         memcmp(results.records[0].value, value, value_len(i)) != 0))
         failure_violation("record %d: wrong bytes", i);
     kho_completions_release(&results, 1);
+}
+
+/* Scans the collection, and continues after one failed page. If the scan reaches its end, it must
+ * have returned each acknowledged record once. */
+static void scan(const struct real *r, struct kho_blocking *client, uint32_t deadline_ms)
+{
+    struct kho_blocking_scan *pages = NULL;
+    int seen[RECORDS] = {0};
+    bool done = false;
+    failure_check_status(kho_blocking_scan_open(client, "real", 0, &pages), "opening a scan");
+    for (int failures = 0; pages != NULL && !done && failures < 2;) {
+        struct kho_completion page;
+        int status = kho_blocking_scan_next(pages, deadline_ms, &page);
+        failure_check_status(kho_min(status, 0), "a scan");
+        failures += status < 0;
+        for (size_t i = 0; i < page.count; i++)
+            seen[((const char *)page.records[i].key)[strlen("key-")] - '0']++;
+        done = page.done;
+        kho_completions_release(&page, 1);
+    }
+    kho_blocking_scan_close(pages);
+    for (int i = 0; done && i < RECORDS; i++)
+        if (r->acked[i] && seen[i] != 1)
+            failure_violation("a scan returned record %d %d times", i, seen[i]);
+}
+
+/* Fills the line of a queue whose seed refuses connections, so that its table of tags grows and its
+ * first request ends with a detail. Each request that is not refused must have one completion. */
+static void fill_line(void)
+{
+    struct kho_options *options = kho_options_create();
+    struct kho_queue *queue;
+    struct kho_completion completion;
+    int owed = 0;
+    kho_options_set(options, "cluster", "127.0.0.1:1");
+    kho_options_set(options, "inflight_bytes_max", "1");
+    int status = kho_queue_open(options, &queue);
+    kho_options_destroy(options);
+    failure_check_status(status, "kho_queue_open");
+    if (status != 0)
+        return;
+    for (uint64_t tag = 1; tag <= LINE_LENGTH; tag++) {
+        struct kho_request request = {.tag = tag, .operation = KHO_OP_CONNECT, .deadline_ms = 30};
+        status = kho_queue_submit(queue, &request);
+        failure_check_status(kho_min(status, 0), "kho_queue_submit");
+        owed += status >= 0;
+    }
+    kho_queue_shutdown(queue);
+    while (kho_queue_take(queue, &completion, 1, -1) == 1) {
+        failure_check_status(completion.status, "a request in line");
+        owed -= completion.operation != KHO_OP_EVENT;
+        kho_completions_release(&completion, 1);
+    }
+    kho_queue_destroy(queue);
+    if (owed != 0)
+        failure_violation("%d requests have no completion", owed);
 }
 
 static void use(struct real *r, uint32_t deadline_ms, bool must)
@@ -232,6 +294,10 @@ static void use(struct real *r, uint32_t deadline_ms, bool must)
     rc = kho_blocking_list(client, "real", &from, 100, KHO_LIST_WITH_VALUES, deadline_ms, &results);
     failure_check_status(rc < 0 ? rc : 0, "a list");
     kho_completions_release(&results, 1);
+    scan(r, client, deadline_ms);
+    failure_check_status(kho_blocking_collections(client, deadline_ms, NULL),
+                         "listing collections");
+    failure_check_status(kho_blocking_counters(client, NULL), "reading the counters");
     failure_check_status(kho_blocking_flush(client, deadline_ms), "a flush");
     kho_blocking_close(client);
 }
@@ -271,6 +337,7 @@ void story_real(void)
     failure_begin();
     if (cluster_make_soon(&r, DEADLINE_MS, 10) == 0)
         use(&r, DEADLINE_MS, false);
+    fill_line();
     failure_end();
     node_stop(&r, false);
     node_start(&r, false);
