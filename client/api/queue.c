@@ -6,12 +6,13 @@
  * publishes all jobs that end in one step at once. A busy queue therefore makes only a few system
  * calls per batch, and none per request.
  *
- * A job's cost is at least what the client counts for it, and both have the same limit. The client
- * therefore never refuses a job with KHO_EBUSY.
+ * A job's cost is the number of bytes that it counts towards inflight_bytes_max. A job has "room"
+ * once its cost is reserved. The client has the same limit and never counts more for a job, so it
+ * never refuses one with KHO_EBUSY.
  *
  * A request fails at submission if it is invalid, memory is short or the queue is shutting down. A
- * forked child has no client's thread and may have inherited a locked lock, so it touches
- * nothing. */
+ * forked child lacks the client's thread and may have inherited the mutex in its locked state, so
+ * calls in the child return without using the queue. */
 #include <errno.h>
 #include <poll.h>
 #include <sys/eventfd.h>
@@ -116,7 +117,7 @@ static struct job *job_create(struct kho_queue *q, uint64_t tag, int operation)
     return job;
 }
 
-/* Frees a job that has no room, and with it its tag and what remains of its completion. */
+/* Frees a job, its tag and any completion that was not taken. The job must hold no room. */
 static void job_destroy(struct kho_queue *q, struct job *job)
 {
     if (job->tag != 0) {
@@ -246,8 +247,8 @@ static void line_cancel_scan(struct kho_queue *q, uint64_t scan)
     line_advance(q);
 }
 
-/* Puts a job in line. Returns KHO_QUEUE_WAITING, unless `block` is set. It then returns 0 once the
- * job has room, or frees the job and returns why it has none. */
+/* Puts a job in line. Without `block`, it returns KHO_QUEUE_WAITING. With `block`, it waits and
+ * returns 0 once the job has room. If the wait fails, it frees the job and returns the error. */
 static int line_join(struct kho_queue *q, struct job *job, bool block)
 {
     job->state = JOB_IN_LINE;
@@ -370,7 +371,7 @@ void kho_queue_scan_close(struct kho_queue *q, uint64_t scan)
         return;
     lock(q);
     line_cancel_scan(q, scan);
-    /* If there is no job to close it now, the scan is freed when the client closes. */
+    /* If no job can be created, the scan is freed when the client closes. */
     struct job *job = q->shutting_down ? NULL : job_create(q, 0, JOB_SCAN_CLOSE);
     if (job != NULL) {
         job->request = (struct kho_request){.operation = JOB_SCAN_CLOSE, .scan = scan};

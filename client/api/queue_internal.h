@@ -10,7 +10,7 @@
 #include "client/api/queue_job.h"
 #include "client/base/options.h"
 
-/* What only the client's thread uses while it runs. */
+/* The state that only the client's thread uses while it runs. */
 struct queue_thread {
     pthread_t id;
     uv_loop_t loop;
@@ -47,7 +47,7 @@ struct kho_queue {
     struct queue spare;     /* jobs for reuse */
     size_t event_count, spare_count;
     uint64_t bytes;     /* the cost of the jobs that have room */
-    uint64_t expiry_ns; /* no deadline in `line` or `reserved` is earlier than this */
+    uint64_t expiry_ns; /* when to look for expired jobs in `line` and `reserved` next */
     bool wake_wanted, wake_written;
     bool ready_written;
     bool shutting_down;

@@ -33,7 +33,7 @@ struct job {
     enum job_state state;
     bool private;           /* the completion goes to `waiter`, and not to kho_queue_take */
     bool cancelled;         /* kho_queue_cancel was called while the job was COPYING or ACCEPTED */
-    uint64_t cost;          /* the bytes that the job needs of the option inflight_bytes_max */
+    uint64_t cost;          /* the bytes that the job counts towards inflight_bytes_max */
     pthread_cond_t *waiter; /* the thread that is blocked until the job has a completion, or NULL */
 
     /* These members belong to the thread that has the job. */

@@ -5,8 +5,8 @@
  * and a sample after a gap of 5 s resets them. Its output is the 99th percentile, after which a
  * hedged request is worth its cost (Dean and Barroso, The Tail at Scale, CACM 56(2), 2013).
  *
- * struct latency_window is for the client's counters. It forgets by time and not by the number of
- * samples, so a service that reads it once per minute misses no slow period. */
+ * struct latency_window is for the client's counters. Its samples expire by age and not by
+ * count, so a service that reads it once per minute misses no slow period. */
 #ifndef KHO_CLIENT_BASE_LATENCY_H
 #define KHO_CLIENT_BASE_LATENCY_H
 

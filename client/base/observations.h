@@ -1,22 +1,21 @@
 /* observations.h: what a client has observed about its calls and its nodes.
  *
- * The modules of the core only count here, and never base a decision on these values.
- * client/observe derives the counters and the log events from them. All structs start out zeroed.
- */
+ * The modules of the core only update these structs, and never base a decision on them.
+ * client/observe derives the counters and the log events from them. They start out zeroed. */
 #ifndef KHO_CLIENT_BASE_OBSERVATIONS_H
 #define KHO_CLIENT_BASE_OBSERVATIONS_H
 
 #include "client/base/latency.h"
 #include "client/base/result.h"
 
-/* A problem that may occur for every record, such as a refused write. */
+/* Counts a problem that can recur with every record, such as a refused write. */
 struct incident {
     uint64_t count;
     uint64_t seen;           /* the value of `count` when events.c last looked */
     uint64_t quiet_until_ns; /* an occurrence before this time causes no event */
 };
 
-/* What the events have said about a peer that can be down. */
+/* Tracks whether a node or etcd has been reported as down. */
 struct outage {
     bool reported;           /* the latest event said that the peer is down */
     uint64_t quiet_until_ns; /* the next outage is not reported before this time */
@@ -47,8 +46,8 @@ struct client_observations {
     uint64_t hedges;
     uint64_t read_repairs;
     struct incident in_doubt;
-    /* The applied writes that some replica lacks. client->writes_abandoned also includes the writes
-     * in doubt. `lagging_node` names such a replica of the latest write, or is empty. */
+    /* Counts the applied writes that some replica lacks. Unlike client->writes_abandoned, it omits
+     * writes in doubt. `lagging_node` names a node that lacks the latest one, or is empty. */
     struct incident abandoned;
     char lagging_node[33];
     uint64_t reported_epoch; /* the epoch of the latest map that an event has reported */

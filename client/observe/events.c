@@ -4,7 +4,7 @@
  * with what it has reported before, and describes the first difference. Events therefore need no
  * memory, and a thousand failures in one step cause one event.
  *
- * An event that is held back needs no timer either. Only outages are held back, and the attempts to
+ * The rate limit can delay the report of an outage. That needs no timer, because the attempts to
  * reach a peer that is down cause further steps. */
 #include "client/observe/events.h"
 
@@ -20,7 +20,7 @@
 
 /* --- Changes of state ------------------------------------------------------------------------- */
 
-/* Returns true if the problem has occurred since the last call, and was over before. */
+/* Returns true if the problem has occurred since the last call, after a quiet period. */
 static bool incident_began(struct incident *incident, uint64_t now_ns)
 {
     if (incident->count == incident->seen)

@@ -5,7 +5,7 @@
  * then. Deadlines, limits and error codes are those of kho.h, but no call fails with KHO_EBUSY. If
  * the option inflight_bytes_max is reached, calls wait in order until there is room.
  *
- * A call returns 0 only if all of it has succeeded.
+ * A call returns 0 only if the call and all its records have succeeded.
  *
  * Calls that have results fill in a struct kho_completion, whether they succeed or not. The caller
  * frees its memory with kho_completions_release. `ret` may be NULL if the results are not needed,
@@ -87,8 +87,8 @@ KHO_API int kho_blocking_collections(struct kho_blocking *client, uint32_t deadl
 
 /* Reads the client's counters (observe.h) into ret->counters. */
 KHO_API int kho_blocking_counters(struct kho_blocking *client, struct kho_completion *ret);
-/* Takes the oldest log event of the latest 256, and waits for one for at most `timeout_ms`. Returns
- * 0, -ETIMEDOUT, -EINVAL or KHO_ECLOSED. */
+/* Takes the oldest log event. If there is none, it waits for at most `timeout_ms`. The client keeps
+ * only the latest 256 events. Returns 0, -ETIMEDOUT, -EINVAL or KHO_ECLOSED. */
 KHO_API int kho_blocking_event(struct kho_blocking *client, uint32_t timeout_ms,
                                struct kho_event *ret_event);
 

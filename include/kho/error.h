@@ -143,7 +143,7 @@ KHO_API const char *kho_strerror(int code);
 /* Returns the static name of any code: "ENOTFOUND" for KHO_ENOTFOUND, "ENOMEM" for -ENOMEM, "OK"
  * for 0, and "EUNRECOGNISED" for a code that this library does not know. */
 KHO_API const char *kho_strerror_name(int code);
-/* Returns 1 if the same call may succeed after a pause, although nobody has intervened, and 0
+/* Returns 1 if the same call may succeed after a pause, without an operator's help, and 0
  * otherwise. It returns 1 for KHO_EINDOUBT, but such a write must be retried with its token. */
 KHO_API int kho_error_is_retryable(int code);
 

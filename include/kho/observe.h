@@ -17,7 +17,7 @@ extern "C" {
 
 struct kho;
 
-/* One figure about a client, such as "put.applied", "get.latency_p99_us" or "node.a.connected". */
+/* One metric of a client, such as "put.applied", "get.latency_p99_us" or "node.a.connected". */
 struct kho_counter {
     char name[72];
     uint64_t value;
@@ -29,7 +29,7 @@ KHO_API size_t kho_counters(struct kho *client, struct kho_counter *ret_counters
 
 enum kho_event_level { KHO_EVENT_INFO = 1, KHO_EVENT_WARNING = 2, KHO_EVENT_ERROR = 3 };
 
-/* Something that belongs in a service's log, such as the loss of a node. It never contains a key or
+/* A change that a service should log, such as the loss of a node. It never contains a key or
  * a value. All strings end with a zero byte. */
 struct kho_event {
     uint64_t time_ms;  /* milliseconds since 1970 */

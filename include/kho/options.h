@@ -22,7 +22,8 @@
  *     wait for it are hedged. With "off", reads query all replicas from the start.
  * inflight_bytes_max (a size; default 64M)
  *     The limit on the bytes of keys and values in calls that are in flight. Values that are read
- *     do not count, so a batch of gets needs memory for all values that it finds.
+ *     do not count, so a batch of gets needs memory for all values that it finds. A completion
+ *     queue and a blocking client also count about 400 bytes per record.
  * retained_bytes_max (a size; default 64M)
  *     The limit on the bytes of acknowledged writes that the client retains for lagging replicas.
  *     Beyond it, the client stops sending the oldest of those writes to the lagging replicas, and
@@ -63,7 +64,8 @@ extern "C" {
 struct kho_options;
 
 /* Creates options with the default values, or returns NULL if memory runs out. The caller frees
- * them with kho_options_destroy. All functions that take options return -ENOMEM for NULL. */
+ * them with kho_options_destroy. The caller need not check for NULL: the functions that set an
+ * option or open a client return -ENOMEM for it. */
 KHO_API struct kho_options *kho_options_create(void);
 /* Frees the options. NULL is allowed. */
 KHO_API void kho_options_destroy(struct kho_options *options);

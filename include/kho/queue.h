@@ -1,4 +1,4 @@
-/* queue.h: libkho behind a completion queue, for bindings and for event loops other than libuv.
+/* queue.h: libkho's completion queue, for bindings and for event loops other than libuv.
  *
  * A queue runs an asynchronous client (kho.h) in a thread of its own. Any thread submits a request
  * with a tag. The request's completion has the same tag. Completions are taken in batches, and a
@@ -10,8 +10,9 @@
  * have no effect.
  *
  * Backpressure. The option inflight_bytes_max limits the memory of the requests in flight, which
- * includes about 400 bytes per record. A request that does not fit gets a place in line, and is
- * not copied. Its turn comes in order of submission, and it is then submitted again:
+ * includes about 400 bytes per record. A request that does not fit is not copied, and waits in a
+ * first-in, first-out list, the "line". When it is first in line and fits, the queue reserves its
+ * share of the limit ("room") and completes it with KHO_EBUSY. The caller then submits it again:
  *
  *     if (kho_queue_submit(queue, &request) == KHO_QUEUE_WAITING) {
  *         ... take the completion with request.tag ...
@@ -46,7 +47,7 @@ enum kho_operation {
     /* The next page of a scan: `scan`, `collection`, and `count` as the `memory_max` of
      * kho_scan_open. The first request with a new `scan` number opens that scan, and
      * kho_queue_scan_close frees it. After a failed page, the next request continues where that
-     * page began. Only after -ENOMEM may all later pages fail. */
+     * page began. The exception is -ENOMEM: after it, all later pages of the scan may fail. */
     KHO_OP_SCAN = 7,
     /* kho_flush. */
     KHO_OP_FLUSH = 8,
@@ -67,7 +68,7 @@ enum kho_operation {
 enum kho_request_flag {
     KHO_REQUEST_WITH_VALUES = 1,
     /* If the request does not fit, kho_queue_submit blocks until it does, and never returns
-     * KHO_QUEUE_WAITING. The wait needs no other thread to take completions. */
+     * KHO_QUEUE_WAITING. The wait ends even if no thread is taking completions. */
     KHO_REQUEST_BLOCK = 2,
     /* The completion goes to kho_queue_wait, and not to kho_queue_take. */
     KHO_REQUEST_PRIVATE = 4
@@ -89,8 +90,8 @@ struct kho_request {
     uint64_t reserved[6];  /* must be zero */
 };
 
-/* The end of a request. It owns the memory that it points to until kho_completions_release, even if
- * the queue is destroyed first. */
+/* The result of a request. It owns the memory that it points to until kho_completions_release, even
+ * if the queue is destroyed first. */
 struct kho_completion {
     uint64_t tag;
     int operation; /* as in the request */
@@ -135,15 +136,16 @@ enum { KHO_QUEUE_WAITING = 1 };
  * Errors: KHO_EKEYSIZE, KHO_EVALUESIZE, KHO_ECOLLECTIONNAME, KHO_ECLOSED, -EEXIST (the tag is in
  * use), -ENOMEM and -EINVAL. With KHO_REQUEST_BLOCK, also KHO_EDEADLINE and KHO_ECANCELED. */
 KHO_API int kho_queue_submit(struct kho_queue *queue, const struct kho_request *request);
-/* Cancels a request. Its completion still arrives and has the true outcome: a write may have been
+/* Cancels a request. Its completion still arrives and has the actual outcome: a write may have been
  * applied or be in doubt, and a page may have succeeded. An unknown tag is ignored. */
 KHO_API void kho_queue_cancel(struct kho_queue *queue, uint64_t tag);
 /* Frees a scan, and cancels its page as kho_queue_cancel does, whether that is in flight or in
  * line. An unknown number is ignored. */
 KHO_API void kho_queue_scan_close(struct kho_queue *queue, uint64_t scan);
 
-/* Returns a non-blocking file descriptor that is readable whenever kho_queue_take would not return
- * 0, or KHO_ECLOSED. Only poll it: the queue reads it and closes it. */
+/* Returns a non-blocking file descriptor that is readable whenever kho_queue_take has a completion
+ * or KHO_ECLOSED to return. Only poll the descriptor, because the queue reads it and closes it. In
+ * a forked child, this function returns KHO_ECLOSED. */
 KHO_API int kho_queue_fd(struct kho_queue *queue);
 /* Takes up to `capacity` completions, and returns their number. If there is none, it waits for at
  * most `timeout_ms` (without limit if that is negative), and may then return 0. After a shutdown,

@@ -60,7 +60,7 @@ type call struct {
 	collections []Collection
 	counters    map[string]uint64
 
-	// These back items and records in a single-record call, which therefore allocates nothing.
+	// In a call with one record, items and records point to these arrays, which saves allocations.
 	item   [1]Item
 	record [1]Record
 }
@@ -76,8 +76,8 @@ func contextError(ctx context.Context) error {
 	return nil
 }
 
-// deadlineMs returns the time that the context leaves, in libkho's terms. libkho's clock counts
-// whole milliseconds, so the result has a spare one: the context must expire first.
+// deadlineMs returns the milliseconds until the context's deadline, or 0 if it has none. It rounds
+// up and adds one millisecond, so that the context expires before libkho's deadline does.
 func deadlineMs(ctx context.Context) C.uint32_t {
 	deadline, ok := ctx.Deadline()
 	if !ok {

@@ -40,7 +40,8 @@ func WithLog(log func(Event)) Option {
 	return func(c *config) { c.log = log }
 }
 
-// An Event belongs in a service's log, like the loss of a node. It never contains a key or a value.
+// An Event is a change that a service should log, such as the loss of a node. It never contains a
+// key or a value.
 type Event struct {
 	Time    time.Time
 	Level   Level
@@ -155,7 +156,7 @@ func (c *Client) Collections(ctx context.Context) ([]Collection, error) {
 	return call.collections, err
 }
 
-// Counters returns figures about this client by name, such as "put.applied" or "node.a.connected".
+// Counters returns this client's counters by name, such as "put.applied" or "node.a.connected".
 // It does no I/O. client/doc/observing.md in kho's repository lists the names.
 func (c *Client) Counters(ctx context.Context) (map[string]uint64, error) {
 	call := &call{op: opCounters}

@@ -6,14 +6,14 @@
 // else as libkho.so.1. Building needs cgo, but not libkho.
 //
 // A program opens one [Client] and shares it among its goroutines. A call blocks its goroutine, but
-// no thread. If the bytes in flight reach the option inflight_bytes_max, calls wait in order for
-// room. A call neither changes its arguments nor uses them after it returns.
+// not an OS thread. If the bytes in flight reach the option inflight_bytes_max, further calls wait
+// in order. A call neither changes its arguments nor uses them after it returns.
 //
 // # Deadlines and cancellation
 //
 // The deadline of a call is that of its context, but at most one day. If the context has none, the
 // client's option deadline_ms applies, which is 10 seconds by default. A call whose context ends
-// returns promptly with its true outcome, which may still be success.
+// returns promptly with its actual outcome, which may still be success.
 //
 // # Errors
 //
@@ -29,5 +29,6 @@
 // If a put, append or delete fails after it was sent, it may be stored now or later. Its error is
 // then an [*InDoubtError], which [Client.Resolve] retries so that the write takes effect only once.
 // Test for this case first, because such an error also matches the context's error if the context
-// has ended. After any other error, the record was not written and never will be.
+// has ended. A [*BatchError] has one result per record. After any other error, the record was not
+// written and never will be.
 package kho

@@ -4,7 +4,7 @@
 // the runtime's network poller, takes completions in batches, and wakes their goroutines. After a
 // shutdown, the dispatcher delivers the remaining completions and destroys the queue.
 //
-// The runtime starts a thread for each goroutine that lingers in C. All calls on a queue except the
+// The runtime starts a thread for each goroutine that blocks in C. All calls on a queue except the
 // dispatcher's therefore hold one mutex, so a queue never has more than two goroutines in C.
 
 package kho
@@ -96,7 +96,7 @@ func checkString(what, s string) error {
 }
 
 type queue struct {
-	lastID    atomic.Uint64 // of tags and scans
+	lastID    atomic.Uint64 // the latest tag or scan number
 	events    chan Event    // nil if nobody listens
 	destroyed chan struct{}
 

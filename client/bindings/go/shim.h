@@ -1,5 +1,5 @@
-/* shim.h: what Go cannot do itself: it loads libkho, calls it through function pointers, and builds
- * requests that point to Go memory.
+/* shim.h: the C helpers for what cgo cannot do. They load libkho, call it through function
+ * pointers, and build requests that point to Go memory.
  *
  * Only queue.go may include this file, because each copy would have its own function pointers. */
 #ifndef KHO_GO_SHIM_H

@@ -69,9 +69,10 @@ class _Dispatcher:
         return future
 
     async def cancel(self, call: calls.Call[Any]) -> None:
-        """Cancel a call, and wait for its true outcome.
+        """Cancel a call, and wait for its actual outcome.
 
-        This does not wait for the nodes, so it absorbs further cancellations.
+        The wait is short, because it does not depend on the nodes. Further
+        cancellations of the task are therefore ignored during it.
         """
         if self.queue is not None:
             library().kho_queue_cancel(self.queue, call.tag)
@@ -312,8 +313,8 @@ class AsyncClient:
         )
         return AsyncPages(self, pager)
 
-    # This method comes last of those that mention the built-in list, because
-    # it hides that name.
+    # This method hides the built-in name `list`, so it must follow all methods
+    # that use the built-in in their annotations.
     def list(
         self,
         collection: str,

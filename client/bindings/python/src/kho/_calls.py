@@ -1,4 +1,4 @@
-"""The calls that both clients share, without any waiting.
+"""The calls that both clients share. Nothing here blocks.
 
 A call turns arguments into a request, and the request's completion into a
 value or an error. A client runs it like this:
@@ -366,7 +366,7 @@ class _Retry(Write):
 
     def _keep_in_doubt(self, error: Error) -> Error:
         if error.code == native.ETOKEN:
-            return error  # The parts describe no write that was ever sent.
+            return error  # The token does not belong to this write.
         return InDoubtError(
             self._write.operation,
             self._collection,

@@ -147,7 +147,7 @@ def interrupted_results(error: BaseException) -> list[Record | Error] | None:
 def attach_results(
     interruption: BaseException, results: list[Record | Error]
 ) -> None:
-    """Store results for interrupted_results(), unless there are some."""
+    """Store results for interrupted_results(), unless it has some already."""
     if "_kho_results" in vars(interruption):
         return
     vars(interruption)["_kho_results"] = results

@@ -45,14 +45,14 @@ class Pager:
         self._call = self._new_call()
 
     def next_call(self) -> ReadPage | None:
-        """Return the call to run, or None if a page is already here."""
+        """Return the call to run, or None if a page awaits delivery."""
         if self._call.page is not None:
             return None
         self._call = self._new_call()
         return self._call
 
     def deliver(self) -> list[Record]:
-        """Move past the page that is here, and return its records."""
+        """Return the records of the fetched page, and advance past it."""
         page = self._call.page
         assert page is not None
         if page.last:

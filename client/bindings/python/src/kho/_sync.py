@@ -1,7 +1,7 @@
 """The client whose calls block.
 
 Each thread waits for its own completion inside libkho, without the GIL. It
-waits in short slices, because Python runs signal handlers only between them.
+waits 50 ms at a time, because Python runs signal handlers only between waits.
 The client has no Python thread, so the calls also log the queue's events.
 """
 
@@ -284,8 +284,8 @@ class Client:
         )
         return Pages(self, pager)
 
-    # This method comes last of those that mention the built-in list, because
-    # it hides that name.
+    # This method hides the built-in name `list`, so it must follow all methods
+    # that use the built-in in their annotations.
     def list(
         self,
         collection: str,

@@ -27,9 +27,9 @@ import site.ycsb.Status;
  * lists the nodes, and any other property {@code kho.NAME} sets the client's option NAME.
  *
  * <p>One value holds all fields of a record. It is a sequence of strings that alternate between a
- * field's name and its contents. Each string follows its length, a big-endian 32-bit number.
+ * field's name and its contents. Each string is prefixed with its length (32 bits, big-endian).
  *
- * <p>Nothing is retried here. A failure, including a write in doubt, is reported under its kho name.
+ * <p>Nothing is retried here. A failure's status is kho's name for the error, such as EINDOUBT.
  */
 public final class KhoDB extends DB {
     private static final String PREFIX = "kho.";

@@ -13,8 +13,9 @@ import java.util.Arrays;
  *
  * <p>Each accessor of JNA's Pointer is a JNI call, and a request needs dozens of accesses. This
  * class instead views the address space through direct buffers, whose accessors compile to plain
- * loads and stores. Such a window owns no memory. One starts at every GiB and spans two, so it
- * contains any object below 1 GiB that starts in its first half.
+ * loads and stores. Such a buffer is called a window, and owns no memory. A window starts at every
+ * multiple of 1 GiB and is 2 GiB long. It therefore contains every object that is smaller than
+ * 1 GiB and starts in the window's first half.
  */
 final class CMemory {
     private static final int GIB = 1 << 30;
@@ -98,7 +99,7 @@ final class CMemory {
         }
     }
 
-    /** Encodes text as a C string. {@code what} names the text if C would cut it short. */
+    /** Encodes text as a C string. It rejects a zero byte, with {@code what} in the message. */
     static byte[] encode(String text, String what) {
         if (text.indexOf('\0') >= 0) {
             throw new IllegalArgumentException(what + " contains a zero byte; remove it");

@@ -45,10 +45,10 @@ public final class Call<T> extends CompletableFuture<T> {
     }
 
     /**
-     * Returns a future with the call's true outcome, even if this future was cancelled or timed out
-     * through {@code orTimeout}. After a cancellation, it soon has the call's result, a {@link
-     * KhoException} named {@code ECANCELED} if nothing was written, an {@link InDoubtException}
-     * with the token, or a {@link BatchException} with one of these per record.
+     * Returns a future with the call's actual outcome, even if this future was cancelled or timed
+     * out through {@code orTimeout}. After a cancellation, it soon has the call's result, a
+     * {@link KhoException} named {@code ECANCELED} if nothing was written, an {@link
+     * InDoubtException} with the token, or a {@link BatchException} with one of these per record.
      */
     public synchronized CompletableFuture<T> outcome() {
         if (outcome == null) {
@@ -60,7 +60,7 @@ public final class Call<T> extends CompletableFuture<T> {
         return outcome;
     }
 
-    /** Reports the true outcome, exactly once. The failure is null after success. */
+    /** Reports the actual outcome, exactly once. The failure is null after success. */
     void end(T value, Throwable failure) {
         CompletableFuture<T> awaited;
         synchronized (this) {

@@ -36,8 +36,8 @@ import kho.Libkho.Op;
  *   <li><b>Deadlines.</b> Each call ends by the client's default deadline, which is 10 seconds
  *       unless an option changes it, or by that of {@link #withDeadline}.
  *   <li><b>Interruption.</b> Interrupting a blocking call cancels it within about 50 ms. The call
- *       reports its true outcome: {@code ECANCELED}, an {@link InDoubtException}, or its result if
- *       it had already succeeded. The thread stays interrupted.
+ *       reports its actual outcome: {@code ECANCELED}, an {@link InDoubtException}, or its result
+ *       if it had already succeeded. The thread stays interrupted.
  *   <li><b>Backpressure.</b> If the client's limit on bytes in flight is reached, calls wait in
  *       order for room. An asynchronous call then blocks its caller too, until there is room, its
  *       deadline passes or the client closes. An interrupt does not end that wait.
@@ -93,7 +93,7 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Returns a view of this client in which each call may take this long. A view is cheap, and
+     * Returns a view of this client whose calls have this deadline. A view is cheap, and
      * shares the connection, so closing it closes this client.
      *
      * @param deadline the time from the start of each call. It is rounded up to milliseconds and
@@ -423,7 +423,7 @@ public final class Client implements AutoCloseable {
         return request;
     }
 
-    /** Returns false if the thread is interrupted, which it then remains. */
+    /** Returns false if the thread is interrupted, and keeps its interrupt status set. */
     private static boolean sleep(int ms) {
         try {
             Thread.sleep(ms);

@@ -5,7 +5,8 @@ package kho;
  * nodes to blame. Programs should read {@link #name} instead.
  *
  * <p>A write that fails with exactly this class is not stored, and never will be. The subclasses
- * {@link InDoubtException} and {@link BatchException} report the other cases.
+ * {@link InDoubtException} and {@link BatchException} report the other cases. {@link
+ * Client#resolve} differs: if it throws this class, the original write may still be stored.
  */
 public sealed class KhoException extends RuntimeException permits InDoubtException, BatchException {
     private static final long serialVersionUID = 1;
@@ -40,7 +41,7 @@ public sealed class KhoException extends RuntimeException permits InDoubtExcepti
     }
 
     /**
-     * Returns whether the same call may succeed after a pause, although nobody has intervened.
+     * Returns whether the same call may succeed after a pause, without an operator's help.
      * Retry a write that is in doubt only with {@link Client#resolve}.
      */
     public boolean isRetryable() {

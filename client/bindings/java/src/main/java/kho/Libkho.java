@@ -88,7 +88,10 @@ final class Libkho {
 
     private Libkho() {}
 
-    /** Links the functions below. Unlike a static initialiser, it explains every failed attempt. */
+    /**
+     * Loads libkho and links the functions below. This is not a static initialiser, because that
+     * would report the cause of a failure only on the first attempt.
+     */
     static synchronized void load() {
         if (library != null) {
             return;
