@@ -115,7 +115,8 @@ static atomic_size_t heap_bytes, heap_peak;
 static void *heap_allocate(size_t size, void *arg)
 {
     void *memory = malloc(size);
-    size_t bytes = heap_bytes += malloc_usable_size(memory), peak = heap_peak;
+    size_t usable = malloc_usable_size(memory);
+    size_t bytes = atomic_fetch_add(&heap_bytes, usable) + usable, peak = heap_peak;
     (void)arg;
     while (bytes > peak && !atomic_compare_exchange_weak(&heap_peak, &peak, bytes))
         continue;
