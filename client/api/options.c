@@ -51,7 +51,10 @@ static const char *parse_etcd(struct setting *s)
 
 static const char *parse_zone(struct setting *s)
 {
-    return strlen(s->text) <= ZONE_MAX ? parse_text(s) : "a zone has at most 32 characters";
+    size_t len = strspn(s->text, "abcdefghijklmnopqrstuvwxyz0123456789-");
+    if (len > ZONE_MAX || s->text[len] != '\0')
+        return "a zone has at most 32 characters of a-z, 0-9 and '-'";
+    return parse_text(s);
 }
 
 static const char *parse_id(struct setting *s)
@@ -200,6 +203,16 @@ __attribute__((format(printf, 3, 4))) static int options_fail(struct kho_options
     return error;
 }
 
+/* Returns how many bytes of the text a message may quote. The quotation ends between two UTF-8
+ * characters. A text with '@' is not quoted at all, because it may be a URL with a password. */
+static int quoted_len(const char *text)
+{
+    size_t len = strchr(text, '@') == NULL ? strnlen(text, QUOTED_MAX) : 0;
+    while (len > 0 && (text[len] & 0xC0) == 0x80)
+        len--;
+    return (int)len;
+}
+
 static int options_fail_unknown(struct kho_options *options, const char *name)
 {
     char names[MESSAGE_SIZE];
@@ -208,7 +221,7 @@ static int options_fail_unknown(struct kho_options *options, const char *name)
         len += (size_t)snprintf(names + len, sizeof names - len, "%s%s", i > 0 ? ", " : "",
                                 OPTIONS[i].name);
     return options_fail(options, -EINVAL, "unknown option '%.*s'; this libkho has the options %s",
-                        QUOTED_MAX, name, names);
+                        quoted_len(name), name, names);
 }
 
 static int options_store(struct kho_options *options, const struct option *option,
@@ -226,9 +239,10 @@ static int options_store(struct kho_options *options, const struct option *optio
         struct setting setting = {.text = text, .member = member, .id = &options->cluster_id};
         const char *problem = option->parse(&setting);
         if (problem != NULL) {
+            int len = quoted_len(value);
             text_free(text);
-            return options_fail(options, -EINVAL, "invalid value '%.*s' for the option %s: %s",
-                                QUOTED_MAX, value, option->name, problem);
+            return options_fail(options, -EINVAL, "invalid value '%.*s%s' for the option %s: %s",
+                                len, value, value[len] != '\0' ? "..." : "", option->name, problem);
         }
     }
     text_free(options->texts[option - OPTIONS]);

@@ -22,8 +22,6 @@
 #include "client/api/queue_internal.h"
 #include "client/io/os.h"
 
-#define MS_NS UINT64_C(1000000)
-
 enum {
     EVENTS_MAX = 256,
     SPARE_JOBS_MAX = 4096,

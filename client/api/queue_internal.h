@@ -10,6 +10,8 @@
 #include "client/api/queue_job.h"
 #include "client/base/options.h"
 
+#define MS_NS UINT64_C(1000000)
+
 /* The state that only the client's thread uses while it runs. */
 struct queue_thread {
     pthread_t id;

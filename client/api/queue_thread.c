@@ -14,8 +14,6 @@
 #include "client/api/queue_internal.h"
 #include "client/rpc/cause.h"
 
-#define MS_NS UINT64_C(1000000)
-
 enum { DETAIL_PEERS_MAX = 6, DETAIL_SIZE = 2048 };
 
 struct open_scan {

@@ -99,20 +99,20 @@ int client_records_check(enum client_verb verb, const char *collection,
     if (!key_name_valid(collection, strlen(collection)))
         return KHO_ECOLLECTIONNAME;
     for (size_t i = 0; i < count; i++) {
-        const struct kho_item *key_op = &items[i];
-        size_t key_len = key_op->key_len;
-        if (!reserved_is_zero(key_op->reserved, KHO_COUNT_OF(key_op->reserved)))
+        const struct kho_item *item = &items[i];
+        size_t key_len = item->key_len;
+        if (!reserved_is_zero(item->reserved, KHO_COUNT_OF(item->reserved)))
             return -EINVAL;
         if (verb == CLIENT_APPEND && key_len == 0)
             key_len = KV_CALL_GENERATED_KEY_SIZE;
-        else if (key_op->key == NULL || key_len < 1 || key_len > KHO_KEY_MAX ||
+        else if (item->key == NULL || key_len < 1 || key_len > KHO_KEY_MAX ||
                  (verb == CLIENT_APPEND && key_len != KV_CALL_GENERATED_KEY_SIZE))
             return KHO_EKEYSIZE;
-        if (values && key_op->value_len > KHO_VALUE_MAX)
+        if (values && item->value_len > KHO_VALUE_MAX)
             return KHO_EVALUESIZE;
-        if (values && key_op->value == NULL && key_op->value_len > 0)
+        if (values && item->value == NULL && item->value_len > 0)
             return -EINVAL;
-        bytes += key_len + (values ? key_op->value_len : 0);
+        bytes += key_len + (values ? item->value_len : 0);
     }
     *ret_bytes = bytes;
     return 0;

@@ -140,6 +140,7 @@ static void invalid_values_explained(void **state)
         {"compress_min", "0", "'off'"},
         {"compress_min", "16777217", "16M"},
         {"zone", ZONE_32 "x", "32 characters"},
+        {"zone", "Hà Nội", "a-z"},
         {"etcd", "", "http://HOST:PORT"},
         {"etcd", "ftp://a:1", "http"},
     };
@@ -152,6 +153,20 @@ static void invalid_values_explained(void **state)
         teardown(state);
         setup(state);
     }
+}
+
+/* A message never quotes a password, and never cuts a UTF-8 character in two. */
+static void quotations_safe(void **state)
+{
+    char name[100] = {0};
+    assert_int_equal(kho_options_set(options, "etcd", "ftp://root:secret@a:1"), -EINVAL);
+    assert_null(strstr(kho_options_error(options), "secret"));
+    teardown(state);
+    setup(state);
+    memset(name, 'x', 79);
+    memcpy(name + 79, "ộ", sizeof "ộ");
+    assert_int_equal(kho_options_set(options, name, "5"), -EINVAL);
+    assert_error_contains("xx'");
 }
 
 /* The message for an unknown name lists all options, however long the name is. */
@@ -217,6 +232,7 @@ int main(void)
         TEST(defaults_restored),       TEST(invalid_values_explained),
         TEST(unknown_names_explained), TEST(first_error_remembered),
         TEST(incomplete_heap_refused), TEST(null_means_no_memory),
+        TEST(quotations_safe),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

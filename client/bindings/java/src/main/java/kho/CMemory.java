@@ -32,8 +32,8 @@ final class CMemory {
         int slot = (int) (address >>> 30) & (WINDOWS.length - 1);
         Window window = WINDOWS[slot];
         if (window == null || window.base != base) {
-            window = new Window(base, new Pointer(base).getByteBuffer(0, Integer.MAX_VALUE));
-            window.bytes.order(ByteOrder.nativeOrder());
+            ByteBuffer bytes = new Pointer(base).getByteBuffer(0, Integer.MAX_VALUE);
+            window = new Window(base, bytes.order(ByteOrder.nativeOrder()));
             WINDOWS[slot] = window;
         }
         return window.bytes;
