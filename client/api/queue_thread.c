@@ -8,7 +8,9 @@
  * If a call cannot start, or there is no memory for what it has read, its job ends with the
  * error. */
 #include <errno.h>
+#include <fcntl.h>
 #include <signal.h>
+#include <unistd.h>
 
 #include "client/api/async.h"
 #include "client/api/queue_internal.h"
@@ -344,12 +346,37 @@ static int thread_create(struct kho_queue *q)
     return -error;
 }
 
+/* Works like uv_loop_init(), but avoids the two cases in which libuv aborts the process: if the
+ * first loop finds no descriptors for a global pipe, and if a loop closes one of the descriptors 0
+ * to 2, which a daemon may have left free. Duplicates of `any_fd` occupy those while the loop is
+ * created. Another thread can still take the last free descriptors after they were counted. */
+static int loop_init(uv_loop_t *loop, int any_fd)
+{
+    enum { NEEDED = 3 }; /* the epoll descriptor and the pipe */
+    int fds[STDERR_FILENO + 1 + NEEDED], count = 0, high = 0, error = 0;
+    while (error == 0 && high < NEEDED && count < (int)KHO_COUNT_OF(fds)) {
+        int fd = fcntl(any_fd, F_DUPFD_CLOEXEC, 0);
+        if (fd < 0)
+            error = -errno;
+        else
+            fds[count++] = fd;
+        high += fd > STDERR_FILENO;
+    }
+    while (count > 0 && fds[count - 1] > STDERR_FILENO)
+        close(fds[--count]);
+    if (error == 0)
+        error = uv_loop_init(loop);
+    while (count > 0)
+        close(fds[--count]);
+    return error;
+}
+
 int queue_thread_start(struct kho_queue *q, const struct client_options *options)
 {
     struct queue_thread *thread = &q->thread;
     queue_init(&thread->ended);
     queue_init(&thread->scans);
-    int error = uv_loop_init(&thread->loop);
+    int error = loop_init(&thread->loop, q->wake_fd);
     if (error != 0)
         return error;
     error = uv_poll_init(&thread->loop, &thread->wake, q->wake_fd);

@@ -171,6 +171,26 @@ class PackageTest(unittest.TestCase):
         """)
         self.assertEqual((result.returncode, result.stderr), (0, ""))
 
+    def test_unusual_descriptors_do_not_abort_the_process(self):
+        result = run_python("""
+            import contextlib, kho, os, resource, sys
+            kho._native.library()
+            def status_of_child(prepare):
+                if os.fork() == 0:
+                    prepare()
+                    with contextlib.suppress(kho.Error):
+                        kho.connect(sys.argv[1], timeout=0.1).close()
+                    os._exit(0)
+                return os.wait()[1]
+            print({status_of_child(lambda: os.closerange(0, 3))} | {
+                status_of_child(
+                    lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (n, n))
+                )
+                for n in range(3, 12)
+            })
+        """)
+        self.assertEqual(result.stdout, "{0}\n")
+
 
 class ClientTest(Checks, unittest.TestCase):
     def setUp(self):
