@@ -24,9 +24,10 @@ import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest import mock
 
 import kho
-from kho import _native
+from kho import _calls, _native
 
 CLUSTER = sys.argv.pop(1)
 NOTES = f"python.{os.getpid()}"
@@ -79,6 +80,18 @@ def ctrl_c_after(seconds):
         yield
     finally:
         signal.setitimer(signal.ITIMER_REAL, 0)
+
+
+def interruptions_in_decoding(count):
+    """Act like a signal handler that raises while results are copied."""
+    errors, record = [SystemExit] * count, _calls._record
+
+    def interrupted(*arguments):
+        if errors:
+            raise errors.pop()
+        return record(*arguments)
+
+    return mock.patch.object(_calls, "_record", interrupted)
 
 
 def resources():
@@ -191,6 +204,22 @@ class PackageTest(unittest.TestCase):
         """)
         self.assertEqual(result.stdout, "{0}\n")
 
+    def test_a_signal_in_the_event_loop_loses_no_completion(self):
+        async def start():
+            client = await kho.connect_async(CLUSTER)
+            return client, asyncio.gather(
+                *(client.put(NOTES, "signal", "value") for _ in range(20))
+            )
+
+        with contextlib.closing(asyncio.new_event_loop()) as loop:
+            with interruptions_in_decoding(2), self.assertRaises(SystemExit):
+                client, puts = loop.run_until_complete(start())
+                loop.run_until_complete(puts)
+            done, _ = loop.run_until_complete(asyncio.wait([puts], timeout=30))
+            self.assertTrue(done)
+            self.assertEqual(len(puts.result()), 20)
+            loop.run_until_complete(client.close())
+
 
 class ClientTest(Checks, unittest.TestCase):
     def setUp(self):
@@ -245,6 +274,14 @@ class ClientTest(Checks, unittest.TestCase):
                 self.client.put(NOTES, "key", "other")
         self.assert_not_written(caught.exception)
         self.assertEqual(self.client.get(NOTES, "key"), b"value")
+
+    def test_a_second_interruption_does_not_hide_a_stored_write(self):
+        with interruptions_in_decoding(2):
+            with self.assertRaises(SystemExit) as caught:
+                self.client.put(NOTES, "key", "stored")
+        (record,) = kho.interrupted_results(caught.exception)
+        self.assertIsInstance(record, kho.Record)
+        self.assertEqual(self.client.get(NOTES, "key"), b"stored")
 
     def test_an_interrupted_batch_can_be_resolved_after_pickling(self):
         with paused_nodes(), self.assertRaises(KeyboardInterrupt) as caught:

@@ -58,7 +58,6 @@ class _Dispatcher:
         self.waiters: dict[
             int, tuple[calls.Call[Any], asyncio.Future[None]]
         ] = {}
-        self._completions = ffi.new(native.COMPLETIONS, _COMPLETIONS_MAX)
         self._fd = library().kho_queue_fd(queue)
         self.loop.add_reader(self._fd, self._dispatch)
 
@@ -74,11 +73,16 @@ class _Dispatcher:
         The wait is short, because it does not depend on the nodes. Further
         cancellations of the task are therefore ignored during it.
         """
-        if self.queue is not None:
-            library().kho_queue_cancel(self.queue, call.tag)
+        self.cancel_tag(call.tag)
         while call.tag in self.waiters:
             with contextlib.suppress(asyncio.CancelledError):
                 await self.completion(call)
+        call.abandon()
+
+    def cancel_tag(self, tag: int) -> None:
+        """Cancel a call without waiting."""
+        if (queue := self.queue) is not None:
+            library().kho_queue_cancel(queue, tag)
 
     def close_scan(self, scan: int) -> None:
         """Free a scan. Any thread may call this."""
@@ -91,29 +95,41 @@ class _Dispatcher:
             library().kho_queue_shutdown(queue)
 
     def _dispatch(self) -> None:
-        lib, completions = library(), self._completions
-        count = lib.kho_queue_take(
-            self.queue, completions, _COMPLETIONS_MAX, 0
-        )
-        if count == native.ECLOSED:
+        lib = library()
+        completions = ffi.new(native.COMPLETIONS, _COMPLETIONS_MAX)
+        count = _COMPLETIONS_MAX
+        try:
+            count = lib.kho_queue_take(self.queue, completions, count, 0)
+            if count != native.ECLOSED:
+                self._deliver(completions[0:count])
+                return
+            self.closed.set()
             self.loop.remove_reader(self._fd)
             self.queue = None
-            self.closed.set()
-            return
-        for completion in completions[0:count]:
-            if not (tag := completion.tag):
+        except BaseException:
+            # A signal handler has raised. A task whose completion was dropped
+            # here would never end, even if it was cancelled.
+            calls.clean_up(lambda: self._deliver(completions))
+            raise
+        finally:
+            lib.kho_completions_release(completions, max(count, 0))
+
+    def _deliver(self, completions: CData) -> None:
+        """Wake the tasks. Skip empty completions and those already seen."""
+        for completion in completions:
+            if waiter := self.waiters.get(tag := completion.tag):
+                call, future = waiter
+                try:
+                    call.complete(completion)
+                except MemoryError as error:
+                    if not future.done():
+                        future.set_exception(error)
+                if not future.done():
+                    future.set_result(None)
+                del self.waiters[tag]
+            elif not tag and completion.event:
                 # A log handler that raises must not end this loop.
                 self.loop.call_soon(event_logger(completion.event))
-                continue
-            call, future = self.waiters.pop(tag)
-            try:
-                call.complete(completion)
-            except MemoryError as error:
-                if not future.done():
-                    future.set_exception(error)
-            if not future.done():
-                future.set_result(None)
-        lib.kho_completions_release(completions, count)
 
 
 class AsyncClient:
@@ -345,6 +361,10 @@ class AsyncClient:
         except asyncio.CancelledError as interruption:
             await dispatcher.cancel(call)
             call.interrupt(interruption)
+            raise
+        except BaseException:
+            # A signal handler has raised. Free the room that may be reserved.
+            dispatcher.cancel_tag(call.tag)
             raise
         return call.result()
 

@@ -9,7 +9,7 @@ value or an error. A client runs it like this:
 
 The loop repeats if the request had to wait in line. If the client is
 interrupted, it cancels the tag, still passes the completion to complete(), and
-then calls interrupt().
+then calls abandon() and interrupt().
 """
 
 import functools
@@ -17,7 +17,7 @@ import itertools
 import math
 import random
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Generic, NamedTuple, Self, TypeAlias, TypeVar, cast
 
 from . import _native as native
@@ -46,6 +46,20 @@ Pairs: TypeAlias = (
 )
 
 _tags = itertools.count(1)
+
+
+def clean_up(step: Callable[[], None]) -> None:
+    """Run the cleanup after an interruption, and absorb further ones.
+
+    A signal handler can raise anywhere in `step`, which then starts again.
+    """
+    while True:
+        try:
+            return step()
+        except (MemoryError, RecursionError):
+            raise  # Another attempt would fail too.
+        except BaseException:
+            continue
 
 
 def item(key: Data, value: Data = b"") -> Item:
@@ -159,10 +173,13 @@ class Call(Generic[T]):
         self._result = error
         self.done = True
 
-    def interrupt(self, interruption: BaseException) -> None:
+    def abandon(self) -> None:
         """End a call for which no completion is outstanding."""
         if not self.done:
             self.fail(Error(native.ECANCELED))
+
+    def interrupt(self, interruption: BaseException) -> None:
+        """Attach the outcome of a write to `interruption`, if it is known."""
 
     def result(self) -> T:
         """Return the value of a call that is done, or raise its error."""
@@ -298,7 +315,8 @@ class _WriteCall(_ItemCall[T]):
     }
 
     def interrupt(self, interruption: BaseException) -> None:
-        super().interrupt(interruption)
+        if not self.done:
+            return
         result = self._result
         results: object
         if isinstance(result, BatchError):

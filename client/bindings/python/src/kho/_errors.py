@@ -133,7 +133,8 @@ def interrupted_results(error: BaseException) -> list[Record | Error] | None:
 
     The result has one entry per record: a Record if it was applied, an
     InDoubtError if it may be, and another Error if it was not. The result is
-    None if `error` was raised before or after the write, not during it.
+    None if `error` did not interrupt the wait for a write. That does not mean
+    that nothing was written.
     """
     cause: BaseException | None = error
     while cause is not None:

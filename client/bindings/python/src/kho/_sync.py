@@ -391,16 +391,23 @@ def _execute(queue: CData | None, call: calls.Call[T]) -> None:
                 call.complete(completion[0])
             lib.kho_completions_release(completion, 1)
     except BaseException:
-        # A signal handler can raise between any two steps above. If the
-        # completion was already taken, this wait leaves it as it is.
-        if queue is not None and not call.done:
-            lib.kho_queue_cancel(queue, call.tag)
-            lib.kho_queue_wait(queue, call.tag, -1, completion)
-            if completion[0].tag:
-                call.complete(completion[0])
+        calls.clean_up(lambda: _cancel(queue, call, completion))
         raise
     finally:
         lib.kho_completions_release(completion, 1)
+
+
+def _cancel(
+    queue: CData | None, call: calls.Call[T], completion: CData
+) -> None:
+    """End a call that was interrupted between any two steps of _execute()."""
+    if queue is not None and not call.done:
+        library().kho_queue_cancel(queue, call.tag)
+        # If the completion was already taken, this wait leaves it as it is.
+        library().kho_queue_wait(queue, call.tag, -1, completion)
+        if completion[0].tag:
+            call.complete(completion[0])
+    call.abandon()
 
 
 def _log_events(queue: CData, timeout_ms: int) -> int:
