@@ -249,6 +249,22 @@ static bool add_own_node(struct args *args, struct config *config, const struct 
     return true;
 }
 
+static int data_cb(void *arg, const char *section, const char *name, const char *value)
+{
+    (void)section;
+    if (strcmp(name, "data") == 0 && access(value, F_OK) != 0 && errno == ENOENT)
+        *(bool *)arg = false;
+    return 1;
+}
+
+/* Returns true if the file belongs to a real node. Installing kho creates the file on every
+ * machine, but not the data directory that it names. */
+static bool node_exists(const char *node_file)
+{
+    bool exists = true;
+    return ini_parse(node_file, data_cb, &exists) >= 0 ? exists : errno != ENOENT;
+}
+
 /* Returns the setting that chooses the cluster, or NULL. The last file that has one decides. */
 static const struct setting *find_cluster_choice(struct config *config)
 {
@@ -306,7 +322,7 @@ static bool apply(struct args *args, struct config *config)
     }
     const struct setting *choice = find_cluster_choice(config);
     if (choice != NULL && strcmp(choice->spec->name, "dir") != 0 &&
-        (choice->spec != &node_config || access(choice->text, F_OK) == 0))
+        (choice->spec != &node_config || node_exists(choice->text)))
         args->cluster_file = text_format("%s", choice->path);
     return true;
 }

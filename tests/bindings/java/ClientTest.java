@@ -101,6 +101,7 @@ final class ClientTest {
     }
 
     private static void failedRecords() {
+        thrown(BatchException.class, () -> client.getBatch("no-such-collection", List.of(KEY)));
         Result absent = client.getBatch(COLLECTION, List.of(bytes("absent"))).get(0);
         check(absent.isAbsent(), "the key is absent");
         fails("ENOTFOUND", absent::value);

@@ -86,6 +86,10 @@ check("holds no local cluster" in kho("collection", "ls", expect=2, KHO_CONFIG=c
 trial = Cluster("trial", directory="kho-local")
 result = kho("local", "up", KHO_CONFIG=conf)
 check("names another cluster" in result.text and "etcd" not in trial.local_status(), str(result))
+for data, warns in ((path("node"), True), (path("never-initialised"), False)):
+    write("node/kho-node.conf", "data = %s\n" % data)
+    check(("names another cluster" in kho("local", "up", KHO_CONFIG=shipped).text) == warns,
+          "only a node with a data directory counts as another cluster: %s" % data)
 result = kho("collection", "ls", KHO_CONFIG=conf)
 check(b"trial" in result.out and b"using the local cluster" in result.err, str(result))
 check(b"trial" in kho("collection", "ls", "--dir", trial.dir, KHO_CONFIG=conf, KHO_CLUSTER=seed).out,

@@ -184,6 +184,9 @@ class Call(Generic[T]):
     def result(self) -> T:
         """Return the value of a call that is done, or raise its error."""
         if isinstance(self._result, Error):
+            if self._result.code == native.ENOCOLLECTION:
+                name = from_c_string(self.request.collection)
+                self._result.detail = f"collection {name!r}"
             raise self._result
         return self._result
 

@@ -3,8 +3,8 @@ package kho;
 import java.util.List;
 
 /**
- * Reports a batch of writes in which at least one record failed. A batch is not atomic, so the
- * other records are stored. The code is that of the first record in doubt, or else that of the
+ * Reports a batch in which at least one record failed. A batch is not atomic, so the other
+ * records were stored or read. The code is that of the first record in doubt, or else that of the
  * first record that failed.
  */
 public final class BatchException extends KhoException {
@@ -18,8 +18,12 @@ public final class BatchException extends KhoException {
         this.results = results;
     }
 
+    static boolean isFailure(Result result) {
+        return !result.isOk() && !result.isAbsent();
+    }
+
     static BatchException of(List<Result> results) {
-        List<Result> failed = results.stream().filter(result -> !result.isOk()).toList();
+        List<Result> failed = results.stream().filter(BatchException::isFailure).toList();
         KhoException example = failed.stream()
                 .flatMap(result -> result.error().stream())
                 .filter(InDoubtException.class::isInstance)

@@ -180,12 +180,12 @@ public final class Client implements AutoCloseable {
      * @throws BatchException if any record failed
      */
     public List<Result> putBatch(String collection, List<Item> items) {
-        return runBatch(puts(collection, items), Completion::allWritten);
+        return runBatch(puts(collection, items), Completion::batch);
     }
 
     /** Starts {@link #putBatch}. */
     public Call<List<Result>> putBatchAsync(String collection, List<Item> items) {
-        return startBatch(puts(collection, items), Completion::allWritten);
+        return startBatch(puts(collection, items), Completion::batch);
     }
 
     /**
@@ -194,12 +194,12 @@ public final class Client implements AutoCloseable {
      * @throws BatchException if any record failed
      */
     public List<Result> appendBatch(String collection, List<byte[]> values) {
-        return runBatch(appends(collection, values), Completion::allWritten);
+        return runBatch(appends(collection, values), Completion::batch);
     }
 
     /** Starts {@link #appendBatch}. */
     public Call<List<Result>> appendBatchAsync(String collection, List<byte[]> values) {
-        return startBatch(appends(collection, values), Completion::allWritten);
+        return startBatch(appends(collection, values), Completion::batch);
     }
 
     /**
@@ -208,32 +208,36 @@ public final class Client implements AutoCloseable {
      * @throws BatchException if any record failed
      */
     public List<Result> deleteBatch(String collection, List<byte[]> keys) {
-        return runBatch(byKeys(Op.DELETE, collection, keys), Completion::allWritten);
+        return runBatch(byKeys(Op.DELETE, collection, keys), Completion::batch);
     }
 
     /** Starts {@link #deleteBatch}. */
     public Call<List<Result>> deleteBatchAsync(String collection, List<byte[]> keys) {
-        return startBatch(byKeys(Op.DELETE, collection, keys), Completion::allWritten);
+        return startBatch(byKeys(Op.DELETE, collection, keys), Completion::batch);
     }
 
-    /** Reads several records. A key that is absent or fails has a result that says so. */
+    /**
+     * Reads several records. An absent key has a result that says so.
+     *
+     * @throws BatchException if any record could not be read
+     */
     public List<Result> getBatch(String collection, List<byte[]> keys) {
-        return runBatch(byKeys(Op.GET, collection, keys), Completion::results);
+        return runBatch(byKeys(Op.GET, collection, keys), Completion::batch);
     }
 
     /** Starts {@link #getBatch}. */
     public Call<List<Result>> getBatchAsync(String collection, List<byte[]> keys) {
-        return startBatch(byKeys(Op.GET, collection, keys), Completion::results);
+        return startBatch(byKeys(Op.GET, collection, keys), Completion::batch);
     }
 
     /** Works like {@link #getBatch}, but reads only each value's version, length and hash. */
     public List<Result> statBatch(String collection, List<byte[]> keys) {
-        return runBatch(byKeys(Op.STAT, collection, keys), Completion::results);
+        return runBatch(byKeys(Op.STAT, collection, keys), Completion::batch);
     }
 
     /** Starts {@link #statBatch}. */
     public Call<List<Result>> statBatchAsync(String collection, List<byte[]> keys) {
-        return startBatch(byKeys(Op.STAT, collection, keys), Completion::results);
+        return startBatch(byKeys(Op.STAT, collection, keys), Completion::batch);
     }
 
     /**

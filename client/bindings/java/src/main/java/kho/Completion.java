@@ -74,9 +74,11 @@ record Completion(Request request, long struct) {
         return List.of(results);
     }
 
-    List<Result> allWritten() {
+    /** Returns a batch's results, or throws if a record has failed. Absence is no failure. */
+    List<Result> batch() {
         List<Result> results = results();
-        if (CMemory.getInt(struct + CCompletion.STATUS) > 0) {
+        if (CMemory.getInt(struct + CCompletion.STATUS) > 0
+                && results.stream().anyMatch(BatchException::isFailure)) {
             throw BatchException.of(results);
         }
         return results;
