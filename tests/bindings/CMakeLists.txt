@@ -22,8 +22,8 @@ function(kho_bindings_test name labels languages script)
     ENVIRONMENT "${KHO_BINDINGS_ENVIRONMENT};${KHO_HARNESS_ENVIRONMENT}")
 endfunction()
 
-# Other runtimes cannot load a library with sanitizers, so such a build tests only C.
-if(KHO_SANITIZE OR KHO_FUZZ)
+# Other runtimes cannot load a library with sanitizers, so instrumented builds test only C.
+if(KHO_SANITIZE OR KHO_FUZZ OR KHO_COVERAGE)
   kho_bindings_test(system.conformance_test "" "" conformance_test.py --drivers c,c)
   return()
 endif()
