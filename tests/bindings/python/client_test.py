@@ -457,9 +457,15 @@ class AsyncClientTest(Checks, unittest.IsolatedAsyncioTestCase):
 
     async def test_a_call_cancelled_at_its_turn_frees_its_room(self):
         client = await self.connect(inflight_bytes_max=1)
-        second = asyncio.create_task(client.put(NOTES, "key", "second"))
-        await client.put(NOTES, "key", "first")
-        second.cancel()
+
+        async def put_and_cancel():
+            await client.put(NOTES, "key", "first")
+            second.cancel()
+
+        with paused_nodes():  # The second put must find the first in flight.
+            first = await self.start(put_and_cancel())
+            second = await self.start(client.put(NOTES, "key", "second"))
+        await first
         self.assert_not_written(await self.interruption_of(second))
         self.assertEqual(await client.get(NOTES, "key", timeout=30), b"first")
 
