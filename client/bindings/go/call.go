@@ -36,11 +36,12 @@ var opNames = [...]string{
 	opCollections: "list collections", opCounters: "read counters",
 }
 
-// A call is a request and its response. From its submission until the signal on completed, only the
-// dispatcher may write to it.
+// A call is a request and its response. From when it is enqueued until the signal on completed, it
+// belongs to the queue.
 type call struct {
 	ctx       context.Context
 	completed chan struct{}
+	tag       uint64
 
 	op         opcode
 	collection string

@@ -1,8 +1,11 @@
 // This file makes every call into libkho: it loads the library and drives a completion queue.
 //
-// A goroutine submits its call and waits on a channel. One dispatcher goroutine per queue waits in
-// the runtime's network poller, takes completions in batches, and wakes their goroutines. After a
-// shutdown, the dispatcher delivers the remaining completions and destroys the queue.
+// A goroutine adds its call to a list and waits on a channel. The goroutine that found the list empty
+// first submits the whole list, so that the others do not line up at a mutex.
+//
+// One dispatcher goroutine per queue waits in the runtime's network poller, takes completions in
+// batches, and wakes their goroutines. After a shutdown, the dispatcher delivers the remaining
+// completions and destroys the queue.
 //
 // The runtime starts a thread for each goroutine that blocks in C. All calls on a queue except the
 // dispatcher's therefore hold one mutex, so a queue never has more than two goroutines in C.
@@ -16,6 +19,7 @@ import "C"
 import (
 	"fmt"
 	"os"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -97,6 +101,7 @@ func checkString(what, s string) error {
 
 type queue struct {
 	lastID    atomic.Uint64 // the latest tag or scan number
+	busy      atomic.Bool   // the dispatcher's latest batch had several completions
 	events    chan Event    // nil if nobody listens
 	destroyed chan struct{}
 
@@ -105,6 +110,10 @@ type queue struct {
 	request C.struct_shim_request // this and the next two are reused by each submission
 	name    []byte
 	lengths []C.struct_shim_lengths
+	spare   []*call // an empty list, which takes turns with enqueued
+
+	enqueuedMu sync.Mutex
+	enqueued   []*call // the calls that have yet to be submitted
 
 	callsMu sync.Mutex
 	calls   map[uint64]*call // by tag, while a completion is due
@@ -188,6 +197,7 @@ func (q *queue) dispatch(ready *os.File) {
 }
 
 func (q *queue) deliver(completions []C.struct_abi_completion) {
+	q.busy.Store(len(completions) > 1)
 	var calls [completionsPerTake]*call
 	q.callsMu.Lock()
 	for i := range completions {
@@ -215,28 +225,25 @@ func (q *queue) run(c *call) {
 	if c.completed == nil {
 		c.completed = make(chan struct{}, 1)
 	}
-	tag := q.lastID.Add(1)
+	c.tag = q.lastID.Add(1)
 	for contextError(c.ctx) == nil {
-		status := q.submit(tag, c)
-		if status < 0 {
-			c.err = c.failure(Code(status), "")
-			return
-		}
-		q.wait(tag, c)
-		if status != C.ABI_QUEUE_WAITING || c.err == nil || c.err.Code != C.ABI_EBUSY {
+		c.err = nil
+		q.enqueue(c)
+		q.wait(c)
+		if c.err == nil || c.err.Code != C.ABI_EBUSY {
 			return
 		}
 		// The call has waited in line, and its turn has come.
 	}
 	if c.err != nil {
-		q.cancel(tag) // This frees the room that is reserved for the call.
+		q.cancel(c.tag) // This frees the room that is reserved for the call.
 	}
 	c.err = c.failure(ErrCanceled, "")
 }
 
 // wait waits for the completion. It does so even if the context ends, because only the completion
 // has the outcome of a write.
-func (q *queue) wait(tag uint64, c *call) {
+func (q *queue) wait(c *call) {
 	if done := c.ctx.Done(); done != nil {
 		select {
 		case <-c.completed:
@@ -246,10 +253,52 @@ func (q *queue) wait(tag uint64, c *call) {
 		// If the deadline has passed, libkho is about to end the call and name the slow nodes.
 		deadline, ok := c.ctx.Deadline()
 		if !ok || time.Until(deadline) > 0 {
-			q.cancel(tag)
+			q.cancel(c.tag)
 		}
 	}
 	<-c.completed
+}
+
+// enqueue has the call submitted, by this goroutine or by another. c.completed is signalled later.
+func (q *queue) enqueue(c *call) {
+	q.enqueuedMu.Lock()
+	q.enqueued = append(q.enqueued, c)
+	first := len(q.enqueued) == 1
+	q.enqueuedMu.Unlock()
+	if first {
+		if q.busy.Load() {
+			runtime.Gosched() // The goroutines that were woken with this one add their calls.
+		}
+		q.mu.Lock()
+		q.submitEnqueued()
+		q.mu.Unlock()
+	}
+}
+
+// submitEnqueued submits the enqueued calls, and completes those that libkho refuses. The caller
+// holds q.mu.
+func (q *queue) submitEnqueued() {
+	q.enqueuedMu.Lock()
+	calls := q.enqueued
+	q.enqueued, q.spare = q.spare, calls[:0]
+	q.enqueuedMu.Unlock()
+
+	q.callsMu.Lock()
+	for _, c := range calls {
+		q.calls[c.tag] = c
+	}
+	q.callsMu.Unlock()
+
+	for i, c := range calls {
+		calls[i] = nil
+		if status := q.submit(c); status < 0 {
+			q.callsMu.Lock()
+			delete(q.calls, c.tag)
+			q.callsMu.Unlock()
+			c.err = c.failure(Code(status), "")
+			c.completed <- struct{}{}
+		}
+	}
 }
 
 // A packedBatch has the keys and the values of a batch back to back, because cgo cannot pass an
@@ -258,16 +307,14 @@ type packedBatch struct{ keys, values []byte }
 
 var packedBatches = sync.Pool{New: func() any { return new(packedBatch) }}
 
-// submit returns the result of kho_queue_submit. Unless that is negative, c.completed is signalled.
-func (q *queue) submit(tag uint64, c *call) C.int {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+// submit returns the result of kho_queue_submit. The caller holds q.mu.
+func (q *queue) submit(c *call) C.int {
 	if q.handle == nil {
 		return C.ABI_ECLOSED
 	}
 	q.name = append(append(q.name[:0], c.collection...), 0)
 	q.request = C.struct_shim_request{
-		tag:         C.uint64_t(tag),
+		tag:         C.uint64_t(c.tag),
 		operation:   C.int(c.op),
 		deadline_ms: deadlineMs(c.ctx),
 		replicas:    C.unsigned(c.replicas),
@@ -304,24 +351,16 @@ func (q *queue) submit(tag uint64, c *call) C.int {
 		packed.keys, packed.values = keys, values
 	}
 
-	c.err = nil
-	q.callsMu.Lock()
-	q.calls[tag] = c
-	q.callsMu.Unlock()
-	status := C.shim_submit(q.handle, &q.request, cBytes(q.name), lengths, cBytes(keys),
+	return C.shim_submit(q.handle, &q.request, cBytes(q.name), lengths, cBytes(keys),
 		cBytes(values), (*C.char)(unsafe.Pointer(c.token)))
-	if status < 0 {
-		q.callsMu.Lock()
-		delete(q.calls, tag)
-		q.callsMu.Unlock()
-	}
-	return status
 }
 
-// unlessDestroyed runs f, which may use q.handle.
+// unlessDestroyed runs f, which may use q.handle. It submits the enqueued calls first, so that a
+// cancellation cannot overtake its call.
 func (q *queue) unlessDestroyed(f func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.submitEnqueued()
 	if q.handle != nil {
 		f()
 	}
