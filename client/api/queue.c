@@ -6,6 +6,11 @@
  * publishes all jobs that end in one step at once. A busy queue therefore makes only a few system
  * calls per batch, and none per request.
  *
+ * A program usually answers a burst of completions with a burst of requests. If the first of them
+ * woke the client's thread, the burst would break into many small frames and commits. After it has
+ * published a burst, the thread is therefore woken only once as many requests have arrived. A short
+ * timer ends that wait if they do not come.
+ *
  * A job's cost is the number of bytes that it counts towards inflight_bytes_max. A job has "room"
  * once its cost is reserved. The client has the same limit and never counts more for a job, so it
  * never refuses one with KHO_EBUSY.
@@ -26,6 +31,7 @@ enum {
     EVENTS_MAX = 256,
     SPARE_JOBS_MAX = 4096,
     BUCKET_BITS_MIN = 8,
+    BURST_MIN = 32, /* the fewest completions of one step that count as a burst */
     /* Finding the expired waits takes a pass over the line, so it happens at most this often. */
     EXPIRY_INTERVAL_MS = 10
 };
@@ -98,8 +104,8 @@ static bool table_resize(struct kho_queue *q, unsigned bits)
 static struct job *job_create(struct kho_queue *q, uint64_t tag, int operation)
 {
     struct queue *spare = queue_pop(&q->spare);
-    struct job *job = spare != NULL ? KHO_CONTAINER_OF(spare, struct job, link)
-                                    : os_allocate(&q->heap, sizeof *job);
+    struct job *job =
+        spare != NULL ? KHO_CONTAINER_OF(spare, struct job, link) : os_allocate(&q->heap, JOB_SIZE);
     if (job == NULL)
         return NULL;
     q->spare_count -= spare != NULL;
@@ -309,7 +315,8 @@ static void submit_accept(struct kho_queue *q, struct job *job)
     queue_push(&q->accepted, &job->link);
     if (job->cancelled)
         queue_push(&q->cancelled, &job->cancel_link);
-    q->wake_wanted = true;
+    q->burst_expected -= q->burst_expected > 0;
+    q->wake_wanted |= q->burst_expected == 0 || job->private;
 }
 
 int kho_queue_submit(struct kho_queue *q, const struct kho_request *request)
@@ -400,24 +407,37 @@ void queue_collect_work(struct kho_queue *q, struct queue_work *ret_work)
     unlock(q);
 }
 
-void queue_publish(struct kho_queue *q, struct queue *ended)
+void queue_end_burst(struct kho_queue *q)
+{
+    lock(q);
+    q->burst_expected = 0;
+    unlock(q);
+}
+
+size_t queue_publish(struct kho_queue *q, struct queue *ended)
 {
     struct queue *link;
+    size_t count = 0;
     if (queue_empty(ended))
-        return;
+        return 0;
     lock(q);
     while ((link = queue_pop(ended)) != NULL) {
         struct job *job = KHO_CONTAINER_OF(link, struct job, link);
         KHO_ASSERT(job->state == JOB_ACCEPTED && q->bytes >= job->cost);
         queue_remove(&job->cancel_link);
         q->bytes -= job->cost;
+        count += !job->private;
         if (job->tag != 0)
             job_announce(q, job, JOB_ENDED);
         else
             job_destroy(q, job);
     }
+    bool burst_begins = q->burst_expected == 0 && count >= BURST_MIN;
+    if (burst_begins || q->burst_expected > 0)
+        q->burst_expected += count;
     line_advance(q);
     unlock(q);
+    return burst_begins ? count : 0;
 }
 
 static struct job *first_job(const struct queue *list)

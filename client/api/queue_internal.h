@@ -16,8 +16,9 @@
 struct queue_thread {
     pthread_t id;
     uv_loop_t loop;
-    uv_poll_t wake;   /* polls the queue's `wake_fd` */
-    uv_timer_t timer; /* ends the waits in line whose deadlines have passed */
+    uv_poll_t wake;         /* polls the queue's `wake_fd` */
+    uv_timer_t timer;       /* ends the waits in line whose deadlines have passed */
+    uv_timer_t burst_timer; /* ends the wait for a burst of requests */
     struct kho *client;
     bool closing;
     struct queue ended; /* jobs that ended in this step; they are published together */
@@ -48,8 +49,9 @@ struct kho_queue {
     struct queue events;    /* jobs that carry log events */
     struct queue spare;     /* jobs for reuse */
     size_t event_count, spare_count;
-    uint64_t bytes;     /* the cost of the jobs that have room */
-    uint64_t expiry_ns; /* when to look for expired jobs in `line` and `reserved` next */
+    uint64_t bytes;        /* the cost of the jobs that have room */
+    uint64_t expiry_ns;    /* when to look for expired jobs in `line` and `reserved` next */
+    size_t burst_expected; /* the requests to accept before the client's thread is woken */
     bool wake_wanted, wake_written;
     bool ready_written;
     bool shutting_down;
@@ -69,8 +71,12 @@ struct queue_work {
 /* Ends the waits in line whose deadlines have passed, and hands over the work. The thread must
  * empty both lists before it calls queue_publish(). */
 void queue_collect_work(struct kho_queue *q, struct queue_work *ret_work);
-/* Gives the ended jobs' room to others, and makes their completions available. */
-void queue_publish(struct kho_queue *q, struct queue *ended);
+/* Gives the ended jobs' room to others, and makes their completions available. If the queue begins
+ * to wait for a burst of requests, it returns their number, and otherwise 0. The thread must then
+ * soon call queue_end_burst() and collect work, because it may not be woken. */
+size_t queue_publish(struct kho_queue *q, struct queue *ended);
+/* Makes each request wake the thread again. */
+void queue_end_burst(struct kho_queue *q);
 /* Adds a copy of the event to the completions. It is dropped if memory runs out. */
 void queue_publish_event(struct kho_queue *q, const struct kho_event *event);
 /* Reports that the client has closed. */

@@ -147,7 +147,8 @@ int job_copy_request(struct job *job, const struct kho_heap *heap,
                       (item->token != NULL ? sizeof *item->token : 0);
         results_size += sizeof(struct kho_result) + kho_max(item->key_len, GENERATED_KEY_SIZE);
     }
-    job->input = os_allocate(heap, input_size);
+    job->input =
+        input_size <= JOB_SMALL_INPUT_SIZE ? job->small_input : os_allocate(heap, input_size);
     if (job->input == NULL)
         return -ENOMEM;
     uint8_t *at = has_items(request) ? items_copy(request, job->input) : job->input;
@@ -163,7 +164,8 @@ int job_copy_request(struct job *job, const struct kho_heap *heap,
 
 void job_release_request(struct job *job, const struct kho_heap *heap)
 {
-    os_release(heap, job->input);
+    if (job->input != job->small_input)
+        os_release(heap, job->input);
     job->input = NULL;
 }
 

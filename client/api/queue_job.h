@@ -6,6 +6,7 @@
 #define KHO_CLIENT_API_QUEUE_JOB_H
 
 #include <pthread.h>
+#include <stdalign.h>
 
 #include <base/base.h>
 #include <kho/queue.h>
@@ -44,7 +45,12 @@ struct job {
     void *input;
     kho_call_id call;
     struct kho_completion completion;
+    /* `input` points here if the request fits. That saves an allocation, which would be slow to
+     * free in another thread. */
+    alignas(struct kho_item) uint8_t small_input[];
 };
+
+enum { JOB_SMALL_INPUT_SIZE = 512, JOB_SIZE = sizeof(struct job) + JOB_SMALL_INPUT_SIZE };
 
 /* Checks a request, and computes its cost. Returns 0 or an error of kho_queue_submit. */
 int job_check(const struct kho_request *request, uint64_t *ret_cost);

@@ -18,6 +18,9 @@
 
 enum { DETAIL_PEERS_MAX = 6, DETAIL_SIZE = 2048 };
 
+/* The wait for a burst of requests grows with the time that a program needs to submit it. */
+enum { BURST_REQUESTS_PER_MS = 32, BURST_WAIT_MAX_MS = 4 };
+
 struct open_scan {
     struct queue link;
     uint64_t number;
@@ -254,12 +257,23 @@ static void job_start(struct kho_queue *q, struct job *job, struct kho_now now)
 
 /* --- The loop --------------------------------------------------------------------------------- */
 
+static void on_burst_timer(uv_timer_t *timer);
+
+static void thread_publish(struct kho_queue *q)
+{
+    size_t burst = queue_publish(q, &q->thread.ended);
+    if (burst == 0)
+        return;
+    uv_update_time(&q->thread.loop);
+    uv_timer_start(&q->thread.burst_timer, on_burst_timer,
+                   kho_min(burst / BURST_REQUESTS_PER_MS, BURST_WAIT_MAX_MS), 0);
+}
+
 static void on_delivered(struct kho *client, int status, void *arg)
 {
-    struct kho_queue *q = arg;
     (void)client;
     (void)status;
-    queue_publish(q, &q->thread.ended);
+    thread_publish(arg);
 }
 
 static void on_event(struct kho *client, const struct kho_event *event, void *arg)
@@ -272,6 +286,7 @@ static void thread_close_handles(struct queue_thread *thread)
 {
     uv_close((uv_handle_t *)&thread->wake, NULL);
     uv_close((uv_handle_t *)&thread->timer, NULL);
+    uv_close((uv_handle_t *)&thread->burst_timer, NULL);
 }
 
 static void on_closed(struct kho *client, int status, void *arg)
@@ -299,7 +314,7 @@ static void thread_work(struct kho_queue *q)
         job_start(q, KHO_CONTAINER_OF(link, struct job, link), now);
     while ((link = queue_pop(&work.cancelled)) != NULL)
         kho_cancel(thread->client, KHO_CONTAINER_OF(link, struct job, cancel_link)->call);
-    queue_publish(q, &thread->ended);
+    thread_publish(q);
     if (work.expiry_ns != UINT64_MAX)
         uv_timer_start(&thread->timer, on_timer,
                        (work.expiry_ns - kho_min(work.expiry_ns, now.mono_ns)) / MS_NS + 1, 0);
@@ -311,6 +326,12 @@ static void thread_work(struct kho_queue *q)
 
 static void on_timer(uv_timer_t *timer)
 {
+    thread_work(timer->data);
+}
+
+static void on_burst_timer(uv_timer_t *timer)
+{
+    queue_end_burst(timer->data);
     thread_work(timer->data);
 }
 
@@ -385,7 +406,8 @@ int queue_thread_start(struct kho_queue *q, const struct client_options *options
         return error;
     }
     uv_timer_init(&thread->loop, &thread->timer);
-    thread->wake.data = thread->timer.data = q;
+    uv_timer_init(&thread->loop, &thread->burst_timer);
+    thread->wake.data = thread->timer.data = thread->burst_timer.data = q;
     uv_poll_start(&thread->wake, UV_READABLE, on_wake);
     error = async_open(&thread->loop, options, NULL, NULL, &thread->client);
     if (error == 0) {

@@ -9,6 +9,10 @@
  * were accepted. In a child created by fork(), calls on an inherited queue return KHO_ECLOSED or
  * have no effect.
  *
+ * Batching. After 32 or more requests have completed at once, the queue waits for as many new ones,
+ * so that they share network messages and commits. It waits for at most 4 ms, and a request with
+ * KHO_REQUEST_PRIVATE starts at once.
+ *
  * Backpressure. The option inflight_bytes_max limits the memory of the requests in flight, which
  * includes about 400 bytes per record. A request that does not fit is not copied, and waits in a
  * first-in, first-out list, the "line". When it is first in line and fits, the queue reserves its

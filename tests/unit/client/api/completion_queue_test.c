@@ -357,6 +357,20 @@ static void take_in_batches(void **state)
     kho_completions_release(completions, 4);
 }
 
+/* After a burst of completions, the queue waits for a burst of requests that never comes. */
+static void lone_request_after_burst(void **state)
+{
+    (void)state;
+    for (int round = 0; round < 10; round++) {
+        for (uint64_t tag = 1; tag <= TAGS; tag++)
+            assert_int_equal(counters(tag, 0), 0);
+        for (uint64_t tag = 1; tag <= TAGS; tag++)
+            expect(tag, 0);
+        assert_int_equal(counters(1, 0), 0);
+        expect(1, 0);
+    }
+}
+
 /* A private completion goes only to kho_queue_wait, and any other only to kho_queue_take. */
 static void private_completions(void **state)
 {
@@ -897,6 +911,7 @@ int main(void)
         TEST(submit_without_memory),
         TEST(descriptor_shows_completions),
         TEST(take_in_batches),
+        TEST(lone_request_after_burst),
         TEST(private_completions),
         TEST(second_waiter_refused),
         TEST(every_operation_ends),
