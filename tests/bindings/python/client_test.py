@@ -469,6 +469,35 @@ class AsyncClientTest(Checks, unittest.IsolatedAsyncioTestCase):
         self.assert_not_written(await self.interruption_of(second))
         self.assertEqual(await client.get(NOTES, "key", timeout=30), b"first")
 
+    async def resumed_together(self, *steps):
+        """Start tasks that one batch of completions resumes, in order."""
+        async def run(step):
+            await self.client.counters()
+            return await step()
+
+        tasks = [asyncio.create_task(run(step)) for step in steps]
+        await asyncio.sleep(0)
+        time.sleep(0.05)  # A test still passes if the batch is split.
+        return tasks
+
+    async def test_a_call_in_a_burst_can_be_cancelled(self):
+        async def cancel():
+            put.cancel()
+
+        with paused_nodes():
+            put, _ = await self.resumed_together(
+                lambda: self.client.put(NOTES, "key", "other"), cancel
+            )
+            async with asyncio.timeout(30):
+                self.assert_not_written(await self.interruption_of(put))
+
+    async def test_close_completes_the_calls_of_its_burst(self):
+        put, close = await self.resumed_together(
+            lambda: self.client.put(NOTES, "key", "last"), self.client.close
+        )
+        await close
+        self.assertEqual((await put).length, 4)
+
     async def test_cancelled_waits_lose_no_page(self):
         for pages in (self.client.scan(PAGED),
                       self.client.list(PAGED, page_size=20)):

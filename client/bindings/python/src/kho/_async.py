@@ -1,15 +1,17 @@
 """The client for asyncio.
 
 The event loop watches the queue's file descriptor. If it is readable, the
-dispatcher takes a batch of completions and wakes their tasks. The client has
-no Python thread and no timer.
+dispatcher takes a batch of completions and resumes their tasks. The calls that
+these tasks make next are submitted in one burst, which wakes libkho's thread
+less often and fills its messages. The client has no Python thread or timer.
 """
 
 import asyncio
-import contextlib
 import os
 import weakref
-from collections.abc import Iterable
+from collections import deque
+from collections.abc import Callable, Generator, Iterable
+from contextvars import Context
 from typing import Any, Self, TypeVar
 
 from . import _calls as calls
@@ -23,6 +25,7 @@ from ._types import Collection, Data, Record
 T = TypeVar("T")
 
 _COMPLETIONS_MAX = 512  # per iteration of the event loop
+_SEEN = 2**64 - 1  # a tag that no call has
 
 
 async def connect_async(
@@ -42,6 +45,55 @@ async def connect_async(
     return client
 
 
+class _Waiter:
+    """What a task awaits until its call has a completion.
+
+    It has the part of Future's interface that a task uses. A Future would
+    schedule one callback per call, whereas the dispatcher resumes a batch of
+    tasks in one.
+    """
+
+    __slots__ = (
+        "call", "error", "wake", "context",
+        "_dispatcher", "_asyncio_future_blocking", "_loop",
+    )
+
+    context: Context
+
+    def __init__(
+        self, dispatcher: "_Dispatcher", call: calls.Call[Any]
+    ) -> None:
+        self.call = call
+        self.error: MemoryError | None = None
+        self.wake: Callable[[_Waiter], object] | None = None
+        self._dispatcher = dispatcher
+        self._asyncio_future_blocking = True
+        self._loop = dispatcher.loop
+        dispatcher.waiters[call.tag] = self
+
+    def __await__(self) -> Generator["_Waiter", None, None]:
+        yield self
+
+    def add_done_callback(
+        self, wake: Callable[["_Waiter"], object], *, context: Context
+    ) -> None:
+        self.wake = wake
+        self.context = context
+
+    def result(self) -> None:
+        if self.error is not None:
+            raise self.error
+
+    def cancel(self, msg: object = None) -> bool:
+        """Cancel the call, but keep waiting for its actual outcome.
+
+        The wait is short, because it does not depend on the nodes. Since this
+        returns False, the task raises CancelledError when it resumes.
+        """
+        self._dispatcher.cancel(self.call.tag)
+        return False
+
+
 class _Dispatcher:
     """Passes completions to their tasks until the queue has closed.
 
@@ -55,32 +107,25 @@ class _Dispatcher:
         self.pid = os.getpid()
         self.closed = asyncio.Event()
         # The calls whose completions are outstanding, by tag.
-        self.waiters: dict[
-            int, tuple[calls.Call[Any], asyncio.Future[None]]
-        ] = {}
+        self.waiters: dict[int, _Waiter] = {}
+        # While the dispatcher resumes tasks, their calls gather in `burst`.
+        self.resuming = False
+        self.burst: deque[calls.Call[Any]] = deque()
         self._fd = library().kho_queue_fd(queue)
         self.loop.add_reader(self._fd, self._dispatch)
 
-    def completion(self, call: calls.Call[Any]) -> asyncio.Future[None]:
-        """Return a future that is done when the call has its completion."""
-        future: asyncio.Future[None] = asyncio.Future(loop=self.loop)
-        self.waiters[call.tag] = call, future
-        return future
+    def submit_burst(self) -> None:
+        """Submit the gathered calls. This may be repeated if interrupted."""
+        burst = self.burst
+        while burst:
+            call = burst[0]
+            if not call.submit(self.queue) and call.tag in self.waiters:
+                self._resume_soon(call.tag)
+            burst.popleft()
 
-    async def cancel(self, call: calls.Call[Any]) -> None:
-        """Cancel a call, and wait for its actual outcome.
-
-        The wait is short, because it does not depend on the nodes. Further
-        cancellations of the task are therefore ignored during it.
-        """
-        self.cancel_tag(call.tag)
-        while call.tag in self.waiters:
-            with contextlib.suppress(asyncio.CancelledError):
-                await self.completion(call)
-        call.abandon()
-
-    def cancel_tag(self, tag: int) -> None:
+    def cancel(self, tag: int) -> None:
         """Cancel a call without waiting."""
+        self.submit_burst()
         if (queue := self.queue) is not None:
             library().kho_queue_cancel(queue, tag)
 
@@ -101,35 +146,48 @@ class _Dispatcher:
         try:
             count = lib.kho_queue_take(self.queue, completions, count, 0)
             if count != native.ECLOSED:
+                self.resuming = True
                 self._deliver(completions[0:count])
+                self.resuming = False
+                self.submit_burst()
                 return
             self.closed.set()
             self.loop.remove_reader(self._fd)
             self.queue = None
         except BaseException:
-            # A signal handler has raised. A task whose completion was dropped
-            # here would never end, even if it was cancelled.
+            # A signal handler or a task has raised. A task whose call or
+            # completion was dropped here would never end, even if cancelled.
+            self.resuming = False
             calls.clean_up(lambda: self._deliver(completions))
+            calls.clean_up(self.submit_burst)
             raise
         finally:
             lib.kho_completions_release(completions, max(count, 0))
 
     def _deliver(self, completions: CData) -> None:
         """Wake the tasks. Skip empty completions and those already seen."""
+        waiters = self.waiters
         for completion in completions:
-            if waiter := self.waiters.get(tag := completion.tag):
-                call, future = waiter
+            if waiter := waiters.get(tag := completion.tag):
                 try:
-                    call.complete(completion)
+                    waiter.call.complete(completion)
                 except MemoryError as error:
-                    if not future.done():
-                        future.set_exception(error)
-                if not future.done():
-                    future.set_result(None)
-                del self.waiters[tag]
+                    waiter.error = error
+                if self.resuming and waiter.wake:
+                    completion.tag = _SEEN  # The task may use its tag again.
+                    del waiters[tag]
+                    waiter.context.run(waiter.wake, waiter)
+                else:
+                    self._resume_soon(tag)
             elif not tag and completion.event:
                 # A log handler that raises must not end this loop.
                 self.loop.call_soon(event_logger(completion.event))
+
+    def _resume_soon(self, tag: int) -> None:
+        waiter = self.waiters[tag]
+        if waiter.wake:
+            self.loop.call_soon(waiter.wake, waiter, context=waiter.context)
+        del self.waiters[tag]
 
 
 class AsyncClient:
@@ -152,9 +210,12 @@ class AsyncClient:
 
     async def close(self) -> None:
         """See Client.close(). On another event loop, this does not wait."""
+        if asyncio.get_running_loop() is not self._dispatcher.loop:
+            self._shut_down()
+            return
+        self._dispatcher.submit_burst()
         self._shut_down()
-        if asyncio.get_running_loop() is self._dispatcher.loop:
-            await self._dispatcher.closed.wait()
+        await self._dispatcher.closed.wait()
 
     async def put(
         self,
@@ -165,48 +226,42 @@ class AsyncClient:
         timeout: float | None = None,
     ) -> Record:
         """See Client.put()."""
-        items = [calls.item(key, value)]
-        call = calls.Write(native.OP_PUT, collection, items, timeout)
+        call = calls.Write(native.OP_PUT, collection, key, value, timeout)
         return await self._run(call)
 
     async def append(
         self, collection: str, value: Data, *, timeout: float | None = None
     ) -> Record:
         """See Client.append()."""
-        items = [calls.item(b"", value)]
-        call = calls.Write(native.OP_APPEND, collection, items, timeout)
+        call = calls.Write(native.OP_APPEND, collection, b"", value, timeout)
         return await self._run(call)
 
     async def delete(
         self, collection: str, key: Data, *, timeout: float | None = None
     ) -> Record:
         """See Client.delete()."""
-        items = [calls.item(key)]
-        call = calls.Write(native.OP_DEL, collection, items, timeout)
+        call = calls.Write(native.OP_DEL, collection, key, b"", timeout)
         return await self._run(call)
 
     async def get(
         self, collection: str, key: Data, *, timeout: float | None = None
     ) -> bytes | None:
         """See Client.get()."""
-        items = [calls.item(key)]
-        call = calls.ReadValue(native.OP_GET, collection, items, timeout)
+        call = calls.ReadValue(native.OP_GET, collection, key, b"", timeout)
         return await self._run(call)
 
     async def get_record(
         self, collection: str, key: Data, *, timeout: float | None = None
     ) -> Record | None:
         """See Client.get_record()."""
-        items = [calls.item(key)]
-        call = calls.Read(native.OP_GET, collection, items, timeout)
+        call = calls.Read(native.OP_GET, collection, key, b"", timeout)
         return await self._run(call)
 
     async def stat(
         self, collection: str, key: Data, *, timeout: float | None = None
     ) -> Record | None:
         """See Client.stat()."""
-        items = [calls.item(key)]
-        call = calls.Read(native.OP_STAT, collection, items, timeout)
+        call = calls.Read(native.OP_STAT, collection, key, b"", timeout)
         return await self._run(call)
 
     async def put_batch(
@@ -356,15 +411,20 @@ class AsyncClient:
                 )
             call.fail(Error(native.ECLOSED))
         try:
-            while call.submit(dispatcher.queue):
-                await dispatcher.completion(call)
+            if dispatcher.resuming and not call.done:
+                waiter = _Waiter(dispatcher, call)
+                dispatcher.burst.append(call)
+                await waiter
+            while not call.done and call.submit(dispatcher.queue):
+                await _Waiter(dispatcher, call)
         except asyncio.CancelledError as interruption:
-            await dispatcher.cancel(call)
+            dispatcher.cancel(call.tag)  # Room may be reserved for the call.
+            call.abandon()
             call.interrupt(interruption)
             raise
         except BaseException:
             # A signal handler has raised. Free the room that may be reserved.
-            dispatcher.cancel_tag(call.tag)
+            dispatcher.cancel(call.tag)
             raise
         return call.result()
 
@@ -384,6 +444,8 @@ class AsyncPages:
 
     async def aclose(self) -> None:
         """See Pages.close()."""
+        # A page that was submitted later would open the scan again.
+        self._client._dispatcher.submit_burst()
         self._pager.close()
 
     async def __aenter__(self) -> Self:

@@ -12,6 +12,7 @@ interrupted, it cancels the tag, still passes the completion to complete(), and
 then calls abandon() and interrupt().
 """
 
+import errno
 import functools
 import itertools
 import math
@@ -26,7 +27,6 @@ from ._errors import (
     BatchError,
     Error,
     InDoubtError,
-    Operation,
     attach_results,
 )
 from ._native import CData, ffi, from_c_string, library, to_c_string
@@ -45,7 +45,18 @@ Pairs: TypeAlias = (
     | Iterable[tuple[Data, Data]]
 )
 
+_OPERATION_NAMES = {code: name for name, code in OPERATION_CODES.items()}
+
 _tags = itertools.count(1)
+
+# Requests with one item, as (request, item), which no call is using.
+_spare_requests: list[tuple[CData, CData]] = []
+
+# These are looked up once, because every record needs them.
+_pointer = ffi.from_buffer
+_buffer = ffi.buffer
+_unpack_result = native.RESULT.unpack
+_RESULT_SIZE = native.RESULT.size
 
 
 def clean_up(step: Callable[[], None]) -> None:
@@ -62,25 +73,24 @@ def clean_up(step: Callable[[], None]) -> None:
             continue
 
 
-def item(key: Data, value: Data = b"") -> Item:
-    """Convert the arguments of a call with one record."""
+def _item(key: Data, value: Data = b"") -> Item:
     return to_bytes(key, "a key"), to_bytes(value, "a value")
 
 
 def pair_items(records: Pairs) -> list[Item]:
     """Convert the argument of put_batch()."""
     pairs = records.items() if isinstance(records, Mapping) else records
-    return [item(key, value) for key, value in pairs]
+    return [_item(key, value) for key, value in pairs]
 
 
 def key_items(keys: Iterable[Data]) -> list[Item]:
     """Convert the argument of a batch that has only keys."""
-    return [item(key) for key in _reject_string(keys)]
+    return [_item(key) for key in _reject_string(keys)]
 
 
 def value_items(values: Iterable[Data]) -> list[Item]:
     """Convert the argument of append_batch()."""
-    return [item(b"", value) for value in _reject_string(values)]
+    return [_item(b"", value) for value in _reject_string(values)]
 
 
 def _reject_string(batch: Iterable[Data]) -> Iterable[Data]:
@@ -100,21 +110,31 @@ def _collection_name(name: str) -> CData:
     return to_c_string(name, "a collection's name")
 
 
+def _results(completion: CData) -> list[CData]:
+    """Return a pointer to each struct kho_result of a completion."""
+    first = completion.records
+    return [first + index for index in range(completion.count)]
+
+
 def _value(result: CData) -> bytes:
     """Copy the value of a struct kho_result. An empty one may be NULL."""
     length = result.value_len
     return ffi.unpack(result.value, length) if length else b""
 
 
-def _record(result: CData, with_value: bool = False) -> Record:
-    """Copy a struct kho_result whose status is 0."""
-    version = result.version
+def _record(
+    result: CData, with_value: bool = False, key: bytes = b""
+) -> Record:
+    """Copy a struct kho_result whose status is 0. `key` saves a copy."""
+    counter, writer, key_length, length, digest = _unpack_result(
+        _buffer(result, _RESULT_SIZE)
+    )
     return Record(
-        ffi.unpack(result.key, result.key_len),
+        key or ffi.unpack(result.key, key_length),
         _value(result) if with_value else None,
-        result.value_len,
-        Version(version.counter, version.writer),
-        ffi.unpack(result.hash, native.HASH_SIZE),
+        length,
+        tuple.__new__(Version, (counter, writer)),  # faster than Version()
+        digest,
     )
 
 
@@ -123,20 +143,39 @@ def _error(source: CData) -> Error:
     return Error(source.status, from_c_string(source.detail))
 
 
+def _read_failure(result: CData) -> Error | None:
+    """Copy the failure of a read. An absent key is None."""
+    return None if result.status == native.ENOTFOUND else _error(result)
+
+
+def _write_failure(
+    result: CData, operation: int, collection: str, value: bytes
+) -> Error:
+    """Copy the failure of a write, which may be in doubt."""
+    if result.outcome != native.IN_DOUBT:
+        return _error(result)
+    return InDoubtError(
+        _OPERATION_NAMES[operation],
+        collection,
+        ffi.unpack(result.key, result.key_len),
+        value,
+        ffi.unpack(result.token, native.TOKEN_SIZE),
+        code=result.status,
+        detail=from_c_string(result.detail),
+    )
+
+
 class Call(Generic[T]):
     """One request, and its result once `done` is set."""
 
     done = False
+    tag: int
+    _collection = ""
     _result: T | Error
+    _deadline_ms = 0
     _expires: float | None = None  # set once the request waits in line
 
-    def __init__(self, operation: int, timeout: float | None) -> None:
-        self.tag = next(_tags)
-        self.request = ffi.new(native.REQUEST, (self.tag, operation))
-        if timeout is not None:
-            self._set_deadline(timeout)
-
-    def submit(self, queue: CData | None) -> bool:
+    def submit(self, queue: CData | None, flags: int = 0) -> bool:
         """Submit the request, and return whether a completion will follow.
 
         `queue` is None if the client is closed.
@@ -151,12 +190,13 @@ class Call(Generic[T]):
             if self.done:
                 library().kho_queue_cancel(queue, self.tag)
                 return False
-        status = library().kho_queue_submit(queue, self.request)
-        if status < 0:
+        status = self._send(queue, flags)
+        # After EEXIST, an interrupted attempt has submitted the request.
+        if status < 0 and status != -errno.EEXIST:
             self.fail(Error(status))
             return False
-        if status == native.QUEUE_WAITING and self.request.deadline_ms:
-            self._expires = time.monotonic() + self.request.deadline_ms / 1000
+        if status == native.QUEUE_WAITING and self._deadline_ms:
+            self._expires = time.monotonic() + self._deadline_ms / 1000
         return True
 
     def complete(self, completion: CData) -> None:
@@ -185,10 +225,13 @@ class Call(Generic[T]):
         """Return the value of a call that is done, or raise its error."""
         if isinstance(self._result, Error):
             if self._result.code == native.ENOCOLLECTION:
-                name = from_c_string(self.request.collection)
-                self._result.detail = f"collection {name!r}"
+                self._result.detail = f"collection {self._collection!r}"
             raise self._result
         return self._result
+
+    def _send(self, queue: CData, flags: int) -> int:
+        """Return the result of kho_queue_submit()."""
+        raise NotImplementedError
 
     def _decode(self, completion: CData) -> T | Error:
         raise NotImplementedError
@@ -198,14 +241,31 @@ class Call(Generic[T]):
             self.fail(Error(native.EDEADLINE))
         else:
             milliseconds = min(timeout * 1000, native.DEADLINE_MAX_MS)
-            self.request.deadline_ms = math.ceil(milliseconds)
+            self._deadline_ms = math.ceil(milliseconds)
+
+
+class _GeneralCall(Call[T]):
+    """A call that has a struct kho_request of its own."""
+
+    def __init__(self, operation: int, timeout: float | None) -> None:
+        self.tag = next(_tags)
+        self.request = ffi.new(native.REQUEST, (self.tag, operation))
+        if timeout is not None:
+            self._set_deadline(timeout)
+
+    def _send(self, queue: CData, flags: int) -> int:
+        self.request.flags |= flags
+        self.request.deadline_ms = self._deadline_ms
+        status: int = library().kho_queue_submit(queue, self.request)
+        return status
 
     def _set_collection(self, name: str) -> None:
         # A C pointer does not keep its target alive, so the call must.
         self.request.collection = self._name = _collection_name(name)
+        self._collection = name
 
 
-class Command(Call[None]):
+class Command(_GeneralCall[None]):
     """A call that only succeeds or fails."""
 
     def _decode(self, completion: CData) -> None:
@@ -236,7 +296,7 @@ class CreateCollection(Command):
             super().fail(error)
 
 
-class ListCollections(Call[list[Collection]]):
+class ListCollections(_GeneralCall[list[Collection]]):
     def _decode(self, completion: CData) -> list[Collection]:
         return [
             Collection(
@@ -248,7 +308,7 @@ class ListCollections(Call[list[Collection]]):
         ]
 
 
-class ReadCounters(Call[dict[str, int]]):
+class ReadCounters(_GeneralCall[dict[str, int]]):
     def _decode(self, completion: CData) -> dict[str, int]:
         return {
             from_c_string(counter.name): counter.value
@@ -256,8 +316,87 @@ class ReadCounters(Call[dict[str, int]]):
         }
 
 
-class _ItemCall(Call[T]):
-    """A call on records that the caller names."""
+class _SingleCall(Call[T]):
+    """A call on one record.
+
+    Building a request costs more than the rest of such a call. libkho copies a
+    request, so the call only borrows one while it submits.
+    """
+
+    _token: CData = ffi.NULL
+
+    def __init__(
+        self,
+        operation: int,
+        collection: str,
+        key: Data,
+        value: Data,
+        timeout: float | None,
+    ) -> None:
+        self.tag = next(_tags)
+        self.done = False
+        self._operation = operation
+        self._collection = collection
+        self._name = _collection_name(collection)
+        self._key = key if type(key) is bytes else to_bytes(key, "a key")
+        self._value = (
+            value if type(value) is bytes else to_bytes(value, "a value")
+        )
+        if timeout is not None:
+            self._set_deadline(timeout)
+
+    def _send(self, queue: CData, flags: int) -> int:
+        try:
+            request, item = spare = _spare_requests.pop()
+        except IndexError:
+            request, item = ffi.new(native.REQUEST), ffi.new(native.ITEM)
+            request.items, request.count = item, 1
+            spare = request, item
+        request.tag = self.tag
+        request.operation = self._operation
+        request.flags = flags
+        request.deadline_ms = self._deadline_ms
+        request.collection = self._name
+        item.key = _pointer(self._key)
+        item.key_len = len(self._key)
+        item.value = _pointer(self._value)
+        item.value_len = len(self._value)
+        item.token = self._token
+        status: int = library().kho_queue_submit(queue, request)
+        _spare_requests.append(spare)
+        return status
+
+
+class ReadValue(_SingleCall[bytes | None]):
+    def _decode(self, completion: CData) -> bytes | Error | None:
+        result = completion.records
+        return _read_failure(result) if result.status else _value(result)
+
+
+class Read(_SingleCall[Record | None]):
+    def _decode(self, completion: CData) -> Record | Error | None:
+        result = completion.records
+        if result.status:
+            return _read_failure(result)
+        return _record(result, self._operation == native.OP_GET, self._key)
+
+
+class Write(_SingleCall[Record]):
+    def interrupt(self, interruption: BaseException) -> None:
+        if self.done:
+            attach_results(interruption, [self._result])
+
+    def _decode(self, completion: CData) -> Record | Error:
+        result = completion.records
+        if result.status:
+            return _write_failure(
+                result, self._operation, self._collection, self._value
+            )
+        return _record(result, False, self._key)
+
+
+class _BatchCall(_GeneralCall[T]):
+    """A call on any number of records that the caller names."""
 
     def __init__(
         self,
@@ -266,15 +405,15 @@ class _ItemCall(Call[T]):
         items: list[Item],
         timeout: float | None,
     ) -> None:
+        super().__init__(operation, timeout)
         self._operation = operation
-        self._collection = collection
         self._items = items
-        Call.__init__(self, operation, timeout)
         self._set_collection(collection)
         # The array points into `items`, so libkho makes the only copy.
-        pointer, rows = ffi.from_buffer, []
-        for key, value in items:
-            rows.append((pointer(key), len(key), pointer(value), len(value)))
+        rows = [
+            (_pointer(key), len(key), _pointer(value), len(value))
+            for key, value in items
+        ]
         self.request.items = self._array = ffi.new(native.ITEMS, rows)
         self.request.count = len(items)
         if not items:
@@ -282,41 +421,19 @@ class _ItemCall(Call[T]):
             self._result, self.done = cast(T, []), True
 
 
-class ReadValue(_ItemCall[bytes | None]):
-    def _decode(self, completion: CData) -> bytes | Error | None:
-        result = completion.records
-        if result.status == 0:
-            return _value(result)
-        return None if result.status == native.ENOTFOUND else _error(result)
-
-
-class _ReadCall(_ItemCall[T]):
-    def _decode_record(self, result: CData) -> Record | Error | None:
-        status = result.status
-        if status == 0:
-            return _record(result, self._operation == native.OP_GET)
-        return None if status == native.ENOTFOUND else _error(result)
-
-
-class Read(_ReadCall[Record | None]):
-    def _decode(self, completion: CData) -> Record | Error | None:
-        return self._decode_record(completion.records)
-
-
-class ReadBatch(_ReadCall[list[Record | None]]):
+class ReadBatch(_BatchCall[list[Record | None]]):
     def _decode(self, completion: CData) -> list[Record | None] | Error:
-        records = completion.records[0:completion.count]
-        results = [self._decode_record(record) for record in records]
+        values = self._operation == native.OP_GET
+        results = [
+            _read_failure(result) if result.status else _record(result, values)
+            for result in _results(completion)
+        ]
         if any(isinstance(result, Error) for result in results):
             return BatchError(results)
         return cast(list[Record | None], results)
 
 
-class _WriteCall(_ItemCall[T]):
-    _NAMES: dict[int, Operation] = {
-        code: name for name, code in OPERATION_CODES.items()
-    }
-
+class WriteBatch(_BatchCall[list[Record]]):
     def interrupt(self, interruption: BaseException) -> None:
         if not self.done:
             return
@@ -330,32 +447,12 @@ class _WriteCall(_ItemCall[T]):
             results = [result] * len(self._items)
         attach_results(interruption, cast(list[Record | Error], results))
 
-    def _decode_record(self, result: CData, index: int) -> Record | Error:
-        if result.status == 0:
-            return _record(result)
-        if result.outcome != native.IN_DOUBT:
-            return _error(result)
-        return InDoubtError(
-            self._NAMES[self._operation],
-            self._collection,
-            ffi.unpack(result.key, result.key_len),
-            self._items[index][1],
-            ffi.unpack(result.token, native.TOKEN_SIZE),
-            code=result.status,
-            detail=from_c_string(result.detail),
-        )
-
-
-class Write(_WriteCall[Record]):
-    def _decode(self, completion: CData) -> Record | Error:
-        return self._decode_record(completion.records, 0)
-
-
-class WriteBatch(_WriteCall[list[Record]]):
     def _decode(self, completion: CData) -> list[Record] | Error:
         results = [
-            self._decode_record(completion.records[index], index)
-            for index in range(completion.count)
+            _write_failure(result, self._operation, self._collection, value)
+            if result.status
+            else _record(result, False, key)
+            for result, (key, value) in zip(_results(completion), self._items)
         ]
         if completion.status > 0:
             return BatchError(results)
@@ -367,14 +464,15 @@ class _Retry(Write):
 
     def __init__(self, write: InDoubtError, timeout: float) -> None:
         self._write = write
-        self._token = to_sized_bytes(write.token, "a token", native.TOKEN_SIZE)
+        token = to_sized_bytes(write.token, "a token", native.TOKEN_SIZE)
+        self._token = _pointer(token)
         super().__init__(
             OPERATION_CODES[write.operation],
             write.collection,
-            [item(write.key, write.value)],
+            write.key,
+            write.value,
             timeout,
         )
-        self._array[0].token = ffi.from_buffer(self._token)
 
     def fail(self, error: Error) -> None:
         super().fail(self._keep_in_doubt(error))
@@ -391,8 +489,9 @@ class _Retry(Write):
         return InDoubtError(
             self._write.operation,
             self._collection,
-            *self._items[0],
-            self._token,
+            self._key,
+            self._value,
+            self._write.token,
             code=native.EINDOUBT if error.retryable else error.code,
             detail=error.detail or self._write.detail,
         )
@@ -448,7 +547,7 @@ class Page(NamedTuple):
     last: bool
 
 
-class ReadPage(Call[Page]):
+class ReadPage(_GeneralCall[Page]):
     """One page of a listing if `scan` is 0, and otherwise one of that scan."""
 
     page: Page | None = None  # also set if the call was interrupted
@@ -476,7 +575,7 @@ class ReadPage(Call[Page]):
     def _decode(self, completion: CData) -> Page:
         results = [
             _error(record) if record.status else _record(record, self._values)
-            for record in completion.records[0:completion.count]
+            for record in _results(completion)
         ]
         self.page = Page(
             BatchError(results)

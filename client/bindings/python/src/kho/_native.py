@@ -6,6 +6,7 @@ Byte strings are declared as char, which cffi converts to bytes.
 
 import functools
 import os
+import struct
 from typing import Any, TypeAlias
 
 import cffi  # type: ignore[import-untyped, unused-ignore]
@@ -118,9 +119,14 @@ void kho_completions_release(struct kho_completion *, size_t);
 """)
 
 REQUEST = ffi.typeof("struct kho_request *")
+ITEM = ffi.typeof("struct kho_item *")
 ITEMS = ffi.typeof("struct kho_item[]")
 COMPLETIONS = ffi.typeof("struct kho_completion[]")
 CHARS = ffi.typeof("char[]")
+
+# The version, key_len, value_len and hash of a struct kho_result. One unpack
+# costs much less than reading these members through cffi.
+RESULT = struct.Struct("8x QI0Q {0}xN {0}xN 16s".format(ffi.sizeof("char *")))
 
 OP_PUT = 1
 OP_DEL = 2

@@ -87,8 +87,7 @@ class Client:
         timeout: float | None = None,
     ) -> Record:
         """Store a value under a key, durably on a quorum of the replicas."""
-        items = [calls.item(key, value)]
-        call = calls.Write(native.OP_PUT, collection, items, timeout)
+        call = calls.Write(native.OP_PUT, collection, key, value, timeout)
         return self._run(call)
 
     def append(
@@ -98,40 +97,35 @@ class Client:
 
         This takes one round trip, whereas a put takes two.
         """
-        items = [calls.item(b"", value)]
-        call = calls.Write(native.OP_APPEND, collection, items, timeout)
+        call = calls.Write(native.OP_APPEND, collection, b"", value, timeout)
         return self._run(call)
 
     def delete(
         self, collection: str, key: Data, *, timeout: float | None = None
     ) -> Record:
         """Delete a record. Deleting an absent key succeeds."""
-        items = [calls.item(key)]
-        call = calls.Write(native.OP_DEL, collection, items, timeout)
+        call = calls.Write(native.OP_DEL, collection, key, b"", timeout)
         return self._run(call)
 
     def get(
         self, collection: str, key: Data, *, timeout: float | None = None
     ) -> bytes | None:
         """Return the newest value of a key, or None if the key is absent."""
-        items = [calls.item(key)]
-        call = calls.ReadValue(native.OP_GET, collection, items, timeout)
+        call = calls.ReadValue(native.OP_GET, collection, key, b"", timeout)
         return self._run(call)
 
     def get_record(
         self, collection: str, key: Data, *, timeout: float | None = None
     ) -> Record | None:
         """Work like get(), but return the value together with its version."""
-        items = [calls.item(key)]
-        call = calls.Read(native.OP_GET, collection, items, timeout)
+        call = calls.Read(native.OP_GET, collection, key, b"", timeout)
         return self._run(call)
 
     def stat(
         self, collection: str, key: Data, *, timeout: float | None = None
     ) -> Record | None:
         """Work like get_record(), but do not read the value."""
-        items = [calls.item(key)]
-        call = calls.Read(native.OP_STAT, collection, items, timeout)
+        call = calls.Read(native.OP_STAT, collection, key, b"", timeout)
         return self._run(call)
 
     def put_batch(
@@ -376,9 +370,8 @@ def _execute(queue: CData | None, call: calls.Call[T]) -> None:
     """Run a call. Even if this raises, no completion stays outstanding."""
     lib = library()
     completion = ffi.new(native.COMPLETIONS, 1)
-    call.request.flags |= native.REQUEST_PRIVATE
     try:
-        while call.submit(queue):
+        while call.submit(queue, native.REQUEST_PRIVATE):
             status = -errno.ETIMEDOUT
             while status == -errno.ETIMEDOUT:
                 status = lib.kho_queue_wait(
