@@ -29,7 +29,8 @@ static void write_keys(struct story *s, const char *collection, uint32_t from, u
         uint32_t count = (uint32_t)kho_min(BATCH, to - from);
         for (uint32_t i = 0; i < count; i++) {
             keys[i] = from + i;
-            items[i] = (struct kho_item){&keys[i], sizeof keys[i], value, len, NULL};
+            items[i] = (struct kho_item){
+                .key = &keys[i], .key_len = sizeof keys[i], .value = value, .value_len = len};
         }
         assert_int_equal(submit_records(&a, s->client, letter != 0 ? CLIENT_PUT : CLIENT_DEL,
                                         collection, items, count, 30000),
