@@ -95,6 +95,20 @@
     X(ENOTPURGEABLE, -1069,                                                                        \
       "a tombstone is too recent to be purged or may still shadow an older version; a later "      \
       "repair purges it")                                                                          \
+    X(ECHANGED, -1071,                                                                             \
+      "the write's condition is false, so nothing was written; read the record again")             \
+    X(EMODE, -1072,                                                                                \
+      "conditions, expiry and the feed need a collection of mode cas; create one with 'kho "       \
+      "collection create NAME --mode cas'")                                                        \
+    X(ECURSOR, -1073,                                                                              \
+      "the feed cursor is damaged, belongs to another collection, or is so old that changes may "  \
+      "be missing; start again from the beginning")                                                \
+    X(EPROMISED, -1074, "the replica has promised a higher ballot to another writer; try again")   \
+    X(EUNDECIDABLE, -1075,                                                                         \
+      "later writes hide whether this write was applied; read the record and decide whether to "   \
+      "write again")                                                                               \
+    X(ENOEXPIRY, -1076,                                                                            \
+      "the collection does not allow expiry times; run 'kho collection set NAME --expiry on'")     \
     X(EINTERNAL, -1042, "internal error: this is a bug in kho")                                    \
     X(ETOOLARGE, -1043, "the cluster map or message would exceed the largest frame (256 KiB)")     \
     X(EREBALANCING, -1044, "the cluster is still rebalancing; run 'kho repair' to finish")         \

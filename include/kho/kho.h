@@ -76,6 +76,19 @@ struct kho_token {
     uint8_t bytes[64];
 };
 
+/* When a put or a delete is applied (R8). Any condition but KHO_ALWAYS needs a collection of mode
+ * cas. If it is false, the status is KHO_ECHANGED, the outcome is KHO_NOT_APPLIED, and the result
+ * has the record's current version, which is zero if the key is absent. */
+enum kho_condition {
+    KHO_ALWAYS = 0,
+    KHO_IF_VERSION = 1, /* the key has a record whose version equals the item's */
+    KHO_IF_ABSENT = 2,  /* the key has no record; this is true again after a delete */
+    /* For copying another collection. The record, or its deletion, keeps the item's version, and is
+     * written only if the key's latest write has a lower one. Such writes may be repeated in any
+     * order. Do not mix them with other writes to the same collection. */
+    KHO_IF_NEWER = 3
+};
+
 /* One record of a call. get, stat and del use no value. For append, set key_len to 0 to generate a
  * key, or pass a 16-byte key that an earlier append returned. */
 struct kho_item {
@@ -84,13 +97,18 @@ struct kho_item {
     const void *value;             /* for put and append */
     size_t value_len;              /* 0 to 16,777,216 bytes */
     const struct kho_token *token; /* the token of an in-doubt put, del or append, or NULL */
-    uint64_t reserved[7];          /* must be zero */
+    enum kho_condition condition;  /* for put and del */
+    /* For put and append: when the record expires, in seconds since 1970, or 0 for never. It stays
+     * readable until the repair daemon has deleted it. */
+    uint32_t expires_s;
+    struct kho_version version; /* for KHO_IF_VERSION and KHO_IF_NEWER */
+    uint64_t reserved[4];       /* must be zero */
 };
 
 /* The result for one record. */
 struct kho_result {
     /* 0, KHO_ENOTFOUND or another error code. A write that is in doubt has KHO_EINDOUBT,
-     * KHO_ECONFLICT or KHO_ESTALE. */
+     * KHO_ECONFLICT, KHO_ESTALE or KHO_EUNDECIDABLE. */
     int status;
     enum kho_outcome outcome;   /* set for writes */
     struct kho_version version; /* the version that was read or written; zero if there is none */
@@ -103,7 +121,9 @@ struct kho_result {
     /* After a failure, the nodes that caused it, as text for people. For example: "node b at
      * 10.0.0.2:7700: Connection refused". NULL if no node is to blame or memory was short. */
     const char *detail;
-    uint64_t reserved[4];
+    uint32_t expires_s; /* as in the item that wrote the record; set by all reads */
+    int deleted;        /* set by the feed: the change is a deletion, and has no value */
+    uint64_t reserved[3];
 };
 
 /* The longest deadline: one day. Nodes keep tombstones for longer than this, so a delayed write
@@ -268,6 +288,13 @@ KHO_API void kho_scan_close(struct kho *client, struct kho_scan *scan);
 
 /* --- The cluster ------------------------------------------------------------------------------ */
 
+/* How a collection orders its writes. It is chosen at creation. */
+enum kho_mode {
+    KHO_MODE_DEFAULT = 0,  /* only when creating a collection */
+    KHO_MODE_REGISTER = 1, /* the fastest writes, without conditions, expiry or a feed */
+    KHO_MODE_CAS = 2       /* every write takes a ballot (R8) */
+};
+
 struct kho_collection_info {
     const char *name;
     uint32_t id;
@@ -275,7 +302,13 @@ struct kho_collection_info {
     /* Keys that are equal up to the first occurrence of this byte value share a partition. -1 means
      * no separator. */
     int separator;
-    uint64_t reserved[5];
+    enum kho_mode mode;
+    /* These need the mode cas. */
+    uint32_t retention_s;    /* records expire this long after they were written; 0 for never */
+    uint32_t keep_deletes_s; /* how long a feed cursor stays valid; 0 for the minimum, one day */
+    int expiry;              /* 1 if items may set expires_s */
+    uint32_t reserved_32;
+    uint64_t reserved[3];
 };
 
 struct kho_cluster_info {
@@ -326,6 +359,14 @@ KHO_API size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_er
 KHO_API int kho_collection_create(struct kho *client, const char *name, int separator,
                                   unsigned replicas, uint32_t deadline_ms, kho_done_cb cb,
                                   void *arg);
+
+/* Works like kho_collection_create, with the name and all settings in `settings`, whose `id` is
+ * ignored. With the mode cas, the call ends with -EOPNOTSUPP if a node is too old for it, and with
+ * KHO_EMAP if the write quorum or the read quorum is not a majority. It returns KHO_EMODE if a
+ * setting needs the mode cas and the mode is register. */
+KHO_API int kho_collection_create_with(struct kho *client,
+                                       const struct kho_collection_info *settings,
+                                       uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
 #ifdef __cplusplus
 }

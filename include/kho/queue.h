@@ -29,6 +29,7 @@
 #ifndef KHO_QUEUE_H
 #define KHO_QUEUE_H
 
+#include <kho/feed.h>
 #include <kho/kho.h>
 
 #ifdef __cplusplus
@@ -58,7 +59,7 @@ enum kho_operation {
     /* Waits until the client has the cluster map. This is optional, but reports a wrong address
      * early. */
     KHO_OP_CONNECT = 9,
-    /* kho_collection_create: `collection`, `separator` and `replicas`. */
+    /* kho_collection_create: `collection`, `separator`, `replicas` and `mode`. */
     KHO_OP_COLLECTION_CREATE = 10,
     /* Fetches the newest map that is reachable, and lists its collections. */
     KHO_OP_COLLECTIONS = 11,
@@ -66,7 +67,13 @@ enum kho_operation {
     KHO_OP_COUNTERS = 12,
     /* Not a request: the completion carries a log event, and has the tag 0. The queue keeps the
      * latest 256 events that have not been taken. */
-    KHO_OP_EVENT = 13
+    KHO_OP_EVENT = 13,
+    /* The next page of a feed (feed.h): `scan`, `collection` and `feed_cursor`. A feed is opened
+     * and freed like a scan, and only its first request uses `feed_cursor`. The completion has
+     * `records` and `feed_cursor`, and `done` is set if the feed has caught up. */
+    KHO_OP_FEED = 14,
+    /* kho_list_group: like KHO_OP_LIST, and the key of items[0] names the group. */
+    KHO_OP_LIST_GROUP = 15
 };
 
 enum kho_request_flag {
@@ -89,9 +96,12 @@ struct kho_request {
     const struct kho_item *items;
     size_t count;
     struct kho_cursor cursor;
-    uint64_t scan;         /* any number except 0, chosen by the caller */
-    const char *separator; /* points to the separator byte; NULL for none */
-    uint64_t reserved[6];  /* must be zero */
+    uint64_t scan;                             /* any number except 0, chosen by the caller */
+    const char *separator;                     /* points to the separator byte; NULL for none */
+    const struct kho_feed_cursor *feed_cursor; /* NULL is the start */
+    int mode;                                  /* enum kho_mode */
+    uint32_t reserved_32;                      /* must be zero */
+    uint64_t reserved[4];                      /* must be zero */
 };
 
 /* The result of a request. It owns the memory that it points to until kho_completions_release, even
@@ -114,7 +124,8 @@ struct kho_completion {
     struct kho_cursor next; /* KHO_OP_LIST: the cursor of the next page */
     int done;               /* KHO_OP_LIST and KHO_OP_SCAN: this is the last page */
     void *memory;           /* private to the library */
-    uint64_t reserved[3];
+    const struct kho_feed_cursor *feed_cursor; /* KHO_OP_FEED: where to resume after this page */
+    uint64_t reserved[2];
 };
 
 /* Creates a queue and starts to connect, without waiting. The options are copied. Returns 0, the

@@ -15,6 +15,8 @@
  *                        4 if there is a watermark, because an older reader would bring deleted
  *                          records back
  *                        5 if a host name has more than 64 characters
+ *                        6 if a collection has the mode cas, because an older reader would ignore
+ *                          promises (R8)
  *     8  16 cluster      a random id, chosen at creation; never zero
  *    24   8 epoch        1 at creation, incremented by each change; below 2^32
  *    32  16 hash         XXH3-128, canonical order (big-endian, high half first), of all that
@@ -33,6 +35,7 @@
  *                        bit 1: etcd commits map changes, and no node does
  *                        bit 2: there is a watermark
  *                        bit 3: a host name has more than 64 characters
+ *                        bit 4: a collection has the mode cas
  *    72   4 feature_level  1
  *    76   4 length       of the whole map
  *    80   8 changed_ms   the wall time of this change; informational only
@@ -69,10 +72,16 @@
  *    64   4 id           the epoch of creation, so it is at least 1 and never reused. The epoch
  *                        of a first map with several collections is at least their highest id
  *    68   1 R            1 to width, or 0 for the cluster's R
- *    69   1 mode         0 for a register; 1 is reserved for compare-and-swap
+ *    69   1 mode         0 for register, 1 for cas. With cas, W and Q must both be majorities
  *    70   2 separator    the byte that ends the placement key, or 0xFFFF for none
  *    72   8 since        the epoch of creation
- *    80  24 reserved     (retention 8, quota 8, history 4, encryption 4)
+ *    80   4 retention_s  records expire this long after they were written; 0 for never. This and
+ *                        the next three fields are reserved unless the mode is cas
+ *    84   4 keep_deletes_s  tombstones are not purged before this age; 0 for the minimum (R7)
+ *    88   4 loss_epoch   the latest epoch in which an admin accepted a loss of data, or 0. Feed
+ *                        cursors from before it are refused (R9)
+ *    92   1 expiry       1 if records may have an expiry time of their own, else 0
+ *    93  11 reserved
  *   104  24 agency       the owner, NUL-padded, may be empty
  *
  * The placement table follows: for each partition `width` x { node 2 }. The nodes of a partition
@@ -100,11 +109,12 @@
 #include <proto/version.h>
 
 #define KHO_MAP_MAGIC            0x4D6F686Bu /* "khoM" */
-#define KHO_MAP_FORMAT           5u
+#define KHO_MAP_FORMAT           6u
 #define KHO_MAP_FLAG_REBALANCING 1u
 #define KHO_MAP_FLAG_ETCD        2u
 #define KHO_MAP_FLAG_WATERMARK   4u
 #define KHO_MAP_FLAG_LONG_HOSTS  8u
+#define KHO_MAP_FLAG_CAS         16u
 #define KHO_MAP_HOST_INLINE      64u /* characters of a host name that fit in a node's entry */
 #define KHO_MAP_HEADER           128u
 #define KHO_MAP_NODE             192u
@@ -137,14 +147,19 @@ struct map_node {
     uint64_t readmitted;
 };
 
+enum map_mode { MAP_MODE_REGISTER = 0, MAP_MODE_CAS = 1 };
+
 struct map_collection {
     char name[65];
     uint32_t id;
     uint8_t replicas; /* never 0 after decoding, which substitutes the cluster's R */
-    uint8_t mode;
+    uint8_t mode;     /* enum map_mode */
     uint16_t separator;
     uint64_t since;
     char agency[25];
+    /* These are 0 unless the mode is cas. */
+    uint32_t retention_s, keep_deletes_s, loss_epoch;
+    uint8_t expiry;
 };
 
 /* A validated view of an encoded map. It borrows `bytes`, which must outlive it. */
@@ -163,6 +178,7 @@ struct map {
     uint64_t change_id;
     uint64_t watermark;
     uint32_t term;
+    bool has_cas; /* some collection has the mode cas */
     const uint8_t *nodes, *collections, *table, *since;
     const uint8_t *previous; /* previous_count rows of map_row_size() bytes */
     uint32_t previous_count;
@@ -309,6 +325,11 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->separator = kho_load16(p + 70);
     ret->since = kho_load64(p + 72);
     map_get_text(ret->agency, p + 104, 24);
+    bool cas = ret->mode == MAP_MODE_CAS;
+    ret->retention_s = cas ? kho_load32(p + 80) : 0;
+    ret->keep_deletes_s = cas ? kho_load32(p + 84) : 0;
+    ret->loss_epoch = cas ? kho_load32(p + 88) : 0;
+    ret->expiry = cas ? p[92] : 0;
 }
 /* These return the index of the collection with this id or name, or -1. */
 static inline int map_collection_by_id(const struct map *m, uint32_t id)
@@ -423,19 +444,31 @@ static inline int map_check_nodes(const struct map *m)
     }
     return 0;
 }
+/* Returns true if a collection with this many replicas has majorities for both W and Q, which the
+ * mode cas requires (R8). Only the cluster's own number of replicas can have other quorums. */
+static inline bool map_allows_cas(const struct map *m, uint32_t replicas)
+{
+    return replicas != m->replicas ||
+           (2u * m->write_quorum > replicas && 2u * m->read_quorum > replicas);
+}
 static inline int map_check_collections(const struct map *m)
 {
     uint32_t id_before = 0;
+    bool has_cas = false;
     for (uint32_t i = 0; i < m->collection_count; i++) {
         struct map_collection c;
         map_collection(m, i, &c);
-        if (!key_name_valid(c.name, strlen(c.name)) || c.id <= id_before || c.mode != 0 ||
+        if (!key_name_valid(c.name, strlen(c.name)) || c.id <= id_before || c.mode > MAP_MODE_CAS ||
             c.replicas > m->width || (c.separator > 255 && c.separator != KHO_NO_SEPARATOR) ||
             map_collection_by_name(m, c.name) != (int)i)
             return KHO_EMAP;
+        if (c.mode == MAP_MODE_CAS &&
+            (!map_allows_cas(m, c.replicas) || c.expiry > 1 || c.loss_epoch > m->epoch))
+            return KHO_EMAP;
+        has_cas |= c.mode == MAP_MODE_CAS;
         id_before = c.id;
     }
-    return 0;
+    return has_cas == m->has_cas ? 0 : KHO_EMAP;
 }
 static inline int map_check_previous(const struct map *m)
 {
@@ -465,6 +498,8 @@ static inline uint16_t map_flags(uint32_t previous_count, uint64_t etcd_since, u
 }
 static inline uint16_t map_least_reader(uint16_t flags)
 {
+    if ((flags & KHO_MAP_FLAG_CAS) != 0)
+        return 6;
     if ((flags & KHO_MAP_FLAG_LONG_HOSTS) != 0)
         return 5;
     if ((flags & KHO_MAP_FLAG_WATERMARK) != 0)
@@ -507,6 +542,7 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         .change_id = kho_load64(bytes + 108),
         .watermark = kho_load64(bytes + 116),
         .term = kho_load32(bytes + 124),
+        .has_cas = (kho_load16(bytes + 70) & KHO_MAP_FLAG_CAS) != 0,
     };
     memcpy(m.cluster.bytes, bytes + 8, 16);
     bool long_hosts = (kho_load16(bytes + 70) & KHO_MAP_FLAG_LONG_HOSTS) != 0;
@@ -520,7 +556,7 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         return KHO_EMAP;
     if (m.node_count < m.width || m.node_count > KHO_MAP_NODES_MAX || m.authority >= m.node_count ||
         m.collection_count > KHO_MAP_COLLECTIONS_MAX ||
-        kho_load16(bytes + 70) !=
+        (kho_load16(bytes + 70) & ~KHO_MAP_FLAG_CAS) !=
             map_flags(m.previous_count, m.etcd_since, m.watermark, long_hosts) ||
         m.watermark > KHO_COUNTER_MAX || m.previous_count > m.partitions ||
         kho_load16(bytes + 6) != map_least_reader(kho_load16(bytes + 70)))
@@ -612,7 +648,9 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     size_t tails = map_parts_host_tails(parts);
     uint16_t flags =
         map_flags(parts->previous_count, parts->etcd_since, parts->watermark, tails > 0);
-    kho_store16(to + 4, tails > 0 ? 5 : 4);
+    for (uint32_t i = 0; i < parts->collection_count; i++)
+        flags |= parts->collections[i].mode == MAP_MODE_CAS ? KHO_MAP_FLAG_CAS : 0;
+    kho_store16(to + 4, (uint16_t)kho_max(4, map_least_reader(flags)));
     kho_store16(to + 6, map_least_reader(flags));
     memcpy(to + 8, parts->cluster.bytes, 16);
     kho_store64(to + 24, parts->epoch);
@@ -661,6 +699,12 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         kho_store16(p + 70, c->separator);
         kho_store64(p + 72, c->since);
         map_put_text(p + 104, c->agency, 24);
+        if (c->mode != MAP_MODE_CAS)
+            continue;
+        kho_store32(p + 80, c->retention_s);
+        kho_store32(p + 84, c->keep_deletes_s);
+        kho_store32(p + 88, c->loss_epoch);
+        p[92] = c->expiry;
     }
     for (size_t i = 0; i < entries; i++)
         kho_store16(p + i * 2, parts->table[i]);

@@ -3,7 +3,8 @@
  *   off len field
  *     0   4 collection   the id of the collection
  *     4   2 key_len      1 to 1,024
- *     6   1 flags        KHO_RECORD_TOMBSTONE (1); the other bits are reserved and must be 0
+ *     6   1 flags        KHO_RECORD_TOMBSTONE (1) and KHO_RECORD_LINEAGE (2); the other bits are
+ *                        reserved and must be 0
  *     7   1 codec        0 if the value is uncompressed. 1 if the writer compressed it with LZ4,
  *                        once for all replicas, in chunks (value_codec.h). All nodes and clients
  *                        accept both, and copy a record without recompressing it
@@ -12,10 +13,19 @@
  *    20   4 raw_len      the uncompressed length of the value, 0 to 16 MiB; 0 for a tombstone
  *    24   4 stored_len   the length of the stored value. With codec 0 it equals raw_len. With
  *                        codec 1 it is less, but more than raw_len / 255, which is LZ4's limit
- *    28   4 expiry       reserved, must be 0
+ *    28   4 expires_s    when the record expires, in seconds since 1970; 0 for never. It must be 0
+ *                        in a tombstone and without KHO_RECORD_LINEAGE
  *    32  16 hash         XXH3-128 of the uncompressed value (content_hash), unseeded, in canonical
  *                        order (big-endian, high half first); zero for a tombstone
- *    48     the key, then stored_len bytes of value
+ *    48     the key, then the lineage if the flag is set, then stored_len bytes of value
+ *
+ * Every record of a cas collection has a lineage, and no other record has one. The version of such
+ * a record is its ballot (R8).
+ *
+ *     0  12 origin       counter and writer of the ballot that first proposed this value. It is the
+ *                        version that applications see, and is never above the record's ballot
+ *    12  12 parent       the origin of the value that this one replaced, or that value's ballot if
+ *                        the writer did not read it; zero if the key had no record
  *
  * A version identifies one value (R6). Values are compared by content hash, because the same value
  * can be stored with different bytes.
@@ -34,12 +44,39 @@
 #define KHO_BLOCK_RAW_MAX    (16u << 10)
 #define KHO_RECORD_HEADER    48u
 #define KHO_RECORD_TOMBSTONE 1u
-#define KHO_RECORD_MAX       (KHO_RECORD_HEADER + KHO_KEY_MAX + KHO_VALUE_MAX)
+#define KHO_RECORD_LINEAGE   2u
+#define KHO_LINEAGE_SIZE     24u
+/* The most bytes that precede a record's value. */
+#define KHO_RECORD_PREFIX_MAX (KHO_RECORD_HEADER + KHO_KEY_MAX + KHO_LINEAGE_SIZE)
+#define KHO_RECORD_MAX        (KHO_RECORD_PREFIX_MAX + KHO_VALUE_MAX)
 
 enum { KHO_CODEC_NONE = 0, KHO_CODEC_LZ4 = 1 };
 
-/* A decoded record. `key` and `value` are borrowed, either from the decoded bytes or from the
- * caller that encodes the record. `value` may be NULL if only the header and key are available. */
+struct lineage {
+    struct version origin, parent;
+};
+
+static inline void lineage_encode(struct lineage lineage, uint8_t to[KHO_LINEAGE_SIZE])
+{
+    kho_store64(to, lineage.origin.counter);
+    kho_store32(to + 8, lineage.origin.writer);
+    kho_store64(to + 12, lineage.parent.counter);
+    kho_store32(to + 20, lineage.parent.writer);
+}
+static inline struct lineage lineage_decode(const uint8_t from[KHO_LINEAGE_SIZE])
+{
+    return (struct lineage){.origin = {kho_load64(from), kho_load32(from + 8)},
+                            .parent = {kho_load64(from + 12), kho_load32(from + 20)}};
+}
+/* Returns the bytes of lineage in a record with these flags. */
+static inline uint32_t lineage_size(uint32_t flags)
+{
+    return (flags & KHO_RECORD_LINEAGE) != 0 ? KHO_LINEAGE_SIZE : 0;
+}
+
+/* A decoded record. `key`, `lineage` and `value` are borrowed, either from the decoded bytes or
+ * from the caller that encodes the record. `value` may be NULL if only the header and key are
+ * available. */
 struct record {
     uint32_t collection;
     uint16_t key_len;
@@ -48,21 +85,33 @@ struct record {
     struct version version;
     uint32_t raw_len;
     uint32_t stored_len;
+    uint32_t expires_s;
     struct kho_id hash;
     const uint8_t *key;
+    const uint8_t *lineage; /* encoded; meaningful only with KHO_RECORD_LINEAGE */
     const uint8_t *value;
 };
 
+/* Returns the bytes that precede the value: the header, the key and any lineage. */
+static inline size_t record_prefix_size(const struct record *r)
+{
+    return (size_t)KHO_RECORD_HEADER + r->key_len + lineage_size(r->flags);
+}
 static inline size_t record_size(const struct record *r)
 {
-    return (size_t)KHO_RECORD_HEADER + r->key_len + r->stored_len;
+    return record_prefix_size(r) + r->stored_len;
+}
+/* Returns the version that applications see: the origin if the record has a lineage. */
+static inline struct version record_origin(const struct record *r)
+{
+    return lineage_size(r->flags) > 0 ? lineage_decode(r->lineage).origin : r->version;
 }
 static inline bool record_is_tombstone(const struct record *r)
 {
     return (r->flags & KHO_RECORD_TOMBSTONE) != 0;
 }
 
-/* Writes the header and key, without the value. Returns the bytes written: 48 + key_len. */
+/* Writes everything except the value, and returns record_prefix_size(). */
 static inline size_t record_encode_header(const struct record *r, uint8_t *to)
 {
     kho_store32(to, r->collection);
@@ -73,10 +122,12 @@ static inline size_t record_encode_header(const struct record *r, uint8_t *to)
     kho_store32(to + 16, r->version.writer);
     kho_store32(to + 20, r->raw_len);
     kho_store32(to + 24, r->stored_len);
-    kho_store32(to + 28, 0);
+    kho_store32(to + 28, r->expires_s);
     memcpy(to + 32, r->hash.bytes, 16);
     memcpy(to + KHO_RECORD_HEADER, r->key, r->key_len);
-    return (size_t)KHO_RECORD_HEADER + r->key_len;
+    if (lineage_size(r->flags) > 0)
+        memcpy(to + KHO_RECORD_HEADER + r->key_len, r->lineage, KHO_LINEAGE_SIZE);
+    return record_prefix_size(r);
 }
 /* Returns the size of an encoded record, given its first KHO_RECORD_HEADER bytes. If the value is
  * compressed, its stored length is also added to *compressed_bytes, so that a caller can total the
@@ -85,7 +136,7 @@ static inline uint64_t record_size_from_header(const uint8_t *from, uint32_t *co
 {
     uint32_t stored_len = kho_load32(from + 24);
     *compressed_bytes += from[7] != KHO_CODEC_NONE ? stored_len : 0;
-    return (uint64_t)KHO_RECORD_HEADER + kho_load16(from + 4) + stored_len;
+    return (uint64_t)KHO_RECORD_HEADER + kho_load16(from + 4) + lineage_size(from[6]) + stored_len;
 }
 /* Writes the whole record and returns its size, which is record_size(). */
 static inline size_t record_encode(const struct record *r, uint8_t *to)
@@ -96,8 +147,8 @@ static inline size_t record_encode(const struct record *r, uint8_t *to)
     return n + r->stored_len;
 }
 
-/* Returns the size of the header and key at `from`, or KHO_EMALFORMED if they are truncated or a
- * field is out of range. */
+/* Returns the size of the header, key and lineage at `from`, or KHO_EMALFORMED if they are
+ * truncated or a field is out of range. */
 static inline int record_check_header(const uint8_t *from, size_t len)
 {
     if (len < KHO_RECORD_HEADER)
@@ -105,8 +156,9 @@ static inline int record_check_header(const uint8_t *from, size_t len)
     uint32_t key_len = kho_load16(from + 4), flags = from[6], codec = from[7];
     uint64_t counter = kho_load64(from + 8);
     uint32_t raw_len = kho_load32(from + 20), stored_len = kho_load32(from + 24);
-    if (key_len < 1 || key_len > KHO_KEY_MAX || (flags & ~KHO_RECORD_TOMBSTONE) != 0 ||
-        codec > KHO_CODEC_LZ4 || kho_load32(from + 28) != 0)
+    if (key_len < 1 || key_len > KHO_KEY_MAX ||
+        flags > (KHO_RECORD_TOMBSTONE | KHO_RECORD_LINEAGE) || codec > KHO_CODEC_LZ4 ||
+        (kho_load32(from + 28) != 0 && flags != KHO_RECORD_LINEAGE))
         return KHO_EMALFORMED;
     if (counter < 1 || counter > KHO_COUNTER_MAX)
         return KHO_EMALFORMED;
@@ -121,9 +173,16 @@ static inline int record_check_header(const uint8_t *from, size_t len)
     if ((flags & KHO_RECORD_TOMBSTONE) != 0 &&
         (raw_len != 0 || (kho_load64(from + 32) | kho_load64(from + 40)) != 0))
         return KHO_EMALFORMED;
-    if (len < KHO_RECORD_HEADER + (size_t)key_len)
+    uint32_t prefix = KHO_RECORD_HEADER + key_len + lineage_size(flags);
+    if (len < prefix)
         return KHO_EMALFORMED;
-    return (int)(KHO_RECORD_HEADER + key_len);
+    if (lineage_size(flags) > 0) {
+        struct version origin = lineage_decode(from + KHO_RECORD_HEADER + key_len).origin;
+        struct version ballot = {.counter = counter, .writer = kho_load32(from + 16)};
+        if (version_compare(origin, ballot) > 0)
+            return KHO_EMALFORMED;
+    }
+    return (int)prefix;
 }
 /* Decodes a validated header directly into *ret. Filling a local struct and copying it would be
  * slower, because the copy stalls until the stores have reached the CPU cache. */
@@ -138,10 +197,12 @@ static inline void record_fill(const uint8_t *from, const uint8_t *value, struct
     ret->raw_len = kho_load32(from + 20);
     ret->stored_len = kho_load32(from + 24);
     memcpy(ret->hash.bytes, from + 32, 16);
+    ret->expires_s = kho_load32(from + 28);
     ret->key = from + KHO_RECORD_HEADER;
+    ret->lineage = ret->key + ret->key_len;
     ret->value = value;
 }
-/* Decodes the header and key, and sets `value` to NULL. Returns what record_check_header()
+/* Decodes the header, key and lineage, and sets `value` to NULL. Returns what record_check_header()
  * returns. */
 static inline int record_decode_header(const uint8_t *from, size_t len, struct record *ret)
 {

@@ -75,6 +75,25 @@
  *   response  { counter 8, writer 4, state 1, reserved 3, watermark 8, purge_generation 8 }
  *             x count, in the same order
  *
+ * PREPARE (KHO_FEATURE_CAS) asks for a promise to refuse a key's writes below a ballot (R8). It is
+ * answered like a PROBE, whether or not the promise is given. `refusal` is enum wire_refusal.
+ * `promise` is the counter of the promise that the key has afterwards. `bound` is the highest
+ * counter that the proposer expects the key to have, or KHO_COUNTER_MAX. With `release` 1, the
+ * entry asks for no promise, and ends the hold that this ballot's promise began.
+ *   request   { collection 4, partition 4, hash_low 8, hash_high 8, counter 8, writer 4, release 1,
+ *             reserved 3, bound 8 } x count
+ *   response  { the entry of a PROBE response 32, promise 8, refusal 1, reserved 7 } x count, in
+ *             the same order
+ *
+ * In a cas collection, a WRITE without KHO_FRAME_COPY has the status KHO_EPROMISED if its version
+ * is below the key's promise. A copy is not compared with the promise.
+ *
+ * FENCE (KHO_FEATURE_CAS) makes the shard refuse all ballots below `counter`, in every collection.
+ * The response comes when that survives a restart. `highest` is a counter above every promise and
+ * every fence of the shard. A request with counter 0 only asks for `highest`.
+ *   request   { counter 8 }, count 1
+ *   response  { highest 8 }, count 1
+ *
  * WRITE stores records. A status of 0 means that the record is durable. The values of one request
  * total at most KHO_FRAME_VALUES_MAX bytes uncompressed. With KHO_FRAME_COPY, the records are
  * existing versions from a write-back or repair (R6). Each then carries the purge generation that
@@ -284,17 +303,19 @@
 #define KHO_HELLO_DAMAGED 4u
 
 /* Features that older nodes lack. A client uses only those that the node announces. */
-#define KHO_FEATURE_LEASE      1u   /* the LEASE request */
-#define KHO_FEATURE_ACCEPT     2u   /* `accepted` in MARKER_CLEAR and DISCARD */
-#define KHO_FEATURE_STREAM     4u   /* STREAM, and WRITE_BLOCKS with KHO_FRAME_COPY */
-#define KHO_FEATURE_SCAN       8u   /* STREAM of one collection */
-#define KHO_FEATURE_RELAY      16u  /* MAP_PUSH of a relayed map */
-#define KHO_FEATURE_LONG_HOSTS 64u  /* reads map format 5 */
-#define KHO_FEATURE_HEALTH     128u /* a report in the STATUS request */
-#define KHO_FEATURE_FROM_DISK  512u /* LIST with KHO_LIST_FROM_DISK */
+#define KHO_FEATURE_LEASE      1u    /* the LEASE request */
+#define KHO_FEATURE_ACCEPT     2u    /* `accepted` in MARKER_CLEAR and DISCARD */
+#define KHO_FEATURE_STREAM     4u    /* STREAM, and WRITE_BLOCKS with KHO_FRAME_COPY */
+#define KHO_FEATURE_SCAN       8u    /* STREAM of one collection */
+#define KHO_FEATURE_RELAY      16u   /* MAP_PUSH of a relayed map */
+#define KHO_FEATURE_LONG_HOSTS 64u   /* reads map format 5 */
+#define KHO_FEATURE_HEALTH     128u  /* a report in the STATUS request */
+#define KHO_FEATURE_FROM_DISK  512u  /* LIST with KHO_LIST_FROM_DISK */
+#define KHO_FEATURE_CAS        1024u /* reads map format 6, and serves cas collections */
 #define KHO_FEATURES                                                                               \
     (KHO_FEATURE_LEASE | KHO_FEATURE_ACCEPT | KHO_FEATURE_STREAM | KHO_FEATURE_SCAN |              \
-     KHO_FEATURE_RELAY | KHO_FEATURE_LONG_HOSTS | KHO_FEATURE_HEALTH | KHO_FEATURE_FROM_DISK)
+     KHO_FEATURE_RELAY | KHO_FEATURE_LONG_HOSTS | KHO_FEATURE_HEALTH | KHO_FEATURE_FROM_DISK |     \
+     KHO_FEATURE_CAS)
 
 /* Frame flags. */
 #define KHO_FRAME_MORE      1u  /* more frames of this response or value follow */
@@ -335,6 +356,8 @@ enum wire_type {
     WIRE_PURGE = 18,
     WIRE_STREAM = 19,
     WIRE_NOTICE = 20,
+    WIRE_PREPARE = 21,
+    WIRE_FENCE = 22,
     WIRE_TYPE_END
 };
 
@@ -345,6 +368,18 @@ enum wire_state {
     WIRE_TOMBSTONE = 2,
     WIRE_VALUE_UNKNOWN = 3, /* the version is known and is a vote, but the value is damaged (R2) */
     WIRE_UNKNOWN = 4        /* not a vote: the partition is damaged and may have lost versions */
+};
+
+/* Why a PREPARE got no promise. */
+enum wire_refusal {
+    WIRE_PROMISED = 0,        /* not a refusal */
+    WIRE_REFUSED_BALLOT = 1,  /* the ballot is below the key's promise or the purge watermark */
+    WIRE_REFUSED_WAIT = 2,    /* a write of the key is in flight, or another ballot has the hold */
+    WIRE_REFUSED_BOUND = 3,   /* the key's version is above `bound` */
+    WIRE_REFUSED_TOO_FAR = 4, /* the ballot is too far ahead of the node's clock (R6) */
+    WIRE_REFUSED_UNABLE = 5,  /* the state is unknown (R2), the shard cannot store its promise
+                                 mark, or the entry is a release */
+    WIRE_REFUSAL_END
 };
 
 enum wire_marker_kind {
@@ -467,6 +502,9 @@ struct wire_header {
 enum {
     WIRE_PROBE_REQUEST = 24,
     WIRE_PROBE_RESPONSE = 32,
+    WIRE_PREPARE_REQUEST = 48,
+    WIRE_PREPARE_RESPONSE = 48,
+    WIRE_FENCE_BODY = 8,
     WIRE_STATUS_RESPONSE = 8,  /* for WRITE, MARKER_CLEAR, DISCARD and PURGE */
     WIRE_PURGE_GENERATION = 8, /* precedes each record with KHO_FRAME_COPY */
     WIRE_BLOCK_HEADER = 16,    /* in WRITE_BLOCKS */
@@ -504,6 +542,17 @@ struct wire_probe_response {
     uint8_t state; /* enum wire_state */
     uint64_t watermark;
     uint64_t purge_generation;
+};
+struct wire_prepare_request {
+    struct wire_probe_request key;
+    struct version ballot;
+    bool release;
+    uint64_t bound;
+};
+struct wire_prepare_response {
+    struct wire_probe_response probe;
+    uint64_t promise;
+    uint8_t refusal; /* enum wire_refusal */
 };
 struct wire_block_header {
     uint32_t raw_len;

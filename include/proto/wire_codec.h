@@ -207,6 +207,38 @@ static inline void wire_probe_response_decode(const uint8_t *from, struct wire_p
     ret->watermark = kho_load64(from + 16);
     ret->purge_generation = kho_load64(from + 24);
 }
+static inline void wire_prepare_request_encode(const struct wire_prepare_request *e, uint8_t *to)
+{
+    wire_probe_request_encode(&e->key, to);
+    kho_store64(to + 24, e->ballot.counter);
+    kho_store32(to + 32, e->ballot.writer);
+    kho_store32(to + 36, e->release);
+    kho_store64(to + 40, e->bound);
+}
+/* Returns 0, or KHO_EMALFORMED if `release` is not 0 or 1, or a reserved byte is set. */
+static inline int wire_prepare_request_decode(const uint8_t *from, struct wire_prepare_request *ret)
+{
+    if (kho_load32(from + 36) > 1)
+        return KHO_EMALFORMED;
+    wire_probe_request_decode(from, &ret->key);
+    ret->ballot = (struct version){kho_load64(from + 24), kho_load32(from + 32)};
+    ret->release = from[36] != 0;
+    ret->bound = kho_load64(from + 40);
+    return 0;
+}
+static inline void wire_prepare_response_encode(const struct wire_prepare_response *e, uint8_t *to)
+{
+    wire_probe_response_encode(&e->probe, to);
+    kho_store64(to + 32, e->promise);
+    kho_store64(to + 40, e->refusal);
+}
+static inline void wire_prepare_response_decode(const uint8_t *from,
+                                                struct wire_prepare_response *ret)
+{
+    wire_probe_response_decode(from, &ret->probe);
+    ret->promise = kho_load64(from + 32);
+    ret->refusal = from[40];
+}
 static inline void wire_block_header_encode(const struct wire_block_header *e, uint8_t *to)
 {
     kho_store32(to, e->raw_len);

@@ -170,6 +170,8 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
         return handle_map_push(conn, header, body, len);
     case WIRE_FLUSH:
         return handle_flush(conn, header, body, len);
+    case WIRE_PREPARE:
+    case WIRE_FENCE:
     case WIRE_NOTICE:
     case WIRE_TYPE_END:
         break;
