@@ -27,6 +27,8 @@ struct cluster_options {
     /* Number of collections "ballast-<i>" in the first map. They only serve to use up the nodes'
      * memory (memory.c). */
     uint32_t filler_collections;
+    /* Whether "records" and "events" have the mode cas. They then also allow expiry times. */
+    bool cas[CLUSTER_COLLECTIONS];
     uint8_t replicas, write_quorum, read_quorum;
     uint32_t alignment;
     uint32_t clients_max; /* per shard, as in shard_options */

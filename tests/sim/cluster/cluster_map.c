@@ -67,6 +67,10 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
         else
             snprintf(collections[i].name, sizeof collections[i].name, "ballast-%u",
                      i - CLUSTER_COLLECTIONS);
+        if (i < CLUSTER_COLLECTIONS && o->cas[i]) {
+            collections[i].mode = MAP_MODE_CAS;
+            collections[i].expiry = 1;
+        }
         collections[i].id = i + 1;
         collections[i].replicas = o->replicas;
         collections[i].separator = KHO_NO_SEPARATOR;

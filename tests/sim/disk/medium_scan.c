@@ -37,6 +37,8 @@ enum {
     R_STORED = 24,
     R_HASH = 32,
     R_HEADER = 48,
+    L_ORIGIN_WRITER = 8, /* in the lineage, which follows the key and starts with the origin */
+    L_SIZE = 24,
 
     CHUNK_RAW = 64 << 10,
     CHUNK_PLAIN_BIT = 31,
@@ -48,6 +50,7 @@ enum {
 
     CODEC_LZ4 = 1,
     FLAG_TOMBSTONE = 1,
+    FLAG_LINEAGE = 2,
     VALUE_BYTES_MAX = 16 << 20
 };
 
@@ -121,10 +124,12 @@ static size_t record_parse(struct medium_scan *scan, const uint8_t *from, size_t
         return 0;
     uint32_t key_len = kho_load16(from + R_KEY_LEN), raw_len = kho_load32(from + R_RAW);
     uint32_t stored_len = kho_load32(from + R_STORED);
+    bool has_lineage = (from[R_FLAGS] & FLAG_LINEAGE) != 0;
+    size_t prefix = (size_t)R_HEADER + key_len + (has_lineage ? L_SIZE : 0);
     if (key_len == 0 || raw_len > VALUE_BYTES_MAX || stored_len > raw_len ||
-        len - R_HEADER < (size_t)key_len + stored_len)
+        len < prefix + stored_len)
         return 0;
-    const uint8_t *value = from + R_HEADER + key_len;
+    const uint8_t *value = from + prefix, *lineage = from + R_HEADER + key_len;
     uint8_t *unpacked = NULL, hash[16] = {0};
     bool tombstone = (from[R_FLAGS] & FLAG_TOMBSTONE) != 0;
     bool whole = from[R_CODEC] <= CODEC_LZ4 && (from[R_CODEC] != 0 || stored_len == raw_len);
@@ -145,9 +150,13 @@ static size_t record_parse(struct medium_scan *scan, const uint8_t *from, size_t
     r->value_len = raw_len;
     r->version.counter = kho_load64(from + R_COUNTER);
     r->version.writer = kho_load32(from + R_WRITER);
+    r->has_lineage = has_lineage;
+    r->origin = has_lineage ? (struct version){.counter = kho_load64(lineage),
+                                               .writer = kho_load32(lineage + L_ORIGIN_WRITER)}
+                            : r->version;
     memcpy(r->hash.bytes, hash, 16);
     scan->copies++;
-    return (size_t)R_HEADER + key_len + stored_len;
+    return prefix + stored_len;
 }
 
 /* --- Blocks ----------------------------------------------------------------------------------- */

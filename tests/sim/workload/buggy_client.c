@@ -29,7 +29,7 @@ static void request_send_one(struct injector *injector, struct raw *raw, const s
         uint8_t body[RAW_WRITE_MAX];
         char key[sizeof tracked->bytes + 1] = {0};
         memcpy(key, tracked->bytes, tracked->len);
-        size_t len = raw_write_encode(key, "bad", huge, true, body);
+        size_t len = raw_write_encode(w->cluster, key, "bad", huge, true, body);
         raw_send(raw, WIRE_WRITE, KHO_FRAME_COPY, 1, map->epoch, map->hash, body, len);
         return;
     }
