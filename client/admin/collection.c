@@ -1,9 +1,12 @@
-/* collection.c: implements CLIENT_COLLECTION_CREATE, _DROP and _RENAME, which edit the list of
- * collections in the cluster map.
+/* collection.c: implements CLIENT_COLLECTION_CREATE, _SET, _DROP and _RENAME, which edit the list
+ * of collections in the cluster map.
  *
  * Each call waits for a map, then commits the edited map and pushes it to all nodes. It can fail in
  * the same ways as any map update (map_update.c). When a node installs a map that lacks a
  * collection, it deletes that collection's records.
+ *
+ * An older node cannot read a map that has a cas collection. The first such collection is therefore
+ * created only after every node has announced that it can.
  *
  * A collection is identified by an id that is never reused. If two admins drop the same collection,
  * both calls succeed. If a new collection is created under the same name in the meantime, it is not
@@ -19,8 +22,9 @@
 struct collection {
     struct admin_call base;
     char name[KHO_NAME_MAX + 1];
-    uint16_t separator;
-    uint8_t replicas;
+    struct map_collection settings; /* to create, or to set; it has no name and no id */
+    unsigned which;                 /* the settings to set: enum kho_collection_setting */
+    map_update_edit_fn edit;
     char new_name[KHO_NAME_MAX + 1]; /* the new name, for a rename */
     bool take_over;
     uint32_t id; /* the collection to drop or rename; 0 until it has been seen in the current map */
@@ -43,6 +47,26 @@ static void collection_stop(struct client *client, struct admin_call *base)
 
 /* --- Editing the map -------------------------------------------------------------------------- */
 
+/* Returns 0 if all nodes can read a map with the wanted collection, -EOPNOTSUPP if one cannot,
+ * KHO_EUNAVAILABLE if one is not connected, or -ENOMEM. */
+static int collection_check_nodes(struct client *client, const struct collection *wanted,
+                                  struct kho_now now)
+{
+    if (wanted->settings.mode != MAP_MODE_CAS || client->map.has_cas)
+        return 0;
+    int status = 0;
+    for (uint32_t i = 0; i < client->map.node_count; i++) {
+        const struct session *session = routing_session(client, i, 0, now);
+        if (session == NULL)
+            return -ENOMEM;
+        if (session->state != SESSION_UP)
+            status = KHO_EUNAVAILABLE; /* The loop continues, so that all connect in parallel. */
+        else if ((session->hello.features & KHO_FEATURE_CAS) == 0)
+            return -EOPNOTSUPP;
+    }
+    return status;
+}
+
 static int collection_edit_create(struct client *client, struct map_update *change,
                                   struct map_update_parts *parts)
 {
@@ -52,29 +76,35 @@ static int collection_edit_create(struct client *client, struct map_update *chan
         const struct map_collection *existing = &parts->collections[index];
         /* The collection exists, but this call may have created it, if the response to its earlier
          * proposal of a map was lost. That is assumed if the collection dates from the proposed
-         * epoch and has our separator. Only a map newer than the proposal needs this check: if the
-         * proposal itself were the current map, the update would have succeeded without calling
-         * this function again. */
+         * epoch and has our separator and mode. Only a map newer than the proposal needs this
+         * check: if the proposal itself were the current map, the update would have succeeded
+         * without calling this function again. */
         bool created_by_us = change->in_doubt && client->map.epoch > change->proposed_epoch &&
                              existing->since == change->proposed_epoch &&
-                             existing->separator == wanted->separator;
+                             existing->separator == wanted->settings.separator &&
+                             existing->mode == wanted->settings.mode;
         return created_by_us ? -EALREADY : KHO_ECOLLECTIONEXISTS;
     }
     uint16_t count = parts->parts.collection_count;
-    uint8_t replicas = wanted->replicas != 0 ? wanted->replicas : parts->parts.replicas;
+    uint8_t replicas =
+        wanted->settings.replicas != 0 ? wanted->settings.replicas : parts->parts.replicas;
     if (replicas > parts->parts.width)
         return -EINVAL;
+    if (wanted->settings.mode == MAP_MODE_CAS && !map_allows_cas(&client->map, replicas))
+        return KHO_EMAP;
+    int status = collection_check_nodes(client, wanted, change->now);
+    if (status != 0)
+        return status;
     if (count == KHO_MAP_COLLECTIONS_MAX)
         return KHO_ETOOLARGE;
     struct map_collection *collection = &parts->collections[count];
-    memset(collection, 0, sizeof *collection);
+    *collection = wanted->settings;
     memcpy(collection->name, wanted->name, sizeof wanted->name);
     /* The new epoch serves as the id. Epochs only grow, so no dropped collection had this id. */
     collection->id = (uint32_t)parts->parts.epoch;
     if (count > 0)
         collection->id = kho_max(collection->id, parts->collections[count - 1].id + 1);
     collection->replicas = replicas;
-    collection->separator = wanted->separator;
     collection->since = parts->parts.epoch;
     parts->parts.collection_count++;
     return 0;
@@ -115,6 +145,28 @@ static int collection_edit_rename(struct client *client, struct map_update *chan
     }
     memcpy(parts->collections[index].name, wanted->new_name, sizeof wanted->new_name);
     return 0;
+}
+
+static int collection_edit_set(struct client *client, struct map_update *change,
+                               struct map_update_parts *parts)
+{
+    struct collection *wanted = change->owner;
+    int index = collection_index(client, wanted);
+    if (index < 0)
+        return KHO_ENOCOLLECTION;
+    struct map_collection *collection = &parts->collections[index], before = *collection;
+    if (collection->mode != MAP_MODE_CAS)
+        return KHO_EMODE;
+    if ((wanted->which & KHO_SET_RETENTION) != 0)
+        collection->retention_s = wanted->settings.retention_s;
+    if ((wanted->which & KHO_SET_KEEP_DELETES) != 0)
+        collection->keep_deletes_s = wanted->settings.keep_deletes_s;
+    if ((wanted->which & KHO_SET_EXPIRY) != 0)
+        collection->expiry = wanted->settings.expiry;
+    bool changed = collection->retention_s != before.retention_s ||
+                   collection->keep_deletes_s != before.keep_deletes_s ||
+                   collection->expiry != before.expiry;
+    return changed ? 0 : -EALREADY;
 }
 
 static int collection_edit_drop(struct client *client, struct map_update *change,
@@ -160,16 +212,14 @@ static void collection_start(struct client *client, struct admin_call *base, str
         admin_call_retry(client, base, now.mono_ns + COLLECTION_POLL_NS);
         return;
     }
-    enum client_verb verb = collection->base.call.done.verb;
-    map_update_edit_fn edit = verb == CLIENT_COLLECTION_DROP     ? collection_edit_drop
-                              : verb == CLIENT_COLLECTION_RENAME ? collection_edit_rename
-                                                                 : collection_edit_create;
-    collection->change.discards_records = verb == CLIENT_COLLECTION_DROP;
-    admin_call_prepare_change(&collection->base, &collection->change, edit,
-                              collection_update_ended);
+    collection->change.discards_records = base->call.done.verb == CLIENT_COLLECTION_DROP;
+    admin_call_prepare_change(base, &collection->change, collection->edit, collection_update_ended);
     int rc = map_update_start(client, &collection->change, now);
-    if (rc != 0)
-        admin_call_end(client, &collection->base, rc, now);
+    base->deadline_status = rc == KHO_EUNAVAILABLE ? rc : 0;
+    if (rc == KHO_EUNAVAILABLE)
+        admin_call_retry(client, base, now.mono_ns + COLLECTION_POLL_NS);
+    else if (rc != 0)
+        admin_call_end(client, base, rc, now);
 }
 
 static const struct admin_kind collection_kind = {
@@ -178,12 +228,14 @@ static const struct admin_kind collection_kind = {
 };
 
 /* Allocates a call for the named collection. Returns NULL if memory runs out. */
-static struct collection *collection_new(struct client *client, const char *name)
+static struct collection *collection_new(struct client *client, const char *name,
+                                         map_update_edit_fn edit)
 {
     struct collection *collection = client_allocate_zeroed(client, sizeof *collection);
     if (collection == NULL)
         return NULL;
     memcpy(collection->name, name, strlen(name));
+    collection->edit = edit;
     return collection;
 }
 
@@ -202,20 +254,72 @@ static bool name_valid(const char *name)
     return name != NULL && key_name_valid(name, strlen(name));
 }
 
+int client_collection_check(const struct kho_collection_info *settings)
+{
+    if (!name_valid(settings->name))
+        return KHO_ECOLLECTIONNAME;
+    if (settings->separator < -1 || settings->separator > 255 ||
+        settings->replicas > KHO_MAP_REPLICAS_MAX || (unsigned)settings->mode > KHO_MODE_CAS ||
+        (unsigned)settings->expiry > 1 || settings->reserved_32 != 0 ||
+        !reserved_is_zero(settings->reserved, KHO_COUNT_OF(settings->reserved)))
+        return -EINVAL;
+    return 0;
+}
+
+/* Converts settings that have been checked. This is where the default mode is chosen. */
+static struct map_collection settings_convert(const struct kho_collection_info *settings)
+{
+    return (struct map_collection){
+        .replicas = (uint8_t)settings->replicas,
+        .mode = settings->mode == KHO_MODE_CAS ? MAP_MODE_CAS : MAP_MODE_REGISTER,
+        .separator = settings->separator >= 0 ? (uint16_t)settings->separator : KHO_NO_SEPARATOR,
+        .retention_s = settings->retention_s,
+        .keep_deletes_s = settings->keep_deletes_s,
+        .expiry = (uint8_t)settings->expiry};
+}
+
+int client_collection_create_with(struct client *client, const struct kho_collection_info *settings,
+                                  uint32_t deadline_ms, void *context, struct kho_now now,
+                                  kho_call_id *ret_call)
+{
+    int status = client_collection_check(settings);
+    if (status != 0)
+        return status;
+    struct map_collection wanted = settings_convert(settings);
+    if (wanted.mode != MAP_MODE_CAS &&
+        (wanted.retention_s != 0 || wanted.keep_deletes_s != 0 || wanted.expiry != 0))
+        return KHO_EMODE;
+    struct collection *collection = collection_new(client, settings->name, collection_edit_create);
+    if (collection != NULL)
+        collection->settings = wanted;
+    return collection_begin(client, collection, CLIENT_COLLECTION_CREATE, deadline_ms, context, now,
+                            ret_call);
+}
+
 int client_collection_create(struct client *client, const char *name, int separator,
                              unsigned replicas, uint32_t deadline_ms, void *context,
                              struct kho_now now, kho_call_id *ret_call)
 {
-    if (!name_valid(name))
-        return KHO_ECOLLECTIONNAME;
-    if (separator < -1 || separator > 255 || replicas > KHO_MAP_REPLICAS_MAX)
+    struct kho_collection_info settings = {
+        .name = name, .separator = separator, .replicas = replicas};
+    return client_collection_create_with(client, &settings, deadline_ms, context, now, ret_call);
+}
+
+int client_collection_set(struct client *client, const struct kho_collection_info *settings,
+                          unsigned which, uint32_t deadline_ms, void *context, struct kho_now now,
+                          kho_call_id *ret_call)
+{
+    int status = client_collection_check(settings);
+    if (status != 0)
+        return status;
+    if (which > (KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY))
         return -EINVAL;
-    struct collection *collection = collection_new(client, name);
+    struct collection *collection = collection_new(client, settings->name, collection_edit_set);
     if (collection != NULL) {
-        collection->separator = separator >= 0 ? (uint16_t)separator : KHO_NO_SEPARATOR;
-        collection->replicas = (uint8_t)replicas;
+        collection->settings = settings_convert(settings);
+        collection->which = which;
     }
-    return collection_begin(client, collection, CLIENT_COLLECTION_CREATE, deadline_ms, context, now,
+    return collection_begin(client, collection, CLIENT_COLLECTION_SET, deadline_ms, context, now,
                             ret_call);
 }
 
@@ -224,8 +328,8 @@ int client_collection_drop(struct client *client, const char *name, uint32_t dea
 {
     if (!name_valid(name))
         return KHO_ECOLLECTIONNAME;
-    return collection_begin(client, collection_new(client, name), CLIENT_COLLECTION_DROP,
-                            deadline_ms, context, now, ret_call);
+    return collection_begin(client, collection_new(client, name, collection_edit_drop),
+                            CLIENT_COLLECTION_DROP, deadline_ms, context, now, ret_call);
 }
 
 int client_collection_rename(struct client *client, const char *name, const char *to, int take_over,
@@ -234,7 +338,7 @@ int client_collection_rename(struct client *client, const char *name, const char
 {
     if (!name_valid(name) || !name_valid(to))
         return KHO_ECOLLECTIONNAME;
-    struct collection *collection = collection_new(client, name);
+    struct collection *collection = collection_new(client, name, collection_edit_rename);
     if (collection != NULL) {
         memcpy(collection->new_name, to, strlen(to));
         collection->take_over = take_over != 0;

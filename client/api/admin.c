@@ -130,6 +130,17 @@ int kho_collection_rename(struct kho *client, const char *name, const char *to, 
     return submission_end(client, &s, NULL);
 }
 
+int kho_collection_set(struct kho *client, const struct kho_collection_info *settings,
+                       unsigned which, uint32_t deadline_ms, kho_done_cb cb, void *arg)
+{
+    struct submission s =
+        submission_begin(client, settings != NULL, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_collection_set(client->core, settings, which, deadline_ms, s.callback,
+                                        os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
 int kho_map_push(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {
     struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});

@@ -512,11 +512,19 @@ size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors, si
 int kho_collection_create(struct kho *client, const char *name, int separator, unsigned replicas,
                           uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {
-    bool valid = name != NULL && separator >= -1 && separator <= 255;
+    struct kho_collection_info settings = {
+        .name = name, .separator = separator, .replicas = replicas};
+    return kho_collection_create_with(client, &settings, deadline_ms, cb, arg);
+}
+
+int kho_collection_create_with(struct kho *client, const struct kho_collection_info *settings,
+                               uint32_t deadline_ms, kho_done_cb cb, void *arg)
+{
+    bool valid = settings != NULL && settings->name != NULL;
     struct submission s =
         submission_begin(client, valid, (struct callback){.done = cb, .arg = arg});
     if (s.error == 0)
-        s.error = client_collection_create(client->core, name, separator, replicas, deadline_ms,
-                                           s.callback, os_now(), &s.call);
+        s.error = client_collection_create_with(client->core, settings, deadline_ms, s.callback,
+                                                os_now(), &s.call);
     return submission_end(client, &s, NULL);
 }

@@ -10,6 +10,7 @@
 #include <kho/blocking.h>
 #include <proto/key.h>
 
+#include "client/admin/collection.h"
 #include "client/api/queue_internal.h"
 #include "client/io/os.h"
 
@@ -229,14 +230,29 @@ int kho_blocking_flush(struct kho_blocking *client, uint32_t deadline_ms)
 int kho_blocking_collection_create(struct kho_blocking *client, const char *name, int separator,
                                    unsigned replicas, uint32_t deadline_ms)
 {
-    const char byte = (char)separator;
+    struct kho_collection_info settings = {
+        .name = name, .separator = separator, .replicas = replicas};
+    return kho_blocking_collection_create_with(client, &settings, deadline_ms);
+}
+
+int kho_blocking_collection_create_with(struct kho_blocking *client,
+                                        const struct kho_collection_info *settings,
+                                        uint32_t deadline_ms)
+{
+    int error =
+        settings != NULL && settings->name != NULL ? client_collection_check(settings) : -EINVAL;
+    if (error != 0)
+        return call_reject(error, NULL);
+    const char byte = (char)settings->separator;
     struct kho_request request = {.operation = KHO_OP_COLLECTION_CREATE,
-                                  .collection = name,
-                                  .separator = separator >= 0 ? &byte : NULL,
-                                  .replicas = replicas,
+                                  .collection = settings->name,
+                                  .separator = settings->separator >= 0 ? &byte : NULL,
+                                  .replicas = settings->replicas,
+                                  .mode = (int)settings->mode,
+                                  .expiry = settings->expiry,
+                                  .retention_s = settings->retention_s,
+                                  .keep_deletes_s = settings->keep_deletes_s,
                                   .deadline_ms = deadline_ms};
-    if (separator < -1 || separator > UINT8_MAX)
-        return call_reject(-EINVAL, NULL);
     return call(client, request, false, NULL);
 }
 

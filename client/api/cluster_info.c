@@ -30,7 +30,11 @@ int cluster_info_update(struct cluster_info_cache *cluster, const struct map *ma
             .name = names[i],
             .id = c.id,
             .replicas = c.replicas,
-            .separator = c.separator == KHO_NO_SEPARATOR ? -1 : (int)c.separator};
+            .separator = c.separator == KHO_NO_SEPARATOR ? -1 : (int)c.separator,
+            .mode = c.mode == MAP_MODE_CAS ? KHO_MODE_CAS : KHO_MODE_REGISTER,
+            .retention_s = c.retention_s,
+            .keep_deletes_s = c.keep_deletes_s,
+            .expiry = c.expiry};
     }
     struct map_node authority;
     map_node(map, map->authority, &authority);

@@ -204,10 +204,16 @@ static int job_submit_to_core(struct job *job, struct kho *client, uint32_t dead
     } else if (request->operation == KHO_OP_COLLECTIONS) {
         s.error = client_map_refresh(client->core, deadline_ms, s.callback, now, &s.call);
     } else {
-        int separator = request->separator != NULL ? (uint8_t)*request->separator : -1;
-        s.error =
-            client_collection_create(client->core, request->collection, separator,
-                                     request->replicas, deadline_ms, s.callback, now, &s.call);
+        struct kho_collection_info settings = {
+            .name = request->collection,
+            .replicas = request->replicas,
+            .separator = request->separator != NULL ? (uint8_t)*request->separator : -1,
+            .mode = (enum kho_mode)request->mode,
+            .retention_s = request->retention_s,
+            .keep_deletes_s = request->keep_deletes_s,
+            .expiry = request->expiry};
+        s.error = client_collection_create_with(client->core, &settings, deadline_ms, s.callback,
+                                                now, &s.call);
     }
     return submission_end(client, &s, &job->call);
 }

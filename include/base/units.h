@@ -95,12 +95,13 @@ static inline bool units_parse_size(const char *text, uint64_t *ret_bytes)
     return true;
 }
 
-/* Parses "500ms", "1.5s", "5m", "2h", "14d", or a sum such as "1 h 02 min". A unit is required. */
+/* Parses "500ms", "1.5s", "5m", "2h", "14d", "5y", or a sum such as "1 h 02 min". A unit is
+ * required. A year has 365.25 days. */
 static inline bool units_parse_duration(const char *text, uint64_t *ret_ms)
 {
-    static const struct unit units[] = {{"ms", 1},      {"s", 1000},    {"m", 60000},
-                                        {"min", 60000}, {"h", 3600000}, {"d", 86400000},
-                                        {NULL, 0}};
+    static const struct unit units[] = {{"ms", 1},          {"s", 1000},    {"m", 60000},
+                                        {"min", 60000},     {"h", 3600000}, {"d", 86400000},
+                                        {"y", 31557600000}, {NULL, 0}};
     uint64_t ms = 0, term;
     for (;; text += *text == ' ') {
         if (!units_read_term(&text, units, strncmp, &term) || __builtin_add_overflow(ms, term, &ms))

@@ -477,6 +477,26 @@ KHO_API int kho_collection_drop(struct kho *client, const char *name, uint32_t d
 KHO_API int kho_collection_rename(struct kho *client, const char *name, const char *to,
                                   int take_over, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
+enum kho_collection_setting {
+    KHO_SET_RETENTION = 1,    /* retention_s */
+    KHO_SET_KEEP_DELETES = 2, /* keep_deletes_s */
+    KHO_SET_EXPIRY = 4        /* expiry */
+};
+
+/* Changes settings of the collection settings->name. `which` combines the enum
+ * kho_collection_setting of the members to take from `settings`; the others keep their values. The
+ * call ends when a majority of the nodes has the new map, and may be repeated.
+ *
+ * It can fail like kho_collection_rename, and ends with KHO_EMODE if the mode is not cas. */
+KHO_API int kho_collection_set(struct kho *client, const struct kho_collection_info *settings,
+                               unsigned which, uint32_t deadline_ms, kho_done_cb cb, void *arg);
+
+/* Stores the latest time that the clocks of a majority of the nodes have reached, in milliseconds
+ * since 1970. Expiry uses it, because neither the caller's clock nor a minority of wrong clocks can
+ * move it forward. It does no I/O, and uses the responses of the last minute; kho_status gets one
+ * from every node. Returns 0, KHO_EUNAVAILABLE if too few nodes have responded, or KHO_ECLOSED. */
+KHO_API int kho_cluster_time(struct kho *client, uint64_t *ret_ms);
+
 /* --- Membership changes ----------------------------------------------------------------------- */
 
 /* Readmits a node whose data directory was reinitialised. The call records the node's new

@@ -65,6 +65,12 @@ KHO_API int kho_blocking_list(struct kho_blocking *client, const char *collectio
                               const struct kho_cursor *from, size_t limit, unsigned flags,
                               uint32_t deadline_ms, struct kho_completion *ret);
 
+/* Works like kho_list_group, and returns like kho_blocking_list. */
+KHO_API int kho_blocking_list_group(struct kho_blocking *client, const char *collection,
+                                    const void *key, size_t key_len, const struct kho_cursor *from,
+                                    size_t limit, unsigned flags, uint32_t deadline_ms,
+                                    struct kho_completion *ret);
+
 struct kho_blocking_scan;
 
 /* Works like kho_scan_open. Close the scan with kho_blocking_scan_close before its client. */
@@ -77,10 +83,14 @@ KHO_API int kho_blocking_scan_next(struct kho_blocking_scan *scan, uint32_t dead
 /* Frees a scan, complete or not. NULL is allowed. */
 KHO_API void kho_blocking_scan_close(struct kho_blocking_scan *scan);
 
-/* These work like kho_flush and kho_collection_create, and return the status of the operation. */
+/* These work like kho_flush, kho_collection_create and kho_collection_create_with, and return the
+ * status of the operation. */
 KHO_API int kho_blocking_flush(struct kho_blocking *client, uint32_t deadline_ms);
 KHO_API int kho_blocking_collection_create(struct kho_blocking *client, const char *name,
                                            int separator, unsigned replicas, uint32_t deadline_ms);
+KHO_API int kho_blocking_collection_create_with(struct kho_blocking *client,
+                                                const struct kho_collection_info *settings,
+                                                uint32_t deadline_ms);
 /* Lists the collections in ret->collections, as KHO_OP_COLLECTIONS does. */
 KHO_API int kho_blocking_collections(struct kho_blocking *client, uint32_t deadline_ms,
                                      struct kho_completion *ret);

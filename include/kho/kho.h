@@ -253,6 +253,21 @@ KHO_API int kho_list(struct kho *client, const char *collection, const struct kh
                      size_t limit, unsigned flags, uint32_t deadline_ms, kho_list_cb cb, void *arg,
                      kho_call_id *ret_call);
 
+/* Works like kho_list, but returns only the group of `key` (1 to 1,024 bytes, copied). That is the
+ * records whose keys equal `key` up to the collection's separator. With the separator '/', the key
+ * "42" or "42/name" selects "42", "42/name" and "42/address", but not "421/name". Without a
+ * separator, every key is a group by itself. Pass the same key for every page.
+ *
+ * A collection of mode cas reads little more than the group. Keep its groups below about 10,000
+ * records, because larger ones need more index memory. A register collection reads the group's
+ * whole partition. A damaged record that may belong to the group is returned as by kho_list.
+ *
+ * The call can also return KHO_EKEYSIZE. */
+KHO_API int kho_list_group(struct kho *client, const char *collection, const void *key,
+                           size_t key_len, const struct kho_cursor *from, size_t limit,
+                           unsigned flags, uint32_t deadline_ms, kho_list_cb cb, void *arg,
+                           kho_call_id *ret_call);
+
 /* --- Scanning --------------------------------------------------------------------------------- */
 
 /* Creates a scan, which returns all records of a collection with their values, in any order. It
@@ -361,9 +376,11 @@ KHO_API int kho_collection_create(struct kho *client, const char *name, int sepa
                                   void *arg);
 
 /* Works like kho_collection_create, with the name and all settings in `settings`, whose `id` is
- * ignored. With the mode cas, the call ends with -EOPNOTSUPP if a node is too old for it, and with
- * KHO_EMAP if the write quorum or the read quorum is not a majority. It returns KHO_EMODE if a
- * setting needs the mode cas and the mode is register. */
+ * ignored. It returns KHO_EMODE if a setting needs the mode cas and the mode is register.
+ *
+ * With the mode cas, the call ends with KHO_EMAP if the write quorum or the read quorum is not a
+ * majority. The cluster's first such collection needs a response from every node. The call ends
+ * with -EOPNOTSUPP if one is too old for the mode, and with KHO_EUNAVAILABLE if one is down. */
 KHO_API int kho_collection_create_with(struct kho *client,
                                        const struct kho_collection_info *settings,
                                        uint32_t deadline_ms, kho_done_cb cb, void *arg);

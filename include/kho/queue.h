@@ -59,7 +59,8 @@ enum kho_operation {
     /* Waits until the client has the cluster map. This is optional, but reports a wrong address
      * early. */
     KHO_OP_CONNECT = 9,
-    /* kho_collection_create: `collection`, `separator`, `replicas` and `mode`. */
+    /* kho_collection_create_with: `collection`, `separator`, `replicas`, `mode`, `expiry`,
+     * `retention_s` and `keep_deletes_s`. */
     KHO_OP_COLLECTION_CREATE = 10,
     /* Fetches the newest map that is reachable, and lists its collections. */
     KHO_OP_COLLECTIONS = 11,
@@ -100,8 +101,10 @@ struct kho_request {
     const char *separator;                     /* points to the separator byte; NULL for none */
     const struct kho_feed_cursor *feed_cursor; /* NULL is the start */
     int mode;                                  /* enum kho_mode */
-    uint32_t reserved_32;                      /* must be zero */
-    uint64_t reserved[4];                      /* must be zero */
+    int expiry; /* this and the next two are as in struct kho_collection_info */
+    uint32_t retention_s;
+    uint32_t keep_deletes_s;
+    uint64_t reserved[3]; /* must be zero */
 };
 
 /* The result of a request. It owns the memory that it points to until kho_completions_release, even

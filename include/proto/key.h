@@ -9,7 +9,11 @@
  *
  * The fingerprint identifies a key within the index of one (collection, partition). It has 72 bits:
  * the high 64 bits of the key hash, and the top 8 of the low 64. None of these bits affects the
- * partition, because P <= 2^16. Listings are in fingerprint order. */
+ * partition, because P <= 2^16. Listings are in fingerprint order.
+ *
+ * The keys with one placement key are a group. In a cas collection, the first 16 bits of a key's
+ * hash are replaced by those of its placement key's hash. A group is then one short range of
+ * fingerprints, which can be listed without the rest of the partition. */
 #ifndef KHO_PROTO_KEY_H
 #define KHO_PROTO_KEY_H
 
@@ -55,6 +59,43 @@ static inline uint32_t key_partition(uint32_t collection, const void *key, size_
             hash = key_hash(collection, key, (size_t)(end - (const char *)key), seed);
     }
     return (uint32_t)(hash.low & (partitions - 1));
+}
+
+/* The bits of a hash's or fingerprint's `high` that the keys of a group share, if `grouped`. */
+#define KHO_GROUP_MASK (UINT64_C(0xFFFF) << 48)
+
+/* What determines the hashes and partitions of a collection's keys; see map_key_scheme(). */
+struct key_scheme {
+    uint64_t seed;
+    uint32_t collection;
+    uint32_t partitions;
+    uint16_t separator; /* a byte value, or KHO_NO_SEPARATOR */
+    bool grouped;       /* the keys of a group have adjacent fingerprints */
+};
+
+/* Returns the length of the key's placement key. */
+static inline size_t key_placement_len(uint16_t separator, const void *key, size_t key_len)
+{
+    if (separator == KHO_NO_SEPARATOR)
+        return key_len;
+    const char *end = (const char *)memchr(key, separator, key_len);
+    return end != NULL ? (size_t)(end - (const char *)key) : key_len;
+}
+
+/* Returns the partition of a key, and stores the hash under which nodes know the key. Use this for
+ * a key of any collection; key_hash() alone is right only if the scheme is not grouped. */
+static inline uint32_t key_locate(const struct key_scheme *scheme, const void *key, size_t key_len,
+                                  struct key_hash *ret_hash)
+{
+    struct key_hash hash = key_hash(scheme->collection, key, key_len, scheme->seed), group = hash;
+    size_t placement_len = key_placement_len(scheme->separator, key, key_len);
+    if (placement_len < key_len) {
+        group = key_hash(scheme->collection, key, placement_len, scheme->seed);
+        if (scheme->grouped)
+            hash.high = (group.high & KHO_GROUP_MASK) | (hash.high & ~KHO_GROUP_MASK);
+    }
+    *ret_hash = hash;
+    return (uint32_t)(group.low & (scheme->partitions - 1));
 }
 
 static inline struct key_fingerprint key_fingerprint(struct key_hash hash)

@@ -359,6 +359,23 @@ static inline int map_collection_by_name(const struct map *m, const char *name)
     }
     return -1;
 }
+/* Returns the key scheme of the collection with this id. If the map lacks it, the scheme is that of
+ * a collection without a separator. */
+static inline struct key_scheme map_key_scheme(const struct map *m, uint32_t id)
+{
+    struct key_scheme scheme = {.seed = m->seed,
+                                .collection = id,
+                                .partitions = m->partitions,
+                                .separator = KHO_NO_SEPARATOR,
+                                .grouped = false};
+    int index = map_collection_by_id(m, id);
+    if (index >= 0) {
+        const uint8_t *p = m->collections + (size_t)index * KHO_MAP_COLLECTION;
+        scheme.separator = kho_load16(p + 70);
+        scheme.grouped = p[69] == MAP_MODE_CAS && scheme.separator != KHO_NO_SEPARATOR;
+    }
+    return scheme;
+}
 /* Returns true if the node is among the first `replicas` nodes of the partition. */
 static inline bool map_is_replica(const struct map *m, uint32_t partition, uint32_t replicas,
                                   uint32_t node)

@@ -11,7 +11,8 @@
  *   that a cluster can leave loopback one node at a time. A host name that resolves to loopback on
  *   this machine is allowed together with both kinds of address, because other machines may resolve
  *   it differently.
- * - A host name of more than 64 characters needs map format 5 on every node that responds. */
+ * - A host name of more than 64 characters needs map format 5 on every node that responds.
+ * - If the map has a cas collection, the node at the address must support that mode. */
 #include "client/admin/membership/membership_address.h"
 
 #include <base/address.h>
@@ -68,6 +69,8 @@ int member_address_check(struct client *client, const struct member *member, str
     const struct map *map = &client->map;
     struct map_node node;
     bool was_loopback = false;
+    if (map->has_cas && (member->hello.features & KHO_FEATURE_CAS) == 0)
+        return -EOPNOTSUPP;
     int self = map_node_by_incarnation(map, &member->hello.incarnation);
     if (self >= 0) {
         map_node(map, (uint32_t)self, &node);

@@ -143,6 +143,8 @@ static int admin_edit_readmit(struct client *client, struct map_update *change,
         return -EALREADY;
     if (other >= 0)
         return -EEXIST; /* another node, or a copy of its data directory, responds there */
+    if (client->map.has_cas && (admin->hello.features & KHO_FEATURE_CAS) == 0)
+        return -EOPNOTSUPP;
     /* A directory that has belonged to the cluster and contains commits is an outdated one. Its
      * records may have been deleted since, and their tombstones purged, so readmitting it could
      * bring deleted records back. */

@@ -1,8 +1,8 @@
-/* collection.c: the commands `collection create`, `rename`, `drop` and `ls`.
+/* collection.c: the commands `collection create`, `set`, `rename`, `drop` and `ls`.
  *
- * The replica count and the separator of a collection determine where its records are stored, so
- * they cannot be changed. Instead, the admin copies the records to a new collection, which then
- * takes over the name with `rename --take-over`. */
+ * The replica count, the separator and the mode of a collection determine how its records are
+ * stored, so they cannot be changed. Instead, the admin copies the records to a new collection,
+ * which then takes over the name with `rename --take-over`. */
 #include <errno.h>
 #include <stdlib.h>
 #include <string.h>
@@ -28,25 +28,93 @@ static bool majority_responded(struct kho *client)
     return 2 * failed < topology_node_count(client);
 }
 
-static int create_run(const struct args *args)
+/* --- Create and set --------------------------------------------------------------------------- */
+
+static const char *const mode_names[] = {[KHO_MODE_REGISTER] = "register", [KHO_MODE_CAS] = "cas"};
+
+/* Each of the parsers returns false after printing an error. This one reads the options that can be
+ * changed later, and stores in *ret_which those that are given. */
+static bool parse_settings(const struct args *args, struct kho_collection_info *settings,
+                           unsigned *ret_which)
 {
+    const char *retention = args_text(args, "retention"), *expiry = args_text(args, "expiry");
+    if (expiry != NULL && strcmp(expiry, "on") != 0 && strcmp(expiry, "off") != 0) {
+        report_message("--expiry takes 'on' or 'off', not '%s'", expiry);
+        return false;
+    }
+    settings->expiry = expiry != NULL && strcmp(expiry, "on") == 0;
+    *ret_which = (retention != NULL ? KHO_SET_RETENTION : 0) |
+                 (expiry != NULL ? KHO_SET_EXPIRY : 0) |
+                 (args_flag(args, "keep-deletes") ? KHO_SET_KEEP_DELETES : 0);
+    bool keeps_records = retention != NULL && strcmp(retention, "off") == 0;
+    return (keeps_records || args_period(args, "retention", 1, &settings->retention_s)) &&
+           args_period(args, "keep-deletes", DAY_S, &settings->keep_deletes_s);
+}
+
+/* Reads the options that are fixed at creation. */
+static bool parse_layout(const struct args *args, struct kho_collection_info *settings)
+{
+    const char *separator = args_text(args, "separator"), *mode = args_text(args, "mode");
     uint64_t replicas = 0;
-    const char *separator = args_text(args, "separator");
-    const char *name = args->words[0];
-    int code;
-    if (refuse_reserved_collection(name) || !args_number(args, "replicas", 1, 7, &replicas))
-        return EXIT_USAGE;
+    if (!args_number(args, "replicas", 1, 7, &replicas))
+        return false;
     if (separator != NULL && strlen(separator) != 1) {
         report_message("--separator takes one byte, not '%s'", separator);
-        return EXIT_USAGE;
+        return false;
     }
+    for (enum kho_mode m = KHO_MODE_REGISTER; mode != NULL && m <= KHO_MODE_CAS; m++)
+        if (strcmp(mode, mode_names[m]) == 0)
+            settings->mode = m;
+    if (mode != NULL && settings->mode == KHO_MODE_DEFAULT) {
+        report_message("--mode takes 'cas' or 'register', not '%s'", mode);
+        return false;
+    }
+    settings->replicas = (unsigned)replicas;
+    settings->separator = separator != NULL ? (unsigned char)*separator : -1;
+    return true;
+}
+
+static void report_create_error(int rc, const struct kho_collection_info *settings)
+{
+    const char *name = settings->name;
+    if (rc == -EINVAL && settings->replicas > 0)
+        report_error(
+            rc, "%s: --replicas %u exceeds the cluster's replica count, which 'kho status' shows",
+            name, settings->replicas);
+    else if (rc == -EOPNOTSUPP)
+        report_error(rc,
+                     "%s: a node runs a release that lacks the mode cas; upgrade all nodes, or add "
+                     "--mode register",
+                     name);
+    else if (rc == KHO_EMAP && settings->mode != KHO_MODE_REGISTER)
+        report_error(rc,
+                     "%s: the mode cas needs a write quorum and a read quorum that are both "
+                     "majorities; 'kho status' shows the cluster's quorums",
+                     name);
+    else if (rc == KHO_EMODE)
+        report_error(rc, "%s: --retention, --expiry and --keep-deletes need --mode cas", name);
+    else if (rc == KHO_EUNAVAILABLE && settings->mode == KHO_MODE_CAS)
+        report_error(
+            rc, "%s: too few nodes responded; the cluster's first cas collection needs all of them",
+            name);
+    else
+        report_error(rc, "%s: %s", name, kho_strerror(rc));
+}
+
+static int create_run(const struct args *args)
+{
+    struct kho_collection_info settings = {.name = args->words[0]};
+    unsigned which;
+    int code;
+    if (refuse_reserved_collection(settings.name) || !parse_layout(args, &settings) ||
+        !parse_settings(args, &settings, &which))
+        return EXIT_USAGE;
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
     struct waited_status waited = {.done = false};
-    int rc = kho_collection_create(
-        connection->client, name, separator != NULL ? (unsigned char)*separator : -1,
-        (unsigned)replicas, connection->deadline_ms, waited_status_cb, &waited);
+    int rc = kho_collection_create_with(connection->client, &settings, connection->deadline_ms,
+                                        waited_status_cb, &waited);
     if (rc == 0) {
         connection_wait(connection, &waited.done);
         rc = waited.status;
@@ -57,15 +125,41 @@ static int create_run(const struct args *args)
     else if (rc == KHO_ECOLLECTIONEXISTS)
         rc = connection_final_status(connection, rc);
     connection_close(connection);
-    if (rc == -EINVAL && replicas > 0)
-        report_error(
-            rc, "%s: --replicas %llu exceeds the cluster's replica count, which 'kho status' shows",
-            name, (unsigned long long)replicas);
-    else if (rc != 0)
-        report_error(rc, "%s: %s", name, kho_strerror(rc));
+    if (rc != 0)
+        report_create_error(rc, &settings);
     else if (args_flag(args, "json"))
-        print_json_result(json_pack("{s:s}", "collection", name), false);
+        print_json_result(json_pack("{s:s}", "collection", settings.name), false);
     return exit_code_for_status(rc);
+}
+
+static int set_run(const struct args *args)
+{
+    struct kho_collection_info settings = {.name = args->words[0]};
+    unsigned which;
+    int code;
+    if (refuse_reserved_collection(settings.name) || !parse_settings(args, &settings, &which))
+        return EXIT_USAGE;
+    if (which == 0) {
+        report_message("nothing to set; give --retention, --expiry or --keep-deletes");
+        return EXIT_USAGE;
+    }
+    struct connection *connection = connection_open_admin(args, &code);
+    if (connection == NULL)
+        return code;
+    struct waited_status waited = {.done = false};
+    int rc = kho_collection_set(connection->client, &settings, which, connection->deadline_ms,
+                                waited_status_cb, &waited);
+    if (rc == 0) {
+        connection_wait(connection, &waited.done);
+        rc = waited.status;
+    }
+    rc = connection_final_status(connection, rc);
+    connection_close(connection);
+    if (rc != 0)
+        return report_error(rc, "%s: %s", settings.name, cli_strerror(rc));
+    if (args_flag(args, "json"))
+        print_json_result(json_pack("{s:s}", "collection", settings.name), false);
+    return EXIT_OK;
 }
 
 /* --- Rename ----------------------------------------------------------------------------------- */
@@ -260,6 +354,11 @@ static int drop_run(const struct args *args)
 
 /* --- List ------------------------------------------------------------------------------------- */
 
+static uint32_t keep_deletes_s(const struct kho_collection_info *info)
+{
+    return info->keep_deletes_s > DAY_S ? info->keep_deletes_s : DAY_S;
+}
+
 static json_t *collection_json(const struct kho_collection_info *info)
 {
     char separator[2] = {(char)info->separator, '\0'};
@@ -269,12 +368,30 @@ static json_t *collection_json(const struct kho_collection_info *info)
     json_object_set_new(json, "replicas", json_integer(info->replicas));
     json_object_set_new(json, "separator",
                         info->separator < 0 ? json_null() : text_json(separator, 1));
+    json_object_set_new(json, "mode", json_string(mode_names[info->mode]));
+    json_object_set_new(json, "retention_s",
+                        info->retention_s == 0 ? json_null() : json_integer(info->retention_s));
+    json_object_set_new(json, "expiry", json_boolean(info->expiry));
+    json_object_set_new(json, "keep_deletes_s", json_integer(keep_deletes_s(info)));
     return json;
+}
+
+/* Adds the settings that only a cas collection has. */
+static void table_add_settings(struct table *table, const struct kho_collection_info *info)
+{
+    struct small_text text;
+    bool cas = info->mode == KHO_MODE_CAS;
+    table_add(table, !cas                     ? "-"
+                     : info->retention_s == 0 ? "off"
+                                              : period_text(info->retention_s, &text));
+    table_add(table, !cas ? "-" : info->expiry ? "on" : "off");
+    table_add(table, !cas ? "-" : period_text(keep_deletes_s(info), &text));
 }
 
 static void print_collections(const struct kho_cluster_info *info, bool json)
 {
-    static const char *const titles[] = {"COLLECTION", ">ID", ">REPLICAS", "SEPARATOR"};
+    static const char *const titles[] = {"COLLECTION", ">ID",       ">REPLICAS", "SEPARATOR",
+                                         "MODE",       "RETENTION", "EXPIRY",    "KEEP-DELETES"};
     json_t *list = json ? exit_if_null(json_array()) : NULL;
     struct table table;
     table_init(&table, titles, sizeof titles / sizeof titles[0]);
@@ -292,6 +409,8 @@ static void print_collections(const struct kho_cluster_info *info, bool json)
         table_addf(&table, "%u", one->id);
         table_addf(&table, "%u", one->replicas);
         table_add(&table, one->separator < 0 ? "-" : key_escape(&byte, 1, &separator));
+        table_add(&table, mode_names[one->mode]);
+        table_add_settings(&table, one);
     }
     if (json)
         print_json_result(json_pack("{s:o}", "collections", list), true);
@@ -320,6 +439,15 @@ static const struct option_spec create_options[] = {
     {"replicas", "R", "Nodes that hold each record (default: the cluster's replica count)."},
     {"separator", "BYTE",
      "Keys with the same prefix before this character, such as '/', share a partition."},
+    {"mode", "MODE",
+     "'register' (the default) has the fastest writes. 'cas' adds conditional writes, the change "
+     "feed and expiry, and is needed for the next three options."},
+    {"retention", "TIME",
+     "Delete records this long after they were written, such as 90d or 5y, or 'off'."},
+    {"expiry", "on|off", "Whether a record may have its own expiry time ('kho put --expires')."},
+    {"keep-deletes", "TIME",
+     "How long deletions are remembered, and so how long a feed cursor stays valid (default and "
+     "minimum: 1d)."},
     {"if-missing", NULL, "Succeed if the collection already exists."},
     {NULL, NULL, NULL},
 };
@@ -331,11 +459,37 @@ const struct command command_collection_create = {
     .details = "A name has 1 to 64 of the characters a-z, 0-9, '.', '_' and '-'. Names that "
                "start with 'kho.' are reserved for kho itself.",
     .examples = "kho collection create notes\n"
+                "kho collection create permits --mode cas --retention 5y\n"
                 "kho collection create orders --separator / --if-missing",
     .options = create_options,
     .words_min = 1,
     .words_max = 1,
     .run = create_run,
+};
+
+static const struct option_spec set_options[] = {
+    {"retention", "TIME",
+     "Delete records this long after they were written, such as 90d or 5y, or 'off'."},
+    {"expiry", "on|off", "Whether a record may have its own expiry time ('kho put --expires')."},
+    {"keep-deletes", "TIME",
+     "How long deletions are remembered, and so how long a feed cursor stays valid (default and "
+     "minimum: 1d)."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_collection_set = {
+    .words = "collection set",
+    .arguments = "NAME",
+    .summary = "Change the settings of a cas collection.",
+    .details = "Settings that are not given keep their values; 'kho collection ls' shows them. A "
+               "retention also applies to the records that already exist. The repair daemon "
+               "deletes expired records once per hour. A year has 365.25 days.",
+    .examples = "kho collection set permits --retention 5y\n"
+                "kho collection set sessions --expiry on --keep-deletes 7d",
+    .options = set_options,
+    .words_min = 1,
+    .words_max = 1,
+    .run = set_run,
 };
 
 static const struct option_spec rename_options[] = {
@@ -352,7 +506,8 @@ const struct command command_collection_rename = {
     .details =
         "The rename is atomic: a service that reads NEW switches in one step to the records of "
         "OLD. Writes in flight are rejected or end in doubt, and can be retried.\n\n"
-        "The replica count and the separator of a collection cannot be changed. Instead, create "
+        "The replica count, the separator and the mode of a collection cannot be changed. Instead, "
+        "create "
         "another collection, stop the writers, copy the records with 'kho export --format records' "
         "and 'kho import', and rename the copy with --take-over.",
     .examples = "kho collection rename drafts notes\n"

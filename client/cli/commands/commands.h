@@ -13,6 +13,7 @@ extern const struct command command_ls;
 extern const struct command command_import;
 extern const struct command command_export;
 extern const struct command command_collection_create;
+extern const struct command command_collection_set;
 extern const struct command command_collection_drop;
 extern const struct command command_collection_ls;
 extern const struct command command_collection_rename;

@@ -144,11 +144,11 @@ static int report_change_status(const struct kho_node_change *wanted, int rc)
             wanted->address);
         return EXIT_OTHER;
     case -EOPNOTSUPP:
-        report_error(
-            rc,
-            "%s: a host name of more than 64 characters needs a newer kho-node on every node; "
-            "upgrade them, or use a shorter name",
-            wanted->address);
+        report_error(rc,
+                     "%s: a kho-node is too old for the map; upgrade the nodes. A collection of "
+                     "mode cas needs a newer one at this address, and a host name of more than 64 "
+                     "characters needs a newer one on every node",
+                     wanted->address);
         return EXIT_OTHER;
     case KHO_EUNAVAILABLE:
         if (wanted->verb == KHO_NODE_SET_AUTHORITY) {

@@ -44,6 +44,11 @@ static int readmit_run(const struct args *args)
             "deleted since; stop it, create a new directory with 'kho-node init', start it "
             "there, and readmit it again",
             name);
+    else if (rc == -EOPNOTSUPP)
+        report_error(
+            rc,
+            "node %s runs a release that lacks the mode cas, which a collection has; upgrade it",
+            name);
     else if (rc == KHO_EUNAVAILABLE)
         report_error(
             rc,

@@ -242,3 +242,20 @@ bool args_long_duration(const struct args *args, const char *name, uint64_t *ret
     *ret_ms = ms;
     return true;
 }
+
+bool args_period(const struct args *args, const char *name, uint32_t minimum_s, uint32_t *ret_s)
+{
+    const char *text = args_text(args, name);
+    struct small_text minimum;
+    uint64_t ms;
+    if (text == NULL)
+        return true;
+    if (!units_parse_duration(text, &ms) || ms % 1000 != 0 || ms / 1000 < minimum_s ||
+        ms / 1000 > UINT64_C(100) * YEAR_S) {
+        report_message("--%s takes a duration such as 30d or 5y, from %s to 100y, not '%s'", name,
+                       period_text(minimum_s, &minimum), text);
+        return false;
+    }
+    *ret_s = (uint32_t)(ms / 1000);
+    return true;
+}

@@ -69,5 +69,7 @@ bool args_size(const struct args *args, const char *name, uint64_t *ret_size);
 bool args_duration(const struct args *args, const char *name, uint32_t *ret_ms);
 /* Like args_duration(), but up to 30 days. */
 bool args_long_duration(const struct args *args, const char *name, uint64_t *ret_ms);
+/* Like args_duration(), but in whole seconds, from `minimum_s` to 100 years. */
+bool args_period(const struct args *args, const char *name, uint32_t minimum_s, uint32_t *ret_s);
 
 #endif
