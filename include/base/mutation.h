@@ -77,6 +77,14 @@
     X(repair_raises_version, "a repair copies a record under a new version")                       \
     X(repair_takes_first, "a repair copies the first version reported instead of the highest")     \
     X(repair_skips_deletes, "a repair does not copy tombstones")                                   \
+    X(feed_fences, "the feed sets no fence")                                                       \
+    X(feed_waits, "a shard lists its changes although an earlier write is in flight")              \
+    X(feed_unbounded, "a shard does not list the versions above the fence")                        \
+    X(feed_settles, "the feed delivers the highest listed version although it is not chosen")      \
+    X(feed_at_least, "the feed accepts a read below the highest listed version")                   \
+    X(feed_both_placements, "the feed needs a quorum only in the old placement")                   \
+    X(feed_expires, "the feed serves a cursor below the purge watermark")                          \
+    X(feed_damaged_votes, "a partition with a damage marker lists its remaining changes")          \
     X(copy_unbounded, "a node accepts a copy with any counter")                                    \
     X(limit_without_step, "a node refuses the successor of a version at the counter limit")        \
     X(far_write_not_copied,                                                                        \

@@ -83,6 +83,21 @@ KHO_API int kho_blocking_scan_next(struct kho_blocking_scan *scan, uint32_t dead
 /* Frees a scan, complete or not. NULL is allowed. */
 KHO_API void kho_blocking_scan_close(struct kho_blocking_scan *scan);
 
+struct kho_blocking_feed;
+
+/* Works like kho_feed_open (feed.h). Close the feed with kho_blocking_feed_close before its
+ * client. */
+KHO_API int kho_blocking_feed_open(struct kho_blocking *client, const char *collection,
+                                   const struct kho_feed_cursor *from,
+                                   struct kho_blocking_feed **ret_feed);
+/* Fetches the next page, which may be empty, and sets ret->records and ret->feed_cursor. ret->done
+ * is set if the feed has caught up. Returns 0 or an error of kho_feed_next. After a failed page,
+ * call it again to continue: no change is skipped. */
+KHO_API int kho_blocking_feed_next(struct kho_blocking_feed *feed, uint32_t deadline_ms,
+                                   struct kho_completion *ret);
+/* Frees a feed. NULL is allowed. */
+KHO_API void kho_blocking_feed_close(struct kho_blocking_feed *feed);
+
 /* These work like kho_flush, kho_collection_create and kho_collection_create_with, and return the
  * status of the operation. */
 KHO_API int kho_blocking_flush(struct kho_blocking *client, uint32_t deadline_ms);

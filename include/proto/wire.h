@@ -150,6 +150,22 @@
  * evicts each listed record's block if it was cached before the listing began. A listing begins
  * with a request for partition 0 and fingerprint 0.
  *
+ * CHANGES (KHO_FEATURE_CAS) is one shard's part in a round of the feed (R9). The shard first raises
+ * the fence of the cas collection, so that it refuses all ballots whose counter is at or below
+ * `fence`. It lowers a `fence` that is later than its own clock minus KHO_FEED_LAG_MS, and responds
+ * with the one that it used. It waits until the fence survives a restart and the writes that it
+ * accepted earlier are durable. It then lists, like LIST, the entries whose counter is above
+ * `after`, including tombstones and entries above the fence. Every page does all of this.
+ *   request   { the request of LIST with mode 0 32, after 8, fence 8 }, count 1
+ *   response  each frame has { the header of a LIST response 16, fence 8 }, then { the entry of a
+ *             LIST response 32 } x count
+ *
+ * The range may include partitions of other shards and nodes, which are skipped, so one request
+ * covers all that the shard holds. Only the header of the last frame is meaningful. No records are
+ * sent, and record_len is an upper bound on the length of the record's header and value. A
+ * partition with a damage marker has one entry with the state WIRE_UNKNOWN instead of its own. The
+ * status is KHO_EMODE if the collection's mode is not cas.
+ *
  * DIGEST returns the digest of each non-empty table, that is, of each (collection, partition).
  * Collection KHO_ALL selects all collections. The field `count` includes tombstones. `marker` is
  * the id of the partition's damage marker, or 0. A partition that has a marker but no records is
@@ -286,6 +302,7 @@
 #define KHO_TOMBSTONES_ENTRIES_MAX 16u
 #define KHO_LIST_RECORD_MAX        (64u << 10)
 #define KHO_ALL                    0xFFFFFFFFu
+#define KHO_FEED_LAG_MS            200u /* how far a fence stays behind the clock (R9) */
 #define WIRE_LEASE_MS_MAX          60000u
 /* The highest valid durable sequence; no real log reaches it. */
 #define WIRE_DURABLE_MAX   (UINT64_C(1) << 56)
@@ -358,6 +375,7 @@ enum wire_type {
     WIRE_NOTICE = 20,
     WIRE_PREPARE = 21,
     WIRE_FENCE = 22,
+    WIRE_CHANGES = 23,
     WIRE_TYPE_END
 };
 
@@ -513,6 +531,8 @@ enum {
     WIRE_LIST_REQUEST = 32,
     WIRE_LIST_HEADER = 16,
     WIRE_LIST_ENTRY = 32,
+    WIRE_CHANGES_REQUEST = 48,
+    WIRE_CHANGES_HEADER = 24,
     WIRE_DIGEST_REQUEST = 16,
     WIRE_DIGEST_ENTRY = 64,
     WIRE_MARKER_ENTRY = 40,
@@ -617,6 +637,15 @@ struct wire_list_entry {
     struct key_fingerprint fingerprint;
     uint8_t state;
     uint32_t record_len;
+};
+struct wire_changes_request {
+    struct wire_list_request range;
+    uint64_t after;
+    uint64_t fence;
+};
+struct wire_changes_header {
+    struct wire_list_header list;
+    uint64_t fence;
 };
 struct wire_digest_entry {
     uint32_t collection;

@@ -371,6 +371,31 @@ static inline void wire_list_entry_decode(const uint8_t *from, struct wire_list_
     ret->state = from[25];
     ret->record_len = kho_load32(from + 28);
 }
+static inline void wire_changes_request_encode(const struct wire_changes_request *e, uint8_t *to)
+{
+    wire_list_request_encode(&e->range, to);
+    kho_store64(to + 32, e->after);
+    kho_store64(to + 40, e->fence);
+}
+/* Returns false if the mode or a reserved bit is set. */
+static inline bool wire_changes_request_decode(const uint8_t *from,
+                                               struct wire_changes_request *ret)
+{
+    wire_list_request_decode(from, &ret->range);
+    ret->after = kho_load64(from + 32);
+    ret->fence = kho_load64(from + 40);
+    return from[13] == 0 && kho_load16(from + 14) == 0 && kho_load32(from + 28) == 0;
+}
+static inline void wire_changes_header_encode(const struct wire_changes_header *e, uint8_t *to)
+{
+    wire_list_header_encode(&e->list, to);
+    kho_store64(to + 16, e->fence);
+}
+static inline void wire_changes_header_decode(const uint8_t *from, struct wire_changes_header *ret)
+{
+    wire_list_header_decode(from, &ret->list);
+    ret->fence = kho_load64(from + 16);
+}
 static inline void wire_digest_entry_encode(const struct wire_digest_entry *e, uint8_t *to)
 {
     kho_store32(to, e->collection);

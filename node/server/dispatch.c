@@ -172,6 +172,7 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
         return handle_flush(conn, header, body, len);
     case WIRE_PREPARE:
     case WIRE_FENCE:
+    case WIRE_CHANGES:
     case WIRE_NOTICE:
     case WIRE_TYPE_END:
         break;
