@@ -30,7 +30,7 @@ static const struct {
     {&command_import, NULL},
     {&command_export, NULL},
     {&command_collection_create, "Collections"},
-    {&command_collection_set, "Collections"},
+    {&command_collection_set, NULL},
     {&command_collection_ls, NULL},
     {&command_collection_rename, NULL},
     {&command_collection_drop, NULL},

@@ -283,7 +283,7 @@ static bool kv_call_resolve(const struct client *client, struct kv_call *call)
     struct map_collection collection;
     map_collection(&client->map, (uint32_t)index, &collection);
     call->collection = collection.id;
-    call->separator = collection.separator;
+    call->key_scheme = map_key_scheme(&client->map, collection.id);
     call->replicas = collection.replicas;
     call->write_quorum =
         KHO_MUTATION(write_quorum_one) ? 1 : quorum_write(&client->map, collection.replicas);
@@ -296,10 +296,7 @@ static bool kv_call_resolve(const struct client *client, struct kv_call *call)
 static void kv_call_locate(const struct client *client, const struct kv_call *call,
                            struct key_op *key_op)
 {
-    key_op->hash = key_hash(call->collection, key_op->key, key_op->key_len, client->map.seed);
-    key_op->partition =
-        key_partition(call->collection, key_op->key, key_op->key_len, client->map.seed,
-                      call->separator, client->map.partitions, key_op->hash);
+    key_op->partition = key_locate(&call->key_scheme, key_op->key, key_op->key_len, &key_op->hash);
     map_prefetch(&client->map, key_op->partition);
     if (kv_call_is_write(call))
         key_queue_prefetch(client, key_op);

@@ -144,7 +144,7 @@ struct kv_call {
     bool settled;          /* nothing is left to write, and flushes have been notified */
     bool in_retained_list; /* in client->retained */
     uint32_t collection;
-    uint16_t separator;
+    struct key_scheme key_scheme;
     uint8_t replicas, write_quorum, read_quorum;
     uint64_t bytes; /* total size of keys and values */
     char collection_name[KHO_NAME_MAX + 1];

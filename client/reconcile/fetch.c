@@ -42,16 +42,12 @@ int fetch_check(const struct client *client, uint32_t id, uint32_t partition,
         return KHO_EDAMAGED;
     if (!client_has_map(client))
         return KHO_EEPOCHOLD;
-    int index = map_collection_by_id(&client->map, id);
-    if (index < 0)
+    if (map_collection_by_id(&client->map, id) < 0)
         return KHO_ENOCOLLECTION;
-    struct map_collection collection;
-    map_collection(&client->map, (uint32_t)index, &collection);
-    uint64_t seed = client->map.seed;
-    struct key_hash hash = key_hash(record->collection, record->key, record->key_len, seed);
-    if (key_fingerprint_compare(key_fingerprint(hash), fingerprint) != 0 ||
-        key_partition(record->collection, record->key, record->key_len, seed, collection.separator,
-                      client->map.partitions, hash) != partition)
+    struct key_scheme scheme = map_key_scheme(&client->map, id);
+    struct key_hash hash;
+    if (key_locate(&scheme, record->key, record->key_len, &hash) != partition ||
+        key_fingerprint_compare(key_fingerprint(hash), fingerprint) != 0)
         return KHO_EDAMAGED;
     if (record->value != NULL && !value_matches(record, client->chunk_scratch))
         return KHO_EDAMAGED;

@@ -19,12 +19,14 @@ size_t pending_set_bytes(uint32_t records)
     return slots_for(records) * sizeof(struct pending_set_slot);
 }
 
-int pending_set_init(struct client *client, struct pending_set *pending_set, uint32_t records)
+int pending_set_init(struct client *client, struct pending_set *pending_set, uint32_t records,
+                     bool grouped)
 {
     struct pending_set_slot *slots = client_allocate_zeroed(client, pending_set_bytes(records));
     if (slots == NULL)
         return -ENOMEM;
-    *pending_set = (struct pending_set){.slots = slots, .slot_count = slots_for(records)};
+    *pending_set = (struct pending_set){
+        .slots = slots, .slot_count = slots_for(records), .hash_shift = grouped ? 16 : 32};
     return 0;
 }
 
@@ -37,7 +39,8 @@ void pending_set_fini(struct client *client, struct pending_set *pending_set)
 static uint32_t slot_first(const struct pending_set *pending_set,
                            struct key_fingerprint fingerprint)
 {
-    return (uint32_t)((fingerprint.high >> 32) * pending_set->slot_count >> 32);
+    uint64_t hash = (uint32_t)(fingerprint.high >> pending_set->hash_shift);
+    return (uint32_t)(hash * pending_set->slot_count >> 32);
 }
 
 /* Returns the slot that holds the fingerprint, or else the free slot for it. Returns NULL if the

@@ -21,6 +21,7 @@ struct pending_set_slot {
 struct pending_set {
     struct pending_set_slot *slots;
     uint32_t slot_count;
+    uint32_t hash_shift; /* the lowest of the 32 fingerprint bits that select a slot */
     /* Number of records added, and how many of them have not been returned. */
     uint32_t added, pending;
 };
@@ -30,8 +31,10 @@ struct pending_set {
 /* Returns the memory needed for this many records, at 30 bytes each. `records` must not exceed
  * PENDING_SET_RECORDS_MAX. */
 size_t pending_set_bytes(uint32_t records);
-/* Allocates a set for this many records. Returns 0 or -ENOMEM. */
-int pending_set_init(struct client *client, struct pending_set *pending_set, uint32_t records);
+/* Allocates a set for this many records. With `grouped`, the hash skips the bits that the keys of
+ * a group share (key.h), or else they would all compete for one slot. Returns 0 or -ENOMEM. */
+int pending_set_init(struct client *client, struct pending_set *pending_set, uint32_t records,
+                     bool grouped);
 void pending_set_fini(struct client *client, struct pending_set *pending_set);
 
 /* Adds a pending record. If the fingerprint is already present, it keeps its version. Returns false

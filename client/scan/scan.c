@@ -64,7 +64,7 @@ static bool scan_should_skip(struct client *client, struct list_part *part,
     /* Each set is allocated on first use, because allocating all at once would stall the caller's
      * event loop. */
     if (pending_set->slots == NULL && partition->records > 0 &&
-        pending_set_init(client, pending_set, partition->records) != 0)
+        pending_set_init(client, pending_set, partition->records, scan->keys.grouped) != 0)
         partition->records = 0;
     return pending_set_add(pending_set, entry->position.fingerprint, entry->version);
 }
@@ -138,7 +138,7 @@ static void scan_follow_name(const struct client *client, struct kho_scan *scan)
     if (scan->part.collection_fixed && collection.id != scan->part.collection)
         return;
     scan->part.collection = collection.id;
-    scan->separator = collection.separator;
+    scan->keys = map_key_scheme(&client->map, collection.id);
     scan->replicas = collection.replicas;
 }
 

@@ -42,7 +42,7 @@ struct kho_scan {
     struct call *call;     /* the page in flight, or NULL */
     kho_call_id last_call; /* the most recently requested page */
     struct list_part part;
-    uint16_t separator;
+    struct key_scheme keys;
     uint8_t replicas;
     uint32_t partition_count; /* 0 until the collection has been looked up */
     struct scan_partition *partitions;

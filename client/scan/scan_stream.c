@@ -173,14 +173,11 @@ struct streamed {
     struct key_fingerprint fingerprint;
 };
 
-static void streamed_find_pending_set(const struct client *client, struct kho_scan *scan,
-                                      struct streamed *streamed)
+static void streamed_find_pending_set(struct kho_scan *scan, struct streamed *streamed)
 {
     const struct record *r = &streamed->record;
-    uint64_t seed = client->map.seed;
-    struct key_hash hash = key_hash(r->collection, r->key, r->key_len, seed);
-    uint32_t partition = key_partition(r->collection, r->key, r->key_len, seed, scan->separator,
-                                       scan->partition_count, hash);
+    struct key_hash hash;
+    uint32_t partition = key_locate(&scan->keys, r->key, r->key_len, &hash);
     streamed->pending_set = &scan->partitions[partition].pending_set;
     streamed->fingerprint = key_fingerprint(hash);
     kho_prefetch_write(streamed->pending_set);
@@ -212,9 +209,8 @@ static void streamed_return_if_pending(struct kho_scan *scan, const struct strea
  * The records are processed in batches of STREAM_PREFETCH_BATCH, so that their lookups in the
  * pending sets can be prefetched together. A malformed record ends the block, and its whole batch
  * is dropped. The dropped records stay pending, and the REMAINDER phase returns them. */
-static void block_collect_pending(const struct client *client, struct kho_scan *scan,
-                                  const struct wire_block_header *header, const uint8_t *raw,
-                                  struct scan_records *records)
+static void block_collect_pending(struct kho_scan *scan, const struct wire_block_header *header,
+                                  const uint8_t *raw, struct scan_records *records)
 {
     struct streamed group[STREAM_PREFETCH_BATCH];
     uint32_t at = 0;
@@ -225,7 +221,7 @@ static void block_collect_pending(const struct client *client, struct kho_scan *
             if (used < 0)
                 return;
             at += (uint32_t)used;
-            streamed_find_pending_set(client, scan, &group[i]);
+            streamed_find_pending_set(scan, &group[i]);
         }
         /* Prefetch in a separate loop: the shorter the loop, the more cache misses overlap. */
         for (uint32_t i = 0; i < count; i++)
@@ -250,7 +246,7 @@ static int frame_collect_pending(struct client *client, struct kho_scan *scan,
         KHO_ASSERT(used > 0);
         if (LZ4_decompress_safe((const char *)frame->blocks + at + WIRE_BLOCK_HEADER, (char *)raw,
                                 (int)header.stored_len, (int)header.raw_len) == (int)header.raw_len)
-            block_collect_pending(client, scan, &header, raw, ret_records);
+            block_collect_pending(scan, &header, raw, ret_records);
         raw += header.raw_len;
         at += (uint32_t)used;
     }

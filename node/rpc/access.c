@@ -23,7 +23,7 @@ int access_policy(const struct conn *conn, struct access_policy *policy, uint32_
     const uint8_t *at = map->collections + (size_t)index * KHO_MAP_COLLECTION;
     policy->collection = collection;
     policy->replicas = at[68] != 0 ? at[68] : map->replicas;
-    policy->separator = kho_load16(at + 70);
+    policy->keys = map_key_scheme(map, collection);
     return 0;
 }
 
@@ -37,13 +37,4 @@ bool access_is_replica(const struct server *server, uint32_t partition, uint32_t
     return self >= 0 && partition < map->partitions &&
            (partition % options->shard_count == options->shard || KHO_MUTATION(wrong_shard)) &&
            map_is_replica_in_any_placement(map, partition, replicas, (uint32_t)self);
-}
-
-uint32_t access_locate(const struct server *server, const struct access_policy *policy,
-                       const uint8_t *key, size_t key_len, struct key_hash *ret_hash)
-{
-    const struct map *map = store_map(server->store);
-    *ret_hash = key_hash(policy->collection, key, key_len, map->seed);
-    return key_partition(policy->collection, key, key_len, map->seed, policy->separator,
-                         map->partitions, *ret_hash);
 }

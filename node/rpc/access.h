@@ -19,15 +19,12 @@ bool access_allowed(const struct conn *conn, uint32_t collection, enum access_ki
 struct access_policy {
     uint32_t collection; /* 0 if nothing is cached */
     uint32_t replicas;
-    uint16_t separator;
+    struct key_scheme keys;
 };
 /* Checks the access and loads the collection's settings into `policy`. Returns 0, KHO_ENOCOLLECTION
  * or KHO_EDENIED. */
 int access_policy(const struct conn *conn, struct access_policy *policy, uint32_t collection,
                   enum access_kind kind);
-/* Returns the key's partition, and stores its hash in *ret_hash. */
-uint32_t access_locate(const struct server *server, const struct access_policy *policy,
-                       const uint8_t *key, size_t key_len, struct key_hash *ret_hash);
 bool access_is_replica(const struct server *server, uint32_t partition, uint32_t replicas);
 
 #endif

@@ -64,7 +64,7 @@ static int large_check(struct conn *conn, const struct record *record)
     int status = access_policy(conn, &policy, record->collection, ACCESS_WRITE);
     if (status != 0)
         return status;
-    uint32_t partition = access_locate(server, &policy, record->key, record->key_len, &hash);
+    uint32_t partition = key_locate(&policy.keys, record->key, record->key_len, &hash);
     if (!access_is_replica(server, partition, policy.replicas))
         return KHO_ENOTREPLICA;
     status = store_failed(server->store);

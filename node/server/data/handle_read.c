@@ -254,7 +254,7 @@ static int read_locate(struct conn *conn, struct access_policy *policy,
     if (status < 0)
         return status;
     if (query->key_len > 0)
-        query->partition = access_locate(server, policy, query->key, query->key_len, &query->hash);
+        query->partition = key_locate(&policy->keys, query->key, query->key_len, &query->hash);
     else if (query->partition >= store_map(server->store)->partitions)
         return KHO_EMALFORMED;
     return access_is_replica(server, query->partition, policy->replicas) ? 0 : KHO_ENOTREPLICA;

@@ -47,7 +47,7 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy,
         e->status = access_policy(conn, policy, e->record.collection, ACCESS_WRITE);
         if (e->status != 0)
             continue;
-        e->partition = access_locate(server, policy, e->record.key, e->record.key_len, &e->hash);
+        e->partition = key_locate(&policy->keys, e->record.key, e->record.key_len, &e->hash);
         e->replicas = (uint8_t)policy->replicas;
         store_prefetch_partition(server->store, e->record.collection, e->partition);
     }

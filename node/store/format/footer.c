@@ -215,7 +215,8 @@ static void entries_sort(struct footer_builder *builder)
         sort_pass(builder, KEY_COLLECTION);
     sort_pass(builder, KEY_PARTITION);
     /* The keys are now almost sorted, because two entries of a table rarely share 23 fingerprint
-     * bits. An insertion sort finishes the job. */
+     * bits. An insertion sort finishes the job. The keys of one group (key.h) differ in only 7 of
+     * those bits, so a footer that holds nothing but one group has runs of 256 entries to sort. */
     /* If two keys differ at or above this bit, they are already in the right order. The collection
      * bits count only if they are enough to tell all collections apart. */
     uint32_t exact_shift = differing < DIGITS ? KEY_FINGERPRINT : KEY_PARTITION;

@@ -14,9 +14,8 @@ static void check_record(struct store_state *shared, struct segment *segment,
                          const struct record *record, uint64_t cutoff)
 {
     struct index_entry entry;
-    struct key_hash hash =
-        key_hash(record->collection, record->key, record->key_len, shared->map.seed);
-    uint32_t partition = state_partition(shared, record, hash);
+    struct key_hash hash;
+    uint32_t partition = state_locate(shared, record, &hash);
     if (!index_get(shared->index, record->collection, partition, key_fingerprint(hash), &entry) ||
         !entry.tombstone || version_compare(record->version, entry.version) >= 0)
         return;

@@ -6,9 +6,9 @@
 static void fill_copy_info(const struct store_state *shared, struct record_liveness *found)
 {
     const struct record *record = &found->record;
-    struct key_hash hash =
-        key_hash(record->collection, record->key, record->key_len, shared->map.seed);
-    found->copy = (struct log_copy){.partition = state_partition(shared, record, hash),
+    struct key_hash hash;
+    uint32_t partition = state_locate(shared, record, &hash);
+    found->copy = (struct log_copy){.partition = partition,
                                     .fingerprint = key_fingerprint(hash),
                                     .version = record->version,
                                     .value_bytes = record->raw_len,

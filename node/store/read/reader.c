@@ -40,11 +40,15 @@ void reader_fini(struct reader *reader)
 
 /* --- Results ---------------------------------------------------------------------------------- */
 
+/* Tells apart the records of a block that have the same version. The bits that may come from the
+ * key's group are not compared, because they depend on the map, which may have changed since the
+ * read began. */
 static bool fingerprint_matches(const struct reader *reader, const struct record *r,
                                 struct key_fingerprint fingerprint)
 {
     struct key_hash hash = key_hash(r->collection, r->key, r->key_len, reader->seed);
-    return key_fingerprint_compare(key_fingerprint(hash), fingerprint) == 0;
+    return ((hash.high ^ fingerprint.high) & ~KHO_GROUP_MASK) == 0 &&
+           key_fingerprint(hash).low == fingerprint.low;
 }
 
 static bool key_matches(const struct reader *reader, const struct store_read *read,

@@ -421,8 +421,8 @@ static int record_load(struct replay *replay, const struct record *r, uint64_t e
                        uint64_t location)
 {
     struct store_state *shared = replay->shared;
-    struct key_hash hash = key_hash(r->collection, r->key, r->key_len, shared->map.seed);
-    uint32_t partition = state_partition(shared, r, hash);
+    struct key_hash hash;
+    uint32_t partition = state_locate(shared, r, &hash);
     struct index_entry entry = {.fingerprint = key_fingerprint(hash),
                                 .version = r->version,
                                 .tombstone = record_is_tombstone(r),

@@ -131,15 +131,11 @@ bool state_handle_empty_directory(struct store_state *shared, const struct map *
     return marker != NULL;
 }
 
-uint32_t state_partition(const struct store_state *shared, const struct record *record,
-                         struct key_hash hash)
+uint32_t state_locate(const struct store_state *shared, const struct record *record,
+                      struct key_hash *ret_hash)
 {
-    uint16_t separator = KHO_NO_SEPARATOR;
-    int at = map_collection_by_id(&shared->map, record->collection);
-    if (at >= 0)
-        separator = kho_load16(shared->map.collections + (size_t)at * KHO_MAP_COLLECTION + 70);
-    return key_partition(record->collection, record->key, record->key_len, shared->map.seed,
-                         separator, shared->map.partitions, hash);
+    struct key_scheme scheme = map_key_scheme(&shared->map, record->collection);
+    return key_locate(&scheme, record->key, record->key_len, ret_hash);
 }
 
 /* --- Damage markers --------------------------------------------------------------------------- */

@@ -132,10 +132,9 @@ bool state_holds_partition(const struct store_state *shared, const struct map *m
  * obsolete. Returns 0 if the node is not in the map. */
 uint64_t state_replica_since(const struct store_state *shared, const struct map *map,
                              uint32_t partition);
-/* Returns the partition of a record. If its collection has a key separator, the placement key is
- * used instead of the whole key (proto/key.h). */
-uint32_t state_partition(const struct store_state *shared, const struct record *record,
-                         struct key_hash hash);
+/* Returns the partition of a record, and stores the hash of its key (proto/key.h). */
+uint32_t state_locate(const struct store_state *shared, const struct record *record,
+                      struct key_hash *ret_hash);
 /* Opens a damage marker in all partitions that the shard holds under `map`. *ret_id is the marker's
  * id, or 0 if the shard holds no partition. Returns 0 or -ENOMEM. */
 int state_mark_all_partitions(struct store_state *shared, const struct map *map, uint8_t kind,

@@ -420,7 +420,7 @@ static void test_fingerprints_collide(void **state)
     struct client client = {0};
     struct pending_set pending;
     const struct version version = {COUNTER, 5};
-    assert_int_equal(pending_set_init(&client, &pending, 1000), 0);
+    assert_int_equal(pending_set_init(&client, &pending, 1000, false), 0);
     for (unsigned i = 0; i < 200; i++) {
         struct key_fingerprint fingerprint = {UINT64_MAX, (uint8_t)i};
         bool added = pending_set_add(&pending, fingerprint, version);
