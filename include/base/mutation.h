@@ -94,6 +94,10 @@
     X(lease_unbounded, "a node grants a lease of any length")                                      \
     X(fresh_tombstone_purged,                                                                      \
       "a node purges every tombstone at or below the map's watermark on request")                  \
+    X(write_below_promise, "a node accepts a first-hand write below the key's promise")            \
+    X(promise_ignores_write_in_flight, "a node promises while a write of the key is in flight")    \
+    X(restart_forgets_promises, "a restarted node ignores its promise mark")                       \
+    X(promise_before_mark, "a node reports a promise before its promise mark is durable")          \
     X(purge_without_watermark, "old tombstones are purged without raising the purge watermark")
 
 enum kho_mutation {

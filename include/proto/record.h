@@ -106,6 +106,16 @@ static inline struct version record_origin(const struct record *r)
 {
     return lineage_size(r->flags) > 0 ? lineage_decode(r->lineage).origin : r->version;
 }
+/* Returns a hash that is equal for two records of one version only if they do not conflict (R6). It
+ * is the content hash, combined with the lineage and the expiry time if the record has them. */
+static inline struct kho_id record_identity(const struct record *r)
+{
+    struct kho_id id = r->hash;
+    if (lineage_size(r->flags) > 0)
+        kho_store64(id.bytes, kho_load64(id.bytes) ^
+                                  XXH3_64bits_withSeed(r->lineage, KHO_LINEAGE_SIZE, r->expires_s));
+    return id;
+}
 static inline bool record_is_tombstone(const struct record *r)
 {
     return (r->flags & KHO_RECORD_TOMBSTONE) != 0;

@@ -77,20 +77,26 @@
  *
  * PREPARE (KHO_FEATURE_CAS) asks for a promise to refuse a key's writes below a ballot (R8). It is
  * answered like a PROBE, whether or not the promise is given. `refusal` is enum wire_refusal.
- * `promise` is the counter of the promise that the key has afterwards. `bound` is the highest
- * counter that the proposer expects the key to have, or KHO_COUNTER_MAX. With `release` 1, the
- * entry asks for no promise, and ends the hold that this ballot's promise began.
+ * `promise` is the counter that the next ballot must exceed: the highest of the key's promise, its
+ * version and the purge watermark. `bound` is the highest counter that the proposer expects the key
+ * to have, or KHO_COUNTER_MAX. With `release` 1, the entry asks for no promise, and ends the hold
+ * that this ballot's promise began. With `insist` 1, the ballot may be as far ahead as a copy (R6).
+ * A proposer insists only if another replica's version or promise has forced its ballot that high.
  *   request   { collection 4, partition 4, hash_low 8, hash_high 8, counter 8, writer 4, release 1,
- *             reserved 3, bound 8 } x count
+ *             insist 1, reserved 2, bound 8 } x count
  *   response  { the entry of a PROBE response 32, promise 8, refusal 1, reserved 7 } x count, in
  *             the same order
  *
  * In a cas collection, a WRITE without KHO_FRAME_COPY has the status KHO_EPROMISED if its version
- * is below the key's promise. A copy is not compared with the promise.
+ * is below the key's promise, unless the node already has exactly that version. A copy is not
+ * compared with the promise. The status is KHO_EMALFORMED if a record of a cas collection has no
+ * lineage, or if any other record has one.
  *
  * FENCE (KHO_FEATURE_CAS) makes the shard refuse all ballots below `counter`, in every collection.
- * The response comes when that survives a restart. `highest` is a counter above every promise and
- * every fence of the shard. A request with counter 0 only asks for `highest`.
+ * The response comes when that survives a restart. `highest` is the counter with which a FENCE
+ * passes all promises and fences of the shard on to another one. It is 0 if there are none. A
+ * request with counter 0 only asks for `highest`. Any other is rejected with KHO_EMODE if the map
+ * has no cas collection, and with KHO_ETOOFAR if the counter is too far ahead.
  *   request   { counter 8 }, count 1
  *   response  { highest 8 }, count 1
  *
@@ -230,12 +236,12 @@
  *   latency   { sum_us 8, { count 8 } x 20 }
  *
  * `version` is the node's release: 1 to 32 characters from '!' to '~', padded with zeros. The
- * operations are, in this order: write (WRITE, WRITE_LARGE, WRITE_BLOCKS), read, probe, list,
- * stream and admin (all other requests). `ok`, `refused` and `failed` count the requests that have
- * finished since the start, by their worst entry (enum kho_request_result). `entries` counts the
- * records or keys in the requests; for list and stream, those in the responses; for admin, nothing.
- * Count i of a latency is the number of durations of at most 32 << i microseconds that no earlier
- * count includes, and the last count has no bound.
+ * operations are, in this order: write (WRITE, WRITE_LARGE, WRITE_BLOCKS), read, probe (PROBE,
+ * PREPARE), list, stream and admin (all other requests). `ok`, `refused` and `failed` count the
+ * requests that have finished since the start, by their worst entry (enum kho_request_result).
+ * `entries` counts the records or keys in the requests; for list and stream, those in the
+ * responses; for admin, nothing. Count i of a latency is the number of durations of at most 32 << i
+ * microseconds that no earlier count includes, and the last count has no bound.
  *
  * Older nodes send no metrics, and older clients ignore them. A client ignores the reserved field,
  * further operations and any bytes after them. It treats invalid metrics as absent.
@@ -391,12 +397,12 @@ enum wire_state {
 /* Why a PREPARE got no promise. */
 enum wire_refusal {
     WIRE_PROMISED = 0,        /* not a refusal */
-    WIRE_REFUSED_BALLOT = 1,  /* the ballot is below the key's promise or the purge watermark */
+    WIRE_REFUSED_BALLOT = 1,  /* the ballot is too low for the promise, version or watermark */
     WIRE_REFUSED_WAIT = 2,    /* a write of the key is in flight, or another ballot has the hold */
     WIRE_REFUSED_BOUND = 3,   /* the key's version is above `bound` */
     WIRE_REFUSED_TOO_FAR = 4, /* the ballot is too far ahead of the node's clock (R6) */
-    WIRE_REFUSED_UNABLE = 5,  /* the state is unknown (R2), the shard cannot store its promise
-                                 mark, or the entry is a release */
+    WIRE_REFUSED_UNABLE = 5,  /* the state is unknown (R2), the collection is not cas, the shard
+                                 cannot write to its disk, or the entry is a release */
     WIRE_REFUSAL_END
 };
 
@@ -469,7 +475,10 @@ enum wire_marker_kind {
     X(uptime_ms, "time since the node started")                                                    \
     X(disk_total, "used plus available bytes of the data file system")                             \
     X(commit_p99_us, "99th percentile of commit latency in the last 1 to 2 minutes; 0 if none")    \
-    X(disk_reserve, "free disk space below which user writes are refused, in bytes")
+    X(disk_reserve, "free disk space below which user writes are refused, in bytes")               \
+    X(promises_given, "ballots promised for keys of cas collections since start")                  \
+    X(promises_refused, "ballots refused for keys of cas collections since start")                 \
+    X(writes_outbid, "writes refused since start because a higher ballot was promised")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,
@@ -566,7 +575,7 @@ struct wire_probe_response {
 struct wire_prepare_request {
     struct wire_probe_request key;
     struct version ballot;
-    bool release;
+    bool release, insist;
     uint64_t bound;
 };
 struct wire_prepare_response {

@@ -212,17 +212,18 @@ static inline void wire_prepare_request_encode(const struct wire_prepare_request
     wire_probe_request_encode(&e->key, to);
     kho_store64(to + 24, e->ballot.counter);
     kho_store32(to + 32, e->ballot.writer);
-    kho_store32(to + 36, e->release);
+    kho_store32(to + 36, (uint32_t)e->release | (uint32_t)e->insist << 8);
     kho_store64(to + 40, e->bound);
 }
-/* Returns 0, or KHO_EMALFORMED if `release` is not 0 or 1, or a reserved byte is set. */
+/* Returns 0, or KHO_EMALFORMED if a flag is not 0 or 1, or a reserved byte is set. */
 static inline int wire_prepare_request_decode(const uint8_t *from, struct wire_prepare_request *ret)
 {
-    if (kho_load32(from + 36) > 1)
+    if (from[36] > 1 || from[37] > 1 || kho_load16(from + 38) != 0)
         return KHO_EMALFORMED;
     wire_probe_request_decode(from, &ret->key);
     ret->ballot = (struct version){kho_load64(from + 24), kho_load32(from + 32)};
     ret->release = from[36] != 0;
+    ret->insist = from[37] != 0;
     ret->bound = kho_load64(from + 40);
     return 0;
 }

@@ -23,6 +23,7 @@ int access_policy(const struct conn *conn, struct access_policy *policy, uint32_
     const uint8_t *at = map->collections + (size_t)index * KHO_MAP_COLLECTION;
     policy->collection = collection;
     policy->replicas = at[68] != 0 ? at[68] : map->replicas;
+    policy->cas = at[69] == MAP_MODE_CAS;
     policy->keys = map_key_scheme(map, collection);
     return 0;
 }

@@ -19,12 +19,22 @@ bool access_allowed(const struct conn *conn, uint32_t collection, enum access_ki
 struct access_policy {
     uint32_t collection; /* 0 if nothing is cached */
     uint32_t replicas;
+    bool cas;
     struct key_scheme keys;
 };
 /* Checks the access and loads the collection's settings into `policy`. Returns 0, KHO_ENOCOLLECTION
  * or KHO_EDENIED. */
 int access_policy(const struct conn *conn, struct access_policy *policy, uint32_t collection,
                   enum access_kind kind);
+/* Like access_policy(), for writing a record. It returns KHO_EMALFORMED if a record of a cas
+ * collection has no lineage, or if any other record has one. */
+static inline int access_policy_write(const struct conn *conn, struct access_policy *policy,
+                                      const struct record *record)
+{
+    int status = access_policy(conn, policy, record->collection, ACCESS_WRITE);
+    return status == 0 && policy->cas != (lineage_size(record->flags) > 0) ? KHO_EMALFORMED
+                                                                           : status;
+}
 bool access_is_replica(const struct server *server, uint32_t partition, uint32_t replicas);
 
 #endif

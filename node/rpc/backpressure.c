@@ -86,7 +86,7 @@ bool backpressure_may_resume(struct server *server, const struct conn *conn, boo
     return may_resume;
 }
 
-/* Write-backs, repairs and the request types after WIRE_READ (listings, streams and admin requests)
+/* Write-backs, repairs, listings, streams and admin requests
  * may use the eighth of the buffer budget that user requests must leave free. The check includes
  * the memory for the response. */
 bool backpressure_check(struct server *server, struct conn *conn, const struct wire_header *header)
@@ -98,9 +98,10 @@ bool backpressure_check(struct server *server, struct conn *conn, const struct w
     uint64_t bytes = RESPONSE_BUFFER_SMALL;
     if (header->type == WIRE_PROBE)
         bytes += (uint64_t)header->count * WIRE_PROBE_RESPONSE;
-    else if (header->type == WIRE_READ)
+    else if (header->type == WIRE_READ || header->type == WIRE_PREPARE)
         bytes += header->length;
-    bool may_use_reserve = header->type > WIRE_READ || (header->flags & KHO_FRAME_COPY) != 0;
+    bool may_use_reserve = (header->type > WIRE_READ && header->type != WIRE_PREPARE) ||
+                           (header->flags & KHO_FRAME_COPY) != 0;
     if (!buffers_available(&server->shared.budget, bytes, may_use_reserve)) {
         conn->wait_bytes = bytes;
         conn->wait_may_use_reserve = may_use_reserve;

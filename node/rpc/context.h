@@ -85,6 +85,9 @@ struct server {
     uint32_t store_waiters; /* how many of those wait for capacity in the store */
     bool resuming;          /* the current frame is being retried after a wait */
 
+    struct queue awaiting_mark; /* requests that wait for the promise mark to be durable (R8) */
+    uint64_t promises_given, promises_refused, writes_outbid; /* the statistics of these names */
+
     struct queue map_pushes;   /* MAP_PUSH requests that wait for the node's other shards */
     uint64_t propagated_epoch; /* the highest epoch that all shards have stored */
 
@@ -115,7 +118,7 @@ struct server {
     uint64_t malformed_unlogged; /* malformed frames that were not logged since the last line */
     int32_t statuses[KHO_FRAME_ENTRIES_MAX];
     struct store_entry *entries; /* the current frame's entries, up to KHO_FRAME_ENTRIES_MAX */
-    /* The current frame's decompressed blocks, KHO_FRAME_RAW_MAX bytes. */
+    /* The current frame's decompressed blocks or its responses, KHO_FRAME_RAW_MAX bytes. */
     uint8_t *raw_blocks;
     uint8_t *chunk_buffer; /* scratch space for one decompressed chunk of a value */
     struct stream_queue streams;

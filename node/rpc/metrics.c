@@ -20,6 +20,7 @@ static enum wire_operation operation_of(uint8_t type)
     case WIRE_READ:
         return WIRE_OPERATION_READ;
     case WIRE_PROBE:
+    case WIRE_PREPARE:
         return WIRE_OPERATION_PROBE;
     case WIRE_LIST:
         return WIRE_OPERATION_LIST;

@@ -6,7 +6,8 @@
 #include "node/rpc/context.h"
 
 struct request {
-    /* In server->free_requests, server->awaiting_commit, conn->jobs or conn->incoming_values. */
+    /* In server->free_requests, a queue of waiting requests, conn->jobs or conn->incoming_values.
+     */
     struct queue link;
     struct conn *conn;
     uint64_t id;
@@ -17,12 +18,13 @@ struct request {
     uint8_t flags;
     struct tally tally;     /* what request_end() counts */
     uint64_t sequence;      /* WRITE, FLUSH: the commit that must be durable before the response */
+    uint64_t mark;          /* PREPARE, FENCE: the promise mark that must be durable before it */
     int32_t *statuses;      /* one per entry; NULL if all are 0 */
     int32_t error;          /* the error for the whole request, or 0 */
     uint32_t pending_count; /* entries (READ) or changes (admin requests) that are still pending */
     uint32_t reads_in_flight; /* reads in flight */
     uint32_t slots_held;      /* slots held: reads in flight, and results not yet written */
-    uint8_t *body;            /* a copy of the request body, or a large value being assembled */
+    uint8_t *body;            /* the request body, a large value being assembled, or a response */
     uint32_t body_len;
     uint32_t body_size; /* the allocated size of `body` */
     bool body_is_large; /* `body` is counted in budget.large_used */

@@ -22,6 +22,7 @@
 #include "node/server/data/handle_large.h"
 #include "node/server/data/handle_list.h"
 #include "node/server/data/handle_probe.h"
+#include "node/server/data/handle_promise.h"
 #include "node/server/data/handle_read.h"
 #include "node/server/data/handle_stream.h"
 #include "node/server/data/handle_write.h"
@@ -134,6 +135,10 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
     switch ((enum wire_type)header->type) {
     case WIRE_PROBE:
         return handle_probe(conn, header, body, len);
+    case WIRE_PREPARE:
+        return handle_prepare(conn, header, body, len);
+    case WIRE_FENCE:
+        return handle_fence(conn, header, body, len);
     case WIRE_WRITE:
         return handle_write(conn, header, body, len);
     case WIRE_WRITE_LARGE:
@@ -170,8 +175,6 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
         return handle_map_push(conn, header, body, len);
     case WIRE_FLUSH:
         return handle_flush(conn, header, body, len);
-    case WIRE_PREPARE:
-    case WIRE_FENCE:
     case WIRE_CHANGES:
     case WIRE_NOTICE:
     case WIRE_TYPE_END:

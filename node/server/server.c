@@ -12,6 +12,7 @@
 #include "node/server/admin/handle_admin.h"
 #include "node/server/admin/health.h"
 #include "node/server/data/handle_list.h"
+#include "node/server/data/handle_promise.h"
 #include "node/server/data/handle_read.h"
 #include "node/server/data/handle_write.h"
 #include "node/server/dispatch.h"
@@ -37,10 +38,10 @@ int server_init(struct server *server, const struct shard_options *options, stru
     memset(server, 0, sizeof *server);
     server->options = options;
     server->env = env;
-    struct queue *queues[] = {&server->free_requests,   &server->request_chunks,
-                              &server->awaiting_commit, &server->paused,
-                              &server->runnable,        &server->starved,
-                              &server->free_slots,      &server->map_pushes};
+    struct queue *queues[] = {
+        &server->free_requests, &server->request_chunks, &server->awaiting_commit,
+        &server->paused,        &server->runnable,       &server->starved,
+        &server->free_slots,    &server->map_pushes,     &server->awaiting_mark};
     for (size_t i = 0; i < KHO_COUNT_OF(queues); i++)
         queue_init(queues[i]);
     queue_init(&server->health.disk_ops);
@@ -235,6 +236,7 @@ void server_step(struct server *server)
     end_closed_requests(server);
     server_store_done(server);
     handle_write_acknowledge(server);
+    handle_promise_acknowledge(server);
     dispatch_resume(server);
     dispatch_jobs(server);
     /* Collect what the store has just completed without disk I/O. */

@@ -9,8 +9,8 @@
  * This file schedules the end of recovery, manifest writes, empty commits, new segments, disk space
  * checks and shutdown. The manifest changes in memory immediately; an operation that needs the
  * change to be durable waits for the manifest's next generation. store_write.c decides which writes
- * are accepted, store_query.c handles queries, and store_map.c installs maps and clears damage
- * markers.
+ * are accepted, store_promise.c gives promises, store_query.c handles queries, and store_map.c
+ * installs maps and clears damage markers.
  *
  * The checkpoint (manifest.h) follows the log's durable sequence. It is written CHECKPOINT_DELAY_NS
  * after the log has moved past it, before a recovered shard serves, and at a clean stop. No commit
@@ -54,6 +54,7 @@ int store_create(const struct shard_options *options, struct shard_env *env,
     queue_init(&store->waiters);
     queue_init(&store->completed_waiters);
     queue_init(&store->reads);
+    promises_init(&store->promises, env, options->seed);
     prealloc_init(&store->prealloc, shared);
     map_install_init(&store->map_install, shared);
     compaction_init(&store->compaction, shared, &store->log, &store->reader);
@@ -101,6 +102,7 @@ void store_destroy(struct store *store)
     waiters_free(store, &store->waiters);
     waiters_free(store, &store->completed_waiters);
     recovery_fini(&store->recovery);
+    promises_fini(&store->promises);
     prealloc_fini(&store->prealloc);
     map_install_fini(&store->map_install);
     compaction_fini(&store->compaction);
@@ -283,6 +285,7 @@ static void handle_recovery_result(struct store *store, int state, struct kho_no
         return;
     }
     store->recovered = true;
+    store_promises_restore(store);
     if (shared->map.bytes != NULL) {
         store_purge_after_recovery(store);
         usage_recount(shared);
@@ -425,6 +428,7 @@ static void checkpoint_finish(struct store *store)
     if (store->checkpoint_final || KHO_MUTATION(stop_without_checkpoint))
         return;
     store->checkpoint_final = true;
+    store_mark_lower(store);
     store->shared.manifest_dirty |= store->shared.manifest.durable < store->log.durable;
     store->manifest_retry_ns = 0;
     if (store->shared.manifest_dirty)
@@ -457,6 +461,7 @@ static void manifest_write(struct store *store, struct kho_now now)
     manifest_encode(manifest, to);
     checkpoint_encode_current(store, to + store->manifest_checkpoint_offset);
     store->writing_generation = manifest->generation;
+    store->mark.writing = manifest->promise_mark;
     shared->manifest_dirty = false;
     atomic_file_start(&store->manifest_file);
 }
@@ -465,6 +470,7 @@ static void manifest_write(struct store *store, struct kho_now now)
 static void manifest_notify(struct store *store, uint64_t generation, int status)
 {
     int map_status, response = status == -ENOSPC ? KHO_ENOSPACE : status;
+    store->mark.error = response;
     QUEUE_FOREACH_SAFE (link, &store->waiters) {
         struct waiter *waiter = KHO_CONTAINER_OF(link, struct waiter, link);
         if (waiter->done.kind != STORE_DONE_MAP && waiter->generation <= generation) {
@@ -499,6 +505,7 @@ static void manifest_written(struct store *store, int status, struct kho_now now
     struct store_state *shared = &store->shared;
     if (status == 0) {
         shared->durable_generation = store->writing_generation;
+        store->mark.durable = store->mark.writing;
         shared->manifest.checkpoint_offset = store->manifest_checkpoint_offset;
     } else {
         if (store->manifest_file.rename_started)
@@ -684,6 +691,7 @@ static void housekeeping(struct store *store, struct kho_now now)
         if (now.mono_ns >= empty_commit_due(store))
             log_write_empty_commit(&store->log, now);
         space_check(store, now);
+        store_promises_allocate(store, now);
         commit_latency_advance(&store->log.latency, now.mono_ns);
         segment_preallocate(store, now);
         segment_throttle(store, now);

@@ -76,8 +76,9 @@ void store_capacity_awaited(struct store *store, struct kho_now now);
  * Returns 0 and sets *ret_sequence, the sequence that must be durable before the write is
  * acknowledged. If an equal or higher version is already durable, that sequence is durable too. The
  * errors are:
- * - KHO_ECONFLICT: the same version exists with another content hash (R6). Hashes are compared only
- *   if the record is in flight or cached.
+ * - KHO_ECONFLICT: the same version exists with another content hash or lineage (R6). These are
+ *   compared only if the record is in flight or cached.
+ * - KHO_EPROMISED: an original write with a lineage is below its key's promise (R8).
  * - KHO_ETOOFAR: the version counter is too far in the future (R6).
  * - KHO_ESTALE (for an original write), KHO_EPURGED (for a copy): the write could undo a purged
  *   delete (R7).
@@ -148,10 +149,16 @@ void store_release_retained(struct store *store, void *kept);
 uint32_t store_reads_pending(const struct store *store);
 
 /* Finds the first entry of (collection, partition) at or after `from`, in fingerprint order.
- * Returns false if there is none. record_len excludes the key, because the index does not store
- * keys. */
+ * Returns false if there is none. record_len excludes the key and the lineage, because the index
+ * does not store them. */
 bool store_next(const struct store *store, uint32_t collection, uint32_t partition,
                 struct key_fingerprint from, struct wire_list_entry *ret_entry);
+
+/* Returns the largest size that a record can have, given its record_len from the index. */
+static inline uint32_t store_record_size_max(uint32_t record_len)
+{
+    return record_len + KHO_KEY_MAX + KHO_LINEAGE_SIZE;
+}
 
 /* Returns the digest, purge watermark and purge generation of one table (one collection in one
  * partition). If the table has no records, the digest is zero and the function returns false. */
@@ -160,6 +167,34 @@ bool store_digest(const struct store *store, uint32_t collection, uint32_t parti
 /* Lists the collections that have records; see index_collections(). */
 uint32_t store_collections(const struct store *store, uint32_t partition, uint32_t *ret_ids,
                            uint32_t max);
+
+/* --- Promises (R8) ---------------------------------------------------------------------------- */
+
+/* A promise or a fence takes effect at once. It survives a restart, and may be reported to a
+ * client, once store_mark_status() returns 0 for a counter above all the ballots that it refuses.
+ */
+
+/* Prefetches what store_promise() will touch. */
+void store_prefetch_promise(const struct store *store, const struct wire_probe_request *key);
+/* Decides on one entry of a PREPARE (wire.h) in a cas collection. `probe` is what store_probe() has
+ * just returned for the key, or has the state WIRE_UNKNOWN. */
+void store_promise(struct store *store, const struct wire_prepare_request *request,
+                   const struct wire_probe_response *probe, struct kho_now now,
+                   struct wire_prepare_response *ret_response);
+/* Refuses all ballots with a counter below `below`, in every collection. Returns 0, KHO_ESTOPPING,
+ * KHO_EMODE if the map has no cas collection, or KHO_ETOOFAR. The counter may be more than a day
+ * ahead only if the shard has a damage marker or the cluster is rebalancing. */
+int store_fence(struct store *store, uint64_t below, struct kho_now now);
+/* Does the same in one cas collection (R9). Returns 0, KHO_ESTOPPING, or KHO_ETOOFAR if the counter
+ * is more than a day ahead. */
+int store_fence_collection(struct store *store, uint32_t collection, uint64_t below,
+                           struct kho_now now);
+/* Returns the counter with which store_fence() passes all promises and fences of this shard on to
+ * another one, or 0 if there are none. */
+uint64_t store_highest_promise(const struct store *store);
+/* Returns 0 if the durable promise mark is at least `below`, or -EAGAIN if it is being raised; ask
+ * again in the next step. Returns KHO_ENOSPACE, KHO_EREADONLY or -ENOMEM if that has failed. */
+int store_mark_status(const struct store *store, uint64_t below);
 
 /* --- Streaming -------------------------------------------------------------------------------- */
 

@@ -10,6 +10,7 @@
 #include "node/store/read/stream.h"
 #include "node/store/recovery/recovery.h"
 #include "node/store/state/map_install.h"
+#include "node/store/state/promises.h"
 #include "node/store/store.h"
 
 /* An operation that waits for the manifest or the map to be durable, and afterwards its result. */
@@ -47,6 +48,12 @@ struct store {
     uint64_t started_ns, recovery_ms;
     /* The normal memory limit; the environment's limit is higher during recovery. */
     uint64_t memory_max;
+    struct promises promises;
+    uint64_t promises_retry_ns; /* when to allocate their table again; 0 if that never failed */
+    struct {
+        uint64_t durable, writing; /* in the manifest on disk, and in the one being written */
+        int error;                 /* why the last write of the manifest failed, or 0 */
+    } mark;                        /* the promise mark (store_promise.c) */
     struct op *close_ops;
     uint32_t close_count;
 };
@@ -66,6 +73,12 @@ void store_share_index(struct store *store);
 /* Recovery loads tombstones from the log even if they were purged before the restart. This function
  * removes them from the index again. The index must be complete. */
 void store_purge_after_recovery(struct store *store);
+/* Raises all promises to the mark in the manifest that recovery has read. */
+void store_promises_restore(struct store *store);
+/* Allocates the table of promises if the map has a cas collection and that is still to be done. */
+void store_promises_allocate(struct store *store, struct kho_now now);
+/* Lowers the promise mark as far as the promises allow. The store must be stopping. */
+void store_mark_lower(struct store *store);
 /* Ends a map installation. If `status` is 0, the new map becomes current. */
 void store_finish_map_install(struct store *store, int status);
 

@@ -3,8 +3,8 @@
  * A record is compared with the durable version of its key and with the versions in flight. It is
  * then appended, or acknowledged without storing because an equal or newer version exists (R1), or
  * refused. The reasons for refusal are a different value under the same version (R6), a counter too
- * far in the future (R6), a version that could undo a purged delete (R7), and a lack of memory or
- * disk space (R4). A refusal changes nothing.
+ * far in the future (R6), a version that could undo a purged delete (R7), a ballot below the key's
+ * promise (R8), and a lack of memory or disk space (R4). A refusal changes nothing.
  *
  * Most records have a higher version counter than everything in their table (the index of one
  * collection in one partition). Such a record is first checked as if its key were absent, which
@@ -51,21 +51,21 @@ void store_capacity_awaited(struct store *store, struct kho_now now)
 static int check_same_version(struct store *store, struct key_fingerprint fingerprint,
                               const struct record *record, const struct index_entry *entry)
 {
-    struct kho_id hash;
+    struct kho_id hash, identity = record_identity(record);
     uint32_t length = record->raw_len < KHO_VALUE_MAX ? record->raw_len : KHO_VALUE_MAX - 1;
     if (entry->tombstone != record_is_tombstone(record) || entry->value_bytes != length)
         return KHO_ECONFLICT;
     if (entry->location != LOCATION_UNKNOWN &&
         reader_cached_hash(&store->reader, entry->location, fingerprint, record, &hash) &&
-        !kho_id_equal(&hash, &record->hash))
+        !kho_id_equal(&hash, &identity))
         return KHO_ECONFLICT;
     return 0;
 }
 
 /* Returns true if a version counter is too far in the future (R6). `known_counter` is the key's
- * highest counter on this replica, or 0. No write may exceed version_counter_limit(). An original
- * write (not a copy) also must not be more than a day above the highest of the clock,
- * `known_counter` and the purge `watermark`. */
+ * highest counter on this replica, stored or promised, or 0. No write may exceed
+ * version_counter_limit(). An original write (not a copy) also must not be more than a day above
+ * the highest of the clock, `known_counter` and the purge `watermark`. */
 static bool counter_too_far_ahead(uint64_t counter, bool copy, uint64_t known_counter,
                                   uint64_t watermark, struct kho_now now)
 {
@@ -133,6 +133,16 @@ static bool has_memory_for_keys(const struct store *store)
     return env->memory_bytes < limit;
 }
 
+/* Returns the promise that a write must not be below (R8). That is version zero for a copy, and in
+ * a register collection. */
+static struct version promise_for(const struct store *store, struct key_fingerprint fingerprint,
+                                  const struct record *record, bool copy)
+{
+    if (copy || lineage_size(record->flags) == 0)
+        return (struct version){0};
+    return promises_get(&store->promises, record->collection, fingerprint);
+}
+
 /* The results of check_write() other than a negative error. */
 enum verdict {
     /* An equal or newer version is durable or in flight; wait for *ret_sequence (R1). */
@@ -154,8 +164,9 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     log_lookup(&store->log, record->collection, partition, fingerprint, record, &lookup);
     uint64_t known_counter =
         kho_max(exists ? durable->version.counter : 0, lookup.found ? lookup.version.counter : 0);
-    if (counter_too_far_ahead(record->version.counter, copy, known_counter, shared->map.watermark,
-                              now))
+    struct version promise = promise_for(store, fingerprint, record, copy);
+    if (counter_too_far_ahead(record->version.counter, copy,
+                              kho_max(known_counter, promise.counter), shared->map.watermark, now))
         return KHO_ETOOFAR;
     if (lookup.same_version) {
         *ret_sequence = KHO_MUTATION(retry_acked_early) ? store->log.durable : lookup.same_sequence;
@@ -164,6 +175,10 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     int order = exists ? version_compare(record->version, durable->version) : 1;
     if (order == 0 && check_same_version(store, fingerprint, record, durable) != 0)
         return KHO_ECONFLICT;
+    /* A repeated write is not refused, or its writer might conclude that no replica has it. */
+    if (order != 0 && version_compare(record->version, promise) < 0 &&
+        !KHO_MUTATION(write_below_promise))
+        return KHO_EPROMISED;
     /* A version that is not newer than the durable one is normally not stored. If the durable value
      * is damaged, it is stored anyway, even if it is older. The damaged value may exist on no other
      * replica, and then cannot stand in for this write (R2). */
@@ -270,8 +285,8 @@ void store_prefetch_partition(const struct store *store, uint32_t collection, ui
 
 /* Selects the valid entries that need an index lookup (see the top of this file), or all valid
  * entries if `all` is true, and writes their keys to `ret_keys`. Bit i of the result is set if
- * entries[i] is selected. It also prefetches each entry's bucket in the table of records in flight.
- */
+ * entries[i] is selected. It also prefetches each entry's bucket in the table of records in flight,
+ * and its promise. */
 static uint32_t keys_to_look_up(const struct store *store, const struct store_entry *entries,
                                 uint32_t count, bool all, struct index_key *ret_keys)
 {
@@ -282,6 +297,8 @@ static uint32_t keys_to_look_up(const struct store *store, const struct store_en
         if (e->status != 0)
             continue;
         log_prefetch(&store->log, e->record.collection, e->partition, key_fingerprint(e->hash));
+        if (lineage_size(e->record.flags) > 0)
+            promises_prefetch(&store->promises, key_fingerprint(e->hash));
         lookup_mask |= (uint32_t)(all || !counter_above_table(store, e->partition, &e->record))
                        << i;
     }

@@ -1,9 +1,10 @@
 /* handle_large.c: WRITE_LARGE, which writes one record whose value follows in DATA frames.
  *
- * The first frame has the record's header and key. A buffer for the whole record is taken from the
+ * The first frame has the record without its value. A buffer for the whole record is taken from the
  * buffer budget, and DATA frames fill it in order. The value is decompressed and hashed as it
  * arrives, so that one step rarely processes all of it. The last frame waits until the store has
- * capacity. The record is then stored as in WRITE.
+ * capacity. The record is then stored as in WRITE, and only then is it compared with its key's
+ * promise (R8).
  *
  * If the record is refused at the start, its DATA frames are discarded. If no buffer is available,
  * the connection waits. If the connection is still receiving another large value, the request gets
@@ -40,7 +41,7 @@ static uint32_t large_in_flight(const struct conn *conn)
     return count;
 }
 
-/* Returns the buffer size: the record's header, key and value, followed by an aligned struct
+/* Returns the buffer size: the whole record, followed by an aligned struct
  * value_check. */
 static uint32_t large_buffer_size(const struct record *record)
 {
@@ -61,7 +62,7 @@ static int large_check(struct conn *conn, const struct record *record)
     struct server *server = server_of(conn);
     struct access_policy policy = {0};
     struct key_hash hash;
-    int status = access_policy(conn, &policy, record->collection, ACCESS_WRITE);
+    int status = access_policy_write(conn, &policy, record);
     if (status != 0)
         return status;
     uint32_t partition = key_locate(&policy.keys, record->key, record->key_len, &hash);
@@ -73,7 +74,7 @@ static int large_check(struct conn *conn, const struct record *record)
     return status;
 }
 
-/* Allocates the buffer and copies the record's header and key into it. */
+/* Allocates the buffer and copies what precedes the record's value into it. */
 static enum frame_result large_begin(struct conn *conn, const struct wire_header *header,
                                      const uint8_t *body, uint32_t len, const struct record *record)
 {

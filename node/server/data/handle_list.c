@@ -116,7 +116,7 @@ static bool list_apply_read_result(const struct store_read *read, struct wire_li
         const struct record *record = &read->record;
         entry->version = record->version;
         entry->state = read->state;
-        if (KHO_RECORD_HEADER + record->key_len + record->raw_len > KHO_LIST_RECORD_MAX)
+        if (record_prefix_size(record) + record->raw_len > KHO_LIST_RECORD_MAX)
             return true;
         entry->record_len = (uint32_t)record_size(record);
         *ret_record = record;
@@ -207,7 +207,7 @@ static bool list_issue(struct request *request, const struct wire_list_entry *en
         list_write(request, &bare, NULL);
         return true;
     }
-    uint32_t bytes = wanted ? entry->record_len + KHO_KEY_MAX : 0;
+    uint32_t bytes = wanted ? store_record_size_max(entry->record_len) : 0;
     struct read_slot *slot = slot_begin(request, bytes, bytes, ret_why);
     if (slot == NULL)
         return false;

@@ -6,15 +6,13 @@
  * is not its replica, the state is unknown, because "absent" would count as a vote (R2). */
 #include "node/server/data/handle_probe.h"
 
-#include "node/rpc/access.h"
-
 /* Overrides the store's result if the collection is unknown, access is denied, or this node is not
  * a replica of the partition. */
-static void probe_check(struct conn *conn, struct access_policy *policy,
+static void probe_check(struct conn *conn, struct access_policy *policy, enum access_kind kind,
                         const struct wire_probe_request *query,
                         struct wire_probe_response *response)
 {
-    int status = access_policy(conn, policy, query->collection, ACCESS_READ);
+    int status = access_policy(conn, policy, query->collection, kind);
     struct tally *tally = &server_of(conn)->metrics.frame;
     if (status == KHO_ENOCOLLECTION) {
         *response = (struct wire_probe_response){.state = WIRE_ABSENT};
@@ -27,22 +25,30 @@ static void probe_check(struct conn *conn, struct access_policy *policy,
     }
 }
 
+void handle_probe_keys(struct conn *conn, struct access_policy *policy, enum access_kind kind,
+                       const struct wire_probe_request *queries, uint32_t count,
+                       struct wire_probe_response *ret_responses)
+{
+    const struct store *store = server_of(conn)->store;
+    const struct map *map = store_map(store);
+    for (uint32_t i = 0; i < count; i++)
+        map_prefetch(map, queries[i].partition);
+    store_probe(store, queries, count, ret_responses);
+    for (uint32_t i = 0; i < count; i++)
+        probe_check(conn, policy, kind, &queries[i], &ret_responses[i]);
+}
+
 static void probe_group(struct conn *conn, struct access_policy *policy, const uint8_t *body,
                         uint32_t count, uint8_t *to)
 {
     struct wire_probe_request queries[STORE_LOOKUP_BATCH];
     struct wire_probe_response responses[STORE_LOOKUP_BATCH];
-    const struct store *store = server_of(conn)->store;
     KHO_ASSERT(count > 0 && count <= STORE_LOOKUP_BATCH);
-    for (uint32_t i = 0; i < count; i++) {
+    for (uint32_t i = 0; i < count; i++)
         wire_probe_request_decode(body + (size_t)i * WIRE_PROBE_REQUEST, &queries[i]);
-        map_prefetch(store_map(store), queries[i].partition);
-    }
-    store_probe(store, queries, count, responses);
-    for (uint32_t i = 0; i < count; i++) {
-        probe_check(conn, policy, &queries[i], &responses[i]);
+    handle_probe_keys(conn, policy, ACCESS_READ, queries, count, responses);
+    for (uint32_t i = 0; i < count; i++)
         wire_probe_response_encode(&responses[i], to + (size_t)i * WIRE_PROBE_RESPONSE);
-    }
 }
 
 enum frame_result handle_probe(struct conn *conn, const struct wire_header *header,

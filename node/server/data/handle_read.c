@@ -88,8 +88,7 @@ static void read_make_response(const struct server *server, const struct store_r
     if (read_has_record(read)) {
         const struct record *record = &read->record;
         bool header_only = mode == KHO_READ_HEADER;
-        size_t bytes =
-            header_only ? (size_t)KHO_RECORD_HEADER + record->key_len : record_size(record);
+        size_t bytes = header_only ? record_prefix_size(record) : record_size(record);
         response.record_len = (uint32_t)bytes;
     }
     store_watermark(server->store, read->partition, &response.watermark,
@@ -104,7 +103,7 @@ static void read_large_begin(struct conn *conn, struct read_slot *slot)
     struct request *request = slot->request;
     const struct record *record = &slot->read.record;
     struct wire_read_response response;
-    uint32_t bytes = WIRE_READ_RESPONSE + KHO_RECORD_HEADER + record->key_len;
+    uint32_t bytes = WIRE_READ_RESPONSE + (uint32_t)record_prefix_size(record);
     KHO_ASSERT(conn->large_slot == NULL);
     conn->large_slot = slot;
     conn->large_sent_bytes = 0;
@@ -277,14 +276,14 @@ static struct read_slot *read_issue(struct request *request, const struct wire_r
                                     const struct store_read *read, enum job_result *ret_why)
 {
     struct conn *conn = request->conn;
-    uint32_t size = read->record_len > 0 ? read->record_len + KHO_KEY_MAX : 0;
+    uint32_t size = read->record_len > 0 ? store_record_size_max(read->record_len) : 0;
     bool large = size > READ_DATA_MAX && query->mode != KHO_READ_HEADER;
     bool large_busy = conn->large_slot != NULL || !queue_empty(&conn->large_send_queue);
     if (large && (large_busy || request->reads_in_flight > 0)) {
         *ret_why = JOB_BLOCKED;
         return NULL;
     }
-    uint32_t expected_bytes = query->mode == KHO_READ_HEADER ? KHO_RECORD_HEADER + KHO_KEY_MAX
+    uint32_t expected_bytes = query->mode == KHO_READ_HEADER ? KHO_RECORD_PREFIX_MAX
                               : large                        ? KHO_FRAME_MAX
                                                              : size;
     struct read_slot *slot = slot_begin(request, size, expected_bytes, ret_why);

@@ -44,7 +44,7 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy,
     const struct server *server = server_of(conn);
     uint32_t refused = 0;
     for (struct store_entry *e = entries; e < entries + count; e++) {
-        e->status = access_policy(conn, policy, e->record.collection, ACCESS_WRITE);
+        e->status = access_policy_write(conn, policy, &e->record);
         if (e->status != 0)
             continue;
         e->partition = key_locate(&policy->keys, e->record.key, e->record.key_len, &e->hash);
@@ -62,8 +62,10 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy,
 static int write_store(struct server *server, const struct store_entry *entry, bool is_repair,
                        uint64_t *ret_sequence)
 {
-    return store_write(server->store, entry->partition, entry->hash, &entry->record, is_repair,
-                       entry->purge_generation, server->shared.now, ret_sequence);
+    int status = store_write(server->store, entry->partition, entry->hash, &entry->record,
+                             is_repair, entry->purge_generation, server->shared.now, ret_sequence);
+    server->writes_outbid += status == KHO_EPROMISED;
+    return status;
 }
 
 int handle_write_record(struct conn *conn, struct access_policy *policy,

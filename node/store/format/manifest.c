@@ -12,7 +12,13 @@
 
 #include <errno.h>
 
-enum { AT_CHECKSUMMED = 32, AT_BASE_CHECKSUM = 144, AT_RESERVED = 160, AT_CHECKPOINT_SUM = 40 };
+enum {
+    AT_CHECKSUMMED = 32,
+    AT_BASE_CHECKSUM = 144,
+    AT_PROMISE_MARK = 160,
+    AT_RESERVED = 168,
+    AT_CHECKPOINT_SUM = 40
+};
 
 static uint32_t bitmap_bytes(uint32_t partitions)
 {
@@ -526,8 +532,8 @@ void manifest_encode(const struct manifest *m, uint8_t *to)
     size_t length = manifest_length(m);
     memset(to, 0, length);
     kho_store32(to, MANIFEST_MAGIC);
-    kho_store16(to + 4, MANIFEST_FORMAT);
-    kho_store16(to + 6, MANIFEST_LEAST_READER);
+    kho_store16(to + 4, m->promise_mark != 0 ? 3 : 2);
+    kho_store16(to + 6, m->promise_mark != 0 ? 3 : 1);
     kho_store64(to + 8, length);
     memcpy(to + 32, m->identity.cluster.bytes, 16);
     memcpy(to + 48, m->identity.incarnation.bytes, 16);
@@ -546,6 +552,7 @@ void manifest_encode(const struct manifest *m, uint8_t *to)
     kho_store32(to + 132, m->reclaimed.count);
     kho_store64(to + 136, m->base);
     memcpy(to + AT_BASE_CHECKSUM, m->base_checksum.bytes, 16);
+    kho_store64(to + AT_PROMISE_MARK, m->promise_mark);
     uint8_t *end = encode_lists(m, to + MANIFEST_HEADER);
     KHO_ASSERT((size_t)(end - to) == length);
     struct kho_id checksum = manifest_checksum(to, length);
@@ -722,6 +729,7 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
     uint32_t watermarks = kho_load32(from + 128), reclaimed = kho_load32(from + 132);
     m->base = kho_load64(from + 136);
     memcpy(m->base_checksum.bytes, from + AT_BASE_CHECKSUM, 16);
+    m->promise_mark = kho_load64(from + AT_PROMISE_MARK);
     uint64_t expected_length =
         MANIFEST_HEADER + (uint64_t)segments * MANIFEST_SEGMENT +
         (uint64_t)markers * marker_bytes(partitions) + (uint64_t)damages * MANIFEST_DAMAGE +
@@ -731,7 +739,7 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
         !all_zero(from + AT_RESERVED, MANIFEST_HEADER - AT_RESERVED) ||
         m->generation > MONOTONIC_MAX || m->durable > MONOTONIC_MAX || m->base > MONOTONIC_MAX ||
         m->next_segment > MONOTONIC_MAX || m->next_marker > MONOTONIC_MAX ||
-        m->readmitted > MONOTONIC_MAX ||
+        m->readmitted > MONOTONIC_MAX || m->promise_mark > KHO_COUNTER_MAX ||
         (partitions == 0) != kho_id_is_zero(&m->identity.cluster) ||
         (partitions == 0 && segments + markers + damages + watermarks + reclaimed > 0))
         return KHO_EMALFORMED;

@@ -1,6 +1,6 @@
 /* manifest.h: the manifest holds a shard's durable metadata: the list of segments, the known
- * damaged ranges, the open damage markers and the purge watermarks. It is a small file that is
- * replaced atomically (atomic_file.h).
+ * damaged ranges, the open damage markers, the purge watermarks and the promise mark. It is a small
+ * file that is replaced atomically (atomic_file.h).
  *
  * The file "manifest" consists of a header; lists of segments, damage markers, damaged ranges,
  * watermarks and reclaimed segments; zeros up to a multiple of 4,096; the checkpoint; and zeros up
@@ -9,8 +9,9 @@
  * Header (192 bytes)
  *    off len field
  *      0   4 magic "khoN"
- *      4   2 format       2; a file of format 1 has no checkpoint
- *      6   2 least_reader 1
+ *      4   2 format       3 if there is a promise mark, else 2; format 1 has no checkpoint
+ *      6   2 least_reader 3 if there is a promise mark, else 1. An older reader would forget the
+ *                         promises, and would take records with a lineage for corruption
  *      8   8 length       of the header and the five lists
  *     16  16 checksum     XXH3-128, canonical byte order, of the bytes from 32 to `length`,
  *                         seeded with the XXH3-64 of the first 16 bytes
@@ -33,7 +34,9 @@
  *                         listed ones; starts at 0
  *    144  16 base_checksum  header checksum of the last intact commit up to `base`, which is the
  *                         predecessor of the first listed commit
- *    160  32 reserved, 0
+ *    160   8 promise_mark a counter above every ballot that the shard has promised (R8). It is 0
+ *                         until a map has a cas collection, and never again afterwards
+ *    168  24 reserved, 0
  *
  * Segment (88 bytes), sorted by id
  *      0   8 id
@@ -109,8 +112,8 @@ struct shard_env;
 
 enum {
     MANIFEST_HEADER = 192,
-    MANIFEST_FORMAT = 2,
-    MANIFEST_LEAST_READER = 1,
+    MANIFEST_FORMAT = 3,
+    MANIFEST_MARK_MIN = 1, /* a promise mark that refuses no ballot */
     MANIFEST_CHECKPOINT = 4096,
     MANIFEST_SEGMENT = 88,
     MANIFEST_MARKER = 32,
@@ -241,6 +244,7 @@ struct manifest {
     struct identity identity;
     uint32_t shard_count;
     uint64_t generation, durable, next_segment, next_marker, readmitted;
+    uint64_t promise_mark;
     uint32_t partitions;
     struct list segments; /* struct segment, indexed by slot */
     /* Slots of the oldest and newest listed segment, and the number listed. */

@@ -253,7 +253,7 @@ static void pending_add(struct log *log, struct commit *c, uint32_t block, uint3
         .partition = partition,
         .fingerprint = fingerprint,
         .version = record->version,
-        .hash = record->hash,
+        .hash = record_identity(record),
         .value_bytes = record->raw_len,
         .block = (uint16_t)block,
         .tombstone = record_is_tombstone(record),

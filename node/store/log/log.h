@@ -38,7 +38,7 @@ struct pending_record {
     struct key_fingerprint fingerprint;
     struct version version;
     union {
-        struct kho_id hash;    /* for a write: the content hash (R6) */
+        struct kho_id hash;    /* for a write: record_identity() (R6) */
         uint64_t old_location; /* for a copy: the old location */
     };
     uint32_t value_bytes;

@@ -61,10 +61,11 @@ void log_lookup(const struct log *log, uint32_t collection, uint32_t partition,
         }
         lookup.found = true;
         if (version_compare(p->version, record->version) == 0) {
+            struct kho_id identity = record_identity(record);
             lookup.same_version = true;
             lookup.same_sequence = sequence;
-            lookup.same_conflict = p->tombstone != record_is_tombstone(record) ||
-                                   !kho_id_equal(&p->hash, &record->hash);
+            lookup.same_conflict =
+                p->tombstone != record_is_tombstone(record) || !kho_id_equal(&p->hash, &identity);
         }
     }
     *ret_lookup = lookup;

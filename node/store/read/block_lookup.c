@@ -54,7 +54,7 @@ struct block_lookup *block_lookup_init(void *memory, uint32_t records, uint32_t 
 void block_lookup_fill(struct block_lookup *lookup)
 {
     const uint8_t *raw = block_lookup_raw(lookup);
-    uint32_t offset = 0, rest = lookup->raw_len, mask = lookup->mask;
+    uint32_t offset = 0, rest = lookup->raw_len, mask = lookup->mask, compressed_bytes = 0;
     for (uint32_t i = 0; i < lookup->records && rest >= KHO_RECORD_HEADER; i++) {
         const uint8_t *p = raw + offset;
         uint64_t hash = version_hash(version_at(p));
@@ -62,7 +62,7 @@ void block_lookup_fill(struct block_lookup *lookup)
         while (lookup->slots[slot] != BLOCK_LOOKUP_UNUSED)
             slot = (slot + 1) & mask;
         lookup->slots[slot] = check_bits_of(hash) << 16 | offset;
-        uint64_t size = (uint64_t)KHO_RECORD_HEADER + kho_load16(p + 4) + kho_load32(p + 24);
+        uint64_t size = record_size_from_header(p, &compressed_bytes);
         if (size > rest)
             return;
         offset += (uint32_t)size;

@@ -165,7 +165,7 @@ bool reader_cached_hash(struct reader *reader, uint64_t location,
     while (!found && block_lookup_next(lookup, &search, &r))
         found = fingerprint_matches(reader, &r, fingerprint);
     if (found)
-        *ret_hash = r.hash;
+        *ret_hash = record_identity(&r);
     cache_unpin(reader->cache, block);
     return found;
 }
@@ -211,8 +211,7 @@ static uint32_t block_size_bound(const struct index_entry *entry)
         return bytes;
     /* Add 1 because the index stores a length of exactly 16 MiB as one less. Allow for the longest
      * key, because the stored key may be a different one with the same fingerprint. */
-    uint32_t single_record_bytes =
-        BLOCK_HEADER + KHO_RECORD_HEADER + KHO_KEY_MAX + entry->value_bytes + 1;
+    uint32_t single_record_bytes = BLOCK_HEADER + KHO_RECORD_PREFIX_MAX + entry->value_bytes + 1;
     return (uint32_t)kho_min(bytes, single_record_bytes);
 }
 

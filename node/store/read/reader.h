@@ -93,8 +93,8 @@ void *reader_retain_page(struct reader *reader, const struct store_read *read);
 /* Returns true if a pending read refers to a block of the segment in `slot`. */
 bool reader_uses_segment(const struct reader *reader, uint32_t slot);
 /* Finds the stored record in the block at `location` that has this fingerprint and the collection
- * and version of `record`, and gets its content hash. The caller uses it to check that a version
- * names only one value (R6). Returns false if the stored record is not in the cache. */
+ * and version of `record`, and gets its record_identity(). The caller uses it to check that a
+ * version names only one value (R6). Returns false if the stored record is not in the cache. */
 bool reader_cached_hash(struct reader *reader, uint64_t location,
                         struct key_fingerprint fingerprint, const struct record *record,
                         struct kho_id *ret_hash);

@@ -92,6 +92,7 @@ int map_install_start(struct map_install *map_install, const uint8_t *bytes, siz
         map_drop(map_install);
         return error;
     }
+    state_handle_cas(shared, &map_install->map);
     memcpy(copy, bytes, length);
     map_install->busy = true;
     map_install->awaiting_manifest = shared->manifest_dirty;

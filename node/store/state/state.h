@@ -121,6 +121,9 @@ bool state_handle_readmission(struct store_state *shared, const struct map *map,
  * if it opened one. *ret_error is 0 or -ENOMEM. */
 bool state_handle_empty_directory(struct store_state *shared, const struct map *map,
                                   struct kho_now now, int *ret_error);
+/* If the map has a cas collection, gives the manifest a promise mark unless it has one. Older
+ * programs then refuse the directory, whose log they could no longer read (manifest.h). */
+void state_handle_cas(struct store_state *shared, const struct map *map);
 /* Returns true if the partition belongs to this shard and this node is one of its replicas. A node
  * that is not in the map at all counts as a replica of every partition. */
 bool state_holds_partition(const struct store_state *shared, const struct map *map,

@@ -41,7 +41,7 @@ struct store_read {
     uint8_t state;
     struct record record;
 
-    /* Set by store_lookup(): record length without the key; 0 if nothing will be read. */
+    /* Set by store_lookup(): the length of the header and value; 0 if nothing will be read. */
     uint32_t record_len;
 
     /* Private to the store. */

@@ -1,8 +1,9 @@
 /* usage.h: tracks how much of each segment is still live, that is, referenced by the index.
  *
- * A record's logical size is its header plus its uncompressed value. The key is excluded because
- * the index does not know it. Each segment counts the logical size of all records ever written to
- * it, the stored size of their blocks, and the logical size and number of its live records.
+ * A record's logical size is its header plus its uncompressed value. The key and the lineage
+ * are excluded because the index does not know them. Each segment counts the logical size of all
+ * records ever written to it, the stored size of their blocks, and the logical size and number of
+ * its live records.
  *
  * The live stored bytes are estimated from the live fraction of the logical size, as if all records
  * compressed equally well. If they do not, the estimate can be too high or too low. Padding, commit

@@ -61,6 +61,8 @@ struct store {
     struct store_done dones[FAKE_DONES_MAX];
     uint32_t done_count, done_taken;
     uint32_t steps;
+    uint64_t promised; /* Ballots below this counter are refused, for all keys. */
+    int mark_status;   /* What store_mark_status() returns for any counter but 0. */
 };
 
 static struct store *fake;
@@ -246,20 +248,18 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
                 const struct record *record, bool copy, uint64_t purge_generation,
                 struct kho_now now, uint64_t *ret_sequence)
 {
-    (void)copy, (void)purge_generation, (void)now;
+    (void)purge_generation, (void)now;
     if (store->failed)
         return store->failed;
     if (store->write_status != 0)
         return store->write_status;
+    if (!copy && lineage_size(record->flags) > 0 && record->version.counter < store->promised)
+        return KHO_EPROMISED;
     struct fake_record *r = &store->records[store->count++];
     r->bytes = malloc(record_size(record));
     KHO_ASSERT(r->bytes != NULL);
-    r->record = *record;
-    memcpy(r->bytes, record->key, record->key_len);
-    if (record->stored_len > 0)
-        memcpy(r->bytes + record->key_len, record->value, record->stored_len);
-    r->record.key = r->bytes;
-    r->record.value = r->bytes + record->key_len;
+    record_encode(record, r->bytes);
+    record_fill(r->bytes, r->bytes + record_prefix_size(record), &r->record);
     r->partition = partition;
     r->hash = hash;
     if (!store->commit_open)
@@ -376,6 +376,46 @@ void store_probe(const struct store *store, const struct wire_probe_request *req
     for (uint32_t i = 0; i < count; i++)
         fake_probe(store, requests[i].collection, requests[i].partition, requests[i].hash,
                    &ret_responses[i]);
+}
+void store_prefetch_promise(const struct store *store, const struct wire_probe_request *key)
+{
+    (void)store, (void)key;
+}
+void store_promise(struct store *store, const struct wire_prepare_request *request,
+                   const struct wire_probe_response *probe, struct kho_now now,
+                   struct wire_prepare_response *ret_response)
+{
+    (void)now;
+    uint8_t refusal = WIRE_PROMISED;
+    if (request->release || probe->state == WIRE_UNKNOWN)
+        refusal = WIRE_REFUSED_UNABLE;
+    else if (request->ballot.counter < store->promised)
+        refusal = WIRE_REFUSED_BALLOT;
+    else
+        store->promised = request->ballot.counter;
+    *ret_response = (struct wire_prepare_response){*probe, store->promised, refusal};
+}
+int store_fence(struct store *store, uint64_t below, struct kho_now now)
+{
+    (void)now;
+    if (below > KHO_COUNTER_CEILING)
+        return KHO_ETOOFAR;
+    store->promised = kho_max(store->promised, below);
+    return 0;
+}
+int store_fence_collection(struct store *store, uint32_t collection, uint64_t below,
+                           struct kho_now now)
+{
+    (void)collection;
+    return store_fence(store, below, now);
+}
+uint64_t store_highest_promise(const struct store *store)
+{
+    return store->promised;
+}
+int store_mark_status(const struct store *store, uint64_t below)
+{
+    return below > 0 ? store->mark_status : 0;
 }
 bool store_read(struct store *store, struct store_read *read, struct kho_now now)
 {

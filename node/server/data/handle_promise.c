@@ -1,0 +1,197 @@
+/* handle_promise.c: PREPARE, which promises a ballot for each of its keys, and FENCE, which
+ * promises one for all keys of the shard (R8).
+ *
+ * The store decides at once, and normally the response follows at once too. If the durable promise
+ * mark does not cover the promises yet, the response waits in server->awaiting_mark. The connection
+ * goes on serving other requests meanwhile.
+ *
+ * If the mark cannot be stored, or there is no memory to wait for it, a PREPARE reports its
+ * promises as refused and a FENCE gets the error. They remain in force in memory, which is safe. If
+ * a newer map is installed during the wait, the response is KHO_EEPOCHOLD (R5). */
+#include "node/server/data/handle_promise.h"
+
+#include "node/rpc/request.h"
+#include "node/server/data/handle_probe.h"
+
+#include <assert.h>
+#include <errno.h>
+
+static_assert(KHO_FRAME_ENTRIES_MAX * WIRE_PREPARE_RESPONSE <= KHO_FRAME_RAW_MAX,
+              "the responses to a PREPARE fit in server->raw_blocks");
+
+static void await_mark(struct request *request, uint64_t mark)
+{
+    request->mark = mark;
+    queue_push(&server_of(request->conn)->awaiting_mark, &request->link);
+}
+
+/* --- PREPARE ---------------------------------------------------------------------------------- */
+
+static bool prepare_valid(const uint8_t *body, uint32_t len, uint32_t count)
+{
+    struct wire_prepare_request entry;
+    if (len != count * WIRE_PREPARE_REQUEST)
+        return false;
+    for (uint32_t at = 0; at < len; at += WIRE_PREPARE_REQUEST)
+        if (wire_prepare_request_decode(body + at, &entry) != 0)
+            return false;
+    return true;
+}
+
+/* Decides on at most STORE_LOOKUP_BATCH entries, and encodes their responses. Returns the promise
+ * mark that they need. */
+static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, const uint8_t *body,
+                              uint32_t count, uint8_t *to)
+{
+    struct server *server = server_of(conn);
+    struct wire_prepare_request entries[STORE_LOOKUP_BATCH];
+    struct wire_probe_request keys[STORE_LOOKUP_BATCH];
+    struct wire_probe_response probes[STORE_LOOKUP_BATCH];
+    uint64_t mark = 0;
+    KHO_ASSERT(count > 0 && count <= STORE_LOOKUP_BATCH);
+    for (uint32_t i = 0; i < count; i++) {
+        int error =
+            wire_prepare_request_decode(body + (size_t)i * WIRE_PREPARE_REQUEST, &entries[i]);
+        KHO_ASSERT(error == 0);
+        keys[i] = entries[i].key;
+        store_prefetch_promise(server->store, &keys[i]);
+    }
+    handle_probe_keys(conn, policy, ACCESS_WRITE, keys, count, probes);
+    for (uint32_t i = 0; i < count; i++) {
+        struct wire_prepare_response response = {.probe = probes[i],
+                                                 .refusal = WIRE_REFUSED_UNABLE};
+        if (access_policy(conn, policy, keys[i].collection, ACCESS_WRITE) == 0 && policy->cas)
+            store_promise(server->store, &entries[i], &probes[i], server->shared.now, &response);
+        if (response.refusal == WIRE_PROMISED)
+            mark = kho_max(mark, response.promise + 1);
+        else
+            server->promises_refused += !entries[i].release;
+        wire_prepare_response_encode(&response, to + (size_t)i * WIRE_PREPARE_RESPONSE);
+    }
+    return mark;
+}
+
+/* Counts the promises among encoded responses. Unless the mark covers them, they become refusals.
+ */
+static void prepare_confirm(struct server *server, uint8_t *responses, uint32_t count, bool covered)
+{
+    for (uint32_t i = 0; i < count; i++) {
+        uint8_t *at = responses + (size_t)i * WIRE_PREPARE_RESPONSE;
+        struct wire_prepare_response response;
+        wire_prepare_response_decode(at, &response);
+        if (response.refusal != WIRE_PROMISED)
+            continue;
+        if (covered) {
+            server->promises_given++;
+            continue;
+        }
+        server->promises_refused++;
+        response.refusal = WIRE_REFUSED_UNABLE;
+        wire_prepare_response_encode(&response, at);
+    }
+}
+
+/* Sends the encoded responses and ends the request. `status` is 0 if the mark covers them. */
+static void prepare_finish(struct request *request, uint8_t *responses, int status)
+{
+    uint32_t bytes = (uint32_t)request->count * WIRE_PREPARE_RESPONSE;
+    metrics_note_statuses(&request->tally, &status, 1);
+    prepare_confirm(server_of(request->conn), responses, request->count, status == 0);
+    uint8_t *to = conn_frame_reserve(request->conn, NULL, WIRE_PREPARE, request->id, 0, bytes);
+    if (to != NULL) {
+        memcpy(to, responses, bytes);
+        conn_frame_added(request->conn, bytes, request->count);
+        conn_frame_end(request->conn, 0, 0);
+    }
+    request_end(request);
+}
+
+enum frame_result handle_prepare(struct conn *conn, const struct wire_header *header,
+                                 const uint8_t *body, uint32_t len)
+{
+    struct server *server = server_of(conn);
+    struct access_policy policy = {0};
+    uint8_t *responses = server->raw_blocks;
+    uint64_t mark = 0;
+    if (!prepare_valid(body, len, header->count))
+        return FRAME_MALFORMED;
+    struct request *request = request_begin(conn, header);
+    if (request == NULL)
+        return backpressure_wait(conn, CONN_WAIT_POOL);
+    for (uint32_t i = 0; i < header->count; i += STORE_LOOKUP_BATCH) {
+        uint32_t group = (uint32_t)kho_min(STORE_LOOKUP_BATCH, header->count - i);
+        uint64_t needed = prepare_group(conn, &policy, body + (size_t)i * WIRE_PREPARE_REQUEST,
+                                        group, responses + (size_t)i * WIRE_PREPARE_RESPONSE);
+        mark = kho_max(mark, needed);
+    }
+    request->tally = server->metrics.frame; /* which has the errors of the lookups */
+    uint32_t bytes = (uint32_t)header->count * WIRE_PREPARE_RESPONSE;
+    int status = store_mark_status(server->store, mark);
+    if (status == -EAGAIN && request_body_allocate_admitted(request, bytes)) {
+        memcpy(request->body, responses, bytes);
+        await_mark(request, mark);
+    } else {
+        prepare_finish(request, responses, status == -EAGAIN ? -ENOMEM : status);
+    }
+    return FRAME_DONE;
+}
+
+/* --- FENCE ------------------------------------------------------------------------------------ */
+
+static void fence_finish(struct request *request, int status)
+{
+    struct conn *conn = request->conn;
+    uint8_t *to = NULL;
+    if (status == 0)
+        to = conn_frame_reserve(conn, NULL, WIRE_FENCE, request->id, 0, WIRE_FENCE_BODY);
+    else
+        request_respond(request, status);
+    if (to != NULL) {
+        kho_store64(to, store_highest_promise(server_of(conn)->store));
+        conn_frame_added(conn, WIRE_FENCE_BODY, 1);
+        conn_frame_end(conn, 0, 0);
+    }
+    request_end(request);
+}
+
+enum frame_result handle_fence(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len)
+{
+    struct server *server = server_of(conn);
+    if (header->count != 1 || len != WIRE_FENCE_BODY)
+        return FRAME_MALFORMED;
+    struct request *request = request_begin(conn, header);
+    if (request == NULL)
+        return backpressure_wait(conn, CONN_WAIT_POOL);
+    uint64_t below = kho_load64(body);
+    int status = access_allowed(conn, KHO_ALL, ACCESS_ADMIN)
+                     ? store_fence(server->store, below, server->shared.now)
+                     : KHO_EDENIED;
+    if (status == 0)
+        status = store_mark_status(server->store, below);
+    if (status == -EAGAIN)
+        await_mark(request, below);
+    else
+        fence_finish(request, status);
+    return FRAME_DONE;
+}
+
+/* --- Acknowledging ---------------------------------------------------------------------------- */
+
+void handle_promise_acknowledge(struct server *server)
+{
+    QUEUE_FOREACH_SAFE (link, &server->awaiting_mark) {
+        struct request *request = KHO_CONTAINER_OF(link, struct request, link);
+        int status = store_mark_status(server->store, request->mark);
+        if (status == -EAGAIN)
+            continue;
+        if (server_epoch(server) != request->epoch) {
+            request_respond(request, KHO_EEPOCHOLD);
+            request_end(request);
+        } else if (request->type == WIRE_PREPARE) {
+            prepare_finish(request, request->body, status);
+        } else {
+            fence_finish(request, status);
+        }
+    }
+}

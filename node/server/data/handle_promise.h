@@ -1,0 +1,14 @@
+/* handle_promise.h: handles PREPARE and FENCE, which ask the shard to refuse low ballots (R8). */
+#ifndef KHO_NODE_SERVER_DATA_HANDLE_PROMISE_H
+#define KHO_NODE_SERVER_DATA_HANDLE_PROMISE_H
+
+#include "node/rpc/backpressure.h"
+
+enum frame_result handle_prepare(struct conn *conn, const struct wire_header *header,
+                                 const uint8_t *body, uint32_t len);
+enum frame_result handle_fence(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len);
+/* Responds to the waiting requests whose promise mark has become durable or has failed. */
+void handle_promise_acknowledge(struct server *server);
+
+#endif

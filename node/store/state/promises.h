@@ -1,0 +1,76 @@
+/* promises.h: the promises of one shard (R8). A key's promise is the ballot below which the shard
+ * refuses that key's PREPAREs and first-hand writes.
+ *
+ * Refusing too much is always safe. Memory is therefore bounded by letting keys share promises, and
+ * the only invariant is that no key's promise ever falls. It is the highest of three values:
+ * - the floor, which applies to all keys;
+ * - the fence of the key's collection (R9), which collections may share;
+ * - the key's entry in a hash table, or the lowest entry of its bucket if it has none.
+ *
+ * This module keeps nothing on disk. store_promise.c makes the promises survive a restart. */
+#ifndef KHO_NODE_STORE_STATE_PROMISES_H
+#define KHO_NODE_STORE_STATE_PROMISES_H
+
+#include <proto/key.h>
+#include <proto/version.h>
+
+#include "node/base/env.h"
+
+enum {
+    PROMISE_HOLD_MS = 20,
+    PROMISE_WAYS = 4,              /* entries per bucket, which fill one CPU cache line */
+    PROMISE_BUCKETS_MIN = 1 << 6,  /* 4 KiB */
+    PROMISE_BUCKETS_MAX = 1 << 16, /* 4 MiB */
+    PROMISE_FENCES = 256
+};
+
+struct promise_entry {
+    uint64_t counter;
+    uint32_t writer;
+    uint16_t tag;         /* bits of the key's hash that did not select the bucket */
+    uint16_t hold_end_ms; /* monotonic time modulo 2^16, or 0 if there is no hold */
+};
+
+struct promise_bucket {
+    struct promise_entry entries[PROMISE_WAYS];
+};
+
+/* The struct must not move, because it may point into itself. */
+struct promises {
+    struct shard_env *env;
+    uint64_t seed;
+    struct promise_bucket *buckets; /* `built_in` until promises_grow() succeeds */
+    uint32_t bucket_count;
+    uint64_t floor;
+    uint64_t ceiling; /* a floor at this counter would refuse all that the promises refuse */
+    uint64_t fences[PROMISE_FENCES]; /* indexed by the collection's id, modulo their number */
+    struct promise_bucket built_in[PROMISE_BUCKETS_MIN];
+};
+
+/* Starts with the small built-in table. Nodes need different seeds, so that keys that share a
+ * bucket on one replica do not share one on the others. */
+void promises_init(struct promises *promises, struct shard_env *env, uint64_t seed);
+void promises_fini(struct promises *promises);
+/* Replaces the built-in table with one of `bucket_count` buckets, which is a higher power of two.
+ * All promises and holds are kept. Returns 0, or -ENOMEM without changing anything. */
+int promises_grow(struct promises *promises, uint32_t bucket_count);
+
+void promises_prefetch(const struct promises *promises, struct key_fingerprint key);
+struct version promises_get(const struct promises *promises, uint32_t collection,
+                            struct key_fingerprint key);
+/* Returns the ballot that has the key's hold at this time, or version zero. */
+struct version promises_holder(const struct promises *promises, struct key_fingerprint key,
+                               uint64_t mono_ns);
+/* Raises the key's promise to `ballot`, which must not be below it, and gives that ballot the hold
+ * for PROMISE_HOLD_MS. */
+void promises_give(struct promises *promises, struct key_fingerprint key, struct version ballot,
+                   uint64_t mono_ns);
+/* Ends the key's hold if `ballot` has it. The promise remains. */
+void promises_release(struct promises *promises, struct key_fingerprint key, struct version ballot);
+
+/* These two functions refuse all ballots with a counter below `below`, in all collections or in
+ * one. */
+void promises_raise_floor(struct promises *promises, uint64_t below);
+void promises_raise_fence(struct promises *promises, uint32_t collection, uint64_t below);
+
+#endif

@@ -1,0 +1,220 @@
+/* store_promise.c: decides which promises and fences are given, and makes them survive a restart
+ * (store.h, R8).
+ *
+ * A promise takes effect in memory at once (promises.h), and is not written to disk. Instead, the
+ * manifest has the promise mark, a counter above all promises, and after a restart every promise
+ * equals the mark. A promise may be reported only when the durable mark covers it. The mark is
+ * raised well before the ballots reach it, so only the first promise after a pause has to wait. A
+ * clean stop lowers the mark to the highest promise, so that a planned restart does not push
+ * ballots into the future.
+ *
+ * If the manifest cannot be written, the shard reports no promise above the durable mark until a
+ * retry succeeds. A read-only shard gives no promises, because a write that it has failed may still
+ * be found by the next start. A shard that has lost its promises with its data directory has damage
+ * markers, and gives no promises until repair has passed on those of the other replicas. */
+#include "node/store/log/log_inflight.h"
+#include "node/store/store_internal.h"
+
+/* How far the mark is set ahead of a ballot. A ballot that is itself ahead of the clock gets less,
+ * so that repeated crashes do not add up to a large jump. */
+enum { MARK_AHEAD_MS = 10000, MARK_AHEAD_MIN_MS = 2000 };
+static const uint64_t TABLE_RETRY_NS = 1000000000ull;
+
+/* --- The promise mark ------------------------------------------------------------------------- */
+
+/* Keeps the mark ahead of `counter`. It is raised when half of its lead is used up. */
+static void mark_advance(struct store *store, uint64_t counter, struct kho_now now)
+{
+    struct store_state *shared = &store->shared;
+    uint64_t not_ahead = kho_min(counter, version_counter_at(now.wall_ms));
+    uint64_t wanted = kho_max(not_ahead + version_counter_at(MARK_AHEAD_MS),
+                              counter + version_counter_at(MARK_AHEAD_MIN_MS));
+    if (shared->manifest.promise_mark >= counter + (wanted - counter) / 2)
+        return;
+    shared->manifest.promise_mark = wanted;
+    shared->manifest_dirty = true;
+}
+
+int store_mark_status(const struct store *store, uint64_t below)
+{
+    if (below <= store->mark.durable || KHO_MUTATION(promise_before_mark))
+        return 0;
+    if (store->shared.metadata_failed)
+        return KHO_EREADONLY;
+    return store->mark.error != 0 ? store->mark.error : -EAGAIN;
+}
+
+void store_promises_restore(struct store *store)
+{
+    struct store_state *shared = &store->shared;
+    store->mark.durable = shared->manifest.promise_mark;
+    if (!KHO_MUTATION(restart_forgets_promises))
+        promises_raise_floor(&store->promises, shared->manifest.promise_mark);
+    state_handle_cas(shared, &shared->map);
+}
+
+void store_mark_lower(struct store *store)
+{
+    struct store_state *shared = &store->shared;
+    uint64_t needed = kho_max(store->promises.ceiling, MANIFEST_MARK_MIN);
+    KHO_ASSERT(store->phase == STORE_STOPPING);
+    if (shared->manifest.promise_mark <= needed)
+        return;
+    shared->manifest.promise_mark = needed;
+    shared->manifest_dirty = true;
+}
+
+/* --- The table -------------------------------------------------------------------------------- */
+
+/* The table takes at most 1/64 of the shard's memory. That fits even if the index is full, because
+ * new keys leave 1/16 free (store_write.c) and the store needs at most 1/32 to work (store.c). */
+static int table_allocate(struct store *store)
+{
+    const struct shard_env *env = store->shared.env;
+    uint32_t buckets = PROMISE_BUCKETS_MAX;
+    while (buckets > 2 * PROMISE_BUCKETS_MIN &&
+           buckets * sizeof(struct promise_bucket) > env->memory_max / 64)
+        buckets /= 2;
+    if (env->memory_bytes + buckets * sizeof(struct promise_bucket) >
+        env->memory_max - env->memory_max / 32)
+        return -ENOMEM;
+    return promises_grow(&store->promises, buckets);
+}
+
+void store_promises_allocate(struct store *store, struct kho_now now)
+{
+    if (!store->shared.map.has_cas || store->promises.bucket_count > PROMISE_BUCKETS_MIN ||
+        now.mono_ns < store->promises_retry_ns || table_allocate(store) == 0)
+        return;
+    if (store->promises_retry_ns == 0)
+        env_log(store->shared.env, EVENT_WARNING,
+                "no memory for the table of promises: writes to cas collections are slow until "
+                "memory is free; raise --memory");
+    store->promises_retry_ns = now.mono_ns + TABLE_RETRY_NS;
+}
+
+/* --- Promises --------------------------------------------------------------------------------- */
+
+/* Returns true if a counter is too far in the future for a promise or a fence (R6). `known` is the
+ * highest counter that the shard already has for the keys concerned. A counter that comes from
+ * another replica has only the limit of a copy. */
+static bool too_far_ahead(uint64_t counter, uint64_t known, bool from_replica, struct kho_now now)
+{
+    uint64_t base = kho_max(version_counter_at(now.wall_ms), known);
+    return counter > version_counter_limit(now.wall_ms, known) ||
+           (!from_replica && counter > base + version_counter_at(KHO_COUNTER_AHEAD_MS));
+}
+
+static bool write_in_flight(const struct store *store, const struct wire_probe_request *key)
+{
+    struct record none = {0};
+    struct log_lookup lookup;
+    log_lookup(&store->log, key->collection, key->partition, key_fingerprint(key->hash), &none,
+               &lookup);
+    return lookup.found && !KHO_MUTATION(promise_ignores_write_in_flight);
+}
+
+/* Returns true if another ballot has the key's hold. The hold is over once the key's `version` has
+ * reached that ballot, so a write need not end it. */
+static bool held_by_another(const struct store *store, const struct wire_prepare_request *request,
+                            struct version version, struct kho_now now)
+{
+    struct version holder =
+        promises_holder(&store->promises, key_fingerprint(request->key.hash), now.mono_ns);
+    return version_compare(holder, version) > 0 && version_compare(holder, request->ballot) != 0;
+}
+
+/* `probe` is the key's durable state, and `promise` is its promise. */
+static enum wire_refusal refusal_of(const struct store *store,
+                                    const struct wire_prepare_request *request,
+                                    const struct wire_probe_response *probe, struct version promise,
+                                    struct kho_now now)
+{
+    const struct store_state *shared = &store->shared;
+    struct version ballot = request->ballot;
+    uint64_t watermark = kho_max(shared->map.watermark, probe->watermark);
+    uint64_t known = kho_max(kho_max(probe->version.counter, watermark), store->promises.floor);
+    if (request->release || probe->state == WIRE_UNKNOWN || shared->read_only ||
+        store->phase != STORE_READY)
+        return WIRE_REFUSED_UNABLE;
+    /* Only an insisting proposer may count from the key's promise. Otherwise a series of PREPAREs
+     * could gain a day with each one. */
+    if (too_far_ahead(ballot.counter, request->insist ? kho_max(known, promise.counter) : known,
+                      request->insist, now))
+        return WIRE_REFUSED_TOO_FAR;
+    if (probe->version.counter > request->bound)
+        return WIRE_REFUSED_BOUND;
+    if (write_in_flight(store, &request->key) ||
+        held_by_another(store, request, probe->version, now))
+        return WIRE_REFUSED_WAIT;
+    if (version_compare(ballot, promise) < 0 || version_compare(ballot, probe->version) <= 0 ||
+        ballot.counter <= watermark)
+        return WIRE_REFUSED_BALLOT;
+    return WIRE_PROMISED;
+}
+
+void store_prefetch_promise(const struct store *store, const struct wire_probe_request *key)
+{
+    struct key_fingerprint fingerprint = key_fingerprint(key->hash);
+    promises_prefetch(&store->promises, fingerprint);
+    log_prefetch(&store->log, key->collection, key->partition, fingerprint);
+}
+
+void store_promise(struct store *store, const struct wire_prepare_request *request,
+                   const struct wire_probe_response *probe, struct kho_now now,
+                   struct wire_prepare_response *ret_response)
+{
+    struct promises *promises = &store->promises;
+    struct key_fingerprint key = key_fingerprint(request->key.hash);
+    struct version promise = promises_get(promises, request->key.collection, key);
+    enum wire_refusal refusal = refusal_of(store, request, probe, promise, now);
+    if (request->release)
+        promises_release(promises, key, request->ballot);
+    if (refusal == WIRE_PROMISED) {
+        promise = request->ballot;
+        promises_give(promises, key, promise, now.mono_ns);
+        mark_advance(store, promise.counter + 1, now);
+    }
+    uint64_t watermark = kho_max(store->shared.map.watermark, probe->watermark);
+    *ret_response = (struct wire_prepare_response){
+        .probe = *probe,
+        .promise = kho_max(promise.counter, kho_max(probe->version.counter, watermark)),
+        .refusal = (uint8_t)refusal};
+}
+
+/* --- Fences ----------------------------------------------------------------------------------- */
+
+int store_fence(struct store *store, uint64_t below, struct kho_now now)
+{
+    const struct store_state *shared = &store->shared;
+    bool under_repair = shared->manifest.markers.count > 0 || shared->map.previous_count > 0;
+    if (store->phase != STORE_READY)
+        return KHO_ESTOPPING;
+    if (below <= store->promises.floor)
+        return 0;
+    if (!shared->map.has_cas)
+        return KHO_EMODE;
+    if (below > store->promises.ceiling &&
+        too_far_ahead(below, shared->map.watermark, under_repair, now))
+        return KHO_ETOOFAR;
+    promises_raise_floor(&store->promises, below);
+    mark_advance(store, below, now);
+    return 0;
+}
+
+int store_fence_collection(struct store *store, uint32_t collection, uint64_t below,
+                           struct kho_now now)
+{
+    if (store->phase != STORE_READY)
+        return KHO_ESTOPPING;
+    if (too_far_ahead(below, 0, false, now))
+        return KHO_ETOOFAR;
+    promises_raise_fence(&store->promises, collection, below);
+    mark_advance(store, below, now);
+    return 0;
+}
+
+uint64_t store_highest_promise(const struct store *store)
+{
+    return store->shared.map.has_cas ? store->promises.ceiling : 0;
+}
