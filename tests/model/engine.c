@@ -34,7 +34,7 @@ enum { SUCCESSORS_MAX = 32 };
 struct search {
     const struct model *model;
     const struct scenario *scenario;
-    uint32_t disabled_clauses;
+    uint64_t disabled_clauses;
     uint64_t *seen; /* state hashes, with open addressing; 0 marks a free slot */
     uint64_t seen_mask;
     struct origin *origins;
@@ -220,7 +220,7 @@ void nodes_sort(void *nodes, size_t size, uint8_t *node_names, uint32_t count)
 /* --- The search ------------------------------------------------------------------------------- */
 
 static void search_begin(struct search *search, const struct model *model,
-                         const struct scenario *scenario, uint32_t disabled_clauses, uint8_t *state)
+                         const struct scenario *scenario, uint64_t disabled_clauses, uint8_t *state)
 {
     KHO_ASSERT(model->state_size <= SEARCH_STATE_MAX && model->clause_count <= CLAUSES_MAX);
     *search =
@@ -241,7 +241,7 @@ static void trace_reconstruct(const struct search *search, struct search_result 
 }
 
 void search_run(const struct model *model, const struct scenario *scenario,
-                uint32_t disabled_clauses, uint64_t states_max, struct search_result *ret)
+                uint64_t disabled_clauses, uint64_t states_max, struct search_result *ret)
 {
     struct search search;
     uint8_t first[SEARCH_STATE_MAX];
@@ -279,7 +279,7 @@ void search_run(const struct model *model, const struct scenario *scenario,
 }
 
 void search_replay(const struct model *model, const struct scenario *scenario,
-                   uint32_t disabled_clauses, const struct search_result *result,
+                   uint64_t disabled_clauses, const struct search_result *result,
                    search_step_fn on_step, void *arg)
 {
     struct search search;

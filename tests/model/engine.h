@@ -16,11 +16,11 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { SEARCH_TRACE_MAX = 64, SEARCH_STATE_MAX = 256, CLAUSES_MAX = 32 };
+enum { SEARCH_TRACE_MAX = 64, SEARCH_STATE_MAX = 256, CLAUSES_MAX = 64 };
 
 struct search;
 
-/* One condition of an invariant (R1 to R7 in ARCHITECTURE.md). A search with the clause disabled
+/* One condition of an invariant (R1 to R9 in ARCHITECTURE.md). A search with the clause disabled
  * should find a violation, which shows that the clause is needed. */
 struct clause {
     const char *name;
@@ -88,11 +88,11 @@ typedef void (*search_step_fn)(void *arg, uint32_t step, const char *line);
 /* Searches `scenario` with all clauses enabled except those whose bit is set in `disabled_clauses`.
  * Stops at the first violation, or after `states_max` states. */
 void search_run(const struct model *model, const struct scenario *scenario,
-                uint32_t disabled_clauses, uint64_t states_max, struct search_result *ret);
+                uint64_t disabled_clauses, uint64_t states_max, struct search_result *ret);
 /* Replays the trace of a violation, calls `on_step` for each step, and asserts that the trace ends
  * in that violation. */
 void search_replay(const struct model *model, const struct scenario *scenario,
-                   uint32_t disabled_clauses, const struct search_result *result,
+                   uint64_t disabled_clauses, const struct search_result *result,
                    search_step_fn on_step, void *arg);
 
 #endif

@@ -21,8 +21,9 @@
 /* The limit of one search. This many states need 1 GiB of memory or more. */
 #define STATES_MAX 30000000u
 
-static const struct model *const models[] = {&model_register,   &model_limits,    &model_damage,
-                                             &model_watermarks, &model_mapchange, &model_authority};
+static const struct model *const models[] = {
+    &model_register,  &model_limits,    &model_damage,  &model_watermarks,
+    &model_mapchange, &model_authority, &model_ballots, &model_ballots_large};
 
 static struct {
     const char *model, *disabled, *json;
@@ -93,7 +94,7 @@ static void run_search(struct totals *totals, const struct model *model,
                        const struct scenario *scenario, const struct clause *clause)
 {
     struct search_result result;
-    uint32_t disabled = clause != NULL ? 1u << (clause - model->clauses) : 0;
+    uint64_t disabled = clause != NULL ? 1ull << (clause - model->clauses) : 0;
     bool known_gap = clause != NULL && clause->known_gap != NULL;
     bool expect_violation = clause != NULL && !known_gap;
     double start_s = cpu_seconds();
@@ -104,7 +105,7 @@ static void run_search(struct totals *totals, const struct model *model,
                           : known_gap              ? "holds: a known gap"
                                                    : "holds";
     const char *name = clause != NULL ? clause->name : "none";
-    printf("%-10s %-10s %-22s %9llu %5u  %s%s, %.1f s\n", model->name, scenario->name, name,
+    printf("%-13s %-16s %-22s %9llu %5u  %s%s, %.1f s\n", model->name, scenario->name, name,
            (unsigned long long)result.states, result.depth, verdict,
            as_expected ? "" : ": UNEXPECTED", cpu_seconds() - start_s);
     if (known_gap)
@@ -167,7 +168,7 @@ int main(int argc, char **argv)
         return 2;
     }
     if (!options.list)
-        printf("%-10s %-10s %-22s %9s %5s\n", "model", "scenario", "without", "states", "depth");
+        printf("%-13s %-16s %-22s %9s %5s\n", "model", "scenario", "without", "states", "depth");
     for (size_t i = 0; i < KHO_COUNT_OF(models); i++) {
         if (options.model != NULL && strcmp(options.model, models[i]->name) != 0)
             continue;

@@ -11,5 +11,7 @@ extern const struct model model_damage;
 extern const struct model model_watermarks;
 extern const struct model model_mapchange;
 extern const struct model model_authority;
+extern const struct model model_ballots;
+extern const struct model model_ballots_large;
 
 #endif
