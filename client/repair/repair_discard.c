@@ -18,7 +18,8 @@
  * are discarded too, provided that all replicas were listed and none has the value.
  *
  * After a discard, the replica has no version of the key, and answers "unknown" for it. The
- * reconciliation that follows copies any version that the other replicas have. */
+ * reconciliation that follows copies any version that the other replicas have. The next pass raises
+ * the epoch and clears the marker that the discard has set. */
 #include "client/repair/repair_discard.h"
 
 #include "client/repair/repair_partition.h"

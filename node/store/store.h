@@ -231,13 +231,13 @@ int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, voi
 /* Discards a version that repair found only on this replica, with a damaged value. Fewer than W
  * replicas have it, so it was never acknowledged, and its value cannot be recovered. The key's
  * previous version is no longer known, so the partition responds "unknown" until its markers are
- * cleared (store_unknown_marker()).
+ * cleared in a later epoch (store_unknown_marker()).
  *
  * Returns 0, or one of:
  * - -ENOENT: the key has another version, or its value is intact.
  * - KHO_EBUSY: a write of the key is in flight.
- * - KHO_EDAMAGEMARKER: the partition has no marker, or has one from the current epoch, in which the
- *   version may have been acknowledged.
+ * - KHO_EDAMAGEMARKER: the partition has no marker from an earlier epoch, so the version may have
+ *   been acknowledged in this one.
  * - KHO_EFULL or KHO_EREADONLY. */
 int store_discard(struct store *store, uint32_t collection, uint32_t partition,
                   struct key_hash hash, struct version version, struct kho_now now);

@@ -4,13 +4,15 @@
  * and lack this one. Fewer than W replicas can therefore have stored it, so it was never
  * acknowledged. It also cannot be acknowledged in the future: a newer epoch restarts every write,
  * and this replica does not acknowledge the version without storing its value. For that argument to
- * hold, the store requires that no write of the key is in flight, and that no damage marker is from
- * the current epoch.
+ * hold, the store requires that no write of the key is in flight, and that the partition has a
+ * damage marker from an earlier epoch.
  *
  * The discarded version had replaced the key's older version in the index, so this replica can no
  * longer vote on the key. The partition therefore responds "unknown" until repair has copied the
- * other replicas' data and cleared its markers. If that needs a new marker, it gets the epoch of
- * the newest open one, so that the same repair can clear it.
+ * other replicas' data and cleared its markers. A discard counts as damage in the current epoch, so
+ * only a later pass of the repair can clear its marker (R2). Since the client's listing, this
+ * replica may have acknowledged an older version, or a reader may have counted it together with a
+ * replica on which the discarded version was still in flight (tests/model/ballots.c).
  *
  * The version stays in the log until its segment is compacted. A restart before that finds it again
  * and opens a new marker (damage_ensure_markers()). */
@@ -19,30 +21,23 @@
 
 #include <errno.h>
 
-/* Finds the newest epoch of the partition's open markers. Returns false if it has none. */
-static bool newest_marker_epoch(const struct manifest *manifest, uint32_t partition,
-                                uint64_t *ret_epoch)
+/* Returns true if the partition has an open marker from before the current epoch. */
+static bool has_earlier_marker(const struct store_state *shared, uint32_t partition)
 {
-    bool found = false;
-    *ret_epoch = 0;
-    for (uint32_t i = 0; i < manifest->markers.count; i++) {
-        const struct damage_marker *e = manifest_marker(manifest, i);
-        if (!manifest_marker_has(e, partition))
-            continue;
-        found = true;
-        *ret_epoch = kho_max(*ret_epoch, e->epoch);
+    for (uint32_t i = 0; i < shared->manifest.markers.count; i++) {
+        const struct damage_marker *marker = manifest_marker(&shared->manifest, i);
+        if (marker->epoch < shared->epoch && manifest_marker_has(marker, partition))
+            return true;
     }
-    return found;
+    return false;
 }
 
-static int partition_mark_unknown(struct store_state *shared, uint32_t partition, uint64_t epoch,
+static int partition_mark_unknown(struct store_state *shared, uint32_t partition,
                                   struct kho_now now)
 {
     struct manifest *manifest = &shared->manifest;
-    if (manifest_unknown_marker(manifest, partition) != 0)
-        return 0;
     struct damage_marker *marker =
-        manifest_open_marker(manifest, WIRE_MARKER_CORRUPTION, epoch, now.wall_ms, false);
+        manifest_open_marker(manifest, WIRE_MARKER_CORRUPTION, shared->epoch, now.wall_ms, false);
     if (marker == NULL)
         return KHO_EFULL;
     manifest_marker_set(manifest, marker, partition);
@@ -70,7 +65,6 @@ int store_discard(struct store *store, uint32_t collection, uint32_t partition,
     struct key_fingerprint fingerprint = key_fingerprint(hash);
     struct index_entry entry;
     struct log_lookup lookup;
-    uint64_t epoch;
     if (store->phase != STORE_READY)
         return KHO_ESTOPPING;
     if (shared->index == NULL || partition >= shared->manifest.partitions ||
@@ -80,11 +74,11 @@ int store_discard(struct store *store, uint32_t collection, uint32_t partition,
     log_lookup(&store->log, collection, partition, fingerprint, &record, &lookup);
     if (lookup.found || lookup.same_version)
         return KHO_EBUSY;
-    if (!newest_marker_epoch(&shared->manifest, partition, &epoch) || epoch >= shared->epoch)
+    if (!has_earlier_marker(shared, partition))
         return KHO_EDAMAGEMARKER;
     if (shared->metadata_failed)
         return KHO_EREADONLY;
-    int error = partition_mark_unknown(shared, partition, epoch, now);
+    int error = partition_mark_unknown(shared, partition, now);
     if (error != 0)
         return error;
     bool removed = index_remove(shared->index, collection, partition, fingerprint);

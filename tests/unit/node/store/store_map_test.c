@@ -141,10 +141,32 @@ static void discards_version(void **state)
     assert_int_equal(stats[STAT_records], 19);
     assert_int_equal(rig_put(rig, &key, T0, 6, 100, true, NULL), 0);
     rig_run(rig);
+    rig_map_build(rig, 3, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
     assert_int_equal(rig_clear_markers(rig), 0);
     assert_int_equal(rig_check(rig, &key, T0, 6, 100), 0);
     for (uint32_t i = 0; i < 20; i++)
         assert_int_equal(i == 5 ? 0 : check(rig, 1, i, 1, 100), 0);
+}
+
+/* A discard also forgets an older write that was acknowledged over the lost value. The repair that
+ * listed the replicas before that write must not make this one vote again. */
+static void discard_needs_later_epoch(void **state)
+{
+    struct rig *rig = *state;
+    struct rig_key key = rig_key(1, 5);
+    put_twenty(rig);
+    memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, 1), page(5) + 450, 1);
+    assert_int_equal(check(rig, 1, 5, 1, 100), KHO_EDAMAGED);
+    rig_map_build(rig, 2, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+    assert_int_equal(rig_put(rig, &key, T0, 6, 100, false, NULL), 0);
+    rig_run(rig);
+    assert_int_equal(discard(rig, &key, T0 + 1), 0);
+    rig_run(rig);
+    int status = rig_clear_markers(rig);
+    assert_int_equal(rig_probe(rig, &key, NULL), WIRE_UNKNOWN);
+    assert_int_equal(status, KHO_EDAMAGEMARKER);
 }
 
 /* A directory that has lost its files but whose incarnation is still in the map responds "unknown"
@@ -299,6 +321,7 @@ int main(void)
         STORE_TEST(first_map_fails),
         STORE_TEST(discard_refused),
         STORE_TEST(discards_version),
+        STORE_TEST(discard_needs_later_epoch),
         STORE_TEST(emptied),
         STORE_TEST(readmitted),
         STORE_TEST(discards_some_partitions),
