@@ -14,6 +14,7 @@
 #include "client/kv/types.h"
 #include "client/map/etcd_watch.h"
 #include "client/map/relay.h"
+#include "client/rpc/clock_skew.h"
 #include "client/rpc/epoch.h"
 #include "client/rpc/hooks.h"
 #include "client/rpc/send_buffer.h"
@@ -286,6 +287,15 @@ struct client_op *client_next_op(struct client *client)
 uint64_t client_inflight_bytes(const struct client *client)
 {
     return client->inflight_bytes;
+}
+
+int client_cluster_time(const struct client *client, struct kho_now now, uint64_t *ret_ms)
+{
+    uint64_t wall_ms = client_has_map(client) ? skew_majority_time(client, now) : 0;
+    if (wall_ms == 0)
+        return KHO_EUNAVAILABLE;
+    *ret_ms = wall_ms;
+    return 0;
 }
 
 const struct map *client_map(const struct client *client)

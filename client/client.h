@@ -94,6 +94,8 @@ bool client_closed(const struct client *client);
 uint64_t client_inflight_bytes(const struct client *client);
 /* Returns the current map, or NULL if there is none yet. */
 const struct map *client_map(const struct client *client);
+/* Works like kho_cluster_time. */
+int client_cluster_time(const struct client *client, struct kho_now now, uint64_t *ret_ms);
 
 /* --- Results ---------------------------------------------------------------------------------- */
 

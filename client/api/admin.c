@@ -141,6 +141,11 @@ int kho_collection_set(struct kho *client, const struct kho_collection_info *set
     return submission_end(client, &s, NULL);
 }
 
+int kho_cluster_time(struct kho *client, uint64_t *ret_ms)
+{
+    return async_usable(client) ? client_cluster_time(client->core, os_now(), ret_ms) : KHO_ECLOSED;
+}
+
 int kho_map_push(struct kho *client, uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {
     struct submission s = submission_begin(client, true, (struct callback){.done = cb, .arg = arg});

@@ -157,17 +157,33 @@ int kho_blocking_batch(struct kho_blocking *client, enum kho_operation operation
                 ret);
 }
 
-int kho_blocking_list(struct kho_blocking *client, const char *collection,
-                      const struct kho_cursor *from, size_t limit, unsigned flags,
-                      uint32_t deadline_ms, struct kho_completion *ret)
+static int list_call(struct kho_blocking *client, struct kho_request request,
+                     const struct kho_cursor *from, unsigned flags, struct kho_completion *ret)
 {
-    struct kho_request request = records_request(KHO_OP_LIST, collection, NULL, limit, deadline_ms);
     if (flags > KHO_LIST_WITH_VALUES)
         return call_reject(-EINVAL, ret);
     request.flags = flags == KHO_LIST_WITH_VALUES ? KHO_REQUEST_WITH_VALUES : 0;
     if (from != NULL)
         request.cursor = *from;
     return call(client, request, false, ret);
+}
+
+int kho_blocking_list(struct kho_blocking *client, const char *collection,
+                      const struct kho_cursor *from, size_t limit, unsigned flags,
+                      uint32_t deadline_ms, struct kho_completion *ret)
+{
+    return list_call(client, records_request(KHO_OP_LIST, collection, NULL, limit, deadline_ms),
+                     from, flags, ret);
+}
+
+int kho_blocking_list_group(struct kho_blocking *client, const char *collection, const void *key,
+                            size_t key_len, const struct kho_cursor *from, size_t limit,
+                            unsigned flags, uint32_t deadline_ms, struct kho_completion *ret)
+{
+    const struct kho_item group = {.key = key, .key_len = key_len};
+    return list_call(client,
+                     records_request(KHO_OP_LIST_GROUP, collection, &group, limit, deadline_ms),
+                     from, flags, ret);
 }
 
 /* --- Scans ------------------------------------------------------------------------------------ */

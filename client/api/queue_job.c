@@ -74,9 +74,16 @@ static bool has_items(const struct kho_request *request)
     return request->operation >= KHO_OP_PUT && request->operation <= KHO_OP_STAT;
 }
 
+/* Returns the number of items that the request points to. */
+static size_t item_count(const struct kho_request *request)
+{
+    return has_items(request) ? request->count : request->operation == KHO_OP_LIST_GROUP;
+}
+
 static bool has_collection(const struct kho_request *request)
 {
-    return request->operation <= KHO_OP_SCAN || request->operation == KHO_OP_COLLECTION_CREATE;
+    return request->operation <= KHO_OP_SCAN || request->operation == KHO_OP_COLLECTION_CREATE ||
+           request->operation == KHO_OP_LIST_GROUP;
 }
 
 static bool has_values(const struct kho_request *request)
@@ -87,7 +94,8 @@ static bool has_values(const struct kho_request *request)
 int job_check(const struct kho_request *request, uint64_t *ret_cost)
 {
     if (request == NULL || request->tag == 0 || request->operation < KHO_OP_PUT ||
-        request->operation >= KHO_OP_EVENT || (request->flags & ~(unsigned)FLAGS_KNOWN) != 0 ||
+        (request->operation >= KHO_OP_EVENT && request->operation != KHO_OP_LIST_GROUP) ||
+        (request->flags & ~(unsigned)FLAGS_KNOWN) != 0 ||
         !reserved_is_zero(request->reserved, KHO_COUNT_OF(request->reserved)))
         return -EINVAL;
     if (has_items(request)) {
@@ -98,15 +106,22 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost)
             *ret_cost = bytes + request->count * RECORD_COST;
         return error;
     }
+    bool group = request->operation == KHO_OP_LIST_GROUP;
     if ((has_collection(request) && request->collection == NULL) ||
-        (request->operation == KHO_OP_LIST && (request->count < 1 || request->count > PAGE_MAX)) ||
+        ((request->operation == KHO_OP_LIST || group) &&
+         (request->count < 1 || request->count > PAGE_MAX)) ||
         (request->operation == KHO_OP_SCAN && request->scan == 0))
         return -EINVAL;
     if (has_collection(request) &&
         !key_name_valid(request->collection, strlen(request->collection)))
         return KHO_ECOLLECTIONNAME;
-    *ret_cost = request->operation == KHO_OP_COUNTERS ? 0 : RECORD_COST;
-    return 0;
+    uint64_t key_bytes;
+    int error = group ? client_records_check(CLIENT_STAT, request->collection, request->items, 1,
+                                             &key_bytes)
+                      : 0;
+    if (error == 0)
+        *ret_cost = request->operation == KHO_OP_COUNTERS ? 0 : RECORD_COST;
+    return error;
 }
 
 /* Copies `len` bytes to *at, advances *at, and returns the copy. NULL is copied as NULL. */
@@ -122,8 +137,9 @@ static const void *bytes_copy(uint8_t **at, const void *bytes, size_t len)
 /* Copies the items to `items`, and what they point to behind them. Returns the end of the copy. */
 static uint8_t *items_copy(const struct kho_request *request, struct kho_item *items)
 {
-    uint8_t *at = (uint8_t *)(items + request->count);
-    for (size_t i = 0; i < request->count; i++) {
+    size_t count = item_count(request);
+    uint8_t *at = (uint8_t *)(items + count);
+    for (size_t i = 0; i < count; i++) {
         const struct kho_item *from = &request->items[i];
         items[i] = *from;
         items[i].key = bytes_copy(&at, from->key, from->key_len);
@@ -141,7 +157,7 @@ int job_copy_request(struct job *job, const struct kho_heap *heap,
         return 0;
     size_t name_size = strlen(request->collection) + 1;
     size_t input_size = name_size + 1, results_size = 0;
-    for (size_t i = 0; has_items(request) && i < request->count; i++) {
+    for (size_t i = 0, count = item_count(request); i < count; i++) {
         const struct kho_item *item = &request->items[i];
         input_size += sizeof *item + item->key_len + (has_values(request) ? item->value_len : 0) +
                       (item->token != NULL ? sizeof *item->token : 0);
@@ -151,7 +167,7 @@ int job_copy_request(struct job *job, const struct kho_heap *heap,
         input_size <= JOB_SMALL_INPUT_SIZE ? job->small_input : os_allocate(heap, input_size);
     if (job->input == NULL)
         return -ENOMEM;
-    uint8_t *at = has_items(request) ? items_copy(request, job->input) : job->input;
+    uint8_t *at = items_copy(request, job->input);
     job->request.items = job->input;
     job->request.collection = bytes_copy(&at, request->collection, name_size);
     if (request->operation == KHO_OP_COLLECTION_CREATE)

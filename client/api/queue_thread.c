@@ -226,11 +226,15 @@ static int job_submit(struct kho_queue *q, struct job *job, struct kho_now now)
     if (now.mono_ns >= job->deadline_ns)
         return KHO_EDEADLINE;
     uint32_t left_ms = (uint32_t)((job->deadline_ns - now.mono_ns + MS_NS - 1) / MS_NS);
+    unsigned list_flags = request->flags & KHO_REQUEST_WITH_VALUES ? KHO_LIST_WITH_VALUES : 0;
     switch (request->operation) {
     case KHO_OP_LIST:
-        return kho_list(client, request->collection, &request->cursor, request->count,
-                        request->flags & KHO_REQUEST_WITH_VALUES ? KHO_LIST_WITH_VALUES : 0,
+        return kho_list(client, request->collection, &request->cursor, request->count, list_flags,
                         left_ms, on_list, job, &job->call);
+    case KHO_OP_LIST_GROUP:
+        return kho_list_group(client, request->collection, request->items[0].key,
+                              request->items[0].key_len, &request->cursor, request->count,
+                              list_flags, left_ms, on_list, job, &job->call);
     case KHO_OP_SCAN:
         return scan_next(q, job, left_ms);
     case KHO_OP_CONNECT:

@@ -78,6 +78,26 @@ int64_t skew_of(const struct session *session, const struct skew_reference *refe
     return (int64_t)(offset_ms(session, now) - reference->offset_ms);
 }
 
+/* Returns true if a majority of the map's nodes have reported at least this time. */
+static bool majority_has_reached(const struct client *client, uint64_t wall_ms, struct kho_now now)
+{
+    uint32_t nodes = 0;
+    for (uint32_t i = 0; i < client->endpoint_count; i++) {
+        const struct session *session = latest_sample(client->endpoints[i], now);
+        nodes += session != NULL && session->wall_ms >= wall_ms;
+    }
+    return 2 * nodes > client->map.node_count;
+}
+
+uint64_t skew_majority_time(const struct client *client, struct kho_now now)
+{
+    uint64_t wall_ms = 0;
+    for (uint64_t bit = UINT64_C(1) << 63; bit != 0; bit >>= 1)
+        if (majority_has_reached(client, wall_ms | bit, now))
+            wall_ms |= bit;
+    return wall_ms;
+}
+
 static void report_ended(struct client *client, struct request *request, int status,
                          struct kho_now now)
 {

@@ -25,6 +25,9 @@ struct skew_reference skew_reference(const struct client *client, struct kho_now
  * KHO_CLOCK_SKEW_UNKNOWN. `session` may be NULL. */
 int64_t skew_of(const struct session *session, const struct skew_reference *reference,
                 struct kho_now now);
+/* Returns the latest time that a majority of the nodes have reported recently, or 0 if fewer have
+ * responded. */
+uint64_t skew_majority_time(const struct client *client, struct kho_now now);
 /* Sends a health report to one shard without waiting for the response. It does nothing if the
  * session is NULL or not up, if the node lacks KHO_FEATURE_HEALTH, or if a report is already in
  * flight. */

@@ -9,6 +9,8 @@
  * are skipped once W replicas have them. Ranges are listed until the page is full or the collection
  * ends.
  *
+ * A listing of one group covers only that group's range, and omits other keys (list_group.c).
+ *
  * The cursor has this format:
  *   4 bytes  partition
  *   8 bytes  high part of the fingerprint
@@ -28,6 +30,7 @@
 
 #include "client/base/quorum.h"
 #include "client/reconcile/reconcile.h"
+#include "client/scan/list_group.h"
 
 #include <proto/value_codec.h>
 
@@ -42,6 +45,7 @@
 #define LIST_BUFFERED_BYTES_MAX    (8u << 20)
 #define LIST_SKIPPED_MAX           65536u /* a page ends after this many skipped entries */
 #define LIST_PART_LIMIT            4096u  /* maximum number of results in a page for a scan */
+#define LIST_GROUP_ENTRIES         16u    /* the entries of a group that are requested first */
 #define LIST_PAUSE_NS              (100 * CLIENT_MS_NS)
 #define LIST_HEDGE_NS              (500 * CLIENT_MS_NS)
 #define LIST_TIMEOUT_DOUBLINGS_MAX 10u
@@ -72,6 +76,7 @@ struct list {
     /* Number of ranges that timed out; each doubles the timeout, to allow for slow nodes. */
     uint32_t timeouts;
     struct list_part *part; /* the partitions that a scan wants, or NULL for the whole collection */
+    struct list_group group;
 
     struct position from; /* where the page began */
     /* All entries before this position are complete: each has its final result or was skipped. A
@@ -219,6 +224,10 @@ static bool list_fill_result(struct client *client, struct list *list, uint32_t 
 {
     struct kho_result *result = &list->results[index];
     KHO_ASSERT(record->key != NULL);
+    if (list_group_excludes(&list->group, record)) {
+        result->status = KHO_ENOTFOUND; /* list_end() removes this result */
+        return true;
+    }
     size_t value_len = list->with_values ? record->raw_len : 0;
     uint8_t *bytes = list_allocate_bytes(client, list, record->key_len + value_len);
     if (bytes == NULL)
@@ -402,7 +411,7 @@ static void list_reconciled(struct client *client, struct reconcile *reconcile, 
         else if (entry->state != WIRE_PRESENT)
             result->status = KHO_ENOTFOUND; /* list_end() removes this result */
         else
-            KHO_ASSERT(result->key != NULL);
+            KHO_ASSERT(result->key != NULL || result->status == KHO_ENOTFOUND);
     }
     if (status != 0)
         list_retry(client, list, status, now);
@@ -459,9 +468,14 @@ static enum list_verdict list_process_entry(struct client *client, struct list *
         list->skipped++;
         return LIST_SKIPPED;
     }
+    bool decoded = settled && list_decode_record(client, list, entry, &record);
+    if (decoded && list_group_excludes(&list->group, &record)) {
+        list->skipped++;
+        return LIST_SKIPPED;
+    }
     if (!list_append_result(client, list, &index))
         return LIST_NO_MEMORY;
-    if (settled && list_decode_record(client, list, entry, &record))
+    if (decoded)
         return list_fill_result(client, list, index, &record) ? LIST_RETURNED : LIST_NO_MEMORY;
     list->batch[list->batch_count] = (struct reconcile_entry){.position = entry->position};
     list->batch_results[list->batch_count++] = index;
@@ -545,6 +559,12 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
         list->range_entries =
             (uint32_t)kho_max(kho_min(LIST_RANGE_BYTES / mean, MERGE_LIMIT_MAX), 16);
     }
+    if (list->group.key_len > 0) {
+        /* The nodes cannot stop at the end of the group, and read every record that they list. The
+         * requests therefore start small, and double. */
+        list->range_entries = (uint32_t)kho_min(list->range_entries, 2 * merge->limit);
+        list_group_trim(&list->group, merge);
+    }
     list->next_entry = 0;
     list_process_entries(client, list, now);
 }
@@ -598,6 +618,17 @@ static void list_choose_range(struct list *list, const struct map *map)
         merge->partition_to++;
 }
 
+/* Moves the cursor into the group's range. Until the listing is bound to a collection, the cursor
+ * may stem from another collection of the same name in an outdated map. */
+static void list_enter_group(struct list *list, const struct map *map, uint32_t collection)
+{
+    struct key_scheme scheme = map_key_scheme(map, collection);
+    list_group_locate(&list->group, &scheme);
+    if (list->collection_tag == 0 || position_compare(list->cursor, list->group.first) < 0)
+        list->cursor = list->group.first;
+    list->range_partitions = 1;
+}
+
 static void list_start_range(struct client *client, struct list *list, struct kho_now now)
 {
     const struct map *map = &client->map;
@@ -621,6 +652,8 @@ static void list_start_range(struct client *client, struct list *list, struct kh
         list_give_up(client, list, KHO_ECOLLECTIONGONE);
         return;
     }
+    if (list->group.key_len > 0)
+        list_enter_group(list, map, collection.id);
     list->collection = collection.id;
     list->replicas = collection.replicas;
     list->write_quorum = quorum_write(map, collection.replicas);
@@ -631,7 +664,9 @@ static void list_start_range(struct client *client, struct list *list, struct kh
     list_choose_range(list, map);
     merge->collection = collection.id;
     merge->from = list->cursor;
-    merge->limit = (uint32_t)kho_min(list->range_entries, list->limit - list->count);
+    merge->limit = list->group.key_len > 0
+                       ? list->range_entries
+                       : (uint32_t)kho_min(list->range_entries, list->limit - list->count);
     merge->votes_needed = list->read_quorum;
     merge->with_records = list_mode(list, list->cursor.partition) == LIST_MODE_RECORDS;
     merge->deadline_ns =
@@ -739,9 +774,11 @@ static int list_begin(struct client *client, enum client_verb verb, const char *
     return 0;
 }
 
-int client_list(struct client *client, const char *collection, const struct kho_cursor *from,
-                size_t limit, unsigned flags, uint32_t deadline_ms, void *context,
-                struct kho_now now, kho_call_id *ret_call)
+/* Submits a listing of the group of `key`, or of the whole collection if `key_len` is 0. */
+static int list_submit(struct client *client, const char *collection, const void *key,
+                       size_t key_len, const struct kho_cursor *from, size_t limit, unsigned flags,
+                       uint32_t deadline_ms, void *context, struct kho_now now,
+                       kho_call_id *ret_call)
 {
     struct position at;
     uint16_t tag;
@@ -758,9 +795,33 @@ int client_list(struct client *client, const char *collection, const struct kho_
     list->with_values = (flags & KHO_LIST_WITH_VALUES) != 0;
     list->limit = (uint32_t)limit;
     list->collection_tag = tag;
+    if (key_len > 0) {
+        memcpy(list->group.key, key, key_len);
+        list->group.key_len = (uint16_t)key_len;
+        list->range_entries = LIST_GROUP_ENTRIES;
+    }
     if (ret_call != NULL)
         *ret_call = list->call.done.call;
     return 0;
+}
+
+int client_list(struct client *client, const char *collection, const struct kho_cursor *from,
+                size_t limit, unsigned flags, uint32_t deadline_ms, void *context,
+                struct kho_now now, kho_call_id *ret_call)
+{
+    return list_submit(client, collection, NULL, 0, from, limit, flags, deadline_ms, context, now,
+                       ret_call);
+}
+
+int client_list_group(struct client *client, const char *collection, const void *key,
+                      size_t key_len, const struct kho_cursor *from, size_t limit, unsigned flags,
+                      uint32_t deadline_ms, void *context, struct kho_now now,
+                      kho_call_id *ret_call)
+{
+    if (key == NULL || key_len < 1 || key_len > KHO_KEY_MAX)
+        return KHO_EKEYSIZE;
+    return list_submit(client, collection, key, key_len, from, limit, flags, deadline_ms, context,
+                       now, ret_call);
 }
 
 int list_part_page(struct client *client, struct list_part *part, uint32_t deadline_ms,

@@ -108,6 +108,9 @@ static void collections_compare(struct changes *changes)
         map_collection(changes->before, (uint32_t)index, &old);
         if (strcmp(old.name, collection.name) != 0)
             add(changes, "collection '%s' renamed to '%s'", old.name, collection.name);
+        if (old.retention_s != collection.retention_s || old.expiry != collection.expiry ||
+            old.keep_deletes_s != collection.keep_deletes_s)
+            add(changes, "settings of collection '%s' changed", collection.name);
     }
 }
 

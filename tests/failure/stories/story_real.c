@@ -258,6 +258,19 @@ static void fill_line(void)
         failure_violation("%d requests have no completion", owed);
 }
 
+/* The collection has no separator, so the group of a record is that record alone. */
+static void list_group(struct kho_blocking *client, const struct kho_result *record,
+                       uint32_t deadline_ms, bool must)
+{
+    struct kho_completion group;
+    int rc = kho_blocking_list_group(client, "real", record->key, record->key_len, NULL, 100, 0,
+                                     deadline_ms, &group);
+    failure_check_status(rc < 0 ? rc : 0, "a list of a group");
+    if (must && (rc != 0 || group.count != 1 || !group.done))
+        failure_violation("a group of one record is listed with %zu records: %d", group.count, rc);
+    kho_completions_release(&group, 1);
+}
+
 static void use(struct real *r, uint32_t deadline_ms, bool must)
 {
     struct kho_blocking *client = NULL;
@@ -293,6 +306,8 @@ static void use(struct real *r, uint32_t deadline_ms, bool must)
         get(r, client, i, deadline_ms, must);
     rc = kho_blocking_list(client, "real", &from, 100, KHO_LIST_WITH_VALUES, deadline_ms, &results);
     failure_check_status(rc < 0 ? rc : 0, "a list");
+    if (rc == 0 && results.count > 0)
+        list_group(client, &results.records[0], deadline_ms, must);
     kho_completions_release(&results, 1);
     scan(r, client, deadline_ms);
     failure_check_status(kho_blocking_collections(client, deadline_ms, NULL),

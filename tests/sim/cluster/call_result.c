@@ -331,6 +331,19 @@ int submit_list(struct call_result *result, struct sim_client *sim_client, const
     return finish_submit(result, sim_client, rc);
 }
 
+int submit_list_group(struct call_result *result, struct sim_client *sim_client,
+                      const char *collection, const char *key, const struct kho_cursor *from,
+                      size_t limit, unsigned flags, uint32_t deadline_ms)
+{
+    struct borrowed group;
+    call_result_reset(result, sim_client, CLIENT_LIST);
+    int rc = client_list_group(sim_client->client, collection, borrow(&group, key, strlen(key)),
+                               strlen(key), from, limit, flags, deadline_ms, result,
+                               sim_client_now(sim_client), &result->call);
+    release(&group);
+    return finish_submit(result, sim_client, rc);
+}
+
 int submit_scan(struct call_result *result, struct sim_client *sim_client, struct kho_scan *scan,
                 uint32_t deadline_ms)
 {
@@ -469,6 +482,26 @@ int submit_collection_create(struct call_result *result, struct sim_client *sim_
                          client_collection_create(sim_client->client, name, -1, 0, deadline_ms,
                                                   result, sim_client_now(sim_client),
                                                   &result->call));
+}
+
+int submit_collection_create_with(struct call_result *result, struct sim_client *sim_client,
+                                  const struct kho_collection_info *settings, uint32_t deadline_ms)
+{
+    call_result_reset(result, sim_client, CLIENT_COLLECTION_CREATE);
+    return finish_submit(result, sim_client,
+                         client_collection_create_with(sim_client->client, settings, deadline_ms,
+                                                       result, sim_client_now(sim_client),
+                                                       &result->call));
+}
+
+int submit_collection_set(struct call_result *result, struct sim_client *sim_client,
+                          const struct kho_collection_info *settings, unsigned which,
+                          uint32_t deadline_ms)
+{
+    call_result_reset(result, sim_client, CLIENT_COLLECTION_SET);
+    return finish_submit(result, sim_client,
+                         client_collection_set(sim_client->client, settings, which, deadline_ms,
+                                               result, sim_client_now(sim_client), &result->call));
 }
 
 int submit_collection_drop(struct call_result *result, struct sim_client *sim_client,

@@ -47,6 +47,9 @@ int submit_records(struct call_result *result, struct sim_client *sim_client, en
                    uint32_t deadline_ms);
 int submit_list(struct call_result *result, struct sim_client *sim_client, const char *collection,
                 const struct kho_cursor *from, size_t limit, unsigned flags, uint32_t deadline_ms);
+int submit_list_group(struct call_result *result, struct sim_client *sim_client,
+                      const char *collection, const char *key, const struct kho_cursor *from,
+                      size_t limit, unsigned flags, uint32_t deadline_ms);
 int submit_scan(struct call_result *result, struct sim_client *sim_client, struct kho_scan *scan,
                 uint32_t deadline_ms);
 int submit_verify(struct call_result *result, struct sim_client *sim_client, enum client_verb verb,
@@ -78,6 +81,11 @@ int submit_lease(struct call_result *result, struct sim_client *sim_client, cons
                  uint32_t ttl_ms, uint32_t deadline_ms);
 int submit_collection_create(struct call_result *result, struct sim_client *sim_client,
                              const char *name, uint32_t deadline_ms);
+int submit_collection_create_with(struct call_result *result, struct sim_client *sim_client,
+                                  const struct kho_collection_info *settings, uint32_t deadline_ms);
+int submit_collection_set(struct call_result *result, struct sim_client *sim_client,
+                          const struct kho_collection_info *settings, unsigned which,
+                          uint32_t deadline_ms);
 int submit_collection_drop(struct call_result *result, struct sim_client *sim_client,
                            const char *name, uint32_t deadline_ms);
 int submit_collection_rename(struct call_result *result, struct sim_client *sim_client,

@@ -436,6 +436,25 @@ static void test_fingerprints_collide(void **state)
     pending_set_fini(&client, &pending);
 }
 
+/* The keys of a large group all fit in a pending set, although their fingerprints are adjacent. */
+static void test_pending_group(void **state)
+{
+    (void)state;
+    struct client client = {0};
+    struct pending_set pending;
+    const struct key_scheme scheme = {
+        .collection = 1, .partitions = 1, .separator = '/', .grouped = true};
+    assert_int_equal(pending_set_init(&client, &pending, 1000, true), 0);
+    for (unsigned i = 0; i < 1000; i++) {
+        char key[16];
+        struct key_hash hash;
+        key_locate(&scheme, key, (size_t)snprintf(key, sizeof key, "g/%u", i), &hash);
+        pending_set_add(&pending, key_fingerprint(hash), (struct version){COUNTER, 5});
+    }
+    assert_in_range(pending.added, 990, 1000);
+    pending_set_fini(&client, &pending);
+}
+
 /* A new client starts with an outdated map, in which the name belongs to another collection. Its
  * scan still returns the collection that has the name in the current map. */
 static void test_outdated_first_map(void **state)
@@ -460,6 +479,7 @@ int main(void)
         cmocka_unit_test(test_closed_before_delivery),
         cmocka_unit_test(test_other_partitions),
         cmocka_unit_test(test_fingerprints_collide),
+        cmocka_unit_test(test_pending_group),
         cmocka_unit_test(test_outdated_first_map),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

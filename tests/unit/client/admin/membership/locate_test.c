@@ -123,6 +123,38 @@ static void test_refused_moves(void **state)
     fake_destroy(cluster);
 }
 
+static int create_cas(struct fake_cluster *cluster)
+{
+    const struct kho_collection_info settings = {
+        .name = "young", .separator = -1, .mode = KHO_MODE_CAS};
+    struct fake_done done = {0};
+    assert_int_equal(
+        client_collection_create_with(cluster->client, &settings, 0, &done, cluster->now, NULL), 0);
+    fake_run(cluster, 20000, &done);
+    assert_true(done.completed);
+    return done.done.status;
+}
+
+/* A cas collection cannot be created while one node is too old for it. Once it exists, a node that
+ * is too old cannot take a place in the map. */
+static void test_old_nodes(void **state)
+{
+    struct fake_cluster *cluster = open_cluster();
+    (void)state;
+    cluster->features = KHO_FEATURE_CAS;
+    fake_disconnect(cluster, 0);
+    fake_disconnect(cluster, 1);
+    fake_run(cluster, 1000, NULL);
+    assert_int_equal(create_cas(cluster), -EOPNOTSUPP);
+    fake_disconnect(cluster, 2);
+    assert_int_equal(create_cas(cluster), 0);
+    cluster->features = 0;
+    assert_int_equal(move(cluster, "b", "node-b:7001"), -EOPNOTSUPP);
+    cluster->features = KHO_FEATURE_CAS;
+    assert_int_equal(move(cluster, "b", "node-b:7001"), 0);
+    fake_destroy(cluster);
+}
+
 /* Whichever allocation fails, the call ends and nothing leaks. */
 static void test_no_memory(void **state)
 {
@@ -149,9 +181,8 @@ static void test_no_memory(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_causes),
-        cmocka_unit_test(test_all_move),
-        cmocka_unit_test(test_refused_moves),
+        cmocka_unit_test(test_causes),        cmocka_unit_test(test_all_move),
+        cmocka_unit_test(test_refused_moves), cmocka_unit_test(test_old_nodes),
         cmocka_unit_test(test_no_memory),
     };
     return cmocka_run_group_tests_name("locate", tests, NULL, NULL);

@@ -142,6 +142,11 @@ static void other_fields_are_bounded(void **state)
     draft_init(&next, 9);
     next.collection.separator = '/';
     assert_int_equal(push(&current, &next, MAP_COMMITTED), KHO_EMAPLIMIT);
+    /* Neither can its mode. */
+    draft_init(&next, 6);
+    next.collection.mode = MAP_MODE_CAS;
+    next.collection.replicas = 1;
+    assert_int_equal(push(&current, &next, MAP_COMMITTED), KHO_EMAPLIMIT);
     const char *reason = NULL;
     draft_init(&next, 6);
     const struct map *map = draft_map(&next);

@@ -354,6 +354,32 @@ static void test_clustered_fingerprints(void **state)
     run(6, 40, 8000);
 }
 
+/* A group of keys shares 16 fingerprint bits. That costs little memory at the recommended limit of
+ * 10,000 records, and at twenty times as many. The group can be listed in order. */
+static void test_large_group(void **state)
+{
+    (void)state;
+    const uint64_t group = UINT64_C(0xA5C3) << 48;
+    struct fixture *f = fixture_create(UINT64_MAX, 31);
+    uint64_t empty_bytes = index_memory(f->index);
+    uint32_t count = 0, listed = 0;
+    for (uint32_t size = 10000; size <= 200000; size *= 20) {
+        for (; count < size; count++) {
+            struct index_entry e = random_entry(f, random_fingerprint(f, 0));
+            e.fingerprint.high = group | (e.fingerprint.high & ~KHO_GROUP_MASK);
+            assert_int_equal(put(f->index, 1, 0, &e), 0);
+        }
+        /* In a small index, the partly filled slabs add about 20 bytes per record. */
+        assert_in_range((index_memory(f->index) - empty_bytes) / count, 30,
+                        size == 10000 ? 56 : 35);
+    }
+    struct index_entry e = {.fingerprint = {.high = group}};
+    for (; index_next(f->index, 1, 0, e.fingerprint, &e); e.fingerprint.low++)
+        listed++;
+    assert_int_equal(listed, count);
+    fixture_destroy(f);
+}
+
 /* Dropping a partition removes its entries in all collections, and no other entries. */
 static void test_drop_partition(void **state)
 {
@@ -812,6 +838,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_agrees_with_a_model),
         cmocka_unit_test(test_clustered_fingerprints),
+        cmocka_unit_test(test_large_group),
         cmocka_unit_test(test_drop_partition),
         cmocka_unit_test(test_drop_collection),
         cmocka_unit_test(test_collections_sorted),
