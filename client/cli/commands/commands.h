@@ -21,6 +21,7 @@ extern const struct command command_status;
 extern const struct command command_monitor;
 extern const struct command command_verify;
 extern const struct command command_repair;
+extern const struct command command_expire;
 extern const struct command command_debug_bundle;
 extern const struct command command_cluster_init;
 extern const struct command command_cluster_map;

@@ -111,7 +111,8 @@ static void export_record(struct exporting *ex, const struct kho_result *result)
     struct format_record record = {.key = result->key,
                                    .key_len = result->key_len,
                                    .value = result->value,
-                                   .value_len = result->value_len};
+                                   .value_len = result->value_len,
+                                   .expires_s = result->expires_s};
     /* A line end after a JSON value is not part of it. */
     while (format_is_json(ex->format) && record.value_len > 0 &&
            format_is_line_end(record.value[record.value_len - 1]))

@@ -244,6 +244,7 @@ static int import_command(const struct args *args)
         !parse_format_options(args, &options))
         return EXIT_USAGE;
     options.store_all = args_flag(args, "all");
+    options.drop_expiry = args_flag(args, "no-expiry");
     options.allow_duplicates = args_flag(args, "allow-duplicates");
     int code = open_source(&options);
     if (code == 0 && args_flag(args, "dry-run")) {
@@ -270,6 +271,7 @@ static const struct option_spec import_options_table[] = {
     {"no-quotes", NULL, "CSV: treat a quote as an ordinary character."},
     {"allow-ragged", NULL, "CSV: accept rows with more columns than the first."},
     {"create", NULL, "Create the collection if it does not exist."},
+    {"no-expiry", NULL, "Drop the expiry times that a file of the format records has."},
     {"rate", "N", "Import at most N records per second."},
     {"batch", "N", "Records per call (default: 1000)."},
     {"all", NULL, "Store every record without checking whether the cluster already has it."},

@@ -3,15 +3,18 @@
  * If a record's header cannot be read, the error is printed and determines the exit code. The
  * listing continues with the next record. */
 #include <inttypes.h>
+#include <string.h>
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/util/input.h"
 #include "client/cli/util/print.h"
 
 enum { PAGE_RECORDS = 1000 };
 
 struct listing {
     const struct args *args;
+    struct input group; /* `bytes` is NULL for the whole collection */
     uint64_t records_left;
     struct kho_cursor cursor;
     int exit;
@@ -59,28 +62,52 @@ static void page_cb(struct kho *client, int status, const struct kho_result *res
     listing->end = status != 0 || done != 0 || listing->records_left == 0;
 }
 
+static int request_page(struct listing *listing, const struct connection *connection)
+{
+    const char *collection = listing->args->words[0];
+    size_t limit =
+        listing->records_left < PAGE_RECORDS ? (size_t)listing->records_left : PAGE_RECORDS;
+    listing->page_done = false;
+    if (listing->group.bytes != NULL)
+        return kho_list_group(connection->client, collection, listing->group.bytes,
+                              listing->group.len, &listing->cursor, limit, 0,
+                              connection->deadline_ms, page_cb, listing, NULL);
+    return kho_list(connection->client, collection, &listing->cursor, limit, 0,
+                    connection->deadline_ms, page_cb, listing, NULL);
+}
+
+/* Parses --group. Returns 0, or an exit code after printing an error. A UUID is text here, as it is
+ * at the start of a longer key. */
+static int parse_group(const struct args *args, struct input *ret_group)
+{
+    const char *text = args_text(args, "group");
+    if (text != NULL && args_flag(args, "escaped"))
+        return input_key(args, text, ret_group);
+    *ret_group = (struct input){.bytes = text, .len = text != NULL ? strlen(text) : 0};
+    return 0;
+}
+
 static int ls_run(const struct args *args)
 {
-    if (args->word_count == 0 && (args_text(args, "limit") != NULL || args_flag(args, "keys"))) {
-        report_message("--limit and --keys need a collection: kho ls COLLECTION");
+    if (args->word_count == 0 &&
+        (args_flag(args, "limit") || args_flag(args, "keys") || args_flag(args, "group"))) {
+        report_message("--group, --limit and --keys need a collection: kho ls COLLECTION");
         return EXIT_USAGE;
     }
     if (args->word_count == 0)
         return command_collection_ls.run(args);
     struct listing listing = {.args = args, .records_left = UINT64_MAX};
-    int code;
     if (!args_number(args, "limit", 1, UINT64_MAX, &listing.records_left))
         return EXIT_USAGE;
-    struct connection *connection = connection_open(args, &code);
-    if (connection == NULL)
+    int code = parse_group(args, &listing.group);
+    struct connection *connection = code == 0 ? connection_open(args, &code) : NULL;
+    if (connection == NULL) {
+        input_fini(&listing.group);
         return code;
+    }
     connection_refresh_if_missing(connection, args->words[0]);
     while (!listing.end) {
-        listing.page_done = false;
-        size_t limit =
-            listing.records_left < PAGE_RECORDS ? (size_t)listing.records_left : PAGE_RECORDS;
-        int rc = kho_list(connection->client, args->words[0], &listing.cursor, limit, 0,
-                          connection->deadline_ms, page_cb, &listing, NULL);
+        int rc = request_page(&listing, connection);
         if (rc != 0) {
             listing.status = rc;
             break;
@@ -94,10 +121,13 @@ static int ls_run(const struct args *args)
         listing.exit = more_serious_exit_code(listing.exit, exit_code_for_status(listing.status));
     }
     connection_close(connection);
+    input_fini(&listing.group);
     return listing.exit;
 }
 
 static const struct option_spec ls_options[] = {
+    {"group", "KEY", "List only the keys that equal KEY up to the collection's separator."},
+    {"escaped", NULL, "Read the KEY of --group as kho prints keys: %XX stands for one byte."},
     {"keys", NULL, "Print only the keys."},
     {"limit", "N", "List at most N records."},
     {NULL, NULL, NULL},
@@ -111,7 +141,8 @@ const struct command command_ls = {
                "record that was acknowledged before the listing began, and is not deleted, appears "
                "exactly once. With --json, each record is one object on its own line.",
     .examples = "kho ls\n"
-                "kho ls notes --keys --limit 10",
+                "kho ls notes --keys --limit 10\n"
+                "kho ls dossiers --group 001090012345",
     .options = ls_options,
     .words_min = 0,
     .words_max = 1,

@@ -59,15 +59,29 @@ static void report_in_doubt(struct request *request, const struct kho_result *re
                    word.text, escaped ? " --escaped" : "", token);
 }
 
+static void report_changed(const struct request *request, const char *key,
+                           struct kho_version current)
+{
+    struct small_text version;
+    if (current.counter == 0)
+        report_message("%s/%s: nothing was written, because the key has no record",
+                       request->collection, key);
+    else
+        report_message("%s/%s: nothing was written, because the key has a record of version %s",
+                       request->collection, key, version_text(current, &version));
+}
+
 static void report_failure(struct request *request, const struct kho_result *result)
 {
     struct key_text text;
     const char *key = key_escape(result->key, result->key_len, &text);
     if (request->writes && ++request->failed > REPORTED_MAX)
         return;
-    /* KHO_ESTALE means that the write's token is too old and will always be rejected, so no retry
-     * is suggested. */
-    if (request->writes && result->outcome == KHO_IN_DOUBT && result->status != KHO_ESTALE)
+    /* With these, no retry can ever tell the outcome, so none is suggested. */
+    bool final = result->status == KHO_ESTALE || result->status == KHO_EUNDECIDABLE;
+    if (result->status == KHO_ECHANGED)
+        report_changed(request, key, result->version);
+    else if (request->writes && result->outcome == KHO_IN_DOUBT && !final)
         report_in_doubt(request, result);
     else
         report_message("%s/%s: %s", request->collection, key, cli_strerror(result->status));
@@ -121,6 +135,8 @@ static void print_stat(struct request *request, const struct kho_result *result)
     printf("key:      %s\n", key_escape(result->key, result->key_len, &key));
     printf("length:   %s\n", human_count(result->value_len, &count));
     printf("written:  %s\n", version_time(result->version, &time));
+    if (result->expires_s != 0)
+        printf("expires:  %s\n", clock_time(result->expires_s * UINT64_C(1000), true, &time));
     printf("version:  %s\n", version_text(result->version, &version));
     printf("hash:     %s\n", hash);
 }
@@ -217,21 +233,58 @@ static int send_request(struct request *request, records_call call, kho_records_
     return request->exit;
 }
 
-/* Parses --token. Returns 0 or EXIT_USAGE. */
-static int parse_token(const struct args *args, struct kho_token *token,
-                       const struct kho_token **ret_token)
+/* Each of the parsers fills in its part of the item, and returns false after printing an error. */
+static bool parse_token(const struct args *args, struct kho_token *token, struct kho_item *item)
 {
     const char *text = args_text(args, "token");
-    *ret_token = NULL;
     if (text == NULL)
-        return 0;
+        return true;
     if (!hex_decode(text, token->bytes, sizeof token->bytes)) {
         report_message("--token takes the %zu hex digits that an in-doubt write printed",
                        2 * sizeof token->bytes);
-        return EXIT_USAGE;
+        return false;
     }
-    *ret_token = token;
-    return 0;
+    item->token = token;
+    return true;
+}
+
+static bool parse_condition(const struct args *args, struct kho_item *item)
+{
+    const char *version = args_text(args, "if-version");
+    bool absent = args_flag(args, "if-absent");
+    if (version != NULL && absent) {
+        report_message("--if-version and --if-absent contradict each other; give one of them");
+        return false;
+    }
+    if (version != NULL && !version_parse(version, &item->version)) {
+        report_message("--if-version takes a version as 'kho stat' prints it, not '%s'", version);
+        return false;
+    }
+    item->condition = version != NULL ? KHO_IF_VERSION : absent ? KHO_IF_ABSENT : KHO_ALWAYS;
+    return true;
+}
+
+static bool parse_expiry(const struct args *args, struct kho_item *item)
+{
+    uint32_t period_s = 0;
+    if (!args_period(args, "expires", 1, &period_s))
+        return false;
+    uint64_t expires_s = period_s != 0 ? health_now_ms() / 1000 + period_s : 0;
+    if (expires_s > UINT32_MAX) {
+        report_message("--expires %s ends after February 2106, which is the latest expiry time",
+                       args_text(args, "expires"));
+        return false;
+    }
+    item->expires_s = (uint32_t)expires_s;
+    return true;
+}
+
+/* Parses all options of a write. `token` is the storage for item->token. */
+static bool parse_write_options(const struct args *args, struct kho_token *token,
+                                struct kho_item *item)
+{
+    return parse_token(args, token, item) && parse_condition(args, item) &&
+           parse_expiry(args, item);
 }
 
 /* Makes a call whose keys are all the arguments after the collection. Returns an exit code. */
@@ -242,16 +295,18 @@ static int run_for_keys(const struct args *args, records_call call,
     struct input *keys = exit_if_null(calloc(count, sizeof *keys));
     struct kho_item *items = exit_if_null(calloc(count, sizeof *items));
     struct kho_token token;
-    const struct kho_token *retry_token = NULL;
-    int code = parse_token(args, &token, &retry_token);
-    if (code == 0 && retry_token != NULL && count > 1) {
-        report_message("--token belongs to a single write; give only one key");
+    struct kho_item common = {0};
+    int code = parse_write_options(args, &token, &common) ? 0 : EXIT_USAGE;
+    if (code == 0 && count > 1 && (common.token != NULL || common.condition == KHO_IF_VERSION)) {
+        report_message("--%s belongs to a single write; give only one key",
+                       common.token != NULL ? "token" : "if-version");
         code = EXIT_USAGE;
     }
     for (; code == 0 && parsed < count; parsed++) {
         code = input_key(args, args->words[1 + parsed], &keys[parsed]);
-        items[parsed] = (struct kho_item){
-            .key = keys[parsed].bytes, .key_len = keys[parsed].len, .token = retry_token};
+        items[parsed] = common;
+        items[parsed].key = keys[parsed].bytes;
+        items[parsed].key_len = keys[parsed].len;
     }
     struct request request = {.args = args,
                               .collection = args->words[0],
@@ -272,10 +327,9 @@ static int put_run(const struct args *args)
     struct input key, value;
     struct kho_token token;
     struct kho_item item = {0};
-    int code = parse_token(args, &token, &item.token);
-    if (code != 0)
-        return code;
-    code = input_key(args, args->words[1], &key);
+    if (!parse_write_options(args, &token, &item))
+        return EXIT_USAGE;
+    int code = input_key(args, args->words[1], &key);
     if (code != 0)
         return code;
     code = input_value(args->words[2], &value);
@@ -300,9 +354,8 @@ static int append_run(const struct args *args)
     struct kho_item item = {0};
     const char *given = args_text(args, "key");
     uint8_t key_bytes[UUID_SIZE];
-    int code = parse_token(args, &token, &item.token);
-    if (code != 0)
-        return code;
+    if (!parse_write_options(args, &token, &item))
+        return EXIT_USAGE;
     if (given != NULL) {
         int len = key_unescape(given, key_bytes, sizeof key_bytes);
         if (len != (int)sizeof key_bytes) {
@@ -315,7 +368,7 @@ static int append_run(const struct args *args)
         report_message("--token requires the --key that the in-doubt append printed");
         return EXIT_USAGE;
     }
-    code = input_value(args->words[1], &value);
+    int code = input_value(args->words[1], &value);
     if (code != 0)
         return code;
     item.key = key.bytes;
@@ -407,6 +460,24 @@ static int get_run(const struct args *args)
     {                                                                                              \
         "token", "HEX", "Retry a write in doubt (exit code 4) with its token."                     \
     }
+#define IF_VERSION                                                                                 \
+    {                                                                                              \
+        "if-version", "VERSION", "Write only if the record has this version."                      \
+    }
+#define IF_ABSENT                                                                                  \
+    {                                                                                              \
+        "if-absent", NULL, "Write only if the key has no record."                                  \
+    }
+#define EXPIRES                                                                                    \
+    {                                                                                              \
+        "expires", "TIME",                                                                         \
+            "Let the record expire after this long, such as 30d. The collection needs '--expiry "  \
+            "on'."                                                                                 \
+    }
+#define CONDITION_RULE                                                                             \
+    "--if-version and --if-absent need a collection of mode cas. 'kho stat' and 'kho get --json' " \
+    "show a record's version. If the condition is false, nothing is written, the error gives the " \
+    "current version, and the exit code is 9.\n\n"
 #define KEY_RULE                                                                                   \
     "A KEY is the bytes of the argument, except that a UUID (8-4-4-4-12 hex digits) stands for "   \
     "its 16 bytes. That is the form in which 'kho append' prints keys. But if a record has the "   \
@@ -415,8 +486,12 @@ static int get_run(const struct args *args)
     "the text or --escaped for the 16 bytes. To create a text key, add --literal."
 
 static const struct option_spec key_options[] = {ESCAPED, LITERAL, {NULL, NULL, NULL}};
-static const struct option_spec write_options[] = {ESCAPED, LITERAL, TOKEN, {NULL, NULL, NULL}};
+static const struct option_spec put_options[] = {IF_VERSION, IF_ABSENT, EXPIRES,           ESCAPED,
+                                                 LITERAL,    TOKEN,     {NULL, NULL, NULL}};
+static const struct option_spec del_options[] = {IF_VERSION, IF_ABSENT, ESCAPED,
+                                                 LITERAL,    TOKEN,     {NULL, NULL, NULL}};
 static const struct option_spec append_options[] = {
+    EXPIRES,
     {"key", "KEY", "With --token: the key of the append that ended in doubt."},
     TOKEN,
     {NULL, NULL, NULL},
@@ -430,11 +505,12 @@ const struct command command_put = {
                "The command prints nothing once a quorum of replicas has stored the record.\n\n"
                "Exit code 4 (in doubt) means that the record may be stored, or may appear later. "
                "To retry it safely, run the same command with the printed --token; the write is "
-               "applied only once.\n\n" KEY_RULE,
+               "applied only once.\n\n" CONDITION_RULE KEY_RULE,
     .examples = "kho put notes greeting 'hello, world'\n"
                 "kho put photos cat.jpg @cat.jpg\n"
-                "date | kho put notes today -",
-    .options = write_options,
+                "date | kho put notes today -\n"
+                "kho put permits 17 granted --if-version 1876543210987654321-1a2b3c4d",
+    .options = put_options,
     .words_min = 3,
     .words_max = 3,
     .run = put_run,
@@ -458,7 +534,7 @@ const struct command command_stat = {
     .arguments = "COLLECTION KEY...",
     .summary = "Show the length, version and hash of records.",
     .details = "The hash is the XXH3-128 of the value. The write time comes from the nodes' "
-               "clocks.\n\n" KEY_RULE,
+               "clocks. An expiry time is shown if the record has one of its own.\n\n" KEY_RULE,
     .examples = "kho stat notes greeting today",
     .options = key_options,
     .words_min = 2,
@@ -470,9 +546,9 @@ const struct command command_del = {
     .arguments = "COLLECTION KEY...",
     .summary = "Delete records.",
     .details = "A delete writes a tombstone, which marks the key as deleted. It also succeeds if "
-               "the key does not exist.\n\n" KEY_RULE,
+               "the key does not exist.\n\n" CONDITION_RULE KEY_RULE,
     .examples = "kho del notes greeting today",
-    .options = write_options,
+    .options = del_options,
     .words_min = 2,
     .words_max = 65536,
     .run = del_run,

@@ -1,11 +1,14 @@
 /* repair.c: `kho repair` makes the replicas equal and clears damage markers. It runs once, as a
- * daemon (repaird/daemon.c), or to accept a loss (accept_loss.c). */
+ * daemon (repaird/daemon.c), or to accept a loss (accept_loss.c). `kho expire` runs the daemon's
+ * other job, the deletion of expired records (repaird/expiry.c), once. */
+#include <errno.h>
 #include <string.h>
 
 #include "client/cli/cluster/repair_run.h"
 #include "client/cli/commands/accept_loss.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/repaird/daemon.h"
+#include "client/cli/repaird/expiry.h"
 #include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
 
@@ -90,7 +93,8 @@ const struct command command_repair = {
         "--watch compares the digests (checksums) of all replicas periodically. It logs a line "
         "when a repair "
         "starts and when it ends; with --json each line is an object. If several daemons run, only "
-        "the lease holder repairs.\n\n"
+        "the lease holder repairs. It also deletes expired records once per hour, as 'kho expire' "
+        "does.\n\n"
         "--auto-replace moves the partitions of a lost node to a standby node or, if there is "
         "none, to the other nodes. Its timer restarts when the daemon starts, and whenever the "
         "daemon cannot reach a majority of the nodes.\n\n"
@@ -103,4 +107,112 @@ const struct command command_repair = {
     .words_min = 0,
     .words_max = 1,
     .run = repair_command,
+};
+
+/* --- Expire ----------------------------------------------------------------------------------- */
+
+static void expire_progress(struct expiry *expiry)
+{
+    if (expiry->idle)
+        progress_clear(expiry->owner);
+    else
+        progress_draw(expiry->owner, expiry->result.records, expiry->result.bytes, 0);
+}
+
+static void nodes_responded(struct kho *client, int status, const struct kho_node_status *nodes,
+                            size_t count, void *arg)
+{
+    (void)nodes;
+    (void)count;
+    waited_status_cb(client, status, arg);
+}
+
+/* Runs one pass. Returns 0, or why it could not start. */
+static int expire_wait(struct connection *connection, struct expiry *expiry)
+{
+    struct waited_status waited = {.done = false};
+    if (expiry->only != NULL && !connection_has_collection(connection, expiry->only))
+        return KHO_ENOCOLLECTION;
+    /* The responses carry the nodes' time. */
+    int rc = kho_status(connection->client, connection->deadline_ms, nodes_responded, &waited);
+    if (rc != 0)
+        return rc;
+    connection_wait(connection, &waited.done);
+    rc = expiry_start(expiry);
+    connection_wait(connection, &expiry->idle);
+    return rc;
+}
+
+static void expire_print(const struct args *args, const struct expiry *expiry)
+{
+    const struct expiry_result *result = &expiry->result;
+    struct small_text records, expired, deleted, changed, failed;
+    if (args_flag(args, "json")) {
+        print_json_result(expiry_result_json(result), false);
+        return;
+    }
+    printf("%s of %s records expired", human_count(result->expired, &expired),
+           human_count(result->records, &records));
+    if (expiry->dry_run)
+        puts("; nothing was deleted");
+    else
+        printf(": %s deleted, %s written again meanwhile, %s failed\n",
+               human_count(result->deleted, &deleted), human_count(result->changed, &changed),
+               human_count(result->failed, &failed));
+}
+
+static int expire_command(const struct args *args)
+{
+    struct progress progress;
+    struct expiry expiry = {.only = args->word_count > 0 ? args->words[0] : NULL,
+                            .dry_run = args_flag(args, "dry-run"),
+                            .report = expire_progress,
+                            .owner = &progress};
+    int code;
+    if (!parse_max_rate(args, &expiry.bytes_per_second))
+        return EXIT_USAGE;
+    struct connection *connection = connection_open_admin(args, &code);
+    if (connection == NULL)
+        return code;
+    progress_init(&progress, "expire", 0);
+    expiry_init(&expiry, connection);
+    int rc = expire_wait(connection, &expiry);
+    expiry_fini(&expiry);
+    connection_close(connection);
+    if (rc == KHO_ENOCOLLECTION)
+        return report_no_collection(expiry.only);
+    if (rc == -ENOENT)
+        report_message("no record can expire without a retention or expiry times; see 'kho help "
+                       "collection set'");
+    else if (rc != 0)
+        return report_error(rc, "cannot get the time from a majority of the nodes: %s",
+                            kho_strerror(rc));
+    expire_print(args, &expiry);
+    rc = expiry.result.status;
+    return rc != 0 ? report_error(rc, "%s: %s", expiry.result.collection, kho_strerror(rc))
+                   : EXIT_OK;
+}
+
+static const struct option_spec expire_options[] = {
+    {"dry-run", NULL, "Count the expired records, but delete none."},
+    {"max-rate", "SIZE",
+     "Bytes read per second, or 'unlimited' (default: 64M). Unless it is unlimited, the command "
+     "also pauses for most of the time."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_expire = {
+    .words = "expire",
+    .arguments = "[COLLECTION]",
+    .summary = "Delete the records that have expired.",
+    .details = "A record has expired if its own expiry time has passed, or if it is older than its "
+               "collection's retention. The clocks of a majority of the nodes decide. A record "
+               "that is written again meanwhile is not deleted. The command is safe to interrupt "
+               "and to repeat. 'kho repair --watch' does the same once per hour.",
+    .examples = "kho expire\n"
+                "kho expire permits --dry-run",
+    .options = expire_options,
+    .words_min = 0,
+    .words_max = 1,
+    .run = expire_command,
 };

@@ -61,6 +61,10 @@ static const struct metric cluster_metrics[] = {
      "Partitions that the current or last repair has finished."},
     {"jobs.repair.finished_at_ms", "kho_repair_last_finish_timestamp_seconds", MILLI,
      "When the last repair finished."},
+    {"jobs.repair.expiry_at_ms", "kho_expiry_last_success_timestamp_seconds", MILLI,
+     "When the repair daemon last deleted all expired records."},
+    {"jobs.repair.records_expired", "kho_expiry_deleted_records", 1,
+     "Records that the last successful expiry pass deleted."},
 };
 
 static const struct metric node_metrics[] = {

@@ -5,6 +5,8 @@
  * the pause after the previous one is over (schedule.h), or immediately if a node's status has
  * changed or it reports new damage. Repairs throttle themselves so that applications have priority.
  *
+ * Beside the repairs, a pass deletes expired records every EXPIRY_INTERVAL_MS (expiry.h).
+ *
  * If several daemons run, only the lease holder repairs, and another takes over when the lease
  * expires. If no node can grant the lease, all daemons repair. That duplicates some work, but is
  * safe.
@@ -32,6 +34,7 @@
 #include "client/cli/cluster/repair_run.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/repaird/auto_replace.h"
+#include "client/cli/repaird/expiry.h"
 #include "client/cli/repaird/health.h"
 #include "client/cli/repaird/job.h"
 #include "client/cli/repaird/map_diff.h"
@@ -48,6 +51,7 @@ enum {
     LEASE_MS = 15000, /* several ticks, including their request timeouts */
     RELEASE_TIMEOUT_MS = 1000,
     DEFAULT_INTERVAL_MS = 5000,
+    EXPIRY_INTERVAL_MS = 3600000,
     SETTLE_MS = 100, /* see kho_repair_options.settle_ms */
     REPLACE_RETRY_MS = 60000,
     REPLACE_MIN_INTERVALS = 6, /* minimum --auto-replace delay, in multiples of --interval */
@@ -93,6 +97,9 @@ struct repaird {
     /* Replacement of lost nodes. */
     uint64_t replace_after_ms; /* replace a node that is unreachable for this long; 0: never */
     struct rebalance rebalance;
+    /* Expiry. */
+    struct expiry expiry;
+    uint64_t next_expiry_ms; /* when the next pass starts */
 };
 
 static uint64_t now_ms(const struct repaird *repaird)
@@ -106,6 +113,7 @@ static void cancel_work(struct repaird *repaird)
     repaird->rebalance.stop = true;
     kho_cancel(client, repaird->call);
     kho_cancel(client, repaird->rebalance.call);
+    expiry_cancel(&repaird->expiry);
 }
 
 /* --- Options ---------------------------------------------------------------------------------- */
@@ -150,6 +158,7 @@ static bool options_apply(struct repaird *repaird, const struct args *args)
     if (!check_replace_delay(replace_after_ms, interval_ms) || !logger_start(args))
         return false;
     repaird->options.bytes_per_second = repaird->rebalance.max_rate = max_rate;
+    repaird->expiry.bytes_per_second = max_rate;
     repaird->schedule.interval_ms = interval_ms;
     repaird->replace_after_ms = replace_after_ms;
     return true;
@@ -228,6 +237,38 @@ static void supervise(struct repaird *repaird)
         logger_event(LEVEL_WARNING, "signal_ignored", 0, json_pack("{s:s}", "signal", name.text),
                      KHO_SIGNAL_IGNORED_FORMAT, name.text);
     }
+}
+
+/* --- Expiry ----------------------------------------------------------------------------------- */
+
+static void on_expiry(struct expiry *expiry)
+{
+    struct repaird *repaird = expiry->owner;
+    const struct expiry_result *r = &expiry->result;
+    struct small_text time, deleted, records;
+    char error[400] = "";
+    if (!expiry->idle)
+        return;
+    bool failed = r->status != 0 && r->status != KHO_ECANCELED;
+    if (failed)
+        snprintf(error, sizeof error, "; %s: %s", r->collection, kho_strerror(r->status));
+    logger_event(failed ? LEVEL_ERROR : LEVEL_INFO, "expiry_ended", r->status,
+                 expiry_result_json(r), "expiry %s after %s: %s of %s records deleted%s",
+                 r->status == KHO_ECANCELED ? "was interrupted" : "ended",
+                 human_seconds(r->seconds, &time), human_count(r->deleted, &deleted),
+                 human_count(r->records, &records), error);
+    if (r->status == 0)
+        job_expiry_ended(&repaird->job, r->deleted, health_now_ms());
+}
+
+/* Starts a pass if one is due. A health check must just have ended, because it supplies the nodes'
+ * time. If the pass cannot start or has nothing to do, the next check tries again. */
+static void start_expiry(struct repaird *repaird)
+{
+    bool due = repaird->role == ROLE_ACTIVE && !repaird->stopping && repaird->expiry.idle &&
+               repaird->unavailable_since_ms == 0 && now_ms(repaird) >= repaird->next_expiry_ms;
+    if (due && expiry_start(&repaird->expiry) == 0)
+        repaird->next_expiry_ms = now_ms(repaird) + EXPIRY_INTERVAL_MS;
 }
 
 /* --- Node status ------------------------------------------------------------------------------ */
@@ -343,7 +384,7 @@ static void log_map_changes(struct repaird *repaird)
                      json_pack("{s:I, s:I}", "epoch", (json_int_t)map.epoch, "previous_epoch",
                                (json_int_t)repaird->map.epoch),
                      "cluster map updated to epoch %llu: %s", (unsigned long long)map.epoch,
-                     changes[0] != '\0' ? changes : "its nodes and collections are unchanged");
+                     changes[0] != '\0' ? changes : "it has the same nodes and collections");
         free(changes);
     }
     free(repaird->map_bytes);
@@ -386,6 +427,7 @@ static void process_report(struct repaird *repaird, const struct kho_health_repo
     }
     log_availability(repaird, report);
     publish_job(repaird);
+    start_expiry(repaird);
 }
 
 static void on_health(struct kho *client, int status, const struct kho_health_report *report,
@@ -653,6 +695,10 @@ static void start_watching(struct repaird *repaird)
     snprintf(repaird->name, sizeof repaird->name, "%s:%d", host, (int)getpid());
     struct kho_cluster_info info;
     struct small_text time;
+    repaird->expiry.only = repaird->options.collection;
+    repaird->expiry.report = on_expiry;
+    repaird->expiry.owner = repaird;
+    expiry_init(&repaird->expiry, repaird->connection);
     watch_signal(repaird, &repaird->term, SIGTERM);
     watch_signal(repaird, &repaird->interrupt, SIGINT);
     uv_timer_init(&repaird->connection->loop, &repaird->tick);
@@ -723,6 +769,7 @@ int repaird_run(const struct args *command_line)
         else if (!repaird.stopping)
             run_repair(&repaird);
     }
+    expiry_fini(&repaird.expiry);
     publish_job(&repaird);
     release_lease(&repaird);
     logger_event(LEVEL_INFO, "stopped", 0, NULL, "stopped");

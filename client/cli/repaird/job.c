@@ -24,6 +24,13 @@ void job_ended(struct job *job, int status, uint64_t now_at_ms)
     job->status = status;
 }
 
+void job_expiry_ended(struct job *job, uint64_t deleted, uint64_t now_at_ms)
+{
+    job->written = false;
+    job->expiry_at_ms = now_at_ms;
+    job->records_expired = deleted;
+}
+
 bool job_due(const struct job *job, bool writes_accepted, uint64_t now_ms)
 {
     uint64_t age_ms = now_ms - job->written_ms;
@@ -35,11 +42,14 @@ json_t *job_json(const struct job *job, const char *holder, uint64_t now_at_ms)
 {
     const char *state = schedule_is_failure(job->status) ? "failed" : "idle";
     return exit_if_null(json_pack(
-        "{s:o, s:s, s:I, s:I, s:I, s:I, s:I, s:o, s:s}", "holder", message_json(holder), "state",
-        job->running ? "running" : state, "updated_at_ms", (json_int_t)now_at_ms, "partitions",
-        (json_int_t)job->partitions, "partitions_done", (json_int_t)job->partitions_done,
-        "records_copied", (json_int_t)job->records_copied, "bytes_copied",
-        (json_int_t)job->bytes_copied, "finished_at_ms",
+        "{s:o, s:s, s:I, s:I, s:I, s:I, s:I, s:o, s:o, s:I, s:s}", "holder", message_json(holder),
+        "state", job->running ? "running" : state, "updated_at_ms", (json_int_t)now_at_ms,
+        "partitions", (json_int_t)job->partitions, "partitions_done",
+        (json_int_t)job->partitions_done, "records_copied", (json_int_t)job->records_copied,
+        "bytes_copied", (json_int_t)job->bytes_copied, "finished_at_ms",
         job->finished_at_ms != 0 ? json_integer((json_int_t)job->finished_at_ms) : json_null(),
-        "code", status_code_name(job->running ? 0 : job->status)));
+        "expiry_at_ms",
+        job->expiry_at_ms != 0 ? json_integer((json_int_t)job->expiry_at_ms) : json_null(),
+        "records_expired", (json_int_t)job->records_expired, "code",
+        status_code_name(job->running ? 0 : job->status)));
 }

@@ -35,7 +35,8 @@ struct format_record {
     size_t key_len;
     const uint8_t *value;
     size_t value_len;
-    uint64_t line; /* the line on which the record starts */
+    uint32_t expires_s; /* as in struct kho_item; only the "records" format has it */
+    uint64_t line;      /* the line on which the record starts */
 };
 
 /* The constants and callbacks that define one format. */

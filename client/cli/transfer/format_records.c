@@ -1,12 +1,13 @@
 /* format_records.c: the backup format. It stores keys and values, which may contain any bytes.
  *
- *      <key length> <value length> <32 hex digits>\n     the record's header
+ *      <key length> <value length> [<expiry> ]<32 hex digits>\n    the record's header
  *      <key><value>\n
- *      end <number of records>\n                         the last line of the file
+ *      end <number of records>\n                                   the last line of the file
  *
  * The numbers are decimal, without leading zeros. A key has 1 to 1,024 bytes, and a value 0 to 16
- * MiB. The lowercase hex digits are XXH3_128bits_withSeed(value, XXH3_64bits(key)), high half
- * first. The file contains nothing else.
+ * MiB. The expiry is in seconds since 1970, and is omitted if the record has none. The lowercase
+ * hex digits are XXH3_128bits_withSeed(value, XXH3_64bits(key) + expiry), high half first. The file
+ * contains nothing else.
  *
  * The current record's header is parsed again whenever more bytes arrive. Once the record is
  * complete, its hash is verified, and the key and value are returned without copying.
@@ -25,7 +26,7 @@
 
 enum {
     HASH_DIGITS = 32,
-    HEADER_MAX = 4 + 1 + 8 + 1 + HASH_DIGITS + 1 /* "1024 16777216 …\n" */
+    HEADER_MAX = 4 + 1 + 8 + 1 + 10 + 1 + HASH_DIGITS + 1 /* "1024 16777216 4294967295 …\n" */
 };
 static_assert(HEADER_MAX + FORMAT_KEY_MAX <= FORMAT_PREFIX_MAX, "a header and its key must fit");
 
@@ -34,6 +35,7 @@ static const char TRAILER_PREFIX[] = "end ";
 /* A parsed header. Offsets are relative to the record's first byte. */
 struct record_offsets {
     size_t key, value, end; /* `end` is the end of the value, where a newline follows */
+    size_t expires_s;
     /* If `last` is set, the line is not a header but the file's final "end" line. `key` is then the
      * offset of its end, and `records` is the count that it states. */
     bool last;
@@ -41,10 +43,10 @@ struct record_offsets {
     const char *problem; /* why the header is invalid, or NULL */
 };
 
-static void hash_text(const uint8_t *key, size_t key_len, const uint8_t *value, size_t value_len,
-                      char to[HASH_DIGITS])
+static void hash_text(const struct format_record *record, char to[HASH_DIGITS])
 {
-    XXH128_hash_t hash = XXH3_128bits_withSeed(value, value_len, XXH3_64bits(key, key_len));
+    uint64_t seed = XXH3_64bits(record->key, record->key_len) + record->expires_s;
+    XXH128_hash_t hash = XXH3_128bits_withSeed(record->value, record->value_len, seed);
     static const char digits[] = "0123456789abcdef";
     for (int i = 0; i < HASH_DIGITS / 2; i++) {
         to[i] = digits[hash.high64 >> (60 - 4 * i) & 15];
@@ -73,7 +75,7 @@ static const uint8_t *parse_number(const uint8_t *at, size_t *ret_number)
     size_t number = 0;
     for (; *at >= '0' && *at <= '9'; at++)
         number = number * 10 + (size_t)(*at - '0'); /* may overflow, but then `valid` is false */
-    bool valid = at > first && at - first <= 8 && (*first != '0' || at - first == 1);
+    bool valid = at > first && at - first <= 10 && (*first != '0' || at - first == 1);
     *ret_number = number;
     return valid && *at == ' ' ? at + 1 : NULL;
 }
@@ -111,7 +113,13 @@ static bool parse_header(const struct splitter *s, struct record_offsets *ret_of
         return true;
     }
     if (newline == NULL || (at = parse_number(at, &key_len)) == NULL ||
-        (at = parse_number(at, &value_len)) == NULL || newline - at != HASH_DIGITS)
+        (at = parse_number(at, &value_len)) == NULL)
+        return true;
+    if (newline - at > HASH_DIGITS &&
+        ((at = parse_number(at, &ret_offsets->expires_s)) == NULL || ret_offsets->expires_s == 0 ||
+         ret_offsets->expires_s > UINT32_MAX))
+        return true;
+    if (newline - at != HASH_DIGITS)
         return true;
     ret_offsets->problem = NULL;
     if (key_len == 0 || key_len > FORMAT_KEY_MAX)
@@ -171,7 +179,8 @@ static int records_key(struct splitter *s, struct format_record *record)
         record->key_len = offsets.value - offsets.key;
         record->value = bytes + offsets.value;
         record->value_len = offsets.end - offsets.value;
-        hash_text(record->key, record->key_len, record->value, record->value_len, hash);
+        record->expires_s = (uint32_t)offsets.expires_s;
+        hash_text(record, hash);
         if (memcmp(bytes + offsets.key - 1 - HASH_DIGITS, hash, HASH_DIGITS) != 0 ||
             bytes[offsets.end] != '\n')
             problem = "the record that begins here does not match its hash";
@@ -192,7 +201,9 @@ static size_t records_write_prefix(const struct format_record *record,
     KHO_ASSERT(record->key_len <= FORMAT_KEY_MAX);
     KHO_ASSERT(record->value_len <= FORMAT_VALUE_MAX);
     uint8_t *hash = write_number(write_number(to, record->key_len), record->value_len);
-    hash_text(record->key, record->key_len, record->value, record->value_len, (char *)hash);
+    if (record->expires_s != 0)
+        hash = write_number(hash, record->expires_s);
+    hash_text(record, (char *)hash);
     hash[HASH_DIGITS] = '\n';
     size_t len = (size_t)(hash - to) + HASH_DIGITS + 1;
     memcpy(to + len, record->key, record->key_len);

@@ -54,6 +54,7 @@ void batch_add(struct batch *batch, const struct format_record *record, uint64_t
     struct slot *slot = &batch->slots[batch->count++];
     *slot = (struct slot){.key_len = record->key_len,
                           .value_len = record->value_len,
+                          .expires_s = record->expires_s,
                           .line = record->line,
                           .state = SLOT_WAITING};
     slot->key = append_bytes(batch, record->key, record->key_len);
@@ -80,6 +81,7 @@ size_t batch_collect_waiting(struct batch *batch)
             .value = batch->bytes + slot->value,
             .value_len = slot->value_len,
             .token = slot->has_token ? &slot->token : NULL,
+            .expires_s = slot->expires_s,
         };
     }
     return batch->item_count;
@@ -89,7 +91,7 @@ static bool same_content(const struct batch *batch, const struct slot *slot,
                          const struct kho_result *result)
 {
     XXH128_canonical_t hash;
-    if (result->value_len != slot->value_len)
+    if (result->value_len != slot->value_len || result->expires_s != slot->expires_s)
         return false;
     XXH128_canonicalFromHash(&hash, XXH3_128bits(batch->bytes + slot->value, slot->value_len));
     return memcmp(hash.digest, result->hash, sizeof result->hash) == 0;
@@ -133,5 +135,5 @@ void batch_apply_put_results(struct batch *batch, const struct kho_result *resul
 bool batch_error_stops_import(int status)
 {
     return status != KHO_ECONFLICT && status != KHO_EDAMAGED && status != KHO_EUNKNOWN &&
-           status != KHO_ECOLLISION;
+           status != KHO_ECOLLISION && status != KHO_EUNDECIDABLE;
 }

@@ -26,6 +26,7 @@ enum slot_state {
 struct slot {
     size_t key, key_len; /* `key` and `value` are offsets into the batch's bytes */
     size_t value, value_len;
+    uint32_t expires_s;
     uint64_t line;
     enum slot_state state;
     int status;

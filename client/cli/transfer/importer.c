@@ -104,13 +104,16 @@ static void report_slot(struct import *im, const struct batch *batch, const stru
 {
     struct key_text key;
     bool first_stop = batch_error_stops_import(slot->status) && !im->stopping;
+    bool refuses_expiry = slot->status == KHO_EMODE || slot->status == KHO_ENOEXPIRY;
     if (!may_report(im) && !first_stop)
         return;
     report_error(slot->status, "%s:%llu: %s: %s%s", im->options->splitter.source,
                  (unsigned long long)slot->line,
                  key_escape(batch->bytes + slot->key, slot->key_len, &key),
                  kho_strerror(slot->status),
-                 first_stop ? "; the import stops here; run it again to continue" : "");
+                 !first_stop      ? ""
+                 : refuses_expiry ? "; or add --no-expiry to drop the file's expiry times"
+                                  : "; the import stops here; run it again to continue");
 }
 
 static void batch_finish(struct batch *batch)
@@ -302,6 +305,8 @@ static bool add_to_batch(struct import *im)
         return true;
     if (im->current == NULL)
         im->current = batch_create(im, batch_capacity(im), number);
+    if (im->options->drop_expiry)
+        im->record.expires_s = 0;
     batch_add(im->current, &im->record, number);
     im->throttled_records++;
     if (batch_full(im->current))

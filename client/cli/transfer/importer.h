@@ -21,6 +21,7 @@ struct import_options {
     uint64_t rate;         /* records per second; 0: unlimited */
     uint64_t batch;        /* records per call */
     bool store_all;        /* write every record, without checking whether it is already stored */
+    bool drop_expiry;      /* store the records without their expiry times */
     bool allow_duplicates; /* a repeated key is not an error */
     bool create;           /* create the collection if it is missing */
 };

@@ -145,6 +145,8 @@ int exit_code_for_status(int status)
     case KHO_ECOLLECTIONNAME:
     case KHO_ETOKEN:
     case KHO_EADDRESS:
+    case KHO_EMODE:
+    case KHO_ENOEXPIRY:
     case -EINVAL:
         return EXIT_USAGE;
     case KHO_EUNAVAILABLE:
@@ -163,7 +165,10 @@ int exit_code_for_status(int status)
     case -ENETUNREACH:
         return EXIT_UNAVAILABLE;
     case KHO_EINDOUBT:
+    case KHO_EUNDECIDABLE:
         return EXIT_IN_DOUBT;
+    case KHO_ECHANGED:
+        return EXIT_CHANGED;
     case CLI_EUNHEALTHY:
         return EXIT_DEGRADED;
     case KHO_EDAMAGED:
@@ -180,8 +185,9 @@ int exit_code_for_status(int status)
 
 int more_serious_exit_code(int a, int b)
 {
-    static const int order[] = {EXIT_DAMAGE,   EXIT_IN_DOUBT, EXIT_UNAVAILABLE, EXIT_OTHER,
-                                EXIT_DEGRADED, EXIT_USAGE,    EXIT_NO_TARGET,   EXIT_NO_RECORD};
+    static const int order[] = {EXIT_DAMAGE,    EXIT_IN_DOUBT, EXIT_UNAVAILABLE,
+                                EXIT_OTHER,     EXIT_DEGRADED, EXIT_USAGE,
+                                EXIT_NO_TARGET, EXIT_CHANGED,  EXIT_NO_RECORD};
     for (size_t i = 0; i < sizeof order / sizeof order[0]; i++)
         if (a == order[i] || b == order[i])
             return order[i];
@@ -485,6 +491,19 @@ const char *version_text(struct kho_version version, struct small_text *text)
     return text->text;
 }
 
+bool version_parse(const char *text, struct kho_version *ret_version)
+{
+    uint64_t counter;
+    uint8_t writer[4];
+    if (!units_read_digits(&text, &counter) || counter == 0 || counter > INT64_MAX ||
+        *text != '-' || !hex_decode(text + 1, writer, sizeof writer))
+        return false;
+    *ret_version = (struct kho_version){.counter = counter};
+    for (size_t i = 0; i < sizeof writer; i++)
+        ret_version->writer = ret_version->writer << 8 | writer[i];
+    return true;
+}
+
 const char *version_time(struct kho_version version, struct small_text *text)
 {
     time_t seconds = (time_t)((version.counter >> 20) / 1000);
@@ -720,7 +739,8 @@ static int final_status(int code)
         [EXIT_NO_RECORD] = KHO_ENOTFOUND,      [EXIT_USAGE] = CLI_EUSAGE,
         [EXIT_UNAVAILABLE] = KHO_EUNAVAILABLE, [EXIT_IN_DOUBT] = KHO_EINDOUBT,
         [EXIT_DAMAGE] = KHO_EDAMAGED,          [EXIT_OTHER] = CLI_EFAILED,
-        [EXIT_NO_TARGET] = KHO_ENOCOLLECTION,  [EXIT_DEGRADED] = CLI_EUNHEALTHY};
+        [EXIT_NO_TARGET] = KHO_ENOCOLLECTION,  [EXIT_DEGRADED] = CLI_EUNHEALTHY,
+        [EXIT_CHANGED] = KHO_ECHANGED};
     return code != EXIT_OK && final_report.status != 0 ? final_report.status : defaults[code];
 }
 
@@ -783,13 +803,18 @@ json_t *result_json(const struct kho_result *result, bool is_write)
     if (is_write)
         json_object_set_new(json, "outcome", json_string(outcomes[result->outcome]));
     if (result->version.counter != 0) {
-        hex_encode(result->hash, sizeof result->hash, hash);
         json_object_set_new(json, "version", json_string(version_text(result->version, &version)));
         json_object_set_new(json, "written_ms",
                             json_integer((json_int_t)(result->version.counter >> 20)));
+    }
+    /* With KHO_ECHANGED, the version is the record's current one, whose value was not read. */
+    if (result->version.counter != 0 && result->status != KHO_ECHANGED) {
+        hex_encode(result->hash, sizeof result->hash, hash);
         json_object_set_new(json, "length", json_integer((json_int_t)result->value_len));
         json_object_set_new(json, "hash", json_string(hash));
     }
+    if (result->expires_s != 0)
+        json_object_set_new(json, "expires_at_ms", json_integer(result->expires_s * INT64_C(1000)));
     if (is_write && result->outcome == KHO_IN_DOUBT) {
         char token[2 * sizeof result->token.bytes + 1];
         hex_encode(result->token.bytes, sizeof result->token.bytes, token);

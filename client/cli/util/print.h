@@ -40,7 +40,7 @@ const char *status_code_name(int status);
 /* Returns the exit code for a status: 0, a code of kho/error.h, an enum cli_error or -errno. */
 int exit_code_for_status(int status);
 /* Returns the more serious of two exit codes. The order is: damage, in doubt, unavailable, other,
- * degraded, usage, no such collection or node, no such record. */
+ * degraded, usage, no such collection or node, a false condition, no such record. */
 int more_serious_exit_code(int a, int b);
 
 /* Returns true if the stream is a terminal, NO_COLOR is not set and TERM is not "dumb". */
@@ -107,6 +107,8 @@ enum { DAY_S = 86400, YEAR_S = DAY_S * 1461 / 4 };
 const char *period_text(uint32_t seconds, struct small_text *text);
 /* Formats a version: "1789569971234567890-1a2b3c4d". */
 const char *version_text(struct kho_version version, struct small_text *text);
+/* Reverses version_text(). Returns false for any other text. */
+bool version_parse(const char *text, struct kho_version *ret_version);
 /* Formats the time of a write, according to the nodes' clocks: "2026-01-31 12:00:00". */
 const char *version_time(struct kho_version version, struct small_text *text);
 /* Formats milliseconds since 1970 as a local time: "12:00", or "2026-01-31 12:00:00". */

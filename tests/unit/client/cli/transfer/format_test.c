@@ -594,6 +594,34 @@ static void test_records_damage(void **state)
     expect_damage("end 1\n", 6, "", "!f:1: the count in this last line differs from the number");
 }
 
+/* The "records" format preserves an expiry time, and its hash covers that time. */
+static void test_records_expiry(void **state)
+{
+    (void)state;
+    struct splitter s;
+    struct format_record got, record = {.key = (const uint8_t *)"k",
+                                        .key_len = 1,
+                                        .value = (const uint8_t *)"",
+                                        .expires_s = UINT32_MAX};
+    char file[FORMAT_PREFIX_MAX + 1];
+    size_t space, len = format_records.write_prefix(&record, (uint8_t *)file);
+    file[len++] = '\n';
+    assert_memory_equal(file, "1 0 4294967295 ", 15);
+    splitter_init(&s, &(struct splitter_options){.format = &format_records, .source = "f"});
+    uint8_t *to = splitter_reserve(&s, &space);
+    assert_non_null(to);
+    memcpy(to, file, len);
+    splitter_filled(&s, len);
+    splitter_end(&s);
+    assert_int_equal(splitter_next(&s, &got), 1);
+    assert_int_equal(got.expires_s, UINT32_MAX);
+    splitter_fini(&s);
+    file[13] = '4';
+    expect_damage(file, len, "", "!f:1: the record that begins here does not match its hash");
+    file[13] = '6';
+    expect_damage(file, len, "", "!f:1: this line is not a record header");
+}
+
 /* A malformed record header is refused with its cause. */
 static void test_records_headers(void **state)
 {
@@ -861,6 +889,7 @@ int main(void)
         cmocka_unit_test(test_csv_refusals),
         cmocka_unit_test(test_records),
         cmocka_unit_test(test_records_damage),
+        cmocka_unit_test(test_records_expiry),
         cmocka_unit_test(test_records_headers),
         cmocka_unit_test(test_overlong),
         cmocka_unit_test(test_overlong_ends),

@@ -1,0 +1,262 @@
+/* expiry.c: runs a pass that deletes expired records (expiry.h).
+ *
+ * The pass scans one collection at a time. It deletes the expired records of a page in one call,
+ * pauses, and fetches the next page. The pause is proportional to the time that the page took, so
+ * the pass slows down when the nodes are busy. The collection's settings are read again for each
+ * page, so that an admin can stop a mistaken retention.
+ *
+ * Failure: a record that cannot be read or deleted is counted, and is left for the next pass. If a
+ * page fails, the pass continues with the next collection. */
+#include "client/cli/repaird/expiry.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include <base/base.h>
+
+#include "client/cli/util/print.h"
+
+enum {
+    SCAN_MEMORY_MAX = 128 << 20,
+    DEFAULT_BYTES_PER_SECOND = 64 << 20,
+    PAUSE_FACTOR = 4, /* the pass works for at most a fifth of the time */
+    BUSY_PAUSE_MAX_MS = 5000,
+    COUNTER_TIME_SHIFT = 20 /* see struct kho_version */
+};
+
+static uint64_t now_ms(const struct expiry *expiry)
+{
+    return uv_now(&expiry->connection->loop);
+}
+
+static void note_error(struct expiry *expiry, int status)
+{
+    if (expiry->result.status != 0)
+        return;
+    expiry->result.status = status;
+    memcpy(expiry->result.collection, expiry->name, sizeof expiry->name);
+}
+
+/* --- The policy ------------------------------------------------------------------------------- */
+
+/* Returns the settings of the first collection to examine whose id is at least `id`, or NULL. They
+ * are valid until the client's next step. */
+static const struct kho_collection_info *find_collection(struct expiry *expiry, uint32_t id)
+{
+    struct kho_cluster_info info;
+    int status = kho_cluster(expiry->connection->client, &info);
+    if (status != 0) {
+        note_error(expiry, status);
+        return NULL;
+    }
+    for (size_t i = 0; i < info.collection_count; i++) {
+        const struct kho_collection_info *one = &info.collections[i];
+        if (one->id >= id && (one->retention_s != 0 || one->expiry) &&
+            (expiry->only == NULL || strcmp(one->name, expiry->only) == 0))
+            return one;
+    }
+    return NULL;
+}
+
+static bool is_expired(const struct kho_collection_info *settings, const struct kho_result *record,
+                       uint64_t time_ms)
+{
+    uint64_t written_ms = record->version.counter >> COUNTER_TIME_SHIFT;
+    if (settings->expiry && record->expires_s != 0 && record->expires_s * UINT64_C(1000) < time_ms)
+        return true;
+    return settings->retention_s != 0 &&
+           written_ms + settings->retention_s * UINT64_C(1000) < time_ms;
+}
+
+/* --- One page --------------------------------------------------------------------------------- */
+
+static void on_timer(uv_timer_t *timer);
+
+static uint64_t pause_ms(const struct expiry *expiry)
+{
+    if (expiry->cancelled || expiry->bytes_per_second == KHO_RATE_UNLIMITED)
+        return 0;
+    uint64_t rate =
+        expiry->bytes_per_second != 0 ? expiry->bytes_per_second : DEFAULT_BYTES_PER_SECOND;
+    uint64_t took_ms = now_ms(expiry) - expiry->page_begun_ms;
+    return kho_max(kho_min(PAUSE_FACTOR * took_ms, BUSY_PAUSE_MAX_MS),
+                   expiry->page_bytes * 1000 / rate);
+}
+
+/* Ends a page. A status other than 0 also ends the collection. */
+static void page_end(struct expiry *expiry, int status)
+{
+    expiry->call = 0;
+    if (status != 0) {
+        note_error(expiry, status);
+        expiry->scan_ended = true;
+    }
+    expiry->result.bytes += expiry->page_bytes;
+    uv_timer_start(&expiry->timer, on_timer, pause_ms(expiry), 0);
+    expiry->report(expiry);
+}
+
+static void count_failure(struct expiry *expiry, int status)
+{
+    expiry->result.failed++;
+    note_error(expiry, status);
+}
+
+static void on_deleted(struct kho *client, const struct kho_result *results, size_t count,
+                       void *arg)
+{
+    struct expiry *expiry = arg;
+    (void)client;
+    for (size_t i = 0; i < count; i++) {
+        if (results[i].status == 0)
+            expiry->result.deleted++;
+        else if (results[i].status == KHO_ECHANGED)
+            expiry->result.changed++;
+        else
+            count_failure(expiry, results[i].status);
+    }
+    page_end(expiry, 0);
+}
+
+/* Deletes the expired records among `results`, and then ends the page. */
+static void delete_expired(struct expiry *expiry, const struct kho_collection_info *settings,
+                           const struct kho_result *results, size_t count)
+{
+    struct kho_item *items = exit_if_null(calloc(count + 1, sizeof *items));
+    size_t expired = 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct kho_result *record = &results[i];
+        expiry->page_bytes += record->key_len + record->value_len;
+        if (record->status != 0)
+            count_failure(expiry, record->status);
+        else if (is_expired(settings, record, expiry->time_ms))
+            items[expired++] = (struct kho_item){.key = record->key,
+                                                 .key_len = record->key_len,
+                                                 .condition = KHO_IF_VERSION,
+                                                 .version = record->version};
+    }
+    expiry->result.records += count;
+    expiry->result.expired += expired;
+    bool deletes = expired > 0 && !expiry->dry_run;
+    int status = deletes
+                     ? kho_del(expiry->connection->client, settings->name, items, expired,
+                               expiry->connection->deadline_ms, on_deleted, expiry, &expiry->call)
+                     : 0;
+    free(items);
+    if (!deletes || status != 0)
+        page_end(expiry, status);
+}
+
+static void on_page(struct kho *client, int status, const struct kho_result *results, size_t count,
+                    int done, void *arg)
+{
+    struct expiry *expiry = arg;
+    const struct kho_collection_info *settings = find_collection(expiry, expiry->collection);
+    (void)client;
+    /* The collection may have been dropped or renamed, or have lost its policy. */
+    bool wanted = settings != NULL && settings->id == expiry->collection &&
+                  strcmp(settings->name, expiry->name) == 0;
+    expiry->scan_ended = done != 0 || !wanted;
+    if (wanted && status == 0 && !expiry->cancelled)
+        delete_expired(expiry, settings, results, count);
+    else
+        page_end(expiry, wanted ? status : 0);
+}
+
+/* --- The pass --------------------------------------------------------------------------------- */
+
+static void pass_end(struct expiry *expiry)
+{
+    if (expiry->cancelled)
+        expiry->result.status = KHO_ECANCELED;
+    expiry->result.seconds = (double)(now_ms(expiry) - expiry->begun_ms) / 1000;
+    expiry->idle = true;
+    expiry->report(expiry);
+}
+
+static int collection_open(struct expiry *expiry, const struct kho_collection_info *settings)
+{
+    expiry->collection = settings->id;
+    snprintf(expiry->name, sizeof expiry->name, "%s", settings->name);
+    expiry->scan_ended = false;
+    expiry->result.collections++;
+    return kho_scan_open(expiry->connection->client, expiry->name, SCAN_MEMORY_MAX, &expiry->scan);
+}
+
+/* Fetches the next page, of this collection or of the next one. */
+static void on_timer(uv_timer_t *timer)
+{
+    struct expiry *expiry = timer->data;
+    struct connection *connection = expiry->connection;
+    int status = 0;
+    if (expiry->scan_ended || expiry->cancelled) {
+        kho_scan_close(connection->client, expiry->scan);
+        expiry->scan = NULL;
+        const struct kho_collection_info *next = find_collection(expiry, expiry->collection + 1);
+        if (next == NULL || expiry->cancelled) {
+            pass_end(expiry);
+            return;
+        }
+        status = collection_open(expiry, next);
+    }
+    expiry->page_begun_ms = now_ms(expiry);
+    expiry->page_bytes = 0;
+    if (status == 0)
+        status = kho_scan_next(connection->client, expiry->scan, connection->deadline_ms, on_page,
+                               expiry, &expiry->call);
+    if (status != 0)
+        page_end(expiry, status);
+}
+
+void expiry_init(struct expiry *expiry, struct connection *connection)
+{
+    expiry->connection = connection;
+    expiry->idle = true;
+    uv_timer_init(&connection->loop, &expiry->timer);
+    expiry->timer.data = expiry;
+}
+
+void expiry_fini(struct expiry *expiry)
+{
+    expiry_cancel(expiry);
+    connection_wait(expiry->connection, &expiry->idle);
+    uv_close((uv_handle_t *)&expiry->timer, NULL);
+}
+
+int expiry_start(struct expiry *expiry)
+{
+    KHO_ASSERT(expiry->idle);
+    if (find_collection(expiry, 0) == NULL)
+        return -ENOENT;
+    int status = kho_cluster_time(expiry->connection->client, &expiry->time_ms);
+    if (status != 0)
+        return status;
+    expiry->result = (struct expiry_result){.status = 0};
+    expiry->idle = expiry->cancelled = false;
+    expiry->begun_ms = now_ms(expiry);
+    expiry->collection = 0;
+    expiry->scan_ended = true;
+    uv_timer_start(&expiry->timer, on_timer, 0, 0);
+    return 0;
+}
+
+void expiry_cancel(struct expiry *expiry)
+{
+    if (expiry->idle)
+        return;
+    expiry->cancelled = true;
+    if (expiry->call != 0)
+        kho_cancel(expiry->connection->client, expiry->call);
+    else
+        uv_timer_start(&expiry->timer, on_timer, 0, 0);
+}
+
+json_t *expiry_result_json(const struct expiry_result *result)
+{
+    return exit_if_null(json_pack(
+        "{s:I, s:I, s:I, s:I, s:I, s:I, s:f}", "collections", (json_int_t)result->collections,
+        "records", (json_int_t)result->records, "expired", (json_int_t)result->expired, "deleted",
+        (json_int_t)result->deleted, "changed", (json_int_t)result->changed, "failed",
+        (json_int_t)result->failed, "seconds", result->seconds));
+}

@@ -1,0 +1,64 @@
+/* expiry.h: a pass that deletes the expired records of all collections that have a retention or
+ * allow expiry times. It runs on the connection's event loop, beside the owner's other calls.
+ *
+ * Each delete is on condition of the version that was found to be expired (R8), so a record that is
+ * written meanwhile stays. A pass may therefore be interrupted, and several may run at once. */
+#ifndef KHO_CLIENT_CLI_REPAIRD_EXPIRY_H
+#define KHO_CLIENT_CLI_REPAIRD_EXPIRY_H
+
+#include <jansson.h>
+
+#include "client/cli/cluster/connect.h"
+
+struct expiry_result {
+    int status;           /* 0, or the first error */
+    char collection[65];  /* where that error occurred */
+    uint32_t collections; /* collections that were examined */
+    uint64_t records;     /* records that were read */
+    uint64_t bytes;       /* the size of their keys and values */
+    uint64_t expired;     /* records that were found to be expired */
+    uint64_t deleted;     /* of those, how many were deleted */
+    uint64_t changed;     /* and how many stayed, because they had been written again */
+    uint64_t failed;      /* records that could not be read or deleted */
+    double seconds;
+};
+
+struct expiry {
+    /* The owner sets these members. It may change `bytes_per_second` at any time. */
+    const char *only;          /* the one collection to examine, or NULL for all; borrowed */
+    uint64_t bytes_per_second; /* as in struct kho_repair_options */
+    bool dry_run;              /* count the expired records, but delete none */
+    /* Runs after each page, and at the end of the pass, when `idle` is set. */
+    void (*report)(struct expiry *expiry);
+    void *owner;
+
+    bool idle;                   /* no pass is running */
+    struct expiry_result result; /* of the running pass, or else of the last one */
+
+    /* Private to expiry.c. */
+    struct connection *connection;
+    uv_timer_t timer; /* starts the next page */
+    uint64_t time_ms; /* the nodes' time when the pass began */
+    uint64_t begun_ms, page_begun_ms, page_bytes;
+    uint32_t collection; /* the id of the current collection; ids are visited in ascending order */
+    char name[65];
+    struct kho_scan *scan; /* NULL between collections */
+    bool scan_ended, cancelled;
+    kho_call_id call;
+};
+
+/* Prepares a zeroed struct, which must live until the connection is closed. */
+void expiry_init(struct expiry *expiry, struct connection *connection);
+/* Cancels a running pass, and waits for its end. */
+void expiry_fini(struct expiry *expiry);
+
+/* Starts a pass. The nodes must have responded recently (kho_cluster_time()). Returns 0, -ENOENT if
+ * no collection has records that can expire, or an error of kho_cluster_time(). */
+int expiry_start(struct expiry *expiry);
+/* Makes a running pass end soon, with KHO_ECANCELED. */
+void expiry_cancel(struct expiry *expiry);
+
+/* Returns the counts as a JSON object, which the caller owns. */
+json_t *expiry_result_json(const struct expiry_result *result);
+
+#endif
