@@ -157,8 +157,13 @@ static void fence(struct state *s, uint32_t i)
 static void marker_steps(struct search *search, const struct state *s, uint32_t i)
 {
     const struct node *node = &s->nodes[i];
+    const struct ballots_bounds *bounds = search_bounds(search);
     struct state next = *s;
-    if (has_listed_version(s, node)) {
+    if (bounds->loss == LOSS_DISK && !set_has(previous_placement(s), i)) {
+        /* A joining replica that was wiped is no worse than one that has just joined. */
+        next.nodes[i].health = INTACT;
+        STEP(search, &next, "repair clears the marker of n%d, which is joining", s->node_names[i]);
+    } else if (has_listed_version(s, node)) {
         next.nodes[i].health = INTACT;
         if (search_enabled(search, REPAIR_FENCES))
             fence(&next, i);
