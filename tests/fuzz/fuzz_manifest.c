@@ -152,6 +152,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         }
         manifest_add_damage(&manifest, &(struct damage){1, 4096, 8192, 2, 1700});
         manifest_add_damage(&manifest, &(struct damage){2, 4096, DAMAGE_TO_END, 0, 1700});
+        manifest.promise_mark = 99;
         manifest.watermarks[3] = (struct watermark){.counter = 77, .purge_generation = 1};
         KHO_ASSERT(manifest_reclaim(&manifest, 0) == 0);
     }

@@ -57,6 +57,8 @@ static void store_clear(void)
     fake->hold_map = fake->suspect = fake->last_read_first = false;
     fake->write_status = 0;
     fake->marker = 0;
+    fake->promised = 0;
+    fake->mark_status = 0;
 }
 
 /* Checks that everything sent since the last check consists of complete frames. */
@@ -137,6 +139,7 @@ static void frame_step(struct serving *s, int32_t conn, struct fuzz_input *in, b
 static void hold_step(uint8_t bits, struct serving *s, int32_t conn)
 {
     fake->hold_commits = (bits & 1) != 0;
+    fake->mark_status = fake->hold_commits ? -EAGAIN : (bits & 4) != 0 ? KHO_ENOSPACE : 0;
     fake->hold_reads = (bits & 2) != 0;
     fake->no_capacity = (bits & 4) != 0;
     fake->refuse_blocks = (bits & 8) != 0;
@@ -193,6 +196,7 @@ static void step(struct serving *s, int32_t *conn, struct fuzz_input *in)
 static void settle(struct serving *s)
 {
     fake->hold_commits = fake->no_capacity = fake->hold_reads = false;
+    fake->mark_status = 0;
     if (fake->map_next != NULL)
         fake_map_end(0);
     for (int32_t i = 0; i < CONNS; i++) {
@@ -375,6 +379,25 @@ static size_t seed_delayed_reads(uint8_t *to)
     return len;
 }
 
+/* Sends a PREPARE, a write with a lineage and a FENCE. `hold` is the argument of STEP_HOLD. */
+static size_t seed_promises(uint8_t *to, uint8_t hold)
+{
+    static struct serving_frame f;
+    size_t len = 0;
+    to[len++] = STEP_HOLD;
+    to[len++] = hold;
+    frame_begin(&f);
+    frame_add_prepare(&f, g_serving, SERVING_CAS, "key-1", 100);
+    frame_add_prepare(&f, g_serving, 1, "key-1", 100);
+    len += seed_frame(to + len, &f, WIRE_PREPARE, 0);
+    frame_begin(&f);
+    frame_add_record(&f, SERVING_CAS, "key-1", 100, "value", 5);
+    len += seed_frame(to + len, &f, WIRE_WRITE, 0);
+    frame_begin(&f);
+    kho_store64(frame_add(&f, WIRE_FENCE_BODY), 200);
+    return len + seed_frame(to + len, &f, WIRE_FENCE, 0);
+}
+
 size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
     if (max < 2 * FRAME_BODY_MAX)
@@ -417,6 +440,9 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     }
     case 19:
         return seed_list_from_disk(to);
+    case 20:
+    case 21:
+        return seed_promises(to, (uint8_t)(n - 20));
     default:
         return 0;
     }

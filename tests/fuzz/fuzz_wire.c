@@ -147,6 +147,14 @@ static int request_entry(const struct wire_header *header, const uint8_t *from, 
         return blocks_entry(from, len);
     case WIRE_READ:
         return read_entry(from, len);
+    case WIRE_PREPARE: {
+        struct wire_prepare_request request;
+        if (len < WIRE_PREPARE_REQUEST || wire_prepare_request_decode(from, &request) != 0)
+            return KHO_EMALFORMED;
+        wire_prepare_request_encode(&request, g_again);
+        same(from, WIRE_PREPARE_REQUEST);
+        return WIRE_PREPARE_REQUEST;
+    }
     case WIRE_PROBE: {
         struct wire_probe_request request;
         if (len < WIRE_PROBE_REQUEST)
@@ -249,6 +257,15 @@ static int response_entry(const struct wire_header *header, const uint8_t *from,
         if (response.record_len > 0)
             check_record(from + WIRE_READ_RESPONSE, response.record_len);
         return (int)(WIRE_READ_RESPONSE + response.record_len);
+    }
+    case WIRE_PREPARE: {
+        struct wire_prepare_response response;
+        if (len < WIRE_PREPARE_RESPONSE)
+            return KHO_EMALFORMED;
+        wire_prepare_response_decode(from, &response);
+        wire_prepare_response_encode(&response, g_again);
+        same(from, 13);
+        return WIRE_PREPARE_RESPONSE;
     }
     case WIRE_PROBE: {
         struct wire_probe_response response;
@@ -460,12 +477,13 @@ static size_t seed_repair(unsigned n, uint8_t *to)
 size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
     static const uint8_t types[] = {
-        WIRE_WRITE,          WIRE_WRITE,        WIRE_WRITE,   WIRE_READ,       WIRE_WRITE_BLOCKS,
-        WIRE_READ,           WIRE_LIST,         WIRE_PROBE,   WIRE_LIST,       WIRE_DIGEST,
-        WIRE_DAMAGE_MARKERS, WIRE_MARKER_CLEAR, WIRE_DISCARD, WIRE_STATUS,     WIRE_MAP_PUSH,
-        WIRE_WRITE_LARGE,    WIRE_LEASE,        WIRE_LEASE,   WIRE_TOMBSTONES, WIRE_TOMBSTONES,
-        WIRE_PURGE,          WIRE_STREAM,       WIRE_STREAM,  WIRE_STREAM};
-    enum { REPAIRS = 17 }; /* index of the first message of repair */
+        WIRE_WRITE,          WIRE_WRITE,        WIRE_WRITE,   WIRE_READ,   WIRE_WRITE_BLOCKS,
+        WIRE_READ,           WIRE_LIST,         WIRE_PROBE,   WIRE_LIST,   WIRE_DIGEST,
+        WIRE_DAMAGE_MARKERS, WIRE_MARKER_CLEAR, WIRE_DISCARD, WIRE_STATUS, WIRE_MAP_PUSH,
+        WIRE_WRITE_LARGE,    WIRE_LEASE,        WIRE_PREPARE, WIRE_WRITE,  WIRE_LEASE,
+        WIRE_TOMBSTONES,     WIRE_TOMBSTONES,   WIRE_PURGE,   WIRE_STREAM, WIRE_STREAM,
+        WIRE_STREAM};
+    enum { REPAIRS = 19 }; /* index of the first message of repair */
     if (n >= KHO_COUNT_OF(types) || max < 8192)
         return 0;
     struct wire_header header = {.type = types[n], .request = 9, .epoch = 2, .count = 1};
@@ -510,6 +528,15 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     case 15:
         len = record_encode_header(seed_record(true), body);
         break;
+    case 18: {
+        static const uint8_t lineage[KHO_LINEAGE_SIZE] = {70};
+        struct record record = *seed_record(false);
+        record.flags = KHO_RECORD_LINEAGE;
+        record.lineage = lineage;
+        record.expires_s = 1800000000;
+        len = record_encode(&record, body);
+        break;
+    }
     default:
         if (n >= REPAIRS)
             len = seed_repair(n - REPAIRS, body);

@@ -29,6 +29,7 @@ struct fixture {
     bool over;            /* failure injection has ended */
     bool corrupt;         /* the story has corrupted the disk */
     uint64_t epoch;
+    uint64_t promised; /* the highest counter of a promise that could be reported */
     struct write writes[2][KEYS][WRITES];
     uint32_t counts[2][KEYS];
 };
@@ -306,6 +307,24 @@ static void fill(struct fixture *d, uint32_t rounds, uint32_t bytes)
     run(d);
 }
 
+/* Checks that the last promise is still kept, and asks for one that needs a new promise mark. */
+static void promise(struct fixture *d)
+{
+    struct rig_key key = rig_key(RIG_CAS, 1);
+    uint64_t counter = rig_prepare(&d->rig, rig_prepare_request(&key, 0)).promise;
+    if (counter < d->promised)
+        failure_violation("a promise was forgotten");
+    counter = kho_max(counter, T0) + version_counter_at(60000);
+    if (rig_prepare(&d->rig, rig_prepare_request(&key, counter)).refusal != WIRE_PROMISED)
+        return;
+    catch_up(d);
+    int status = store_mark_status(d->rig.store, counter + 1);
+    if (status == -EAGAIN)
+        failure_violation("the promise mark was neither stored nor reported as failed");
+    if (status == 0)
+        d->promised = counter;
+}
+
 /* --- Stories ---------------------------------------------------------------------------------- */
 
 static struct fixture *begin(void)
@@ -350,16 +369,20 @@ static void end(struct fixture *d)
     free(d);
 }
 
-/* Creates and fills a store, and restarts it after a power cut, a clean stop and a kill. */
+/* Creates and fills a store, gives promises, and restarts it after a power cut, a clean stop and a
+ * kill. */
 void story_store_starts(void)
 {
     struct fixture *d = begin();
+    d->rig.cas = true;
     failure_begin();
     restart(d, false);
     fill(d, 2, 500);
     pass(d, 10);
     check_all(d, false);
+    promise(d);
     restart(d, true);
+    promise(d);
     check_all(d, false);
     put(d, 1, 3, 400000);
     run(d);
@@ -368,6 +391,7 @@ void story_store_starts(void)
     pass(d, 10);
     stop(d);
     restart(d, false);
+    promise(d);
     fill(d, 1, 100);
     restart(d, false);
     check_all(d, false);

@@ -10,7 +10,7 @@
 
 #include <proto/wire_codec.h>
 
-enum { SERVING_CONNS = 64, SERVING_PARTITIONS = 8, SERVING_NODES = 4 };
+enum { SERVING_CONNS = 64, SERVING_PARTITIONS = 8, SERVING_NODES = 4, SERVING_CAS = 5 };
 
 struct serving_conn {
     uint8_t *sent; /* The bytes that the shard has sent, in order. */
@@ -37,12 +37,12 @@ struct serving {
  * partitions are on the first three nodes. `authority` is the index of the map authority, and
  * `self` the index of the node under test (incarnation 11). `salt` becomes the time of the last
  * change, so different salts give different maps of one epoch. Collection 1 has no separator, and
- * collection 2 has the separator '/'. */
+ * collection 2 has the separator '/'. Collection SERVING_CAS is of mode cas. */
 static inline uint8_t *serving_map(uint64_t epoch, uint64_t salt, uint16_t authority, uint16_t self,
                                    size_t *ret_length)
 {
     struct map_node nodes[SERVING_NODES] = {0};
-    struct map_collection collections[2] = {0};
+    struct map_collection collections[3] = {0};
     uint16_t table[SERVING_PARTITIONS * 3];
     uint32_t since[SERVING_PARTITIONS * 3];
     for (int i = 0; i < SERVING_NODES; i++) {
@@ -62,6 +62,12 @@ static inline uint8_t *serving_map(uint64_t epoch, uint64_t salt, uint16_t autho
         collections[i].separator = i == 0 ? KHO_NO_SEPARATOR : '/';
         collections[i].since = 1;
     }
+    collections[2] = (struct map_collection){.name = "cas",
+                                             .id = SERVING_CAS,
+                                             .replicas = 3,
+                                             .mode = MAP_MODE_CAS,
+                                             .separator = KHO_NO_SEPARATOR,
+                                             .since = 1};
     /* Partition 7 is on nodes 1, 2 and 3, so node 0 is not one of its replicas. */
     for (int i = 0; i < SERVING_PARTITIONS * 3; i++) {
         table[i] = (uint16_t)(i % 3 + (i / 3 == 7 ? 1 : 0));
@@ -78,7 +84,7 @@ static inline uint8_t *serving_map(uint64_t epoch, uint64_t salt, uint16_t autho
                               .width = 3,
                               .authority = authority,
                               .node_count = SERVING_NODES,
-                              .collection_count = 2,
+                              .collection_count = 3,
                               .nodes = nodes,
                               .collections = collections,
                               .table = table,
@@ -402,18 +408,39 @@ static inline void serving_key(const struct serving *s, uint32_t n, bool replica
             return;
     }
 }
+/* Returns a record that borrows `key` and `value`. In the collection SERVING_CAS, it has a lineage
+ * with the origin 2.3 and the parent 1.4. */
+static inline struct record serving_record(uint32_t collection, const char *key, uint64_t counter,
+                                           const void *value, uint32_t len)
+{
+    static const uint8_t lineage[KHO_LINEAGE_SIZE] = {[0] = 2, [8] = 3, [12] = 1, [20] = 4};
+    return (struct record){.collection = collection,
+                           .flags = collection == SERVING_CAS ? KHO_RECORD_LINEAGE : 0,
+                           .key_len = (uint16_t)strlen(key),
+                           .version = {.counter = counter, .writer = 7},
+                           .raw_len = len,
+                           .stored_len = len,
+                           .hash = content_hash(value, len),
+                           .key = (const uint8_t *)key,
+                           .lineage = lineage,
+                           .value = value};
+}
 static inline void frame_add_record(struct serving_frame *f, uint32_t collection, const char *key,
                                     uint64_t counter, const void *value, uint32_t len)
 {
-    struct record record = {.collection = collection,
-                            .key_len = (uint16_t)strlen(key),
-                            .version = {.counter = counter, .writer = 7},
-                            .raw_len = len,
-                            .stored_len = len,
-                            .hash = content_hash(value, len),
-                            .key = (const uint8_t *)key,
-                            .value = value};
+    struct record record = serving_record(collection, key, counter, value, len);
     record_encode(&record, frame_add(f, (uint32_t)record_size(&record)));
+}
+/* Adds an entry of a PREPARE, and returns its bytes. */
+static inline uint8_t *frame_add_prepare(struct serving_frame *f, const struct serving *s,
+                                         uint32_t collection, const char *key, uint64_t counter)
+{
+    struct wire_prepare_request entry = {
+        .key.collection = collection, .ballot = {counter, 7}, .bound = KHO_COUNTER_MAX};
+    uint8_t *at = frame_add(f, WIRE_PREPARE_REQUEST);
+    entry.key.hash = serving_hash(s, collection, key, &entry.key.partition);
+    wire_prepare_request_encode(&entry, at);
+    return at;
 }
 static inline void frame_add_read(struct serving_frame *f, const struct serving *s,
                                   uint32_t collection, const char *key, uint16_t mode,

@@ -169,9 +169,15 @@ void rig_map_build(struct rig *rig, uint64_t epoch, uint64_t readmitted, uint32_
                             .state = MAP_NODE_UP,
                             .since = 1,
                             .readmitted = readmitted};
-    struct map_collection collections[2] = {
+    struct map_collection collections[3] = {
         {.name = "one", .id = 1, .replicas = 1, .separator = KHO_NO_SEPARATOR, .since = 1},
-        {.name = "two", .id = 2, .replicas = 1, .separator = '/', .since = 1}};
+        {.name = "two", .id = 2, .replicas = 1, .separator = '/', .since = 1},
+        {.name = "cas",
+         .id = RIG_CAS,
+         .replicas = 1,
+         .mode = MAP_MODE_CAS,
+         .separator = KHO_NO_SEPARATOR,
+         .since = 1}};
     uint16_t table[RIG_PARTITIONS] = {0};
     uint32_t sinces[RIG_PARTITIONS];
     for (int i = 0; i < RIG_PARTITIONS; i++)
@@ -186,7 +192,7 @@ void rig_map_build(struct rig *rig, uint64_t epoch, uint64_t readmitted, uint32_
                               .read_quorum = 1,
                               .width = 1,
                               .node_count = 1,
-                              .collection_count = rig->one_collection ? 1 : 2,
+                              .collection_count = rig->one_collection ? 1 : 2u + rig->cas,
                               .nodes = &node,
                               .collections = collections,
                               .table = table,
@@ -275,6 +281,15 @@ uint8_t *rig_value(uint64_t seed, uint32_t len)
     return value;
 }
 
+/* Encodes the lineage of a record with this counter. Returns false if the key's records have none.
+ */
+static bool rig_lineage(const struct rig *rig, const struct rig_key *key, uint64_t counter,
+                        uint8_t to[KHO_LINEAGE_SIZE])
+{
+    lineage_encode((struct lineage){.origin = {counter, 5}, .parent = rig->parent}, to);
+    return rig->cas && key->collection == RIG_CAS;
+}
+
 int rig_put(struct rig *rig, const struct rig_key *key, uint64_t counter, uint64_t seed,
             uint32_t len, bool copy, uint64_t *ret_sequence)
 {
@@ -289,6 +304,11 @@ int rig_put(struct rig *rig, const struct rig_key *key, uint64_t counter, uint64
                             .key = key->key,
                             .value = value};
     uint64_t sequence;
+    uint8_t lineage[KHO_LINEAGE_SIZE];
+    if (rig_lineage(rig, key, counter, lineage)) {
+        record.flags |= KHO_RECORD_LINEAGE;
+        record.lineage = lineage;
+    }
     if (!tombstone)
         record.hash = content_hash(value, len);
     uint8_t *packed = NULL;
@@ -309,14 +329,18 @@ int rig_put(struct rig *rig, const struct rig_key *key, uint64_t counter, uint64
     return status;
 }
 
-static bool rig_matches(const struct store_read *read, const struct rig_key *key, uint64_t counter,
-                        uint64_t seed, uint32_t len)
+static bool rig_matches(const struct rig *rig, const struct store_read *read,
+                        const struct rig_key *key, uint64_t counter, uint64_t seed, uint32_t len)
 {
     const struct record *r = &read->record;
     bool tombstone = len == RIG_TOMBSTONE;
     if (read->state != (tombstone ? WIRE_TOMBSTONE : WIRE_PRESENT) ||
         r->version.counter != counter || r->version.writer != 5 || r->key_len != key->key_len ||
         memcmp(r->key, key->key, r->key_len) != 0)
+        return false;
+    uint8_t lineage[KHO_LINEAGE_SIZE];
+    if (rig_lineage(rig, key, counter, lineage) &&
+        (lineage_size(r->flags) == 0 || memcmp(r->lineage, lineage, sizeof lineage) != 0))
         return false;
     if (tombstone)
         return true;
@@ -346,7 +370,7 @@ int rig_check(struct rig *rig, const struct rig_key *key, uint64_t counter, uint
     int status = read.status;
     if (status == 0)
         status = read.state == WIRE_ABSENT ? KHO_ENOTFOUND
-                                           : !rig_matches(&read, key, counter, seed, len);
+                                           : !rig_matches(rig, &read, key, counter, seed, len);
     store_read_end(rig->store, &read);
     return status;
 }
@@ -360,6 +384,22 @@ uint8_t rig_probe(struct rig *rig, const struct rig_key *key, struct version *re
     if (ret_version != NULL)
         *ret_version = response.version;
     return response.state;
+}
+
+struct wire_prepare_request rig_prepare_request(const struct rig_key *key, uint64_t counter)
+{
+    return (struct wire_prepare_request){.key = {key->collection, key->partition, key->hash},
+                                         .ballot = {counter, 5},
+                                         .bound = KHO_COUNTER_MAX};
+}
+
+struct wire_prepare_response rig_prepare(struct rig *rig, struct wire_prepare_request request)
+{
+    struct wire_probe_response probe;
+    struct wire_prepare_response response;
+    store_probe(rig->store, &request.key, 1, &probe);
+    store_promise(rig->store, &request, &probe, rig->now, &response);
+    return response;
 }
 
 int rig_clear_markers(struct rig *rig)

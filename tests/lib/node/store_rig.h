@@ -5,7 +5,7 @@
 #include "node/store/store.h"
 #include "tests/lib/node/memory_disk.h"
 
-enum { RIG_PARTITIONS = 16, RIG_OPS = 256, RIG_SEED = 77 };
+enum { RIG_PARTITIONS = 16, RIG_OPS = 256, RIG_SEED = 77, RIG_CAS = 3 };
 
 struct rig {
     struct memory_disk disk;
@@ -30,6 +30,10 @@ struct rig {
      * since this epoch. */
     uint32_t odd_since;
     bool one_collection; /* If set, those maps contain only the first collection. */
+    /* If set, those maps also contain the collection RIG_CAS, of mode cas. The origin of each of
+     * its records is the record's version, and the parent is `parent`. */
+    bool cas;
+    struct version parent;
     uint8_t map[16384];
     size_t map_bytes;
     char last_event[320]; /* The last warning or error message. */
@@ -81,6 +85,10 @@ int rig_check(struct rig *rig, const struct rig_key *key, uint64_t counter, uint
 /* Looks a key up in the index, as a version query does, and returns its state (enum wire_state).
  * `ret_version` may be NULL. */
 uint8_t rig_probe(struct rig *rig, const struct rig_key *key, struct version *ret_version);
+/* Returns the entry of a PREPARE for the ballot with which rig_put() writes at this counter. */
+struct wire_prepare_request rig_prepare_request(const struct rig_key *key, uint64_t counter);
+/* Decides on a promise, without waiting for the promise mark. */
+struct wire_prepare_response rig_prepare(struct rig *rig, struct wire_prepare_request request);
 int rig_clear_markers(struct rig *rig);
 #define RIG_TOMBSTONE UINT32_MAX
 

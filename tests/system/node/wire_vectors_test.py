@@ -93,6 +93,35 @@ def record(key, value):
         (32, 16, "hash", b"" if value is None else xxh128_canonical(value))) + key + stored
 
 
+def numbers(*fields):
+    """Concatenates (length, value) pairs."""
+    return b"".join(value.to_bytes(length, "little") for length, value in fields)
+
+
+def cas_record():
+    """The origin is an earlier ballot, as after a rewrite."""
+    RECORD.says("KHO_RECORD_LINEAGE (2)")
+    RECORD.says("48 the key, then the lineage if the flag is set, then stored_len bytes of value")
+    plain = record(b"key", b"value")
+    added = RECORD.pack(48, (6, 1, "flags", 2), (28, 4, "expires_s", 1800000000))
+    lineage = RECORD.pack(24, (0, 12, "origin", numbers((8, WALL_MS << 20 | 4), (4, 6))),
+                          (12, 12, "parent", numbers((8, WALL_MS << 20 | 3), (4, 7))))
+    return bytes(a | b for a, b in zip(plain, added)) + b"key" + lineage + b"value"
+
+
+def prepare_entries():
+    WIRE.says("{ collection 4, partition 4, hash_low 8, hash_high 8, counter 8, writer 4, "
+              "release 1, insist 1, reserved 2, bound 8 } x count")
+    WIRE.says("{ counter 8, writer 4, state 1, reserved 3, watermark 8, purge_generation 8 }")
+    WIRE.says("{ the entry of a PROBE response 32, promise 8, refusal 1, reserved 7 } x count")
+    return {
+        "prepare_request": numbers((4, 2), (4, 3), (8, 4), (8, 5), (8, 6), (4, 7), (1, 0), (1, 1),
+                                   (2, 0), (8, 8)),
+        "prepare_response": numbers((8, 2), (4, 3), (1, 1), (3, 0), (8, 4), (8, 5), (8, 6), (1, 2),
+                                    (7, 0)),
+    }
+
+
 def cluster_map():
     node = MAP.pack(192, (0, 32, "name", b"a"), (32, 16, "incarnation", INCARNATION),
                     (48, 64, "address", b"127.0.0.1"), (112, 2, "port", 7700),
@@ -125,8 +154,8 @@ def status_metrics():
     WIRE.says("{ version 32, operations 4, reserved 4, commit latency 168 }, and "
               "{ ok 8, refused 8, failed 8, entries 8, latency 168 } x operations "
               "latency { sum_us 8, { count 8 } x 20 }")
-    numbers = b"".join((n + 1).to_bytes(8, "little") for n in range(21 + 6 * (4 + 21)))
-    return b"1.2.3".ljust(32, b"\0") + (6).to_bytes(4, "little") + bytes(4) + numbers
+    counts = numbers(*((8, n + 1) for n in range(21 + 6 * (4 + 21))))
+    return b"1.2.3".ljust(32, b"\0") + (6).to_bytes(4, "little") + bytes(4) + counts
 
 
 WIRE.says("72 8 map_hash bytes 32 to 39 of the map")
@@ -146,6 +175,10 @@ built = {
     "map": cluster_map(),
     "record": record(b"key", b"value"),
     "tombstone": record(b"key", None),
+    "cas_record": cas_record(),
+    **prepare_entries(),
+    "fence_request": frame(22, 1, numbers((8, WALL_MS << 20)), *MAP_FIELDS,
+                           (40, 16, "cluster", CLUSTER)),
     "status_metrics": status_metrics(),
     "map_request": frame(12, 0, b""),
     "write_request": frame(2, 1, record(b"key", b"value"), *MAP_FIELDS,

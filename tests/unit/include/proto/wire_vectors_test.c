@@ -125,6 +125,46 @@ static void records_and_frames(void **state)
     expect_vector("refusal", bytes, header.length);
 }
 
+/* A record with a lineage, the entries of PREPARE and a FENCE encode to the golden bytes. */
+static void promises(void **state)
+{
+    (void)state;
+    uint8_t bytes[256], lineage[KHO_LINEAGE_SIZE];
+    struct record record = {.collection = 2,
+                            .key_len = 3,
+                            .flags = KHO_RECORD_LINEAGE,
+                            .version = {.counter = WALL_MS << 20 | 5, .writer = 0xA1B2C3D4},
+                            .raw_len = 5,
+                            .stored_len = 5,
+                            .expires_s = 1800000000,
+                            .hash = content_hash("value", 5),
+                            .key = (const uint8_t *)"key",
+                            .lineage = lineage,
+                            .value = (const uint8_t *)"value"};
+    lineage_encode((struct lineage){{WALL_MS << 20 | 4, 6}, {WALL_MS << 20 | 3, 7}}, lineage);
+    expect_vector("cas_record", bytes, record_encode(&record, bytes));
+
+    struct wire_prepare_request request = {
+        .key = {2, 3, {4, 5}}, .ballot = {6, 7}, .insist = true, .bound = 8};
+    struct wire_prepare_response response = {
+        .probe = {{2, 3}, WIRE_PRESENT, 4, 5}, .promise = 6, .refusal = WIRE_REFUSED_WAIT};
+    wire_prepare_request_encode(&request, bytes);
+    expect_vector("prepare_request", bytes, WIRE_PREPARE_REQUEST);
+    wire_prepare_response_encode(&response, bytes);
+    expect_vector("prepare_response", bytes, WIRE_PREPARE_RESPONSE);
+
+    struct wire_header header = {.length = KHO_FRAME_HEADER + WIRE_FENCE_BODY,
+                                 .type = WIRE_FENCE,
+                                 .count = 1,
+                                 .request = 9,
+                                 .epoch = 7,
+                                 .map_hash = golden_map_hash(),
+                                 .cluster = id_from(0x10)};
+    kho_store64(bytes + KHO_FRAME_HEADER, WALL_MS << 20);
+    wire_frame_seal(bytes, &header, false);
+    expect_vector("fence_request", bytes, header.length);
+}
+
 /* The golden map decodes to the expected fields. It is not encoded, because a later release may
  * write a newer format but must still read this one. */
 static void map_of_format_4(void **state)
@@ -180,9 +220,8 @@ static void status_metrics(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(hellos),
-        cmocka_unit_test(records_and_frames),
-        cmocka_unit_test(map_of_format_4),
+        cmocka_unit_test(hellos),         cmocka_unit_test(records_and_frames),
+        cmocka_unit_test(promises),       cmocka_unit_test(map_of_format_4),
         cmocka_unit_test(status_metrics),
     };
     return cmocka_run_group_tests_name("wire_vectors", tests, NULL, NULL);

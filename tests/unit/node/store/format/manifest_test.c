@@ -78,7 +78,7 @@ static void sequences_never_decrease(void **state)
 /* A manifest is refused if any of its increasing counters is so high that it could overflow. */
 static void nothing_overflows(void **state)
 {
-    static const size_t at[] = {72, 80, 88, 96, 104, 136};
+    static const size_t at[] = {72, 80, 88, 96, 104, 136, 160};
     static struct encoded encoded;
     (void)state;
     for (size_t i = 0; i < KHO_COUNT_OF(at); i++) {
@@ -118,12 +118,36 @@ static void copied_percent_is_stable(void **state)
     assert_int_equal(decode(&encoded), KHO_EMALFORMED);
 }
 
+/* A manifest needs a newer reader only if it has a promise mark. */
+static void promise_mark_needs_format_3(void **state)
+{
+    static struct encoded encoded;
+    (void)state;
+    make(&encoded, 0, (const uint64_t[]){10, 20, 20, 30});
+    for (uint64_t mark = 0; mark <= 77; mark += 77) {
+        struct manifest manifest;
+        manifest_init(&manifest, &encoded.env);
+        assert_int_equal(manifest_decode(&manifest, encoded.bytes, encoded.length), 0);
+        manifest.promise_mark = mark;
+        manifest_encode(&manifest, encoded.bytes);
+        manifest_fini(&manifest);
+        assert_int_equal(kho_load16(encoded.bytes + 4), mark ? 3 : 2);
+        assert_int_equal(kho_load16(encoded.bytes + 6), mark ? 3 : 1);
+        assert_int_equal(kho_load64(encoded.bytes + 160), mark);
+    }
+    assert_int_equal(decode(&encoded), 0);
+    kho_store16(encoded.bytes + 6, 4);
+    reseal(&encoded);
+    assert_int_equal(decode(&encoded), KHO_EVERSION);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(sequences_never_decrease),
         cmocka_unit_test(nothing_overflows),
         cmocka_unit_test(copied_percent_is_stable),
+        cmocka_unit_test(promise_mark_needs_format_3),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,139 @@
+/* promises_test.c: tests the table of promises, in which keys share memory. */
+#include "tests/lib/unit.h"
+
+#include "node/store/state/promises.h"
+
+#include <errno.h>
+
+static const uint64_t MS = 1000000;
+
+static struct shard_env env;
+static struct promises promises;
+
+static int setup(void **state)
+{
+    (void)state;
+    env_init(&env, 1u << 20, 1);
+    promises_init(&promises, &env, 7);
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    promises_fini(&promises);
+    assert_int_equal(env.memory_bytes, 0);
+    return 0;
+}
+
+static struct key_fingerprint key(uint32_t number)
+{
+    return key_fingerprint(key_hash(1, &number, sizeof number, 0));
+}
+
+static struct version ballot(uint64_t counter)
+{
+    return (struct version){counter, 5};
+}
+
+/* No key's promise ever falls, although there are many more keys than entries, the ballots come in
+ * any order, and the table grows halfway. */
+static void never_falls(void **state)
+{
+    enum { KEYS = 2000, STEPS = 40000 };
+    static struct version seen[KEYS];
+    struct kho_random random;
+    (void)state;
+    kho_random_init(&random, 1);
+    for (uint32_t step = 0; step < STEPS; step++) {
+        uint32_t n = (uint32_t)(kho_random_next(&random) % KEYS);
+        struct version promise = promises_get(&promises, 1, key(n));
+        assert_true(version_compare(promise, seen[n]) >= 0);
+        assert_true(promise.counter < promises.ceiling || step == 0);
+        seen[n] = promise;
+        if (step % 3 != 1) {
+            seen[n] = ballot(promise.counter + 1 + kho_random_next(&random) % 1000);
+            promises_give(&promises, key(n), seen[n], 0);
+            assert_int_equal(promises_get(&promises, 1, key(n)).counter, seen[n].counter);
+        }
+        if (step == STEPS / 2)
+            assert_int_equal(promises_grow(&promises, 4 * PROMISE_BUCKETS_MIN), 0);
+    }
+}
+
+/* Gives rising ballots to 1,000 keys. Returns how many keys then have a higher promise than their
+ * own, and sets their flags in `ret_outbid`. */
+static uint32_t count_outbid(bool *ret_outbid)
+{
+    uint32_t count = 0;
+    for (uint32_t n = 0; n < 1000; n++)
+        promises_give(&promises, key(n), ballot(1 + n), 0);
+    for (uint32_t n = 0; n < 1000; n++) {
+        ret_outbid[n] = promises_get(&promises, 1, key(n)).counter != 1 + n;
+        count += ret_outbid[n];
+    }
+    return count;
+}
+
+/* Few keys are disturbed by others while the table is half full, and another seed disturbs other
+ * keys. */
+static void keys_rarely_collide(void **state)
+{
+    static bool outbid[2][1000];
+    uint32_t both = 0, counts[2];
+    (void)state;
+    for (uint32_t seed = 0; seed < 2; seed++) {
+        promises_fini(&promises);
+        promises_init(&promises, &env, seed);
+        assert_int_equal(promises_grow(&promises, 2048 / PROMISE_WAYS), 0);
+        counts[seed] = count_outbid(outbid[seed]);
+        assert_in_range(counts[seed], 10, 60);
+    }
+    for (uint32_t n = 0; n < 1000; n++)
+        both += outbid[0][n] && outbid[1][n];
+    assert_true(both < counts[0] / 2);
+}
+
+/* A hold lasts PROMISE_HOLD_MS whenever it begins, even when the 16-bit clock wraps around. */
+static void hold_expires(void **state)
+{
+    (void)state;
+    for (uint64_t ms = 65500; ms < 65560; ms++) {
+        promises_give(&promises, key(1), ballot(ms), ms * MS);
+        assert_int_equal(promises_holder(&promises, key(1), ms * MS).counter, ms);
+        assert_int_equal(promises_holder(&promises, key(1), (ms + 18) * MS).counter, ms);
+        assert_int_equal(promises_holder(&promises, key(1), (ms + 20) * MS).counter, 0);
+        promises_release(&promises, key(1), ballot(ms));
+        assert_int_equal(promises_holder(&promises, key(1), ms * MS).counter, 0);
+    }
+}
+
+/* A key is not held by the ballots of other keys, even if they fill its bucket. */
+static void hold_is_per_key(void **state)
+{
+    (void)state;
+    for (uint32_t n = 0; n < 2000; n++)
+        promises_give(&promises, key(n), ballot(1 + n), 0);
+    assert_true(promises_get(&promises, 1, key(5000)).counter > 0);
+    assert_int_equal(promises_holder(&promises, key(5000), 0).counter, 0);
+}
+
+/* A table that cannot grow keeps its promises. */
+static void growth_fails(void **state)
+{
+    (void)state;
+    promises_give(&promises, key(1), ballot(9), 0);
+    assert_int_equal(promises_grow(&promises, PROMISE_BUCKETS_MAX), -ENOMEM);
+    assert_int_equal(promises_get(&promises, 1, key(1)).counter, 9);
+}
+
+int main(void)
+{
+#define PROMISES_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+    const struct CMUnitTest tests[] = {
+        PROMISES_TEST(never_falls),  PROMISES_TEST(keys_rarely_collide),
+        PROMISES_TEST(hold_expires), PROMISES_TEST(hold_is_per_key),
+        PROMISES_TEST(growth_fails),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
