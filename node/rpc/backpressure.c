@@ -86,9 +86,8 @@ bool backpressure_may_resume(struct server *server, const struct conn *conn, boo
     return may_resume;
 }
 
-/* Write-backs, repairs, listings, streams and admin requests
- * may use the eighth of the buffer budget that user requests must leave free. The check includes
- * the memory for the response. */
+/* Write-backs, repairs, listings, streams and admin requests may use the eighth of the buffer
+ * budget that user requests must leave free. The check includes the memory for the response. */
 bool backpressure_check(struct server *server, struct conn *conn, const struct wire_header *header)
 {
     if (conn_over_limit(conn, 1)) {

@@ -6,8 +6,8 @@
 #include "node/rpc/context.h"
 
 struct request {
-    /* In server->free_requests, a queue of waiting requests, conn->jobs or conn->incoming_values.
-     */
+    /* In server->free_requests, server->awaiting_commit, server->awaiting_mark, conn->jobs or
+     * conn->incoming_values. */
     struct queue link;
     struct conn *conn;
     uint64_t id;

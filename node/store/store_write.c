@@ -138,7 +138,7 @@ static bool has_memory_for_keys(const struct store *store)
 static struct version promise_for(const struct store *store, struct key_fingerprint fingerprint,
                                   const struct record *record, bool copy)
 {
-    if (copy || lineage_size(record->flags) == 0)
+    if (copy || lineage_size(record->flags) == 0 || KHO_MUTATION(write_below_promise))
         return (struct version){0};
     return promises_get(&store->promises, record->collection, fingerprint);
 }
@@ -176,8 +176,7 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     if (order == 0 && check_same_version(store, fingerprint, record, durable) != 0)
         return KHO_ECONFLICT;
     /* A repeated write is not refused, or its writer might conclude that no replica has it. */
-    if (order != 0 && version_compare(record->version, promise) < 0 &&
-        !KHO_MUTATION(write_below_promise))
+    if (order != 0 && version_compare(record->version, promise) < 0)
         return KHO_EPROMISED;
     /* A version that is not newer than the durable one is normally not stored. If the durable value
      * is damaged, it is stored anyway, even if it is older. The damaged value may exist on no other

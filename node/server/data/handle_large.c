@@ -41,8 +41,7 @@ static uint32_t large_in_flight(const struct conn *conn)
     return count;
 }
 
-/* Returns the buffer size: the whole record, followed by an aligned struct
- * value_check. */
+/* Returns the buffer size: the whole record, followed by an aligned struct value_check. */
 static uint32_t large_buffer_size(const struct record *record)
 {
     return (uint32_t)(record_size(record) + alignof(struct value_check) - 1 +
