@@ -6,6 +6,7 @@
  * work into sends. Only creating a client and submitting a call can fail. */
 #include "client/client.h"
 
+#include "client/cas/cas.h"
 #include "client/kv/flush.h"
 #include "client/kv/hedge.h"
 #include "client/kv/key_op.h"
@@ -14,6 +15,7 @@
 #include "client/kv/types.h"
 #include "client/map/etcd_watch.h"
 #include "client/map/relay.h"
+#include "client/register/register.h"
 #include "client/rpc/clock_skew.h"
 #include "client/rpc/epoch.h"
 #include "client/rpc/hooks.h"
@@ -33,6 +35,11 @@ static const struct rpc_hooks client_hooks = {
     .map_changing = kv_calls_detach_all,
     .map_changed = kv_calls_map_changed,
     .epochs_differ = relay_schedule,
+};
+
+static const struct kv_mode *const client_modes[] = {
+    [MAP_MODE_REGISTER] = &register_mode,
+    [MAP_MODE_CAS] = &cas_mode,
 };
 
 static void client_apply_options(struct client *client, const struct client_options *options)
@@ -68,10 +75,12 @@ int client_create_unseeded(const struct client_options *options, uint64_t seed, 
     if (client == NULL)
         return -ENOMEM;
     client->hooks = &client_hooks;
+    client->modes = client_modes;
     client_apply_options(client, options);
     kho_random_init(&client->random, seed);
     client->writer = (uint32_t)kho_random_next(&client->random);
     client->version_serial = kho_random_next(&client->random);
+    client->ballot_serial = client->version_serial;
     client->read_rotation = (uint32_t)kho_random_next(&client->random);
     queue_init(&client->outbox);
     queue_init(&client->etcd_outbox);
@@ -81,6 +90,8 @@ int client_create_unseeded(const struct client_options *options, uint64_t seed, 
     queue_init(&client->timers.sorted);
     queue_init(&client->ended);
     queue_init(&client->deliverable);
+    queue_init(&client->internal_calls);
+    queue_init(&client->internal_ended);
     queue_init(&client->ready_key_ops);
     queue_init(&client->scans);
     queue_init(&client->retained);
@@ -153,6 +164,8 @@ void client_destroy(struct client *client)
     client_destroy_retained(client);
     client_destroy_calls(client, &client->calls, true);
     client_destroy_calls(client, &client->ended, true);
+    client_destroy_calls(client, &client->internal_calls, true);
+    client_destroy_calls(client, &client->internal_ended, true);
     etcd_ops_destroy(client);
     call_pool_free(client);
     send_buffers_free(client);
@@ -228,7 +241,7 @@ static void client_close_check(struct client *client, struct kho_now now)
     if (!client->closing || client->closed)
         return;
     if (!client->drained && queue_empty(&client->calls) && queue_empty(&client->retained) &&
-        relay_drain(client, now)) {
+        queue_empty(&client->internal_calls) && relay_drain(client, now)) {
         client->drained = true;
         etcd_watch_destroy(client);
         relay_destroy(client);
@@ -246,12 +259,13 @@ void client_step_end(struct client *client, struct kho_now now)
     if (client->refresh_has_waiters && client->refreshes_pending == 0)
         kv_calls_refreshed(client, now);
     do {
+        kv_calls_report_internal(client, now);
         key_ops_run_ready(client, now);
         kv_calls_limit_retained(client);
         QUEUE_FOREACH (link, &client->sessions) {
             session_flush(client, KHO_CONTAINER_OF(link, struct session, link), now);
         }
-    } while (!queue_empty(&client->ready_key_ops));
+    } while (!queue_empty(&client->ready_key_ops) || !queue_empty(&client->internal_ended));
     readers_rotate(client);
     flushes_end(client);
     client_capacity_check(client);

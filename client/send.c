@@ -10,6 +10,7 @@
  * queued. */
 #include "client/send.h"
 
+#include "client/cas/cas.h"
 #include "client/kv/hedge.h"
 #include "client/kv/replica_op.h"
 #include "client/kv/types.h"
@@ -137,12 +138,14 @@ static uint32_t send_entry_size(const struct replica_op *replica_op)
     switch (replica_op->kind) {
     case REPLICA_OP_PROBE:
         return WIRE_PROBE_REQUEST;
+    case REPLICA_OP_PREPARE:
+        return WIRE_PREPARE_REQUEST;
     case REPLICA_OP_READ:
         return (uint32_t)WIRE_READ_REQUEST + key_op->key_len;
     case REPLICA_OP_WRITE_BACK:
-        return WIRE_PURGE_GENERATION + KHO_RECORD_HEADER + key_op->key_len + key_op->stored_len;
+        return WIRE_PURGE_GENERATION + key_op_record_size(key_op);
     default:
-        return KHO_RECORD_HEADER + key_op->key_len + key_op->stored_len;
+        return key_op_record_size(key_op);
     }
 }
 
@@ -153,6 +156,8 @@ static void send_entry(const struct replica_op *replica_op, uint8_t *to)
         struct wire_probe_request query = {key_op->call->collection, key_op->partition,
                                            key_op->hash};
         wire_probe_request_encode(&query, to);
+    } else if (replica_op->kind == REPLICA_OP_PREPARE) {
+        cas_prepare_encode(key_op, to);
     } else if (replica_op->kind == REPLICA_OP_READ) {
         struct wire_read_request query = {
             .collection = key_op->call->collection,
@@ -174,10 +179,9 @@ static void send_entry(const struct replica_op *replica_op, uint8_t *to)
 }
 
 static const uint8_t send_types[REPLICA_OP_KINDS] = {
-    [REPLICA_OP_PROBE] = WIRE_PROBE,
-    [REPLICA_OP_WRITE] = WIRE_WRITE,
-    [REPLICA_OP_WRITE_BACK] = WIRE_WRITE,
-    [REPLICA_OP_READ] = WIRE_READ,
+    [REPLICA_OP_PROBE] = WIRE_PROBE,      [REPLICA_OP_WRITE] = WIRE_WRITE,
+    [REPLICA_OP_WRITE_BACK] = WIRE_WRITE, [REPLICA_OP_READ] = WIRE_READ,
+    [REPLICA_OP_PREPARE] = WIRE_PREPARE,
 };
 
 /* Encodes up to `max` waiting replica ops into the `capacity` bytes at `to`, and returns the bytes
@@ -281,7 +285,8 @@ static int send_key_ops(struct client *client, struct session *session, struct s
                         struct kho_now now)
 {
     static const enum replica_op_kind order[REPLICA_OP_KINDS] = {
-        REPLICA_OP_PROBE, REPLICA_OP_READ, REPLICA_OP_WRITE, REPLICA_OP_WRITE_BACK};
+        REPLICA_OP_PROBE, REPLICA_OP_PREPARE, REPLICA_OP_READ, REPLICA_OP_WRITE,
+        REPLICA_OP_WRITE_BACK};
     int status = 1;
     for (int i = 0; i < REPLICA_OP_KINDS; i++) {
         do

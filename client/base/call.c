@@ -56,36 +56,44 @@ static struct call *call_find(const struct client *client, kho_call_id id)
     return client->call_table.slots[slot];
 }
 
-int call_begin(struct client *client, struct call *call, const struct call_kind *kind,
-               enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now)
+int call_register(struct client *client, struct call *call, const struct call_kind *kind,
+                  uint64_t deadline_ns, struct kho_now now)
 {
     struct call_table *table = &client->call_table;
     KHO_ASSERT(kind->timer != NULL && kind->cancel != NULL && kind->release != NULL);
-    if (client->closing)
-        return KHO_ECLOSED;
     if (call_reserve(client) != 0)
         return -ENOMEM;
-    uint32_t ms = deadline_ms == 0 ? client->default_deadline_ms : deadline_ms;
-    ms = (uint32_t)kho_min(ms, KHO_DEADLINE_MAX_MS);
     call->kind = kind;
     call->slot = table->free_slots[--table->free_count];
     call->timer_index = UINT32_MAX;
     call->timer_ns = CLIENT_NEVER;
     queue_init(&call->timer_link);
     call->started_ns = now.mono_ns;
-    call->deadline_ns = now.mono_ns + (uint64_t)ms * CLIENT_MS_NS;
+    call->deadline_ns = deadline_ns;
     call->ended = false;
     call->outlives_result = false;
     table->slots[call->slot] = call;
     table->serials[call->slot]++;
-    call->done.verb = verb;
     call->done.call = (uint64_t)table->serials[call->slot] << 32 | (call->slot + 1);
-    call->done.context = context;
     call->done.last = true;
-    queue_push(&client->calls, &call->link);
     client->newest_map_calls += call_wants_newest(kind);
-    client->relay_enabled |= verb <= CLIENT_SCAN || verb == CLIENT_MAP_REFRESH;
     call_timer_set(client, call, call->deadline_ns);
+    return 0;
+}
+
+int call_begin(struct client *client, struct call *call, const struct call_kind *kind,
+               enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now)
+{
+    if (client->closing)
+        return KHO_ECLOSED;
+    uint32_t ms = deadline_ms == 0 ? client->default_deadline_ms : deadline_ms;
+    ms = (uint32_t)kho_min(ms, KHO_DEADLINE_MAX_MS);
+    if (call_register(client, call, kind, now.mono_ns + (uint64_t)ms * CLIENT_MS_NS, now) != 0)
+        return -ENOMEM;
+    call->done.verb = verb;
+    call->done.context = context;
+    queue_push(&client->calls, &call->link);
+    client->relay_enabled |= verb <= CLIENT_SCAN || verb == CLIENT_MAP_REFRESH;
     return 0;
 }
 

@@ -60,6 +60,10 @@ struct call {
  * and the caller frees the call. */
 int call_begin(struct client *client, struct call *call, const struct call_kind *kind,
                enum client_verb verb, uint32_t deadline_ms, void *context, struct kho_now now);
+/* The part of call_begin() that gives a call its id and its timer. It works while the client is
+ * closing, and links the call into no list. Returns 0 or -ENOMEM. */
+int call_register(struct client *client, struct call *call, const struct call_kind *kind,
+                  uint64_t deadline_ns, struct kho_now now);
 /* Like call_begin(), for a call that is the first member of a struct from client_allocate(). Frees
  * that struct on failure. On success, stores the id in `ret_call` unless that is NULL. */
 int call_submit(struct client *client, struct call *call, const struct call_kind *kind,

@@ -5,7 +5,7 @@
  *   rpc/session     one connection to one shard of a node: HELLO, backoff, requests in flight
  *   rpc/routing     the current map, its nodes and their sessions, and the seeds
  *   base/call       the id, timer and result of every call
- *   kv/             put, del, append, get and stat
+ *   kv/             put, del, append, get and stat; register/ and cas/ have the rules of the modes
  *   scan/, admin/   calls that are built on whole-frame requests, as is repair/
  *   map/            map updates, including those that etcd commits
  *   observe/        the counters and log events
@@ -39,6 +39,7 @@ enum replica_op_kind {
     REPLICA_OP_WRITE,
     REPLICA_OP_WRITE_BACK,
     REPLICA_OP_READ,
+    REPLICA_OP_PREPARE,
     REPLICA_OP_KINDS
 };
 
@@ -47,6 +48,7 @@ enum replica_op_kind {
 struct session;
 struct endpoint;
 struct key_op;
+struct kv_mode;
 struct rpc_hooks;
 struct etcd_watch;
 struct relay;
@@ -98,13 +100,15 @@ struct newer_map {
 
 struct client {
     struct kho_heap heap;
-    const struct rpc_hooks *hooks; /* how client/rpc calls the directories above it */
+    const struct rpc_hooks *hooks;      /* how client/rpc calls the directories above it */
+    const struct kv_mode *const *modes; /* indexed by enum map_mode */
     struct kho_random random;
     struct kho_id cluster; /* the expected cluster id; if zero, the first map received sets it */
     /* The writer id in the versions that this client chooses. It is replaced after a write ends in
      * doubt, so that a later write cannot get the same version for another value (R6). */
     uint32_t writer;
     uint64_t version_serial;    /* supplies the low bits of our version counters */
+    uint64_t ballot_serial;     /* makes our ballots unique (cas/ballot.c) */
     bool has_written;           /* this client has started the write phase of at least one write */
     uint32_t update_serial;     /* numbers the maps that this client proposes */
     struct kho_id lease_holder; /* our identity as a lease holder; zero until first needed */
@@ -168,6 +172,9 @@ struct client {
     struct queue ended;          /* ended in this step; moved to `deliverable` when the step ends */
     struct queue deliverable;    /* waiting for client_next_done() */
     struct call *last_delivered; /* the call whose result client_next_done() returned last */
+    /* The calls on records that the client makes for its own use: those in flight, and those whose
+     * owners are told at the end of the step. */
+    struct queue internal_calls, internal_ended;
     struct call_timers timers;
     struct call_table call_table;
     struct queue ready_key_ops; /* key ops that reached the front of their key queue in this step */

@@ -45,6 +45,9 @@ struct client_observations {
     struct verb_observations verbs[CLIENT_STAT]; /* indexed by the verb minus CLIENT_PUT */
     uint64_t hedges;
     uint64_t read_repairs;
+    uint64_t cas_conflicts; /* writes whose condition was false */
+    uint64_t cas_retries;   /* ballots that were given up for a new one */
+    uint64_t cas_rewrites;  /* records that were proposed again under a new ballot */
     struct incident in_doubt;
     /* Counts the applied writes that some replica lacks. Unlike client->writes_abandoned, it omits
      * writes in doubt. `lagging_node` names a node that lacks the latest one, or is empty. */

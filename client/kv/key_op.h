@@ -1,4 +1,4 @@
-/* key_op.h: the write path of a key op, and the steps that reads and writes share. */
+/* key_op.h: the start and the end of a key op, and the steps that both modes share. */
 #ifndef KHO_CLIENT_KV_KEY_OP_H
 #define KHO_CLIENT_KV_KEY_OP_H
 
@@ -12,6 +12,11 @@ void key_ops_session_unavailable(struct client *client, struct session *session,
 void key_op_start(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Starts the key ops that reached the front of their key queue in this step. */
 void key_ops_run_ready(struct client *client, struct kho_now now);
+/* Withdraws the key op's requests, and forgets what its replicas have reported. */
+void key_op_reset_replicas(struct client *client, struct key_op *key_op);
+/* Ends a write whose record has reached the replicas in `acks`. It is retained while requests to
+ * other replicas are outstanding. */
+void key_op_applied(struct client *client, struct key_op *key_op);
 void key_op_end_read(struct client *client, struct key_op *key_op, int status);
 /* Ends a key op with an error, such as a missed deadline, a cancellation or the lack of a quorum. A
  * write that some replica may have stored ends in doubt. It does nothing if the key op has already
@@ -23,15 +28,23 @@ void key_op_retained_end(struct client *client, struct key_op *key_op);
  * replicas have not acknowledged it. It goes to all replicas, including those that already have
  * it. */
 void key_op_retained_restart(struct client *client, struct key_op *key_op, struct kho_now now);
-/* Returns true if some replica may have stored the write. */
-bool key_op_may_be_stored(const struct key_op *key_op);
-void key_op_probe_response(struct client *client, struct replica_op *replica_op,
-                           const struct wire_probe_response *response, bool suspect,
-                           uint64_t wall_ms, struct kho_now now);
-void key_op_write_response(struct client *client, struct replica_op *replica_op, int status,
-                           struct kho_now now);
-/* Ends the key op if too few replicas are left for a quorum. For a read, it also takes the next
- * action (reader_advance()). */
-void key_op_check_quorum(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Returns the number of replica ops that are waiting or in flight. */
+uint32_t key_op_pending_replicas(const struct key_op *key_op);
+/* Records a replica's response to a write. Returns false if the refusal was temporary, and the
+ * request has been queued again. */
+bool key_op_note_write(struct client *client, struct replica_op *replica_op, int status,
+                       struct kho_now now);
+/* Returns true if the key op is in the phase WRITE, and a replica may have stored its record. */
+bool key_op_attempt_may_be_stored(const struct key_op *key_op);
+
+/* Returns true if a replica may have stored an earlier attempt of the write. */
+static inline bool key_op_in_doubt(const struct key_op *key_op)
+{
+    return key_op->has_token || key_op->sent_before;
+}
+static inline bool key_op_running(const struct key_op *key_op)
+{
+    return key_op->phase >= KEY_OP_QUERY && key_op->phase < KEY_OP_ENDED;
+}
 
 #endif

@@ -3,7 +3,7 @@
  * It owns one allocation with the call's key ops, results, replica ops, keys and values. That lives
  * until the result has been delivered and no lagging replica needs a value. client_records() copies
  * the caller's keys and values, and compresses the larger values. kv_call_resolve_and_start() finds
- * the collection and starts every key op. key_op.c and read.c end the key ops, and the last one
+ * the collection and starts every key op. The collection's mode ends the key ops, and the last one
  * ends the call.
  *
  * Invalid arguments and lack of memory are reported at submission, and nothing else happens. A call
@@ -17,6 +17,7 @@
 #include "client/kv/flush.h"
 #include "client/kv/key_op.h"
 #include "client/kv/key_queue.h"
+#include "client/kv/mode.h"
 #include "client/kv/replica_op.h"
 #include "client/kv/token.h"
 #include "client/kv/types.h"
@@ -71,6 +72,13 @@ uint8_t *kv_call_allocate_value(struct client *client, struct kv_call *call, siz
     return value;
 }
 
+static void kv_call_free_mode_state(struct client *client, struct kv_call *call)
+{
+    if (call->mode_state.block != NULL)
+        call_pool_put(client, call->mode_state);
+    call->mode_state = (struct pooled_block){0};
+}
+
 static void kv_call_free(struct client *client, struct kv_call *call)
 {
     /* Until the call is resolved (its collection has been found in a map), no key op is in a write
@@ -83,10 +91,32 @@ static void kv_call_free(struct client *client, struct kv_call *call)
         client_release(client, arena);
     }
     client_release(client, call->replica_ops_allocated);
+    kv_call_free_mode_state(client, call);
     call_pool_put(client, (struct pooled_block){call, call->block_bytes});
 }
 
 /* --- Submission ------------------------------------------------------------------------------- */
+
+/* Returns true if the item's condition, version and expiry time make sense for the verb. */
+static bool kv_call_terms_valid(enum client_verb verb, const struct kho_item *item)
+{
+    bool has_version = item->version.counter != 0 || item->version.writer != 0;
+    if (item->expires_s != 0 && verb != CLIENT_PUT && verb != CLIENT_APPEND)
+        return false;
+    if (item->condition != KHO_ALWAYS && verb != CLIENT_PUT && verb != CLIENT_DEL)
+        return false;
+    switch (item->condition) {
+    case KHO_ALWAYS:
+    case KHO_IF_ABSENT:
+        return !has_version;
+    case KHO_IF_VERSION:
+        return item->version.counter >= 1 && item->version.counter <= KHO_COUNTER_MAX;
+    case KHO_IF_NEWER:
+        return (item->version.counter >= 1 || !has_version) &&
+               item->version.counter < KHO_COUNTER_CEILING;
+    }
+    return false;
+}
 
 int client_records_check(enum client_verb verb, const char *collection,
                          const struct kho_item *items, size_t count, uint64_t *ret_bytes)
@@ -101,7 +131,8 @@ int client_records_check(enum client_verb verb, const char *collection,
     for (size_t i = 0; i < count; i++) {
         const struct kho_item *item = &items[i];
         size_t key_len = item->key_len;
-        if (!reserved_is_zero(item->reserved, KHO_COUNT_OF(item->reserved)))
+        if (!reserved_is_zero(item->reserved, KHO_COUNT_OF(item->reserved)) ||
+            !kv_call_terms_valid(verb, item))
             return -EINVAL;
         if (verb == CLIENT_APPEND && key_len == 0)
             key_len = KV_CALL_GENERATED_KEY_SIZE;
@@ -137,11 +168,10 @@ static uint32_t kv_call_copy_value(const struct client *client, struct key_op *k
     return key_op->stored_len;
 }
 
-/* Initialises one key op from the caller's item, copies its key and value to `*to`, and advances
- * `*to`. Returns 0 or KHO_ETOKEN. */
-static int kv_call_copy(struct client *client, struct kv_call *call, uint32_t index,
-                        const struct kho_item *from, uint8_t **to)
+int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index,
+                     const struct kho_item *from)
 {
+    uint8_t **to = &call->copy_at;
     struct key_op *key_op = &call->key_ops[index];
     bool values = call->verb == CLIENT_PUT || call->verb == CLIENT_APPEND;
     memset(key_op, 0, sizeof *key_op);
@@ -169,6 +199,11 @@ static int kv_call_copy(struct client *client, struct kv_call *call, uint32_t in
     key_op->tombstone = call->verb == CLIENT_DEL;
     call->results[index].key = key_op->key;
     call->results[index].key_len = key_op->key_len;
+    key_op->expires_s = from->expires_s;
+    call->needs_cas |= from->condition != KHO_ALWAYS || from->expires_s != 0;
+    if (call->conditions != NULL)
+        call->conditions[index] =
+            (struct key_condition){from->condition, {from->version.counter, from->version.writer}};
     if (from->token == NULL || !kv_call_is_write(call))
         return 0;
     key_op->has_token = true;
@@ -185,14 +220,15 @@ static uint32_t kv_call_replica_ops_per_key(const struct client *client)
     return client->map.previous_count > 0 ? 2u * client->map.width : client->map.width;
 }
 
-static struct kv_call *kv_call_create(struct client *client, enum client_verb verb,
-                                      const char *collection, size_t count, uint64_t bytes)
+struct kv_call *kv_call_create(struct client *client, enum client_verb verb, size_t count,
+                               uint64_t bytes, bool with_conditions)
 {
     uint32_t width = kv_call_replica_ops_per_key(client);
     size_t key_ops_at = kho_round_up(sizeof(struct kv_call), 16);
     size_t results_at = key_ops_at + count * sizeof(struct key_op);
     size_t replica_ops_at = results_at + count * sizeof(struct kho_result);
-    size_t bytes_at = replica_ops_at + count * width * sizeof(struct replica_op);
+    size_t conditions_at = replica_ops_at + count * width * sizeof(struct replica_op);
+    size_t bytes_at = conditions_at + (with_conditions ? count * sizeof(struct key_condition) : 0);
     size_t size = bytes_at + (size_t)bytes;
     struct pooled_block memory = call_pool_get(client, size);
     uint8_t *block = memory.block;
@@ -205,15 +241,25 @@ static struct kv_call *kv_call_create(struct client *client, enum client_verb ve
     call->count = (uint32_t)count;
     call->replica_ops_per_key = width;
     call->bytes = bytes;
-    memcpy(call->collection_name, collection, strlen(collection));
     call->key_ops = (struct key_op *)(void *)(block + key_ops_at);
     call->results = (struct kho_result *)(void *)(block + results_at);
     memset(call->results, 0, count * sizeof *call->results);
     call->replica_ops = (struct replica_op *)(void *)(block + replica_ops_at);
+    if (with_conditions)
+        call->conditions = (struct key_condition *)(void *)(block + conditions_at);
+    call->copy_at = block + bytes_at;
     call->block_bytes = memory.bytes;
     call->free_at = block + size;
     call->free_bytes = (uint32_t)(memory.bytes - size);
     return call;
+}
+
+static bool kv_call_needs_conditions(const struct kho_item *items, size_t count)
+{
+    for (size_t i = 0; i < count; i++)
+        if (items[i].condition != KHO_ALWAYS || items[i].token != NULL)
+            return true;
+    return false;
 }
 
 static void kv_call_resolve_and_start(struct client *client, struct kv_call *call,
@@ -234,12 +280,14 @@ int client_records(struct client *client, enum client_verb verb, const char *col
             client->refused_bytes == 0 ? bytes : kho_min(client->refused_bytes, bytes);
         return KHO_EBUSY;
     }
-    struct kv_call *call = kv_call_create(client, verb, collection, count, bytes);
+    struct kv_call *call =
+        kv_call_create(client, verb, count, bytes, kv_call_needs_conditions(items, count));
     if (call == NULL)
         return -ENOMEM;
-    uint8_t *to = (uint8_t *)(void *)(call->replica_ops + count * call->replica_ops_per_key);
+    memcpy(call->collection_name, collection, strlen(collection));
+    call->unresolved_error = KHO_ENOCOLLECTION;
     for (uint32_t i = 0; i < count && status == 0; i++)
-        status = kv_call_copy(client, call, i, &items[i], &to);
+        status = kv_call_set_item(client, call, i, &items[i]);
     if (status == 0 && kv_call_is_write(call))
         status = key_queue_reserve(client, call->count);
     if (status == 0)
@@ -274,22 +322,43 @@ static void kv_call_abort(struct client *client, struct kv_call *call, int statu
         key_op_abort(client, &call->key_ops[i], status, now);
 }
 
-/* Looks up the collection in the current map. Returns false if no collection has that name. */
-static bool kv_call_resolve(const struct client *client, struct kv_call *call)
+/* Looks up the call's collection in the current map: by id for an internal call, and otherwise by
+ * name. Returns false if there is none. */
+static bool kv_call_find(const struct client *client, const struct kv_call *call,
+                         struct map_collection *ret_collection)
 {
-    int index = map_collection_by_name(&client->map, call->collection_name);
-    if (index < 0)
-        return false;
-    struct map_collection collection;
-    map_collection(&client->map, (uint32_t)index, &collection);
-    call->collection = collection.id;
-    call->key_scheme = map_key_scheme(&client->map, collection.id);
-    call->replicas = collection.replicas;
+    int index = call->internal_end != NULL
+                    ? map_collection_by_id(&client->map, call->collection)
+                    : map_collection_by_name(&client->map, call->collection_name);
+    if (index >= 0)
+        map_collection(&client->map, (uint32_t)index, ret_collection);
+    return index >= 0;
+}
+
+static void kv_call_set_quorums(const struct client *client, struct kv_call *call,
+                                const struct map_collection *collection)
+{
+    call->replicas = collection->replicas;
     call->write_quorum =
-        KHO_MUTATION(write_quorum_one) ? 1 : quorum_write(&client->map, collection.replicas);
-    call->read_quorum = quorum_read(&client->map, collection.replicas);
+        KHO_MUTATION(write_quorum_one) ? 1 : quorum_write(&client->map, collection->replicas);
+    call->read_quorum = quorum_read(&client->map, collection->replicas);
+    call->agreement = call->mode->agreement(call);
+}
+
+/* Binds the call to a collection and its mode. Returns 0 or an error of kv_mode.bind. */
+static int kv_call_resolve(struct client *client, struct kv_call *call,
+                           const struct map_collection *collection)
+{
+    const struct kv_mode *mode = client->modes[collection->mode];
+    int status = mode->bind(client, call, collection);
+    if (status != 0)
+        return status;
+    call->mode = mode;
+    call->collection = collection->id;
+    call->key_scheme = map_key_scheme(&client->map, collection->id);
     call->resolved = true;
-    return true;
+    kv_call_set_quorums(client, call, collection);
+    return 0;
 }
 
 /* Computes the key's hash and partition, and prefetches what starting the key op will read. */
@@ -329,13 +398,13 @@ static bool kv_call_grow_replica_ops(struct client *client, struct kv_call *call
     return true;
 }
 
-/* Handles a call whose collection is not in our map. The collection may be newer than that map, so
- * the call waits while the client refreshes the map. If no refresh can start, for example because
- * the last one was too recent, the call's key ops end with KHO_ENOCOLLECTION. */
+/* Handles a call whose collection is not in our map, or cannot do what the call asks for. That map
+ * may be outdated, so the call waits while the client refreshes it. If no refresh can start, for
+ * example because the last one was too recent, the call's key ops end. */
 static void kv_call_await_refresh(struct client *client, struct kv_call *call, struct kho_now now)
 {
-    if (!routing_refresh(client, now)) {
-        kv_call_abort(client, call, KHO_ENOCOLLECTION, now);
+    if (call->unresolved_error == -ENOMEM || !routing_refresh(client, now)) {
+        kv_call_abort(client, call, call->unresolved_error, now);
         return;
     }
     client->refresh_has_waiters = true;
@@ -346,7 +415,11 @@ static void kv_call_await_refresh(struct client *client, struct kv_call *call, s
 static void kv_call_resolve_and_start(struct client *client, struct kv_call *call,
                                       struct kho_now now)
 {
-    if (!kv_call_resolve(client, call)) {
+    struct map_collection collection;
+    call->unresolved_error = kv_call_find(client, call, &collection)
+                                 ? kv_call_resolve(client, call, &collection)
+                                 : KHO_ENOCOLLECTION;
+    if (call->unresolved_error != 0) {
         kv_call_await_refresh(client, call, now);
         return;
     }
@@ -370,7 +443,44 @@ void kv_calls_refreshed(struct client *client, struct kho_now now)
     QUEUE_FOREACH_SAFE (link, &client->calls) {
         struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
         if (call != NULL && !call->resolved)
-            kv_call_abort(client, call, KHO_ENOCOLLECTION, now);
+            kv_call_abort(client, call, call->unresolved_error, now);
+    }
+}
+
+/* --- Internal calls --------------------------------------------------------------------------- */
+
+int kv_call_start_internal(struct client *client, struct kv_call *call, uint32_t collection_id,
+                           uint64_t deadline_ns, kv_call_end_fn end, struct kho_now now)
+{
+    struct map_collection collection;
+    call->internal_end = end;
+    call->collection = collection_id;
+    call->bytes = 0; /* it does not count towards the limit of bytes in flight */
+    bool found = kv_call_find(client, call, &collection);
+    KHO_ASSERT(found && !kv_call_is_write(call));
+    if (kv_call_resolve(client, call, &collection) != 0 ||
+        !kv_call_grow_replica_ops(client, call) ||
+        call_register(client, &call->call, &kv_call_kind, deadline_ns, now) != 0) {
+        kv_call_free(client, call);
+        return -ENOMEM;
+    }
+    queue_push(&client->internal_calls, &call->call.link);
+    /* The key ops start at the end of the step, because the map may be changing right now. */
+    for (uint32_t i = 0; i < call->count; i++) {
+        kv_call_locate(client, call, &call->key_ops[i]);
+        call->key_ops[i].phase = KEY_OP_QUEUED;
+        queue_push(&client->ready_key_ops, &call->key_ops[i].link);
+    }
+    return 0;
+}
+
+void kv_calls_report_internal(struct client *client, struct kho_now now)
+{
+    struct queue *link;
+    while ((link = queue_pop(&client->internal_ended)) != NULL) {
+        struct kv_call *call = KHO_CONTAINER_OF(link, struct kv_call, call.link);
+        call->internal_end(client, call, now);
+        kv_call_release(client, &call->call);
     }
 }
 
@@ -384,7 +494,8 @@ static void kv_call_detach(struct client *client, struct kv_call *call)
             key_op->phase >= KEY_OP_QUERY && (key_op->phase < KEY_OP_ENDED || key_op->retained);
         if (key_op->replica_ops == NULL || !active)
             continue;
-        key_op->sent_before |= key_op_may_be_stored(key_op);
+        if (!key_op->retained)
+            call->mode->withdraw(key_op);
         for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
             replica_op_detach(client, r);
     }
@@ -396,6 +507,9 @@ void kv_calls_detach_all(struct client *client)
         struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
         if (call != NULL && call->resolved)
             kv_call_detach(client, call);
+    }
+    QUEUE_FOREACH (link, &client->internal_calls) {
+        kv_call_detach(client, KHO_CONTAINER_OF(link, struct kv_call, call.link));
     }
     QUEUE_FOREACH (link, &client->retained) {
         kv_call_detach(client, KHO_CONTAINER_OF(link, struct kv_call, retained_link));
@@ -413,13 +527,37 @@ static bool kv_call_may_follow_name(const struct client *client, const struct ke
     return !kv_call_is_write(key_op->call) || (!client->has_written && !key_op->has_token);
 }
 
-/* Handles a call whose collection name is missing from the current map (`found` is false), or now
- * has another id. A write in flight was meant for the old collection, so it ends. A read restarts
- * in the collection that now has the name. kv_call_may_follow_name() has the exact rule. */
-static void kv_call_lost_collection(struct client *client, struct kv_call *call, bool found,
-                                    struct kho_now now)
+/* Moves the unfinished key ops of a call to the collection that now has its name. */
+static void kv_call_follow_name(struct client *client, struct kv_call *call,
+                                const struct map_collection *collection, struct kho_now now)
 {
-    bool can_restart = found && kv_call_grow_replica_ops(client, call);
+    for (uint32_t i = 0; i < call->count; i++)
+        call->key_ops[i].lineage = NULL;
+    kv_call_free_mode_state(client, call);
+    if (kv_call_resolve(client, call, collection) != 0 || !kv_call_grow_replica_ops(client, call)) {
+        kv_call_abort(client, call, KHO_ECOLLECTIONGONE, now);
+        return;
+    }
+    for (uint32_t i = 0; i < call->count; i++) {
+        struct key_op *key_op = &call->key_ops[i];
+        if (key_op->phase == KEY_OP_ENDED)
+            continue;
+        /* Key queues are per collection, so a write must leave its queue in the old one. */
+        if (key_op->phase == KEY_OP_QUEUED)
+            queue_remove(&key_op->link);
+        key_queue_leave(client, key_op);
+        kv_call_locate(client, call, key_op);
+        kv_call_start_key_op(client, call, key_op, now);
+    }
+}
+
+/* Handles a call whose collection name is missing from the current map (`successor` is NULL), or
+ * now has another id. A write in flight was meant for the old collection, so it ends. A read
+ * restarts in the collection that now has the name. kv_call_may_follow_name() has the exact rule.
+ */
+static void kv_call_lost_collection(struct client *client, struct kv_call *call,
+                                    const struct map_collection *successor, struct kho_now now)
+{
     uint32_t left = call->all_ended ? call->retained_count : call->count;
     bool ended = call->all_ended;
     for (uint32_t i = 0; left > 0; i++) {
@@ -427,30 +565,26 @@ static void kv_call_lost_collection(struct client *client, struct kv_call *call,
         left -= !ended || key_op->retained;
         if (key_op->retained || key_op->phase < KEY_OP_ENDED)
             key_op->replica_ops = NULL;
-        if (key_op->retained) {
+        if (key_op->retained)
             key_op_retained_end(client, key_op);
-        } else if (can_restart && key_op->phase < KEY_OP_ENDED &&
-                   kv_call_may_follow_name(client, key_op)) {
-            /* Key queues are per collection, so a write must leave its queue in the old one. */
-            if (key_op->phase == KEY_OP_QUEUED)
-                queue_remove(&key_op->link);
-            key_queue_leave(client, key_op);
-            kv_call_locate(client, call, key_op);
-            kv_call_start_key_op(client, call, key_op, now);
-        } else {
-            key_op_abort(client, key_op, found ? KHO_ECOLLECTIONGONE : KHO_ENOCOLLECTION, now);
-        }
+        else if (successor == NULL)
+            key_op_abort(client, key_op, KHO_ENOCOLLECTION, now);
+        else if (!kv_call_may_follow_name(client, key_op))
+            key_op_abort(client, key_op, KHO_ECOLLECTIONGONE, now);
     }
+    if (!ended && !call->all_ended)
+        kv_call_follow_name(client, call, successor, now);
 }
 
 static void kv_call_restart(struct client *client, struct kv_call *call, struct kho_now now)
 {
-    uint32_t collection = call->collection;
-    bool found = kv_call_resolve(client, call);
-    if (!found || call->collection != collection) {
-        kv_call_lost_collection(client, call, found, now);
+    struct map_collection collection;
+    bool found = kv_call_find(client, call, &collection);
+    if (!found || collection.id != call->collection) {
+        kv_call_lost_collection(client, call, found ? &collection : NULL, now);
         return;
     }
+    kv_call_set_quorums(client, call, &collection);
     bool has_replica_ops = kv_call_grow_replica_ops(client, call);
     /* If the call's result was already delivered, the call is freed when its last retained key op
      * ends. For an ended call, the loop therefore counts the retained key ops and stops after the
@@ -459,7 +593,7 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
     uint32_t left = ended ? call->retained_count : call->count;
     for (uint32_t i = 0; left > 0; i++) {
         struct key_op *key_op = &call->key_ops[i];
-        bool active = key_op->phase >= KEY_OP_QUERY && key_op->phase < KEY_OP_ENDED;
+        bool active = key_op_running(key_op);
         bool queued = key_op->phase == KEY_OP_QUEUED;
         left -= !ended || key_op->retained;
         if (key_op->retained || active)
@@ -481,6 +615,9 @@ void kv_calls_map_changed(struct client *client, struct kho_now now)
 {
     QUEUE_FOREACH_SAFE (link, &client->retained) {
         kv_call_restart(client, KHO_CONTAINER_OF(link, struct kv_call, retained_link), now);
+    }
+    QUEUE_FOREACH_SAFE (link, &client->internal_calls) {
+        kv_call_restart(client, KHO_CONTAINER_OF(link, struct kv_call, call.link), now);
     }
     QUEUE_FOREACH_SAFE (link, &client->calls) {
         struct kv_call *call = kv_call_of(KHO_CONTAINER_OF(link, struct call, link));
@@ -525,6 +662,10 @@ void kv_call_key_op_ended(struct client *client, struct kv_call *call)
     KHO_ASSERT(client->inflight_bytes >= call->bytes);
     client->inflight_bytes -= call->bytes;
     call_end(client, &call->call, 0);
+    if (call->internal_end != NULL) {
+        queue_remove(&call->call.link);
+        queue_push(&client->internal_ended, &call->call.link);
+    }
     if (call->retained_count > 0) {
         call->in_retained_list = true;
         client->retained_bytes += call->bytes;
@@ -589,7 +730,12 @@ static void kv_call_timer(struct client *client, struct call *base, struct kho_n
         if (has_map ? client->refreshes_pending > 1 : !routing_seeds_unusable(client))
             call_timer_set(client, base, kho_min(base->deadline_ns, now.mono_ns + KV_CALL_POLL_NS));
         else
-            kv_call_abort(client, call, has_map ? KHO_ENOCOLLECTION : KHO_EUNAVAILABLE, now);
+            kv_call_abort(client, call, has_map ? call->unresolved_error : KHO_EUNAVAILABLE, now);
+        return;
+    }
+    if (now.mono_ns < base->deadline_ns) {
+        call_timer_set(client, base, base->deadline_ns);
+        call->mode->timer(client, call, now);
         return;
     }
     for (uint32_t i = 0; i < call->count && !call->all_ended; i++)

@@ -7,6 +7,9 @@
 struct call;
 struct kv_call;
 
+/* Receives an internal call that has ended. The call is freed afterwards. */
+typedef void (*kv_call_end_fn)(struct client *client, struct kv_call *call, struct kho_now now);
+
 /* Checks the arguments of client_records(), except the tokens. Returns 0 and the bytes of the keys
  * and values, or the error that client_records() would return. It uses no client. */
 int client_records_check(enum client_verb verb, const char *collection,
@@ -14,6 +17,21 @@ int client_records_check(enum client_verb verb, const char *collection,
 int client_records(struct client *client, enum client_verb verb, const char *collection,
                    const struct kho_item *items, size_t count, uint32_t deadline_ms, void *context,
                    struct kho_now now, kho_call_id *ret_call);
+
+/* Allocates a call for `count` items whose keys and values have `bytes` in total, or returns NULL.
+ * Every item must then be set in order. `with_conditions` is required for conditions and tokens. */
+struct kv_call *kv_call_create(struct client *client, enum client_verb verb, size_t count,
+                               uint64_t bytes, bool with_conditions);
+/* Initialises one key op from an item, whose key and value it copies. Returns 0 or KHO_ETOKEN. */
+int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index,
+                     const struct kho_item *from);
+/* Starts a read for the client's own use, in a collection of the current map. The application sees
+ * nothing of it. Its key ops start at the end of the step. Returns 0, or -ENOMEM after freeing the
+ * call. */
+int kv_call_start_internal(struct client *client, struct kv_call *call, uint32_t collection_id,
+                           uint64_t deadline_ns, kv_call_end_fn end, struct kho_now now);
+/* Passes the internal calls that have ended to their callbacks, and frees them. */
+void kv_calls_report_internal(struct client *client, struct kho_now now);
 
 /* Returns the kv call that contains `call`, or NULL if the call is of another kind. */
 struct kv_call *kv_call_of(struct call *call);

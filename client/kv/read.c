@@ -7,9 +7,8 @@
  * While the partition is being rebalanced, the votes and the write-back each need their quorum in
  * both placements (R5, quorum.h). Replicas of the previous placement are preferred as the source.
  *
- * If the replicas disagree, the highest version is written back (read repair) before it is
- * returned. R - Q + 1 replicas must have it, so that every later quorum includes one of them.
- * Otherwise reads would not be monotonic.
+ * With the votes of a quorum, the collection's mode (mode.h) decides which version to return, and
+ * whether it must first be written back to replicas that lack it (read repair).
  *
  * A write-back must carry a purge generation that its target reported before the source was read
  * (R7). The first requests are sent together, so their responses do not establish that order. The
@@ -26,35 +25,21 @@
 
 #include "client/kv/hedge.h"
 #include "client/kv/key_op.h"
+#include "client/kv/mode.h"
 #include "client/kv/replica_op.h"
-
-struct reader_view {
-    struct version highest;
-    /* `responded` has the replicas that responded, and `votes` has those that are not suspect. */
-    replica_mask_t votes, responded;
-    replica_mask_t pending; /* replicas that may still respond */
-    /* Replicas that reported the highest version or acknowledged its write-back. */
-    replica_mask_t holders;
-    bool tombstone; /* the highest version is a tombstone */
-};
 
 static bool reader_replica_pending(const struct replica_op *replica_op)
 {
     return !replica_op->replied && !replica_op->unknown && !replica_op->session->unavailable;
 }
 
-static bool reader_replica_has(const struct replica_op *replica_op, struct version version)
-{
-    return replica_op->replied && version_compare(replica_op->version, version) == 0;
-}
-
-static struct reader_view reader_summarise(const struct key_op *key_op)
+struct reader_view reader_summarise(const struct key_op *key_op, const struct version *below)
 {
     struct reader_view view = {0};
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
         if (reader_replica_pending(r))
             view.pending |= replica_op_bit(r);
-        if (!r->replied)
+        if (!r->replied || (below != NULL && version_compare(r->version, *below) >= 0))
             continue;
         view.highest = version_max(view.highest, r->version);
         view.responded |= replica_op_bit(r);
@@ -119,10 +104,8 @@ static replica_mask_t reader_write_back_targets(const struct key_op *key_op, str
 
 #define READER_ROTATION_READS 64u /* consecutive reads that go to the same replica first */
 
-/* Returns true if the session is healthy: it is up and available, its key ops are not paused, and
- * no request on it has gone without a response for client->hedge_ns. */
-static bool reader_session_healthy(const struct client *client, const struct session *session,
-                                   struct kho_now now)
+bool reader_session_healthy(const struct client *client, const struct session *session,
+                            struct kho_now now)
 {
     return session->state == SESSION_UP && !session->incarnation_mismatch &&
            !session->unavailable && session->paused_until_ns == 0 &&
@@ -160,7 +143,9 @@ static bool reader_can_supply(const struct replica_op *replica_op, const struct 
         return false;
     if (highest != NULL && !reader_replica_has(replica_op, *highest))
         return false;
-    return !replica_op->replied || replica_op->state == WIRE_PRESENT;
+    /* A tombstone is worth reading only for its lineage. */
+    return !replica_op->replied || replica_op->state == WIRE_PRESENT ||
+           (replica_op->state == WIRE_TOMBSTONE && replica_op->key_op->lineage != NULL);
 }
 
 /* Returns true if the replica has neither responded nor a request outstanding. */
@@ -210,13 +195,6 @@ void reader_probe_all(struct client *client, struct key_op *key_op, struct kho_n
             reader_request(client, r, REPLICA_OP_PROBE, now);
 }
 
-/* Returns how many replicas must agree for a read to end without a write-back: Q for the votes, and
- * R - Q + 1 so that every later quorum includes one of them. */
-static uint32_t reader_agreement_needed(const struct kv_call *call)
-{
-    return (uint32_t)kho_max(call->read_quorum, (uint32_t)call->replicas - call->read_quorum + 1);
-}
-
 /* Returns the replicas that have voted, or whose vote is expected from a healthy session. */
 static replica_mask_t reader_votes_expected(const struct client *client,
                                             const struct key_op *key_op, struct kho_now now)
@@ -252,11 +230,11 @@ static bool reader_next_to_probe(const struct client *client, const struct key_o
 }
 
 /* Probes replicas in order of preference, until enough votes are expected
- * (reader_agreement_needed()). It probes all replicas if hedging is disabled. It also does so if
+ * (kv_mode.agreement). It probes all replicas if hedging is disabled. It also does so if
  * some replica is not healthy, so that the client notices when that replica recovers. */
 static void reader_probe_quorum(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    uint32_t enough = reader_agreement_needed(key_op->call);
+    uint32_t enough = key_op->call->agreement;
     replica_mask_t votes = reader_votes_expected(client, key_op, now);
     while (!placements_have_quorum(key_op->placements, votes, enough)) {
         struct replica_op *next;
@@ -271,10 +249,8 @@ static void reader_probe_quorum(struct client *client, struct key_op *key_op, st
     }
 }
 
-/* Returns true if a READ is outstanding at an available replica. If `healthy` is set, only healthy
- * sessions count. */
-static bool reader_read_outstanding(const struct client *client, const struct key_op *key_op,
-                                    bool healthy, struct kho_now now)
+bool reader_read_outstanding(const struct client *client, const struct key_op *key_op, bool healthy,
+                             struct kho_now now)
 {
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE && !r->session->unavailable &&
@@ -288,7 +264,7 @@ void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now n
     if (key_op->phase != KEY_OP_READ)
         return;
     /* A record older than the highest reported version is useless, so another source is needed. */
-    struct reader_view view = reader_summarise(key_op);
+    struct reader_view view = reader_summarise(key_op, NULL);
     bool older = key_op->have_record && version_compare(key_op->version, view.highest) < 0;
     if (!key_op->have_record || older) {
         struct replica_op *replica_op =
@@ -314,19 +290,17 @@ void reader_start(struct client *client, struct key_op *key_op, struct kho_now n
     key_op->phase = KEY_OP_READ;
     key_op->want_value = key_op->want_value || key_op->call->verb == CLIENT_GET;
     key_op->have_record = false;
+    key_op->tombstone = false;
+    key_op->version = (struct version){0};
+    reader_ask(client, key_op, now);
+}
+
+void reader_ask(struct client *client, struct key_op *key_op, struct kho_now now)
+{
     key_op->confirming = false;
     key_op->queried_all = false;
-    key_op->tombstone = false;
     key_op->refusal = 0;
-    key_op->version = (struct version){0};
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
-        struct session *session = r->session;
-        replica_op_detach(client, r);
-        memset(r, 0, sizeof *r);
-        queue_init(&r->link);
-        r->key_op = key_op;
-        r->session = session;
-    }
+    key_op_reset_replicas(client, key_op);
     struct replica_op *source = reader_choose_source(client, key_op, NULL, true, now);
     if (source == NULL)
         source = reader_choose_source(client, key_op, NULL, false, now);
@@ -359,17 +333,23 @@ static void reader_set_version(struct client *client, struct key_op *key_op, str
     }
 }
 
-static void reader_set_tombstone(struct client *client, struct key_op *key_op,
-                                 struct version version)
+void reader_set_tombstone(struct client *client, struct key_op *key_op, struct version version)
 {
     reader_set_version(client, key_op, version);
-    key_op->tombstone = true;
-    key_op->value = NULL;
+    key_op_set_record(key_op, &(struct record){.flags = KHO_RECORD_TOMBSTONE, .version = version});
     key_op->raw = NULL;
-    key_op->value_len = 0;
-    key_op->stored_len = 0;
-    key_op->codec = KHO_CODEC_NONE;
-    memset(&key_op->content_hash, 0, sizeof key_op->content_hash);
+}
+
+bool reader_want_value(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (key_op->want_value)
+        return false;
+    key_op->want_value = true;
+    key_op->have_record = false;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE)
+            reader_request(client, r, REPLICA_OP_READ, now);
+    return true;
 }
 
 /* The read cannot finish with the responses that it has. If one of them came from a replica that is
@@ -384,12 +364,11 @@ static void reader_restart_or_end(struct client *client, struct key_op *key_op, 
             return;
         }
     }
-    key_op_end_read(client, key_op, status);
+    key_op_abort(client, key_op, status, now);
 }
 
-/* Requests the record from a replica that has the highest version. */
-static void reader_fetch(struct client *client, struct key_op *key_op,
-                         const struct reader_view *view, struct kho_now now)
+void reader_fetch(struct client *client, struct key_op *key_op, const struct reader_view *view,
+                  struct kho_now now)
 {
     if (reader_read_outstanding(client, key_op, true, now))
         return;
@@ -453,9 +432,8 @@ static replica_mask_t reader_send_write_backs(struct client *client, struct key_
     return possible;
 }
 
-/* Advances the read repair, until `need` replicas of each placement have the highest version. */
-static void reader_write_back(struct client *client, struct key_op *key_op,
-                              const struct reader_view *view, uint32_t need, struct kho_now now)
+void reader_write_back(struct client *client, struct key_op *key_op, const struct reader_view *view,
+                       uint32_t need, struct kho_now now)
 {
     bool needs_confirm;
     if (placements_have_quorum(key_op->placements,
@@ -471,23 +449,15 @@ static void reader_write_back(struct client *client, struct key_op *key_op,
                               key_op->refusal != 0 ? key_op->refusal : KHO_EUNAVAILABLE, now);
 }
 
-static bool reader_writing_back(const struct key_op *key_op)
-{
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (r->kind == REPLICA_OP_WRITE_BACK && r->stage != REPLICA_OP_IDLE)
-            return true;
-    return false;
-}
-
 /* Ends a read that can no longer get a quorum. The status is KHO_EUNAVAILABLE if any replica is
  * unavailable. Otherwise the replicas responded but could not vote, and it is KHO_EDAMAGED. */
-static void reader_no_majority(struct client *client, struct key_op *key_op)
+static void reader_no_majority(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     int status = KHO_EDAMAGED;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         if (r->session->unavailable)
             status = KHO_EUNAVAILABLE;
-    key_op_end_read(client, key_op, status);
+    key_op_abort(client, key_op, status, now);
 }
 
 void reader_advance(struct client *client, struct key_op *key_op, struct kho_now now)
@@ -495,61 +465,19 @@ void reader_advance(struct client *client, struct key_op *key_op, struct kho_now
     const struct kv_call *call = key_op->call;
     if (key_op->phase != KEY_OP_READ)
         return;
-    struct reader_view view = reader_summarise(key_op);
+    struct reader_view view = reader_summarise(key_op, NULL);
     uint32_t votes = KHO_MUTATION(read_quorum_one) ? 1 : call->read_quorum;
     if (!placements_voted(key_op->placements, view.votes, view.responded, votes)) {
         if (!key_op->queried_all &&
             !placements_have_quorum(key_op->placements, reader_votes_expected(client, key_op, now),
-                                    reader_agreement_needed(call)))
+                                    call->agreement))
             reader_probe_all(client, key_op, now);
         if (!placements_voted(key_op->placements, view.votes | view.pending,
                               view.responded | view.pending, call->read_quorum))
-            reader_no_majority(client, key_op);
+            reader_no_majority(client, key_op, now);
         return;
     }
-    uint32_t need = (uint32_t)call->replicas - call->read_quorum + 1;
-    if (KHO_MUTATION(no_write_back) || KHO_MUTATION(read_quorum_one))
-        need = 1;
-    if (version_is_zero(view.highest)) {
-        key_op->version = view.highest;
-        key_op_end_read(client, key_op, KHO_ENOTFOUND);
-        return;
-    }
-    /* The record that the read holds can be newer than every reported version. This happens if the
-     * replica that supplied it has since been found damaged. No vote supports that record, so
-     * discard it. */
-    if (key_op->have_record && version_compare(key_op->version, view.highest) > 0)
-        key_op->have_record = false;
-    bool have = key_op->have_record && (version_compare(key_op->version, view.highest) == 0 ||
-                                        KHO_MUTATION(older_record_returned));
-    if (view.tombstone && !have) {
-        reader_set_tombstone(client, key_op, view.highest);
-        have = true;
-        view = reader_summarise(key_op);
-    }
-    bool agreed = placements_have_quorum(key_op->placements, view.holders, need);
-    if (!agreed && !key_op->want_value && !view.tombstone) {
-        /* A stat requests only the record's header. Too few replicas have the highest version, so
-         * the stat must write the record back, and needs the value too. */
-        key_op->want_value = true;
-        key_op->have_record = false;
-        have = false;
-        for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-            if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE)
-                reader_request(client, r, REPLICA_OP_READ, now);
-    }
-    if (have && (agreed || (KHO_MUTATION(write_back_not_awaited) && reader_writing_back(key_op)))) {
-        key_op_end_read(client, key_op, key_op->tombstone ? KHO_ENOTFOUND : 0);
-        return;
-    }
-    /* Probe all replicas, unless the quorum agrees and a healthy source is already sending the
-     * record. */
-    if (!agreed || !reader_read_outstanding(client, key_op, true, now))
-        reader_probe_all(client, key_op, now);
-    if (have)
-        reader_write_back(client, key_op, &view, need, now);
-    else
-        reader_fetch(client, key_op, &view, now);
+    call->mode->read_decide(client, key_op, &view, now);
 }
 
 /* --- Responses -------------------------------------------------------------------------------- */
@@ -584,13 +512,8 @@ static void reader_accept_record(struct client *client, struct key_op *key_op,
     if (!usable || !reader_needs_version(key_op, record->version))
         return;
     reader_set_version(client, key_op, record->version);
-    key_op->tombstone = tombstone;
-    key_op->value = record->value;
+    key_op_set_record(key_op, record);
     key_op->raw = raw;
-    key_op->value_len = record->raw_len;
-    key_op->stored_len = record->stored_len;
-    key_op->codec = record->codec;
-    key_op->content_hash = record->hash;
 }
 
 void reader_read_response(struct client *client, struct replica_op *replica_op, int status,
@@ -601,7 +524,7 @@ void reader_read_response(struct client *client, struct replica_op *replica_op, 
     if (key_op->phase != KEY_OP_READ)
         return;
     if (status == -ENOMEM) {
-        key_op_end_read(client, key_op, -ENOMEM);
+        key_op_abort(client, key_op, -ENOMEM, now);
         return;
     }
     if (status != 0) {

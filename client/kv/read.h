@@ -4,7 +4,25 @@
 
 #include "client/kv/types.h"
 
+/* A summary of the responses to a read. */
+struct reader_view {
+    struct version highest;
+    /* `responded` has the replicas that responded, and `votes` has those that are not suspect. */
+    replica_mask_t votes, responded;
+    replica_mask_t pending; /* replicas that may still respond */
+    /* Replicas that reported the highest version or acknowledged its write-back. */
+    replica_mask_t holders;
+    bool tombstone; /* the highest version is a tombstone */
+};
+
+static inline bool reader_replica_has(const struct replica_op *replica_op, struct version version)
+{
+    return replica_op->replied && version_compare(replica_op->version, version) == 0;
+}
+
 void reader_start(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Forgets the responses and asks the replicas again. The read keeps the record that it holds. */
+void reader_ask(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Examines the responses so far and takes the next action, which may end the read. */
 void reader_advance(struct client *client, struct key_op *key_op, struct kho_now now);
 void reader_probe_response(struct client *client, struct replica_op *replica_op,
@@ -33,5 +51,30 @@ void reader_hedge(struct client *client, struct key_op *key_op, struct kho_now n
  * reads go to another replica first. It runs at the end of a step, and after a run of consecutive
  * reads within a step. */
 void readers_rotate(struct client *client);
+
+/* --- For kv_mode.read_decide ------------------------------------------------------------------ */
+
+/* Summarises the responses. Unless `below` is NULL, only those with a lower version count. */
+struct reader_view reader_summarise(const struct key_op *key_op, const struct version *below);
+/* Returns true if the session is healthy: it is up and available, its key ops are not paused, and
+ * no request on it has gone without a response for client->hedge_ns. */
+bool reader_session_healthy(const struct client *client, const struct session *session,
+                            struct kho_now now);
+/* Returns true if a READ is outstanding at an available replica. If `healthy` is set, only healthy
+ * sessions count. */
+bool reader_read_outstanding(const struct client *client, const struct key_op *key_op, bool healthy,
+                             struct kho_now now);
+/* Makes the read hold a tombstone with this version and, if it needs one, a zero lineage. */
+void reader_set_tombstone(struct client *client, struct key_op *key_op, struct version version);
+/* Makes a read of the header, as in a stat, read the value too. Returns true if it did not already,
+ * and has therefore dropped its record. */
+bool reader_want_value(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Requests the record from a replica that has the view's highest version. */
+void reader_fetch(struct client *client, struct key_op *key_op, const struct reader_view *view,
+                  struct kho_now now);
+/* Advances the read repair, until `need` replicas of each placement have the view's highest
+ * version. The read must hold that record with its value. */
+void reader_write_back(struct client *client, struct key_op *key_op, const struct reader_view *view,
+                       uint32_t need, struct kho_now now);
 
 #endif

@@ -14,6 +14,7 @@
 #include "client/kv/hedge.h"
 #include "client/kv/key_op.h"
 #include "client/kv/kv_call.h"
+#include "client/kv/mode.h"
 #include "client/kv/read.h"
 
 #include <proto/value_codec.h>
@@ -25,15 +26,34 @@ struct record key_op_record(const struct key_op *key_op)
     return (struct record){
         .collection = key_op->call->collection,
         .key_len = key_op->key_len,
-        .flags = key_op->tombstone ? KHO_RECORD_TOMBSTONE : 0,
+        .flags = (uint8_t)((key_op->tombstone ? KHO_RECORD_TOMBSTONE : 0) |
+                           (key_op->lineage != NULL ? KHO_RECORD_LINEAGE : 0)),
         .codec = key_op->codec,
         .version = key_op->version,
         .raw_len = key_op->value_len,
         .stored_len = key_op->stored_len,
+        .expires_s = key_op->expires_s,
         .hash = key_op->content_hash,
         .key = key_op->key,
+        .lineage = key_op->lineage,
         .value = key_op->value,
     };
+}
+
+void key_op_set_record(struct key_op *key_op, const struct record *record)
+{
+    key_op->tombstone = record_is_tombstone(record);
+    key_op->codec = record->codec;
+    key_op->version = record->version;
+    key_op->value_len = record->raw_len;
+    key_op->stored_len = record->stored_len;
+    key_op->expires_s = record->expires_s;
+    key_op->content_hash = record->hash;
+    key_op->value = record->value;
+    if (key_op->lineage != NULL && lineage_size(record->flags) > 0)
+        memcpy(key_op->lineage, record->lineage, KHO_LINEAGE_SIZE);
+    else if (key_op->lineage != NULL)
+        memset(key_op->lineage, 0, KHO_LINEAGE_SIZE);
 }
 
 static bool replica_op_writes(const struct replica_op *replica_op)
@@ -52,18 +72,29 @@ void replica_op_note_error(struct replica_op *replica_op, int status)
         node_observe_error(&endpoint->observed, error);
 }
 
-/* Passes the response to a WRITE or a write-back to its key op. The call's verb selects the
- * handler, because a write-back is either a read repair or a write that was resent after
- * KHO_ETOOFAR. */
+/* Passes the response to a PROBE or a PREPARE to its key op. */
+static void replica_op_query_response(struct client *client, struct replica_op *replica_op,
+                                      const struct wire_prepare_response *response, bool suspect,
+                                      uint64_t wall_ms, struct kho_now now)
+{
+    const struct key_op *key_op = replica_op->key_op;
+    if (key_op->phase == KEY_OP_QUERY)
+        key_op->call->mode->query_response(client, replica_op, response, suspect, wall_ms, now);
+    else if (key_op->phase == KEY_OP_READ)
+        reader_probe_response(client, replica_op, &response->probe, suspect, now);
+}
+
+/* Passes the response to a WRITE or a write-back to its key op. The phase selects the handler,
+ * because a write-back is either a read repair or a write that is sent as a copy. */
 static void replica_op_write_response(struct client *client, struct replica_op *replica_op,
                                       int status, struct kho_now now)
 {
     if (status != 0)
         replica_op_note_error(replica_op, status);
-    if (kv_call_is_write(replica_op->key_op->call))
-        key_op_write_response(client, replica_op, status, now);
-    else
+    if (replica_op->key_op->phase == KEY_OP_READ)
         reader_write_back_response(client, replica_op, status, now);
+    else
+        replica_op->key_op->call->mode->write_response(client, replica_op, status, now);
 }
 
 static void replica_op_mark_sent(struct replica_op *replica_op)
@@ -170,7 +201,7 @@ void replica_op_detach(struct client *client, struct replica_op *replica_op)
 static size_t replica_op_record_size(const struct replica_op *replica_op)
 {
     return (replica_op->kind == REPLICA_OP_WRITE_BACK ? WIRE_PURGE_GENERATION : 0) +
-           (size_t)KHO_RECORD_HEADER + replica_op->key_op->key_len + replica_op->key_op->stored_len;
+           (size_t)key_op_record_size(replica_op->key_op);
 }
 
 void replica_op_submit(struct client *client, struct replica_op *replica_op,
@@ -208,7 +239,8 @@ static bool replica_op_status_is_transient(int status)
 static void replica_op_failed(struct client *client, struct replica_op *replica_op, int status,
                               struct kho_now now)
 {
-    static const struct wire_probe_response no_vote = {.state = WIRE_UNKNOWN};
+    static const struct wire_prepare_response no_vote = {.probe.state = WIRE_UNKNOWN,
+                                                         .refusal = WIRE_REFUSED_UNABLE};
     if (replica_op_status_is_transient(status)) {
         /* If the node refused the whole frame, it did not execute the write. That is not certain if
          * the connection broke or the response ended early (status 0). Nor is it certain after
@@ -226,9 +258,9 @@ static void replica_op_failed(struct client *client, struct replica_op *replica_
         replica_op_submit(client, replica_op, (enum replica_op_kind)replica_op->kind, now);
         if (replica_op->kind == REPLICA_OP_PROBE && replica_op->key_op->phase == KEY_OP_READ)
             reader_advance(client, replica_op->key_op, now);
-    } else if (replica_op->kind == REPLICA_OP_PROBE) {
+    } else if (replica_op->kind == REPLICA_OP_PROBE || replica_op->kind == REPLICA_OP_PREPARE) {
         replica_op_note_error(replica_op, status);
-        key_op_probe_response(client, replica_op, &no_vote, false, UINT64_MAX, now);
+        replica_op_query_response(client, replica_op, &no_vote, false, UINT64_MAX, now);
     } else if (replica_op->kind == REPLICA_OP_READ) {
         reader_read_response(client, replica_op, status, false, NULL, NULL, NULL, now);
     } else {
@@ -286,26 +318,31 @@ static struct replica_op *request_frame_take(struct request_frame *frame, uint32
     return replica_op;
 }
 
-static bool request_frame_probe_response(struct client *client, struct request_frame *frame,
+static bool request_frame_query_response(struct client *client, struct request_frame *frame,
                                          const struct wire_header *header, const uint8_t *body,
                                          size_t len, struct kho_now now)
 {
-    if (len != (size_t)header->count * WIRE_PROBE_RESPONSE ||
-        header->count > frame->count - frame->responded)
+    bool prepare = frame->kind == REPLICA_OP_PREPARE;
+    size_t size = prepare ? WIRE_PREPARE_RESPONSE : WIRE_PROBE_RESPONSE;
+    if (len != header->count * size || header->count > frame->count - frame->responded)
         return false;
     bool suspect = (header->flags & KHO_FRAME_SUSPECT) != 0;
     for (uint32_t i = 0; i < header->count; i++) {
-        struct wire_probe_response response;
-        wire_probe_response_decode(body + (size_t)i * WIRE_PROBE_RESPONSE, &response);
-        if (response.state > WIRE_UNKNOWN || response.version.counter > KHO_COUNTER_MAX)
+        struct wire_prepare_response response = {0};
+        if (prepare)
+            wire_prepare_response_decode(body + i * size, &response);
+        else
+            wire_probe_response_decode(body + i * size, &response.probe);
+        uint8_t state = response.probe.state;
+        if (state > WIRE_UNKNOWN || response.probe.version.counter > KHO_COUNTER_MAX ||
+            response.refusal >= WIRE_REFUSAL_END)
             return false;
         struct replica_op *replica_op = request_frame_take(frame, frame->responded++);
         if (replica_op == NULL)
             continue;
-        if (response.state == WIRE_UNKNOWN || response.state == WIRE_VALUE_UNKNOWN)
-            replica_op_note_error(replica_op,
-                                  response.state == WIRE_UNKNOWN ? KHO_EUNKNOWN : KHO_EDAMAGED);
-        key_op_probe_response(client, replica_op, &response, suspect, header->wall_ms, now);
+        if (state == WIRE_UNKNOWN || state == WIRE_VALUE_UNKNOWN)
+            replica_op_note_error(replica_op, state == WIRE_UNKNOWN ? KHO_EUNKNOWN : KHO_EDAMAGED);
+        replica_op_query_response(client, replica_op, &response, suspect, header->wall_ms, now);
     }
     return true;
 }
@@ -328,11 +365,13 @@ static bool request_frame_write_response(struct client *client, struct request_f
     return true;
 }
 
-/* Returns true if the record has the collection and the key that were requested. */
+/* Returns true if the record has the collection and the key that were requested, and a lineage
+ * exactly if the collection needs one. */
 static bool request_frame_record_matches(const struct key_op *key_op, const struct record *record)
 {
     return record->collection == key_op->call->collection && record->key_len == key_op->key_len &&
-           memcmp(record->key, key_op->key, key_op->key_len) == 0;
+           memcmp(record->key, key_op->key, key_op->key_len) == 0 &&
+           (lineage_size(record->flags) > 0) == (key_op->lineage != NULL);
 }
 
 /* Checks a record's value against its content hash. `wanted` is true if the read will keep this
@@ -418,6 +457,13 @@ static int request_frame_read_entry(struct client *client, struct request_frame 
     return WIRE_READ_RESPONSE + (int)response.record_len;
 }
 
+static void request_frame_large_allocate(struct client *client, struct request_frame *frame)
+{
+    struct kv_call *call = frame->large_replica_op->key_op->call;
+    frame->large_bytes = kv_call_allocate_value(client, call, frame->large.stored_len);
+    frame->large_status = frame->large_bytes == NULL ? -ENOMEM : 0;
+}
+
 /* Handles the first frame of a READ response whose value follows in DATA frames. The replica op
  * stays in `frame->replica_ops` until the value is complete. Returns false if the response is
  * malformed. */
@@ -448,9 +494,10 @@ static bool request_frame_large_begin(struct client *client, struct request_fram
         frame->large_status = KHO_ECOLLISION;
     else if (!replica_op->key_op->want_value)
         return false; /* a protocol error, because only the header was requested */
-    else
-        frame->large_bytes =
-            kv_call_allocate_value(client, replica_op->key_op->call, record->stored_len);
+    else if (reader_needs_version(replica_op->key_op, record->version))
+        request_frame_large_allocate(client, frame);
+    memcpy(frame->large_lineage, record->lineage, lineage_size(record->flags));
+    record->lineage = frame->large_lineage;
     record->key = NULL;
     return true;
 }
@@ -468,9 +515,7 @@ static void request_frame_large_done(struct client *client, struct request_frame
     int status = frame->large_status;
     const uint8_t *raw = NULL;
     bool wanted = reader_needs_version(replica_op->key_op, record->version);
-    if (status == 0 && record->value == NULL)
-        status = -ENOMEM;
-    else if (status == 0)
+    if (status == 0 && record->value != NULL)
         status = request_frame_check_value(client, replica_op->key_op, record, wanted, &raw);
     reader_read_response(client, replica_op, status, frame->large_suspect, &frame->large_response,
                          status == 0 ? record : NULL, raw, now);
@@ -521,8 +566,8 @@ void request_frame_response(struct client *client, struct request *request,
     struct request_frame *frame = KHO_CONTAINER_OF(request, struct request_frame, request);
     struct session *session = frame->session;
     bool good;
-    if (frame->kind == REPLICA_OP_PROBE)
-        good = request_frame_probe_response(client, frame, header, body, len, now);
+    if (frame->kind == REPLICA_OP_PROBE || frame->kind == REPLICA_OP_PREPARE)
+        good = request_frame_query_response(client, frame, header, body, len, now);
     else if (frame->kind == REPLICA_OP_READ)
         good = request_frame_read_response(client, frame, header, body, len, now);
     else

@@ -16,6 +16,8 @@ void replica_op_sent(struct replica_op *replica_op, struct request_frame *frame,
 void key_op_large_sent(struct request *request);
 /* Returns the record that a key op writes. */
 struct record key_op_record(const struct key_op *key_op);
+/* Replaces the key op's record, except for its key. The value is borrowed. */
+void key_op_set_record(struct key_op *key_op, const struct record *record);
 /* The `frame` and `end` callbacks (request.h) of a request that carries replica ops. */
 void request_frame_response(struct client *client, struct request *request,
                             const struct wire_header *header, const uint8_t *body, size_t len,

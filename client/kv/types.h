@@ -7,6 +7,9 @@
  *   write   QUEUED -> QUERY -> WRITE -> ENDED (then retained until all R replicas have it)
  *   read    READ -> ENDED
  *
+ * The call's mode (mode.h) decides on each transition. In the mode cas, a write may also read and a
+ * read may also write, so a key op can pass through QUERY, WRITE and READ several times.
+ *
  * One allocation holds the struct kv_call with its key ops, results, replica ops, keys and values.
  * Only values that are read may need further allocations. The memory lives until the result has
  * been delivered and no replica op is outstanding. */
@@ -15,9 +18,11 @@
 
 #include "client/base/context.h"
 #include "client/base/quorum.h"
+#include "client/kv/kv_call.h"
 #include "client/rpc/session.h"
 
 struct kv_call;
+struct kv_mode;
 struct request_frame;
 struct write_block;
 struct large_write;
@@ -84,8 +89,11 @@ struct key_op {
     /* The value to write, or the value that was read, in the encoding given by `codec`. */
     const uint8_t *value;
     const uint8_t *raw; /* get: the uncompressed value for the caller */
+    uint8_t *lineage;   /* the record's lineage, in the call's `mode_state`, or NULL */
     uint32_t value_len; /* uncompressed length */
     uint32_t stored_len;
+    uint32_t expires_s;
+    uint32_t ballot_epoch; /* write: the epoch in which its ballot was proposed (R8), or 0 */
     uint16_t key_len;
     uint8_t codec;
     uint8_t phase;
@@ -101,7 +109,7 @@ struct key_op {
     bool has_token : 1;   /* a retry with a token, so replicas may already have the version */
     /* Append with a generated key: the version comes from node clocks, without a version query. */
     bool skips_query : 1;
-    bool sent_before : 1;    /* an attempt under an older epoch may have been stored */
+    bool sent_before : 1;    /* an earlier attempt may have been stored */
     bool have_record : 1;    /* read: the value or header of `version` has arrived */
     bool want_value : 1;     /* read: a get, or a stat that must write back */
     bool confirming : 1;     /* read: a probe checks that the source still has `version` */
@@ -122,6 +130,12 @@ struct key_op {
     uint64_t lowest_wall_ms; /* the lowest clock among the replicas that responded */
 };
 
+/* The condition of one write. */
+struct key_condition {
+    enum kho_condition kind;
+    struct version version;
+};
+
 /* A buffer that holds the values that a read call has received. */
 struct value_arena {
     struct value_arena *next;
@@ -132,6 +146,10 @@ struct value_arena {
 struct kv_call {
     struct call call; /* must be the first member */
     struct queue retained_link;
+    const struct kv_mode *mode;     /* NULL until the call is resolved */
+    struct pooled_block mode_state; /* what the mode keeps per key op; the block may be NULL */
+    /* Set for a call that the client makes for its own use (kv_call_start_internal()). */
+    kv_call_end_fn internal_end;
     enum client_verb verb;
     uint64_t serial; /* order of submission, for flush */
     uint32_t count;
@@ -143,13 +161,18 @@ struct kv_call {
     bool resolved;         /* the collection was found and the keys are hashed */
     bool settled;          /* nothing is left to write, and flushes have been notified */
     bool in_retained_list; /* in client->retained */
+    bool needs_cas;        /* some item has a condition or an expiry time */
+    int unresolved_error;  /* why the current map does not resolve the call */
     uint32_t collection;
     struct key_scheme key_scheme;
     uint8_t replicas, write_quorum, read_quorum;
-    uint64_t bytes; /* total size of keys and values */
+    uint8_t agreement; /* see kv_mode.agreement */
+    uint64_t bytes;    /* total size of keys and values */
     char collection_name[KHO_NAME_MAX + 1];
     struct key_op *key_ops;
     struct kho_result *results;
+    struct key_condition *conditions; /* NULL if no item has a condition or a token */
+    uint8_t *copy_at;                 /* where the next item's key and value are copied to */
     struct replica_op *replica_ops;
     /* Replaces the replica ops in the call's own allocation if a later map needed more of them, or
      * NULL. */
@@ -173,7 +196,7 @@ struct request_frame {
     uint64_t sent_ns;
     uint32_t hedged; /* READ, PROBE: entries that were hedged or need no hedge */
     uint32_t count;
-    uint32_t responded; /* PROBE, WRITE: entries answered so far, which come in order */
+    uint32_t responded; /* PROBE, PREPARE, WRITE: entries answered so far, which come in order */
     /* READ: the large value being received. It is discarded if `large_replica_op` is NULL. */
     bool large_in_progress;
     bool large_suspect;
@@ -183,7 +206,8 @@ struct request_frame {
     /* The large record's header; its key pointer is NULL, because the key was checked on
      * arrival. */
     struct record large;
-    uint8_t *large_bytes; /* in the call's memory */
+    uint8_t large_lineage[KHO_LINEAGE_SIZE];
+    uint8_t *large_bytes; /* in the call's memory; NULL if the read does not need the value */
     uint32_t large_received;
     struct replica_op *replica_ops[]; /* an entry is NULL once it is detached */
 };
@@ -192,7 +216,7 @@ struct request_frame {
 struct large_write {
     struct request request; /* must be the first member */
     struct replica_op *replica_op;
-    uint8_t body[WIRE_PURGE_GENERATION + KHO_RECORD_HEADER + KHO_KEY_MAX];
+    uint8_t body[WIRE_PURGE_GENERATION + KHO_RECORD_PREFIX_MAX];
 };
 
 _Static_assert(offsetof(struct request_frame, request) == 0 &&
@@ -202,6 +226,22 @@ _Static_assert(offsetof(struct request_frame, request) == 0 &&
 static inline bool kv_call_is_write(const struct kv_call *call)
 {
     return call->verb == CLIENT_PUT || call->verb == CLIENT_DEL || call->verb == CLIENT_APPEND;
+}
+static inline struct key_condition key_op_condition(const struct key_op *key_op)
+{
+    const struct key_condition *conditions = key_op->call->conditions;
+    return conditions != NULL ? conditions[key_op->index] : (struct key_condition){0};
+}
+/* Returns the version of the key op's record that applications see. */
+static inline struct version key_op_origin(const struct key_op *key_op)
+{
+    return key_op->lineage != NULL ? lineage_decode(key_op->lineage).origin : key_op->version;
+}
+/* Returns the encoded size of the key op's record. */
+static inline uint32_t key_op_record_size(const struct key_op *key_op)
+{
+    return KHO_RECORD_HEADER + key_op->key_len + (key_op->lineage != NULL ? KHO_LINEAGE_SIZE : 0) +
+           key_op->stored_len;
 }
 static inline struct replica_op *replica_ops_begin(const struct key_op *key_op)
 {

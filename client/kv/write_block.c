@@ -24,11 +24,6 @@ static struct replica_op *replica_op_first(const struct session *session)
     return queue_empty(waiting) ? NULL : KHO_CONTAINER_OF(waiting->next, struct replica_op, link);
 }
 
-static uint32_t key_op_bytes(const struct key_op *key_op)
-{
-    return KHO_RECORD_HEADER + key_op->key_len + key_op->stored_len;
-}
-
 static bool key_op_can_join_block(const struct key_op *key_op)
 {
     return key_op->write_block == NULL && !key_op->standalone && key_op->codec == KHO_CODEC_NONE &&
@@ -63,9 +58,9 @@ static uint32_t bytes_available(const struct session *session, const struct key_
             break;
         if (!key_op_can_join_block(key_op) || !same_replicas(first, key_op))
             continue;
-        if (bytes + key_op_bytes(key_op) > batch_bytes)
+        if (bytes + key_op_record_size(key_op) > batch_bytes)
             break;
-        bytes += key_op_bytes(key_op);
+        bytes += key_op_record_size(key_op);
     }
     return bytes;
 }
@@ -123,7 +118,7 @@ bool write_block_make(struct client *client, struct session *session)
             break;
         if (!key_op_can_join_block(key_op) || !same_replicas(first, key_op))
             continue;
-        uint32_t size = key_op_bytes(key_op);
+        uint32_t size = key_op_record_size(key_op);
         if (used + size > KHO_BLOCK_RAW_MAX || (used >= target && left >= WRITE_BLOCK_RAW_MIN)) {
             write_block_compress(client, key_ops, count, raw, used);
             count = used = 0;

@@ -71,6 +71,16 @@
     X(restart_gets_new_version, "a write that restarts in a new epoch gets a new version")         \
     X(deadline_missed, "a call ends a second after its deadline")                                  \
     X(order_swapped, "one client sends two puts of the same key concurrently")                     \
+    X(read_chosen, "a get in a cas collection returns the highest version that it hears")          \
+    X(write_back_chosen, "a get in a cas collection writes back a version that is not chosen")     \
+    X(condition_chosen, "a condition fails against a version that is not chosen")                  \
+    X(same_epoch, "a proposal is sent again in a new epoch")                                       \
+    X(promises_of_one_epoch, "promises of two epochs count together")                              \
+    X(both_placements, "promises of the old placement are enough")                                 \
+    X(ballot_unique, "two proposals of one client can get the same ballot")                        \
+    X(verdict_above, "a write in doubt is judged by a version below its ballot")                   \
+    X(verdict_parent, "a write in doubt that the record does not name is called not applied")      \
+    X(verdict_watermark, "a write in doubt below the purge watermark is called not applied")       \
     X(no_relay, "clients do not relay a committed map to a node that is behind")                   \
     X(relay_uncommitted, "clients relay a map without evidence that it is committed")              \
     X(forced_map_abandoned, "clients do not finish a forced map change that blocks a quorum")      \

@@ -109,6 +109,9 @@
       "write again")                                                                               \
     X(ENOEXPIRY, -1076,                                                                            \
       "the collection does not allow expiry times; run 'kho collection set NAME --expiry on'")     \
+    X(ENOTAPPLIED, -1077,                                                                          \
+      "the write that was in doubt was not applied and never will be; repeat it without the "      \
+      "token")                                                                                     \
     X(EINTERNAL, -1042, "internal error: this is a bug in kho")                                    \
     X(ETOOLARGE, -1043, "the cluster map or message would exceed the largest frame (256 KiB)")     \
     X(EREBALANCING, -1044, "the cluster is still rebalancing; run 'kho repair' to finish")         \

@@ -44,7 +44,8 @@ static void check_cursor(const uint8_t *bytes)
 /* Checks the token directly, and checks that a put or delete with it reaches the same verdict. */
 static void check_token(const struct kho_item *given, bool tombstone)
 {
-    struct kv_call call = {.collection_name = "people"};
+    struct key_condition condition = {0};
+    struct kv_call call = {.collection_name = "people", .conditions = &condition};
     struct key_op key_op = {.call = &call,
                             .key = given->key,
                             .key_len = (uint16_t)given->key_len,
@@ -77,7 +78,8 @@ static void token_fix(struct kho_token *token, const struct kho_item *key_op, bo
     XXH128_canonicalFromHash(
         &canonical, XXH3_128bits_withSeed(key_op->key, key_op->key_len, XXH3_64bits("people", 6)));
     kho_store32(to, 0x546F686Bu);
-    kho_store32(to + 20, tombstone ? 0 : (uint32_t)key_op->value_len);
+    if ((to[5] & 2) == 0) /* otherwise these bytes are a ballot's epoch */
+        kho_store32(to + 20, tombstone ? 0 : (uint32_t)key_op->value_len);
     memcpy(to + 24, canonical.digest, 16);
     memset(to + 40, 0, 16);
     if (!tombstone)
@@ -115,16 +117,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 
 size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
-    if (n > 3 || max < 128)
+    if (n > 5 || max < 128)
         return 0;
     memset(to, 0, 100);
     kho_store32(to, 3);
     to[12] = 7;
     to[13] = 1;
     to[16 + 4] = 1;
-    to[16 + 5] = n > 1;
+    to[16 + 5] = (uint8_t)((n > 1) | (n > 3 ? 2 : 0) | (n > 4 ? 4 : 0));
     kho_store64(to + 16 + 8, 1700000000000ull << 20);
     kho_store32(to + 16 + 16, 5);
+    kho_store32(to + 16 + 20, 2);
     to[80] = (uint8_t)(n == 0 ? 0 : 1 + (n > 1 ? 2 : 0));
     to[81] = 3;
     memcpy(to + 82, "keyvalue", 8);

@@ -1,0 +1,422 @@
+/* ballot.c: one ballot of a key op, from drawing it to its being chosen or lost (R8.4 to R8.6).
+ *
+ * The key op draws a ballot from the nodes' time, and asks all replicas for a promise. With the
+ * promises of a read quorum in each placement, it proposes a record to all replicas. W
+ * acknowledgements make the record chosen. A ballot lives in one epoch, and is used for at most one
+ * proposal. As in any version query, the promise of a suspect counts only if all replicas have
+ * promised (R3).
+ *
+ * A ballot is lost if other writers, a fence or a restart make too many replicas refuse it. The key
+ * op then releases its promises, so that the next writer need not wait for their holds. It tries
+ * again after a random pause, with a ballot above everything that it has heard. Once a replica has
+ * refused, the ballot does not wait for one that is silent, because a new ballot may not need it.
+ *
+ * The key op ends with an error if no ballot could succeed, because too many replicas are
+ * unavailable, damaged or full. */
+#include "client/cas/cas.h"
+#include "client/cas/proposer.h"
+#include "client/kv/key_op.h"
+#include "client/kv/read.h"
+#include "client/kv/replica_op.h"
+#include "client/kv/write_block.h"
+
+#define BALLOT_BACKOFF_MIN_NS UINT64_C(300000) /* the mean pause after the first lost ballot */
+#define BALLOT_LOSSES_MAX     8u
+#define BALLOT_AHEAD_MAX_MS   10000u
+#define BALLOT_RECENT_MS      1000u
+
+/* The replicas of a ballot, by what can still be expected from them. */
+struct ballot_view {
+    replica_mask_t available;
+    replica_mask_t able;    /* available, and could serve another ballot */
+    replica_mask_t trusted; /* able, and not suspect */
+    replica_mask_t awaited; /* the response is outstanding, and worth waiting for */
+    replica_mask_t sent;    /* the request has left the client, and has no response yet */
+};
+
+/* Returns true if a replica refused a proposal only because its ballot is too low by now. */
+static bool ballot_was_overtaken(int status)
+{
+    return status == KHO_EPROMISED || status == KHO_ESTALE;
+}
+
+static struct ballot_view ballot_summarise(const struct client *client, const struct key_op *key_op,
+                                           struct kho_now now)
+{
+    struct ballot_view view = {0};
+    bool patient = !proposer_of(key_op)->contended;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (r->session->unavailable)
+            continue;
+        replica_mask_t bit = replica_op_bit(r);
+        bool able = key_op->phase == KEY_OP_QUERY ? !r->unknown
+                                                  : !r->refused || ballot_was_overtaken(r->error);
+        view.available |= bit;
+        view.able |= able ? bit : 0;
+        view.trusted |= able && !r->suspect ? bit : 0;
+        view.sent |= r->stage == REPLICA_OP_SENT ? bit : 0;
+        if (r->stage != REPLICA_OP_IDLE &&
+            (patient || reader_session_healthy(client, r->session, now)))
+            view.awaited |= bit;
+    }
+    return view;
+}
+
+/* Waits for more responses. After a refusal, it also checks regularly that they are still worth
+ * waiting for. */
+static void ballot_wait(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (proposer_of(key_op)->contended)
+        cas_sleep(client, key_op, CAS_PATIENCE_NS, now);
+}
+
+static void ballot_fail(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    key_op_abort(client, key_op, key_op->refusal != 0 ? key_op->refusal : KHO_EUNAVAILABLE, now);
+}
+
+/* --- Drawing ---------------------------------------------------------------------------------- */
+
+/* Returns the latest time that the clocks of a read quorum have reached, or 0 if too few replicas
+ * have reported their time. A minority of wrong clocks cannot move it in either direction. */
+static uint64_t ballot_node_time(const struct key_op *key_op, struct kho_now now)
+{
+    uint64_t times[REPLICA_INDEXES_MAX], latest = 0;
+    for (uint32_t k = 0; k < key_op->replica_count; k++) {
+        const struct session *session = key_op->replica_ops[k].session;
+        uint64_t age_ns = now.mono_ns - kho_min(session->wall_received_ns, now.mono_ns);
+        times[k] = session->wall_ms == 0 ? 0 : session->wall_ms + age_ns / CLIENT_MS_NS;
+    }
+    for (uint32_t k = 0; k < key_op->replica_count; k++) {
+        if (times[k] <= latest)
+            continue;
+        replica_mask_t reached = 0;
+        for (uint32_t other = 0; other < key_op->replica_count; other++)
+            reached |= times[other] >= times[k] ? replica_bit(other) : 0;
+        if (placements_have_quorum(key_op->placements, reached, key_op->call->read_quorum))
+            latest = times[k];
+    }
+    return latest;
+}
+
+/* Returns the counter that the next ballot must exceed. */
+static uint64_t ballot_floor(const struct client *client, const struct key_op *key_op,
+                             uint64_t wall_ms)
+{
+    const struct proposer *proposer = proposer_of(key_op);
+    struct key_condition condition = key_op_condition(key_op);
+    uint64_t floor = kho_max(key_op->highest_version.counter, client->map.watermark);
+    floor = kho_max(floor, proposer->at_least.counter);
+    /* The version of KHO_IF_VERSION only saves a refusal. It may be invented, so it must not push
+     * the key's promise far ahead. */
+    if (condition.kind == KHO_IF_NEWER ||
+        condition.version.counter < version_counter_at(wall_ms + BALLOT_RECENT_MS))
+        floor = kho_max(floor, condition.version.counter);
+    return floor;
+}
+
+/* Draws a ballot that this client has never used. Several of its key ops may work on one key, so a
+ * ballot from the clock carries a serial number in its low bits and in its writer id. A ballot that
+ * follows another counter gets a random writer id instead. */
+static struct version ballot_draw(struct client *client, uint64_t floor, uint64_t wall_ms)
+{
+    uint64_t serial = client->ballot_serial++;
+    uint64_t counter = version_next_counter(0, 0, wall_ms, serial);
+    uint32_t writer = (uint32_t)(serial >> KHO_COUNTER_TIME_BITS);
+    if (counter > floor)
+        return (struct version){counter, writer};
+    if (!KHO_MUTATION(ballot_unique))
+        writer = (uint32_t)kho_random_next(&client->random);
+    return (struct version){floor + 1, writer};
+}
+
+void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    uint64_t wall_ms = ballot_node_time(key_op, now);
+    if (proposer->step != PROPOSER_IDLE)
+        key_op_reset_replicas(client, key_op);
+    key_op->phase = KEY_OP_QUERY;
+    key_op->votes = key_op->responded = 0;
+    key_op->refusal = 0;
+    proposer->step = wall_ms != 0 ? PROPOSER_PREPARING : PROPOSER_AWAITING_CLOCKS;
+    proposer->wake_ns = 0;
+    proposer->contended = proposer->overtaken = false;
+    proposer->promised_version = (struct version){0};
+    proposer->promised_state = WIRE_ABSENT;
+    proposer->drawn_ns = now.mono_ns;
+    if (wall_ms != 0)
+        proposer->ballot = ballot_draw(client, ballot_floor(client, key_op, wall_ms),
+                                       wall_ms + proposer->ahead_ms);
+    /* Any response tells the node's time, so a PROBE serves to learn it. */
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        replica_op_submit(client, r, wall_ms != 0 ? REPLICA_OP_PREPARE : REPLICA_OP_PROBE, now);
+    ballot_advance(client, key_op, now);
+}
+
+static void ballot_check_clocks(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (ballot_node_time(key_op, now) != 0)
+        ballot_begin(client, key_op, now);
+    else if (!placements_have_quorum(key_op->placements,
+                                     ballot_summarise(client, key_op, now).available,
+                                     key_op->call->read_quorum))
+        ballot_fail(client, key_op, now);
+}
+
+/* --- Losing ----------------------------------------------------------------------------------- */
+
+void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    bool preparing = proposer->step == PROPOSER_PREPARING;
+    key_op->phase = KEY_OP_QUERY;
+    proposer->step = PROPOSER_BACKING_OFF;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
+        if (preparing && (r->replied || r->stage == REPLICA_OP_SENT))
+            replica_op_submit(client, r, REPLICA_OP_PREPARE, now);
+        else
+            replica_op_detach(client, r);
+    }
+    uint64_t mean_ns = kho_min(BALLOT_BACKOFF_MIN_NS << proposer->losses, CAS_PATIENCE_NS);
+    if (proposer->losses < BALLOT_LOSSES_MAX)
+        proposer->losses++;
+    proposer->wake_ns = 0;
+    cas_sleep(client, key_op, 1 + kho_random_below(&client->random, 2 * mean_ns), now);
+}
+
+/* Notes that the ballot is lost. If it was overtaken because it was slow, as a large value can be
+ * by the fence of a feed, the next one is drawn far enough ahead to last twice as long. */
+static void ballot_note_loss(struct client *client, struct proposer *proposer, struct kho_now now)
+{
+    uint64_t took_ns = now.mono_ns - kho_min(proposer->drawn_ns, now.mono_ns);
+    client->observed.cas_retries++;
+    if (proposer->overtaken && took_ns > CAS_PATIENCE_NS)
+        proposer->ahead_ms = (uint16_t)kho_min(2 * took_ns / CLIENT_MS_NS, BALLOT_AHEAD_MAX_MS);
+}
+
+/* --- Promises --------------------------------------------------------------------------------- */
+
+void cas_prepare_encode(const struct key_op *key_op, uint8_t to[WIRE_PREPARE_REQUEST])
+{
+    const struct proposer *proposer = proposer_of(key_op);
+    struct wire_prepare_request request = {
+        .key = {key_op->call->collection, key_op->partition, key_op->hash},
+        .ballot = proposer->ballot,
+        .release = proposer->step == PROPOSER_BACKING_OFF,
+        .insist = proposer->insist && proposer->step == PROPOSER_PREPARING,
+        .bound = proposer->bound.counter,
+    };
+    wire_prepare_request_encode(&request, to);
+}
+
+static bool ballot_has_promises(const struct key_op *key_op)
+{
+    struct placements placements = key_op->placements;
+    if (KHO_MUTATION(both_placements))
+        placements.current = placements.previous;
+    return placements_voted(placements, key_op->votes, key_op->responded,
+                            key_op->call->read_quorum);
+}
+
+static void ballot_check_promises(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    const struct kv_call *call = key_op->call;
+    if (ballot_has_promises(key_op)) {
+        if (!proposer->rewriting) {
+            cas_promised(client, key_op, now);
+            return;
+        }
+        if (version_compare(proposer->promised_version, proposer->bound) == 0) {
+            client->observed.cas_rewrites++;
+            ballot_propose(client, key_op, now);
+            return;
+        }
+        /* A rewrite also needs the promise of a replica that has its record. */
+        proposer->contended = true;
+    }
+    struct ballot_view view = ballot_summarise(client, key_op, now);
+    if (!placements_voted(key_op->placements, view.trusted, view.able, call->read_quorum) ||
+        !placements_have_quorum(key_op->placements, view.available, call->write_quorum)) {
+        ballot_fail(client, key_op, now);
+    } else if (view.awaited != 0 &&
+               placements_voted(key_op->placements, key_op->votes | view.awaited,
+                                key_op->responded | view.awaited, call->read_quorum)) {
+        ballot_wait(client, key_op, now);
+    } else {
+        ballot_note_loss(client, proposer, now);
+        ballot_back_off(client, key_op, now);
+    }
+}
+
+/* Returns why the response is no promise that the ballot can use, or WIRE_PROMISED. */
+static enum wire_refusal ballot_refusal(const struct proposer *proposer,
+                                        const struct wire_prepare_response *response)
+{
+    const struct wire_probe_response *probe = &response->probe;
+    if (response->refusal != WIRE_PROMISED)
+        return (enum wire_refusal)response->refusal;
+    if (probe->state == WIRE_UNKNOWN && !KHO_MUTATION(unknown_votes))
+        return WIRE_REFUSED_UNABLE;
+    if (version_compare(probe->version, proposer->bound) > 0)
+        return WIRE_REFUSED_BOUND;
+    return version_compare(probe->version, proposer->ballot) >= 0 ? WIRE_REFUSED_BALLOT
+                                                                  : WIRE_PROMISED;
+}
+
+static void ballot_note_promise(struct replica_op *replica_op,
+                                const struct wire_probe_response *probe)
+{
+    struct key_op *key_op = replica_op->key_op;
+    struct proposer *proposer = proposer_of(key_op);
+    int order = version_compare(probe->version, proposer->promised_version);
+    if (order > 0 || (order == 0 && proposer->promised_state == WIRE_VALUE_UNKNOWN)) {
+        proposer->promised_version = probe->version;
+        proposer->promised_state = probe->state;
+    }
+    key_op->responded |= replica_op_bit(replica_op);
+    if (!replica_op->suspect)
+        key_op->votes |= replica_op_bit(replica_op);
+    replica_op->replied = true;
+}
+
+static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal refusal)
+{
+    struct key_op *key_op = replica_op->key_op;
+    struct proposer *proposer = proposer_of(key_op);
+    if (refusal == WIRE_REFUSED_UNABLE) {
+        replica_op->unknown = true;
+        return;
+    }
+    /* A ballot that is too far ahead for this replica is worth insisting on only if another replica
+     * has forced it up. */
+    if (refusal == WIRE_REFUSED_TOO_FAR &&
+        ((proposer->insist && !proposer->contended) ||
+         proposer->ballot.counter > key_op->highest_version.counter + 1)) {
+        replica_op->unknown = true;
+        replica_op_note_error(replica_op, KHO_ETOOFAR);
+        key_op->refusal = KHO_ETOOFAR;
+        return;
+    }
+    replica_op_note_error(replica_op, KHO_EPROMISED);
+    proposer->contended = true;
+    proposer->insist |= refusal == WIRE_REFUSED_TOO_FAR;
+    proposer->overtaken |= refusal == WIRE_REFUSED_BALLOT;
+    proposer->must_read |= refusal == WIRE_REFUSED_BOUND;
+}
+
+void ballot_query_response(struct client *client, struct replica_op *replica_op,
+                           const struct wire_prepare_response *response, bool suspect,
+                           uint64_t wall_ms, struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    const struct proposer *proposer = proposer_of(key_op);
+    (void)wall_ms;
+    if (proposer->step == PROPOSER_PREPARING) {
+        enum wire_refusal refusal = ballot_refusal(proposer, response);
+        uint64_t heard = kho_max(response->promise, response->probe.version.counter);
+        replica_op->suspect = suspect;
+        if (heard >= KHO_COUNTER_CEILING) { /* no correct node can have sent this */
+            replica_op_note_error(replica_op, KHO_EMALFORMED);
+            refusal = WIRE_REFUSED_UNABLE;
+        } else if (refusal != WIRE_REFUSED_UNABLE) {
+            key_op->highest_version.counter = kho_max(key_op->highest_version.counter, heard);
+        }
+        if (refusal == WIRE_PROMISED)
+            ballot_note_promise(replica_op, &response->probe);
+        else
+            ballot_note_refusal(replica_op, refusal);
+    }
+    ballot_advance(client, key_op, now);
+}
+
+/* --- The proposal ----------------------------------------------------------------------------- */
+
+void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    write_block_leave(client, key_op);
+    key_op->phase = KEY_OP_WRITE;
+    key_op->version = proposer->ballot;
+    key_op->acks = 0;
+    key_op->refusal = 0;
+    proposer->step = PROPOSER_PROPOSING;
+    proposer->wake_ns = 0;
+    proposer->contended = proposer->overtaken = false;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        replica_op_submit(client, r, REPLICA_OP_WRITE, now);
+    ballot_advance(client, key_op, now);
+}
+
+static void ballot_check_acks(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    uint32_t quorum = key_op->call->write_quorum;
+    if (placements_have_quorum(key_op->placements, key_op->acks, quorum)) {
+        if (proposer->rewriting)
+            cas_read_done(client, key_op, now);
+        else
+            cas_applied(client, key_op, now);
+        return;
+    }
+    /* Even if the ballot is lost, further refusals can prove that no replica has the proposal. */
+    struct ballot_view view = ballot_summarise(client, key_op, now);
+    if (placements_have_quorum(key_op->placements, key_op->acks | view.awaited, quorum) ||
+        (key_op->acks == 0 && (view.awaited & view.sent) != 0)) {
+        ballot_wait(client, key_op, now);
+        return;
+    }
+    if (!placements_have_quorum(key_op->placements, view.able, quorum)) {
+        ballot_fail(client, key_op, now);
+        return;
+    }
+    ballot_note_loss(client, proposer, now);
+    if (!proposer->rewriting && key_op_attempt_may_be_stored(key_op)) {
+        /* The verdict cannot wait, because two later writes would hide it. */
+        key_op->sent_before = true;
+        cas_attempt(client, key_op, now);
+    } else {
+        ballot_back_off(client, key_op, now);
+    }
+}
+
+/* A copy is compared neither with the key's promise, which the replica may have given for another
+ * key with the same hash, nor with the limit of one day ahead. */
+void ballot_copy_to(struct client *client, struct replica_op *replica_op, struct kho_now now)
+{
+    bool writing = replica_op->kind == REPLICA_OP_WRITE;
+    bool refuses_copy =
+        replica_op->refused &&
+        !(writing && (replica_op->error == KHO_EPROMISED || replica_op->error == KHO_ETOOFAR));
+    if (!replica_op->acked && !refuses_copy && !(writing && replica_op->stage != REPLICA_OP_IDLE))
+        replica_op_submit(client, replica_op, REPLICA_OP_WRITE_BACK, now);
+}
+
+void ballot_write_response(struct client *client, struct replica_op *replica_op, int status,
+                           struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    if (!key_op_note_write(client, replica_op, status, now))
+        return;
+    if (key_op->retained) {
+        ballot_copy_to(client, replica_op, now);
+        if (key_op_pending_replicas(key_op) == 0)
+            key_op_retained_end(client, key_op);
+        return;
+    }
+    if (ballot_was_overtaken(status))
+        proposer_of(key_op)->contended = proposer_of(key_op)->overtaken = true;
+    ballot_check_acks(client, key_op, now);
+}
+
+void ballot_advance(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    enum proposer_step step = (enum proposer_step)proposer_of(key_op)->step;
+    if (step == PROPOSER_AWAITING_CLOCKS)
+        ballot_check_clocks(client, key_op, now);
+    else if (step == PROPOSER_PREPARING)
+        ballot_check_promises(client, key_op, now);
+    else if (step == PROPOSER_PROPOSING)
+        ballot_check_acks(client, key_op, now);
+}

@@ -1,0 +1,161 @@
+/* chosen.c: reads a record of a cas collection that is both chosen and current (R8.7, R8.8).
+ *
+ * A version is chosen if max(W, Q) replicas of each placement report exactly that version. It is
+ * current if the replicas that report it or a lower one have the votes of a quorum. Normally the
+ * first responses show both, and the read takes one round trip (kv/read.c).
+ *
+ * If they do not, a write is usually in flight, so the read asks again after a short pause. If the
+ * replicas still disagree after 20 ms, the writer has probably failed. The read then rewrites the
+ * highest record under a ballot of its own. It must not copy that record, because a later ballot
+ * may have overruled it. Only during a rebalance does it copy, and only a version that is chosen in
+ * the old placement.
+ *
+ * The read fails like any other, and also if its rewrite does. */
+#include "client/cas/proposer.h"
+#include "client/kv/key_op.h"
+#include "client/kv/read.h"
+
+#define CHOSEN_PAUSE_MIN_NS  UINT64_C(250000)
+#define CHOSEN_DOUBLINGS_MAX 4u
+
+void chosen_read(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    proposer->step = PROPOSER_READING;
+    proposer->wake_ns = 0;
+    proposer->overdue = false;
+    proposer->asks = 0;
+    reader_start(client, key_op, now);
+}
+
+/* --- Finding a version ------------------------------------------------------------------------ */
+
+/* Narrows the view to the responses below its highest version. Returns false if they are no quorum,
+ * so that no lower version can be current. */
+static bool chosen_look_below(const struct key_op *key_op, struct reader_view *view)
+{
+    struct version highest = view->highest;
+    *view = reader_summarise(key_op, &highest);
+    return placements_voted(key_op->placements, view->votes, view->responded,
+                            key_op->call->read_quorum);
+}
+
+/* Narrows the view to a version that the read may return. Returns false if there is none. */
+static bool chosen_find(const struct key_op *key_op, struct reader_view *view)
+{
+    do {
+        if (version_compare(view->highest, proposer_of(key_op)->at_least) < 0)
+            return false;
+        if (placements_have_quorum(key_op->placements, view->holders, key_op->call->agreement) ||
+            KHO_MUTATION(read_chosen))
+            return true;
+    } while (chosen_look_below(key_op, view));
+    return false;
+}
+
+/* Returns true if the view's highest version only has to be copied for the read to return it. */
+static bool chosen_may_copy(const struct key_op *key_op, const struct reader_view *view)
+{
+    if (version_is_zero(view->highest) ||
+        version_compare(view->highest, proposer_of(key_op)->at_least) < 0)
+        return false;
+    return KHO_MUTATION(write_back_chosen) ||
+           (placements_joint(key_op->placements) &&
+            replica_mask_has_at_least(view->holders & key_op->placements.previous,
+                                      key_op->call->write_quorum));
+}
+
+static bool chosen_in_hand(const struct key_op *key_op, struct version version)
+{
+    return key_op->have_record && version_compare(key_op->version, version) == 0;
+}
+
+/* Returns true if the read has the record of the view's highest version, or can get it. */
+static bool chosen_obtainable(const struct key_op *key_op, const struct reader_view *view)
+{
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (reader_replica_has(r, view->highest) && !r->no_value && !r->session->unavailable)
+            return true;
+    return false;
+}
+
+/* Returns true if the key op holds the record of the view's highest version. The absence of a
+ * record is a tombstone with version zero. Otherwise it fetches the record, which may end the key
+ * op. */
+static bool chosen_obtain(struct client *client, struct key_op *key_op,
+                          const struct reader_view *view, struct kho_now now)
+{
+    if (version_is_zero(view->highest))
+        reader_set_tombstone(client, key_op, view->highest);
+    if (chosen_in_hand(key_op, view->highest))
+        return true;
+    key_op->have_record = false;
+    if (!reader_read_outstanding(client, key_op, true, now))
+        reader_probe_all(client, key_op, now);
+    reader_fetch(client, key_op, view, now);
+    return false;
+}
+
+/* --- Deciding --------------------------------------------------------------------------------- */
+
+/* Rewrites the highest record. If its value is lost, a lower one will do, provided that the
+ * replicas without a higher version are a quorum. The bound makes sure that only they give
+ * promises. */
+static void chosen_rewrite(struct client *client, struct key_op *key_op,
+                           const struct reader_view *view, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    struct reader_view lower = *view;
+    bool is_quorum = true;
+    while (is_quorum && !chosen_obtainable(key_op, &lower))
+        is_quorum = chosen_look_below(key_op, &lower);
+    const struct reader_view *target = is_quorum ? &lower : view;
+    reader_want_value(client, key_op, now);
+    if (!chosen_obtain(client, key_op, target, now))
+        return;
+    key_op->highest_version = version_max(key_op->highest_version, target->highest);
+    proposer->bound = target->highest;
+    proposer->rewriting = true;
+    ballot_begin(client, key_op, now);
+}
+
+void chosen_decide(struct client *client, struct key_op *key_op, struct reader_view *view,
+                   struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    struct reader_view chosen = *view;
+    if (chosen_find(key_op, &chosen)) {
+        proposer->wake_ns = 0;
+        if (chosen_obtain(client, key_op, &chosen, now))
+            cas_read_done(client, key_op, now);
+        return;
+    }
+    reader_probe_all(client, key_op, now);
+    if (chosen_may_copy(key_op, view)) {
+        proposer->wake_ns = 0;
+        reader_want_value(client, key_op, now);
+        if (chosen_obtain(client, key_op, view, now))
+            reader_write_back(client, key_op, view, key_op->call->agreement, now);
+    } else if (proposer->overdue) {
+        chosen_rewrite(client, key_op, view, now);
+    } else {
+        if (proposer->disagreed_ns == 0)
+            proposer->disagreed_ns = now.mono_ns;
+        cas_sleep(client, key_op, CHOSEN_PAUSE_MIN_NS << proposer->asks, now);
+    }
+}
+
+void chosen_wake(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    struct proposer *proposer = proposer_of(key_op);
+    proposer->overdue = now.mono_ns >= proposer->disagreed_ns + CAS_PATIENCE_NS;
+    if (proposer->overdue) {
+        reader_advance(client, key_op, now);
+        return;
+    }
+    if (proposer->asks < CHOSEN_DOUBLINGS_MAX)
+        proposer->asks++;
+    reader_ask(client, key_op, now);
+    /* Asking all replicas at the same moment gives the best chance that a busy key agrees. */
+    reader_probe_all(client, key_op, now);
+}

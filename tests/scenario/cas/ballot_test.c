@@ -1,0 +1,460 @@
+/* ballot_test.c: writes that lose a ballot, meet a new epoch or end in doubt, and the reads that
+ * follow them (R8). */
+#include "client/cas/settle.h"
+#include "tests/scenario/cas/cas_story.h"
+
+/* Begins a story in which all replicas have the value "old". */
+static struct story *begin(void)
+{
+    struct story *s = cas_begin(3, 5);
+    story_put(s, "k", "old");
+    story_flush(s);
+    return s;
+}
+
+static struct kho_result present(struct story *s, unsigned client, const char *value,
+                                 const struct kho_result *in_doubt)
+{
+    struct kho_item item = item_of(value);
+    item.token = &in_doubt->token;
+    return write_item(s, client, item);
+}
+
+/* --- Reads ------------------------------------------------------------------------------------ */
+
+/* A get that returns a version from one replica first makes it chosen. The version that
+ * applications see survives the rewrite, and a condition on it holds. */
+static void test_get_rewrites(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    struct kho_result lone = leave_in_doubt(s, 1, item_of("new"), N0);
+    expect_version(expect_get(s, 2, N0 | N1, "new"), lone.version);
+    assert_int_equal(observed(s, 2)->cas_rewrites, 1);
+    expect_version(expect_get(s, 3, N1 | N2, "new"), lone.version);
+    assert_true(story_probe(s, 1, "k").version.counter > lone.version.counter);
+    expect_result(write_item(s, 0, item_if("next", KHO_IF_VERSION, lone.version)), 0, KHO_APPLIED);
+    expect_result(present(s, 0, "new", &lone), 0, KHO_APPLIED);
+    story_end(s);
+}
+
+/* A get returns the version of a majority, although one replica has a higher one. */
+static void test_get_passes_minority(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    leave_in_doubt(s, 1, item_of("new"), N0);
+    for (unsigned i = 0; i < 6; i++)
+        expect_get(s, 0, ALL_NODES, "old");
+    assert_int_equal(observed(s, 0)->cas_rewrites, 0);
+    story_end(s);
+}
+
+/* A get waits for a write in flight instead of rewriting it. */
+static void test_get_asks_again(void **state)
+{
+    struct call_result put, get = {0};
+    struct kho_item key = item_of(NULL);
+    (void)state;
+    struct story *s = begin();
+    node_kill(&s->nodes[2]);
+    story_run_ms(s, 100);
+    propose_to(s, 1, item_of("new"), N0, 0, &put);
+    story_run_ms(s, 30);
+    assert_int_equal(submit_records(&get, s->client, CLIENT_GET, "records", &key, 1, 0), 0);
+    story_run_ms(s, 2);
+    assert_false(get.done);
+    reach(s, 1, ALL_NODES);
+    expect_version(result_of(s, 0, &get).version, result_of(s, 1, &put).version);
+    assert_int_equal(observed(s, 0)->cas_rewrites, 0);
+    story_end(s);
+}
+
+/* Two writes in doubt succeed the same value. Once a get has returned one, the other is lost. */
+static void test_one_successor(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    leave_in_doubt(s, 1, item_of("first"), N0);
+    reach(s, 2, N1 | N2);
+    struct kho_result second = leave_in_doubt(s, 2, item_of("second"), N2);
+    expect_get(s, 3, N0 | N1, "first");
+    expect_get(s, 4, N1 | N2, "first");
+    expect_result(present(s, 0, "second", &second), KHO_ENOTAPPLIED, KHO_NOT_APPLIED);
+    story_end(s);
+}
+
+/* A stat rewrites a large value, which it has to read first, and a tombstone. */
+static void test_stat_rewrites(void **state)
+{
+    enum { SIZE = 300 << 10 };
+    static uint8_t value[SIZE];
+    struct call_result get = {0};
+    struct kho_item item = {.key = "k", .key_len = 1, .value = value, .value_len = SIZE};
+    (void)state;
+    for (unsigned at = 0; at < SIZE; at += 64)
+        story_fill_value("large", at, value + at);
+    struct story *s = begin();
+    struct kho_result lone = leave_in_doubt(s, 1, item, N0);
+    reach(s, 2, N0 | N1);
+    expect_version(story_read(s, client_of(s, 2), CLIENT_STAT, "k", 0).version, lone.version);
+    assert_int_equal(submit_records(&get, s->client, CLIENT_GET, "records", &item, 1, 0), 0);
+    assert_true(call_result_wait(&get, s->client, 60 * SIM_S));
+    expect_version(get.results[0].version, lone.version);
+    assert_memory_equal(get.results[0].value, value, SIZE);
+    call_result_fini(&get);
+    leave_in_doubt(s, 3, item_of(NULL), N0);
+    assert_int_equal(story_read(s, client_of(s, 2), CLIENT_STAT, "k", 0).status, KHO_ENOTFOUND);
+    expect_get(s, 4, N1 | N2, NULL);
+    story_end(s);
+}
+
+/* The version against which a condition has failed does not vanish afterwards. */
+static void test_condition_fails_against_chosen(void **state)
+{
+    (void)state;
+    struct story *s = cas_begin(3, 4);
+    struct kho_result lone = leave_in_doubt(s, 1, item_if_absent("first"), N0);
+    reach(s, 2, N0 | N1);
+    struct kho_result late = write_item(s, 2, item_if_absent("second"));
+    expect_result(late, KHO_ECHANGED, KHO_NOT_APPLIED);
+    expect_version(late.version, lone.version);
+    expect_get(s, 3, N1 | N2, "first");
+    story_end(s);
+}
+
+/* --- Verdicts --------------------------------------------------------------------------------- */
+
+/* A token never writes its value. A write that it reports as not applied never appears. */
+static void test_token_not_applied(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    struct kho_result lone = leave_in_doubt(s, 1, item_of("new"), N0);
+    reach(s, 2, N1 | N2);
+    expect_result(present(s, 2, "new", &lone), KHO_ENOTAPPLIED, KHO_NOT_APPLIED);
+    expect_get(s, 3, N0 | N1, "old");
+    expect_result(present(s, 0, "new", &lone), KHO_ENOTAPPLIED, KHO_NOT_APPLIED);
+    story_end(s);
+}
+
+/* A token needs no condition. It finds an applied write under one later write, but not two. */
+static void test_token_applied(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    struct kho_version old = expect_get(s, 0, ALL_NODES, "old");
+    struct kho_result mine = leave_in_doubt(s, 1, item_if("new", KHO_IF_VERSION, old), N0 | N1);
+    for (unsigned later = 0; later < 2; later++) {
+        struct kho_result verdict = present(s, 0, "new", &mine);
+        expect_result(verdict, 0, KHO_APPLIED);
+        expect_version(verdict.version, mine.version);
+        assert_int_equal(verdict.value_len, 3);
+        story_flush(s);
+        story_expect_verified(s);
+        story_put(s, "k", "later");
+    }
+    struct kho_result hidden = present(s, 0, "new", &mine);
+    expect_result(hidden, KHO_EUNDECIDABLE, KHO_IN_DOUBT);
+    assert_memory_equal(&hidden.token, &mine.token, sizeof mine.token);
+    expect_get(s, 0, ALL_NODES, "later");
+    story_end(s);
+}
+
+/* The token of a copy knows the version that the copy keeps. */
+static void test_token_of_copy(void **state)
+{
+    struct kho_version first = {1000, 5}, second = {2000, 5};
+    (void)state;
+    struct story *s = cas_begin(3, 3);
+    struct kho_result lost = leave_in_doubt(s, 1, item_if("first", KHO_IF_NEWER, first), 0);
+    expect_result(present(s, 0, "first", &lost), KHO_ENOTAPPLIED, KHO_NOT_APPLIED);
+    expect_result(write_item(s, 0, item_if("first", KHO_IF_NEWER, first)), 0, KHO_APPLIED);
+    struct kho_result kept = leave_in_doubt(s, 2, item_if("second", KHO_IF_NEWER, second), N0 | N1);
+    struct kho_result verdict = present(s, 0, "second", &kept);
+    expect_result(verdict, 0, KHO_APPLIED);
+    expect_version(verdict.version, second);
+    story_end(s);
+}
+
+/* Below the purge watermark, an absent key looks the same as one whose tombstone was purged. */
+static void test_token_below_watermark(void **state)
+{
+    (void)state;
+    struct story *s = cas_begin(3, 2);
+    struct kho_result lost = leave_in_doubt(s, 1, item_of("new"), 0);
+    for (unsigned node = 0; node < 3; node++)
+        s->nodes[node].skew_ms = 2 * KHO_COUNTER_AHEAD_MS;
+    next_epoch(s, 0, lost.version.counter);
+    expect_result(present(s, 0, "new", &lost), KHO_EUNDECIDABLE, KHO_IN_DOUBT);
+    story_end(s);
+}
+
+/* A write that another one overtakes finds that out within its call, and tries again. */
+static void test_verdict_in_call(void **state)
+{
+    struct call_result plain, conditional;
+    (void)state;
+    struct story *s = begin();
+    reach(s, 3, N1 | N2);
+    struct version ballot = propose_to(s, 1, item_of("slow"), N0, 0, &plain);
+    expect_result(write_item(s, 3, item_of("fast")), 0, KHO_APPLIED);
+    reach(s, 1, ALL_NODES);
+    struct kho_result retried = result_of(s, 1, &plain);
+    expect_result(retried, 0, KHO_APPLIED);
+    assert_true(retried.version.counter > ballot.counter);
+    expect_version(expect_get(s, 0, ALL_NODES, "slow"), retried.version);
+    story_run_ms(s, 500);
+
+    propose_to(s, 2, item_if("late", KHO_IF_VERSION, retried.version), N0, 0, &conditional);
+    struct kho_result winner = write_item(s, 3, item_if("won", KHO_IF_VERSION, retried.version));
+    reach(s, 2, ALL_NODES);
+    struct kho_result loser = result_of(s, 2, &conditional);
+    expect_result(loser, KHO_ECHANGED, KHO_NOT_APPLIED);
+    expect_version(loser.version, winner.version);
+    story_end(s);
+}
+
+/* A write that a get has completed is not told that its own success changed the record. */
+static void test_own_success(void **state)
+{
+    struct call_result call;
+    (void)state;
+    struct story *s = cas_begin(3, 3);
+    struct version ballot = propose_to(s, 1, item_if_absent("mine"), N0, 0, &call);
+    story_run_ms(s, 30);
+    expect_get(s, 2, N0 | N1, "mine");
+    fence(s, 2, counter_in(s, 0));
+    reach(s, 1, ALL_NODES);
+    struct kho_result result = result_of(s, 1, &call);
+    expect_result(result, 0, KHO_APPLIED);
+    assert_int_equal(result.version.counter, ballot.counter);
+    story_end(s);
+}
+
+/* --- Ballots ---------------------------------------------------------------------------------- */
+
+/* A write that was too slow for a fence draws its next ballot ahead of the clocks. */
+static void test_slow_writer(void **state)
+{
+    struct call_result call;
+    (void)state;
+    struct story *s = begin();
+    propose_to(s, 1, item_of("slow"), 0, 0, &call);
+    story_run_ms(s, 400);
+    for (unsigned node = 0; node < 3; node++)
+        fence(s, node, counter_in(s, 0));
+    reach(s, 1, ALL_NODES);
+    struct kho_result result = result_of(s, 1, &call);
+    expect_result(result, 0, KHO_APPLIED);
+    assert_true(result.version.counter > counter_in(s, 400));
+    assert_int_equal(observed(s, 1)->cas_retries, 1);
+    story_end(s);
+}
+
+/* A ballot that only one replica can promise is released, so the next writer need not wait. */
+static void test_release(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    node_kill(&s->nodes[2]);
+    fence(s, 1, counter_in(s, 5000));
+    expect_result(write_item(s, 1, item_of("new")), 0, KHO_APPLIED);
+    assert_int_equal(observed(s, 1)->cas_retries, 1);
+    story_end(s);
+}
+
+/* A key stays writable if the replicas' versions are more than a day apart. */
+static void test_far_ballot(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    uint64_t far = counter_in(s, 30 * KHO_COUNTER_AHEAD_MS);
+    assert_int_equal(raw_write(&s->nodes[0], "k", "far", far, true), 0);
+    node_kill(&s->nodes[2]);
+    story_put(s, "k", "new");
+    assert_true(expect_get(s, 1, ALL_NODES, "new").counter > far);
+    story_end(s);
+}
+
+/* A replica that refuses an applied write because of another promise gets a copy. So does one that
+ * lags while the epoch changes. */
+static void test_refusing_replica_gets_copy(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    fence(s, 2, counter_in(s, 5000));
+    for (unsigned lagging = 0; lagging < 2; lagging++) {
+        reach(s, 0, lagging ? N0 | N1 : ALL_NODES);
+        struct kho_result result = write_item(s, 0, item_of("new"));
+        if (lagging)
+            next_epoch(s, 0, 0);
+        reach(s, 0, ALL_NODES);
+        story_flush(s);
+        assert_int_equal(story_probe(s, 2, "k").version.counter, result.version.counter);
+    }
+    assert_int_equal(observed(s, 0)->cas_retries, 0);
+    story_end(s);
+}
+
+/* --- Epochs ----------------------------------------------------------------------------------- */
+
+/* A proposal that meets a new epoch is not sent again. The write takes a new ballot. */
+static void test_proposal_stays_in_its_epoch(void **state)
+{
+    struct call_result call;
+    (void)state;
+    struct story *s = begin();
+    struct version ballot = propose_to(s, 1, item_of("new"), 0, 0, &call);
+    next_epoch(s, 1, 0);
+    reach(s, 1, ALL_NODES);
+    struct kho_result result = result_of(s, 1, &call);
+    expect_result(result, 0, KHO_APPLIED);
+    assert_true(result.version.counter > ballot.counter);
+    expect_version(expect_get(s, 0, ALL_NODES, "new"), result.version);
+    story_end(s);
+}
+
+/* One promise in each of two epochs is no quorum. */
+static void test_promises_of_two_epochs(void **state)
+{
+    struct call_result call;
+    (void)state;
+    struct story *s = begin();
+    reach(s, 1, N0);
+    write_begin(s, 1, item_of("new"), 1000, &call);
+    story_run_ms(s, 50);
+    reach(s, 1, 0);
+    next_epoch(s, 1, 0);
+    reach(s, 1, N1);
+    expect_result(result_of(s, 1, &call), KHO_EDEADLINE, KHO_NOT_APPLIED);
+    story_end(s);
+}
+
+/* During a rebalance, a write needs promises in both placements. A get copies a version that is
+ * chosen in the old placement instead of rewriting it. */
+static void test_rebalance(void **state)
+{
+    struct call_result call = {0};
+    struct placements placements;
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    char name[16];
+    (void)state;
+    struct story *s = cas_begin(4, 2);
+    story_put(s, "k", "old");
+    story_flush(s);
+    uint32_t partition = raw_partition(s->cluster, "k");
+    unsigned leaving = map_replica(client_map(s->client->client), partition, 0);
+    unsigned staying = map_replica(client_map(s->client->client), partition, 1);
+    memcpy(name, s->nodes[leaving].name, sizeof name);
+    struct kho_node_change drain = {
+        .struct_size = sizeof drain, .verb = KHO_NODE_DRAIN, .name = name};
+    assert_int_equal(submit_node_change(&call, s->client, &drain, 10000), 0);
+    assert_true(call_result_wait(&call, s->client, 60 * SIM_S));
+    assert_int_equal(call.status, 0);
+    call_result_fini(&call);
+    placements_nodes(client_map(s->client->client), partition, 3, nodes, &placements);
+    unsigned joining = nodes[__builtin_ctz(placements_joining(placements))];
+
+    reach(s, 0, 1u << leaving | 1u << staying);
+    write_begin(s, 0, item_of("new"), 1000, &call);
+    expect_result(result_of(s, 0, &call), KHO_EDEADLINE, KHO_NOT_APPLIED);
+    expect_get(s, 1, 1u << leaving | 1u << staying | 1u << joining, "old");
+    assert_int_equal(observed(s, 1)->read_repairs, 1);
+    assert_int_equal(observed(s, 1)->cas_rewrites, 0);
+    story_end(s);
+}
+
+/* --- Settling --------------------------------------------------------------------------------- */
+
+static void settle_ended(struct client *client, struct settle *settle, struct kho_now now)
+{
+    const struct record *record = &settle->keys[0].record;
+    (void)client, (void)now;
+    assert_int_equal(settle->keys[0].status, 0);
+    assert_true(version_compare(record->version, settle->keys[0].at_least) >= 0);
+    snprintf((char *)settle->owner, 16, "%.*s.", (int)record->stored_len,
+             record->stored_len > 0 ? (const char *)record->value : "");
+}
+
+static void settle_begin(struct story *s, struct settle *settle, struct settle_key *key,
+                         char ret_value[16])
+{
+    *settle = (struct settle){.collection = 1,
+                              .keys = key,
+                              .count = 1,
+                              .deadline_ns = CLIENT_NEVER,
+                              .end = settle_ended,
+                              .owner = ret_value};
+    ret_value[0] = '\0';
+    assert_int_equal(settle_start(s->client->client, settle, sim_client_now(s->client)), 0);
+    sim_client_step_soon(s->client);
+}
+
+/* A settle rewrites a record to reach `at_least`, also across epochs. A stopped one is silent. */
+static void test_settle(void **state)
+{
+    struct settle settle;
+    char value[16];
+    (void)state;
+    struct story *s = begin();
+    struct settle_key key = {(const uint8_t *)"k", 1, .at_least = {counter_in(s, 1000), 0}};
+    settle_begin(s, &settle, &key, value);
+    story_run_ms(s, 1);
+    settle_stop(s->client->client, &settle);
+    story_run_ms(s, 200);
+    assert_string_equal(value, "");
+    settle_begin(s, &settle, &key, value);
+    next_epoch(s, 0, 0);
+    story_run_ms(s, 200);
+    assert_string_equal(value, "old.");
+    assert_int_equal(observed(s, 0)->cas_rewrites, 1);
+    assert_int_equal(observed(s, 0)->verbs[CLIENT_STAT - CLIENT_PUT].calls, 0);
+    story_end(s);
+}
+
+/* A rewrite and a write of one client that follow the same counter get different ballots. */
+static void test_ballots_differ(void **state)
+{
+    struct settle settle;
+    char value[16];
+    (void)state;
+    struct story *s = cas_begin(3, 1);
+    struct kho_version future = {counter_in(s, 1000), 0};
+    struct settle_key key = {(const uint8_t *)"k", 1, .at_least = {future.counter, 0}};
+    settle_begin(s, &settle, &key, value);
+    run_to_step(s, &s->client->client->internal_calls, PROPOSER_PREPARING);
+    expect_result(write_item(s, 0, item_if("new", KHO_IF_NEWER, future)), 0, KHO_APPLIED);
+    story_run_ms(s, 200);
+    assert_string_not_equal(value, "");
+    expect_get(s, 0, ALL_NODES, "new");
+    story_end(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_get_rewrites),
+        cmocka_unit_test(test_get_passes_minority),
+        cmocka_unit_test(test_get_asks_again),
+        cmocka_unit_test(test_one_successor),
+        cmocka_unit_test(test_stat_rewrites),
+        cmocka_unit_test(test_condition_fails_against_chosen),
+        cmocka_unit_test(test_token_not_applied),
+        cmocka_unit_test(test_token_applied),
+        cmocka_unit_test(test_token_of_copy),
+        cmocka_unit_test(test_token_below_watermark),
+        cmocka_unit_test(test_verdict_in_call),
+        cmocka_unit_test(test_own_success),
+        cmocka_unit_test(test_slow_writer),
+        cmocka_unit_test(test_release),
+        cmocka_unit_test(test_far_ballot),
+        cmocka_unit_test(test_refusing_replica_gets_copy),
+        cmocka_unit_test(test_proposal_stays_in_its_epoch),
+        cmocka_unit_test(test_promises_of_two_epochs),
+        cmocka_unit_test(test_rebalance),
+        cmocka_unit_test(test_settle),
+        cmocka_unit_test(test_ballots_differ),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

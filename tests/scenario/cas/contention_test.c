@@ -1,0 +1,139 @@
+/* contention_test.c: 64 clients that all write one key (R8). */
+#include "tests/scenario/cas/cas_story.h"
+
+enum { CLIENTS = VNET_CLIENTS_MAX, WRITES_PER_CLIENT = 8, WRITES = CLIENTS * WRITES_PER_CLIENT };
+
+struct race;
+
+struct racer {
+    struct race *race;
+    unsigned client, left;
+    struct call_result call;
+};
+
+struct race {
+    struct story *story;
+    void (*next)(struct racer *racer); /* starts the racer's next write */
+    unsigned applied, in_doubt;
+    struct racer racers[CLIENTS];
+};
+
+static void racer_submit(struct racer *racer, enum client_verb verb, struct kho_item item,
+                         void (*on_done)(struct call_result *, void *))
+{
+    racer->call = (struct call_result){.on_done = on_done, .arg = racer};
+    assert_int_equal(submit_records(&racer->call, client_of(racer->race->story, racer->client),
+                                    verb, "records", &item, 1, 0),
+                     0);
+}
+
+static void racer_wrote(struct call_result *call, void *arg)
+{
+    struct racer *racer = arg;
+    int status = call->results[0].status;
+    call_result_fini(call);
+    if (status != 0 && status != KHO_ECHANGED)
+        assert_int_equal(status, KHO_EUNDECIDABLE);
+    racer->race->applied += status == 0;
+    racer->race->in_doubt += status == KHO_EUNDECIDABLE;
+    racer->left -= status != KHO_ECHANGED;
+    if (racer->left > 0)
+        racer->race->next(racer);
+}
+
+static void racer_read(struct call_result *call, void *arg)
+{
+    char text[16] = "";
+    assert_int_equal(call->results[0].status, 0);
+    memcpy(text, call->results[0].value, kho_min(call->results[0].value_len, sizeof text - 1));
+    snprintf(text, sizeof text, "%lu", strtoul(text, NULL, 10) + 1);
+    struct kho_item item = item_if(text, KHO_IF_VERSION, call->results[0].version);
+    call_result_fini(call);
+    racer_submit(arg, CLIENT_PUT, item, racer_wrote);
+}
+
+static void racer_increment(struct racer *racer)
+{
+    racer_submit(racer, CLIENT_GET, item_of(NULL), racer_read);
+}
+
+static void racer_put(struct racer *racer)
+{
+    racer_submit(racer, CLIENT_PUT, item_of("any"), racer_wrote);
+}
+
+/* Runs a race with two or three nodes up. Returns the value that the key has afterwards. */
+static unsigned long race_run(struct race *race, unsigned nodes_up)
+{
+    struct story *s = race->story = cas_begin(3, CLIENTS);
+    story_put(s, "k", "0");
+    if (nodes_up == 2)
+        node_kill(&s->nodes[2]);
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        race->racers[i] = (struct racer){.race = race, .client = i, .left = WRITES_PER_CLIENT};
+        race->next(&race->racers[i]);
+    }
+    assert_true(call_results_wait_all(s->cluster, 60 * SIM_S));
+    assert_int_equal(race->applied + race->in_doubt, WRITES);
+    assert_true(race->in_doubt <= WRITES / 500);
+    struct outcome last = story_read(s, s->client, CLIENT_GET, "k", 0);
+    story_end(s);
+    return strtoul((const char *)last.value, NULL, 10);
+}
+
+/* Every client finishes its increments of one counter, and none is lost. */
+static void test_counter(void **state)
+{
+    static struct race race;
+    (void)state;
+    for (unsigned nodes_up = 2; nodes_up <= 3; nodes_up++) {
+        race = (struct race){.next = racer_increment};
+        unsigned long counter = race_run(&race, nodes_up);
+        assert_in_range(counter, race.applied, race.applied + race.in_doubt);
+    }
+}
+
+/* Plain puts of one key all finish, and hardly any stays in doubt. */
+static void test_plain_puts(void **state)
+{
+    static struct race race;
+    (void)state;
+    for (unsigned nodes_up = 2; nodes_up <= 3; nodes_up++) {
+        race = (struct race){.next = racer_put};
+        race_run(&race, nodes_up);
+    }
+}
+
+/* Exactly one client creates a key, and the others learn its version. */
+static void test_one_creator(void **state)
+{
+    static struct call_result calls[CLIENTS];
+    (void)state;
+    struct story *s = cas_begin(3, CLIENTS);
+    for (unsigned round = 0; round < 5; round++) {
+        unsigned winners = 0;
+        for (unsigned i = 0; i < CLIENTS; i++)
+            write_begin(s, i, item_if_absent("mine"), 0, &calls[i]);
+        assert_true(call_results_wait_all(s->cluster, 60 * SIM_S));
+        struct kho_version created = expect_get(s, 0, ALL_NODES, "mine");
+        for (unsigned i = 0; i < CLIENTS; i++) {
+            struct kho_result result = result_of(s, i, &calls[i]);
+            assert_true(result.status == 0 || result.status == KHO_ECHANGED);
+            expect_version(result.version, created);
+            winners += result.status == 0;
+        }
+        assert_int_equal(winners, 1);
+        expect_result(write_item(s, 0, item_of(NULL)), 0, KHO_APPLIED);
+    }
+    story_end(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_counter),
+        cmocka_unit_test(test_plain_puts),
+        cmocka_unit_test(test_one_creator),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
