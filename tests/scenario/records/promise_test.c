@@ -1,4 +1,4 @@
-/* promise_test.c: a node keeps its promises (R8), as a proposer that sends raw frames sees it. */
+/* promise_test.c: a node keeps its promises (R8), and they do not lock writers out. */
 #include "tests/scenario/lib/story.h"
 
 static struct story *begin(void)
@@ -95,11 +95,67 @@ static void test_write_in_flight(void **state)
     story_end(s);
 }
 
+/* Puts the key "k" within a deadline that is much shorter than the lead of a promise mark. */
+static void put_promptly(struct story *s, const char *value)
+{
+    assert_int_equal(story_write(s, s->client, CLIENT_PUT, "k", value, NULL, 3000).status, 0);
+    story_expect(s, "k", value);
+}
+
+static void power_cut_everywhere(struct story *s)
+{
+    for (unsigned node = 0; node < 3; node++)
+        node_power_cut(&s->nodes[node]);
+    for (unsigned node = 0; node < 3; node++)
+        story_start(s, node);
+}
+
+/* After a power cut of the whole site, a write does not wait for the clock to reach the marks. */
+static void test_write_after_power_cut(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    for (unsigned cuts = 0; cuts < 3; cuts++) {
+        put_promptly(s, cuts % 2 ? "odd" : "even");
+        power_cut_everywhere(s);
+    }
+    put_promptly(s, "last");
+    assert_true(story_read(s, s->client, CLIENT_GET, "k", 0).version.counter > ballot_now(s));
+    story_end(s);
+}
+
+/* A crash turns a promise that is years ahead into the floor of one shard. All keys stay writable,
+ * even if a write needs that shard. */
+static void test_floor_years_ahead(void **state)
+{
+    (void)state;
+    struct story *s = begin();
+    struct raw raw;
+    uint64_t far = ballot_now(s) + version_counter_at(30 * KHO_YEAR_MS);
+    assert_int_equal(raw_write(&s->nodes[0], "k", "far", far, true), 0);
+    connect_to_key(s, &raw);
+    assert_int_equal(prepare(s, &raw, far + 1).refusal, WIRE_PROMISED);
+    raw_close(&raw);
+    power_cut_everywhere(s);
+    story_fill(s, "other-", 20);
+    node_kill(&s->nodes[2]);
+    story_fill(s, "more-", 20);
+    put_promptly(s, "new");
+    story_start(s, 2);
+    assert_int_equal(story_repair(s, NULL), 0);
+    node_kill(&s->nodes[0]);
+    story_expect_filled(s, s->client, "more-", 20);
+    put_promptly(s, "newer");
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_promise_survives_power_cut),
         cmocka_unit_test(test_write_in_flight),
+        cmocka_unit_test(test_write_after_power_cut),
+        cmocka_unit_test(test_floor_years_ahead),
     };
     return cmocka_run_group_tests_name("promise", tests, NULL, NULL);
 }
