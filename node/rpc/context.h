@@ -85,7 +85,8 @@ struct server {
     uint32_t store_waiters; /* how many of those wait for capacity in the store */
     bool resuming;          /* the current frame is being retried after a wait */
 
-    struct queue awaiting_mark; /* requests that wait for the promise mark to be durable (R8) */
+    struct queue awaiting_mark;  /* requests that wait for the promise mark to be durable (R8) */
+    struct queue awaiting_fence; /* CHANGES requests that may not list yet (R9) */
     uint64_t promises_given, promises_refused, writes_outbid; /* the statistics of these names */
 
     struct queue map_pushes;   /* MAP_PUSH requests that wait for the node's other shards */

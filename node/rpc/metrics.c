@@ -23,6 +23,7 @@ static enum wire_operation operation_of(uint8_t type)
     case WIRE_PREPARE:
         return WIRE_OPERATION_PROBE;
     case WIRE_LIST:
+    case WIRE_CHANGES:
         return WIRE_OPERATION_LIST;
     case WIRE_STREAM:
         return WIRE_OPERATION_STREAM;

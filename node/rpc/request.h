@@ -36,10 +36,12 @@ struct request {
     struct read_slot *large_slot; /* READ: the large value that is being sent or waits to be sent */
     bool reading_large;           /* READ: the read in flight is for a large value */
     bool done;                    /* LIST: all reads have been issued */
-    /* LIST, DIGEST: the range. partition_from and the fingerprint are the cursor. */
+    /* LIST, CHANGES, DIGEST: the range. partition_from and the fingerprint are the cursor. */
     struct wire_list_request query;
     uint32_t page_bytes, page_entries;
-    uint32_t replicas;         /* LIST: the collection's replica count */
+    uint32_t page_batches;     /* CHANGES: the calls of store_changes() so far */
+    uint64_t after;            /* CHANGES: the counter above which versions are listed */
+    uint32_t replicas;         /* LIST, CHANGES: the collection's replica count */
     uint64_t purge_generation; /* WRITE_LARGE: the purge generation of a write-back or repair */
 
     /* If not NULL, request_end() calls this first, so that the handler can release its state. */

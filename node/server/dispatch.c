@@ -19,6 +19,7 @@
 #include "node/server/admin/handle_purge.h"
 #include "node/server/admin/health.h"
 #include "node/server/data/handle_blocks.h"
+#include "node/server/data/handle_changes.h"
 #include "node/server/data/handle_large.h"
 #include "node/server/data/handle_list.h"
 #include "node/server/data/handle_probe.h"
@@ -151,6 +152,8 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
         return handle_read(conn, header, body, len);
     case WIRE_LIST:
         return handle_list(conn, header, body, len);
+    case WIRE_CHANGES:
+        return handle_changes(conn, header, body, len);
     case WIRE_STREAM:
         return handle_stream(conn, header, body, len);
     case WIRE_DIGEST:
@@ -175,7 +178,6 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
         return handle_map_push(conn, header, body, len);
     case WIRE_FLUSH:
         return handle_flush(conn, header, body, len);
-    case WIRE_CHANGES:
     case WIRE_NOTICE:
     case WIRE_TYPE_END:
         break;
@@ -310,6 +312,8 @@ static enum job_result job_run(struct request *request)
         return handle_read_run(request);
     if (request->type == WIRE_LIST)
         return handle_list_run(request);
+    if (request->type == WIRE_CHANGES)
+        return handle_changes_run(request);
     if (request->type == WIRE_STREAM)
         return handle_stream_run(request);
     return handle_digest_run(request);

@@ -11,6 +11,7 @@
 #include "node/rpc/request.h"
 #include "node/server/admin/handle_admin.h"
 #include "node/server/admin/health.h"
+#include "node/server/data/handle_changes.h"
 #include "node/server/data/handle_list.h"
 #include "node/server/data/handle_promise.h"
 #include "node/server/data/handle_read.h"
@@ -38,10 +39,11 @@ int server_init(struct server *server, const struct shard_options *options, stru
     memset(server, 0, sizeof *server);
     server->options = options;
     server->env = env;
-    struct queue *queues[] = {
-        &server->free_requests, &server->request_chunks, &server->awaiting_commit,
-        &server->paused,        &server->runnable,       &server->starved,
-        &server->free_slots,    &server->map_pushes,     &server->awaiting_mark};
+    struct queue *queues[] = {&server->free_requests,   &server->request_chunks,
+                              &server->awaiting_commit, &server->paused,
+                              &server->runnable,        &server->starved,
+                              &server->free_slots,      &server->map_pushes,
+                              &server->awaiting_mark,   &server->awaiting_fence};
     for (size_t i = 0; i < KHO_COUNT_OF(queues); i++)
         queue_init(queues[i]);
     queue_init(&server->health.disk_ops);
@@ -238,6 +240,7 @@ void server_step(struct server *server)
     handle_write_acknowledge(server);
     handle_promise_acknowledge(server);
     dispatch_resume(server);
+    handle_changes_resume(server);
     dispatch_jobs(server);
     /* Collect what the store has just completed without disk I/O. */
     server_store_done(server);

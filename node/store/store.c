@@ -111,6 +111,7 @@ void store_destroy(struct store *store)
     atomic_file_fini(&store->manifest_file);
     reader_fini(&store->reader);
     log_fini(&store->log);
+    recent_fini(&shared->recent, env);
     index_destroy(shared->index);
     state_map_release(shared, &shared->map);
     footer_builder_fini(&shared->pending_footer);

@@ -196,6 +196,26 @@ uint64_t store_highest_promise(const struct store *store);
  * again in the next step. Returns KHO_ENOSPACE, KHO_EREADONLY or -ENOMEM if that has failed. */
 int store_mark_status(const struct store *store, uint64_t below);
 
+/* --- Changes (R9) ----------------------------------------------------------------------------- */
+
+enum { STORE_CHANGES_MAX = 256 };
+
+/* A batch of one table's changes, in fingerprint order. It may be empty although more follow. */
+struct store_changes {
+    struct wire_list_entry entries[STORE_CHANGES_MAX]; /* as from store_next() */
+    uint32_t count;
+    bool more; /* the table may have more changes, at or after `next` */
+    struct key_fingerprint next;
+};
+
+/* Starts to remember the latest writes, if memory allows, so that store_changes() finds recent
+ * changes quickly. Later calls do nothing. The store must have a map. */
+void store_changes_prepare(struct store *store);
+/* Finds the next entries of a cas collection's table, at or after `from`, whose counter is above
+ * `after`. The work per call is bounded. */
+void store_changes(const struct store *store, uint32_t collection, uint32_t partition,
+                   struct key_fingerprint from, uint64_t after, struct store_changes *ret_changes);
+
 /* --- Streaming -------------------------------------------------------------------------------- */
 
 /* Starts streaming the small records of many partitions in disk order (stream.h). `wanted` has one

@@ -76,7 +76,7 @@ void store_tombstones(const struct store *store, uint32_t collection, uint32_t p
 {
     const struct store_state *shared = &store->shared;
     struct tombstone_summary summary = {.response = ret_response, .collection = collection};
-    struct index_entry entries[INDEX_TOMBSTONES];
+    struct index_entry entries[INDEX_BUCKET_MAX];
     struct key_fingerprint from = {0};
     uint32_t count;
     bool more = counter > 0;
@@ -102,7 +102,7 @@ static void table_purge(struct store *store, uint32_t collection, uint32_t parti
                         uint64_t counter, bool update_usage)
 {
     struct store_state *shared = &store->shared;
-    struct index_entry entries[INDEX_TOMBSTONES];
+    struct index_entry entries[INDEX_BUCKET_MAX];
     struct key_fingerprint from = {0};
     uint32_t count;
     bool more = true;
@@ -147,7 +147,7 @@ static bool may_purge(const struct store_state *shared, uint32_t partition, uint
         return true;
     uint32_t ids[KHO_MAP_COLLECTIONS_MAX];
     uint32_t collections = index_collections(shared->index, KHO_ALL, ids, KHO_MAP_COLLECTIONS_MAX);
-    struct index_entry entries[INDEX_TOMBSTONES];
+    struct index_entry entries[INDEX_BUCKET_MAX];
     uint32_t found = 0;
     for (uint32_t i = 0; i < collections && found == 0; i++) {
         struct key_fingerprint from = {0};

@@ -123,6 +123,15 @@ uint32_t store_reads_pending(const struct store *store)
     return store->reader.pending;
 }
 
+struct wire_list_entry store_list_entry(uint32_t partition, const struct index_entry *entry)
+{
+    return (struct wire_list_entry){.partition = partition,
+                                    .version = entry->version,
+                                    .fingerprint = entry->fingerprint,
+                                    .state = entry_state(entry),
+                                    .record_len = index_record_len(entry)};
+}
+
 bool store_next(const struct store *store, uint32_t collection, uint32_t partition,
                 struct key_fingerprint from, struct wire_list_entry *ret_entry)
 {
@@ -130,11 +139,7 @@ bool store_next(const struct store *store, uint32_t collection, uint32_t partiti
     if (store->shared.index == NULL ||
         !index_next(store->shared.index, collection, partition, from, &entry))
         return false;
-    *ret_entry = (struct wire_list_entry){.partition = partition,
-                                          .version = entry.version,
-                                          .fingerprint = entry.fingerprint,
-                                          .state = entry_state(&entry),
-                                          .record_len = index_record_len(&entry)};
+    *ret_entry = store_list_entry(partition, &entry);
     return true;
 }
 

@@ -398,6 +398,18 @@ static size_t seed_promises(uint8_t *to, uint8_t hold)
     return len + seed_frame(to + len, &f, WIRE_FENCE, 0);
 }
 
+/* Sends the requests of seed_promises(), and then a CHANGES. */
+static size_t seed_changes(uint8_t *to, uint8_t hold)
+{
+    static struct serving_frame f;
+    struct wire_changes_request request = {
+        .range = {.collection = SERVING_CAS, .partition_to = 8, .limit = 10}, .fence = 300};
+    size_t len = seed_promises(to, hold);
+    frame_begin(&f);
+    wire_changes_request_encode(&request, frame_add(&f, WIRE_CHANGES_REQUEST));
+    return len + seed_frame(to + len, &f, WIRE_CHANGES, 0);
+}
+
 size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
     if (max < 2 * FRAME_BODY_MAX)
@@ -443,6 +455,9 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
     case 20:
     case 21:
         return seed_promises(to, (uint8_t)(n - 20));
+    case 22:
+    case 23:
+        return seed_changes(to, (uint8_t)(n - 22));
     default:
         return 0;
     }

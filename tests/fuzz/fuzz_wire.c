@@ -173,6 +173,14 @@ static int request_entry(const struct wire_header *header, const uint8_t *from, 
         same(from, 14);
         return WIRE_LIST_REQUEST;
     }
+    case WIRE_CHANGES: {
+        struct wire_changes_request request;
+        if (len < WIRE_CHANGES_REQUEST || !wire_changes_request_decode(from, &request))
+            return KHO_EMALFORMED;
+        wire_changes_request_encode(&request, g_again);
+        same(from, WIRE_CHANGES_REQUEST);
+        return WIRE_CHANGES_REQUEST;
+    }
     case WIRE_LEASE: {
         struct wire_lease_request request;
         if (len < WIRE_LEASE_REQUEST || !wire_lease_request_decode(from, &request))

@@ -811,7 +811,7 @@ void index_scan(struct index *index, uint32_t collection, uint32_t partition, sc
     }
 }
 
-static_assert((int)INDEX_TOMBSTONES == (int)BUCKET_ENTRIES_MAX, "the result holds a whole bucket");
+static_assert((int)INDEX_BUCKET_MAX == (int)BUCKET_ENTRIES_MAX, "the result holds a whole bucket");
 
 bool index_tombstones(const struct index *index, uint32_t collection, uint32_t partition,
                       uint64_t counter, struct key_fingerprint *from,
@@ -827,6 +827,25 @@ bool index_tombstones(const struct index *index, uint32_t collection, uint32_t p
         struct index_entry *entry = &ret_entries[*ret_count];
         bucket_get(bucket, i, entry);
         *ret_count += entry->tombstone && entry->version.counter <= counter;
+    }
+    return extendible_hash_after(bucket, *from, from);
+}
+
+bool index_newer(const struct index *index, uint32_t collection, uint32_t partition,
+                 uint64_t counter, struct key_fingerprint *from, struct index_entry *ret_entries,
+                 uint32_t *ret_count)
+{
+    const struct table *table = table_get(index, collection, partition);
+    *ret_count = 0;
+    if (table == NULL || table->counter_bound <= counter)
+        return false;
+    const uint8_t *bucket = slab_object(
+        &index->allocator, extendible_hash_bucket(&index->allocator, &table->tree, *from));
+    for (uint32_t i = 0; i < bucket_count(bucket); i++) {
+        struct index_entry *entry = &ret_entries[*ret_count];
+        bucket_get(bucket, i, entry);
+        *ret_count += entry->version.counter > counter &&
+                      key_fingerprint_compare(entry->fingerprint, *from) >= 0;
     }
     return extendible_hash_after(bucket, *from, from);
 }

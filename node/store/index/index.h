@@ -144,13 +144,18 @@ void index_scan(struct index *index, uint32_t collection, uint32_t partition,
                 void *arg);
 /* index_tombstones() iterates over a table's tombstones, one bucket per call. It examines the
  * bucket that contains *from, and writes the tombstones with a version counter at or below
- * `counter` to `ret_entries`, unordered. Their number, *ret_count, is at most INDEX_TOMBSTONES.
+ * `counter` to `ret_entries`, unordered. Their number, *ret_count, is at most INDEX_BUCKET_MAX.
  * Start with *from set to zero; each call advances it to the next bucket. The call that examines
  * the last bucket returns false, but its entries are still valid. */
-enum { INDEX_TOMBSTONES = 64 };
+enum { INDEX_BUCKET_MAX = 64 };
 bool index_tombstones(const struct index *index, uint32_t collection, uint32_t partition,
                       uint64_t counter, struct key_fingerprint *from,
                       struct index_entry *ret_entries, uint32_t *ret_count);
+/* Works like index_tombstones(), for all entries at or after *from whose counter is above
+ * `counter`. It reads no bucket of a table that has never had such a counter. */
+bool index_newer(const struct index *index, uint32_t collection, uint32_t partition,
+                 uint64_t counter, struct key_fingerprint *from, struct index_entry *ret_entries,
+                 uint32_t *ret_count);
 /* Returns the sum of the digests of all tables. */
 void index_totals(const struct index *index, struct index_digest *ret_totals);
 uint64_t index_memory(const struct index *index);

@@ -13,6 +13,7 @@
 #include "node/store/format/footer.h"
 #include "node/store/format/manifest.h"
 #include "node/store/index/index.h"
+#include "node/store/state/recent.h"
 #include "node/store/state/types.h"
 
 #include <errno.h>
@@ -59,6 +60,7 @@ struct store_state {
      * Writes are then checked against both. */
     bool watermark_above_map;
     struct index *index;  /* created with the first map */
+    struct recent recent; /* the latest writes to cas collections, for the feed */
     bool no_space;        /* the disk had no space for the next segment */
     bool no_space_logged; /* that was logged; reset when a segment is created */
     /* When a new key was last refused for lack of memory; 0 if not recently. */

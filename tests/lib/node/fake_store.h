@@ -510,6 +510,28 @@ bool store_next(const struct store *store, uint32_t collection, uint32_t partiti
     ret_entry->record_len = KHO_RECORD_HEADER + best->record.raw_len;
     return true;
 }
+void store_changes_prepare(struct store *store)
+{
+    (void)store;
+}
+/* Returns the table in batches of at most 3 keys. */
+void store_changes(const struct store *store, uint32_t collection, uint32_t partition,
+                   struct key_fingerprint from, uint64_t after, struct store_changes *ret_changes)
+{
+    struct wire_list_entry entry;
+    ret_changes->count = 0;
+    for (int i = 0; i < 3; i++) {
+        ret_changes->more = store_next(store, collection, partition, from, &entry);
+        if (!ret_changes->more)
+            return;
+        if (entry.version.counter > after)
+            ret_changes->entries[ret_changes->count++] = entry;
+        from = entry.fingerprint;
+        if (++from.low == 0)
+            from.high++;
+        ret_changes->next = from;
+    }
+}
 bool store_digest(const struct store *store, uint32_t collection, uint32_t partition,
                   struct wire_digest_entry *ret_digest)
 {

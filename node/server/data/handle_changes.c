@@ -1,0 +1,195 @@
+/* handle_changes.c: CHANGES, which raises a collection's fence and lists the versions above a
+ * feed's cursor (R9).
+ *
+ * The fence takes effect when the request arrives. The request then waits until the promise mark
+ * covers the fence and all writes accepted before it are in the index. From then on, the shard can
+ * gain a version at or below the fence only as the copy of a chosen one. A job lists the changes,
+ * partition by partition, until the page is full.
+ *
+ * If the mark or one of those writes cannot be made durable, the request is refused: a restart
+ * might forget the fence, or find the write. A partition with a damage marker is reported as
+ * unknown, and the others are listed as usual. */
+#include "node/server/data/handle_changes.h"
+
+#include "node/rpc/access.h"
+#include "node/rpc/request.h"
+
+#include <errno.h>
+
+/* A page ends after this many batches even if it has few entries, so that the client sees the
+ * progress of a long sweep. They are about 2 million index entries. */
+enum { CHANGES_BATCHES_MAX = 1 << 16 };
+
+static int changes_check(struct conn *conn, const struct wire_list_request *range,
+                         struct access_policy *policy)
+{
+    int status = access_policy(conn, policy, range->collection, ACCESS_LIST);
+    if (status != 0)
+        return status;
+    if (range->partition_from > range->partition_to ||
+        range->partition_to > store_map(conn->shared->store)->partitions)
+        return KHO_EMALFORMED;
+    return policy->cas ? 0 : KHO_EMODE;
+}
+
+enum frame_result handle_changes(struct conn *conn, const struct wire_header *header,
+                                 const uint8_t *body, uint32_t len)
+{
+    struct server *server = server_of(conn);
+    struct kho_now now = server->shared.now;
+    struct wire_changes_request query;
+    struct access_policy policy = {0};
+    if (header->count != 1 || len != WIRE_CHANGES_REQUEST ||
+        !wire_changes_request_decode(body, &query))
+        return FRAME_MALFORMED;
+    uint64_t latest_ms = kho_max(now.wall_ms, KHO_FEED_LAG_MS) - KHO_FEED_LAG_MS;
+    uint64_t fence = kho_min(query.fence, version_counter_at(latest_ms));
+    int status = changes_check(conn, &query.range, &policy);
+    if (status == 0 && !KHO_MUTATION(feed_fences))
+        status = store_fence_collection(server->store, query.range.collection, fence + 1, now);
+    if (status != 0) {
+        request_send_status(conn, header->type, header->request, status);
+        return FRAME_DONE;
+    }
+    struct request *request = request_begin(conn, header);
+    if (request == NULL)
+        return backpressure_wait(conn, CONN_WAIT_POOL);
+    request->query = query.range;
+    if (query.range.limit == 0 || query.range.limit > KHO_FRAME_ENTRIES_MAX)
+        request->query.limit = KHO_FRAME_ENTRIES_MAX;
+    request->replicas = policy.replicas;
+    request->after = query.after;
+    request->mark = fence + 1;
+    request->sequence = KHO_MUTATION(feed_waits) ? 0 : store_sequence_accepted(server->store);
+    store_changes_prepare(server->store);
+    queue_push(&server->awaiting_fence, &request->link);
+    return FRAME_DONE;
+}
+
+/* Returns 0 if the request may list, -EAGAIN if it must wait, or the error to respond with. */
+static int changes_ready(const struct server *server, const struct request *request)
+{
+    if (request->conn->phase == CONN_CLOSING)
+        return KHO_ECLOSED;
+    if (store_durable(server->store) < request->sequence)
+        return store_failed(server->store) != 0 ? store_failed(server->store) : -EAGAIN;
+    return KHO_MUTATION(feed_fences) ? 0 : store_mark_status(server->store, request->mark);
+}
+
+void handle_changes_resume(struct server *server)
+{
+    QUEUE_FOREACH_SAFE (link, &server->awaiting_fence) {
+        struct request *request = KHO_CONTAINER_OF(link, struct request, link);
+        int status = changes_ready(server, request);
+        if (status == -EAGAIN)
+            continue;
+        queue_remove(link);
+        if (status == 0)
+            job_begin(request);
+        else
+            job_stop(request, status);
+    }
+}
+
+/* --- Listing ---------------------------------------------------------------------------------- */
+
+static uint8_t *changes_reserve(struct request *request, uint32_t entries)
+{
+    return conn_frame_reserve(request->conn, request, WIRE_CHANGES, request->id,
+                              WIRE_CHANGES_HEADER, entries * WIRE_LIST_ENTRY);
+}
+
+static void changes_write(struct request *request, const struct wire_list_entry *entries,
+                          uint32_t count)
+{
+    uint8_t *to = count > 0 ? changes_reserve(request, count) : NULL;
+    request->page_entries += count;
+    if (to == NULL)
+        return;
+    for (uint32_t i = 0; i < count; i++)
+        wire_list_entry_encode(&entries[i], to + (size_t)i * WIRE_LIST_ENTRY);
+    conn_frame_added(request->conn, count * WIRE_LIST_ENTRY, count);
+    request->tally.entries += count;
+}
+
+#ifdef KHO_WITH_MUTATIONS
+/* A deliberate bug: removes the entries above the fence from a batch. */
+static void changes_drop_above_fence(const struct request *request, struct store_changes *changes)
+{
+    uint32_t kept = 0;
+    for (uint32_t i = 0; i < changes->count; i++)
+        if (changes->entries[i].version.counter < request->mark)
+            changes->entries[kept++] = changes->entries[i];
+    changes->count = kept;
+}
+#endif
+
+/* Lists one batch of the partition at the cursor. Returns true if the partition has more, and has
+ * then advanced the cursor's fingerprint. */
+static bool changes_list_batch(struct server *server, struct request *request)
+{
+    struct wire_list_request *cursor = &request->query;
+    if (store_unknown_marker(server->store, cursor->partition_from) != 0 &&
+        !KHO_MUTATION(feed_damaged_votes)) {
+        struct wire_list_entry unknown = {.partition = cursor->partition_from,
+                                          .fingerprint = cursor->fingerprint,
+                                          .state = WIRE_UNKNOWN};
+        metrics_note_error(&request->tally, KHO_EUNKNOWN);
+        changes_write(request, &unknown, 1);
+        return false;
+    }
+    struct store_changes changes;
+    store_changes(server->store, cursor->collection, cursor->partition_from, cursor->fingerprint,
+                  request->after, &changes);
+#ifdef KHO_WITH_MUTATIONS
+    if (KHO_MUTATION(feed_unbounded))
+        changes_drop_above_fence(request, &changes);
+#endif
+    uint32_t count = (uint32_t)kho_min(changes.count, cursor->limit - request->page_entries);
+    changes_write(request, changes.entries, count);
+    server->work_units_left -= (uint32_t)kho_min(server->work_units_left, count);
+    if (count < changes.count)
+        cursor->fingerprint = changes.entries[count].fingerprint;
+    else if (changes.more)
+        cursor->fingerprint = changes.next;
+    return count < changes.count || changes.more;
+}
+
+static enum job_result changes_finish(struct request *request)
+{
+    const struct wire_list_request *cursor = &request->query;
+    struct wire_changes_header header = {
+        .list = {.next_partition = cursor->partition_from,
+                 .next_fingerprint = cursor->fingerprint,
+                 .done = cursor->partition_from >= cursor->partition_to},
+        .fence = request->mark - 1};
+    if (changes_reserve(request, 0) != NULL) {
+        wire_changes_header_encode(&header, conn_frame_body(request->conn, request));
+        conn_frame_end(request->conn, 0, 0);
+    }
+    request_end(request);
+    return JOB_DONE;
+}
+
+enum job_result handle_changes_run(struct request *request)
+{
+    struct server *server = server_of(request->conn);
+    struct wire_list_request *cursor = &request->query;
+    while (cursor->partition_from < cursor->partition_to && request->page_entries < cursor->limit &&
+           request->page_batches < CHANGES_BATCHES_MAX) {
+        if (request->conn->unsent_bytes >= CONN_UNSENT_MAX)
+            return JOB_BLOCKED;
+        if (!job_may_write(server, RESPONSE_BUFFER_MIDDLE))
+            return JOB_STARVED;
+        if (server->work_units_left == 0)
+            return JOB_YIELD;
+        server->work_units_left--;
+        request->page_batches++;
+        if (access_is_replica(server, cursor->partition_from, request->replicas) &&
+            changes_list_batch(server, request))
+            continue;
+        cursor->partition_from++;
+        cursor->fingerprint = (struct key_fingerprint){0};
+    }
+    return changes_finish(request);
+}

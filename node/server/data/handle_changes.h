@@ -1,0 +1,15 @@
+/* handle_changes.h: handles CHANGES, which is a shard's part in a round of the feed (R9). */
+#ifndef KHO_NODE_SERVER_DATA_HANDLE_CHANGES_H
+#define KHO_NODE_SERVER_DATA_HANDLE_CHANGES_H
+
+#include "node/rpc/backpressure.h"
+#include "node/rpc/job.h"
+
+enum frame_result handle_changes(struct conn *conn, const struct wire_header *header,
+                                 const uint8_t *body, uint32_t len);
+/* Starts the jobs of the waiting requests whose fence and earlier writes have become durable, and
+ * refuses those for which that has failed. */
+void handle_changes_resume(struct server *server);
+enum job_result handle_changes_run(struct request *request);
+
+#endif
