@@ -94,6 +94,7 @@ int client_create_unseeded(const struct client_options *options, uint64_t seed, 
     queue_init(&client->internal_ended);
     queue_init(&client->ready_key_ops);
     queue_init(&client->scans);
+    queue_init(&client->feeds);
     queue_init(&client->retained);
     queue_init(&client->flushes);
     queue_init(&client->capacity_call.link);
@@ -160,6 +161,7 @@ void client_destroy(struct client *client)
     client_destroy_calls(client, &client->calls, false);
     client_destroy_calls(client, &client->ended, false);
     scans_destroy(client);
+    feeds_destroy(client);
     routing_destroy(client);
     client_destroy_retained(client);
     client_destroy_calls(client, &client->calls, true);

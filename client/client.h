@@ -38,6 +38,7 @@
 #include "client/base/op.h"
 #include "client/base/options.h"
 #include "client/base/result.h"
+#include "client/feed/feed.h"
 #include "client/kv/flush.h"
 #include "client/kv/kv_call.h"
 #include "client/observe/counters.h"

@@ -14,6 +14,7 @@ struct callback {
         kho_records_cb records;
         kho_list_cb list;
         kho_scan_cb scan;
+        kho_feed_cb feed;
         kho_status_cb status;
         kho_health_cb health;
         kho_digests_cb digests;

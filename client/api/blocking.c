@@ -12,13 +12,15 @@
 
 #include "client/admin/collection.h"
 #include "client/api/queue_internal.h"
+#include "client/feed/cursor.h"
 #include "client/io/os.h"
 
+/* A scan or a feed. struct kho_blocking_feed is another name for it. */
 struct kho_blocking_scan {
     struct kho_blocking *client;
     struct kho_heap heap;
-    uint64_t number;
-    size_t memory_max;
+    struct kho_request request; /* for the next page, without its deadline */
+    struct kho_feed_cursor from;
     char collection[];
 };
 
@@ -186,15 +188,7 @@ int kho_blocking_list_group(struct kho_blocking *client, const char *collection,
                      from, flags, ret);
 }
 
-/* --- Scans ------------------------------------------------------------------------------------ */
-
-static struct kho_request scan_request(const struct kho_blocking_scan *scan, uint32_t deadline_ms)
-{
-    struct kho_request request =
-        records_request(KHO_OP_SCAN, scan->collection, NULL, scan->memory_max, deadline_ms);
-    request.scan = scan->number;
-    return request;
-}
+/* --- Scans and feeds -------------------------------------------------------------------------- */
 
 int kho_blocking_scan_open(struct kho_blocking *client, const char *collection, size_t memory_max,
                            struct kho_blocking_scan **ret_scan)
@@ -212,7 +206,10 @@ int kho_blocking_scan_open(struct kho_blocking *client, const char *collection, 
     if (scan == NULL)
         return -ENOMEM;
     *scan = (struct kho_blocking_scan){
-        .client = client, .heap = *heap, .number = ++scans_opened, .memory_max = memory_max};
+        .client = client,
+        .heap = *heap,
+        .request = records_request(KHO_OP_SCAN, scan->collection, NULL, memory_max, 0)};
+    scan->request.scan = ++scans_opened;
     memcpy(scan->collection, collection, len + 1);
     *ret_scan = scan;
     return 0;
@@ -223,7 +220,9 @@ int kho_blocking_scan_next(struct kho_blocking_scan *scan, uint32_t deadline_ms,
 {
     if (scan == NULL)
         return call_reject(-EINVAL, ret);
-    return call(scan->client, scan_request(scan, deadline_ms), false, ret);
+    struct kho_request request = scan->request;
+    request.deadline_ms = deadline_ms;
+    return call(scan->client, request, false, ret);
 }
 
 void kho_blocking_scan_close(struct kho_blocking_scan *scan)
@@ -231,8 +230,43 @@ void kho_blocking_scan_close(struct kho_blocking_scan *scan)
     if (scan == NULL)
         return;
     struct kho_heap heap = scan->heap;
-    kho_queue_scan_close(queue_of(scan->client), scan->number);
+    kho_queue_scan_close(queue_of(scan->client), scan->request.scan);
     os_release(&heap, scan);
+}
+
+static struct kho_blocking_scan *scan_of(struct kho_blocking_feed *feed)
+{
+    return (struct kho_blocking_scan *)(void *)feed;
+}
+
+int kho_blocking_feed_open(struct kho_blocking *client, const char *collection,
+                           const struct kho_feed_cursor *from, struct kho_blocking_feed **ret_feed)
+{
+    struct cursor cursor;
+    struct kho_blocking_scan *scan;
+    if (ret_feed == NULL)
+        return call_reject(-EINVAL, NULL);
+    if (cursor_decode(from, &cursor) != 0)
+        return call_reject(KHO_ECURSOR, NULL);
+    int error = kho_blocking_scan_open(client, collection, 0, &scan);
+    if (error != 0)
+        return error;
+    cursor_encode(&cursor, &scan->from);
+    scan->request.operation = KHO_OP_FEED;
+    scan->request.feed_cursor = &scan->from;
+    *ret_feed = (struct kho_blocking_feed *)(void *)scan;
+    return 0;
+}
+
+int kho_blocking_feed_next(struct kho_blocking_feed *feed, uint32_t deadline_ms,
+                           struct kho_completion *ret)
+{
+    return kho_blocking_scan_next(scan_of(feed), deadline_ms, ret);
+}
+
+void kho_blocking_feed_close(struct kho_blocking_feed *feed)
+{
+    kho_blocking_scan_close(scan_of(feed));
 }
 
 /* --- The cluster and the client --------------------------------------------------------------- */

@@ -244,7 +244,7 @@ static void line_cancel_scan(struct kho_queue *q, uint64_t scan)
     for (size_t i = 0; i < KHO_COUNT_OF(lists); i++) {
         QUEUE_FOREACH_SAFE (link, lists[i]) {
             struct job *job = KHO_CONTAINER_OF(link, struct job, line_link);
-            if (job->completion.operation == KHO_OP_SCAN && job->request.scan == scan)
+            if (job_has_scan(job->completion.operation) && job->request.scan == scan)
                 line_leave(q, job, KHO_ECANCELED);
         }
     }

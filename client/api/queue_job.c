@@ -64,6 +64,7 @@ void kho_completions_release(struct kho_completion *completions, size_t count)
         completion->count = 0;
         completion->records = NULL;
         completion->detail = NULL;
+        completion->feed_cursor = NULL;
     }
 }
 
@@ -82,7 +83,8 @@ static size_t item_count(const struct kho_request *request)
 
 static bool has_collection(const struct kho_request *request)
 {
-    return request->operation <= KHO_OP_SCAN || request->operation == KHO_OP_COLLECTION_CREATE ||
+    return request->operation <= KHO_OP_LIST || job_has_scan(request->operation) ||
+           request->operation == KHO_OP_COLLECTION_CREATE ||
            request->operation == KHO_OP_LIST_GROUP;
 }
 
@@ -94,7 +96,7 @@ static bool has_values(const struct kho_request *request)
 int job_check(const struct kho_request *request, uint64_t *ret_cost)
 {
     if (request == NULL || request->tag == 0 || request->operation < KHO_OP_PUT ||
-        (request->operation >= KHO_OP_EVENT && request->operation != KHO_OP_LIST_GROUP) ||
+        request->operation == KHO_OP_EVENT || request->operation > KHO_OP_LIST_GROUP ||
         (request->flags & ~(unsigned)FLAGS_KNOWN) != 0 ||
         !reserved_is_zero(request->reserved, KHO_COUNT_OF(request->reserved)))
         return -EINVAL;
@@ -110,7 +112,7 @@ int job_check(const struct kho_request *request, uint64_t *ret_cost)
     if ((has_collection(request) && request->collection == NULL) ||
         ((request->operation == KHO_OP_LIST || group) &&
          (request->count < 1 || request->count > PAGE_MAX)) ||
-        (request->operation == KHO_OP_SCAN && request->scan == 0))
+        (job_has_scan(request->operation) && request->scan == 0))
         return -EINVAL;
     if (has_collection(request) &&
         !key_name_valid(request->collection, strlen(request->collection)))
@@ -157,6 +159,7 @@ int job_copy_request(struct job *job, const struct kho_heap *heap,
         return 0;
     size_t name_size = strlen(request->collection) + 1;
     size_t input_size = name_size + 1, results_size = 0;
+    input_size += request->operation == KHO_OP_FEED ? sizeof *request->feed_cursor : 0;
     for (size_t i = 0, count = item_count(request); i < count; i++) {
         const struct kho_item *item = &request->items[i];
         input_size += sizeof *item + item->key_len + (has_values(request) ? item->value_len : 0) +
@@ -172,6 +175,9 @@ int job_copy_request(struct job *job, const struct kho_heap *heap,
     job->request.collection = bytes_copy(&at, request->collection, name_size);
     if (request->operation == KHO_OP_COLLECTION_CREATE)
         job->request.separator = bytes_copy(&at, request->separator, 1);
+    if (request->operation == KHO_OP_FEED)
+        job->request.feed_cursor =
+            bytes_copy(&at, request->feed_cursor, sizeof *request->feed_cursor);
     if (request->operation > KHO_OP_APPEND)
         return 0;
     job->completion.records = completion_allocate(&job->completion, heap, results_size);

@@ -52,6 +52,12 @@ struct job {
 
 enum { JOB_SMALL_INPUT_SIZE = 512, JOB_SIZE = sizeof(struct job) + JOB_SMALL_INPUT_SIZE };
 
+/* Returns true if requests of this operation fetch the pages of the scan or feed `request.scan`. */
+static inline bool job_has_scan(enum kho_operation operation)
+{
+    return operation == KHO_OP_SCAN || operation == KHO_OP_FEED;
+}
+
 /* Checks a request, and computes its cost. Returns 0 or an error of kho_queue_submit. */
 int job_check(const struct kho_request *request, uint64_t *ret_cost);
 

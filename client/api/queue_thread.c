@@ -3,7 +3,7 @@
  *
  * When it is woken, it collects the accepted jobs and starts a call for each. The call's callback
  * copies the results into the job. After each step of the client, the thread publishes the jobs
- * that have ended. It also owns the open scans.
+ * that have ended. It also owns the open scans and feeds.
  *
  * If a call cannot start, or there is no memory for what it has read, its job ends with the
  * error. */
@@ -21,10 +21,13 @@ enum { DETAIL_PEERS_MAX = 6, DETAIL_SIZE = 2048 };
 /* The wait for a burst of requests grows with the time that a program needs to submit it. */
 enum { BURST_REQUESTS_PER_MS = 32, BURST_WAIT_MAX_MS = 4 };
 
+/* A scan or a feed. Exactly one of the two pointers is set. */
 struct open_scan {
     struct queue link;
     uint64_t number;
     struct kho_scan *scan;
+    struct kho_feed *feed;
+    struct kho_feed_cursor cursor; /* of the latest page that the program has received */
     bool page_lost; /* a page could not be copied, so continuing would skip its records */
 };
 
@@ -91,7 +94,7 @@ static void on_list(struct kho *client, int status, const struct kho_result *rec
     job_end(job, status);
 }
 
-/* --- Scans ------------------------------------------------------------------------------------ */
+/* --- Scans and feeds -------------------------------------------------------------------------- */
 
 static struct open_scan *scan_find(struct queue_thread *thread, uint64_t number)
 {
@@ -113,22 +116,73 @@ static void on_scan(struct kho *client, int status, const struct kho_result *rec
         scan_find(&job->queue->thread, job->request.scan)->page_lost = true;
 }
 
+static void on_feed(struct kho *client, int status, const struct kho_result *records, size_t count,
+                    const struct kho_feed_cursor *cursor, int caught_up, void *arg)
+{
+    struct job *job = arg;
+    if (status != 0) {
+        job_end(job, status);
+        return;
+    }
+    struct open_scan *open = scan_find(&job->queue->thread, job->request.scan);
+    void *copy = completion_allocate(&job->completion, &job->queue->heap, sizeof *cursor);
+    if (copy != NULL)
+        job->completion.feed_cursor = memcpy(copy, cursor, sizeof *cursor);
+    on_list(client, copy != NULL ? 0 : -ENOMEM, records, count, &(struct kho_cursor){{0}},
+            caught_up, job);
+    open->page_lost = job->completion.status < 0;
+    if (!open->page_lost)
+        open->cursor = *cursor;
+}
+
+static int scan_open(struct kho_queue *q, const struct kho_request *request,
+                     struct open_scan **ret_open)
+{
+    struct kho *client = q->thread.client;
+    struct open_scan *open = os_allocate_zeroed(&q->heap, sizeof *open);
+    if (open == NULL)
+        return -ENOMEM;
+    bool feed = request->operation == KHO_OP_FEED;
+    if (feed && request->feed_cursor != NULL)
+        open->cursor = *request->feed_cursor;
+    int error = feed ? kho_feed_open(client, request->collection, &open->cursor, &open->feed)
+                     : kho_scan_open(client, request->collection, request->count, &open->scan);
+    if (error != 0) {
+        os_release(&q->heap, open);
+        return error;
+    }
+    open->number = request->scan;
+    queue_push(&q->thread.scans, &open->link);
+    *ret_open = open;
+    return 0;
+}
+
+/* Unlike a scan, a feed survives a lost page: it is opened again at the cursor before that page. */
+static int feed_next(struct kho *client, struct open_scan *open, struct job *job,
+                     uint32_t deadline_ms)
+{
+    if (open->page_lost && open->feed != NULL) {
+        struct kho_feed *again;
+        int error = kho_feed_open(client, job->request.collection, &open->cursor, &again);
+        if (error != 0)
+            return error;
+        kho_feed_close(client, open->feed);
+        open->feed = again;
+        open->page_lost = false;
+    }
+    return kho_feed_next(client, open->feed, deadline_ms, on_feed, job, &job->call);
+}
+
+/* If the request's number belongs to the other kind, its pointer is NULL, which gives -EINVAL. */
 static int scan_next(struct kho_queue *q, struct job *job, uint32_t deadline_ms)
 {
     struct kho *client = q->thread.client;
     struct open_scan *open = scan_find(&q->thread, job->request.scan);
-    if (open == NULL) {
-        open = os_allocate_zeroed(&q->heap, sizeof *open);
-        if (open == NULL)
-            return -ENOMEM;
-        int error = kho_scan_open(client, job->request.collection, job->request.count, &open->scan);
-        if (error != 0) {
-            os_release(&q->heap, open);
-            return error;
-        }
-        open->number = job->request.scan;
-        queue_push(&q->thread.scans, &open->link);
-    }
+    int error = open == NULL ? scan_open(q, &job->request, &open) : 0;
+    if (error != 0)
+        return error;
+    if (job->request.operation == KHO_OP_FEED)
+        return feed_next(client, open, job, deadline_ms);
     if (open->page_lost)
         return -ENOMEM;
     return kho_scan_next(client, open->scan, deadline_ms, on_scan, job, &job->call);
@@ -139,6 +193,7 @@ static void scan_close(struct kho_queue *q, struct open_scan *open)
     if (open == NULL)
         return;
     kho_scan_close(q->thread.client, open->scan);
+    kho_feed_close(q->thread.client, open->feed);
     queue_remove(&open->link);
     os_release(&q->heap, open);
 }
@@ -236,6 +291,7 @@ static int job_submit(struct kho_queue *q, struct job *job, struct kho_now now)
                               request->items[0].key_len, &request->cursor, request->count,
                               list_flags, left_ms, on_list, job, &job->call);
     case KHO_OP_SCAN:
+    case KHO_OP_FEED:
         return scan_next(q, job, left_ms);
     case KHO_OP_CONNECT:
         return async_connect(client, left_ms, on_done, job, &job->call);

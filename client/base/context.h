@@ -7,6 +7,7 @@
  *   base/call       the id, timer and result of every call
  *   kv/             put, del, append, get and stat; register/ and cas/ have the rules of the modes
  *   scan/, admin/   calls that are built on whole-frame requests, as is repair/
+ *   feed/           the change feed of a cas collection
  *   map/            map updates, including those that etcd commits
  *   observe/        the counters and log events
  *
@@ -179,6 +180,7 @@ struct client {
     struct call_table call_table;
     struct queue ready_key_ops; /* key ops that reached the front of their key queue in this step */
     struct queue scans;         /* open scans (scan.c) */
+    struct queue feeds;         /* open feeds (feed.c) */
 
     /* Calls on records. */
     struct key_queue_table key_queues;

@@ -40,6 +40,13 @@ struct verb_observations {
     struct latency_window latency;
 };
 
+struct feed_observations {
+    uint64_t rounds;
+    uint64_t changes; /* results that pages have returned */
+    uint64_t settled; /* listed keys that had to be read from a quorum */
+    uint64_t failed_pages;
+};
+
 struct client_observations {
     struct kho_now now;                          /* when the latest step ended */
     struct verb_observations verbs[CLIENT_STAT]; /* indexed by the verb minus CLIENT_PUT */
@@ -48,6 +55,7 @@ struct client_observations {
     uint64_t cas_conflicts; /* writes whose condition was false */
     uint64_t cas_retries;   /* ballots that were given up for a new one */
     uint64_t cas_rewrites;  /* records that were proposed again under a new ballot */
+    struct feed_observations feed;
     struct incident in_doubt;
     /* Counts the applied writes that some replica lacks. Unlike client->writes_abandoned, it omits
      * writes in doubt. `lagging_node` names a node that lacks the latest one, or is empty. */

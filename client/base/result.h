@@ -8,6 +8,7 @@
 
 #include <base/base.h>
 #include <kho/admin.h>
+#include <kho/feed.h>
 #include <proto/map.h>
 
 struct client;
@@ -19,6 +20,7 @@ enum client_verb {
     CLIENT_GET,
     CLIENT_STAT, /* CLIENT_PUT to CLIENT_STAT are the calls on a batch of records */
     CLIENT_LIST,
+    CLIENT_FEED,
     CLIENT_SCAN,
     CLIENT_FLUSH,
     CLIENT_OPENED,
@@ -67,6 +69,7 @@ struct client_done {
             const struct kho_result *results;
             size_t count;
             struct kho_cursor next;
+            const struct kho_feed_cursor *feed_cursor;
             int done;
         } records;
         struct {

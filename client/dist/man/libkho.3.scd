@@ -64,6 +64,10 @@ Each kind of client offers counters and log events; see _<kho/observe.h>_.
 *kho_get*(), *kho_stat*()
 	Read records, or only their lengths, versions and hashes.
 
+*kho_feed_open*(), *kho_feed_next*()
+	Follow the changes of a collection of mode cas, from a cursor that the
+	program stores. See _kho/feed.h_.
+
 *kho_list*(), *kho_scan_open*()
 	Read a whole collection. A listing can be resumed with a cursor; a scan is
 	faster. Neither is a snapshot or is sorted by key.

@@ -73,6 +73,8 @@ static void copy_records(struct call_result *result, const struct client_done *d
     result->results = alloc_array(result->count, sizeof *result->results);
     result->next_cursor = done->records.next;
     result->list_done = done->records.done;
+    if (done->verb == CLIENT_FEED && done->records.feed_cursor != NULL)
+        result->feed_cursor = *done->records.feed_cursor;
     for (size_t i = 0; i < result->count; i++) {
         result->results[i] = done->records.results[i];
         const struct kho_result *r = &done->records.results[i];
@@ -90,6 +92,7 @@ static void copy_completion(struct call_result *result, const struct client_done
     case CLIENT_GET:
     case CLIENT_STAT:
     case CLIENT_LIST:
+    case CLIENT_FEED:
     case CLIENT_SCAN:
         copy_records(result, done);
         break;
@@ -350,6 +353,15 @@ int submit_scan(struct call_result *result, struct sim_client *sim_client, struc
     call_result_reset(result, sim_client, CLIENT_SCAN);
     return finish_submit(result, sim_client,
                          client_scan_next(sim_client->client, scan, deadline_ms, result,
+                                          sim_client_now(sim_client), &result->call));
+}
+
+int submit_feed(struct call_result *result, struct sim_client *sim_client, struct kho_feed *feed,
+                uint32_t deadline_ms)
+{
+    call_result_reset(result, sim_client, CLIENT_FEED);
+    return finish_submit(result, sim_client,
+                         client_feed_next(sim_client->client, feed, deadline_ms, result,
                                           sim_client_now(sim_client), &result->call));
 }
 

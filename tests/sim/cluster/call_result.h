@@ -18,7 +18,8 @@ struct call_result {
     size_t count;
     struct kho_result *results; /* keys and values are copies */
     struct kho_cursor next_cursor;
-    int list_done;
+    struct kho_feed_cursor feed_cursor;
+    int list_done;                    /* for a feed: it has caught up */
     struct kho_verify_result *verify; /* `count` entries; names are copies */
     struct kho_digest *digests;
     struct kho_replica_check *checks; /* `count` entries */
@@ -51,6 +52,8 @@ int submit_list_group(struct call_result *result, struct sim_client *sim_client,
                       const char *collection, const char *key, const struct kho_cursor *from,
                       size_t limit, unsigned flags, uint32_t deadline_ms);
 int submit_scan(struct call_result *result, struct sim_client *sim_client, struct kho_scan *scan,
+                uint32_t deadline_ms);
+int submit_feed(struct call_result *result, struct sim_client *sim_client, struct kho_feed *feed,
                 uint32_t deadline_ms);
 int submit_verify(struct call_result *result, struct sim_client *sim_client, enum client_verb verb,
                   const char *collection, uint32_t deadline_ms);

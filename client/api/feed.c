@@ -1,0 +1,54 @@
+/* feed.c: the public functions of include/kho/feed.h. They check their arguments and pass them to
+ * the core (client/feed/). */
+#include <errno.h>
+
+#include "client/api/async.h"
+#include "client/feed/cursor.h"
+#include "client/io/os.h"
+
+int kho_feed_cursor_init(enum kho_feed_start start, unsigned part, unsigned parts,
+                         struct kho_feed_cursor *ret_cursor)
+{
+    if ((start != KHO_FEED_FROM_START && start != KHO_FEED_FROM_NOW) || part >= parts ||
+        parts > CURSOR_PARTS_MAX || ret_cursor == NULL)
+        return -EINVAL;
+    struct cursor cursor = {
+        .from_now = start == KHO_FEED_FROM_NOW, .part = (uint16_t)part, .parts = (uint16_t)parts};
+    cursor_encode(&cursor, ret_cursor);
+    return 0;
+}
+
+uint64_t kho_feed_cursor_time_ms(const struct kho_feed_cursor *cursor)
+{
+    struct cursor decoded;
+    return cursor_decode(cursor, &decoded) == 0 ? decoded.after >> KHO_COUNTER_TIME_BITS : 0;
+}
+
+int kho_feed_open(struct kho *client, const char *collection, const struct kho_feed_cursor *from,
+                  struct kho_feed **ret_feed)
+{
+    if (!async_usable(client))
+        return KHO_ECLOSED;
+    if (collection == NULL || ret_feed == NULL)
+        return -EINVAL;
+    return client_feed_open(client->core, collection, from, ret_feed);
+}
+
+int kho_feed_next(struct kho *client, struct kho_feed *feed, uint32_t deadline_ms, kho_feed_cb cb,
+                  void *arg, kho_call_id *ret_call)
+{
+    bool valid = feed != NULL && cb != NULL;
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.feed = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_feed_next(client->core, feed, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, ret_call);
+}
+
+void kho_feed_close(struct kho *client, struct kho_feed *feed)
+{
+    if (feed == NULL || !async_usable(client))
+        return;
+    client_feed_close(client->core, feed, os_now());
+    net_request_step(&client->net);
+}

@@ -1,0 +1,650 @@
+/* feed_test.c: the change feed (R9) misses no write, delivers only what a get could return, and
+ * refuses a cursor after which it could not promise that. */
+#include "tests/scenario/lib/story.h"
+
+#include "client/feed/cursor.h"
+
+enum { KEYS_MAX = 10000, DEADLINE_MS = 8000 };
+
+/* A consumer and its copy of the keys "k0", "k1" and so on. */
+struct consumer {
+    struct story *story;
+    struct sim_client *client;
+    struct kho_feed *feed;
+    struct kho_feed_cursor cursor;
+    bool caught_up;
+    size_t page_count, page_bytes; /* of the latest page */
+    unsigned changes;
+    struct copy {
+        struct version version;
+        char value[8]; /* its start; empty if the key is deleted */
+        unsigned deliveries;
+    } keys[KEYS_MAX];
+};
+
+static struct cluster_options cas_options(void)
+{
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.cas[0] = options.cas[1] = true;
+    options.clients = 2;
+    options.tombstone_ms = 1000;
+    return options;
+}
+
+static struct story *begin(uint64_t seed)
+{
+    struct cluster_options options = cas_options();
+    return story_begin(&options, seed);
+}
+
+/* Opens the consumer's feed again at its cursor, as after a restart of its process. */
+static void resume(struct consumer *c, const char *collection)
+{
+    if (c->feed != NULL)
+        client_feed_close(c->client->client, c->feed, sim_client_now(c->client));
+    assert_int_equal(client_feed_open(c->client->client, collection, &c->cursor, &c->feed), 0);
+}
+
+/* The consumer uses the second client, which frees its feed. The caller frees the consumer. */
+static struct consumer *consumer_at(struct story *s, struct cursor from)
+{
+    struct consumer *c = calloc(1, sizeof *c);
+    assert_non_null(c);
+    c->story = s;
+    c->client = &s->cluster->clients[1];
+    cursor_encode(&from, &c->cursor);
+    resume(c, "records");
+    return c;
+}
+
+static struct consumer *consumer(struct story *s)
+{
+    return consumer_at(s, (struct cursor){.parts = 1});
+}
+
+static void end(struct consumer *c)
+{
+    story_end(c->story);
+    free(c);
+}
+
+/* Waits for a submitted call, and returns its status. */
+static int finish(struct sim_client *client, struct call_result *call)
+{
+    assert_true(call_result_wait(call, client, 120 * SIM_S));
+    int status = call->status;
+    call_result_fini(call);
+    return status;
+}
+
+static void apply(struct consumer *c, const struct kho_result *result)
+{
+    unsigned long number = strtoul((const char *)result->key + 1, NULL, 10);
+    assert_in_range(number, 0, KEYS_MAX - 1);
+    struct copy *copy = &c->keys[number];
+    struct version version = {result->version.counter, result->version.writer};
+    assert_true(version_compare(version, copy->version) >= 0);
+    assert_int_equal(result->deleted, result->value == NULL);
+    *copy = (struct copy){.version = version, .deliveries = copy->deliveries + 1};
+    if (!result->deleted)
+        memcpy(copy->value, result->value, kho_min(result->value_len, sizeof copy->value - 1));
+    c->page_bytes += result->value_len;
+    c->changes++;
+}
+
+/* Fetches and applies one page. Returns its status. */
+static int page(struct consumer *c)
+{
+    struct call_result call = {0};
+    assert_int_equal(submit_feed(&call, c->client, c->feed, DEADLINE_MS), 0);
+    assert_true(call_result_wait(&call, c->client, 60 * SIM_S));
+    c->page_count = call.count;
+    c->page_bytes = 0;
+    c->caught_up = call.list_done != 0;
+    for (size_t i = 0; i < call.count; i++)
+        apply(c, &call.results[i]);
+    if (call.status == 0)
+        c->cursor = call.feed_cursor;
+    return finish(c->client, &call);
+}
+
+/* Fetches pages until the feed has caught up or fails. Returns the last status. */
+static int catch_up(struct consumer *c)
+{
+    int status;
+    do
+        status = page(c);
+    while (status == 0 && !c->caught_up);
+    return status;
+}
+
+static void follow_ms(struct consumer *c, uint64_t ms)
+{
+    for (uint64_t until = c->story->sim.now_ns + ms * SIM_MS; c->story->sim.now_ns < until;)
+        assert_int_equal(catch_up(c), 0);
+}
+
+/* Puts the keys from number `first` on in one call. Each value is `text`, padded to `len`. */
+static void put_many(struct story *s, unsigned first, unsigned count, const char *text, size_t len)
+{
+    struct kho_item *items = calloc(count, sizeof *items);
+    char(*keys)[12] = calloc(count, sizeof *keys);
+    char *value = calloc(1, len + 1);
+    assert_true(items != NULL && keys != NULL && value != NULL);
+    memcpy(value, text, strlen(text) + 1);
+    for (unsigned i = 0; i < count; i++) {
+        size_t key_len = (size_t)snprintf(keys[i], sizeof keys[i], "k%u", first + i);
+        items[i] =
+            (struct kho_item){.key = keys[i], .key_len = key_len, .value = value, .value_len = len};
+    }
+    struct call_result call = {0};
+    assert_int_equal(submit_records(&call, s->client, CLIENT_PUT, "records", items, count, 0), 0);
+    assert_true(call_result_wait(&call, s->client, 60 * SIM_S));
+    for (unsigned i = 0; i < count; i++)
+        assert_int_equal(call.results[i].status, 0);
+    call_result_fini(&call);
+    free(value);
+    free(keys);
+    free(items);
+}
+
+static void expect_all(const struct consumer *c, unsigned first, unsigned count, const char *value)
+{
+    for (unsigned i = first; i < first + count; i++)
+        assert_string_equal(c->keys[i].value, value);
+}
+
+/* Returns the counter of a write that drew its ballot `ago_ms` ago. */
+static uint64_t counter_ago(const struct story *s, uint64_t ago_ms)
+{
+    return version_counter_at(node_now(&s->nodes[0]).wall_ms - ago_ms);
+}
+
+static uint64_t counter_named(const struct consumer *c, const char *name)
+{
+    struct kho_counter counters[256];
+    size_t count = client_counters(c->client->client, counters, KHO_COUNT_OF(counters),
+                                   sim_client_now(c->client));
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(counters[i].name, name) == 0)
+            return counters[i].value;
+    fail_msg("there is no counter %s", name);
+    return 0;
+}
+
+/* --- Delivery --------------------------------------------------------------------------------- */
+
+/* A round delivers a write that was acknowledged just before it, although that is above the fence.
+ * The later rounds, which list it again, do not repeat it. */
+static void test_each_change_once(void **state)
+{
+    (void)state;
+    struct cluster_options options = cas_options();
+    options.nodes = 5;
+    options.shards = 3;
+    options.partitions = 64;
+    struct story *s = story_begin(&options, 1);
+    put_many(s, 0, 300, "one", 3);
+    struct consumer *c = consumer(s);
+    assert_int_equal(catch_up(c), 0);
+    expect_all(c, 0, 300, "one");
+    put_many(s, 100, 50, "two", 3);
+    struct outcome deleted = story_write(s, s->client, CLIENT_DEL, "k7", NULL, NULL, 0);
+    assert_int_equal(catch_up(c), 0);
+    expect_all(c, 100, 50, "two");
+    expect_all(c, 7, 1, "");
+    assert_int_equal(c->keys[7].version.counter, deleted.version.counter);
+    uint64_t rounds = counter_named(c, "feed.rounds");
+    follow_ms(c, 1000);
+    assert_int_equal(c->changes, 351);
+    assert_int_equal(counter_named(c, "feed.changes"), 351);
+    assert_in_range(counter_named(c, "feed.rounds") - rounds, 19, 21);
+    resume(c, "records");
+    follow_ms(c, 100);
+    assert_int_equal(c->changes, 351);
+    end(c);
+}
+
+/* A first round of several pages resumes in its middle. It repeats nothing, misses no change to a
+ * key that it has passed, and catches up only in a round of its own. */
+static void test_resume_in_round(void **state)
+{
+    (void)state;
+    struct story *s = begin(2);
+    for (unsigned first = 0; first < 9000; first += 3000)
+        put_many(s, first, 3000, "one", 3);
+    story_run_ms(s, 1000);
+    struct consumer *c = consumer(s);
+    assert_int_equal(page(c), 0);
+    assert_in_range(c->page_count, 1, 4096);
+    put_many(s, 0, 100, "two", 3);
+    story_run_ms(s, 1000);
+    do {
+        resume(c, "records");
+        assert_int_equal(page(c), 0);
+    } while (!c->caught_up);
+    expect_all(c, 0, 100, "two");
+    expect_all(c, 100, 8900, "one");
+    for (unsigned i = 100; i < 9000; i++)
+        assert_int_equal(c->keys[i].deliveries, 1);
+    end(c);
+}
+
+/* Large values make short pages. */
+static void test_page_bytes(void **state)
+{
+    (void)state;
+    struct story *s = begin(3);
+    put_many(s, 0, 12, "large", 1 << 20);
+    struct consumer *c = consumer(s);
+    do {
+        assert_int_equal(page(c), 0);
+        assert_in_range(c->page_bytes, 0, 5 << 20);
+    } while (!c->caught_up);
+    expect_all(c, 0, 12, "large");
+    end(c);
+}
+
+/* Each key belongs to exactly one part, even if there are more parts than partitions. */
+static void test_parts(void **state)
+{
+    (void)state;
+    struct story *s = begin(4);
+    put_many(s, 0, 200, "one", 3);
+    story_run_ms(s, 1000);
+    struct consumer *c = consumer(s);
+    for (uint16_t parts = 3, copies = 1; parts <= 11; parts += 8, copies++) {
+        for (uint16_t part = 0; part < parts; part++) {
+            cursor_encode(&(struct cursor){.part = part, .parts = parts}, &c->cursor);
+            resume(c, "records");
+            follow_ms(c, 100);
+        }
+        for (unsigned i = 0; i < 200; i++)
+            assert_int_equal(c->keys[i].deliveries, copies);
+    }
+    end(c);
+}
+
+/* A feed from now skips the existing records, and delivers the writes after its first page. */
+static void test_from_now(void **state)
+{
+    (void)state;
+    struct story *s = begin(5);
+    put_many(s, 0, 20, "one", 3);
+    story_run_ms(s, 1000);
+    struct consumer *c = consumer_at(s, (struct cursor){.from_now = true, .parts = 1});
+    assert_int_equal(page(c), 0);
+    story_put(s, "k3", "two");
+    story_run_ms(s, 1000);
+    resume(c, "records");
+    assert_int_equal(catch_up(c), 0);
+    expect_all(c, 3, 1, "two");
+    assert_int_equal(c->changes, 1);
+    end(c);
+}
+
+/* A page that is cancelled at any moment skips nothing. */
+static void test_cancel(void **state)
+{
+    (void)state;
+    struct story *s = begin(6);
+    put_many(s, 0, 50, "one", 3);
+    struct consumer *c = consumer(s);
+    struct call_result call = {0};
+    unsigned cancelled = 0;
+    for (uint64_t us = 50;; us += 50, cancelled++) {
+        story_run_ms(s, 60);
+        assert_int_equal(submit_feed(&call, c->client, c->feed, DEADLINE_MS), 0);
+        if (call_result_wait(&call, c->client, us * SIM_US))
+            break;
+        client_cancel(c->client->client, call.call, sim_client_now(c->client));
+        sim_client_step_soon(c->client);
+        assert_int_equal(finish(c->client, &call), KHO_ECANCELED);
+    }
+    assert_true(cancelled > 3);
+    assert_int_equal(call.count, 50);
+    call_result_fini(&call);
+    end(c);
+}
+
+/* --- Writes that race with a round ------------------------------------------------------------ */
+
+/* A slow write whose ballot the cursor has passed is refused, even after a crash. */
+static void test_fence(void **state)
+{
+    (void)state;
+    struct story *s = begin(7);
+    story_run_ms(s, 1000);
+    struct consumer *c = consumer(s);
+    uint64_t slow = counter_ago(s, 0);
+    follow_ms(c, 500);
+    node_power_cut(&s->nodes[1]);
+    story_start(s, 1);
+    for (unsigned n = 0; n < 2; n++)
+        assert_int_equal(raw_write(&s->nodes[n], "k1", "slow", slow, false), KHO_EPROMISED);
+    end(c);
+}
+
+/* Two replicas accept a write just before the fence passes it, and their disks take a second. The
+ * cursor waits for them. */
+static void test_write_in_flight(void **state)
+{
+    (void)state;
+    struct story *s = begin(8);
+    struct consumer *c = consumer(s);
+    struct raw raws[2];
+    uint8_t body[RAW_WRITE_MAX];
+    follow_ms(c, 100);
+    size_t len = raw_write_encode(s->cluster, "k1", "slow", counter_ago(s, 0), false, body);
+    for (unsigned n = 0; n < 2; n++) {
+        struct raw *raw = &raws[n];
+        assert_int_equal(raw_open(raw, &s->nodes[n], &s->cluster->id, 0), 0);
+        vdisk_faults(s->nodes[n].disk)->hung_until_ns = s->sim.now_ns + SIM_S;
+        raw_send(raw, WIRE_WRITE, 0, 1, raw->hello.epoch, raw->hello.map_hash, body, len);
+    }
+    follow_ms(c, 2000);
+    story_expect(s, "k1", "slow");
+    expect_all(c, 1, 1, "slow");
+    raw_close(&raws[0]);
+    raw_close(&raws[1]);
+    end(c);
+}
+
+/* Each replica has one write that no other has. The feed decides each before the cursor passes it:
+ * a majority then has that ballot or a higher one, with the value that was delivered. */
+static void test_unchosen_writes(void **state)
+{
+    (void)state;
+    static const char *const keys[] = {"k0", "k1", "k2"};
+    struct story *s = begin(9);
+    put_many(s, 0, 3, "old", 3);
+    story_flush(s);
+    story_run_ms(s, 1000);
+    uint64_t lone = counter_ago(s, 0);
+    for (unsigned n = 0; n < 3; n++)
+        assert_int_equal(raw_write(&s->nodes[n], keys[n], "new", lone, false), 0);
+    story_run_ms(s, 1000);
+    struct consumer *c = consumer(s);
+    assert_int_equal(catch_up(c), 0);
+    assert_int_equal(counter_named(c, "feed.settled"), 3);
+    for (unsigned k = 0; k < 3; k++) {
+        unsigned decided = 0;
+        for (unsigned n = 0; n < 3; n++)
+            decided += story_probe(s, n, keys[k]).version.counter >= lone;
+        assert_true(decided >= 2);
+    }
+    node_kill(&s->nodes[0]);
+    story_expect(s, "k0", c->keys[0].value);
+    end(c);
+}
+
+/* --- Faults ----------------------------------------------------------------------------------- */
+
+/* The feed keeps its pace without one replica, fails without two, and then continues. */
+static void test_nodes_down(void **state)
+{
+    (void)state;
+    struct story *s = begin(10);
+    struct consumer *c = consumer(s);
+    follow_ms(c, 100);
+    node_power_cut(&s->nodes[0]);
+    put_many(s, 0, 40, "one", 3);
+    uint64_t rounds = counter_named(c, "feed.rounds");
+    follow_ms(c, 1000);
+    assert_in_range(counter_named(c, "feed.rounds") - rounds, 19, 21);
+    expect_all(c, 0, 40, "one");
+    put_many(s, 0, 40, "two", 3);
+    node_kill(&s->nodes[1]);
+    assert_int_equal(catch_up(c), KHO_EUNAVAILABLE);
+    story_start(s, 1);
+    story_run_ms(s, 5000);
+    assert_int_equal(catch_up(c), 0);
+    expect_all(c, 0, 40, "two");
+    end(c);
+}
+
+/* One clock is a week behind and then a week ahead. The cursor follows the other two, and the fence
+ * stays behind them. */
+static void test_wrong_clock(void **state)
+{
+    (void)state;
+    for (int64_t sign = -1; sign <= 1; sign += 2) {
+        struct story *s = begin(11);
+        struct cursor cursor;
+        s->nodes[2].skew_ms = sign * 7 * 24 * 3600 * 1000;
+        struct consumer *c = consumer(s);
+        assert_int_equal(catch_up(c), 0);
+        assert_int_equal(cursor_decode(&c->cursor, &cursor), 0);
+        assert_in_range(cursor.after, counter_ago(s, 400), counter_ago(s, KHO_FEED_LAG_MS));
+        if (sign > 0)
+            assert_int_equal(raw_write(&s->nodes[2], "k1", "one", counter_ago(s, 0), false), 0);
+        end(c);
+    }
+}
+
+/* During a rebalance, a quorum of the old placement is not enough. */
+static void test_both_placements(void **state)
+{
+    (void)state;
+    struct cluster_options options = cas_options();
+    struct call_result call = {0};
+    char address[32];
+    options.nodes = 4;
+    options.standbys = 1;
+    struct story *s = story_begin(&options, 12);
+    put_many(s, 0, 40, "one", 3);
+    snprintf(address, sizeof address, "n3:%u", VNET_PORT + 3u);
+    struct kho_node_change change = {
+        .struct_size = sizeof change, .verb = KHO_NODE_ADD, .name = "n3", .address = address};
+    assert_int_equal(submit_node_change(&call, s->client, &change, 0), 0);
+    assert_int_equal(finish(s->client, &call), 0);
+    struct consumer *c = consumer(s);
+    assert_int_equal(catch_up(c), 0);
+    expect_all(c, 0, 40, "one");
+    follow_ms(c, 500);
+    node_kill(&s->nodes[3]);
+    node_kill(&s->nodes[1]);
+    story_run_ms(s, 100);
+    assert_int_equal(catch_up(c), KHO_EUNAVAILABLE);
+    end(c);
+}
+
+/* A wiped replica has forgotten a write, so it does not make a quorum with the one that missed it.
+ */
+static void test_wiped_replica(void **state)
+{
+    (void)state;
+    struct story *s = begin(13);
+    struct call_result call = {0};
+    uint64_t counter = counter_ago(s, 0);
+    for (unsigned n = 1; n < 3; n++)
+        assert_int_equal(raw_write(&s->nodes[n], "k1", "one", counter, false), 0);
+    node_kill(&s->nodes[2]);
+    node_wipe(&s->nodes[2]);
+    story_start(s, 2);
+    assert_int_equal(submit_readmit(&call, s->client, "n2", 0), 0);
+    assert_int_equal(finish(s->client, &call), 0);
+    node_kill(&s->nodes[1]);
+    struct consumer *c = consumer(s);
+    assert_int_equal(catch_up(c), KHO_EUNAVAILABLE);
+    story_start(s, 1);
+    story_run_ms(s, 5000);
+    assert_int_equal(catch_up(c), 0);
+    expect_all(c, 1, 1, "one");
+    end(c);
+}
+
+/* A value that is corrupt on one replica comes from another. If it is corrupt on all, the feed
+ * fails at that key and does not pass it, until the key is written again. */
+static void test_damaged_value(void **state)
+{
+    (void)state;
+    static const char value[] = "Qz8#kL2@wX9!mN4$vB7&";
+    for (unsigned damaged = 2; damaged <= 3; damaged++) {
+        struct story *s = begin(14);
+        story_put(s, "k1", value);
+        story_flush(s);
+        story_run_ms(s, 1000);
+        put_many(s, 2, 30, "one", 3);
+        story_flush(s);
+        for (unsigned n = 0; n < damaged; n++) {
+            node_stop(&s->nodes[n]);
+            story_run_ms(s, 1000);
+            story_start(s, n);
+            assert_true(damage_corrupt_bytes(&s->sim, s->nodes[n].disk, value, strlen(value)));
+        }
+        story_run_ms(s, 3000);
+        struct consumer *c = consumer(s);
+        if (damaged == 3) {
+            assert_int_equal(catch_up(c), KHO_EDAMAGED);
+            assert_int_equal(page(c), KHO_EDAMAGED);
+            story_put(s, "k1", value);
+        }
+        assert_int_equal(catch_up(c), 0);
+        expect_all(c, 1, 1, "Qz8#kL2");
+        expect_all(c, 2, 30, "one");
+        end(c);
+    }
+}
+
+/* --- Refused cursors -------------------------------------------------------------------------- */
+
+/* Gives all nodes a map of the next epoch, with a watermark unless that is 0. If `loss` is set, the
+ * map says that an admin has accepted a loss in "records". */
+static void change_map(struct consumer *c, uint64_t watermark, bool loss)
+{
+    struct map map = *client_map(c->client->client);
+    uint8_t *edited = raw_map_forge(&map, map.epoch, 0);
+    if (loss)
+        kho_store32(edited + (map.collections - map.bytes) + 88, (uint32_t)map.epoch + 1);
+    map.bytes = edited;
+    uint8_t *next = raw_map_forge(&map, map.epoch + 1, watermark);
+    for (unsigned n = 0; n < 3; n++)
+        assert_int_equal(raw_map_push(&c->story->nodes[n], next, map.length), 0);
+    free(next);
+    free(edited);
+}
+
+/* A cursor is refused once the purge watermark is above it, whether the feed is open or resumes. A
+ * watermark below it, or a feed from the start, is no obstacle. */
+static void test_expired_cursor(void **state)
+{
+    (void)state;
+    struct story *s = begin(15);
+    story_run_ms(s, 10000);
+    story_put(s, "k1", "one");
+    struct consumer *c = consumer(s);
+    assert_int_equal(catch_up(c), 0);
+    change_map(c, counter_ago(s, 5000), false);
+    assert_int_equal(catch_up(c), 0);
+    story_run_ms(s, 10000);
+    change_map(c, counter_ago(s, 5000), false);
+    assert_int_equal(page(c), KHO_ECURSOR);
+    resume(c, "records");
+    assert_int_equal(page(c), KHO_ECURSOR);
+    c->cursor = (struct kho_feed_cursor){{0}};
+    c->keys[1] = (struct copy){0};
+    resume(c, "records");
+    follow_ms(c, 200);
+    expect_all(c, 1, 1, "one");
+    end(c);
+}
+
+/* The same holds in the middle of a first round, whose keys so far may have been deleted since. */
+static void test_expired_first_round(void **state)
+{
+    (void)state;
+    struct story *s = begin(16);
+    put_many(s, 0, 6, "large", 1 << 20);
+    struct consumer *c = consumer(s);
+    assert_int_equal(page(c), 0);
+    assert_false(c->caught_up);
+    story_run_ms(s, 10000);
+    change_map(c, counter_ago(s, 5000), false);
+    resume(c, "records");
+    assert_int_equal(page(c), KHO_ECURSOR);
+    end(c);
+}
+
+/* An accepted loss ends the cursors from before it, and only those. */
+static void test_accepted_loss(void **state)
+{
+    (void)state;
+    struct story *s = begin(17);
+    struct consumer *c = consumer(s);
+    assert_int_equal(catch_up(c), 0);
+    change_map(c, 0, true);
+    assert_int_equal(page(c), KHO_ECURSOR);
+    c->cursor = (struct kho_feed_cursor){{0}};
+    resume(c, "records");
+    follow_ms(c, 200);
+    end(c);
+}
+
+/* A cursor is valid only in its own cluster and collection, and not in a later collection of the
+ * same name. A collection of mode register has no feed. */
+static void test_foreign_cursor(void **state)
+{
+    (void)state;
+    struct story *s = begin(18);
+    struct call_result call = {0};
+    struct consumer *c = consumer(s);
+    assert_int_equal(catch_up(c), 0);
+    struct consumer *other = consumer(begin(19));
+    other->cursor = c->cursor;
+    resume(other, "records");
+    assert_int_equal(page(other), KHO_ECURSOR);
+    end(other);
+    resume(c, "events");
+    assert_int_equal(page(c), KHO_ECURSOR);
+    resume(c, "records");
+    assert_int_equal(submit_collection_drop(&call, s->client, "records", 0), 0);
+    assert_int_equal(finish(s->client, &call), 0);
+    assert_int_equal(page(c), KHO_ENOCOLLECTION);
+    struct kho_collection_info again = {.name = "records", .separator = -1, .mode = KHO_MODE_CAS};
+    assert_int_equal(submit_collection_create_with(&call, s->client, &again, 0), 0);
+    assert_int_equal(finish(s->client, &call), 0);
+    story_run_ms(s, 2000);
+    assert_int_equal(page(c), KHO_ECURSOR);
+    again =
+        (struct kho_collection_info){.name = "plain", .separator = -1, .mode = KHO_MODE_REGISTER};
+    assert_int_equal(submit_collection_create_with(&call, s->client, &again, 0), 0);
+    assert_int_equal(finish(s->client, &call), 0);
+    story_run_ms(s, 2000);
+    resume(c, "plain");
+    assert_int_equal(page(c), KHO_EMODE);
+    for (size_t bit = 0; bit < 8 * sizeof c->cursor.bytes; bit++) {
+        struct kho_feed_cursor damaged = c->cursor;
+        struct kho_feed *feed;
+        damaged.bytes[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        assert_int_equal(client_feed_open(c->client->client, "records", &damaged, &feed),
+                         KHO_ECURSOR);
+    }
+    end(c);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_each_change_once),
+        cmocka_unit_test(test_resume_in_round),
+        cmocka_unit_test(test_page_bytes),
+        cmocka_unit_test(test_parts),
+        cmocka_unit_test(test_from_now),
+        cmocka_unit_test(test_cancel),
+        cmocka_unit_test(test_fence),
+        cmocka_unit_test(test_write_in_flight),
+        cmocka_unit_test(test_unchosen_writes),
+        cmocka_unit_test(test_nodes_down),
+        cmocka_unit_test(test_wrong_clock),
+        cmocka_unit_test(test_both_placements),
+        cmocka_unit_test(test_wiped_replica),
+        cmocka_unit_test(test_damaged_value),
+        cmocka_unit_test(test_expired_cursor),
+        cmocka_unit_test(test_expired_first_round),
+        cmocka_unit_test(test_accepted_loss),
+        cmocka_unit_test(test_foreign_cursor),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
