@@ -27,6 +27,7 @@ static const struct {
     {&command_del, NULL},
     {&command_append, NULL},
     {&command_ls, NULL},
+    {&command_feed, NULL},
     {&command_import, NULL},
     {&command_export, NULL},
     {&command_collection_create, "Collections"},

@@ -10,6 +10,7 @@ extern const struct command command_stat;
 extern const struct command command_del;
 extern const struct command command_append;
 extern const struct command command_ls;
+extern const struct command command_feed;
 extern const struct command command_import;
 extern const struct command command_export;
 extern const struct command command_collection_create;

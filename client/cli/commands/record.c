@@ -395,17 +395,6 @@ static int stat_run(const struct args *args)
     return run_for_keys(args, kho_stat, print_stat, false);
 }
 
-/* Returns the value as a JSON string, or NULL if it is not text. A value with control bytes does
- * not count as text, because JSON needs six characters for each of them. */
-static json_t *value_text(const struct kho_result *result)
-{
-    const uint8_t *bytes = result->value;
-    for (size_t i = 0; i < result->value_len; i++)
-        if (bytes[i] < 0x20 && bytes[i] != '\t' && bytes[i] != '\n' && bytes[i] != '\r')
-            return NULL;
-    return json_stringn(result->value, result->value_len);
-}
-
 /* `get` writes the value and nothing else, so it has its own callback. */
 static void get_cb(struct kho *client, const struct kho_result *results, size_t count, void *arg)
 {
@@ -421,15 +410,8 @@ static void get_cb(struct kho *client, const struct kho_result *results, size_t 
         if (!json)
             continue;
         json_t *object = result_json(&results[i], false);
-        json_t *text = results[i].status == 0 ? value_text(&results[i]) : NULL;
-        if (text != NULL) {
-            json_object_set_new(object, "value", text);
-        } else if (results[i].status == 0) {
-            char *hex = exit_if_null(malloc(2 * results[i].value_len + 1));
-            hex_encode(results[i].value, results[i].value_len, hex);
-            json_object_set_new(object, "value_hex", json_string(hex));
-            free(hex);
-        }
+        if (results[i].status == 0)
+            result_json_add_value(object, &results[i]);
         print_json_line(object);
     }
     request->done = true;

@@ -822,3 +822,27 @@ json_t *result_json(const struct kho_result *result, bool is_write)
     }
     return json;
 }
+
+/* Returns the value as a JSON string, or NULL if it is not text. A value with control bytes does
+ * not count as text, because JSON needs six characters for each of them. */
+static json_t *value_text(const struct kho_result *result)
+{
+    const uint8_t *bytes = result->value;
+    for (size_t i = 0; i < result->value_len; i++)
+        if (bytes[i] < 0x20 && bytes[i] != '\t' && bytes[i] != '\n' && bytes[i] != '\r')
+            return NULL;
+    return json_stringn(result->value, result->value_len);
+}
+
+void result_json_add_value(json_t *json, const struct kho_result *result)
+{
+    json_t *text = value_text(result);
+    if (text != NULL) {
+        json_object_set_new(json, "value", text);
+        return;
+    }
+    char *hex = exit_if_null(malloc(2 * result->value_len + 1));
+    hex_encode(result->value, result->value_len, hex);
+    json_object_set_new(json, "value_hex", json_string(hex));
+    free(hex);
+}

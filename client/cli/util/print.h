@@ -160,6 +160,8 @@ void print_finish(int code);
 /* Returns one record's result: its code, key, version, hash and length. If `is_write` is set, it
  * adds the outcome, and the token of a write in doubt. */
 json_t *result_json(const struct kho_result *result, bool is_write);
+/* Adds the record's value: as "value" if it is text, and otherwise as "value_hex". */
+void result_json_add_value(json_t *json, const struct kho_result *result);
 /* Returns a JSON string. Bytes that are not valid UTF-8 are escaped as by bytes_escape(). */
 json_t *text_json(const void *bytes, size_t len);
 /* Returns a message for people as a JSON string. Only the bytes that are not valid UTF-8 are

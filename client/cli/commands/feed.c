@@ -1,0 +1,256 @@
+/* feed.c: `kho feed` prints the changes of a collection as JSON lines, and keeps its cursor in a
+ * file.
+ *
+ * A page is printed and flushed before its cursor is stored, and the file is replaced atomically.
+ * Wherever the process dies, the next run may therefore repeat changes, but misses none. The file
+ * has one line: the cursor in hex, a space, and the part, such as "1/1".
+ *
+ * With --follow, a failure that may pass is reported once, and the page is requested again. Any
+ * other failure ends the command, after it has stored the cursor of what it has printed. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <kho/feed.h>
+
+#include "client/cli/cluster/connect.h"
+#include "client/cli/commands/commands.h"
+#include "client/cli/util/atomic_file.h"
+#include "client/cli/util/print.h"
+#include "client/cli/util/progress.h"
+
+enum {
+    CURSOR_DIGITS = 2 * sizeof(struct kho_feed_cursor),
+    PART_TEXT_SIZE = sizeof "1024/1024",
+    LINE_SIZE = CURSOR_DIGITS + 1 + PART_TEXT_SIZE + 1,
+    RETRY_MS = 500
+};
+
+/* Storing the cursor takes two syncs, so it is not done after every page. These are the intervals
+ * if changes have been printed, and if none have. */
+static const double STORE_CHANGED_S = 0.25, STORE_IDLE_S = 10;
+
+struct following {
+    const char *collection;
+    const char *file; /* NULL if the cursor is not kept */
+    char part[PART_TEXT_SIZE];
+    struct kho_feed_cursor cursor; /* of the latest page */
+    bool unstored;                 /* `cursor` is newer than the file */
+    double store_at;               /* when to store it, by seconds_now() */
+    double stored_at;
+    struct progress progress;
+    uint64_t changes, bytes;
+    int status; /* of the latest page */
+    bool page_done, caught_up, interrupted;
+};
+
+/* --- The cursor ------------------------------------------------------------------------------- */
+
+/* Makes the first cursor from --from and --part. Returns false after printing an error. */
+static bool cursor_from_options(const struct args *args, struct following *f)
+{
+    const char *from = args_text(args, "from"), *text = args_text(args, "part");
+    bool now = from != NULL && strcmp(from, "now") == 0;
+    if (from != NULL && !now && strcmp(from, "start") != 0) {
+        report_message("invalid --from '%s': use start or now", from);
+        return false;
+    }
+    char *end;
+    text = text != NULL ? text : "1/1";
+    unsigned part = (unsigned)strtoul(text, &end, 10);
+    unsigned parts = *end == '/' ? (unsigned)strtoul(end + 1, NULL, 10) : 0;
+    int len = snprintf(f->part, sizeof f->part, "%u/%u", part, parts);
+    if (len >= PART_TEXT_SIZE || strcmp(f->part, text) != 0 ||
+        kho_feed_cursor_init(now ? KHO_FEED_FROM_NOW : KHO_FEED_FROM_START, part - 1, parts,
+                             &f->cursor) != 0) {
+        report_message("invalid --part '%s': use K/N, with K from 1 to N and N up to 1024", text);
+        return false;
+    }
+    return true;
+}
+
+/* Replaces the first cursor with the one in the file, if that exists. Returns an exit code. */
+static int cursor_load(struct following *f)
+{
+    char line[LINE_SIZE] = {0};
+    FILE *in = fopen(f->file, "re");
+    if (in == NULL && errno == ENOENT)
+        return EXIT_OK;
+    size_t len = in != NULL ? fread(line, 1, sizeof line - 1, in) : 0;
+    int error = in == NULL || ferror(in) ? -errno : 0;
+    if (in != NULL)
+        fclose(in);
+    if (error != 0)
+        return report_error(error, "cannot read %s: %s", f->file, kho_strerror(error));
+    bool whole = len > CURSOR_DIGITS + 1 && line[CURSOR_DIGITS] == ' ' && line[len - 1] == '\n';
+    if (whole)
+        line[CURSOR_DIGITS] = line[len - 1] = '\0';
+    if (!whole || !hex_decode(line, f->cursor.bytes, sizeof f->cursor.bytes))
+        return report_error(KHO_ECURSOR,
+                            "%s is not a cursor that 'kho feed' has written; give another file, or "
+                            "remove it to start again",
+                            f->file);
+    const char *part = line + CURSOR_DIGITS + 1;
+    if (strcmp(part, f->part) == 0)
+        return EXIT_OK;
+    report_message("%s is the cursor of part %s, not of %s; give --part %s, or another file",
+                   f->file, part, f->part, part);
+    return EXIT_USAGE;
+}
+
+/* Stores the cursor, once the output that it covers has left the process. If the output is a file,
+ * it is synced first. Returns an exit code. */
+static int cursor_store(struct following *f)
+{
+    char hex[CURSOR_DIGITS + 1], line[LINE_SIZE];
+    if (f->file == NULL || !f->unstored)
+        return EXIT_OK;
+    if (fdatasync(STDOUT_FILENO) != 0 && errno != EINVAL && errno != EROFS)
+        return report_error(-errno, "cannot sync the output: %s", kho_strerror(-errno));
+    hex_encode(f->cursor.bytes, sizeof f->cursor.bytes, hex);
+    int len = snprintf(line, sizeof line, "%s %s\n", hex, f->part);
+    int error = atomic_file_write(f->file, line, (size_t)len);
+    if (error != 0)
+        return report_error(error, "cannot write %s: %s", f->file, kho_strerror(error));
+    f->unstored = false;
+    f->stored_at = seconds_now();
+    f->store_at = f->stored_at + STORE_IDLE_S;
+    return EXIT_OK;
+}
+
+/* --- Pages ------------------------------------------------------------------------------------ */
+
+static void print_change(const struct kho_result *result)
+{
+    json_t *json = result_json(result, false);
+    json_object_set_new(json, "deleted", json_boolean(result->deleted));
+    if (result->deleted) {
+        json_object_del(json, "length");
+        json_object_del(json, "hash");
+    } else {
+        result_json_add_value(json, result);
+    }
+    print_json_line(json);
+}
+
+static void page_cb(struct kho *client, int status, const struct kho_result *results, size_t count,
+                    const struct kho_feed_cursor *cursor, int caught_up, void *arg)
+{
+    struct following *f = arg;
+    (void)client;
+    f->page_done = true;
+    f->status = status;
+    if (status != 0)
+        return;
+    for (size_t i = 0; i < count; i++) {
+        print_change(&results[i]);
+        f->bytes += results[i].value_len;
+    }
+    f->changes += count;
+    f->cursor = *cursor;
+    f->unstored = true;
+    f->caught_up = caught_up != 0;
+    if (count > 0)
+        f->store_at = f->stored_at + STORE_CHANGED_S;
+}
+
+static void interrupted_cb(void *arg)
+{
+    ((struct following *)arg)->interrupted = true;
+}
+
+/* Prints one page, or sets f->status to its error. */
+static void print_page(struct following *f, struct connection *connection, struct kho_feed *feed)
+{
+    f->page_done = false;
+    f->status = kho_feed_next(connection->client, feed, connection->deadline_ms, page_cb, f, NULL);
+    if (f->status == 0)
+        connection_wait(connection, &f->page_done);
+    if (f->status == 0 && !isatty(STDOUT_FILENO))
+        progress_draw(&f->progress, f->changes, f->bytes, 0);
+    else
+        progress_clear(&f->progress);
+}
+
+/* Prints pages until the feed has caught up, or with `follow` until it is interrupted. Returns an
+ * exit code for a failure of the output or the cursor's file, and leaves any other in f->status. */
+static int print_pages(struct following *f, struct connection *connection, struct kho_feed *feed,
+                       bool follow)
+{
+    while (!f->interrupted && (follow || !f->caught_up)) {
+        int before = f->status;
+        print_page(f, connection, feed);
+        if (!print_flush())
+            return EXIT_OTHER;
+        int code = seconds_now() >= f->store_at ? cursor_store(f) : EXIT_OK;
+        if (code != EXIT_OK)
+            return code;
+        if (f->status == 0)
+            continue;
+        if (!follow || !(kho_error_is_retryable(f->status) || f->status == KHO_EUNKNOWN))
+            break;
+        if (f->status != before)
+            report_message("%s: %s; the feed waits and tries again", f->collection,
+                           cli_strerror(f->status));
+        connection_sleep(connection, RETRY_MS);
+    }
+    return cursor_store(f);
+}
+
+static int feed_run(const struct args *args)
+{
+    struct following f = {.collection = args->words[0], .file = args_text(args, "cursor")};
+    struct kho_feed *feed = NULL;
+    if (!cursor_from_options(args, &f))
+        return EXIT_USAGE;
+    int code = f.file != NULL ? cursor_load(&f) : EXIT_OK;
+    struct connection *connection = code == EXIT_OK ? connection_open(args, &code) : NULL;
+    if (connection == NULL)
+        return code;
+    progress_init(&f.progress, "feed", 0);
+    connection_on_interrupt(connection, interrupted_cb, &f);
+    f.status = kho_feed_open(connection->client, f.collection, &f.cursor, &feed);
+    code = f.status == 0 ? print_pages(&f, connection, feed, args_flag(args, "follow")) : EXIT_OK;
+    progress_clear(&f.progress);
+    if (f.status == KHO_ECURSOR && f.file != NULL)
+        code = report_error(f.status, "%s: %s, by removing %s", f.collection,
+                            kho_strerror(f.status), f.file);
+    else if (f.status != 0)
+        code = report_error(f.status, "%s: %s", f.collection, cli_strerror(f.status));
+    else if (code == EXIT_OK && !f.caught_up && !args_flag(args, "follow"))
+        code = report_error(KHO_ECANCELED, "%s: interrupted before the feed had caught up",
+                            f.collection);
+    kho_feed_close(connection->client, feed);
+    connection_close(connection);
+    return code;
+}
+
+static const struct option_spec feed_options[] = {
+    {"cursor", "FILE", "Resume from the cursor in FILE if it exists, and keep it up to date."},
+    {"from", "start|now", "Without a stored cursor: begin with all records (default), or now."},
+    {"follow", NULL, "Keep printing changes until interrupted."},
+    {"part", "K/N", "Print only part K of N, so that N consumers can share the work."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_feed = {
+    .words = "feed",
+    .arguments = "COLLECTION",
+    .summary = "Print the changes of a collection.",
+    .details = "Prints the current state of each key that has changed, as one JSON object per "
+               "line: the members of 'kho get --json', and \"deleted\". The collection must have "
+               "the mode cas. Without --follow, the command ends when it has printed every write "
+               "that was acknowledged before it began.\n\n"
+               "A change may be printed more than once, but a key never goes back to an older "
+               "version. The cursor is stored only after the lines before it have been written, so "
+               "the command may be killed at any time. A cursor stays valid for at least a day, or "
+               "as long as 'kho collection set --keep-deletes' says.",
+    .examples = "kho feed citizens --cursor citizens.cursor >> changes.jsonl\n"
+                "kho feed citizens --from now --follow\n"
+                "kho feed citizens --part 2/8 --cursor part2.cursor --follow",
+    .options = feed_options,
+    .words_min = 1,
+    .words_max = 1,
+    .run = feed_run,
+};
