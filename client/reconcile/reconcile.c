@@ -1,6 +1,6 @@
 /* reconcile.c: determines the newest version of each key, and which replicas need it.
  *
- * The entries are processed in windows of up to FETCH_MAX keys. A key is settled once it has its
+ * The entries are processed in windows of up to FETCH_MAX keys. A key is finished once it has its
  * final result. Each window goes through these phases:
  *   PROBE  Every replica reports the version, purge watermark and purge generation of each key.
  *          The purge generation must be known before the record is read (R7), so this phase
@@ -14,7 +14,7 @@
  * PROBE and READ are skipped. Tombstones are still probed, because the watermarks decide whether
  * they are copied.
  *
- * For a listing (`votes_needed` is not 0), a key is settled when two conditions hold. Q replicas
+ * For a listing (`votes_needed` is not 0), a key is finished when two conditions hold. Q replicas
  * that are not suspect, or else all replicas, have reported its version (R3). And W replicas
  * durably have the highest version. A get follows the same rule, so reads stay monotonic.
  *
@@ -103,12 +103,12 @@ bool reconcile_replica_failed(struct client *client, struct reconcile *reconcile
 
 /* --- Deciding what each key needs ------------------------------------------------------------- */
 
-void reconcile_settle(struct client *client, struct reconcile *reconcile,
+void reconcile_finish(struct client *client, struct reconcile *reconcile,
                       struct reconcile_slot *slot, int status)
 {
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     reconcile_release_record(client, reconcile, slot);
-    slot->settled = true;
+    slot->finished = true;
     slot->sources = slot->targets = 0;
     entry->status = status;
 }
@@ -197,7 +197,7 @@ static void reconcile_use_listed(const struct reconcile *reconcile, struct recon
         }
 }
 
-/* Decides from the probe responses whether the key is settled, or must be read or copied. */
+/* Decides from the probe responses whether the key is finished, or must be read or copied. */
 static void reconcile_decide(struct client *client, struct reconcile *reconcile,
                              struct reconcile_slot *slot)
 {
@@ -218,11 +218,11 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
         }
     }
     if (reconcile->votes_needed > 0 && !reconcile_has_quorum(reconcile, slot)) {
-        reconcile_settle(client, reconcile, slot, reconcile_no_quorum_status(reconcile, slot));
+        reconcile_finish(client, reconcile, slot, reconcile_no_quorum_status(reconcile, slot));
         return;
     }
     if (version_is_zero(entry->version)) {
-        reconcile_settle(client, reconcile, slot, 0);
+        reconcile_finish(client, reconcile, slot, 0);
         return;
     }
     reconcile_classify(reconcile, slot);
@@ -234,7 +234,7 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
             ? placements_have_quorum(reconcile->placements, entry->have, reconcile->acks_needed)
             : slot->targets == 0 || (deleted && KHO_MUTATION(repair_skips_deletes));
     if (enough && (deleted || reconcile->votes_needed == 0))
-        reconcile_settle(client, reconcile, slot, 0);
+        reconcile_finish(client, reconcile, slot, 0);
     else if (enough)
         slot->targets = 0; /* the record must be read, but not copied */
 }
@@ -248,7 +248,7 @@ static void reconcile_probe_done(struct client *client, struct reconcile *reconc
         reconcile_cancel_request(client, &reconcile->per_replica[k]);
     for (uint32_t i = 0; i < reconcile->window_size; i++) {
         struct reconcile_slot *slot = &reconcile->slots[i];
-        if (!slot->settled && slot->needs_probe) {
+        if (!slot->finished && slot->needs_probe) {
             slot->needs_probe = false;
             reconcile_decide(client, reconcile, slot);
         }
@@ -286,7 +286,7 @@ static void reconcile_end_probe_if_done(struct client *client, struct reconcile 
     for (uint32_t k = 0; k < reconcile->replicas; k++)
         waiting |= reconcile->per_replica[k].requested;
     for (uint32_t i = 0; i < reconcile->window_size && enough; i++)
-        enough = reconcile->slots[i].settled || !reconcile->slots[i].needs_probe ||
+        enough = reconcile->slots[i].finished || !reconcile->slots[i].needs_probe ||
                  (reconcile_has_quorum(reconcile, &reconcile->slots[i]) &&
                   reconcile_has_source(reconcile, &reconcile->slots[i]));
     if (!waiting || enough)
@@ -306,7 +306,7 @@ static void reconcile_probe_frame(struct client *client, struct request *request
     /* The entries arrive in the order of the probed slots, in one or more frames. */
     for (uint32_t i = 0; i < header->count && len >= WIRE_PROBE_RESPONSE; i++) {
         while (replica->next < reconcile->window_size &&
-               (reconcile->slots[replica->next].settled ||
+               (reconcile->slots[replica->next].finished ||
                 !reconcile->slots[replica->next].needs_probe))
             replica->next++;
         if (replica->next == reconcile->window_size)
@@ -350,7 +350,7 @@ static int reconcile_probe_send(struct client *client, struct reconcile *reconci
         return -ENOMEM;
     uint8_t *to = replica->body;
     for (uint32_t i = 0; i < reconcile->window_size; i++) {
-        if (!reconcile->slots[i].needs_probe || reconcile->slots[i].settled)
+        if (!reconcile->slots[i].needs_probe || reconcile->slots[i].finished)
             continue;
         struct position position = reconcile->entries[reconcile->first + i].position;
         struct wire_probe_request query = {
@@ -390,7 +390,7 @@ static int reconcile_probe(struct client *client, struct reconcile *reconcile, s
     reconcile_renew_deadline(reconcile, now);
     for (uint32_t i = 0; i < reconcile->window_size; i++) {
         struct reconcile_slot *slot = &reconcile->slots[i];
-        if (!slot->settled && slot->needs_probe) {
+        if (!slot->finished && slot->needs_probe) {
             slot->probed = 0;
             slot->refusal = 0;
             slot->probe_count++;
@@ -422,28 +422,28 @@ static void reconcile_sources_exhausted(struct client *client, struct reconcile 
         slot->needs_probe = true;
         return;
     }
-    reconcile_settle(client, reconcile, slot, reconcile_no_source_status(reconcile, slot));
+    reconcile_finish(client, reconcile, slot, reconcile_no_source_status(reconcile, slot));
 }
 
-/* Settles the keys that cannot make progress. Returns true if the window has unsettled keys, and
+/* Finishes the keys that cannot make progress. Returns true if the window has unfinished keys, and
  * sets *ret_probe if some need a probe. */
-static bool reconcile_settle_stuck_keys(struct client *client, struct reconcile *reconcile,
+static bool reconcile_finish_stuck_keys(struct client *client, struct reconcile *reconcile,
                                         bool *ret_probe)
 {
-    bool unsettled = false;
+    bool unfinished = false;
     *ret_probe = false;
     for (uint32_t i = 0; i < reconcile->window_size; i++) {
         struct reconcile_slot *slot = &reconcile->slots[i];
-        if (slot->settled)
+        if (slot->finished)
             continue;
         if (reconcile_active(reconcile) == 0)
-            reconcile_settle(client, reconcile, slot, KHO_EUNAVAILABLE);
+            reconcile_finish(client, reconcile, slot, KHO_EUNAVAILABLE);
         else if (!slot->needs_probe && (slot->sources & reconcile_active(reconcile)) == 0)
             reconcile_sources_exhausted(client, reconcile, slot);
-        unsettled |= !slot->settled;
-        *ret_probe |= !slot->settled && slot->needs_probe;
+        unfinished |= !slot->finished;
+        *ret_probe |= !slot->finished && slot->needs_probe;
     }
-    return unsettled;
+    return unfinished;
 }
 
 /* Fills in the key's probe results from what the owner has already listed, so that no PROBE is
@@ -470,7 +470,7 @@ static bool reconcile_from_listing(struct client *client, struct reconcile *reco
     }
     slot->probed = reconcile_active(reconcile);
     reconcile_decide(client, reconcile, slot);
-    if (!slot->settled && entry->record != NULL &&
+    if (!slot->finished && entry->record != NULL &&
         record_decode(entry->record, entry->record_len, &record) == (int)entry->record_len &&
         version_compare(record.version, entry->version) == 0 && !record_is_tombstone(&record) &&
         fetch_check(client, reconcile->collection, entry->position.partition,
@@ -511,7 +511,7 @@ void reconcile_next(struct client *client, struct reconcile *reconcile, struct k
 {
     bool probe;
     int rc = 0;
-    if (reconcile_settle_stuck_keys(client, reconcile, &probe)) {
+    if (reconcile_finish_stuck_keys(client, reconcile, &probe)) {
         if (!probe) {
             reconcile_read(client, reconcile, now);
             return;

@@ -3,8 +3,8 @@
  * A source of a key is a replica that has its newest version and value. READ requests each key from
  * its first untried source. The number of keys per request adapts to the sizes of earlier records.
  * If a source cannot supply a record, the next source is tried later. A record that needs no copy
- * is delivered to the owner and settled at once. A record that some replica lacks is buffered until
- * it has been copied.
+ * is delivered to the owner and finished at once. A record that some replica lacks is buffered
+ * until it has been copied.
  *
  * When the buffered records exceed their limit, reading stops and WRITE begins. Each replica gets
  * its records in order, one frame at a time, and a large value gets its own request. reconcile.c
@@ -93,7 +93,7 @@ static void reconcile_fetched(struct client *client, struct fetch *fetch, uint32
     if (reconcile->record != NULL)
         reconcile->record(client, reconcile, reconcile->first + tag, record, now);
     if (slot->targets == 0) {
-        reconcile_settle(client, reconcile, slot, 0);
+        reconcile_finish(client, reconcile, slot, 0);
         return;
     }
     if (!reconcile_buffer_record(client, reconcile, slot, record)) {
@@ -125,7 +125,7 @@ static uint32_t reconcile_read_keys(const struct reconcile *reconcile, uint32_t 
     for (uint32_t i = 0; i < reconcile->window_size && count < reconcile->keys_per_read; i++) {
         const struct reconcile_slot *slot = &reconcile->slots[i];
         replica_mask_t sources = slot->sources & reconcile_active(reconcile);
-        if (slot->settled || slot->bytes != NULL || sources == 0 ||
+        if (slot->finished || slot->bytes != NULL || sources == 0 ||
             (uint32_t)__builtin_ctz(sources) != k)
             continue;
         struct position position = reconcile->entries[reconcile->first + i].position;
@@ -186,13 +186,13 @@ static bool reconcile_copy_pending(const struct reconcile_slot *slot, uint32_t k
     return slot->bytes != NULL && (slot->targets & replica_bit(k)) != 0;
 }
 
-/* Settles the copied keys after all writes of this round have ended, and starts the next phase. */
+/* Finishes the copied keys after all writes of this round have ended, and starts the next phase. */
 static void reconcile_writes_done(struct client *client, struct reconcile *reconcile,
                                   struct kho_now now)
 {
     for (uint32_t i = 0; i < reconcile->window_size; i++) {
         struct reconcile_slot *slot = &reconcile->slots[i];
-        if (slot->settled || slot->bytes == NULL)
+        if (slot->finished || slot->bytes == NULL)
             continue;
         reconcile_release_record(client, reconcile, slot);
         const struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
@@ -200,9 +200,9 @@ static void reconcile_writes_done(struct client *client, struct reconcile *recon
             reconcile->votes_needed > 0 &&
             placements_have_quorum(reconcile->placements, entry->have, reconcile->acks_needed);
         if (enough || (!slot->needs_probe && reconcile->votes_needed == 0))
-            reconcile_settle(client, reconcile, slot, enough ? 0 : slot->refusal);
+            reconcile_finish(client, reconcile, slot, enough ? 0 : slot->refusal);
         else if (!slot->needs_probe || slot->probe_count >= RECONCILE_PROBES_MAX)
-            reconcile_settle(client, reconcile, slot,
+            reconcile_finish(client, reconcile, slot,
                              slot->refusal != 0 ? slot->refusal : KHO_EUNAVAILABLE);
     }
     /* Adapt the number of keys per read: many if the records were small, few if they were large. */

@@ -5,7 +5,7 @@
 
 #include "client/reconcile/reconcile.h"
 
-/* Reads unsettled records up to the memory limit, copies them, and then calls reconcile_next(). */
+/* Reads unfinished records up to the memory limit, copies them, and then calls reconcile_next(). */
 void reconcile_read(struct client *client, struct reconcile *reconcile, struct kho_now now);
 /* Resumes a reconciliation that the throttle has paused, with a new deadline for its requests.
  * `paused` must be set. */

@@ -7,7 +7,7 @@
 
 /* The state of one key of the current window. */
 struct reconcile_slot {
-    bool settled;
+    bool finished;
     bool needs_probe;      /* the key needs a probe, or another one */
     uint8_t probe_count;   /* number of probes so far */
     replica_mask_t probed; /* replicas that have responded to the probe */
@@ -51,7 +51,7 @@ bool reconcile_replica_failed(struct client *client, struct reconcile *reconcile
 /* Releases the record that the slot has buffered. */
 void reconcile_release_record(struct client *client, struct reconcile *reconcile,
                               struct reconcile_slot *slot);
-void reconcile_settle(struct client *client, struct reconcile *reconcile,
+void reconcile_finish(struct client *client, struct reconcile *reconcile,
                       struct reconcile_slot *slot, int status);
 /* For a key whose newest version is a tombstone, removes from `targets` each replica that lacks the
  * key and whose purge watermark is at or above the tombstone. Such a replica needs no copy (R7). */
