@@ -121,5 +121,12 @@ static inline uint8_t quorum_read(const struct map *map, uint32_t replicas)
     return replicas == map->replicas ? map->read_quorum
                                      : (uint8_t)(replicas - quorum_write(map, replicas) + 1);
 }
+/* Returns the number of replicas that must have exactly a version before a listing returns it. That
+ * is W, and in a cas collection the larger of W and Q (R8). */
+static inline uint8_t quorum_returned(const struct map *map, const struct map_collection *c)
+{
+    uint8_t write = quorum_write(map, c->replicas);
+    return c->mode == MAP_MODE_CAS ? (uint8_t)kho_max(write, quorum_read(map, c->replicas)) : write;
+}
 
 #endif

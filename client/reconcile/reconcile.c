@@ -7,6 +7,8 @@
  *          comes first even if a listing has supplied the versions.
  *   READ   The newest records are read by fingerprint, up to the memory limit. If a replica
  *          cannot supply the value, the next one is tried.
+ *   SETTLE In a cas collection, keys whose newest version is not chosen get a chosen one
+ *          (reconcile_cas.c).
  *   WRITE  Each record is sent as a COPY to every replica that lacks it. READ then continues.
  *
  * If the purge generation of a key changes in the meantime (KHO_EPURGED), the key is probed and
@@ -24,6 +26,7 @@
  *
  * A replica whose request fails is excluded from then on (`failed`). A newer map ends the
  * reconciliation with KHO_EEPOCHOLD, because responses from an older epoch do not count (R5). */
+#include "client/reconcile/reconcile_cas.h"
 #include "client/reconcile/reconcile_copy.h"
 #include "client/reconcile/reconcile_internal.h"
 
@@ -32,7 +35,8 @@ static const uint8_t reconcile_transitions[] = {
     /* IDLE follows IDLE if a window needs no work. */
     [RECONCILE_IDLE] = 1u << RECONCILE_PROBE | 1u << RECONCILE_READ | 1u << RECONCILE_IDLE,
     [RECONCILE_PROBE] = 1u << RECONCILE_READ | 1u << RECONCILE_IDLE | 1u << RECONCILE_PROBE,
-    [RECONCILE_READ] = 1u << RECONCILE_WRITE | 1u << RECONCILE_IDLE,
+    [RECONCILE_READ] = 1u << RECONCILE_SETTLE | 1u << RECONCILE_WRITE | 1u << RECONCILE_IDLE,
+    [RECONCILE_SETTLE] = 1u << RECONCILE_WRITE | 1u << RECONCILE_IDLE,
     [RECONCILE_WRITE] = 1u << RECONCILE_READ | 1u << RECONCILE_IDLE | 1u << RECONCILE_PROBE,
 };
 
@@ -56,7 +60,8 @@ void reconcile_release_record(struct client *client, struct reconcile *reconcile
 {
     reconcile->buffered_bytes -= slot->len;
     client_release(client, slot->owned_bytes);
-    slot->bytes = slot->owned_bytes = NULL;
+    client_release(client, slot->key);
+    slot->bytes = slot->owned_bytes = slot->key = NULL;
     slot->len = 0;
 }
 
@@ -66,6 +71,7 @@ void reconcile_stop(struct client *client, struct reconcile *reconcile)
         reconcile_cancel_request(client, &reconcile->per_replica[k]);
         fetch_stop(client, &reconcile->per_replica[k].fetch);
     }
+    reconcile_cas_stop(client, reconcile);
     if (reconcile->slots != NULL)
         for (uint32_t i = 0; i < reconcile->window_size; i++)
             reconcile_release_record(client, reconcile, &reconcile->slots[i]);
@@ -124,10 +130,8 @@ static int reconcile_no_source_status(const struct reconcile *reconcile,
                : KHO_EDAMAGED;
 }
 
-/* Returns true if Q replicas that are not suspect, or all R replicas, have reported the key's
- * version or its absence (R3). A response of "unknown" does not count. */
-static bool reconcile_has_quorum(const struct reconcile *reconcile,
-                                 const struct reconcile_slot *slot)
+int reconcile_check_votes(const struct reconcile *reconcile, const struct reconcile_slot *slot,
+                          uint32_t quorum)
 {
     replica_mask_t votes = 0, reported = 0;
     for (uint32_t k = 0; k < reconcile->replicas; k++) {
@@ -137,12 +141,8 @@ static bool reconcile_has_quorum(const struct reconcile *reconcile,
         if (!reconcile->per_replica[k].suspect)
             votes |= replica_bit(k);
     }
-    return placements_voted(reconcile->placements, votes, reported, reconcile->votes_needed);
-}
-
-static int reconcile_no_quorum_status(const struct reconcile *reconcile,
-                                      const struct reconcile_slot *slot)
-{
+    if (placements_voted(reconcile->placements, votes, reported, quorum))
+        return 0;
     return slot->probed == reconcile_all(reconcile) ? KHO_EUNKNOWN : KHO_EUNAVAILABLE;
 }
 
@@ -202,13 +202,13 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
                              struct reconcile_slot *slot)
 {
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
+    int votes_status = reconcile_check_votes(reconcile, slot, reconcile->read_quorum);
     reconcile_use_listed(reconcile, slot);
     entry->version = (struct version){0};
     entry->state = WIRE_ABSENT;
     for (uint32_t k = 0; k < reconcile->replicas; k++) {
         const struct wire_probe_response *reported = &slot->reported[k];
-        if ((slot->probed & replica_bit(k)) == 0 || reported->state == WIRE_ABSENT ||
-            reported->state == WIRE_UNKNOWN)
+        if (!reconcile_reported_version(slot, k))
             continue;
         int order = version_compare(reported->version, entry->version);
         bool later = KHO_MUTATION(repair_takes_first) && !version_is_zero(entry->version);
@@ -217,10 +217,12 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
             entry->state = reported->state;
         }
     }
-    if (reconcile->votes_needed > 0 && !reconcile_has_quorum(reconcile, slot)) {
-        reconcile_finish(client, reconcile, slot, reconcile_no_quorum_status(reconcile, slot));
+    if (reconcile->votes_needed > 0 && votes_status != 0) {
+        reconcile_finish(client, reconcile, slot, votes_status);
         return;
     }
+    if (reconcile->chosen_quorum > 0 && reconcile_cas_decide(client, reconcile, slot, votes_status))
+        return;
     if (version_is_zero(entry->version)) {
         reconcile_finish(client, reconcile, slot, 0);
         return;
@@ -265,8 +267,7 @@ static bool reconcile_has_source(const struct reconcile *reconcile,
     bool has_source = true;
     for (uint32_t k = 0; k < reconcile->replicas; k++) {
         const struct wire_probe_response *reported = &slot->reported[k];
-        if ((slot->probed & replica_bit(k)) == 0 || reported->state == WIRE_ABSENT ||
-            reported->state == WIRE_UNKNOWN)
+        if (!reconcile_reported_version(slot, k))
             continue;
         int order = version_compare(reported->version, newest);
         if (order > 0)
@@ -286,9 +287,10 @@ static void reconcile_end_probe_if_done(struct client *client, struct reconcile 
     for (uint32_t k = 0; k < reconcile->replicas; k++)
         waiting |= reconcile->per_replica[k].requested;
     for (uint32_t i = 0; i < reconcile->window_size && enough; i++)
-        enough = reconcile->slots[i].finished || !reconcile->slots[i].needs_probe ||
-                 (reconcile_has_quorum(reconcile, &reconcile->slots[i]) &&
-                  reconcile_has_source(reconcile, &reconcile->slots[i]));
+        enough =
+            reconcile->slots[i].finished || !reconcile->slots[i].needs_probe ||
+            (reconcile_check_votes(reconcile, &reconcile->slots[i], reconcile->read_quorum) == 0 &&
+             reconcile_has_source(reconcile, &reconcile->slots[i]));
     if (!waiting || enough)
         reconcile_probe_done(client, reconcile, now);
 }
@@ -457,6 +459,7 @@ static bool reconcile_from_listing(struct client *client, struct reconcile *reco
     const struct watermarks *watermarks = reconcile->watermarks;
     struct record record = {0};
     if (watermarks == NULL || entry->state != WIRE_PRESENT || entry->have == 0 ||
+        !reconcile_is_chosen(reconcile, entry->have) ||
         (reconcile_active(reconcile) & (replica_mask_t) ~(entry->have | watermarks->reported)) != 0)
         return false;
     for (uint32_t k = 0; k < reconcile->replicas; k++) {
@@ -539,7 +542,9 @@ int reconcile_start(struct client *client, struct reconcile *reconcile, struct k
 {
     KHO_ASSERT(reconcile->phase == RECONCILE_IDLE && reconcile->count > 0 &&
                reconcile->skip != reconcile_all(reconcile));
+    reconcile_cas_set_quorums(client, reconcile);
     reconcile->failed = 0;
+    reconcile->settle_error = 0;
     reconcile->copied = reconcile->copied_bytes = 0;
     reconcile->first = reconcile->window_size = 0;
     /* The first run starts with 16 keys per read. Later runs keep the number that the previous run

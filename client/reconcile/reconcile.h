@@ -3,10 +3,12 @@
  *
  * A reconciliation queries the versions, reads the newest record, and copies it to the replicas
  * that lack it. A listing uses it for read repair, because a majority must have every record that
- * is returned. A repair uses it to make all replicas equal. */
+ * is returned. A repair uses it to make all replicas equal. In a cas collection, it delivers and
+ * copies only chosen versions (R8). */
 #ifndef KHO_CLIENT_RECONCILE_RECONCILE_H
 #define KHO_CLIENT_RECONCILE_RECONCILE_H
 
+#include "client/cas/settle.h"
 #include "client/reconcile/fetch.h"
 #include "client/reconcile/list_merge.h"
 #include "client/reconcile/throttle.h"
@@ -25,14 +27,15 @@
 struct reconcile;
 struct reconcile_slot;
 
-/* One key. The owner sets `position`, and the other fields receive the result. If the owner
- * supplies reconcile.watermarks, it also presets the result of its own listing: `version`, `state`,
- * `have`, and the record if the listing included it. */
+/* One key. The owner sets `position`, and the other fields receive the result. A repair also
+ * presets the result of its own listing: `version`, `state`, `have`, and the record if the listing
+ * included it. */
 struct reconcile_entry {
     struct position position;
     /* 0, the error of a refused write, KHO_EDAMAGED if no replica has the newest value,
      * KHO_EUNAVAILABLE if a majority or the replicas with the value are unreachable, or
-     * KHO_EUNKNOWN if damage markers leave too few votes. */
+     * KHO_EUNKNOWN if damage markers leave too few votes. In a cas collection, it can also be an
+     * error of a get. */
     int status;
     struct version version; /* zero if there is no record */
     uint8_t state;          /* ABSENT, PRESENT or TOMBSTONE */
@@ -54,7 +57,13 @@ typedef void (*reconcile_record_fn)(struct client *client, struct reconcile *rec
 typedef void (*reconcile_end_fn)(struct client *client, struct reconcile *reconcile, int status,
                                  struct kho_now now);
 
-enum reconcile_phase { RECONCILE_IDLE, RECONCILE_PROBE, RECONCILE_READ, RECONCILE_WRITE };
+enum reconcile_phase {
+    RECONCILE_IDLE,
+    RECONCILE_PROBE,
+    RECONCILE_READ,
+    RECONCILE_SETTLE,
+    RECONCILE_WRITE
+};
 
 /* The state of one replica. */
 struct reconcile_replica {
@@ -79,10 +88,13 @@ struct reconcile {
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     replica_mask_t skip; /* replicas that are not contacted */
-    /* For a listing, `votes_needed` is the read quorum Q and `acks_needed` the write quorum W, in
+    /* For a listing, `votes_needed` is the read quorum Q and `acks_needed` is quorum_returned(), in
      * each placement. Both are 0 for a repair, which updates all responding replicas. */
     uint8_t votes_needed, acks_needed;
     bool headers_only; /* the owner does not need the values; only for a listing */
+    /* An admin has accepted a loss of data, so the newest version is copied even if it is not
+     * chosen; only for a repair. */
+    bool loss_accepted;
     /* NULL, or the replicas' purge watermarks and purge generations, which the owner queried before
      * it listed the entries. They allow the PROBE phase to be skipped. */
     const struct watermarks *watermarks;
@@ -103,9 +115,16 @@ struct reconcile {
     replica_mask_t failed; /* replicas whose requests failed; each has its own `status` */
     uint64_t copied;
     uint64_t copied_bytes;
+    int settle_error; /* the first error with which settling a key failed, or 0 */
 
     /* Private state. */
     enum reconcile_phase phase;
+    /* The number of old replicas that must have a version before it is delivered or copied. It is W
+     * in a cas collection, and otherwise 0. */
+    uint8_t chosen_quorum;
+    uint8_t read_quorum;
+    struct settle settle;
+    uint64_t settle_epoch; /* the epoch in which the settle began */
     struct reconcile_replica per_replica[REPLICA_INDEXES_MAX];
     struct reconcile_slot *slots; /* one per entry of the window */
     uint32_t first,

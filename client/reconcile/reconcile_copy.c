@@ -11,11 +11,10 @@
  * then checks what remains. */
 #include "client/reconcile/reconcile_copy.h"
 
+#include "client/reconcile/reconcile_cas.h"
 #include "client/reconcile/reconcile_internal.h"
 
 /* --- Read ------------------------------------------------------------------------------------- */
-
-static void reconcile_write(struct client *client, struct reconcile *reconcile, struct kho_now now);
 
 /* Returns the limit on buffered record bytes. */
 static uint64_t reconcile_bytes_max(const struct reconcile *reconcile)
@@ -33,6 +32,7 @@ static void reconcile_adopt_newer(const struct reconcile *reconcile, struct reco
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     entry->version = record->version;
     entry->have = slot->sources = replica_bit(k);
+    slot->unchosen |= !reconcile_is_chosen(reconcile, entry->have);
     slot->targets = reconcile_active(reconcile) & slot->probed & (replica_mask_t)~replica_bit(k);
     if (record_is_tombstone(record))
         reconcile_skip_purged(reconcile, slot);
@@ -65,7 +65,26 @@ static void reconcile_end_read_if_done(struct client *client, struct reconcile *
     for (uint32_t k = 0; k < reconcile->replicas; k++)
         if (reconcile->per_replica[k].fetch.active)
             return;
-    reconcile_write(client, reconcile, now);
+    if (!reconcile_cas_settle(client, reconcile, now))
+        reconcile_write(client, reconcile, now);
+}
+
+bool reconcile_use_record(struct client *client, struct reconcile *reconcile,
+                          struct reconcile_slot *slot, const struct record *record,
+                          struct kho_now now)
+{
+    bool has_value =
+        record->value != NULL || record_is_tombstone(record) || record->stored_len == 0;
+    if (slot->targets != 0 && !has_value)
+        return true; /* only the header was read, but a copy needs the value, so read again */
+    reconcile->read_bytes += record_size(record);
+    if (reconcile->record != NULL)
+        reconcile->record(client, reconcile, reconcile->first + (uint32_t)(slot - reconcile->slots),
+                          record, now);
+    if (slot->targets != 0)
+        return reconcile_buffer_record(client, reconcile, slot, record);
+    reconcile_finish(client, reconcile, slot, 0);
+    return true;
 }
 
 static void reconcile_fetched(struct client *client, struct fetch *fetch, uint32_t tag, int status,
@@ -85,20 +104,10 @@ static void reconcile_fetched(struct client *client, struct fetch *fetch, uint32
     if (version_compare(record->version, entry->version) > 0)
         reconcile_adopt_newer(reconcile, slot, k, record);
     entry->state = state;
-    bool has_value =
-        record->value != NULL || record_is_tombstone(record) || record->stored_len == 0;
-    if (slot->targets != 0 && !has_value)
-        return; /* only the header was read, but a copy needs the value, so read again */
-    reconcile->read_bytes += record_size(record);
-    if (reconcile->record != NULL)
-        reconcile->record(client, reconcile, reconcile->first + tag, record, now);
-    if (slot->targets == 0) {
-        reconcile_finish(client, reconcile, slot, 0);
-        return;
-    }
-    if (!reconcile_buffer_record(client, reconcile, slot, record)) {
+    if (!(slot->unchosen ? reconcile_cas_buffer_key(client, reconcile, slot, record)
+                         : reconcile_use_record(client, reconcile, slot, record, now))) {
         reconcile_end(client, reconcile, -ENOMEM, now);
-    } else if (reconcile->buffered_bytes > reconcile_bytes_max(reconcile)) {
+    } else if (slot->len > 0 && reconcile->buffered_bytes > reconcile_bytes_max(reconcile)) {
         /* The remaining keys are read after these records have been copied. */
         fetch_stop(client, fetch);
         reconcile_end_read_if_done(client, reconcile, now);
@@ -125,15 +134,15 @@ static uint32_t reconcile_read_keys(const struct reconcile *reconcile, uint32_t 
     for (uint32_t i = 0; i < reconcile->window_size && count < reconcile->keys_per_read; i++) {
         const struct reconcile_slot *slot = &reconcile->slots[i];
         replica_mask_t sources = slot->sources & reconcile_active(reconcile);
-        if (slot->finished || slot->bytes != NULL || sources == 0 ||
+        if (slot->finished || slot->len > 0 || sources == 0 ||
             (uint32_t)__builtin_ctz(sources) != k)
             continue;
         struct position position = reconcile->entries[reconcile->first + i].position;
-        keys[count++] =
-            (struct fetch_key){.partition = position.partition,
-                               .fingerprint = position.fingerprint,
-                               .header_only = reconcile->headers_only && slot->targets == 0,
-                               .tag = i};
+        keys[count++] = (struct fetch_key){
+            .partition = position.partition,
+            .fingerprint = position.fingerprint,
+            .header_only = slot->unchosen || (reconcile->headers_only && slot->targets == 0),
+            .tag = i};
     }
     return count;
 }
@@ -367,7 +376,7 @@ static int reconcile_write_replica(struct client *client, struct reconcile *reco
     return rc;
 }
 
-static void reconcile_write(struct client *client, struct reconcile *reconcile, struct kho_now now)
+void reconcile_write(struct client *client, struct reconcile *reconcile, struct kho_now now)
 {
     reconcile_set_phase(reconcile, RECONCILE_WRITE);
     reconcile_renew_deadline(reconcile, now);

@@ -1,5 +1,5 @@
-/* reconcile_internal.h: declarations shared by reconcile.c (windows, votes and decisions) and
- * reconcile_copy.c (reads and writes). */
+/* reconcile_internal.h: declarations shared by reconcile.c (windows, votes and decisions),
+ * reconcile_copy.c (reads and writes) and reconcile_cas.c (versions that are not chosen). */
 #ifndef KHO_CLIENT_RECONCILE_RECONCILE_INTERNAL_H
 #define KHO_CLIENT_RECONCILE_RECONCILE_INTERNAL_H
 
@@ -15,9 +15,16 @@ struct reconcile_slot {
     replica_mask_t sources;
     replica_mask_t targets; /* replicas that need a copy */
     const uint8_t *bytes;   /* the encoded record, while it waits to be copied */
-    uint32_t len;
+    uint32_t len;           /* the size of that record, or of the one that is being settled */
     /* Equals `bytes` if the slot owns the record; NULL if it is borrowed from the owner. */
     uint8_t *owned_bytes;
+    /* The version may be neither delivered nor copied. The record is read only for its key, with
+     * which the key is then settled. */
+    bool unchosen;
+    /* In a repair of a cas collection, the version that a replica must reach to be complete. */
+    struct version at_least;
+    uint8_t *key; /* owned; NULL unless the key waits to be settled */
+    uint16_t key_len;
     int refusal; /* the first error with which a copy was refused */
     /* What the owner listed: a version, its state, and the replicas that have it. */
     replica_mask_t listed;
@@ -41,6 +48,19 @@ static inline struct reconcile_entry *reconcile_entry_of(const struct reconcile 
     return &reconcile->entries[reconcile->first + (uint32_t)(slot - reconcile->slots)];
 }
 
+/* Returns true if a version that these replicas have may be copied (R8). */
+static inline bool reconcile_is_chosen(const struct reconcile *reconcile, replica_mask_t holders)
+{
+    return replica_mask_has_at_least(holders & reconcile->placements.previous,
+                                     reconcile->chosen_quorum);
+}
+/* Returns true if replica `k` has responded to the probe with a version of the key. */
+static inline bool reconcile_reported_version(const struct reconcile_slot *slot, uint32_t k)
+{
+    return (slot->probed & replica_bit(k)) != 0 && slot->reported[k].state != WIRE_ABSENT &&
+           slot->reported[k].state != WIRE_UNKNOWN;
+}
+
 void reconcile_set_phase(struct reconcile *reconcile, enum reconcile_phase to);
 void reconcile_end(struct client *client, struct reconcile *reconcile, int status,
                    struct kho_now now);
@@ -48,7 +68,18 @@ void reconcile_end(struct client *client, struct reconcile *reconcile, int statu
  * reconciliation. */
 bool reconcile_replica_failed(struct client *client, struct reconcile *reconcile, uint32_t k,
                               int status, struct kho_now now);
-/* Releases the record that the slot has buffered. */
+/* Returns 0 if `quorum` replicas that are not suspect, or all R replicas, have reported the key's
+ * version or its absence (R3). Otherwise returns KHO_EUNKNOWN or KHO_EUNAVAILABLE. */
+int reconcile_check_votes(const struct reconcile *reconcile, const struct reconcile_slot *slot,
+                          uint32_t quorum);
+/* Delivers a record to the owner. Then buffers it if it has targets, and otherwise finishes the
+ * key. Returns false if memory runs out. */
+bool reconcile_use_record(struct client *client, struct reconcile *reconcile,
+                          struct reconcile_slot *slot, const struct record *record,
+                          struct kho_now now);
+/* Copies the buffered records, and then calls reconcile_next(). */
+void reconcile_write(struct client *client, struct reconcile *reconcile, struct kho_now now);
+/* Releases the record or key that the slot has buffered. */
 void reconcile_release_record(struct client *client, struct reconcile *reconcile,
                               struct reconcile_slot *slot);
 void reconcile_finish(struct client *client, struct reconcile *reconcile,

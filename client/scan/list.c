@@ -11,6 +11,9 @@
  *
  * A listing of one group covers only that group's range, and omits other keys (list_group.c).
  *
+ * In a cas collection, max(W, Q) takes the place of W, and a result shows the record's origin. A
+ * version that too few replicas have is not written back, but rewritten (R8).
+ *
  * The cursor has this format:
  *   4 bytes  partition
  *   8 bytes  high part of the fingerprint
@@ -94,7 +97,8 @@ struct list {
     uint32_t collection;
     uint16_t collection_tag; /* list_collection_tag() of the collection; 0 until a range has been
                                 listed */
-    uint8_t replicas, write_quorum, read_quorum;
+    uint8_t replicas, read_quorum;
+    uint8_t holders_needed; /* the replicas that must have a version before it is returned */
     /* `range_partitions` is the maximum number of partitions in the next range. It is set to 1
      * after damage, and then doubled. `range_entries` is the number of entries to request per
      * replica. */
@@ -236,8 +240,10 @@ static bool list_fill_result(struct client *client, struct list *list, uint32_t 
     /* The value has been verified, so decompression is expected to succeed. */
     if (value_len > 0 && value_unpack(record, bytes + record->key_len) != 0)
         return false;
+    struct version origin = record_origin(record);
     *result = (struct kho_result){
-        .version = {record->version.counter, record->version.writer},
+        .version = {origin.counter, origin.writer},
+        .expires_s = record->expires_s,
         .key = bytes,
         .key_len = record->key_len,
         .value = list->with_values ? bytes + record->key_len : NULL,
@@ -428,7 +434,7 @@ static void list_reconcile(struct client *client, struct list *list, struct kho_
     reconcile->placements = list->merge.placements;
     memcpy(reconcile->nodes, list->merge.nodes, sizeof reconcile->nodes);
     reconcile->votes_needed = list->read_quorum;
-    reconcile->acks_needed = list->write_quorum;
+    reconcile->acks_needed = list->holders_needed;
     reconcile->headers_only = !list->with_values;
     reconcile->entries = list->batch;
     reconcile->count = list->batch_count;
@@ -461,7 +467,9 @@ static enum list_verdict list_process_entry(struct client *client, struct list *
 {
     struct record record = {0};
     uint32_t index;
-    bool enough = placements_have_quorum(list->merge.placements, entry->have, list->write_quorum);
+    bool enough =
+        placements_have_quorum(list->merge.placements, entry->have, list->holders_needed) ||
+        KHO_MUTATION(list_returns_unchosen);
     bool settled = enough && entry->state == WIRE_PRESENT;
     if ((enough && entry->state == WIRE_TOMBSTONE) ||
         (list->part != NULL && list->part->should_skip(client, list->part, entry, settled))) {
@@ -656,7 +664,7 @@ static void list_start_range(struct client *client, struct list *list, struct kh
         list_enter_group(list, map, collection.id);
     list->collection = collection.id;
     list->replicas = collection.replicas;
-    list->write_quorum = quorum_write(map, collection.replicas);
+    list->holders_needed = quorum_returned(map, &collection);
     list->read_quorum = quorum_read(map, collection.replicas);
     list_set_phase(list, LIST_MERGE);
     struct merge *merge = &list->merge;

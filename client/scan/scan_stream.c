@@ -195,7 +195,9 @@ static void streamed_return_if_pending(struct kho_scan *scan, const struct strea
     scan->pending--;
     struct kho_result *result = &records->results[records->count++];
     *result = blank;
-    result->version = (struct kho_version){r->version.counter, r->version.writer};
+    struct version origin = record_origin(r);
+    result->version = (struct kho_version){origin.counter, origin.writer};
+    result->expires_s = r->expires_s;
     result->key = r->key;
     result->key_len = r->key_len;
     result->value = r->value;

@@ -95,6 +95,14 @@
     X(feed_both_placements, "the feed needs a quorum only in the old placement")                   \
     X(feed_expires, "the feed serves a cursor below the purge watermark")                          \
     X(feed_damaged_votes, "a partition with a damage marker lists its remaining changes")          \
+    X(list_returns_unchosen, "a listing returns a version that too few replicas have")             \
+    X(repair_copies_unchosen, "listings and repairs copy a version that is not chosen")            \
+    X(repair_below_listed, "a replica counts as repaired below the highest version listed")        \
+    X(backfill_copies_unchosen, "a backfill copies versions that only its source has")             \
+    X(marker_cleared_without_fence, "a repair clears a marker without passing on the promises")    \
+    X(moved_without_fence, "a repair finishes a rebalance without passing on the promises")        \
+    X(loss_not_recorded, "a repair accepts a loss without recording that in the map")              \
+    X(purge_ignores_keep_deletes, "tombstones are purged earlier than a collection allows")        \
     X(copy_unbounded, "a node accepts a copy with any counter")                                    \
     X(limit_without_step, "a node refuses the successor of a version at the counter limit")        \
     X(far_write_not_copied,                                                                        \

@@ -113,7 +113,7 @@ static void checker_idle(struct client *client, struct checker *checker, int sta
 
 static uint64_t record_bytes(const struct record *record)
 {
-    return (uint64_t)KHO_RECORD_HEADER + record->key_len + record->raw_len;
+    return (uint64_t)record_prefix_size(record) + record->raw_len;
 }
 
 /* Checks one entry of a listing. Returns its size in the frame, or KHO_EMALFORMED. */
