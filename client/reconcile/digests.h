@@ -62,6 +62,12 @@ void digest_set_stop(struct client *client, struct digest_set *digest_set);
 /* Returns the digest of a table on a node, or NULL if the node has no records in it. */
 const struct wire_digest_entry *digest_set_find(const struct digest_set *digest_set, uint32_t node,
                                                 uint32_t collection, uint32_t partition);
+/* Returns true if two digests stand for the same keys and versions. */
+static inline bool digests_equal(const struct wire_digest_entry *a,
+                                 const struct wire_digest_entry *b)
+{
+    return a->count == b->count && a->sum_low == b->sum_low && a->sum_high == b->sum_high;
+}
 /* Returns true if the node has a damage marker in the partition. */
 bool digest_set_damaged(const struct digest_set *digest_set, uint32_t node, uint32_t partition);
 

@@ -11,6 +11,9 @@
  *              was read earlier cannot be written afterwards, because its epoch is older.
  *   PURGE      If the replicas still have the same tombstones, tell each one to purge them.
  *
+ * A purge covers all collections, so it keeps tombstones for the longest keep_deletes_s of any
+ * collection, by the clock of the slowest replica. Feed cursors stay valid for that long (R9).
+ *
  * tests/model/watermarks.c shows that deleted records reappear if any of this is omitted.
  *
  * The purge may be interrupted at any point. Once one replica has purged a tombstone, the others
@@ -80,6 +83,19 @@ void repair_purge_stop(struct client *client, struct repair *repair)
     repair->purge = NULL;
 }
 
+uint64_t purge_counter_limit(const struct map *map, uint64_t wall_ms)
+{
+    uint64_t keep_ms = 0;
+    for (uint32_t i = 0; map->has_cas && i < map->collection_count; i++) {
+        struct map_collection collection;
+        map_collection(map, i, &collection);
+        keep_ms = kho_max(keep_ms, collection.keep_deletes_s * UINT64_C(1000));
+    }
+    if (keep_ms == 0 || KHO_MUTATION(purge_ignores_keep_deletes))
+        return KHO_COUNTER_MAX;
+    return version_counter_at(wall_ms - kho_min(wall_ms, keep_ms));
+}
+
 /* --- Requests --------------------------------------------------------------------------------- */
 
 static void unit_advance(struct client *client, struct purge_unit *unit, struct kho_now now);
@@ -89,7 +105,7 @@ static void replica_frame(struct client *client, struct request *request,
                           struct kho_now now)
 {
     struct purge_replica *replica = request->owner;
-    (void)client;
+    uint64_t limit = purge_counter_limit(&client->map, header->wall_ms);
     (void)now;
     for (uint32_t i = 0; i < header->count; i++) {
         if (request->type == WIRE_PURGE && len >= WIRE_STATUS_RESPONSE) {
@@ -98,7 +114,9 @@ static void replica_frame(struct client *client, struct request *request,
             len -= WIRE_STATUS_RESPONSE;
             replica->count++;
         } else if (len >= WIRE_TOMBSTONES_RESPONSE && replica->count < request->count) {
-            wire_tombstones_response_decode(body, &replica->reported[replica->count++]);
+            struct wire_tombstones_response *reported = &replica->reported[replica->count++];
+            wire_tombstones_response_decode(body, reported);
+            reported->purgeable = kho_min(reported->purgeable, limit);
             body += WIRE_TOMBSTONES_RESPONSE;
             len -= WIRE_TOMBSTONES_RESPONSE;
         }
@@ -300,7 +318,8 @@ static int watermark_edit(struct client *client, struct map_update *change,
                           struct map_update_parts *parts)
 {
     const struct repair *repair = change->owner;
-    (void)client;
+    if (client->map.has_cas && client->map.epoch != repair->purge_epoch)
+        return KHO_EEPOCHOLD; /* another admin may have raised a keep_deletes_s */
     parts->parts.watermark = kho_max(parts->parts.watermark, repair->purge->watermark);
     return 0;
 }

@@ -66,13 +66,14 @@ static void find_frame(struct client *client, struct request *request,
                        struct kho_now now)
 {
     struct find_shard *shard_query = request->owner;
-    (void)client;
+    uint64_t limit = purge_counter_limit(&client->map, header->wall_ms);
     (void)now;
     for (uint32_t i = 0; i < header->count && len >= WIRE_TOMBSTONES_RESPONSE; i++) {
         struct wire_tombstones_response response;
         if (shard_query->responded == request->count)
             return;
         wire_tombstones_response_decode(body, &response);
+        response.purgeable = kho_min(response.purgeable, limit);
         struct find_report *reported =
             &shard_query->repair->purge_find
                  ->reported[shard_query->partitions[shard_query->responded++]];

@@ -8,9 +8,12 @@
  *   DIGESTS   Query the same shards for their digests, and compare them.
  *   RAISE     If a marker was set in the current epoch, or a node holds a conflicting map, commit
  *             an unchanged map with the next epoch and repeat the two queries. A marker can only
- *             be cleared in a later epoch than the one in which it was set.
+ *             be cleared in a later epoch than the one in which it was set. The same map
+ *             records an accepted loss in a cas collection (repair_loss.c).
  *   WORK      Repair the partitions that differ or have a marker (repair_partition.c).
  *   BACKFILL  Load nearly empty replicas in bulk (repair_backfill.c).
+ *   FENCE     If there is a cas collection, pass the promises on to the replicas that are proved
+ *             complete (R8, repair_clear.c).
  *   CLEAR     Clear the markers of replicas that are proved complete (repair_clear.c).
  *   FINISH    If all rebalanced partitions are proved complete, commit a map without the previous
  *             placement (R5).
@@ -58,8 +61,9 @@ static const uint16_t repair_transitions[] = {
     [REPAIR_DIGESTS] =
         1u << REPAIR_RAISE | 1u << REPAIR_WORK | 1u << REPAIR_SURVEY | REPAIR_RESTART_OR_END,
     [REPAIR_RAISE] = 1u << REPAIR_MARKERS | 1u << REPAIR_WORK | REPAIR_RESTART_OR_END,
-    [REPAIR_WORK] = 1u << REPAIR_BACKFILL | 1u << REPAIR_CLEAR | REPAIR_RESTART_OR_END,
-    [REPAIR_BACKFILL] = 1u << REPAIR_CLEAR | REPAIR_RESTART_OR_END,
+    [REPAIR_WORK] = 1u << REPAIR_BACKFILL | 1u << REPAIR_FENCE | REPAIR_RESTART_OR_END,
+    [REPAIR_BACKFILL] = 1u << REPAIR_FENCE | REPAIR_RESTART_OR_END,
+    [REPAIR_FENCE] = 1u << REPAIR_CLEAR | REPAIR_RESTART_OR_END,
     [REPAIR_CLEAR] = 1u << REPAIR_PUSH | 1u << REPAIR_FINISH | REPAIR_RESTART_OR_END,
     [REPAIR_FINISH] = 1u << REPAIR_PUSH | REPAIR_RESTART_OR_END,
     [REPAIR_SURVEY] = 1u << REPAIR_WATERMARK | REPAIR_RESTART_OR_END,
@@ -110,6 +114,7 @@ static void repair_free_arrays(struct client *client, struct repair *repair)
     client_release(client, repair->skip_reasons);
     client_release(client, repair->needs_work);
     client_release(client, repair->moved);
+    client_release(client, repair->unfenced);
     client_release(client, repair->lost);
     client_release(client, repair->copies);
     client_release(client, repair->backfilling);
@@ -117,7 +122,7 @@ static void repair_free_arrays(struct client *client, struct repair *repair)
     repair->nodes = NULL;
     repair->skip_reasons = NULL;
     repair->needs_work = NULL;
-    repair->moved = NULL;
+    repair->moved = repair->unfenced = NULL;
     repair->placement_hash = 0;
     repair->lost = NULL;
     repair->copies = NULL;
@@ -150,13 +155,15 @@ static int repair_allocate_arrays(struct client *client, struct repair *repair)
         client_allocate_zeroed(client, map->node_count * sizeof *repair->skip_reasons);
     repair->needs_work = client_allocate_zeroed(client, bitmap_bytes);
     repair->moved = client_allocate_zeroed(client, bitmap_bytes);
+    repair->unfenced = client_allocate_zeroed(client, bitmap_bytes);
     repair->lost = client_allocate_zeroed(client, map->partitions * sizeof *repair->lost);
     repair->copies = client_allocate_zeroed(client, map->partitions);
     repair->backfilling = client_allocate_zeroed(client, bitmap_bytes);
     repair->backfilled = client_allocate_zeroed(client, bitmap_bytes);
     bool all = repair->backfilling != NULL && repair->backfilled != NULL &&
                repair->skip_reasons != NULL && repair->needs_work != NULL &&
-               repair->moved != NULL && repair->lost != NULL && repair->copies != NULL;
+               repair->moved != NULL && repair->unfenced != NULL && repair->lost != NULL &&
+               repair->copies != NULL;
     return all ? 0 : -ENOMEM;
 }
 
@@ -169,13 +176,15 @@ static void repair_update_totals(const struct client *client, struct repair *rep
     result->epoch = client_has_map(client) ? client->map.epoch : 0;
     result->partitions_rebalancing = client_has_map(client) ? client->map.previous_count : 0;
     result->partitions_rebalanced = 0;
-    if (repair->skip_reasons == NULL || repair->lost == NULL || repair->moved == NULL)
+    if (repair->skip_reasons == NULL || repair->lost == NULL || repair->moved == NULL ||
+        repair->unfenced == NULL)
         return;
     for (uint32_t i = 0; i < repair->node_count; i++)
         result->nodes_unreached += repair->skip_reasons[i] != 0;
     for (uint32_t p = 0; p < repair->partitions; p++) {
         result->records_lost += repair->lost[p];
-        result->partitions_rebalanced += repair_bit(repair->moved, p);
+        result->partitions_rebalanced +=
+            repair_bit(repair->moved, p) || repair_bit(repair->unfenced, p);
     }
 }
 
@@ -221,6 +230,15 @@ void repair_exclude_node(struct repair *repair, uint32_t node, int status)
     repair->interrupted |= status == KHO_EBEHIND;
 }
 
+void repair_note_error(struct repair *repair, int status)
+{
+    bool refused = status == KHO_EFULL || status == KHO_ENOSPACE || status == KHO_EREADONLY;
+    if (refused && repair->refusal == 0)
+        repair->refusal = status;
+    else if (status != KHO_EDAMAGED && status != KHO_EUNKNOWN) /* damage is reported as such */
+        repair->work_error = status;
+}
+
 bool repair_handle_interruption(struct client *client, struct repair *repair, int status,
                                 struct kho_now now)
 {
@@ -258,7 +276,9 @@ static void repair_conclude(struct client *client, struct repair *repair, struct
 {
     int status = 0;
     repair_update_totals(client, repair);
-    if (repair->result.records_lost > 0)
+    if (repair->loss_unrecorded && repair->raise_error != 0)
+        status = repair->raise_error;
+    else if (repair->result.records_lost > 0)
         status = KHO_EDAMAGED;
     else if (repair->refusal != 0)
         status = repair->refusal;
@@ -304,6 +324,7 @@ static void repair_begin_work(struct client *client, struct repair *repair, stru
     }
     repair->too_many_damaged = false;
     repair->loss_count = 0;
+    repair->loss_unrecorded = false;
     repair->refusal = repair->work_error = 0;
     repair->next_partition = repair->next_copies = 0;
     repair->result.partitions = repair->result.partitions_done + repair->work_count;
@@ -360,7 +381,7 @@ void repair_update_map(struct client *client, struct repair *repair, map_update_
 static void repair_raise_epoch(struct client *client, struct repair *repair, struct kho_now now)
 {
     repair_set_phase(repair, REPAIR_RAISE);
-    repair_update_map(client, repair, map_update_raise_epoch, repair_epoch_raised, now);
+    repair_update_map(client, repair, repair_record_losses, repair_epoch_raised, now);
 }
 
 void repair_diff_done(struct client *client, struct repair *repair, struct kho_now now)
@@ -371,17 +392,20 @@ void repair_diff_done(struct client *client, struct repair *repair, struct kho_n
         return;
     }
     bool changed = repair->pass == 0 || repair->interrupted || repair->rebalance_finished ||
+                   repair->loss_unrecorded ||
                    repair->result.records_copied > repair->copied_before ||
                    repair_discarded_count(repair) > repair->discarded_before ||
                    repair->result.markers_cleared > repair->cleared_before;
     bool work = repair->work_count > 0 || repair->damaged_partitions > 0 || repair->map_conflict;
-    if (!work || !changed || repair->pass == REPAIR_PASSES_MAX + repair->backfill_count) {
+    /* One pass only finds out which losses the map must record. */
+    uint32_t extra_passes = repair->backfill_count + (repair->accept_loss && client->map.has_cas);
+    if (!work || !changed || repair->pass >= REPAIR_PASSES_MAX + extra_passes) {
         repair_conclude(client, repair, now);
         return;
     }
     repair->pass++;
     repair->interrupted = repair->rebalance_finished = false;
-    if (repair->map_conflict ||
+    if (repair->map_conflict || repair->loss_unrecorded ||
         (repair->damaged_partitions > 0 && repair->marker_epoch >= client->map.epoch))
         repair_raise_epoch(client, repair, now);
     else
@@ -499,6 +523,7 @@ static void repair_start_pass(struct client *client, struct repair *repair, stru
         return;
     }
     repair_set_phase(repair, REPAIR_PUSH);
+    memset(repair->unfenced, 0, (repair->partitions + 7) / 8);
     if (repair->placement_hash != repair_placement_hash(client)) {
         repair->placement_hash = repair_placement_hash(client);
         memset(repair->moved, 0, (repair->partitions + 7) / 8);

@@ -13,6 +13,12 @@
  * marker or finishing a rebalance never relies on the backfill, so a failure only costs time. The
  * target does not store a record again if it has received it in the meantime.
  *
+ * In a cas collection, only chosen versions may be copied (R8). A replica is therefore a source
+ * only if W old replicas reported its digest, and the stream ends at a commit that was durable
+ * before the digests were taken. A streamed record is still live, so it was live then, and W
+ * replicas had it. A restart after corruption could make an older record live again, so the stream
+ * also ends if the connection to the source is renewed.
+ *
  * A backfill is worthwhile only if the target needs enough of what the source reads
  * (BACKFILL_WANTED_DIVISOR). The partitions are grouped by their number of complete copies, and the
  * backfill covers the group with the fewest copies for which it is worthwhile. If it is worthwhile
@@ -64,6 +70,8 @@ struct backfill_stream {
      * target's replica index, or KHO_STREAM_NOTHING if the partition is not wanted. */
     uint8_t *request_body;
     struct wire_stream_header last_page; /* where the last page ended */
+    /* The stream ends if the connection to the source was made after this time. */
+    uint64_t connected_by_ns;
     struct request read;
     bool reading;             /* a request for a page is in flight */
     bool begun, exhausted;    /* once `exhausted` is set, no more pages are requested */
@@ -122,6 +130,45 @@ struct backfill_view {
     uint64_t max_records, bytes;
 };
 
+/* Returns true if the digests show that the node has only chosen versions in this table. */
+static bool table_is_chosen(const struct client *client, const struct repair *repair, uint32_t node,
+                            const struct map_collection *collection, uint32_t partition)
+{
+    const struct wire_digest_entry *own =
+        digest_set_find(&repair->digest_set, node, collection->id, partition);
+    if (own == NULL || own->count == 0)
+        return true;
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    uint32_t count =
+        placements_nodes(&client->map, partition, collection->replicas, nodes, &placements);
+    replica_mask_t equal = 0;
+    for (uint32_t k = 0; k < count; k++) {
+        const struct wire_digest_entry *other =
+            digest_set_find(&repair->digest_set, nodes[k], collection->id, partition);
+        if (repair_has_digests(repair, nodes[k]) && other != NULL && digests_equal(own, other))
+            equal |= replica_bit(k);
+    }
+    return replica_mask_has_at_least(equal & placements.previous,
+                                     quorum_write(&client->map, collection->replicas));
+}
+
+/* Returns true if everything that the node had in the partition may be copied. */
+static bool partition_is_chosen(const struct client *client, const struct repair *repair,
+                                uint32_t node, uint32_t partition)
+{
+    if (!client->map.has_cas || KHO_MUTATION(backfill_copies_unchosen))
+        return true;
+    for (uint32_t c = 0; c < client->map.collection_count; c++) {
+        struct map_collection collection;
+        map_collection(&client->map, c, &collection);
+        if (collection.mode == MAP_MODE_CAS &&
+            !table_is_chosen(client, repair, node, &collection, partition))
+            return false;
+    }
+    return repair->digest_epoch == client->map.epoch;
+}
+
 static void view_build(const struct client *client, const struct repair *repair, uint32_t partition,
                        struct backfill_view *ret)
 {
@@ -150,8 +197,9 @@ static void view_build(const struct client *client, const struct repair *repair,
     }
     for (uint32_t k = 0; k < ret->replica_count; k++) {
         const struct repair_node *node = &repair->nodes[ret->nodes[k]];
-        ret->complete[k] =
-            ret->counts[k] == ret->max_records && !repair_bit(node->damaged, partition);
+        ret->complete[k] = ret->counts[k] == ret->max_records &&
+                           !repair_bit(node->damaged, partition) &&
+                           partition_is_chosen(client, repair, ret->nodes[k], partition);
         ret->sources += ret->complete[k];
         ret->copies +=
             ret->counts[k] >= ret->max_records - ret->max_records / BACKFILL_NEARLY_EMPTY_DIVISOR &&
@@ -175,6 +223,18 @@ static uint32_t view_choose_source(const struct repair_backfill *backfill,
     }
     KHO_ASSERT(source != UINT32_MAX);
     return source;
+}
+
+/* Limits a new stream to what its source had before it reported its digests. */
+static void stream_limit_to_digests(const struct repair *repair, struct backfill_stream *stream)
+{
+    const struct repair_marker_query *query = repair->marker_queries;
+    while (query->node != stream->source || query->shard != stream->source_shard)
+        query++;
+    KHO_ASSERT(query < repair->marker_queries + repair->marker_query_count);
+    /* No segment has an id below 1. With the id 0, the source would choose the end by itself. */
+    stream->last_page.next = (struct wire_stream_position){.segment = 1, .until = query->durable};
+    stream->connected_by_ns = query->responded_ns;
 }
 
 /* Finds or creates the stream between the partition's shards on the two nodes. Returns NULL if the
@@ -204,7 +264,10 @@ static struct backfill_stream *stream_find_or_create(struct client *client, stru
                                        .source_shard = source_shard,
                                        .target = target,
                                        .target_shard = target_shard,
-                                       .request_body = query};
+                                       .request_body = query,
+                                       .connected_by_ns = CLIENT_NEVER};
+    if (client->map.has_cas)
+        stream_limit_to_digests(repair, stream);
     queue_init(&stream->writes);
     return stream;
 }
@@ -459,6 +522,8 @@ static void read_frame(struct client *client, struct request *request,
 {
     struct backfill_stream *stream = request->owner;
     int error = len < WIRE_STREAM_HEADER ? KHO_EMALFORMED : 0;
+    if (request->session->state_since_ns > stream->connected_by_ns)
+        error = KHO_EUNAVAILABLE;
     if (error == 0 && (header->flags & KHO_FRAME_MORE) == 0)
         wire_stream_header_decode(body, &stream->last_page);
     if (error == 0 && header->count > 0)

@@ -1,5 +1,14 @@
-/* repair_clear.c: clears damage markers at the end of a pass. The requests carry the epoch of the
- * pass, go to all nodes in parallel, and cover up to 1,024 partitions each.
+/* repair_clear.c: acts on the proofs of a pass. It passes on the promises, and then clears damage
+ * markers.
+ *
+ * In a cas collection, a replica with all records is not complete yet. It must also refuse the
+ * ballots that the other replicas have promised to refuse (R8). That holds even for an empty
+ * partition, and whether a listing or the digests gave the proof. The proved replicas are therefore
+ * fenced with the highest promise of their partitions (fence.h). If a replica that the pass relied
+ * on has failed since, the proofs of its partitions are void, and the next pass repeats them.
+ *
+ * The requests that clear markers carry the epoch of the pass, go to all nodes in parallel, and
+ * cover up to 1,024 partitions each.
  *
  * The repair does not know exactly which partitions a marker covers, because a digest names only
  * one of a partition's markers. The repair therefore requests the clearing of each marker in all
@@ -13,6 +22,7 @@
 
 void repair_clear_stop(struct client *client, struct repair *repair)
 {
+    fence_stop(client, &repair->fence);
     for (uint32_t i = 0; i < repair->node_count; i++) {
         struct repair_node *node = &repair->nodes[i];
         if (node->requested)
@@ -22,6 +32,8 @@ void repair_clear_stop(struct client *client, struct repair *repair)
         node->body = NULL;
     }
 }
+
+/* --- Clearing markers ------------------------------------------------------------------------- */
 
 static void clear_send(struct client *client, struct repair *repair, uint32_t index,
                        struct kho_now now);
@@ -137,7 +149,7 @@ static void clear_send(struct client *client, struct repair *repair, uint32_t in
     repair->waiting++;
 }
 
-void repair_clear(struct client *client, struct repair *repair, struct kho_now now)
+static void clear_markers(struct client *client, struct repair *repair, struct kho_now now)
 {
     repair_set_phase(repair, REPAIR_CLEAR);
     repair->waiting = 0;
@@ -147,4 +159,75 @@ void repair_clear(struct client *client, struct repair *repair, struct kho_now n
             clear_send(client, repair, i, now);
     }
     clear_end_if_done(client, repair, now);
+}
+
+/* --- Passing on the promises ------------------------------------------------------------------ */
+
+/* Returns true if the pass may have relied on the node, which has failed since. */
+static bool node_failed_in_pass(const struct repair *repair, uint32_t node)
+{
+    return repair->digest_set.nodes[node].status == 0 && repair->skip_reasons[node] != 0;
+}
+
+/* Confirms the partition's proofs after the fence, or withdraws them if a replica has failed. */
+static void partition_fenced(const struct client *client, struct repair *repair, uint32_t partition)
+{
+    uint16_t nodes[REPLICA_INDEXES_MAX];
+    struct placements placements;
+    uint32_t count =
+        placements_nodes(&client->map, partition, client->map.width, nodes, &placements);
+    bool failed = false, moved = repair_bit(repair->unfenced, partition);
+    for (uint32_t k = 0; k < count; k++)
+        failed |= node_failed_in_pass(repair, nodes[k]);
+    for (uint32_t k = 0; k < count && failed; k++) {
+        repair->interrupted |= moved || repair_bit(repair->nodes[nodes[k]].proved, partition);
+        repair_bit_clear(repair->nodes[nodes[k]].proved, partition);
+    }
+    if (moved && !failed)
+        repair_bit_set(repair->moved, partition);
+    repair_bit_clear(repair->unfenced, partition);
+}
+
+static void fence_ended(struct client *client, struct fence *fence, int status, struct kho_now now)
+{
+    struct repair *repair = fence->owner;
+    if (repair_handle_interruption(client, repair, status, now))
+        return;
+    for (uint32_t i = 0; i < repair->node_count; i++)
+        if (node_failed_in_pass(repair, i))
+            repair_note_error(repair, repair->skip_reasons[i]);
+    for (uint32_t p = 0; p < repair->partitions; p++)
+        partition_fenced(client, repair, p);
+    clear_markers(client, repair, now);
+}
+
+/* The targets are the replicas whose marker is about to be cleared, and the whole new placement if
+ * the partition has moved. */
+static replica_mask_t fence_targets(const struct fence *fence, uint32_t partition,
+                                    const uint16_t *nodes, struct placements placements)
+{
+    const struct repair *repair = fence->owner;
+    replica_mask_t targets = repair_bit(repair->unfenced, partition) ? placements.current : 0;
+    for (uint32_t k = 0; k < replica_mask_count(placements_all(placements)); k++)
+        if (repair_bit(repair->nodes[nodes[k]].proved, partition) &&
+            !KHO_MUTATION(marker_cleared_without_fence))
+            targets |= replica_bit(k);
+    return targets;
+}
+
+void repair_clear(struct client *client, struct repair *repair, struct kho_now now)
+{
+    repair_set_phase(repair, REPAIR_FENCE);
+    if (!client->map.has_cas) {
+        clear_markers(client, repair, now);
+        return;
+    }
+    repair->fence = (struct fence){.targets = fence_targets,
+                                   .statuses = repair->skip_reasons,
+                                   .timeout_ns = REPAIR_TIMEOUT_NS,
+                                   .end = fence_ended,
+                                   .owner = repair};
+    int rc = fence_start(client, &repair->fence, now);
+    if (rc <= 0)
+        fence_ended(client, &repair->fence, rc, now);
 }

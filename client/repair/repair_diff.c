@@ -56,6 +56,8 @@ static void repair_markers_frame(struct client *client, struct request *request,
 {
     struct repair_marker_query *query = request->owner;
     struct repair *repair = query->repair;
+    query->responded_ns = now.mono_ns;
+    query->durable = header->durable;
     for (uint32_t i = 0; i < header->count && len >= WIRE_MARKER_ENTRY; i++) {
         struct wire_marker reported;
         if (repair->nodes[query->node].marker_count == DIFF_MARKERS_MAX)
@@ -236,9 +238,7 @@ bool repair_digests_differ(const struct client *client, const struct repair *rep
         const struct wire_digest_entry *entry =
             digest_set_find(&repair->digest_set, node, c.id, partition);
         entry = entry != NULL ? entry : &empty_digest;
-        if (previous != NULL &&
-            (previous->count != entry->count || previous->sum_low != entry->sum_low ||
-             previous->sum_high != entry->sum_high))
+        if (previous != NULL && !digests_equal(previous, entry))
             return true;
         previous = entry;
     }

@@ -22,6 +22,7 @@
  * the epoch and clears the marker that the discard has set. */
 #include "client/repair/repair_discard.h"
 
+#include "client/repair/repair_loss.h"
 #include "client/repair/repair_partition.h"
 
 #define DISCARD_MAX KHO_FRAME_ENTRIES_MAX /* larger than the number of entries in a page */
@@ -58,7 +59,7 @@ static bool discard_allowed(const struct repair_unit *unit, const struct merge_e
 {
     return entry->state == WIRE_VALUE_UNKNOWN &&
            unit->merge.responded == placements_all(unit->merge.placements) &&
-           (unit->repair->accept_loss || version_never_acknowledged(unit, entry));
+           (version_never_acknowledged(unit, entry) || repair_accepts_loss(unit));
 }
 
 static void discard_frame(struct client *client, struct request *request,

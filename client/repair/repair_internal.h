@@ -6,6 +6,7 @@
 #include "client/base/quorum.h"
 #include "client/map/map_update.h"
 #include "client/reconcile/digests.h"
+#include "client/reconcile/fence.h"
 #include "client/reconcile/reconcile.h"
 
 #define REPAIR_UNITS 64u /* maximum number of partitions repaired at once */
@@ -26,6 +27,7 @@ enum repair_phase {
     REPAIR_RAISE,
     REPAIR_WORK,
     REPAIR_BACKFILL,
+    REPAIR_FENCE,
     REPAIR_CLEAR,
     REPAIR_FINISH,
     REPAIR_SURVEY,
@@ -90,6 +92,8 @@ struct repair_unit {
     uint32_t collection; /* index in the map */
     uint8_t replicas;    /* the collection's replica count, R */
     uint8_t write_quorum, read_quorum;
+    /* The map need not change before a loss in this collection is accepted (repair_loss.c). */
+    bool loss_recorded;
     replica_mask_t listed;  /* replicas that have returned every page of the listing so far */
     replica_mask_t damaged; /* replicas that reported a damage marker in some page */
     replica_mask_t suspects;
@@ -116,6 +120,8 @@ struct repair_marker_query { /* the query for the damage markers of one shard */
     struct request request;
     uint32_t node, shard;
     bool requested;
+    /* When the shard responded, and its durable sequence at that time. Both precede the digests. */
+    uint64_t responded_ns, durable;
 };
 
 struct repair {
@@ -140,6 +146,11 @@ struct repair {
     bool accept_loss;        /* the admin accepts data loss */
     struct kho_loss *losses; /* the losses found in this pass */
     uint32_t loss_count, loss_capacity;
+    /* The ids of the cas collections in which the repair accepts a loss. Every epoch that it raises
+     * records that. */
+    uint32_t lossy_collections[KHO_MAP_COLLECTIONS_MAX];
+    uint32_t lossy_count;
+    bool loss_unrecorded; /* this pass would have accepted a loss, had the map recorded it */
     /* A marker cannot be cleared, because too few replicas of its partition are undamaged to rule
      * out a loss (KHO_EOVERLAP). */
     bool too_many_damaged;
@@ -164,6 +175,9 @@ struct repair {
      * in all of them. */
     uint32_t diff_count;
     uint8_t *moved; /* bitmap of the partitions whose new placement has all records (R5) */
+    /* Bitmap of the partitions that enter `moved` once their new replicas have the promises (R8).
+     */
+    uint8_t *unfenced;
     uint32_t *lost; /* per partition, the number of lost records */
     /* Per partition that needs work, the number of complete, reachable replicas. */
     uint8_t *copies;
@@ -179,6 +193,7 @@ struct repair {
     uint64_t digest_epoch; /* the epoch in which the digests were collected */
     struct map_push push;
     struct digest_set digest_set;
+    struct fence fence;
     struct map_update change;
     struct repair_marker_query *marker_queries;
     uint32_t marker_query_count;
@@ -224,6 +239,8 @@ void repair_end(struct client *client, struct repair *repair, int status);
 void repair_restart(struct client *client, struct repair *repair, struct kho_now now);
 /* Skips the node for the rest of the pass. `status` is the error with which it failed. */
 void repair_exclude_node(struct repair *repair, uint32_t node, int status);
+/* Records why a rewrite or a fence has failed, in case the repair ends with work left. */
+void repair_note_error(struct repair *repair, int status);
 /* Ends the repair if `status` is -ENOMEM, and restarts the pass if it is KHO_EEPOCHOLD. Returns
  * true in both cases. */
 bool repair_handle_interruption(struct client *client, struct repair *repair, int status,

@@ -7,7 +7,13 @@
  * The repair then fails with KHO_EOVERLAP or KHO_EDAMAGED, because only an admin can decide that
  * the missing data will not come back (accept_loss). With that option, repair_discard.c discards
  * the lost versions, and repair_partition.c treats a replica as complete if it has everything that
- * any replica has. */
+ * any replica has.
+ *
+ * A key can then go back to an older version, which a feed would never deliver (R9). Before
+ * anything is given up in a cas collection, the map must therefore record the loss in an epoch
+ * after the damage (loss_epoch), which invalidates the collection's cursors. The first pass finds
+ * the affected collections, and the second records and accepts their losses. Other cursors stay
+ * valid. */
 #include "client/repair/repair_loss.h"
 
 bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_many_damaged)
@@ -41,6 +47,42 @@ bool repair_note_loss(struct client *client, struct repair_unit *unit, bool too_
                               .lost_last = {unit->lost_last.counter, unit->lost_last.writer}};
     memcpy(loss->collection, collection.name, sizeof loss->collection);
     return true;
+}
+
+bool repair_loss_is_recorded(const struct repair *repair, const struct map_collection *collection)
+{
+    return collection->mode != MAP_MODE_CAS || collection->loss_epoch > repair->marker_epoch ||
+           KHO_MUTATION(loss_not_recorded);
+}
+
+static bool collection_is_lossy(const struct repair *repair, uint32_t collection)
+{
+    for (uint32_t i = 0; i < repair->lossy_count; i++)
+        if (repair->lossy_collections[i] == collection)
+            return true;
+    return false;
+}
+
+bool repair_accepts_loss(const struct repair_unit *unit)
+{
+    struct repair *repair = unit->repair;
+    if (!repair->accept_loss || unit->loss_recorded)
+        return repair->accept_loss;
+    if (!collection_is_lossy(repair, unit->merge.collection) &&
+        repair->lossy_count < KHO_MAP_COLLECTIONS_MAX)
+        repair->lossy_collections[repair->lossy_count++] = unit->merge.collection;
+    repair->loss_unrecorded = true;
+    return false;
+}
+
+int repair_record_losses(struct client *client, struct map_update *update,
+                         struct map_update_parts *parts)
+{
+    (void)client;
+    for (uint32_t i = 0; i < parts->parts.collection_count; i++)
+        if (collection_is_lossy(update->owner, parts->collections[i].id))
+            parts->collections[i].loss_epoch = (uint32_t)parts->parts.epoch;
+    return 0;
 }
 
 bool repair_nodes_support_accept_loss(struct client *client, const struct repair *repair,

@@ -28,6 +28,10 @@
  * (unit_digests_prove_moved()). Digests are sufficient if all reachable replicas reported the same
  * ones in the current epoch, and either none has a marker or none has records.
  *
+ * In a cas collection, a listed version that is not chosen is rewritten instead of copied, and a
+ * replica is complete once it has that version or a higher one (R8). The proofs take effect only
+ * after the replica has got the promises too (repair_clear.c).
+ *
  * If an admin accepts data loss, the proof does not need the R - W + 1 undamaged replicas
  * (repair_loss.c). Once all replicas have been listed, a replica counts as complete if it has
  * everything that any of them had. A collection with a single replica always needs the admin's
@@ -117,7 +121,7 @@ static bool unit_prove_complete(struct client *client, struct repair_unit *unit)
             continue;
         /* All replicas responded, but too many of them are damaged. */
         bool unprovable = !enough && unit->listed == all;
-        if (unprovable && complete && unit->repair->accept_loss) {
+        if (unprovable && complete && repair_accepts_loss(unit)) {
             unit->loss_accepted |= unit_replica_bit(unit, k);
             continue;
         }
@@ -156,6 +160,39 @@ static void unit_record_lost_version(struct repair_unit *unit, struct version ve
         unit->lost_last = version;
 }
 
+/* Returns the joining replicas that have no vote only because they began with an empty directory.
+ *
+ * Such a replica may be what keeps a key from being rewritten, so its marker must not wait for that
+ * key. It may vote without the key, like any joining replica, because every quorum still includes
+ * the old placement. The partition then does not count as moved, whatever an earlier pass proved.
+ */
+static replica_mask_t unit_new_directories(const struct repair_unit *unit)
+{
+    replica_mask_t found = placements_joining(unit->merge.placements) & unit->damaged;
+    for (uint32_t k = 0; k < unit->merge.replicas; k++) {
+        const struct repair_node *node = &unit->repair->nodes[unit->merge.nodes[k]];
+        for (uint32_t i = 0; (found & replica_bit(k)) != 0 && i < node->marker_count; i++)
+            if (node->markers[i].reported.kind != WIRE_MARKER_WIPED)
+                found &= (replica_mask_t)~replica_bit(k);
+    }
+    return found;
+}
+
+/* Records which replicas still lack the key after its reconciliation. */
+static void unit_note_result(struct repair_unit *unit, const struct reconcile_entry *entry)
+{
+    replica_mask_t lacking = unit->merge.responded & (replica_mask_t)~entry->have;
+    if (entry->status == KHO_EUNKNOWN) {
+        lacking &= (replica_mask_t)~unit_new_directories(unit);
+        unit->moved = false;
+        repair_bit_clear(unit->repair->moved, unit->partition);
+    }
+    if (entry->status != 0 || !version_is_zero(entry->version))
+        unit->incomplete |= lacking;
+    if (entry->status == KHO_EDAMAGED)
+        unit_record_lost_version(unit, entry->version);
+}
+
 static void unit_reconciled(struct client *client, struct reconcile *reconcile, int status,
                             struct kho_now now)
 {
@@ -172,17 +209,24 @@ static void unit_reconciled(struct client *client, struct reconcile *reconcile, 
         if (reconcile->per_replica[k].refusal != 0 && repair->refusal == 0)
             repair->refusal = reconcile->per_replica[k].refusal;
     }
-    replica_mask_t reachable = unit->merge.responded;
-    for (uint32_t i = 0; i < reconcile->count; i++) {
-        const struct reconcile_entry *entry = &unit->entries[i];
-        if (entry->status != 0 || !version_is_zero(entry->version))
-            unit->incomplete |= reachable & (replica_mask_t)~entry->have;
-        if (entry->status == KHO_EDAMAGED)
-            unit_record_lost_version(unit, entry->version);
-    }
+    if (reconcile->settle_error != 0)
+        repair_note_error(repair, reconcile->settle_error);
+    for (uint32_t i = 0; i < reconcile->count; i++)
+        unit_note_result(unit, &unit->entries[i]);
     client_release(client, unit->entries);
     unit->entries = NULL;
     unit_next_page(client, unit, now);
+}
+
+/* Returns true if all replicas were listed, and too few are undamaged to rewrite a key (R8). */
+static bool unit_lacks_votes(const struct repair_unit *unit)
+{
+    const struct merge *merge = &unit->merge;
+    replica_mask_t undamaged = merge->responded & (replica_mask_t)~merge->damaged;
+    struct placements placements = merge->placements;
+    return merge->responded == placements_all(placements) &&
+           !placements_have_quorum(placements, undamaged | unit_new_directories(unit),
+                                   unit->read_quorum);
 }
 
 /* Starts to copy those records of the listed page that some responding replica lacks. Returns false
@@ -215,6 +259,7 @@ static bool unit_reconcile(struct client *client, struct repair_unit *unit, stru
             };
     }
     reconcile->watermarks = unit->bulk ? &unit->watermarks : NULL;
+    reconcile->loss_accepted = unit_lacks_votes(unit) && repair_accepts_loss(unit);
     reconcile->collection = merge->collection;
     reconcile->replicas = merge->replicas;
     reconcile->placements = merge->placements;
@@ -411,6 +456,7 @@ static void unit_collection_begin(struct client *client, struct repair_unit *uni
     unit->replicas = collection.replicas;
     unit->write_quorum = quorum_write(&client->map, collection.replicas);
     unit->read_quorum = quorum_read(&client->map, collection.replicas);
+    unit->loss_recorded = repair_loss_is_recorded(unit->repair, &collection);
     merge->collection = collection.id;
     merge->replicas = (uint8_t)placements_nodes(&client->map, unit->partition, collection.replicas,
                                                 merge->nodes, &merge->placements);
@@ -438,8 +484,9 @@ static void unit_done(struct client *client, struct repair_unit *unit)
         if ((unit->loss_accepted & replica_bit(k)) != 0)
             repair_bit_set(node->loss_accepted, unit->partition);
     }
+    bool needs_fence = client->map.has_cas && !KHO_MUTATION(moved_without_fence);
     if (unit->rebalancing && unit->moved)
-        repair_bit_set(repair->moved, unit->partition);
+        repair_bit_set(needs_fence ? repair->unfenced : repair->moved, unit->partition);
     repair->lost[unit->partition] = unit->lost;
     repair->result.partitions_done++;
     unit_stop(client, unit);

@@ -405,7 +405,8 @@ struct kho_repair_options {
     /* If so many replicas are damaged that acknowledged records may be lost, a repair normally ends
      * with KHO_EOVERLAP or KHO_EDAMAGED. If accept_loss is set, it continues instead. The data that
      * remains on the replicas becomes authoritative, so an older value may replace a lost one. This
-     * applies only to partitions whose replicas all respond.
+     * applies only to partitions whose replicas all respond. If a cas collection is affected, its
+     * feed cursors become invalid (KHO_ECURSOR).
      *
      * Accepting a loss cannot be undone. First run a repair without this option, show its `losses`
      * to an operator, and get confirmation. The nodes log the decision. The repair ends with

@@ -278,8 +278,8 @@
  * `wanted` has one byte per partition. It selects the collections that have more replicas than its
  * value, so 255 selects none. The first page starts with segment, offset and until 0. Each later
  * page starts where the previous one ended; a client that tolerates duplicates may raise `until`. A
- * page scans about `limit` bytes of the log. Each frame decompresses to at most `frame` bytes,
- * which must be at least KHO_BLOCK_RAW_MAX.
+ * client that wants its own `until` starts with segment 1. A page scans about `limit` bytes of the
+ * log. Each frame decompresses to at most `frame` bytes, which must be at least KHO_BLOCK_RAW_MAX.
  *
  * The last frame says where to continue and how many bytes were scanned. `until` is the durable
  * sequence at the time of the first page, and `done` is 1 when the stream has reached it. A stream
