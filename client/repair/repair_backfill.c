@@ -266,7 +266,7 @@ static struct backfill_stream *stream_find_or_create(struct client *client, stru
                                        .target_shard = target_shard,
                                        .request_body = query,
                                        .connected_by_ns = CLIENT_NEVER};
-    if (client->map.has_cas)
+    if (client->map.has_cas && !KHO_MUTATION(backfill_after_digests))
         stream_limit_to_digests(repair, stream);
     queue_init(&stream->writes);
     return stream;

@@ -2,6 +2,8 @@
  * versions, pass on the promises, and record what makes a feed cursor invalid (R8, R9). */
 #include "tests/scenario/cas/cas_story.h"
 
+#include "client/repair/repair_internal.h"
+
 #include <errno.h>
 #include <proto/wire_codec.h>
 
@@ -58,6 +60,18 @@ static int repair_accepting_loss(struct story *s)
     const struct kho_repair_options options = {.accept_loss = 1};
     struct call_result a = {0};
     return wait_status(s, &a, submit_repair_with(&a, s->client, &options));
+}
+
+/* Starts a repair, and runs until it has just entered the phase. */
+static void repair_until(struct story *s, struct call_result *a, enum repair_phase phase)
+{
+    assert_int_equal(submit_repair(a, s->client, NULL), 0);
+    const struct repair *repair =
+        KHO_CONTAINER_OF(s->client->client->calls.prev, struct repair, call.link);
+    while (repair->phase != phase) {
+        cluster_run(s->cluster, 5 * SIM_US);
+        assert_false(a->done);
+    }
 }
 
 static uint64_t counter_on(struct story *s, unsigned node, const char *key)
@@ -213,6 +227,27 @@ static void test_backfill(void **state)
     story_end(s);
 }
 
+/* A version reaches the source of a backfill after the digests. The backfill does not copy it. */
+static void test_write_during_backfill(void **state)
+{
+    (void)state;
+    struct story *s = begin(3, 13);
+    struct call_result a = {0};
+    story_fill(s, "r", 100);
+    story_flush(s);
+    wipe(s, 1);
+    repair_until(s, &a, REPAIR_BACKFILL);
+    reach(s, 0, N1 | N2);
+    uint64_t unchosen = write_to_one(s, "r7", "new");
+    reach(s, 0, ALL_NODES);
+    assert_true(call_result_wait(&a, s->client, 60 * SIM_S));
+    assert_int_equal(a.status, 0);
+    assert_true(a.repair.records_backfilled > 50);
+    call_result_fini(&a);
+    assert_true(counter_on(s, 1, "r7") > unchosen);
+    story_end(s);
+}
+
 /* A writer that overwrites the same keys without a pause. */
 struct writer {
     struct sim_client *client;
@@ -302,6 +337,27 @@ static void test_wiped_replica_is_fenced(void **state)
     promise(s, 1, "a", counter);
     promise(s, 2, "a", counter);
     wipe(s, 2);
+    assert_int_equal(story_repair(s, NULL), 0);
+    assert_int_equal(raw_write(&s->nodes[2], "a", "late", counter - 1, false), KHO_EPROMISED);
+    story_end(s);
+}
+
+/* A replica fails after it was listed, but before it has reported its promises. The marker stays
+ * until a later repair has got them. */
+static void test_source_fails_before_fence(void **state)
+{
+    (void)state;
+    struct story *s = begin(3, 14);
+    struct call_result a = {0};
+    uint64_t counter = counter_in(s, HOUR_MS);
+    promise(s, 1, "a", counter);
+    wipe(s, 2);
+    repair_until(s, &a, REPAIR_FENCE);
+    node_kill(&s->nodes[1]);
+    assert_int_equal(wait_status(s, &a, 0), KHO_EUNAVAILABLE);
+    assert_int_equal(story_probe(s, 2, "a").state, WIRE_UNKNOWN);
+    story_start(s, 1);
+    story_run_ms(s, 3000); /* the client reconnects to the node */
     assert_int_equal(story_repair(s, NULL), 0);
     assert_int_equal(raw_write(&s->nodes[2], "a", "late", counter - 1, false), KHO_EPROMISED);
     story_end(s);
@@ -453,9 +509,11 @@ int main(void)
         cmocka_unit_test(test_only_chosen_versions_are_copied),
         cmocka_unit_test(test_acknowledged_write_survives),
         cmocka_unit_test(test_backfill),
+        cmocka_unit_test(test_write_during_backfill),
         cmocka_unit_test(test_writes_in_flight_are_not_rewritten),
         cmocka_unit_test(test_rewrite_needs_joining_replica),
         cmocka_unit_test(test_wiped_replica_is_fenced),
+        cmocka_unit_test(test_source_fails_before_fence),
         cmocka_unit_test(test_new_placement_is_fenced),
         cmocka_unit_test(test_lost_value),
         cmocka_unit_test(test_two_replicas_wiped),

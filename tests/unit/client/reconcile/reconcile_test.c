@@ -10,6 +10,22 @@ static struct {
     int ended, status;
 } outcome;
 
+/* These replace cas/settle.c, which needs the real sessions. The scenarios test cas collections. */
+int settle_start(struct client *client, struct settle *settle, struct kho_now at)
+{
+    (void)client;
+    (void)settle;
+    (void)at;
+    fail_msg("a key of a register collection was settled");
+    return -ENOMEM;
+}
+
+void settle_stop(struct client *client, struct settle *settle)
+{
+    (void)client;
+    assert_null(settle->call);
+}
+
 static void on_reconciled(struct client *client, struct reconcile *reconcile, int status,
                           struct kho_now at)
 {
