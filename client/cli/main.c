@@ -10,6 +10,7 @@
 
 #include <base/std_fds.h>
 
+#include "client/cli/backup/backup.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/util/config.h"
@@ -35,6 +36,9 @@ static const struct {
     {&command_collection_ls, NULL},
     {&command_collection_rename, NULL},
     {&command_collection_drop, NULL},
+    {&command_backup, "Backup and mirror"},
+    {&command_restore, NULL},
+    {&command_mirror, NULL},
     {&command_status, "Health and repair"},
     {&command_monitor, NULL},
     {&command_verify, NULL},

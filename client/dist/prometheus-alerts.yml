@@ -100,6 +100,22 @@ groups:
           summary: Some data has not been checked for corruption in time.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoscruboverdue
 
+      - alert: KhoBackupOld
+        expr: kho_backup_age_seconds > 26 * 3600
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The latest backup of {{ $labels.collection }} is over 26 hours old.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khobackupold
+
+      - alert: KhoMirrorBehind
+        expr: kho_mirror_lag_seconds > 300
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The mirror of {{ $labels.collection }} is over 5 minutes behind.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khomirrorbehind
+
       - alert: KhoMonitorDown
         expr: up{job=~"kho.*"} == 0 or kho_monitor_stale == 1
         for: 2m

@@ -35,6 +35,7 @@ foreach(line ${KHO_FUZZ_TARGETS})
 endforeach()
 target_sources(fuzz_words PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/util/args.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/help.c)
+target_sources(fuzz_point PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/backup/point.c)
 # fuzz_recover reuses large allocations between starts of a store.
 target_link_options(fuzz_recover PRIVATE LINKER:--wrap=env_allocate LINKER:--wrap=env_release)
 add_custom_target(fuzzers DEPENDS ${KHO_FUZZ_PROGRAMS})

@@ -53,6 +53,9 @@ target_sources(unit_findings_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/healt
 target_sources(unit_job_record_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/job_record.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
 
+# The file format of a backup point.
+target_sources(unit_point_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/backup/point.c)
+
 # The scheduling decisions of the repair daemon.
 target_sources(unit_schedule_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c
   ${PROJECT_SOURCE_DIR}/client/cli/repaird/health.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c

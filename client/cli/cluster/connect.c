@@ -192,9 +192,8 @@ static void free_closed_connections(void)
     }
 }
 
-/* Returns the client's options, which the caller destroys, or NULL after printing an error. */
-static struct kho_options *options_create(const struct args *args, const char *addresses,
-                                          const char *dir, uint32_t deadline_ms)
+struct kho_options *connection_options(const struct args *args, const char *addresses,
+                                       const char *dir, uint32_t deadline_ms)
 {
     struct kho_options *options = exit_if_null(kho_options_create());
     uint8_t cluster_id[LOCAL_CLUSTER_ID];
@@ -222,7 +221,7 @@ struct connection *connection_open_at(const struct args *args, const char *addre
 {
     struct waited_status opened = {.done = false};
     free_closed_connections();
-    struct kho_options *options = options_create(args, addresses, dir, deadline_ms);
+    struct kho_options *options = connection_options(args, addresses, dir, deadline_ms);
     if (options == NULL) {
         *ret_status = -EPERM;
         return NULL;

@@ -46,6 +46,10 @@ struct connection *connection_open(const struct args *args, int *ret_exit);
  * only then has an error been printed. */
 struct connection *connection_open_at(const struct args *args, const char *addresses,
                                       const char *dir, uint32_t deadline_ms, int *ret_status);
+/* Returns the client options that connection_open_at() uses, which the caller destroys, or NULL
+ * after printing an error. */
+struct kho_options *connection_options(const struct args *args, const char *addresses,
+                                       const char *dir, uint32_t deadline_ms);
 /* Prints why connection_open_at() has failed with `status`, and the error of each seed. `local`
  * says that the seeds are those of the local cluster. */
 void report_open_failure(const char *addresses, bool local, uint32_t deadline_ms, int status);

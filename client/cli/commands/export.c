@@ -442,8 +442,9 @@ const struct command command_export = {
                "name and line number. A record that is not valid in the format is reported and "
                "omitted, and the exit code is 6. A failed or incomplete export never replaces "
                "FILE, but it may leave FILE.part.\n\n"
-               "For a backup, use the format 'records' (.kho), which holds any key and value.",
-    .examples = "kho export notes backup.kho\n"
+               "The format 'records' (.kho) holds any key and value, but no versions or settings. "
+               "For a backup, use 'kho backup'.",
+    .examples = "kho export notes notes.kho\n"
                 "kho export people - --format csv | gzip > people.csv.gz",
     .options = export_options,
     .words_min = 1,

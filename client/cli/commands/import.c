@@ -298,7 +298,7 @@ const struct command command_import = {
         "run resumes an interrupted one. The import uses up to 48 bytes of memory per key.",
     .examples = "kho import people people.csv --key id --dry-run\n"
                 "kho import people people.csv --key id --create\n"
-                "kho import notes backup.kho",
+                "kho import notes notes.kho",
     .options = import_options_table,
     .words_min = 2,
     .words_max = 2,

@@ -25,6 +25,12 @@ bool refuse_reserved_collection(const char *name)
     return collection_is_reserved(name);
 }
 
+size_t health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE])
+{
+    snprintf(ret_key, HEALTH_KEY_SIZE, "%s%s", prefix, collection);
+    return strlen(ret_key);
+}
+
 uint64_t health_now_ms(void)
 {
     struct timespec now;
@@ -63,25 +69,57 @@ static json_t *parse_object(const struct kho_result *result)
     return NULL;
 }
 
+/* Adds the record to `reports` under its collection, if its key has the prefix. */
+static void add_report(json_t *reports, const char *prefix, const struct kho_result *result)
+{
+    size_t len = strlen(prefix);
+    if (result->status != 0 || result->key_len <= len || memcmp(result->key, prefix, len) != 0)
+        return;
+    json_t *report = parse_object(result);
+    if (report != NULL)
+        json_object_setn_new(reports, (const char *)result->key + len, result->key_len - len,
+                             report);
+}
+
 static void records_cb(struct kho *client, const struct kho_result *results, size_t count,
                        void *arg)
 {
     struct health_records *records = arg;
     (void)client;
-    (void)count;
-    *records = (struct health_records){
-        .down = parse_object(&results[0]), .repair_job = parse_object(&results[1]), .done = true};
+    *records = (struct health_records){.down = parse_object(&results[0]),
+                                       .repair_job = parse_object(&results[1]),
+                                       .backups = exit_if_null(json_object()),
+                                       .mirrors = exit_if_null(json_object()),
+                                       .done = true};
+    for (size_t i = 2; i < count; i++) {
+        add_report(records->backups, HEALTH_PREFIX_BACKUP, &results[i]);
+        add_report(records->mirrors, HEALTH_PREFIX_MIRROR, &results[i]);
+    }
 }
 
 void health_store_get(struct connection *connection, uint32_t deadline_ms,
                       struct health_records *records)
 {
-    static const struct kho_item items[] = {
-        {.key = HEALTH_KEY_DOWN, .key_len = sizeof HEALTH_KEY_DOWN - 1},
-        {.key = HEALTH_KEY_REPAIR_JOB, .key_len = sizeof HEALTH_KEY_REPAIR_JOB - 1}};
-    *records = (struct health_records){.done = false};
+    static const char *const prefixes[] = {HEALTH_PREFIX_BACKUP, HEALTH_PREFIX_MIRROR};
+    struct kho_cluster_info info;
+    *records = (struct health_records){.done = true};
     if (!connection_has_collection(connection, HEALTH_COLLECTION) ||
-        kho_get(connection->client, HEALTH_COLLECTION, items, sizeof items / sizeof items[0],
-                deadline_ms, records_cb, records, NULL) != 0)
-        records->done = true;
+        kho_cluster(connection->client, &info) != 0)
+        return;
+    size_t capacity = health_record_count(info.collection_count), count = 2;
+    struct kho_item *items = exit_if_null(calloc(capacity, sizeof *items));
+    char(*keys)[HEALTH_KEY_SIZE] = exit_if_null(calloc(capacity, sizeof *keys));
+    items[0] = (struct kho_item){.key = HEALTH_KEY_DOWN, .key_len = strlen(HEALTH_KEY_DOWN)};
+    items[1] =
+        (struct kho_item){.key = HEALTH_KEY_REPAIR_JOB, .key_len = strlen(HEALTH_KEY_REPAIR_JOB)};
+    for (size_t i = 0; i < info.collection_count; i++) {
+        const char *name = info.collections[i].name;
+        for (size_t j = 0; j < 2 && !collection_is_reserved(name); j++, count++)
+            items[count] = (struct kho_item){.key = keys[count],
+                                             .key_len = health_key(prefixes[j], name, keys[count])};
+    }
+    records->done = kho_get(connection->client, HEALTH_COLLECTION, items, count, deadline_ms,
+                            records_cb, records, NULL) != 0;
+    free(items);
+    free(keys);
 }

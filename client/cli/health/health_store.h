@@ -5,6 +5,8 @@
  *   nodes/down   a JSON object that says since when each node is down; see downtime.h
  *   job/repair   a JSON object that the repair daemon writes. It has the members of "jobs.repair"
  *                in client/doc/status-json.md, except for "stale".
+ *   backup/NAME  a JSON object on the latest backup of the collection NAME; see job_record.h
+ *   mirror/NAME  a JSON object on its mirror, in both the source and the target cluster
  *
  * All records are advisory. A reader must tolerate a record that is missing or malformed. */
 #ifndef KHO_CLIENT_CLI_HEALTH_HEALTH_STORE_H
@@ -17,6 +19,12 @@
 #define HEALTH_COLLECTION     "kho.health"
 #define HEALTH_KEY_DOWN       "nodes/down"
 #define HEALTH_KEY_REPAIR_JOB "job/repair"
+#define HEALTH_PREFIX_BACKUP  "backup/"
+#define HEALTH_PREFIX_MIRROR  "mirror/"
+
+enum { HEALTH_KEY_SIZE = 80 };
+/* Makes the key of a collection's report, and returns its length. */
+size_t health_key(const char *prefix, const char *collection, char ret_key[HEALTH_KEY_SIZE]);
 
 /* The owner of a job rewrites its record at least every HEALTH_JOB_REFRESH_MS, even while it is
  * idle. A record whose "updated_at_ms" is more than HEALTH_JOB_STALE_MS in the past is
@@ -41,8 +49,14 @@ int health_store_put(struct connection *connection, const char *key, const json_
  * is a JSON object. */
 struct health_records {
     json_t *down, *repair_job;
+    json_t *backups, *mirrors; /* objects with the reports, by the name of the collection */
     bool done;
 };
+/* Returns how many keys that takes in a cluster with this many collections. */
+static inline size_t health_record_count(size_t collections)
+{
+    return 2 + 2 * collections;
+}
 /* Starts to read the records. The caller then waits for records->done, which is set after an error
  * too. */
 void health_store_get(struct connection *connection, uint32_t deadline_ms,

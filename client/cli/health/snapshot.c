@@ -65,12 +65,13 @@ enum kho_verdict snapshot_verdict(const json_t *snapshot)
 
 struct snapshot_traffic snapshot_traffic(const json_t *snapshot)
 {
-    /* Besides the probe keys, exchange_records() reads two records, and writes one if it may. */
+    /* Besides the probe keys, exchange_records() reads some records, and writes one if it may. */
+    unsigned reads = (unsigned)health_record_count(member_count(snapshot, "collections"));
     const json_t *live = json_object_get(json_object_get(snapshot, "quality"), "live");
     if (!member_known(live, "ok"))
-        return (struct snapshot_traffic){.reads = 2};
+        return (struct snapshot_traffic){.reads = reads};
     unsigned keys = probe_key_count(snapshot);
-    return (struct snapshot_traffic){.writes = keys + 1, .reads = keys + 2};
+    return (struct snapshot_traffic){.writes = keys + 1, .reads = keys + reads};
 }
 
 json_t *snapshot_no_response(const char *addresses, int status)
@@ -280,8 +281,14 @@ static void exchange_records(struct collector *collector)
     state->down = observation;
     if (collector->options->probe)
         (void)health_store_put(connection, HEALTH_KEY_DOWN, observation);
-    json_t *job = job_record_json(records.repair_job, member_count(snapshot, "taken_at_ms"));
-    json_object_set_new(snapshot, "jobs", json_pack("{s:o}", "repair", job));
+    uint64_t now_ms = member_count(snapshot, "taken_at_ms");
+    json_object_set_new(snapshot, "jobs",
+                        json_pack("{s:o, s:o, s:o}", "repair",
+                                  job_record_json(records.repair_job, now_ms), "backups",
+                                  job_backups_json(records.backups, now_ms), "mirrors",
+                                  job_mirrors_json(records.mirrors, now_ms)));
+    json_decref(records.backups);
+    json_decref(records.mirrors);
     json_decref(records.down);
     json_decref(records.repair_job);
 }

@@ -351,6 +351,45 @@ static void print_repair_job(const json_t *snapshot)
                bytes_escape(code, strnlen(code, 24), &escaped));
 }
 
+/* Prints nothing if no collection has a backup. */
+static void print_backups(const json_t *snapshot)
+{
+    const json_t *backups = json_object_get(json_object_get(snapshot, "jobs"), "backups");
+    const json_t *oldest = json_array_get(backups, 0);
+    uint64_t collections = member_count(snapshot, "collections");
+    struct small_text age;
+    if (oldest == NULL)
+        return;
+    printf("%-*s", LABEL_WIDTH, "Backup");
+    print_wrapped(
+        stdout, LABEL_WIDTH, LABEL_WIDTH, "%zu of %llu collection%s; the backup of %s is %s%s old",
+        json_array_size(backups), (unsigned long long)collections, plural(collections),
+        member_text(oldest, "collection"), json_array_size(backups) > 1 ? "the oldest, " : "",
+        human_seconds(member_number(oldest, "age_seconds"), &age));
+}
+
+/* Prints the mirror with the longest lag, or all of them. */
+static void print_mirrors(const json_t *snapshot, bool all)
+{
+    const json_t *mirrors = json_object_get(json_object_get(snapshot, "jobs"), "mirrors");
+    size_t count = json_array_size(mirrors);
+    for (size_t i = 0; i < (all ? count : kho_min(count, 1)); i++) {
+        const json_t *mirror = json_array_get(mirrors, i);
+        struct small_text lag, others = {""};
+        if (!all && count > 1)
+            snprintf(others.text, sizeof others.text, "; %zu more with no longer lag", count - 1);
+        printf("%-*s", LABEL_WIDTH, i == 0 ? "Mirror" : "");
+        print_wrapped(stdout, LABEL_WIDTH, LABEL_WIDTH, "the %s copy of %s is %s behind%s%s",
+                      member_is(mirror, "role", "target") ? "local" : "remote",
+                      member_text(mirror, "collection"),
+                      human_seconds(member_number(mirror, "lag_seconds"), &lag),
+                      member_flag(mirror, "stale")     ? "; its mirror is not reporting"
+                      : member_flag(mirror, "filling") ? "; all records are being copied"
+                                                       : "",
+                      others.text);
+    }
+}
+
 /* --- Quality ---------------------------------------------------------------------------------- */
 
 static void print_correct(const json_t *correct)
@@ -452,6 +491,8 @@ void snapshot_print(const json_t *snapshot, bool details, bool why)
     print_rebalance(snapshot, why);
     print_quality(snapshot);
     print_repair_job(snapshot);
+    print_backups(snapshot);
+    print_mirrors(snapshot, details);
     print_settings(snapshot);
     if (details)
         print_details(snapshot);

@@ -84,6 +84,15 @@ static const struct metric collection_metrics[] = {
      "Partitions whose replicas differed at the last comparison."},
 };
 
+static const struct metric backup_metric = {
+    "age_seconds", "kho_backup_age_seconds", 1,
+    "The time since the collection's latest complete backup began."};
+
+static const struct metric mirror_metrics[] = {
+    {"lag_seconds", "kho_mirror_lag_seconds", 1, "The span of writes that the copy may lack."},
+    {"filling", "kho_mirror_filling", 1, "1 while the mirror copies all records."},
+};
+
 /* The statistic NAME becomes the gauge kho_node_NAME with the library's description, unless this
  * table gives it another name or help. */
 static const struct metric stat_metrics[] = {
@@ -306,6 +315,16 @@ static struct labels collection_labels(const json_t *collection)
     return labels_of("collection", member_text(collection, "name"));
 }
 
+static struct labels backup_labels(const json_t *backup)
+{
+    return labels_of("collection", member_text(backup, "collection"));
+}
+
+static struct labels mirror_labels(const json_t *mirror)
+{
+    return labels_with(backup_labels(mirror), "role", member_text(mirror, "role"));
+}
+
 /* Writes a metric with one sample per element of `list`. */
 static void write_each(FILE *out, const struct metric *metric, const json_t *list,
                        struct labels (*labels)(const json_t *element))
@@ -436,6 +455,9 @@ void metrics_write_snapshot(FILE *out, const json_t *snapshot)
     for (size_t i = 0; i < KHO_COUNT_OF(collection_metrics); i++)
         write_each(out, &collection_metrics[i], json_object_get(snapshot, "collection_stats"),
                    collection_labels);
+    write_each(out, &backup_metric, follow_path(snapshot, "jobs.backups"), backup_labels);
+    for (size_t i = 0; i < KHO_COUNT_OF(mirror_metrics); i++)
+        write_each(out, &mirror_metrics[i], follow_path(snapshot, "jobs.mirrors"), mirror_labels);
 }
 
 void metrics_write_monitor(FILE *out, uint64_t age_ms, bool stale)

@@ -212,7 +212,7 @@ void splitter_end(struct splitter *s);
  *   continues after it.
  * - -ENOMEM if a record that may be valid was skipped.
  * - -EINVAL if the rest of the file cannot be read, for example because the header lacks the key's
- *   column or a backup is corrupt. No records follow. */
+ *   column or a .kho file is corrupt. No records follow. */
 int splitter_next(struct splitter *s, struct format_record *ret_record);
 
 /* Returns true if the splitter has read an explicit end marker: the closing bracket of a JSON

@@ -1,4 +1,4 @@
-/* format_records.c: the backup format. It stores keys and values, which may contain any bytes.
+/* format_records.c: the format "records". It stores keys and values, which may contain any bytes.
  *
  *      <key length> <value length> [<expiry> ]<32 hex digits>\n    the record's header
  *      <key><value>\n

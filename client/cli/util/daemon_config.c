@@ -1,8 +1,8 @@
-/* daemon_config.c: reads kho-repair.conf and kho-monitor.conf (daemon_config.h).
+/* daemon_config.c: reads the files of the services, such as kho-repair.conf (daemon_config.h).
  *
  * A line is empty, a comment that starts with "#" or ";", or NAME=VALUE, where the value may be in
- * quotes. KHO_CLUSTER and KHO_ETCD stand for --cluster and --etcd, and KHO_REPAIR or KHO_MONITOR,
- * whichever matches the command, holds further arguments, separated by spaces. Any other name is an
+ * quotes. KHO_CLUSTER and KHO_ETCD stand for --cluster and --etcd, and the command's own variable,
+ * such as KHO_REPAIR, holds further arguments, separated by spaces. Any other name is an
  * error, because a mistyped one would otherwise be ignored silently. */
 #include "client/cli/util/daemon_config.h"
 

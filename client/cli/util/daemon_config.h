@@ -1,4 +1,4 @@
-/* daemon_config.h: the options of the repair daemon or the monitor, from its command line and from
+/* daemon_config.h: the options of a command that systemd runs, from its command line and from
  * the file of --config. */
 #ifndef KHO_CLIENT_CLI_UTIL_DAEMON_CONFIG_H
 #define KHO_CLIENT_CLI_UTIL_DAEMON_CONFIG_H

@@ -21,11 +21,14 @@ _/etc/kho/kho-repair.conf_
 _/etc/kho/kho-monitor.conf_
 	The options of *kho-monitor.service*, which runs *kho monitor*.
 
+_/etc/kho/kho-backup.conf_
+	The arguments of *kho-backup.service*, which *kho-backup.timer* starts.
+
+_/etc/kho/kho-mirror.conf_
+	The options of *kho-mirror@NAME.service*, which runs *kho mirror NAME*.
+
 _/usr/share/kho_
 	Alert rules for Prometheus, and a dashboard for Grafana.
-
-_/etc/kho/kho-monitor.conf_
-	The options of _kho-monitor.service_, which runs *kho monitor*.
 
 # SEE ALSO
 

@@ -214,6 +214,36 @@ tests:
               summary: Some data has not been checked for corruption in time.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoscruboverdue
 
+  - name: KhoBackupOld fires only for the collection whose backups have stopped
+    interval: 1m
+    input_series:
+      - {series: 'kho_backup_age_seconds{collection="people"}', values: 93000+60x60}
+      - {series: 'kho_backup_age_seconds{collection="orders"}', values: 0+60x60}
+    alert_rule_test:
+      - {alertname: KhoBackupOld, eval_time: 20m}
+      - alertname: KhoBackupOld
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, collection: people}
+            exp_annotations:
+              summary: The latest backup of people is over 26 hours old.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khobackupold
+
+  - name: KhoMirrorBehind ignores a mirror that catches up
+    interval: 1m
+    input_series:
+      - {series: 'kho_mirror_lag_seconds{collection="people", role="source"}', values: 0+60x30}
+      - {series: 'kho_mirror_lag_seconds{collection="orders", role="source"}', values: 0+60x12 1+0x18}
+    alert_rule_test:
+      - {alertname: KhoMirrorBehind, eval_time: 12m}
+      - alertname: KhoMirrorBehind
+        eval_time: 17m
+        exp_alerts:
+          - exp_labels: {severity: warning, collection: people, role: source}
+            exp_annotations:
+              summary: The mirror of people is over 5 minutes behind.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khomirrorbehind
+
   - name: KhoMonitorDown fires if the scrape fails
     interval: 1m
     input_series:

@@ -339,6 +339,10 @@ const TEXT = {
   "repair.failed": ["failed", "thất bại"],
   "repair.stale": ["silent since {time}", "không báo cáo từ {time}"],
   "repair.copied": ["{n} record copied|{n} records copied", "đã chép {n} bản ghi"],
+  "backup": ["Oldest backup", "Bản sao lưu cũ nhất"],
+  "backup.age": ["{duration} old", "cách đây {duration}"],
+  "mirror": ["Mirror", "Bản sao từ xa"],
+  "mirror.lag": ["{duration} behind", "chậm {duration}"],
 
   "events": ["Recent events", "Sự kiện gần đây"],
   "event.monitor_started": ["The monitor started.", "Trình giám sát đã khởi động."],
@@ -1072,11 +1076,24 @@ function repairElement(job) {
   );
 }
 
+/* Returns the row of the oldest backup or of the slowest mirror, if there is one. The limits are
+ * those of the alert rules. */
+function ageRows(key, ageKey, seconds, limit) {
+  if (seconds == null) return [];
+  const age = text(ageKey, {duration: duration(seconds)});
+  return [jobRow(key, seconds > limit ? stateLabel("warn", age) : html("small", "", age))];
+}
+
 function renderJobs(snapshot) {
   fill(
     "jobs",
     snapshot.jobs
-      ? [rebalanceElement(snapshot.rebalancing), repairElement(snapshot.jobs.repair)]
+      ? [
+          rebalanceElement(snapshot.rebalancing),
+          repairElement(snapshot.jobs.repair),
+          ...ageRows("backup", "backup.age", snapshot.jobs.backups?.[0]?.age_seconds, 26 * 3600),
+          ...ageRows("mirror", "mirror.lag", snapshot.jobs.mirrors?.[0]?.lag_seconds, 300),
+        ]
       : [html("small", "", text("unmeasured"))],
   );
 }

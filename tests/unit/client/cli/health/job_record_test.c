@@ -45,11 +45,47 @@ static void test_future(void **state)
                "\"partitions\":null,\"stale\":true," NO_COUNTS "}");
 }
 
+static void assert_list(json_t *(*convert)(json_t *, uint64_t), const char *reports_text,
+                        const char *expected_text)
+{
+    json_t *reports = json_loads(reports_text, 0, NULL), *list = convert(reports, NOW_MS);
+    json_t *expected = json_loads(expected_text, 0, NULL);
+    assert_true(json_equal(list, expected));
+    json_decref(reports);
+    json_decref(list);
+    json_decref(expected);
+}
+
+/* The oldest backup comes first, one from the future counts as old, and one without a time is
+ * dropped. */
+static void test_backups(void **state)
+{
+    (void)state;
+    assert_list(job_backups_json,
+                "{\"a\":{\"started_at_ms\":999000,\"point\":2}, \"b\":{\"started_at_ms\":\"1\"},"
+                "\"c\":{\"started_at_ms\":1005000,\"point\":-1}}",
+                "[{\"collection\":\"c\",\"point\":0,\"started_at_ms\":1005000,\"age_seconds\":5},"
+                "{\"collection\":\"a\",\"point\":2,\"started_at_ms\":999000,\"age_seconds\":1}]");
+    assert_list(job_backups_json, "", "[]");
+}
+
+/* The lag of a mirror that has stopped reporting keeps growing. */
+static void test_mirrors(void **state)
+{
+    (void)state;
+    assert_list(job_mirrors_json,
+                "{\"a\":{\"copied_until_ms\":1000,\"updated_at_ms\":2000,\"role\":\"\\u001b\"}}",
+                "[{\"collection\":\"a\",\"role\":\"source\",\"filling\":false,\"stale\":true,"
+                "\"copied_until_ms\":1000,\"lag_seconds\":999}]");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_members),
         cmocka_unit_test(test_future),
+        cmocka_unit_test(test_backups),
+        cmocka_unit_test(test_mirrors),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,131 @@
+"""Every backup point restores to exactly what the collection held, and a backup or a restore that is
+refused or interrupted changes nothing.
+
+--records N sets the size of the collection.
+"""
+
+import os
+import shutil
+import signal
+
+from copies import check_equal, collections, delete, jobs, load, records, refused, settings
+from harness import KHO, Cluster, check, done, options, path, run, say, wait_for
+
+COUNT = options(records=2500).records
+DIR = path("backup")
+cluster = Cluster(collection=None)
+
+
+def back_up(*args):
+    """Returns the new points by collection."""
+    return {point["collection"]: point for point in cluster.kho("backup", DIR, "--json", *args).json()["points"]}
+
+
+def files():
+    return {name: os.path.getsize(os.path.join(DIR, name)) for name in os.listdir(DIR)}
+
+
+cluster.kho("collection", "create", "people", "--mode", "cas", "--separator", "/")
+cluster.kho("collection", "set", "people", "--expiry", "on", "--retention", "5y", "--keep-deletes", "7d")
+cluster.kho("collection", "create", "logs", "--mode", "register", "--replicas", "2")
+load(cluster, "people", range(COUNT), "first")
+load(cluster, "logs", range(100), "first")
+cluster.kho("put", "people", "large", "-", stdin=os.urandom(1 << 20))
+cluster.kho("put", "people", "%00%FF", "", "--escaped", "--expires", "30d")
+
+say("the first backup is a full one, and later ones are incremental unless the mode is register")
+points = back_up()
+check(set(points) == {"people", "logs"} and points["people"]["full"], "both are backed up: %s" % points)
+history = [records(cluster, "people")]
+load(cluster, "people", range(COUNT - 10, COUNT + 10), "second")
+delete(cluster, "people", range(20))
+points = back_up()
+check(not points["people"]["full"] and points["logs"]["full"], "only people is incremental: %s" % points)
+history.append(records(cluster, "people"))
+load(cluster, "people", range(5), "back again")
+delete(cluster, "people", range(COUNT, COUNT + 5))
+cluster.kho("put", "people", "%00%FF", "", "--escaped", "--expires", "60d")
+third = back_up("people")["people"]
+check(11 <= third["records"] < COUNT, "the point has the changes, and not all records: %s" % third)
+history.append(records(cluster, "people"))
+check(len(run(KHO, "backup", DIR, "--check", "--json").json()["points"]) == 5, "--check needs no cluster")
+check({job["collection"]: job["point"] for job in jobs(cluster)["backups"]} == {"people": 3, "logs": 2},
+      "kho status has the latest points")
+check("2 of 2 collections" in cluster.kho("status", expect=None).text, "kho status shows the backups")
+
+say("each point restores the records, their versions and the settings")
+for number, expected in enumerate(history, 1):
+    cluster.kho("restore", DIR, "people", "--point", str(number), "--as", "point%d" % number)
+    check_equal(records(cluster, "point%d" % number), expected, "point %d equals the source" % number)
+check(settings(cluster, "point3") == settings(cluster, "people"), "the settings are restored")
+cluster.kho("put", "point3", "k/50", "new", "--if-version", history[2]["k/50"][3])
+cluster.kho("restore", DIR, "logs", "--as", "logs-copy")
+check_equal(records(cluster, "logs-copy", False), records(cluster, "logs", False), "logs is restored")
+check(settings(cluster, "logs-copy") == settings(cluster, "logs"), "logs keeps its mode and its replicas")
+cluster.kho("restore", DIR, "logs", "--as", "logs-cas", "--to-cas")
+check_equal(records(cluster, "logs-cas"), records(cluster, "logs"), "the conversion keeps the versions")
+
+say("an existing collection, and a damaged or incomplete chain, are refused and change nothing")
+before = collections(cluster)
+refused(cluster.kho("restore", DIR, "people", "--point", "1", "--json", expect=6), "ECOLLECTIONEXISTS", "--take-over")
+refused(cluster.kho("restore", DIR, "people", "--point", "9", "--json", expect=7), "ENOCOLLECTION", "no such point")
+refused(cluster.kho("backup", DIR, "nobody", "--json", expect=7), "ENOCOLLECTION", "nobody")
+FULL, SECOND = "people.000001.full", "people.000002.incremental"
+for _ in range(2):
+    cluster.kho("backup", path("other"), "people")
+
+
+def flip(file):
+    with open(file, "r+b") as opened:
+        opened.seek(-5, os.SEEK_END)
+        byte = opened.read(1)[0]
+        opened.seek(-5, os.SEEK_END)
+        opened.write(bytes([byte ^ 1]))
+
+
+BAD = path("bad")
+for name, damage, code, word in (
+        (FULL, flip, "ECHECKSUM", "checksum"),
+        (SECOND, lambda file: os.truncate(file, 256), "ECHECKSUM", "truncated"),
+        (SECOND, os.remove, "EDAMAGED", "point 2, which is missing"),
+        (FULL, os.remove, "EDAMAGED", "point 1, which is missing"),
+        (SECOND, lambda file: shutil.copy(path("other", SECOND), file), "EDAMAGED", "does not continue")):
+    shutil.rmtree(BAD, ignore_errors=True)
+    shutil.copytree(DIR, BAD)
+    damage(os.path.join(BAD, name))
+    refused(run(KHO, "backup", BAD, "--check", "--json", expect=5), code, word)
+    refused(cluster.kho("restore", BAD, "people", "--take-over", "--json", expect=5), code, word)
+refused(cluster.kho("backup", BAD, "people", "--json", expect=5), "EDAMAGED", "--full")
+check(cluster.kho("backup", BAD, "people", "--full", "--json").json()["points"][0]["full"], "--full starts anew")
+check(collections(cluster) == before, "no collection was created or renamed")
+check_equal(records(cluster, "people"), history[2], "people is unchanged")
+
+say("a full disk and kill -9 leave the chain intact, and backups exclude each other")
+intact = files()
+refused(run("sh", "-c", 'ulimit -f 64; exec "$@"', "sh", KHO, "--dir", cluster.dir, "backup", DIR, "people", "--full",
+            "--json", expect=6), "EFBIG", "intact")
+check(files() == intact, "the failed backup has left nothing")
+# The backup cannot get its records while two nodes are paused.
+paused = [cluster.pid(name) for name in "bc"]
+for pid in paused:
+    os.kill(pid, signal.SIGSTOP)
+stuck = cluster.kho_background("backup", DIR, "people", "--deadline", "60s")
+wait_for("the partial file", lambda: "people.000004.incremental.part" in files())
+refused(cluster.kho("backup", DIR, "logs", "--json", expect=6), "EBUSY", "another backup")
+stuck.process.kill()
+stuck.wait(expect=-signal.SIGKILL)
+for pid in paused:
+    os.kill(pid, signal.SIGCONT)
+check(back_up("people", "--full-every", "1ms")["people"]["full"], "--full-every starts a new chain")
+check(files().keys() - intact.keys() == {"people.000004.full"}, "the partial file is gone: %s" % files())
+
+say("a restore takes over the name, and the next backup is a full one")
+replaced = cluster.kho("restore", DIR, "people", "--point", "2", "--take-over", "--json").json()["replaced"]
+check_equal(records(cluster, "people"), history[1], "people is back at point 2")
+check_equal(records(cluster, replaced), history[2], "the previous collection is kept")
+with open(path("backup.conf"), "w", encoding="utf-8") as conf:
+    conf.write("KHO_CLUSTER=%s\nKHO_BACKUP=%s people\n" % (cluster.seeds(), DIR))
+run(KHO, "backup", "--config", path("backup.conf"))
+check("people.000005.full" in files(), "the service's form of the command starts a new chain: %s" % files())
+run(KHO, "backup", DIR, "--check")
+done()

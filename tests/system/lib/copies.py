@@ -1,0 +1,54 @@
+"""Helpers for the tests of backup and mirror: they change a collection, and compare its copies."""
+
+import json
+import re
+
+from harness import check
+
+
+def load(cluster, name, numbers, tag):
+    """Writes one record per number. Its value contains `tag`."""
+    lines = "".join(json.dumps({"id": "k/%d" % number, "tag": tag, "text": "x" * (number % 200)}) + "\n"
+                    for number in numbers)
+    cluster.kho("import", name, "-", "--format", "jsonl", "--key", "id", "--all", stdin=lines.encode())
+
+
+def delete(cluster, name, numbers):
+    cluster.kho("del", name, *("k/%d" % number for number in numbers))
+
+
+def records(cluster, name, versions=True):
+    """Returns each key's hash, length, expiry time and version. They come from a listing, which
+    shares no code with the feed. Returns None if the collection cannot be read."""
+    result = cluster.kho("ls", name, "--json", expect=None)
+    if result.code != 0:
+        return None
+    return {row["key"]: (row["hash"], row["length"], row.get("expires_at_ms"), versions and row["version"])
+            for row in map(json.loads, result.out.splitlines())}
+
+
+def check_equal(found, expected, what):
+    check(found is not None and expected, "%s: both collections can be read" % what)
+    differing = [(key, found.get(key), expected.get(key)) for key in found.keys() | expected.keys()
+                 if found.get(key) != expected.get(key)]
+    check(not differing, "%s, but %d records differ: %s" % (what, len(differing), differing[:3]))
+
+
+def collections(cluster):
+    """Returns the settings of each collection, by name."""
+    return {row.pop("name"): row for row in cluster.kho("collection", "ls", "--json").json()["collections"]}
+
+
+def settings(cluster, name):
+    return {**collections(cluster)[name], "id": None}
+
+
+def refused(result, code, *words):
+    """Checks the stable code and the message of a command that has failed with --json."""
+    codes = re.findall(r'"code": ?"(\w+)"', result.out.decode())
+    check(codes[-1:] == [code] and all(word in result.text for word in words),
+          "the error is %s and mentions %s: %s" % (code, words, result))
+
+
+def jobs(cluster):
+    return cluster.kho("status", "--no-probe", "--deadline", "10s", "--json", expect=None).json()["jobs"]
