@@ -570,7 +570,7 @@ static void list_merged(struct client *client, struct merge *merge, int status, 
     if (list->group.key_len > 0) {
         /* The nodes cannot stop at the end of the group, and read every record that they list. The
          * requests therefore start small, and double. */
-        list->range_entries = (uint32_t)kho_min(list->range_entries, 2 * merge->limit);
+        list->range_entries = (uint32_t)kho_min(list->range_entries, UINT64_C(2) * merge->limit);
         list_group_trim(&list->group, merge);
     }
     list->next_entry = 0;

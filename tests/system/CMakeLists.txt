@@ -61,7 +61,7 @@ if(KHO_SANITIZE OR KHO_FUZZ) # A JVM cannot load a library that has sanitizers.
   set_tests_properties(system.ycsb_test PROPERTIES DISABLED TRUE)
 endif()
 # The default test run includes these short tests. tests/run --full runs all of them.
-foreach(name address cli crash damage import lifecycle load local options relay wiped wire_vectors
+foreach(name address cas cli crash damage import lifecycle load local options relay wiped wire_vectors
     zeroed status config monitor)
   set_tests_properties(system.${name}_test PROPERTIES LABELS "system;basic")
 endforeach()

@@ -56,6 +56,15 @@ target_sources(unit_job_record_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/hea
 # The file format of a backup point.
 target_sources(unit_point_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/backup/point.c)
 
+# The expiry pass runs on a stand-in for the library.
+target_sources(unit_expiry_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/expiry.c
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+target_link_libraries(unit_expiry_test PRIVATE PkgConfig::UV)
+
+# The retries of an import.
+target_sources(unit_import_batch_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/transfer/import_batch.c
+  ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
+
 # The scheduling decisions of the repair daemon.
 target_sources(unit_schedule_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/schedule.c
   ${PROJECT_SOURCE_DIR}/client/cli/repaird/health.c ${PROJECT_SOURCE_DIR}/client/cli/cluster/node_table.c

@@ -483,11 +483,14 @@ const struct command command_put = {
     .words = "put",
     .arguments = "COLLECTION KEY VALUE|-|@FILE",
     .summary = "Store a record.",
-    .details = "The value is the argument, standard input ('-') or a file ('@FILE'), up to 16 MiB. "
-               "The command prints nothing once a quorum of replicas has stored the record.\n\n"
-               "Exit code 4 (in doubt) means that the record may be stored, or may appear later. "
-               "To retry it safely, run the same command with the printed --token; the write is "
-               "applied only once.\n\n" CONDITION_RULE KEY_RULE,
+    .details =
+        "The value is the argument, standard input ('-') or a file ('@FILE'), up to 16 MiB. "
+        "The command prints nothing once a quorum of replicas has stored the record.\n\n"
+        "Exit code 4 (in doubt) means that the record may be stored, or may appear later. "
+        "To retry it safely, run the same command with the printed --token; the write is "
+        "applied only once. In a collection of mode cas, that only reports whether the write was "
+        "applied; if it was not, run the command again without the token.\n\n" CONDITION_RULE
+            KEY_RULE,
     .examples = "kho put notes greeting 'hello, world'\n"
                 "kho put photos cat.jpg @cat.jpg\n"
                 "date | kho put notes today -\n"

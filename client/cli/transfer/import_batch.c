@@ -81,7 +81,7 @@ size_t batch_collect_waiting(struct batch *batch)
             .value = batch->bytes + slot->value,
             .value_len = slot->value_len,
             .token = slot->has_token ? &slot->token : NULL,
-            .expires_s = slot->expires_s,
+            .expires_s = batch->stat_done ? slot->expires_s : 0, /* a stat refuses it */
         };
     }
     return batch->item_count;
@@ -121,14 +121,13 @@ void batch_apply_put_results(struct batch *batch, const struct kho_result *resul
     for (size_t i = 0; i < count && i < batch->item_count; i++) {
         struct slot *slot = &batch->slots[batch->slot_of[i]];
         slot->status = results[i].status;
-        if (results[i].status == 0) {
+        slot->has_token = results[i].outcome == KHO_IN_DOUBT && slot->status != KHO_EUNDECIDABLE;
+        slot->token = results[i].token;
+        bool retry = slot->has_token || slot->status == KHO_ENOTAPPLIED;
+        if (slot->status == 0)
             slot->state = SLOT_STORED;
-        } else if (results[i].outcome == KHO_IN_DOUBT && batch->tries < BATCH_TRIES_MAX) {
-            slot->has_token = true;
-            slot->token = results[i].token;
-        } else {
+        else if (!retry || batch->tries >= BATCH_TRIES_MAX)
             slot->state = SLOT_FAILED;
-        }
     }
 }
 

@@ -61,8 +61,9 @@ size_t batch_collect_waiting(struct batch *batch);
 /* Applies the results of a stat. A record that the cluster already has with the same value is
  * marked SLOT_SKIPPED, and is not written. */
 void batch_apply_stat_results(struct batch *batch, const struct kho_result *results, size_t count);
-/* Applies the results of a put. A write that is in doubt waits for a retry with its token, for up
- * to BATCH_TRIES_MAX attempts in total. */
+/* Applies the results of a put. A write that is in doubt waits for a retry with its token. If that
+ * finds that it was not applied, it is repeated without the token. There are up to BATCH_TRIES_MAX
+ * attempts in total. */
 void batch_apply_put_results(struct batch *batch, const struct kho_result *results, size_t count);
 /* Returns true if the error would affect other records too, so that the import should stop. */
 bool batch_error_stops_import(int status);

@@ -1,0 +1,157 @@
+/* group_test.c: the listing of a group returns exactly the records of one placement key, in both
+ * modes. In a cas collection it reads little else. */
+#include "tests/scenario/lib/story.h"
+
+#include <proto/key.h>
+
+enum { GROUPS = 60, SMALL = 5, LARGE = 700, VALUE_LEN = 64 };
+
+/* Creates a cluster with a single partition, so that all groups share one table. */
+static struct story *begin(enum kho_mode mode, int separator)
+{
+    struct cluster_options options;
+    struct call_result r = {0};
+    const struct kho_collection_info settings = {
+        .name = "records", .separator = separator, .mode = mode};
+    cluster_options_init(&options);
+    options.partitions = 1;
+    struct story *s = story_begin(&options, 1);
+    assert_int_equal(submit_collection_drop(&r, s->client, "records", 0), 0);
+    assert_true(call_result_wait(&r, s->client, 60 * SIM_S));
+    assert_int_equal(submit_collection_create_with(&r, s->client, &settings, 0), 0);
+    assert_true(call_result_wait(&r, s->client, 60 * SIM_S));
+    assert_int_equal(r.status, 0);
+    return s;
+}
+
+/* Fills the groups "0" to "59" with a few records each, and the group "large" with many. */
+static void fill(struct story *s)
+{
+    for (unsigned i = 0; i < GROUPS; i++) {
+        char prefix[16];
+        snprintf(prefix, sizeof prefix, "%u/", i);
+        story_fill(s, prefix, SMALL);
+    }
+    story_fill(s, "large/", LARGE);
+    story_flush(s);
+}
+
+/* Lists the group of `key`, and returns the number of its records. They must be records that
+ * story_fill() has written with this prefix, and none may appear twice. */
+static unsigned list_group(struct story *s, const char *key, const char *prefix, size_t limit)
+{
+    bool seen[LARGE] = {false};
+    struct kho_cursor cursor = {0};
+    unsigned count = 0;
+    for (bool done = false; !done;) {
+        struct call_result r = {0};
+        assert_int_equal(submit_list_group(&r, s->client, "records", key, &cursor, limit,
+                                           KHO_LIST_WITH_VALUES, 0),
+                         0);
+        assert_true(call_result_wait(&r, s->client, 60 * SIM_S));
+        assert_int_equal(r.status, 0);
+        assert_true(r.count <= limit);
+        for (size_t i = 0; i < r.count; i++, count++) {
+            char text[32] = "";
+            uint8_t value[VALUE_LEN];
+            memcpy(text, r.results[i].key, kho_min(r.results[i].key_len, sizeof text - 1));
+            assert_memory_equal(text, prefix, strlen(prefix));
+            unsigned number = (unsigned)strtoul(text + strlen(prefix), NULL, 10);
+            assert_true(number < LARGE && !seen[number]);
+            seen[number] = true;
+            story_fill_value(prefix, number, value);
+            assert_memory_equal(r.results[i].value, value, sizeof value);
+        }
+        done = r.list_done != 0;
+        cursor = r.next_cursor;
+        call_result_fini(&r);
+    }
+    return count;
+}
+
+static void expect_groups(struct story *s)
+{
+    assert_int_equal(list_group(s, "4", "4/", 100), SMALL); /* but not "41/0" */
+    assert_int_equal(list_group(s, "41/other", "41/", 2), SMALL);
+    assert_int_equal(list_group(s, "none", "none/", 100), 0);
+    assert_int_equal(list_group(s, "large", "large/", 300), LARGE);
+}
+
+/* A group is complete after a restart, and when a replica lacks some of its records. */
+static void list_in_mode(enum kho_mode mode)
+{
+    struct story *s = begin(mode, '/');
+    fill(s);
+    expect_groups(s);
+    node_kill(&s->nodes[0]);
+    story_fill(s, "late/", 30);
+    assert_int_equal(story_write(s, s->client, CLIENT_DEL, "7/2", NULL, NULL, 0).status, 0);
+    sim_client_crash(s->client); /* It would send the writes to the node when that is back. */
+    sim_client_start(s->client);
+    story_start(s, 0);
+    node_stop(&s->nodes[1]);
+    story_run_ms(s, 5000);
+    story_start(s, 1);
+    node_kill(&s->nodes[2]);
+    expect_groups(s);
+    assert_int_equal(list_group(s, "late", "late/", 7), 30);
+    assert_int_equal(list_group(s, "7", "7/", 100), SMALL - 1);
+    story_start(s, 2);
+    assert_int_equal(story_repair(s, NULL), 0);
+    story_expect_verified(s);
+    story_end(s);
+}
+
+static void test_register(void **state)
+{
+    (void)state;
+    list_in_mode(KHO_MODE_REGISTER);
+}
+
+static void test_cas(void **state)
+{
+    (void)state;
+    list_in_mode(KHO_MODE_CAS);
+}
+
+static uint64_t records_read(struct story *s)
+{
+    uint64_t count = 0;
+    for (unsigned i = 0; i < 3; i++)
+        count += node_stat(&s->nodes[i], STAT_reads);
+    return count;
+}
+
+/* In a cas collection, the nodes read a few of the partition's 1,000 records for a small group. */
+static void test_reads_little(void **state)
+{
+    (void)state;
+    struct story *s = begin(KHO_MODE_CAS, '/');
+    fill(s);
+    uint64_t before = records_read(s);
+    assert_int_equal(list_group(s, "4", "4/", 1000), SMALL);
+    assert_in_range(records_read(s) - before, SMALL, 16);
+    story_end(s);
+}
+
+/* Without a separator, a key is a group by itself. */
+static void test_no_separator(void **state)
+{
+    (void)state;
+    struct story *s = begin(KHO_MODE_REGISTER, -1);
+    story_fill(s, "4/", 50);
+    assert_int_equal(list_group(s, "4/3", "4/", 100), 1);
+    assert_int_equal(list_group(s, "4", "4/", 100), 0);
+    story_end(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_register),
+        cmocka_unit_test(test_cas),
+        cmocka_unit_test(test_reads_little),
+        cmocka_unit_test(test_no_separator),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -1,0 +1,110 @@
+"""The commands for cas collections: settings, conditional writes, groups, expiry, and the
+conversion of a collection to the other mode."""
+
+import json
+import time
+
+from harness import Cluster, check, done, path, say, wait_for
+
+cluster = Cluster(collection="plain")
+kho = cluster.kho
+
+
+def settings(name):
+    rows = kho("collection", "ls", "--json").json()["collections"]
+    return next([row[member] for member in ("mode", "retention_s", "expiry", "keep_deletes_s")]
+                for row in rows if row["name"] == name)
+
+
+def keys(collection, *options):
+    return sorted(kho("ls", collection, "--keys", *options).out.decode().split())
+
+
+def stat(collection, key):
+    return kho("stat", collection, key, "--json").json()
+
+
+def repair_job():
+    return kho("status", "--json", expect=None).json()["jobs"]["repair"] or {}
+
+
+say("settings")
+kho("collection", "create", "permits", "--mode", "cas", "--separator", "/", "--retention", "5y")
+check(settings("permits") == ["cas", 157788000, False, 86400], "the settings of the creation")
+check(kho("put", "permits", "k", "v", "--expires", "1d", "--json", expect=2).json()["code"]
+      == "ENOEXPIRY", "expiry times are off")
+kho("collection", "set", "permits", "--expiry", "on", "--keep-deletes", "7d")
+check(kho("collection", "ls").text.splitlines()[2].split()[-4:] == ["cas", "5y", "on", "7d"],
+      "the table shows the settings")
+kho("collection", "create", "simple", "--mode", "register", "--separator", "/")
+for args in (("collection", "set", "simple", "--expiry", "on"),
+             ("collection", "create", "other", "--mode", "register", "--retention", "1d"),
+             ("put", "simple", "k", "v", "--if-absent")):
+    check(kho(*args, "--json", expect=2).json()["code"] == "EMODE", "%s needs cas" % (args,))
+for args in (("collection", "set", "permits"), ("collection", "create", "other", "--mode", "x"),
+             ("collection", "set", "permits", "--keep-deletes", "1h"),
+             ("collection", "set", "permits", "--retention", "5"),
+             ("put", "permits", "k", "v", "--if-version", "12"),
+             ("put", "permits", "k", "v", "--if-version", "1-00000001", "--if-absent"),
+             ("put", "permits", "k", "v", "--expires", "99y"),
+             ("del", "permits", "k", "l", "--if-version", "1-00000001")):
+    check(kho(*args, "--json", expect=2).json()["code"] == "EUSAGE", "%s is refused" % (args,))
+
+say("conditions")
+first = kho("put", "permits", "k", "1", "--if-absent", "--json").json()["version"]
+check(first in kho("put", "permits", "k", "2", "--if-absent", expect=9).text, "the current version")
+second = kho("put", "permits", "k", "3", "--if-version", first, "--json").json()["version"]
+refused = kho("del", "permits", "k", "--if-version", first, "--json", expect=9).json()
+check([refused[member] for member in ("code", "outcome", "version")]
+      == ["ECHANGED", "not_applied", second], "a false condition: %s" % refused)
+check(kho("get", "permits", "k").out == b"3", "only the true conditions wrote")
+kho("del", "permits", "k", "--if-version", stat("permits", "k")["version"])
+check("no record" in kho("put", "permits", "k", "4", "--if-version", second, expect=9).text,
+      "the error says that the key is absent")
+
+say("groups")
+for key in ("42", "42/a", "42/b", "421/a"):
+    kho("put", "permits", key, "v")
+check(keys("permits", "--group", "42") == ["42", "42/a", "42/b"], "the group of a placement key")
+check(keys("permits", "--group", "42%31/z", "--escaped") == ["421/a"], "the group of a whole key")
+
+say("expiry times survive an export, and a conversion can drop them")
+kho("put", "permits", "soon", "v", "--expires", "1s")
+kho("put", "permits", "renewed", "v", "--expires", "1s")
+kho("put", "permits", "renewed", "v", "--expires", "30d")
+expires_ms = stat("permits", "renewed")["expires_at_ms"]
+check(abs(expires_ms / 1000 - time.time() - 30 * 86400) < 3600, "the expiry time")
+check("expires:" in kho("stat", "permits", "renewed").text, "stat shows it")
+kho("export", "permits", path("permits.kho"))
+kho("collection", "create", "copy", "--mode", "cas", "--expiry", "on")
+kho("put", "copy", "renewed", "v")
+kho("import", "copy", path("permits.kho"))
+check(stat("copy", "renewed")["expires_at_ms"] == expires_ms, "the import restores it")
+check("--no-expiry" in kho("import", "simple", path("permits.kho"), expect=2).text, "the remedy")
+kho("import", "simple", path("permits.kho"), "--no-expiry")
+check(keys("simple") == keys("permits"), "all records are converted")
+check(keys("simple", "--group", "42") == ["42", "42/a", "42/b"], "a group of a register collection")
+
+say("kho expire")
+wait_for("a record has expired",
+         lambda: kho("expire", "permits", "--dry-run", "--json").json()["expired"] == 1)
+check("soon" in keys("permits"), "an expired record stays until it is deleted")
+counts = kho("expire", "permits", "--json").json()
+check([counts[name] for name in ("collections", "records", "deleted")] == [1, 6, 1], str(counts))
+check(keys("permits") == ["42", "42/a", "42/b", "421/a", "renewed"], "the other records stay")
+check(kho("expire", "simple", "--json").json()["collections"] == 0, "nothing can expire")
+kho("expire", "missing", expect=7)
+
+say("the repair daemon applies a retention, and reports it")
+kho("collection", "set", "permits", "--retention", "1s", "--expiry", "off")
+wait_for("the records are older than the retention",
+         lambda: kho("expire", "permits", "--dry-run", "--json").json()["expired"] == 5)
+repair_job()  # The first status creates the collection for the daemon's job record.
+daemon = cluster.kho_background("repair", "--watch", "--json")
+wait_for("the status shows the pass",
+         lambda: repair_job().get("records_expired") == 6)
+events = [json.loads(line) for line in daemon.stop().out.splitlines()]
+check([event["deleted"] for event in events if event["event"] == "expiry_ended"] == [6], "the log")
+check(keys("permits") == [] and len(keys("copy")) == 5 and len(keys("simple")) == 6,
+      "each collection follows its own settings")
+done()

@@ -1,0 +1,220 @@
+/* expiry_test.c: tests which records an expiry pass deletes. This file stands in for the library:
+ * every collection has the same two pages of records, and the nodes' time is NOW_S. */
+#include "client/cli/repaird/expiry.h"
+#include "tests/lib/unit.h"
+
+#include <string.h>
+
+#include <base/base.h>
+
+enum { NOW_S = 1000, RETENTION_S = 100, PAGES = 2 };
+
+#define RECORD(name, written_s, expiry_s)                                                          \
+    {                                                                                              \
+        .key = name, .key_len = 1, .version = {(written_s)*UINT64_C(1000) << 20, 7},               \
+        .expires_s = (expiry_s)                                                                    \
+    }
+
+/* The records a and b have just expired. The records c and d will in a millisecond. */
+static const struct kho_result page[] = {
+    RECORD("a", NOW_S - RETENTION_S - 1, 0), RECORD("b", NOW_S, NOW_S - 1),
+    RECORD("c", NOW_S - RETENTION_S, 0), RECORD("d", NOW_S, NOW_S)};
+
+static struct library {
+    struct kho_collection_info collections[2];
+    int page_status; /* of the first collection's pages */
+    int del_status;
+    void (*after_del)(void);
+    unsigned pages;
+    kho_scan_cb scan_cb;   /* set while a page is in flight */
+    kho_records_cb del_cb; /* set while a delete is in flight */
+    size_t del_count;
+    bool first_collection;
+    char deleted[16]; /* the keys of all deletes */
+} library;
+static struct expiry expiry;
+
+int kho_cluster(struct kho *client, struct kho_cluster_info *ret_info)
+{
+    (void)client;
+    *ret_info =
+        (struct kho_cluster_info){.collections = library.collections, .collection_count = 2};
+    return 0;
+}
+
+int kho_cluster_time(struct kho *client, uint64_t *ret_ms)
+{
+    (void)client;
+    *ret_ms = NOW_S * UINT64_C(1000);
+    return 0;
+}
+
+int kho_scan_open(struct kho *client, const char *collection, size_t memory_max,
+                  struct kho_scan **ret_scan)
+{
+    (void)client, (void)memory_max, (void)ret_scan;
+    library.first_collection = strcmp(collection, "first") == 0;
+    library.pages = 0;
+    return 0;
+}
+
+int kho_scan_next(struct kho *client, struct kho_scan *scan, uint32_t deadline_ms, kho_scan_cb cb,
+                  void *arg, kho_call_id *ret_call)
+{
+    (void)client, (void)scan, (void)deadline_ms, (void)arg;
+    library.scan_cb = cb;
+    *ret_call = 1;
+    return 0;
+}
+
+void kho_scan_close(struct kho *client, struct kho_scan *scan)
+{
+    (void)client, (void)scan;
+}
+
+/* Checks that each delete is on condition of the version that the scan returned. */
+int kho_del(struct kho *client, const char *collection, const struct kho_item *items, size_t count,
+            uint32_t deadline_ms, kho_records_cb cb, void *arg, kho_call_id *ret_call)
+{
+    (void)client, (void)collection, (void)deadline_ms, (void)arg;
+    for (size_t i = 0; i < count; i++) {
+        const char *key = items[i].key;
+        assert_int_equal(items[i].condition, KHO_IF_VERSION);
+        assert_int_equal(items[i].version.counter, page[*key - 'a'].version.counter);
+        library.deleted[strlen(library.deleted)] = *key;
+    }
+    library.del_cb = cb;
+    library.del_count = count;
+    *ret_call = 2;
+    return 0;
+}
+
+void kho_cancel(struct kho *client, kho_call_id call)
+{
+    (void)client, (void)call;
+}
+
+/* Runs the timers, and completes each call of the pass. */
+void connection_wait(struct connection *connection, const bool *done)
+{
+    while (!*done) {
+        const struct library calls = library;
+        const struct kho_result results[] = {{.status = library.del_status},
+                                             {.status = library.del_status}};
+        library.scan_cb = NULL;
+        library.del_cb = NULL;
+        if (calls.scan_cb != NULL) {
+            int status = library.first_collection ? library.page_status : 0;
+            calls.scan_cb(NULL, status, page, status == 0 ? KHO_COUNT_OF(page) : 0,
+                          ++library.pages == PAGES, &expiry);
+        } else if (calls.del_cb != NULL) {
+            calls.del_cb(NULL, results, library.del_count, &expiry);
+            if (library.after_del != NULL)
+                library.after_del();
+        } else {
+            uv_run(&connection->loop, UV_RUN_NOWAIT);
+        }
+    }
+}
+
+static void ignore_report(struct expiry *reporting)
+{
+    (void)reporting;
+}
+
+/* The first collection has a retention, and the second allows expiry times. */
+static int reset(void **state)
+{
+    (void)state;
+    library =
+        (struct library){.collections = {{.name = "first", .id = 3, .retention_s = RETENTION_S},
+                                         {.name = "second", .id = 8, .expiry = 1}}};
+    expiry = (struct expiry){.bytes_per_second = KHO_RATE_UNLIMITED, .report = ignore_report};
+    return 0;
+}
+
+static void run_pass(void)
+{
+    struct connection connection = {.deadline_ms = 0};
+    assert_int_equal(uv_loop_init(&connection.loop), 0);
+    expiry_init(&expiry, &connection);
+    assert_int_equal(expiry_start(&expiry), 0);
+    connection_wait(&connection, &expiry.idle);
+    expiry_fini(&expiry);
+    uv_run(&connection.loop, UV_RUN_NOWAIT);
+    assert_int_equal(uv_loop_close(&connection.loop), 0);
+}
+
+/* Each collection follows its own settings, and no record is deleted before its time has passed. */
+static void test_policies(void **state)
+{
+    (void)state;
+    run_pass();
+    assert_string_equal(library.deleted, "aabb");
+    assert_int_equal(expiry.result.status, 0);
+    assert_int_equal(expiry.result.records, 16);
+    assert_int_equal(expiry.result.deleted, 4);
+}
+
+/* A record that was written again meanwhile is not a failure. */
+static void test_changed(void **state)
+{
+    (void)state;
+    library.del_status = KHO_ECHANGED;
+    run_pass();
+    assert_int_equal(expiry.result.status, 0);
+    assert_int_equal(expiry.result.changed, 4);
+    assert_int_equal(expiry.result.deleted, 0);
+}
+
+/* A collection that cannot be read is reported, and does not keep the next one from expiring. */
+static void test_failed_page(void **state)
+{
+    (void)state;
+    library.page_status = KHO_EUNAVAILABLE;
+    run_pass();
+    assert_string_equal(library.deleted, "bb");
+    assert_int_equal(expiry.result.status, KHO_EUNAVAILABLE);
+    assert_string_equal(expiry.result.collection, "first");
+}
+
+static void end_retention(void)
+{
+    library.collections[0].retention_s = 0;
+}
+
+/* Turning the retention off takes effect with the next page. */
+static void test_policy_ends(void **state)
+{
+    (void)state;
+    library.after_del = end_retention;
+    run_pass();
+    assert_string_equal(library.deleted, "abb");
+}
+
+static void cancel(void)
+{
+    expiry_cancel(&expiry);
+}
+
+/* A pass that is cancelled during a pause deletes nothing more. */
+static void test_cancel(void **state)
+{
+    (void)state;
+    library.after_del = cancel;
+    run_pass();
+    assert_string_equal(library.deleted, "a");
+    assert_int_equal(expiry.result.status, KHO_ECANCELED);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(test_policies, reset),
+        cmocka_unit_test_setup(test_changed, reset),
+        cmocka_unit_test_setup(test_failed_page, reset),
+        cmocka_unit_test_setup(test_policy_ends, reset),
+        cmocka_unit_test_setup(test_cancel, reset),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
