@@ -17,6 +17,7 @@ static const struct story story[] = {
     {"damage", story_cluster_damage, NODE_HEAP | CLIENT_HEAP | NODE_NET | CLIENT_NET, false, true},
     {"members", story_cluster_members, NODE_HEAP | CLIENT_HEAP | NODE_NET | CLIENT_NET, false,
      true},
+    {"feed", story_cluster_feed, NODE_HEAP | CLIENT_HEAP | NODE_NET | CLIENT_NET, false, true},
     {"starts", story_store_starts, NODE_HEAP | DISK | LATENESS, false, true},
     {"compacts", story_store_compacts, NODE_HEAP | DISK | LATENESS, false, true},
     {"corruption", story_store_corruption, NODE_HEAP | DISK | LATENESS, false, true},

@@ -19,6 +19,7 @@ uint32_t stories_all(const struct story **ret_stories);
 void story_cluster_records(void);
 void story_cluster_admin(void);
 void story_cluster_damage(void);
+void story_cluster_feed(void);
 void story_cluster_members(void);
 void story_store_starts(void);
 void story_store_compacts(void);

@@ -3,6 +3,7 @@
 #include "tests/failure/stories/cluster_rig.h"
 #include "tests/failure/stories/stories.h"
 
+#include "tests/sim/cluster/raw_conn.h"
 #include "tests/sim/disk/damage.h"
 
 #include <errno.h>
@@ -135,5 +136,51 @@ void story_cluster_damage(void)
     cluster_rig_repair(t);
     cluster_rig_read_one(t, large, false);
     cluster_rig_write_many(t, CLIENT_PUT, many, 5, 150);
+    cluster_rig_end(t);
+}
+
+/* Fetches pages until the feed has caught up, for at most `pages`, and sets a bit in *seen for each
+ * of the keys "0" to "9" that they deliver. Returns true if it has caught up. */
+static bool feed_follow(struct cluster_rig *t, struct kho_feed *feed, int pages, uint32_t *seen)
+{
+    bool caught_up = false;
+    for (; pages > 0 && !caught_up; pages--) {
+        struct call_result a = {0};
+        cluster_rig_wait(t, &a, submit_feed(&a, t->client, feed, 0), "a page of a feed");
+        for (size_t i = 0; i < a.count; i++)
+            *seen |= 1u << (*(const char *)a.results[i].key - '0');
+        caught_up = a.list_done != 0;
+        call_result_fini(&a);
+    }
+    return caught_up;
+}
+
+/* Follows a collection with small and large records, a deletion, and a write that only one replica
+ * has. A page that fails must skip none of them. */
+void story_cluster_feed(void)
+{
+    struct cluster_options options;
+    struct kho_feed *feed = NULL;
+    uint32_t seen = 0;
+    cluster_options_init(&options);
+    options.cas[0] = true;
+    struct cluster_rig *t = cluster_rig_begin(&options);
+    cluster_rig_write_many(t, CLIENT_DEL, cluster_rig_put(t, "0", 100), 1, 0);
+    cluster_rig_put(t, "1", 100);
+    cluster_rig_put(t, "2", 300000);
+    cluster_rig_put(t, "3", 100);
+    cluster_rig_flush(t);
+    cluster_run(t->cluster, SIM_S);
+    struct node *node = &t->cluster->nodes[1];
+    raw_write(node, "4", NULL, version_counter_at(node_now(node).wall_ms), false);
+    failure_begin();
+    int rc = client_feed_open(t->client->client, "records", NULL, &feed);
+    failure_check_status(rc, "opening a feed");
+    if (rc == 0)
+        feed_follow(t, feed, 3, &seen);
+    failure_end();
+    cluster_run(t->cluster, 5 * SIM_S);
+    if (rc == 0 && (!feed_follow(t, feed, 5, &seen) || (seen & 15) != 15))
+        failure_violation("after the failure ended, the feed has delivered the keys %#x", seen);
     cluster_rig_end(t);
 }

@@ -226,6 +226,36 @@ static void scan(const struct real *r, struct kho_blocking *client, uint32_t dea
             failure_violation("a scan returned record %d %d times", i, seen[i]);
 }
 
+/* Follows a cas collection with one record, and continues after one failed page. If the feed
+ * catches up, it must have delivered the record. */
+static void follow(struct kho_blocking *client, uint32_t deadline_ms, bool must)
+{
+    const struct kho_collection_info settings = {
+        .name = "fed", .separator = -1, .mode = KHO_MODE_CAS};
+    const struct kho_item item = {.key = "k", .key_len = 1, .value = "v", .value_len = 1};
+    struct kho_blocking_feed *feed = NULL;
+    size_t delivered = 0;
+    bool done = false;
+    failure_check_status(kho_blocking_collection_create_with(client, &settings, deadline_ms),
+                         "creating a cas collection");
+    if (kho_blocking_put(client, "fed", &item, deadline_ms, NULL) == 0)
+        failure_check_status(kho_blocking_feed_open(client, "fed", NULL, &feed), "opening a feed");
+    for (int failures = 0; feed != NULL && !done && failures < 2;) {
+        struct kho_completion page;
+        int status = kho_blocking_feed_next(feed, deadline_ms, &page);
+        failure_check_status(status, "a feed");
+        if ((status == 0) != (page.feed_cursor != NULL))
+            failure_violation("a page of a feed ended with %d, and its cursor disagrees", status);
+        failures += status < 0;
+        delivered += page.count;
+        done = page.done;
+        kho_completions_release(&page, 1);
+    }
+    kho_blocking_feed_close(feed);
+    if (done ? delivered != 1 : must)
+        failure_violation("a feed delivered %zu of 1 records", delivered);
+}
+
 /* Fills the line of a queue whose seed refuses connections, so that its table of tags grows and its
  * first request ends with a detail. Each request that is not refused must have one completion. */
 static void fill_line(void)
@@ -310,6 +340,8 @@ static void use(struct real *r, uint32_t deadline_ms, bool must)
         list_group(client, &results.records[0], deadline_ms, must);
     kho_completions_release(&results, 1);
     scan(r, client, deadline_ms);
+    if (r->acked[0])
+        follow(client, deadline_ms, must);
     failure_check_status(kho_blocking_collections(client, deadline_ms, NULL),
                          "listing collections");
     failure_check_status(kho_blocking_counters(client, NULL), "reading the counters");

@@ -107,7 +107,9 @@ listed = {record["key"]: (record["version"], record["hash"])
           for record in changes(cluster.kho("ls", "people", "--json").out)}
 copied = {key: (change["version"], change["hash"])
           for key, change in consumer.copy.items() if not change["deleted"]}
-check(copied == listed, "the copy differs in %s" % list(copied.items() ^ listed.items())[:5])
+differing = [(key, consumer.copy.get(key), listed.get(key))
+             for key in copied.keys() | listed.keys() if copied.get(key) != listed.get(key)]
+check(not differing, "%d keys differ, such as %s" % (len(differing), differing[:3]))
 check(len(consumer.copy) > len(copied) > KEYS // 2, "the copy has records and deletions")
 check(consumer.copy["binary"]["value_hex"] == "00ff0a", "a binary value is printed in hex")
 key = next(key for key in copied if key != "binary")
