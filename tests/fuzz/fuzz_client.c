@@ -18,6 +18,8 @@ enum { NODES = 3, PARTITIONS = 4, CONNS = 256, CALLS = 3, STEPS_MAX = 20000, BOD
 enum { DEADLINE_MS = 400, RESPONSES_MAX = 200 };
 /* If the second call is a verification, a deep verification follows it. */
 enum { SECOND_VERIFY = 10 };
+/* If the second byte is this, a feed of the cas collection follows the calls. */
+enum { SECOND_FEED = 246, CAS_COLLECTION = 3 };
 
 enum response_mode {
     RESPOND_CORRECT,
@@ -101,9 +103,15 @@ static void release(void *memory, void *arg)
 static uint8_t *map_make(uint64_t epoch, size_t *ret_len)
 {
     struct map_node nodes[NODES] = {0};
-    struct map_collection collections[2] = {
+    struct map_collection collections[3] = {
         {.name = "people", .id = 1, .replicas = 3, .separator = KHO_NO_SEPARATOR, .since = 1},
-        {.name = "events", .id = 2, .replicas = 3, .separator = '/', .since = 1}};
+        {.name = "events", .id = 2, .replicas = 3, .separator = '/', .since = 1},
+        {.name = "fed",
+         .id = CAS_COLLECTION,
+         .replicas = 3,
+         .mode = MAP_MODE_CAS,
+         .separator = KHO_NO_SEPARATOR,
+         .since = 1}};
     uint16_t table[PARTITIONS * NODES];
     uint32_t since[PARTITIONS * NODES];
     for (int i = 0; i < NODES; i++) {
@@ -128,7 +136,7 @@ static uint8_t *map_make(uint64_t epoch, size_t *ret_len)
                               .read_quorum = 2,
                               .width = 3,
                               .node_count = NODES,
-                              .collection_count = 2,
+                              .collection_count = 3,
                               .nodes = nodes,
                               .collections = collections,
                               .table = table,
@@ -172,7 +180,10 @@ static const uint8_t g_value[] = "a value that a node has";
  * fingerprint. */
 static size_t record_put(uint8_t *to, const struct wire_read_request *request, bool header)
 {
+    static const uint8_t lineage[KHO_LINEAGE_SIZE] = {1};
     struct record record = {.collection = request->collection,
+                            .flags = request->collection == CAS_COLLECTION ? KHO_RECORD_LINEAGE : 0,
+                            .lineage = lineage,
                             .key_len = request->key_len > 0 ? request->key_len : 3,
                             .version = {1000 << 20, 5},
                             .raw_len = sizeof g_value,
@@ -230,6 +241,27 @@ static size_t list_response(const uint8_t *body, uint8_t *to, uint16_t *ret_coun
     return used + WIRE_LIST_ENTRY + entry.record_len;
 }
 
+/* Lists the key of the cas collection, if it is in the range and above the cursor. */
+static size_t changes_response(const uint8_t *body, uint8_t *to, uint16_t *ret_count)
+{
+    struct wire_changes_request request;
+    KHO_ASSERT(wire_changes_request_decode(body, &request));
+    struct key_hash hash = key_hash(CAS_COLLECTION, "key", 3, 77);
+    struct wire_list_entry entry = {.partition = (uint32_t)hash.low % PARTITIONS,
+                                    .version = {1000 << 20, 5},
+                                    .fingerprint = key_fingerprint(hash),
+                                    .state = WIRE_PRESENT};
+    struct wire_changes_header header = {
+        .list = {.next_partition = request.range.partition_to, .done = true},
+        .fence = request.fence};
+    wire_changes_header_encode(&header, to);
+    wire_list_entry_encode(&entry, to + WIRE_CHANGES_HEADER);
+    *ret_count = entry.version.counter > request.after &&
+                 entry.partition >= request.range.partition_from &&
+                 entry.partition < request.range.partition_to;
+    return WIRE_CHANGES_HEADER + (size_t)*ret_count * WIRE_LIST_ENTRY;
+}
+
 /* Encodes a stream response with one block that contains the record twice. */
 static size_t stream_response(uint8_t *to)
 {
@@ -271,6 +303,8 @@ static size_t correct_response(struct wire_header *header, const uint8_t *body, 
         used = list_response(body, to, &count);
         header->count = count;
         return used;
+    case WIRE_CHANGES:
+        return changes_response(body, to, &header->count);
     case WIRE_STREAM:
         header->count = 2;
         return stream_response(to);
@@ -515,7 +549,8 @@ static void collect_results(void)
         KHO_ASSERT(*call == 0);
         ++*call;
         g_ended.scanned |= done.verb == CLIENT_SCAN && done.records.done != 0;
-        if (done.verb == CLIENT_GET || done.verb == CLIENT_LIST || done.verb == CLIENT_SCAN)
+        if (done.verb == CLIENT_GET || done.verb == CLIENT_LIST || done.verb == CLIENT_FEED ||
+            done.verb == CLIENT_SCAN)
             for (size_t i = 0; i < done.records.count; i++) {
                 const struct kho_result *r = &done.records.results[i];
                 if (r->status == 0 && r->value != NULL) {
@@ -690,6 +725,19 @@ static void scan(void)
     }
 }
 
+/* Requests a few pages of a feed, even if some of them fail. The feed is freed with the client. */
+static void follow(void)
+{
+    struct kho_feed *feed;
+    kho_call_id call;
+    KHO_ASSERT(client_feed_open(g_client, "fed", NULL, &feed) == 0);
+    for (int i = 0; i < 3; i++) {
+        g_ended.calls[0] = 0;
+        KHO_ASSERT(client_feed_next(g_client, feed, DEADLINE_MS, g_ended.calls, g_now, &call) == 0);
+        run(1, false, g_now.mono_ns + 60 * 1000000000ull);
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
     struct fuzz_input in = {bytes, len};
@@ -721,6 +769,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
         run_without_deadline(CLIENT_VERIFY_DEEP);
     if (g_scans)
         scan();
+    if (second == SECOND_FEED)
+        follow();
     g_in->len = 0;
     client_close(g_client, NULL, g_now);
     run(count, true, UINT64_MAX - 1);
@@ -732,8 +782,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 }
 
 /* The seeds of a deep verification differ in which response is changed, and in whether the listings
- * omit the records. */
-enum { DEEP_SEEDS = 32, DEEP_SEED_BYTES = 40 };
+ * omit the records. Those of a feed differ only in the former. */
+enum { DEEP_SEEDS = 32, FEED_SEEDS = 32, DEEP_SEED_BYTES = 40 };
 
 static size_t seed_verify_deep(unsigned n, uint8_t *to)
 {
@@ -747,11 +797,20 @@ static size_t seed_verify_deep(unsigned n, uint8_t *to)
     return DEEP_SEED_BYTES;
 }
 
+static size_t seed_feed(unsigned n, uint8_t *to)
+{
+    size_t len = seed_verify_deep(n, to);
+    to[1] = SECOND_FEED;
+    return len;
+}
+
 size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
     enum { SEED = 60 };
-    if (n >= 4 * 16 + DEEP_SEEDS || max < SEED)
+    if (n >= 4 * 16 + DEEP_SEEDS + FEED_SEEDS || max < SEED)
         return 0;
+    if (n >= 4 * 16 + DEEP_SEEDS)
+        return seed_feed(n - 4 * 16 - DEEP_SEEDS, to);
     if (n >= 4 * 16)
         return seed_verify_deep(n - 4 * 16, to);
     to[0] = (uint8_t)(n * 17);

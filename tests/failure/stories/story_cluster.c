@@ -146,7 +146,10 @@ static bool feed_follow(struct cluster_rig *t, struct kho_feed *feed, int pages,
     bool caught_up = false;
     for (; pages > 0 && !caught_up; pages--) {
         struct call_result a = {0};
-        cluster_rig_wait(t, &a, submit_feed(&a, t->client, feed, 0), "a page of a feed");
+        int rc = submit_feed(&a, t->client, feed, 0);
+        if (rc == 0 && !call_result_wait(&a, t->client, 60 * SIM_S))
+            failure_violation("a page of a feed did not end");
+        failure_check_status(rc != 0 ? rc : a.status, "a page of a feed");
         for (size_t i = 0; i < a.count; i++)
             *seen |= 1u << (*(const char *)a.results[i].key - '0');
         caught_up = a.list_done != 0;

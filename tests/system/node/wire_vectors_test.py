@@ -122,6 +122,16 @@ def prepare_entries():
     }
 
 
+def changes_entries():
+    WIRE.says("{ the request of LIST with mode 0 32, after 8, fence 8 }, count 1")
+    WIRE.says("{ the header of a LIST response 16, fence 8 }")
+    return {
+        "changes_request": numbers((4, 2), (4, 3), (4, 4), (1, 5), (1, 0), (2, 0), (8, 6), (4, 7),
+                                   (4, 0), (8, 8), (8, 9)),
+        "changes_header": numbers((4, 2), (1, 3), (1, 1), (2, 0), (8, 4), (8, 5)),
+    }
+
+
 def cluster_map():
     node = MAP.pack(192, (0, 32, "name", b"a"), (32, 16, "incarnation", INCARNATION),
                     (48, 64, "address", b"127.0.0.1"), (112, 2, "port", 7700),
@@ -177,6 +187,7 @@ built = {
     "tombstone": record(b"key", None),
     "cas_record": cas_record(),
     **prepare_entries(),
+    **changes_entries(),
     "fence_request": frame(22, 1, numbers((8, WALL_MS << 20)), *MAP_FIELDS,
                            (40, 16, "cluster", CLUSTER)),
     "status_metrics": status_metrics(),

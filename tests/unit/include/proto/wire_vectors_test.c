@@ -125,6 +125,20 @@ static void records_and_frames(void **state)
     expect_vector("refusal", bytes, header.length);
 }
 
+/* The request of CHANGES and the header of its response encode to the golden bytes. */
+static void changes(void **state)
+{
+    (void)state;
+    uint8_t bytes[WIRE_CHANGES_REQUEST];
+    struct wire_changes_request request = {
+        .range = {2, 3, 4, {.high = 6, .low = 5}, .limit = 7}, .after = 8, .fence = 9};
+    struct wire_changes_header header = {.list = {2, {.high = 4, .low = 3}, true}, .fence = 5};
+    wire_changes_request_encode(&request, bytes);
+    expect_vector("changes_request", bytes, WIRE_CHANGES_REQUEST);
+    wire_changes_header_encode(&header, bytes);
+    expect_vector("changes_header", bytes, WIRE_CHANGES_HEADER);
+}
+
 /* A record with a lineage, the entries of PREPARE and a FENCE encode to the golden bytes. */
 static void promises(void **state)
 {
@@ -220,9 +234,9 @@ static void status_metrics(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(hellos),         cmocka_unit_test(records_and_frames),
-        cmocka_unit_test(promises),       cmocka_unit_test(map_of_format_4),
-        cmocka_unit_test(status_metrics),
+        cmocka_unit_test(hellos),          cmocka_unit_test(records_and_frames),
+        cmocka_unit_test(promises),        cmocka_unit_test(changes),
+        cmocka_unit_test(map_of_format_4), cmocka_unit_test(status_metrics),
     };
     return cmocka_run_group_tests_name("wire_vectors", tests, NULL, NULL);
 }
