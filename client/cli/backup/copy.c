@@ -95,6 +95,6 @@ bool copy_retry(int status, unsigned *failures)
 {
     if (!copy_is_transient(status) || *failures == RETRIES)
         return false;
-    uv_sleep(FIRST_PAUSE_MS << (*failures)++);
+    uv_sleep((unsigned)FIRST_PAUSE_MS << (*failures)++);
     return true;
 }

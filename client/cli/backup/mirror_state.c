@@ -78,7 +78,7 @@ static int call_on_record(struct mirror_claim *claim, enum kho_operation operati
     item.key = claim->name;
     item.key_len = strlen(claim->name);
     const struct kho_request request = {
-        .operation = operation, .collection = STATE_COLLECTION, .items = &item, .count = 1};
+        .operation = (int)operation, .collection = STATE_COLLECTION, .items = &item, .count = 1};
     return remote_call(claim->target, request, ret_completion);
 }
 

@@ -29,7 +29,7 @@ static int buffer_reserve(struct point_buffer *buffer, size_t capacity)
 {
     if (capacity <= buffer->capacity)
         return 0;
-    capacity = kho_max(capacity, 2 * BLOCK_FULL);
+    capacity = kho_max(capacity, (size_t)2 * BLOCK_FULL);
     uint8_t *bytes = realloc(buffer->bytes, capacity);
     if (bytes == NULL)
         return -ENOMEM;

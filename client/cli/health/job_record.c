@@ -58,7 +58,7 @@ static void insert_by_age(json_t *list, json_t *job, const json_t *report, const
                           const char *age, uint64_t now_ms)
 {
     uint64_t at_ms = checked_count(report, time);
-    uint64_t age_s = (kho_max(at_ms, now_ms) - kho_min(at_ms, now_ms)) / 1000;
+    uint64_t age_s = (kho_max(at_ms, now_ms) - kho_min(at_ms, now_ms) + 999) / 1000;
     size_t place = 0;
     member_set_count(job, time, at_ms);
     member_set_count(job, age, age_s);

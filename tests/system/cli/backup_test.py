@@ -4,9 +4,11 @@ refused or interrupted changes nothing.
 --records N sets the size of the collection.
 """
 
+import ctypes
 import os
 import shutil
 import signal
+import struct
 
 from copies import check_equal, collections, delete, jobs, load, records, refused, settings
 from harness import KHO, Cluster, check, done, options, path, run, say, wait_for
@@ -127,5 +129,16 @@ with open(path("backup.conf"), "w", encoding="utf-8") as conf:
     conf.write("KHO_CLUSTER=%s\nKHO_BACKUP=%s people\n" % (cluster.seeds(), DIR))
 run(KHO, "backup", "--config", path("backup.conf"))
 check("people.000005.full" in files(), "the service's form of the command starts a new chain: %s" % files())
+
+say("if the feed refuses the cursor of the last point, the backup is a full one")
+xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
+xxh3.restype, xxh3.argtypes = ctypes.c_uint64, [ctypes.c_char_p, ctypes.c_size_t]
+with open(os.path.join(DIR, SECOND), "rb") as old, open(os.path.join(DIR, "people.000005.full"), "r+b") as last:
+    header = last.read(200) + old.read(248)[200:]  # with the cursor of the replaced collection
+    last.seek(0)
+    last.write(header + struct.pack("<Q", xxh3(header, len(header))))
+check("no longer known" in cluster.kho("backup", DIR, "people").text, "the backup says why it is a full one")
+cluster.kho("restore", DIR, "people", "--as", "point6")
+check_equal(records(cluster, "point6"), history[1], "the new chain equals the source")
 run(KHO, "backup", DIR, "--check")
 done()
