@@ -9,6 +9,7 @@
 #include "bench/engine/engine.h"
 #include "bench/load/load_main.h"
 #include "bench/scenarios/churn.h"
+#include "bench/scenarios/feed.h"
 #include "bench/scenarios/hanoi.h"
 
 static const char usage[] =
@@ -23,6 +24,7 @@ static const char usage[] =
     "Scenarios\n"
     "  hanoi     Load synthetic records of Hà Nội's citizens and check them all.\n"
     "  churn     Measure latency while nodes are drained, replaced and repaired.\n"
+    "  feed      Measure how fast the change feed catches up and delivers.\n"
     "\n"
     "Storage engine\n"
     "  engine    Measure one shard against the raw speed of its disk and CPU.\n"
@@ -63,6 +65,7 @@ static const struct {
     {&load_commands[LOAD_MIXED], load_run_main},
     {&hanoi_command, hanoi_main},
     {&churn_command, churn_main},
+    {&feed_command, feed_main},
     {&engine_command, engine_main},
 };
 

@@ -10,6 +10,7 @@
 #include <base/base.h>
 
 #include "bench/cluster/connection.h"
+#include "bench/util/mode.h"
 
 enum { INDEX_BYTES_PER_RECORD = 32, BUFFER_BYTES = 72 << 20, DROP_DEADLINE_MS = 10000 };
 
@@ -29,12 +30,13 @@ static int report_error(const char *what, int status)
     return -1;
 }
 
-static bool collection_exists(const struct kho_cluster_info *cluster, const char *name)
+static const struct kho_collection_info *collection_find(const struct kho_cluster_info *cluster,
+                                                         const char *name)
 {
     for (size_t i = 0; i < cluster->collection_count; i++)
         if (strcmp(cluster->collections[i].name, name) == 0)
-            return true;
-    return false;
+            return &cluster->collections[i];
+    return NULL;
 }
 
 static int check_names(const struct collections *collections,
@@ -43,9 +45,14 @@ static int check_names(const struct collections *collections,
     for (size_t i = 0; i < collections->count; i++) {
         const char *name = collections->names[i];
         KHO_ASSERT(strncmp(name, COLLECTIONS_PREFIX, strlen(COLLECTIONS_PREFIX)) == 0);
-        if (collection_exists(cluster, name) == collections->existing)
+        const struct kho_collection_info *found = collection_find(cluster, name);
+        if (collections->existing ? found != NULL && found->mode == collections->mode
+                                  : found == NULL)
             continue;
-        if (collections->existing)
+        if (collections->existing && found != NULL)
+            fprintf(stderr, "kho-bench: the collection '%s' has the mode %s; pass --mode %s\n",
+                    name, mode_name(found->mode), mode_name(found->mode));
+        else if (collections->existing)
             fprintf(stderr,
                     "kho-bench: --loaded needs the collection '%s', which does not exist; run the "
                     "benchmark once with --keep and without --loaded\n",
@@ -172,7 +179,7 @@ static int create_all(struct collections *collections, struct connection *connec
 {
     while (!collections->existing && collections->created < collections->count) {
         const char *name = collections->names[collections->created];
-        int error = connection_create_collection(connection, name);
+        int error = connection_create_collection(connection, name, collections->mode);
         /* Unless the name was already in use, the collection may exist even if the call failed.
          * Count it as created, so that the cleanup drops it. */
         if (error != KHO_ECOLLECTIONEXISTS)

@@ -10,6 +10,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include <kho/kho.h>
+
 #define COLLECTIONS_PREFIX   "bench."
 #define COLLECTIONS_CHECK_MS 3000u
 
@@ -23,6 +25,7 @@ struct collections {
     const char *seeds;        /* the cluster's addresses; borrowed */
     const char *const *names; /* borrowed; each starts with COLLECTIONS_PREFIX */
     size_t count;
+    enum kho_mode mode;
     /* Set for --loaded. There is then only one collection, into which an earlier run has put
      * `records` records. It is neither created nor dropped. */
     bool existing;
@@ -34,10 +37,10 @@ struct collections {
     struct capacity initial; /* measured before the first write */
 };
 
-/* Checks that the names are free (or, with `existing`, that they exist) and that the records take
- * at most half of the cluster's free disk space and index memory. Then it creates the collections.
- * If a check fails, the cluster is unchanged. Returns 0, or -1 after a message on standard error.
- * Call collections_cleanup() in both cases. */
+/* Checks that the names are free (or, with `existing`, that they exist in this mode) and that the
+ * records take at most half of the cluster's free disk space and index memory. Then it creates the
+ * collections. If a check fails, the cluster is unchanged. Returns 0, or -1 after a message on
+ * standard error. Call collections_cleanup() in both cases. */
 int collections_prepare(struct collections *collections);
 
 /* Guards a run whose size is not known in advance; call it every few seconds. Returns -1 after a

@@ -75,11 +75,13 @@ void connection_close(struct connection *connection)
     connection->client = NULL;
 }
 
-int connection_create_collection(struct connection *connection, const char *name)
+int connection_create_collection(struct connection *connection, const char *name,
+                                 enum kho_mode mode)
 {
-    return connection_wait(connection, kho_collection_create(connection->client, name, -1, 0,
-                                                             CONNECTION_DEADLINE_MS,
-                                                             connection_done, connection));
+    const struct kho_collection_info settings = {.name = name, .separator = -1, .mode = mode};
+    return connection_wait(connection, kho_collection_create_with(connection->client, &settings,
+                                                                  CONNECTION_DEADLINE_MS,
+                                                                  connection_done, connection));
 }
 
 int connection_flush(struct connection *connection)

@@ -15,6 +15,7 @@
 #include <base/base.h>
 
 #include "bench/util/interrupt.h"
+#include "bench/util/mode.h"
 #include "node/io/logger.h"
 
 /* --- Directories ------------------------------------------------------------------------------ */
@@ -147,6 +148,7 @@ int engine_main(int argc, char **argv)
     logger_open(EVENT_WARNING);
     report_init(&engine.report, "engine");
     report_reserve_stdout(&engine.report, options.json);
+    mode_report(&engine.report, KHO_MODE_REGISTER);
     bool ok = engine_run(&engine) == 0;
     if (options.json != NULL && report_write(&engine.report, ok, options.json) != 0)
         ok = false;

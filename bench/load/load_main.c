@@ -20,6 +20,7 @@
 #include "bench/load/load_report.h"
 #include "bench/load/overhead.h"
 #include "bench/load/workers.h"
+#include "bench/util/mode.h"
 #include "bench/util/signals.h"
 
 enum { START_DELAY_NS = 20000000, PHASE_BATCH = 256, PHASE_CALLS = 8, PHASE_BYTES = 32 << 20 };
@@ -338,8 +339,11 @@ static int nodes_start(struct bench *b)
 static int collection_prepare(struct bench *b)
 {
     const struct load_options *o = b->options;
-    b->collection = (struct collections){
-        .seeds = b->seeds, .names = &o->collection, .count = 1, .existing = o->loaded};
+    b->collection = (struct collections){.seeds = b->seeds,
+                                         .names = &o->collection,
+                                         .count = 1,
+                                         .mode = o->mode,
+                                         .existing = o->loaded};
     if (o->cluster != NULL) {
         b->collection.records = o->records;
         b->collection.bytes = o->records * (VALUE_KEY + o->value_max);
@@ -375,6 +379,7 @@ int load_main(const struct load_options *options)
     }
     report_init(&b.report, load_command_name(options->command));
     report_reserve_stdout(&b.report, options->json);
+    mode_report(&b.report, options->mode);
     load_report_settings(&b.report, options);
     signals_catch(on_signal);
     run(&b);

@@ -8,6 +8,7 @@
 
 #include "bench/cluster/collections.h"
 #include "bench/data/value.h"
+#include "bench/util/mode.h"
 
 #define COLLECTION_DEFAULT COLLECTIONS_PREFIX "load"
 
@@ -64,6 +65,7 @@ static const struct arg option_table[] = {
     {"collection", "NAME", ARG_TEXT, AT(collection), 1, .default_text = COLLECTION_DEFAULT,
      .help = "Collection to create or, with --loaded, to reuse. The name must start with "
              "'" COLLECTIONS_PREFIX "'."},
+    MODE_OPTION(AT(mode)),
     {"dir", "DIR", ARG_TEXT, AT(dir), 1,
      .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
     {"keep", NULL, ARG_FLAG, AT(keep),
@@ -94,10 +96,14 @@ static const struct arg option_table[] = {
      .help =
          "For put, the number of keys to overwrite repeatedly (0 by default, which always writes "
          "new keys). For get and mixed, the number of records to load first (100,000 by default)."},
-    {"loaded", NULL, ARG_FLAG, AT(loaded), .variants = FOR_READING,
+    {"loaded", NULL, ARG_FLAG, AT(loaded), .variants = FOR_KEYED,
      .help = "With --cluster, skip loading and use the records that an earlier run left with "
              "--keep. Pass the same --records, --value, --incompressible and --seed. The "
              "collection is not deleted."},
+    {"conditional", NULL, ARG_FLAG, AT(conditional), .variants = FOR_PUT,
+     .help =
+         "Put a new key only if it is absent, and overwrite a key only if it has the version of "
+         "its previous put. No two puts compete for a key. This needs --mode cas."},
     {"distribution", "D", ARG_CUSTOM, AT(distribution), .parse = parse_distribution,
      .variants = FOR_KEYED,
      .help = "Key distribution: sequential (the default of put), uniform (the default of "
@@ -133,7 +139,8 @@ static const char workload_notes[] =
 
 static const char put_notes[] = "Examples\n"
                                 "  kho-bench put --batch 256 --inflight 8\n"
-                                "  kho-bench put --batch 1 --inflight 64 --value 4K\n";
+                                "  kho-bench put --batch 1 --inflight 64 --value 4K\n"
+                                "  kho-bench put --mode cas --conditional --records 200000\n";
 static const char append_notes[] = "Example\n"
                                    "  kho-bench append --batch 256 --inflight 8\n";
 static const char get_notes[] = "Examples\n"
@@ -194,6 +201,8 @@ static int options_check(const struct load_options *o, char *why, size_t why_siz
     if (o->loaded && o->cluster == NULL)
         return args_fail(why, why_size,
                          "--loaded needs --cluster, because new local nodes have no records");
+    if (o->loaded && o->records == 0)
+        return args_fail(why, why_size, "--loaded needs --records, the number of loaded records");
     if ((FOR_READING & 1u << o->command) != 0 && o->records == 0)
         return args_fail(why, why_size, "%s needs records to read; --records must be at least 1",
                          load_command_name(o->command));
@@ -211,6 +220,25 @@ static int options_check(const struct load_options *o, char *why, size_t why_siz
     return 0;
 }
 
+/* Checks that every condition of --conditional will be true. The defaults must have been set. */
+static int conditional_check(const struct load_options *o, char *why, size_t why_size)
+{
+    uint64_t records_min = o->clients * (o->batch * o->inflight + LOAD_GROUP_RECORDS);
+    if (o->mode != KHO_MODE_CAS)
+        return args_fail(why, why_size, "--conditional needs --mode cas");
+    if (o->loaded || o->distribution != KEY_CHOICE_SEQUENTIAL)
+        return args_fail(why, why_size,
+                         "--conditional must know the version of each key, so it cannot be used "
+                         "with --loaded or with a --distribution other than sequential");
+    if (o->records > 0 && o->records < records_min)
+        return args_fail(
+            why, why_size,
+            "--conditional needs more keys than puts in flight; --records must be 0 or "
+            "at least %llu",
+            (unsigned long long)records_min);
+    return 0;
+}
+
 int load_options_parse(enum load_command command, int count, char *const *words,
                        struct load_options *ret_options, char *why, size_t why_size)
 {
@@ -223,6 +251,8 @@ int load_options_parse(enum load_command command, int count, char *const *words,
         options_check(&options, why, why_size) != 0)
         return -1;
     options_fill_defaults(&options);
+    if (options.conditional && conditional_check(&options, why, why_size) != 0)
+        return -1;
     *ret_options = options;
     return 0;
 }

@@ -6,8 +6,13 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include <kho/kho.h>
+
 #include "bench/data/ycsb.h"
 #include "bench/util/args.h"
+
+/* The load generator measures itself with up to this many records chosen ahead, or one batch. */
+enum { LOAD_GROUP_RECORDS = 256 };
 
 enum load_command { LOAD_PUT, LOAD_APPEND, LOAD_GET, LOAD_MIXED, LOAD_COMMANDS };
 
@@ -18,6 +23,7 @@ struct load_options {
     uint64_t shards;        /* shards per local node */
     const char *cluster;    /* addresses of a running cluster, or NULL */
     const char *collection; /* the collection to use */
+    enum kho_mode mode;     /* the mode of the collection */
     const char *dir;        /* the parent of the local nodes' directory, or NULL */
     const char *memory;     /* limit per local node; NULL derives it from the record count */
     uint64_t clients;       /* number of client processes */
@@ -30,6 +36,8 @@ struct load_options {
     uint64_t records;
     /* An earlier run with the same seed and values has loaded the records. */
     bool loaded;
+    /* Each put is conditional on the version of the previous one, or on the absence of the key. */
+    bool conditional;
     enum key_choice_kind distribution; /* distribution of the keys */
     const struct ycsb_mix *mix;        /* the YCSB workload; only mixed uses it */
     uint64_t value_min, value_max;     /* range of value sizes, in bytes */

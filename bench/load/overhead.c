@@ -9,7 +9,7 @@
 
 #include "bench/util/histogram.h"
 
-enum { GROUP_RECORDS = 256, GROUP_BYTES = 64 << 20, OVERHEAD_RECORDS = 100000 };
+enum { GROUP_BYTES = 64 << 20, OVERHEAD_RECORDS = 100000 };
 #define OVERHEAD_SECONDS 0.2 /* maximum CPU time of the measurement */
 
 struct overhead {
@@ -122,8 +122,10 @@ static void overhead_fini(struct overhead *overhead)
 
 double overhead_measure(struct workload *w, size_t batch)
 {
-    struct overhead overhead = {
-        .w = w, .batch = batch, .group = batch < GROUP_RECORDS ? GROUP_RECORDS / batch : 1};
+    struct overhead overhead = {.w = w,
+                                .batch = batch,
+                                .group =
+                                    batch < LOAD_GROUP_RECORDS ? LOAD_GROUP_RECORDS / batch : 1};
     double seconds_per_record = -1;
     while (overhead.group > 1 && overhead.group * workload_buffer_size(w, batch) > GROUP_BYTES)
         overhead.group /= 2;

@@ -62,6 +62,11 @@ int workload_init(struct workload *w, const struct load_options *options,
         if (w->sent == NULL || w->acknowledged == NULL)
             goto out;
     }
+    if (overwrites(options) && options->conditional) {
+        w->latest = calloc(options->records, sizeof *w->latest);
+        if (w->latest == NULL)
+            goto out;
+    }
     return 0;
 out:
     workload_fini(w);
@@ -72,6 +77,7 @@ void workload_fini(struct workload *w)
 {
     free(w->sent);
     free(w->acknowledged);
+    free(w->latest);
     free(w->kept);
     free(w->insert_ended);
     free(w->cursors);
@@ -122,6 +128,18 @@ static uint32_t revision_next(struct workload *w, uint64_t number)
     return (uint32_t)((w->sent[number] * w->clients - w->client) % VALUE_REVISIONS);
 }
 
+/* A conditional put needs the result of the key's previous put, so it skips a key that is in
+ * flight. */
+static uint64_t choose_idle_record(struct workload *w)
+{
+    uint64_t number;
+    do
+        number = choose_existing_record(w);
+    while (w->latest[number].in_flight);
+    w->latest[number].in_flight = true;
+    return number;
+}
+
 static void draw_new(struct workload *w, struct work *work)
 {
     for (size_t i = 0; i < work->count; i++) {
@@ -133,7 +151,7 @@ static void draw_new(struct workload *w, struct work *work)
 static void draw_existing(struct workload *w, struct work *work)
 {
     for (size_t i = 0; i < work->count; i++) {
-        uint64_t number = choose_existing_record(w);
+        uint64_t number = w->latest != NULL ? choose_idle_record(w) : choose_existing_record(w);
         work->numbers[i] = number;
         work->revisions[i] =
             work->op == OP_UPDATE ? revision_next(w, number) : oldest_allowed_revision(w, number);
@@ -259,6 +277,13 @@ static bool work_writes(const struct work *work)
     return work->op == OP_UPDATE || work->op == OP_INSERT || work->op == OP_APPEND || work->writing;
 }
 
+static void set_condition(const struct workload *w, uint64_t number, struct kho_item *item)
+{
+    if (w->latest != NULL)
+        item->version = w->latest[number].version;
+    item->condition = item->version.counter != 0 ? KHO_IF_VERSION : KHO_IF_ABSENT;
+}
+
 size_t workload_buffer_size(const struct workload *w, size_t batch)
 {
     return batch * (VALUE_KEY + w->values->max);
@@ -287,6 +312,8 @@ size_t workload_build_items(const struct workload *w, const struct work *work,
             item->value_len =
                 value_generate(w->values, work->numbers[i], work->revisions[i], bytes);
             bytes += item->value_len;
+            if (w->options->conditional)
+                set_condition(w, work->numbers[i], item);
         }
         sum += item->key_len + item->value_len;
     }
@@ -336,6 +363,8 @@ enum work_verdict workload_check(struct workload *w, const struct work *work, si
         return check_read(w, w->kept[number].number, work->revisions[i], result);
     if (!work_writes(work))
         return check_read(w, number, work->revisions[i], result);
+    if (w->latest != NULL)
+        w->latest[number] = (struct work_latest){.version = result->version};
     if (result->status != 0 || result->outcome != KHO_APPLIED || result->key_len != VALUE_KEY)
         return WORK_FAILED;
     if (w->phase != PHASE_RUN)

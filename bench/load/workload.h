@@ -79,6 +79,10 @@ struct workload {
      * Both are NULL unless the workload overwrites records. A client knows only its own writes, so
      * it checks the revision of a read only if it is the record's sole writer. */
     uint32_t *sent, *acknowledged;
+    struct work_latest {
+        struct kho_version version; /* of the last put that has ended, or zero */
+        bool in_flight;
+    } * latest; /* per record; NULL unless overwrites are conditional */
     struct kho_cursor *cursors;
     size_t cursor_count;
     bool listed; /* PHASE_LIST has saved all cursors */

@@ -66,7 +66,7 @@ def introduction(report):
 <p><b>kho</b> stores the records of a data centre on several nodes and acknowledges a write when a
 majority of a record's replicas have it on stable storage. This page compares it with other systems that
 Debian packages, each set to flush every write before it is acknowledged.</p>
-<p>Date: %s. kho commit: %s. Machine: %s. All traffic uses loopback. The servers and the load generator
+<p>Date: %s. kho commit: %s. Collection mode: %s. Machine: %s. All traffic uses loopback. The servers and the load generator
 share these cores and one disk, so a system with three copies does the work of all three here. It would be
 faster on three machines, so compare these results only with each other.</p>
 <p>Each record has a 16-byte key and a 300-byte JSON value that compresses like real citizen records. All
@@ -74,7 +74,7 @@ systems store the same bytes, always under new keys. Each case starts new server
 warms up for %g s and is measured for %g s. The systems run one after another, and the results are medians
 of %d round%s. After each write case, up to 10,000 records are read back and compared byte for byte. Any
 error aborts the comparison.</p>
-""" % (report["date"], html.escape(report["commit"] or "unknown"),
+""" % (report["date"], html.escape(report["commit"] or "unknown"), report["mode"],
        html.escape(machine_text(report["machine"])), report["warmup"], report["seconds"],
        report["rounds"], "" if report["rounds"] == 1 else "s")
 

@@ -1,7 +1,7 @@
 """Runs every case on every system for several rounds, and writes the report.
 bench/compare calls this script after installing and building what it needs:
 
-    run.py BIN [--rounds N] [--seconds S] [--only SYSTEM,…] [--quick] [--out DIR]
+    run.py BIN [--rounds N] [--seconds S] [--only SYSTEM,…] [--mode MODE] [--quick] [--out DIR]
 """
 
 import argparse
@@ -28,6 +28,7 @@ def options():
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=3)
     parser.add_argument("--only", default="")
+    parser.add_argument("--mode", choices=["cas", "register"], default="register")
     parser.add_argument("--quick", action="store_true")
     parser.add_argument("--out", default=os.path.join(ROOT, "bench", "report"))
     o = parser.parse_args()
@@ -79,7 +80,8 @@ def common_arguments(o, json_path):
 def measure_kho(o, system, case, directory):
     json_path = os.path.join(directory, "report.json")
     rows, machine = run_generator(
-        [os.path.join(o.bin, "kho-bench")] + system.cases[case] + common_arguments(o, json_path),
+        [os.path.join(o.bin, "kho-bench")] + system.cases[case] + ["--mode", o.mode] +
+        common_arguments(o, json_path),
         json_path, o.seconds + CASE_SECONDS, dict(os.environ, TMPDIR=directory))
     rows["disk"] = rows["disk.per_record"]
     return rows, machine
@@ -135,6 +137,7 @@ def describe(o, systems, skipped):
         "bench": "compare",
         "date": datetime.date.today().isoformat(),
         "commit": commit(),
+        "mode": o.mode,
         "rounds": o.rounds,
         "seconds": o.seconds,
         "warmup": o.warmup,
@@ -185,6 +188,7 @@ def main():
     if not systems:
         sys.exit("bench/compare: none of the selected systems is installed")
     report = describe(o, systems, skipped)
+    print("mode of kho's collection: %s" % o.mode, flush=True)
     work = tempfile.mkdtemp(prefix="kho-compare-", dir=os.environ.get("TMPDIR") or "/var/tmp")
     try:
         measure_all(o, systems, report, work)

@@ -24,6 +24,7 @@
 #include "bench/cluster/local_cluster.h"
 #include "bench/load/load.h"
 #include "bench/scenarios/churn_load.h"
+#include "bench/util/mode.h"
 #include "bench/util/report.h"
 #include "bench/util/signals.h"
 
@@ -35,7 +36,8 @@ struct options {
     uint64_t records, value, rate, reads, clients, shards, seed, max_rate;
     double seconds, outage;
     const char *dir, *json;
-    bool check, keep;
+    enum kho_mode mode;
+    bool check, keep, replace_only;
 };
 
 #define AT(member) offsetof(struct options, member)
@@ -43,6 +45,7 @@ struct options {
 static const struct arg option_table[] = {
     {"records", "N", ARG_COUNT, AT(records), 1000, 1e8, .default_text = "200000",
      .help = "Records to load at the start."},
+    MODE_OPTION(AT(mode)),
     {"value", "SIZE", ARG_SIZE, AT(value), VALUE_MIN, 65536, .default_text = "300",
      .help = "Size of each value."},
     {"rate", "R", ARG_COUNT, AT(rate), 10, 1e6, .default_text = "2000",
@@ -67,6 +70,8 @@ static const struct arg option_table[] = {
     {"keep", NULL, ARG_FLAG, AT(keep), .help = "Do not delete the nodes' data at the end."},
     {"json", "FILE", ARG_TEXT, AT(json),
      .help = "Write the report as JSON to FILE, or to standard output if FILE is '-'."},
+    {"replace-only", NULL, ARG_FLAG, AT(replace_only),
+     .help = "Skip the changes under load, and measure only the final replacement."},
     {"check", NULL, ARG_FLAG, AT(check),
      .help = "Exit with 1 unless all targets are met: the p99 latency at most doubles during a "
              "change; a replacement node is filled at 70 % or more of the cluster's put rate; the "
@@ -499,7 +504,7 @@ static int prepare(struct churn *c)
             return -1;
     int error = connection_open(&c->connection, c->local.cluster, false);
     if (error == 0)
-        error = connection_create_collection(&c->connection, CHURN_COLLECTION);
+        error = connection_create_collection(&c->connection, CHURN_COLLECTION, o->mode);
     connection_close(&c->connection);
     if (error != 0)
         return report_error(c, c->local.cluster, error);
@@ -547,9 +552,9 @@ static void run(struct churn *c)
         return;
     }
     report_row_baseline(&c->report, "put.rate", put_rate(c), "copies/s", 0);
-    int rc = run_changes(c);
+    int rc = c->options->replace_only ? 0 : run_changes(c);
     c->failures += (int)churn_load_stop(&c->load);
-    if (rc == 0)
+    if (rc == 0 && !c->options->replace_only)
         report_latencies(c);
     if (rc == 0 && verify(c) == 0)
         (void)replace_unthrottled(c, put_rate(c));
@@ -563,11 +568,15 @@ int churn_main(int argc, char **argv)
     struct churn c = {.options = &options};
     if (args_parse(&churn_command, argc - 1, argv + 1, &options, message, sizeof message) != 0)
         return args_usage_error(&churn_command, message);
+    if (options.check && options.replace_only)
+        return args_usage_error(
+            &churn_command, "--check needs all results, so it cannot be used with --replace-only");
     int error = values_init(&c.values, options.value, options.value, true, options.seed);
     if (error != 0)
         return report_error(&c, "cannot generate the test values", error) == 0 ? 0 : 1;
     report_init(&c.report, "churn");
     report_reserve_stdout(&c.report, options.json);
+    mode_report(&c.report, options.mode);
     signals_catch(on_signal);
     run(&c);
     c.failures += interrupted != 0;

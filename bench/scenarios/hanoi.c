@@ -23,6 +23,7 @@
 #include "bench/cluster/local_cluster.h"
 #include "bench/data/citizen.h"
 #include "bench/scenarios/phase.h"
+#include "bench/util/mode.h"
 #include "bench/util/proc_stats.h"
 #include "bench/util/report.h"
 #include "bench/util/signals.h"
@@ -45,6 +46,7 @@ enum {
 
 struct hanoi_options {
     double scale; /* 1 means 6,018,769 citizens and their related records */
+    enum kho_mode mode;
     uint64_t seed;
     uint64_t batch, inflight;
     const char *dir;     /* the parent of the local nodes' directory, or NULL */
@@ -59,6 +61,7 @@ static const struct arg option_table[] = {
     {"scale", "F", ARG_REAL, AT(scale), 1e-9, 20, .default_text = "0.01",
      .help = "Size of the population. 1 means 6,018,769 citizens, 4,026,354 identity files and "
              "543,906 activation events."},
+    MODE_OPTION(AT(mode)),
     {"seed", "N", ARG_COUNT, AT(seed), 0, (double)UINT64_MAX, .default_text = "1",
      .help = "Seed of the generated records."},
     {"batch", "N", ARG_COUNT, AT(batch), 1, 65536, .default_text = "256",
@@ -584,8 +587,10 @@ static void print_rows(const struct hanoi *h)
 
 static void run_scenario(struct hanoi *h)
 {
-    h->collections = (struct collections){
-        .seeds = h->local.cluster, .names = collection_names, .count = COLLECTIONS};
+    h->collections = (struct collections){.seeds = h->local.cluster,
+                                          .names = collection_names,
+                                          .count = COLLECTIONS,
+                                          .mode = h->options->mode};
     if (h->options->cluster != NULL) {
         h->collections.seeds = h->options->cluster;
         h->collections.records = record_count(h);
@@ -636,6 +641,7 @@ static int hanoi_run(const struct hanoi_options *options)
         goto out;
     report_init(&h.report, "hanoi");
     report_reserve_stdout(&h.report, options->json);
+    mode_report(&h.report, options->mode);
     report_row(&h.report, "scale", options->scale, "");
     signals_catch(on_signal);
     local_cluster_memory(memory, record_count(&h), 0);

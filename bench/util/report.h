@@ -1,6 +1,6 @@
 /* report.h: the JSON report format that all benchmarks use:
  *
- *   {"bench": NAME, "machine": {…},
+ *   {"bench": NAME, "machine": {…}, "mode": "cas"|"register" (see mode.h),
  *    "rows": [{"name":, "value":, "unit":, "baseline":|null, "ratio":|null}],
  *    "ok": true|false, "code": "OK"|"EFAILED"}
  *

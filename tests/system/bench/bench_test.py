@@ -8,6 +8,7 @@ from harness import BIN, Cluster, check, done, path, run, say
 
 os.environ["TMPDIR"] = path("tmp")
 os.mkdir(path("tmp"))
+ROOT = os.path.abspath(os.path.join(os.path.dirname(__file__), "..", "..", ".."))
 BENCH = os.path.join(BIN, "kho-bench")
 # A shorter run could complete no record if the disk stalls for half a second.
 COMMON = ["--local", "3", "--seconds", "1.5", "--warmup", "0.1"]
@@ -22,6 +23,7 @@ def load(*args):
     with open(report, encoding="utf-8") as file:
         root = json.load(file)
     check(root["ok"] is True, "the run succeeded: %s" % root)
+    check(root["mode"] == ("cas" if "cas" in args else "register"), "the report states the mode")
     check(not os.listdir(path("tmp")), "nothing is left behind: %s" % os.listdir(path("tmp")))
     rows = {row["name"]: row["value"] for row in root["rows"]}
     for name in SPEED:
@@ -36,6 +38,7 @@ def load(*args):
 rows = load("put")
 check(rows["read_back"] > 0, "acknowledged records were read back: %s" % rows)
 load("put", "--batch", "1", "--inflight", "64", "--records", "500", "--value", "100..2000")
+load("put", "--mode", "cas", "--conditional", "--batch", "16", "--records", "500")
 load("append", "--batch", "16", "--incompressible")
 rows = load("get", "--records", "5000")
 check(rows["preload.rate"] > 0, "records were loaded first: %s" % rows)
@@ -67,6 +70,15 @@ for name in ("drain.bytes", "replace.bytes", "outage.seconds", "verify.seconds",
     check(rows[name] > 0, "%s is positive in %s" % (name, rows))
 check(rows["errors"] == 0 and rows["wrong"] == 0, "all records were correct: %s" % rows)
 
+say("the feed and backups against their goals")
+result = run(os.path.join(ROOT, "bench", "modes"),
+             "--build", os.path.dirname(BIN), "--only", "feed", "--rounds", "1",
+             "--records", "20000", "--rate", "200", "--seconds", "0.5", "--json", "-", within=120)
+check([row["name"] for row in result.json()["rows"] if row["result"] > 0] ==
+      ["feed.catch_up", "feed.delivery.p99"],
+      "the selected rows have results: %s" % result)
+check(not os.listdir(path("tmp")), "nothing is left behind: %s" % os.listdir(path("tmp")))
+
 say("open loop")
 histogram = path("latency.hgrm")
 rows = load("put", "--rate", "2000", "--batch", "1", "--histogram", histogram)
@@ -88,6 +100,8 @@ check(result.json()["ok"] is True, "standard output contains only the report: %s
 result = run(BENCH, "get", *EXISTING, expect=1)
 check("'bench.load' already exists" in result.text,
       "the collection of another run is not reused: %s" % result)
+result = run(BENCH, "get", *EXISTING, "--loaded", "--mode", "cas", expect=1)
+check("has the mode register" in result.text, "a report cannot state a wrong mode: %s" % result)
 run(BENCH, "put", *EXISTING, "--collection", "bench.mine")
 result = run(BENCH, "get", *EXISTING, "--loaded", "--seed", "2", expect=1)
 check("differed from what was written" in result.text,
@@ -97,5 +111,6 @@ check("but it holds 1000" in result.text, "missing records are reported: %s" % r
 
 say("usage errors")
 run(BENCH, "put", "--batch", "0", expect=2)
+run(BENCH, "put", "--conditional", expect=2)
 run(BENCH, "help", "get")
 done()

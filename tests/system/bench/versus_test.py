@@ -40,12 +40,19 @@ def one_side_stopped():
 
 LOAD = ["--", "put", "--local", "1", "--batch", "16"]
 
-say("a build against itself")
-result = run(VERSUS, "--rounds", "1", "--seconds", "1", "--json", "-", BUILD, BUILD, *LOAD,
-             within=120)
+say("a build from before --mode, against the mode cas")
+OLD = path("old")
+os.makedirs(os.path.join(OLD, "bin"))
+with open(os.path.join(OLD, "bin", "kho-bench"), "w", encoding="utf-8") as file:
+    file.write('#!/bin/sh\ncase "$*" in help* | *--mode*) exit 2 ;; esac\nexec "%s/kho-bench" "$@"\n'
+               % BIN)
+    os.fchmod(file.fileno(), 0o755)
+result = run(VERSUS, "--rounds", "1", "--seconds", "1", "--json", "-", OLD, BUILD + " --mode cas",
+             *LOAD, "--mode", "register", within=120)
 rates = [row for row in result.json()["rows"] if row["name"] == "rate"]
 check(len(rates) == 2 and all(row["value"] > 0 for row in rates),
       "each build has a rate: %s" % result)
+check([row["mode"] for row in rates] == ["register", "cas"], "each has its mode: %s" % rates)
 check(rates[1]["ratio"] == rates[1]["value"] / rates[0]["value"],
       "the ratio is relative to the first build: %s" % rates)
 nothing_left()
@@ -65,5 +72,6 @@ result = run(VERSUS, BUILD, path("nowhere"), *LOAD, expect=2)
 check(path("nowhere") in result.text,
       "the error names the directory that has no build: %s" % result)
 run(VERSUS, BUILD, BUILD, *LOAD, "--rate", "1000", expect=2)
+run(VERSUS, OLD, BUILD, *LOAD, "--mode", "cas", expect=2)
 run(VERSUS, BUILD, *LOAD, expect=2)
 done()

@@ -97,6 +97,32 @@ static void revisions_rise(void **state)
     workload_fini(&w);
 }
 
+/* A conditional overwrite expects the version of the key's last put, and skips keys in flight. */
+static void conditions_follow_versions(void **state)
+{
+    (void)state;
+    options = (struct load_options){.command = LOAD_PUT,
+                                    .records = 2 * BATCH,
+                                    .distribution = KEY_CHOICE_SEQUENTIAL,
+                                    .conditional = true};
+    assert_int_equal(workload_init(&w, &options, &values, 0, 1), 0);
+    workload_start_phase(&w, PHASE_RUN);
+    assert_true(workload_choose_call(&w, BATCH, &work)); /* This call never ends. */
+    for (uint64_t round = 0; round < 3; round++) {
+        assert_true(workload_choose_call(&w, BATCH, &work));
+        workload_build_items(&w, &work, items, bytes);
+        for (size_t i = 0; i < BATCH; i++) {
+            struct kho_result result = result_of(i);
+            assert_true(numbers[i] >= BATCH);
+            assert_int_equal(items[i].condition, round == 0 ? KHO_IF_ABSENT : KHO_IF_VERSION);
+            assert_int_equal(items[i].version.counter, round * numbers[i]);
+            result.version.counter = (round + 1) * numbers[i];
+            assert_int_equal(workload_check(&w, &work, i, &result), WORK_CORRECT);
+        }
+    }
+    workload_fini(&w);
+}
+
 /* With sequential keys, each key is written by only one client. */
 static void sequential_keys_disjoint(void **state)
 {
@@ -303,6 +329,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(preload_is_partitioned),
         cmocka_unit_test(revisions_rise),
+        cmocka_unit_test(conditions_follow_versions),
         cmocka_unit_test(sequential_keys_disjoint),
         cmocka_unit_test(operation_frequencies),
         cmocka_unit_test(inserts_in_order),

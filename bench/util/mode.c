@@ -1,0 +1,23 @@
+/* mode.c: the names of the collection modes in options and reports. */
+#include "bench/util/mode.h"
+
+#include <string.h>
+
+const char *mode_name(enum kho_mode mode)
+{
+    return mode == KHO_MODE_CAS ? "cas" : "register";
+}
+
+bool mode_parse(const char *text, void *ret_mode)
+{
+    enum kho_mode mode = strcmp(text, "cas") == 0 ? KHO_MODE_CAS : KHO_MODE_REGISTER;
+    *(enum kho_mode *)ret_mode = mode;
+    return strcmp(text, mode_name(mode)) == 0;
+}
+
+void mode_report(struct report *report, enum kho_mode mode)
+{
+    json_object_set_new(report->root, "mode", json_string(mode_name(mode)));
+    printf("%-22s %14s\n", "mode", mode_name(mode));
+    fflush(stdout); /* A process that is forked later must not print the line again. */
+}
