@@ -18,6 +18,9 @@ target_link_libraries(system_crowd PRIVATE kho_flags kho PkgConfig::UV)
 # Uses the completion queue and the blocking API while it suspends the nodes.
 add_executable(system_queue lib/queue.c)
 target_link_libraries(system_queue PRIVATE kho_flags kho Threads::Threads)
+# Lets separate clients compete for one key with conditional writes.
+add_executable(system_contend lib/contend.c)
+target_link_libraries(system_contend PRIVATE kho_flags kho Threads::Threads)
 # These programs record the histories of real clients and check them with the simulator's checker.
 add_library(system_history STATIC history/history_file.c)
 target_link_libraries(system_history PRIVATE kho_flags PkgConfig::XXHASH)
@@ -52,7 +55,7 @@ endforeach()
 # tests/run runs these only with the release build. They take longest, and the other tests and the
 # simulator cover the same code under sanitizers. memory_test checks a limit that sanitizers exceed.
 foreach(name network_partition engine large membership pause replace repair_daemon page states
-    zones bench_safety)
+    zones bench_safety contention)
   set_tests_properties(system.${name}_test PROPERTIES LABELS "system;long")
 endforeach()
 set_tests_properties(system.memory_test PROPERTIES LABELS "system;long")
