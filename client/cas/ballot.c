@@ -316,6 +316,7 @@ void ballot_query_response(struct client *client, struct replica_op *replica_op,
     if (proposer->step == PROPOSER_PREPARING) {
         enum wire_refusal refusal = ballot_refusal(proposer, response);
         uint64_t heard = kho_max(response->promise, response->probe.version.counter);
+        heard = kho_max(heard, response->probe.watermark);
         replica_op->suspect = suspect;
         if (heard >= KHO_COUNTER_CEILING) { /* no correct node can have sent this */
             replica_op_note_error(replica_op, KHO_EMALFORMED);

@@ -342,12 +342,12 @@ static uint8_t cas_agreement(const struct kv_call *call)
 static bool cas_mutation_keeps_ballot(struct client *client, struct key_op *key_op,
                                       struct kho_now now)
 {
-    const struct proposer *proposer = proposer_of(key_op);
-    if (KHO_MUTATION(same_epoch) && proposer->step == PROPOSER_PROPOSING && !proposer->rewriting) {
+    if (KHO_MUTATION(same_epoch) && proposer_of(key_op)->step == PROPOSER_PROPOSING &&
+        !proposer_of(key_op)->rewriting) {
         ballot_propose(client, key_op, now);
         return true;
     }
-    if (!KHO_MUTATION(promises_of_one_epoch) || proposer->step != PROPOSER_PREPARING)
+    if (!KHO_MUTATION(promises_of_one_epoch) || proposer_of(key_op)->step != PROPOSER_PREPARING)
         return false;
     key_op->phase = KEY_OP_QUERY;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)

@@ -62,7 +62,11 @@ static int retry_put(struct kho_blocking *client, const struct kho_item *item,
         if (in_doubt)
             token = put.records[0].token;
         kho_completions_release(&put, 1);
-        if (!in_doubt)
+        /* In a cas collection, a token only tells the outcome, and the write may need repeating. */
+        retry.token = in_doubt ? &token : NULL;
+        if (status == KHO_ENOTAPPLIED)
+            continue;
+        if (!in_doubt || status == KHO_EUNDECIDABLE)
             return status == 0 ? 0 : report_failure("put", item, status);
         sleep(1);
     }

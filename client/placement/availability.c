@@ -1,7 +1,7 @@
 /* availability.c: predicts the outcome of a get and of a put in every partition (availability.h).
  *
  * The unit of work is a replica set: the replicas of one partition for one number of replicas.
- * can_read() mirrors client/kv/read.c, and can_write() mirrors client/kv/key_op.c. If a rule
+ * can_read() and can_write() mirror client/register/register.c and client/kv/read.c. If a rule
  * changes there, it must change here. tests/scenario/damage/verdict_test.c compares the two.
  *
  * The failures that a replica set tolerates are found by trying them. That is cheap, because a set

@@ -61,7 +61,7 @@ struct kho_version {
 /* The outcome of a write. */
 enum kho_outcome {
     KHO_APPLIED = 0,     /* the write is durable on a write quorum */
-    KHO_NOT_APPLIED = 1, /* no replica has the write, and none ever will */
+    KHO_NOT_APPLIED = 1, /* the write has had no effect, and never will */
     KHO_IN_DOUBT = 2     /* the write may be stored now or later; retry it with its token */
 };
 
@@ -71,7 +71,11 @@ enum kho_outcome {
  *
  * A token is valid for one day. After that, the nodes may reject it permanently: the status is
  * KHO_ESTALE and the outcome remains in doubt. In that case, read the key and decide whether to
- * write again without the token. */
+ * write again without the token.
+ *
+ * In a collection of mode cas, the retry needs no condition and never writes the value. It reports
+ * that the write was applied, or KHO_ENOTAPPLIED if it must be repeated without the token, or
+ * KHO_EUNDECIDABLE if it stays in doubt for good. */
 struct kho_token {
     uint8_t bytes[64];
 };

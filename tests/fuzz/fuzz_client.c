@@ -20,6 +20,8 @@ enum { DEADLINE_MS = 400, RESPONSES_MAX = 200 };
 enum { SECOND_VERIFY = 10 };
 /* If the second byte is this, a feed of the cas collection follows the calls. */
 enum { SECOND_FEED = 246, CAS_COLLECTION = 3 };
+/* A call on records with at least this salt goes to the cas collection. */
+enum { SALT_CAS = 8 };
 
 enum response_mode {
     RESPOND_CORRECT,
@@ -294,6 +296,10 @@ static size_t correct_response(struct wire_header *header, const uint8_t *body, 
         header->count = requested;
         memset(to, 0, (size_t)requested * WIRE_PROBE_RESPONSE);
         return (size_t)requested * WIRE_PROBE_RESPONSE;
+    case WIRE_PREPARE:
+        header->count = requested;
+        memset(to, 0, (size_t)requested * WIRE_PREPARE_RESPONSE);
+        return (size_t)requested * WIRE_PREPARE_RESPONSE;
     case WIRE_READ:
         header->count = requested;
         used = read_response(header, body, len, to, &count);
@@ -630,13 +636,19 @@ static int records_call(enum client_verb verb, uint8_t salt, uint32_t *ended)
         }
         items[0].value_len = sizeof values;
     }
+    const char *collection = salt >= SALT_CAS ? "fed" : salt % 2 == 0 ? "people" : "events";
+    if (salt >= SALT_CAS && verb <= CLIENT_DEL) {
+        items[0].condition = salt % 4 == 0 ? KHO_IF_NEWER : KHO_IF_VERSION;
+        items[0].version = (struct kho_version){1000 << 20, 5};
+        items[1].condition = KHO_IF_ABSENT;
+    }
     if (verb == CLIENT_APPEND)
         for (int i = 0; i < 3; i++) {
             items[i].key = i == 0 ? key : NULL;
             items[i].key_len = i == 0 ? 16 : 0;
         }
-    return client_records(g_client, verb, salt % 2 == 0 ? "people" : "events", items, 1 + salt % 3,
-                          DEADLINE_MS, ended, g_now, &call);
+    return client_records(g_client, verb, collection, items, 1 + salt % 3, DEADLINE_MS, ended,
+                          g_now, &call);
 }
 
 /* Returns a cursor with arbitrary contents, such as a caller could pass. */
@@ -804,11 +816,24 @@ static size_t seed_feed(unsigned n, uint8_t *to)
     return len;
 }
 
+/* The seeds of the cas collection differ in the call, and in which response is changed. */
+enum { CAS_SEEDS = 48 };
+
+static size_t seed_cas(unsigned n, uint8_t *to)
+{
+    size_t len = seed_verify_deep(n % 24, to);
+    to[0] = (uint8_t)((SALT_CAS + n % 8) * 16 + n / 8);
+    to[1] = SALT_CAS * 16 + 3; /* a get */
+    return len;
+}
+
 size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
     enum { SEED = 60 };
-    if (n >= 4 * 16 + DEEP_SEEDS + FEED_SEEDS || max < SEED)
+    if (n >= 4 * 16 + DEEP_SEEDS + FEED_SEEDS + CAS_SEEDS || max < SEED)
         return 0;
+    if (n >= 4 * 16 + DEEP_SEEDS + FEED_SEEDS)
+        return seed_cas(n - 4 * 16 - DEEP_SEEDS - FEED_SEEDS, to);
     if (n >= 4 * 16 + DEEP_SEEDS)
         return seed_feed(n - 4 * 16 - DEEP_SEEDS, to);
     if (n >= 4 * 16)

@@ -32,7 +32,7 @@
  * - client/repair/repair_partition.c: proves that a replica's versions are at least as new as those
  *   of other replicas, which it then "dominates";
  * - client/repair/repair.c: raises the epoch;
- * - client/kv/key_op.c and client/kv/read.c: a suspect's response is not a vote.
+ * - client/register/register.c and client/kv/read.c: a suspect's response is not a vote.
  *
  * As in the implementation, repair may list a suspect replica. With three replicas, it always needs
  * both others. */

@@ -25,7 +25,7 @@
  * - node/store/store_write.c: decides when a write can be acknowledged without storing it;
  * - node/server/data/handle_write.c: chooses the sequence that a response waits for;
  * - node/store/recovery/recovery.c: flushes the log before the node serves;
- * - client/kv/key_op.c: version query and write;
+ * - client/register/register.c: version query and write;
  * - client/kv/read.c: votes and write-back. */
 #include "tests/model/models.h"
 

@@ -13,6 +13,7 @@ enum {
 
 static const struct story story[] = {
     {"records", story_cluster_records, ALL, false, true},
+    {"ballots", story_cluster_ballots, CLIENT_HEAP | CLIENT_NET, false, true},
     {"admin", story_cluster_admin, ALL, false, true},
     {"damage", story_cluster_damage, NODE_HEAP | CLIENT_HEAP | NODE_NET | CLIENT_NET, false, true},
     {"members", story_cluster_members, NODE_HEAP | CLIENT_HEAP | NODE_NET | CLIENT_NET, false,

@@ -17,6 +17,7 @@ enum { STORIES_MAX = 16 };
 uint32_t stories_all(const struct story **ret_stories);
 
 void story_cluster_records(void);
+void story_cluster_ballots(void);
 void story_cluster_admin(void);
 void story_cluster_damage(void);
 void story_cluster_feed(void);

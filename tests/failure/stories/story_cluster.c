@@ -51,6 +51,32 @@ void story_cluster_records(void)
     cluster_rig_end(t);
 }
 
+/* Writes and reads records of a cas collection. One node misses two writes, and gets rewrite them
+ * while another node is down. */
+void story_cluster_ballots(void)
+{
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.cas[0] = options.cas[1] = true;
+    struct cluster_rig *t = cluster_rig_begin(&options);
+    failure_begin();
+    uint32_t one = cluster_rig_put(t, "one", 100);
+    uint32_t large = cluster_rig_put(t, "large", 300000);
+    cluster_rig_write_many(t, CLIENT_APPEND, cluster_rig_key_new(t, NULL, true), 1, 64);
+    cluster_rig_flush(t);
+    node_kill(&t->cluster->nodes[1]);
+    cluster_rig_write_many(t, CLIENT_PUT, large, 1, 280000);
+    cluster_rig_write_many(t, CLIENT_DEL, one, 1, 0);
+    cluster_rig_close_client(t);
+    cluster_rig_restart_node(t, 1, true, true);
+    node_kill(&t->cluster->nodes[2]);
+    if (cluster_rig_ensure_client(t, false)) {
+        cluster_rig_read_one(t, large, false);
+        cluster_rig_read_one(t, one, false);
+    }
+    cluster_rig_end(t);
+}
+
 /* Runs admin calls: status, comparisons, creating a collection, readmitting a node, and repairs. */
 void story_cluster_admin(void)
 {

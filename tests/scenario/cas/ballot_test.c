@@ -190,6 +190,36 @@ static void test_token_below_watermark(void **state)
     story_end(s);
 }
 
+/* After an accepted loss of data, a write may have been applied although no record shows it. */
+static void test_token_before_loss(void **state)
+{
+    (void)state;
+    struct story *s = cas_begin(3, 2);
+    struct kho_result lost = leave_in_doubt(s, 1, item_of("new"), 0);
+    next_epoch(s, 0, 0);
+    /* Set loss_epoch in the client's own copy of the map. */
+    const struct map *map = client_map(s->client->client);
+    kho_store32((uint8_t *)map->collections + 88, (uint32_t)map->epoch);
+    expect_result(present(s, 0, "new", &lost), KHO_EUNDECIDABLE, KHO_IN_DOUBT);
+    story_end(s);
+}
+
+/* A register collection takes over the name. A get follows it, but a token does not write there. */
+static void test_other_mode_takes_name(void **state)
+{
+    struct call_result rename = {0};
+    (void)state;
+    struct story *s = begin();
+    struct kho_result lost = leave_in_doubt(s, 1, item_of("new"), 0);
+    assert_int_equal(submit_collection_rename(&rename, s->client, "events", "records", true, 0), 0);
+    assert_true(call_result_wait(&rename, s->client, 60 * SIM_S));
+    assert_int_equal(rename.status, 0);
+    call_result_fini(&rename);
+    expect_result(present(s, 0, "new", &lost), KHO_ETOKEN, KHO_IN_DOUBT);
+    expect_get(s, 2, ALL_NODES, NULL);
+    story_end(s);
+}
+
 /* A write that another one overtakes finds that out within its call, and tries again. */
 static void test_verdict_in_call(void **state)
 {
@@ -413,6 +443,26 @@ static void test_settle(void **state)
     story_end(s);
 }
 
+/* If the only replica with the highest version has lost its value, a lower record is rewritten. */
+static void test_lost_value(void **state)
+{
+    uint8_t lost[64];
+    struct settle settle;
+    char value[16];
+    struct kho_item item = {.key = "k", .key_len = 1, .value = lost, .value_len = sizeof lost};
+    (void)state;
+    story_fill_value("lost", 0, lost);
+    struct story *s = begin();
+    struct kho_result lone = leave_in_doubt(s, 1, item, N0);
+    damage_corrupt_bytes(&s->sim, s->nodes[0].disk, lost, sizeof lost);
+    struct settle_key key = {(const uint8_t *)"k", 1,
+                             .at_least = {lone.version.counter, lone.version.writer}};
+    settle_begin(s, &settle, &key, value);
+    story_run_ms(s, 500);
+    assert_string_equal(value, "old.");
+    story_end(s);
+}
+
 /* A rewrite and a write of one client that follow the same counter get different ballots. */
 static void test_ballots_differ(void **state)
 {
@@ -444,6 +494,8 @@ int main(void)
         cmocka_unit_test(test_token_applied),
         cmocka_unit_test(test_token_of_copy),
         cmocka_unit_test(test_token_below_watermark),
+        cmocka_unit_test(test_token_before_loss),
+        cmocka_unit_test(test_other_mode_takes_name),
         cmocka_unit_test(test_verdict_in_call),
         cmocka_unit_test(test_own_success),
         cmocka_unit_test(test_slow_writer),
@@ -454,6 +506,7 @@ int main(void)
         cmocka_unit_test(test_promises_of_two_epochs),
         cmocka_unit_test(test_rebalance),
         cmocka_unit_test(test_settle),
+        cmocka_unit_test(test_lost_value),
         cmocka_unit_test(test_ballots_differ),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

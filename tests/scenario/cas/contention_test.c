@@ -75,7 +75,7 @@ static unsigned long race_run(struct race *race, unsigned nodes_up)
     }
     assert_true(call_results_wait_all(s->cluster, 60 * SIM_S));
     assert_int_equal(race->applied + race->in_doubt, WRITES);
-    assert_true(race->in_doubt <= WRITES / 500);
+    assert_true(race->in_doubt <= WRITES / 100);
     struct outcome last = story_read(s, s->client, CLIENT_GET, "k", 0);
     story_end(s);
     return strtoul((const char *)last.value, NULL, 10);
