@@ -439,7 +439,6 @@ static int sources_create(struct client *client, struct changes *changes)
         changes->first_source[node] = count;
         count += client->endpoints[node]->shards;
     }
-    KHO_ASSERT(count > 0);
     changes->sources = client_allocate_zeroed(client, count * sizeof *changes->sources);
     if (changes->sources == NULL)
         return -ENOMEM;
@@ -447,8 +446,8 @@ static int sources_create(struct client *client, struct changes *changes)
         for (uint32_t shard = 0; shard < client->endpoints[node]->shards; shard++)
             changes->sources[changes->source_count++] =
                 (struct changes_source){.node = node, .shard = shard};
-    changes->limit = (uint32_t)kho_min(kho_max(CHANGES_BUFFERED_MAX / count, CHANGES_LIMIT_MIN),
-                                       KHO_FRAME_ENTRIES_MAX);
+    uint64_t share = CHANGES_BUFFERED_MAX / kho_max(count, 1);
+    changes->limit = (uint32_t)kho_min(kho_max(share, CHANGES_LIMIT_MIN), KHO_FRAME_ENTRIES_MAX);
     changes->epoch = client->map.epoch;
     changes->map_hash = client->map.hash;
     return 0;
