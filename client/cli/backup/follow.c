@@ -49,7 +49,8 @@ struct mirror {
     bool holding;                        /* this process has stored the state */
     struct kho_collection_info settings; /* of the source */
     uint32_t named_id;           /* of the collection that has the name in the target, or 0 */
-    double saved_s, inspected_s; /* when the state was stored, and the maps were read */
+    uint64_t checked_epoch;      /* of the target's map when check_target() last passed */
+    double saved_s, inspected_s; /* when the state was stored, and the source's map was read */
     /* The side of the latest call, which a failure is blamed on. */
     const struct side *calling;
     int failure;      /* the error that was logged last; 0 if a page has been copied since */
@@ -191,6 +192,7 @@ static void report(struct mirror *mirror, struct side *side, bool wait)
 static int inspect_source(struct mirror *mirror)
 {
     struct kho_collection_info found;
+    mirror->inspected_s = copy_now_s();
     int rc = remote_find(call(mirror, &mirror->source), mirror->name, &found);
     if (rc != 0 || found.id == 0)
         return rc != 0 ? rc : KHO_ENOCOLLECTION;
@@ -198,7 +200,7 @@ static int inspect_source(struct mirror *mirror)
         return refuse(mirror, KHO_EMODE,
                       "only a collection of mode cas has a feed; convert it with 'kho backup' and "
                       "'kho restore --to-cas'");
-    mirror->settings = found;
+    mirror->settings = mirror->claim.state.settings = found;
     return 0;
 }
 
@@ -223,19 +225,24 @@ static int inspect_target(struct mirror *mirror)
     rc = state->staging[0] != '\0' ? remote_drop(&mirror->target.remote, state->staging) : 0;
     if (rc != 0 && rc != KHO_ENOCOLLECTION)
         return rc;
-    *state = (struct mirror_state){.named_id = named.id};
+    *state = (struct mirror_state){.named_id = named.id, .settings = mirror->settings};
     memcpy(state->source, mirror->source.remote.cluster, sizeof state->source);
     return 0;
 }
 
-static int inspect(struct mirror *mirror)
+/* Writes address the copy by its name, so this inspects the target again whenever its map has
+ * changed. Returns KHO_ECOLLECTIONGONE if the copy was dropped or renamed. */
+static int check_target(struct mirror *mirror)
 {
-    mirror->inspected_s = copy_now_s();
-    int rc = inspect_source(mirror);
+    uint64_t epoch = 0;
+    int rc = remote_epoch(call(mirror, &mirror->target), &epoch);
+    if (rc != 0 || epoch == mirror->checked_epoch)
+        return rc;
+    rc = inspect_target(mirror);
+    if (rc == 0 && mirror->named_id == 0 && mirror->claim.state.staging[0] == '\0')
+        rc = KHO_ECOLLECTIONGONE;
     if (rc == 0)
-        rc = inspect_target(mirror);
-    if (rc == 0)
-        mirror->claim.state.settings = mirror->settings;
+        mirror->checked_epoch = epoch;
     return rc;
 }
 
@@ -313,11 +320,16 @@ static int heartbeat(struct mirror *mirror)
     rc = save(mirror);
     report(mirror, &mirror->source, false);
     report(mirror, &mirror->target, false);
-    return rc == 0 && copy_now_s() - mirror->inspected_s >= INSPECT_S ? inspect(mirror) : rc;
+    return rc == 0 && copy_now_s() - mirror->inspected_s >= INSPECT_S ? inspect_source(mirror) : rc;
 }
 
+/* The target is checked after the write too, so that the cursor never passes a page that went to
+ * another collection. */
 static int copy_page(struct mirror *mirror, const struct page *page)
 {
+    int rc = check_target(mirror);
+    if (rc != 0)
+        return rc;
     const struct mirror_state *state = &mirror->claim.state;
     struct copy copy = {.remote = call(mirror, &mirror->target),
                         .collection = state->staging[0] != '\0' ? state->staging : mirror->name,
@@ -326,7 +338,8 @@ static int copy_page(struct mirror *mirror, const struct page *page)
                         .count = page->completion.count,
                         .read_s = page->requested_s};
     copy_start(&copy);
-    return copy_wait(&copy);
+    rc = copy_wait(&copy);
+    return rc == 0 ? check_target(mirror) : rc;
 }
 
 /* Advances the cursor past a page that has been copied. */
@@ -414,7 +427,9 @@ static int prepare(struct mirror *mirror)
     if (rc == 0 && !mirror->holding)
         rc = check_claim(mirror, mirror_claim_load(&mirror->claim));
     if (rc == 0)
-        rc = inspect(mirror);
+        rc = inspect_source(mirror);
+    if (rc == 0)
+        rc = inspect_target(mirror);
     if (rc == 0 && !can_resume(state))
         rc = plan_staging(mirror);
     if (rc == 0)

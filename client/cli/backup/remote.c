@@ -108,6 +108,17 @@ int remote_find(struct remote *remote, const char *name, struct kho_collection_i
     return rc;
 }
 
+int remote_epoch(struct remote *remote, uint64_t *ret_epoch)
+{
+    struct kho_completion listed;
+    int rc = remote_call(remote, (struct kho_request){.operation = KHO_OP_COUNTERS}, &listed);
+    for (size_t i = 0; rc == 0 && i < listed.count; i++)
+        if (strcmp(listed.counters[i].name, "map.epoch") == 0)
+            *ret_epoch = listed.counters[i].value;
+    kho_completions_release(&listed, 1);
+    return rc;
+}
+
 void remote_staging_name(const char *name, const char *purpose, char ret[COLLECTION_NAME_SIZE])
 {
     snprintf(ret, COLLECTION_NAME_SIZE, "%.40s.%s-%08x", name, purpose, arc4random());

@@ -37,6 +37,8 @@ int remote_call(struct remote *remote, struct kho_request request,
 int remote_collections(struct remote *remote, struct kho_completion *ret_completion);
 /* Looks up a collection's id and settings. The id is 0 if there is no such collection. */
 int remote_find(struct remote *remote, const char *name, struct kho_collection_info *ret_settings);
+/* Returns the epoch of the map in which the queue looks up names. It contacts no node. */
+int remote_epoch(struct remote *remote, uint64_t *ret_epoch);
 
 /* Makes up the name of a collection that will become `name` once it is complete. */
 void remote_staging_name(const char *name, const char *purpose, char ret[COLLECTION_NAME_SIZE]);

@@ -88,6 +88,23 @@ load(main, "next", range(100, 400), "replaced")
 main.kho("collection", "rename", "next", "people", "--take-over")
 wait_until_equal("the copy equals the new source")
 
+say("a copy that is dropped is made again, even if the source does not change")
+spare.kho("collection", "drop", "people", "--yes")
+wait_until_equal("the new copy equals the source")
+
+say("a collection that takes over the copy's name is left alone, and the copy misses nothing")
+spare.kho("collection", "create", "foreign", "--mode", "cas", "--separator", "/")
+load(spare, "foreign", range(390, 400), "foreign")
+foreign, own = records(spare, "foreign"), "people.%d" % collections(spare)["people"]["id"]
+spare.kho("collection", "rename", "foreign", "people", "--take-over")
+for number in range(390, 400):
+    delete(main, "people", [number])
+check("not a mirror" in mirror.wait(expect=6).text, "the mirror says why it stops")
+check_equal(records(spare, "people"), foreign, "the foreign collection is unchanged")
+spare.kho("collection", "rename", own, "people", "--take-over")
+mirror = start_mirror()
+wait_until_equal("the copy gets the deletions")
+
 say("a mirror that has hung is replaced, and stops when it wakes")
 mirror.process.send_signal(signal.SIGSTOP)
 load(main, "people", range(5), "meanwhile")
