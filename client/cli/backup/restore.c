@@ -190,6 +190,14 @@ static int check_before_writing(struct restore *restore)
     if (rc != 0)
         return report_failure(restore, rc);
     restore->replaced_id = existing.id;
+    if (existing.id != 0 &&
+        snprintf(NULL, 0, "%s.%u", restore->name, existing.id) >= COLLECTION_NAME_SIZE) {
+        report_error(KHO_ECOLLECTIONNAME,
+                     "--take-over cannot rename the existing collection, because %s.%u is too long "
+                     "for a name; rename it yourself first",
+                     restore->name, existing.id);
+        return KHO_ECOLLECTIONNAME;
+    }
     for (const struct catalog_entry *entry = chain->first; rc == 0 && entry <= chain->last; entry++)
         rc = catalog_verify(entry, &point);
     return rc;

@@ -68,7 +68,11 @@ cluster.kho("restore", DIR, "logs", "--as", "logs-cas", "--to-cas")
 check_equal(records(cluster, "logs-cas"), records(cluster, "logs"), "the conversion keeps the versions")
 
 say("an existing collection, and a damaged or incomplete chain, are refused and change nothing")
+LONGEST = "n" * 64
+cluster.kho("collection", "create", LONGEST)
 before = collections(cluster)
+refused(cluster.kho("restore", DIR, "people", "--as", LONGEST, "--take-over", "--json", expect=2),
+        "ECOLLECTIONNAME", "too long")
 refused(cluster.kho("restore", DIR, "people", "--point", "1", "--json", expect=6), "ECOLLECTIONEXISTS", "--take-over")
 refused(cluster.kho("restore", DIR, "people", "--point", "9", "--json", expect=7), "ENOCOLLECTION", "no such point")
 refused(cluster.kho("backup", DIR, "nobody", "--json", expect=7), "ENOCOLLECTION", "nobody")
