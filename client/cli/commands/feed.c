@@ -8,8 +8,10 @@
  * With --follow, a failure that may pass is reported once, and the page is requested again. Any
  * other failure ends the command, after it has stored the cursor of what it has printed. */
 #include <errno.h>
+#include <fcntl.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <kho/feed.h>
@@ -121,6 +123,21 @@ static int cursor_store(struct following *f)
 
 /* --- Pages ------------------------------------------------------------------------------------ */
 
+/* A run that was killed may have left half a line in the file that this run appends to. The first
+ * change must not become part of that line, or its reader would miss it. */
+static void end_incomplete_line(void)
+{
+    struct stat output;
+    char last;
+    if (fstat(STDOUT_FILENO, &output) != 0 || !S_ISREG(output.st_mode) || output.st_size == 0)
+        return;
+    int fd = open("/proc/self/fd/1", O_RDONLY | O_CLOEXEC); /* the output itself is write-only */
+    if (fd >= 0 && pread(fd, &last, 1, output.st_size - 1) == 1 && last != '\n')
+        putchar('\n');
+    if (fd >= 0)
+        close(fd);
+}
+
 static void print_change(const struct kho_result *result)
 {
     json_t *json = result_json(result, false);
@@ -208,6 +225,7 @@ static int feed_run(const struct args *args)
     struct connection *connection = code == EXIT_OK ? connection_open(args, &code) : NULL;
     if (connection == NULL)
         return code;
+    end_incomplete_line();
     progress_init(&f.progress, "feed", 0);
     connection_on_interrupt(connection, interrupted_cb, &f);
     f.status = kho_feed_open(connection->client, f.collection, &f.cursor, &feed);

@@ -126,6 +126,14 @@ check(cluster.kho(*NOW).out == b"", "a feed from now prints no existing record")
 cluster.kho("put", "people", "late", "news")
 check("late" in [change["key"] for change in changes(cluster.kho(*NOW).out)],
       "the same command resumes from its cursor")
+for earlier in b'{"code":"OK","ke', b"{}\n":
+    with open(path("appended"), "wb") as output:
+        output.write(earlier)
+    with open(path("appended"), "ab") as output:
+        subprocess.run([KHO, "--cluster", cluster.cluster, "feed", "people"], stdout=output, check=True)
+    with open(path("appended"), "rb") as output:
+        check(output.readline() == earlier.rstrip() + b"\n" and changes(output.read()),
+              "appended changes start on the line after %s" % earlier)
 cluster.kho(*FEED, "--part", "1/2", expect=2)
 cluster.kho("feed", "people", "--part", "0/2", expect=2)
 cluster.kho("collection", "create", "other", "--mode", "cas")
