@@ -337,13 +337,15 @@ static void merge_key(const struct client *client, const struct replicas *replic
         have |= same ? replica_bit(k) : 0;
         change.holders |= same && heads[k]->state != WIRE_VALUE_UNKNOWN ? replica_bit(k) : 0;
     }
-    /* Only a first round lists a tombstone that the replicas may be purging. Settling it would
-     * write it again, and the consumer has no record for it to delete. */
-    if (highest->state == WIRE_TOMBSTONE && !older &&
-        highest->version.counter <= client->map.watermark)
-        return;
     change.chosen = placements_have_quorum(replicas->placements, have, replicas->chosen_quorum) ||
                     KHO_MUTATION(feed_settles);
+    /* Only a first round lists a tombstone that the replicas may be purging. Settling it would
+     * write it again, and the consumer has no record for it to delete. However, a tombstone that is
+     * not chosen may hide a chosen value, which only a replica that has not responded still has. */
+    bool all_listed = replicas->listed == placements_all(replicas->placements);
+    if (highest->state == WIRE_TOMBSTONE && highest->version.counter <= client->map.watermark &&
+        !older && (change.chosen || all_listed))
+        return;
     batch->changes[batch->count++] = change;
     batch->bytes += change.size;
 }

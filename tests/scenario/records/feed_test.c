@@ -567,6 +567,33 @@ static void test_expired_first_round(void **state)
     end(c);
 }
 
+/* A delete in doubt is on one replica only, where it hides a chosen value. The purge watermark then
+ * passes it. A first round that cannot reach the value's other replica must decide the delete.
+ * Otherwise a get could later return a value that the round has left out. */
+static void test_old_unchosen_delete(void **state)
+{
+    (void)state;
+    struct story *s = begin(21);
+    struct consumer *c = consumer(s);
+    put_many(s, 0, 1, "other", 5);
+    story_flush(s);
+    uint64_t counter = counter_ago(s, 0);
+    assert_int_equal(raw_write(&s->nodes[0], "k1", "one", counter, false), 0);
+    assert_int_equal(raw_write(&s->nodes[2], "k1", "one", counter, false), 0);
+    assert_int_equal(raw_write(&s->nodes[0], "k1", NULL, counter + 1, false), 0);
+    story_run_ms(s, 10000);
+    change_map(c, counter_ago(s, 5000), false);
+    node_kill(&s->nodes[2]);
+    assert_int_equal(catch_up(c), 0);
+    expect_all(c, 0, 1, "other");
+    expect_all(c, 1, 1, "");
+    story_start(s, 2);
+    node_kill(&s->nodes[0]);
+    story_run_ms(s, 5000);
+    assert_int_equal(story_read(s, s->client, CLIENT_GET, "k1", 0).status, KHO_ENOTFOUND);
+    end(c);
+}
+
 /* An accepted loss ends the cursors from before it, and only those. */
 static void test_accepted_loss(void **state)
 {
@@ -643,6 +670,7 @@ int main(void)
         cmocka_unit_test(test_damaged_value),
         cmocka_unit_test(test_expired_cursor),
         cmocka_unit_test(test_expired_first_round),
+        cmocka_unit_test(test_old_unchosen_delete),
         cmocka_unit_test(test_accepted_loss),
         cmocka_unit_test(test_foreign_cursor),
     };
