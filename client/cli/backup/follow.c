@@ -295,9 +295,13 @@ static int publish_staging(struct mirror *mirror)
     if (rc != 0 || state->staging[0] == '\0')
         return rc;
     rc = remote_rename(&mirror->target.remote, state->staging, mirror->name, replaced_id != 0);
-    if (rc != 0)
-        return rc;
-    mirror_state_adopt(state, state->staging_id);
+    /* The client that writes the pages did not make the rename. Until it has the new map, nodes
+     * that also lack that map would accept its writes to the name, and store them in the old copy.
+     */
+    if (rc == 0)
+        rc = inspect_target(mirror);
+    if (rc != 0 || state->staging[0] != '\0')
+        return rc != 0 ? rc : KHO_EUNAVAILABLE;
     progress_clear(&mirror->progress);
     logger_event(LEVEL_INFO, "mirror_filled", 0, NULL, "the copy of %s is complete", mirror->name);
     if (replaced_id != 0)
