@@ -9,7 +9,8 @@
  * A ballot is lost if other writers, a fence or a restart make too many replicas refuse it. The key
  * op then releases its promises, so that the next writer need not wait for their holds. It tries
  * again after a random pause, with a ballot above everything that it has heard. Once a replica has
- * refused, the ballot does not wait for one that is silent, because a new ballot may not need it.
+ * refused, the key op no longer waits for a slow replica, because the other replicas may accept a
+ * new ballot.
  *
  * The key op ends with an error if no ballot could succeed, because too many replicas are
  * unavailable, damaged or full. */
@@ -289,8 +290,9 @@ static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal
         replica_op->unknown = true;
         return;
     }
-    /* A ballot that is too far ahead for this replica is worth insisting on only if another replica
-     * has forced it up. */
+    /* If another replica's version or promise has forced the ballot too far ahead for this replica,
+     * the next ballot sets `insist`, which lifts the limit of one day. If the ballot is too far
+     * ahead for another reason, or `insist` has not helped, this replica cannot promise. */
     if (refusal == WIRE_REFUSED_TOO_FAR &&
         ((proposer->insist && !proposer->contended) ||
          proposer->ballot.counter > key_op->highest_version.counter + 1)) {

@@ -88,7 +88,8 @@ void cas_applied(struct client *client, struct key_op *key_op, struct kho_now no
 /* --- Conditions ------------------------------------------------------------------------------- */
 
 /* Returns true if the promises alone prove the condition. A record's origin is never above its
- * ballot, and a version that an application has seen is the ballot of the record that it names. */
+ * ballot, which proves KHO_IF_NEWER. A ballot that equals an origin belongs to the first record
+ * with that origin, which proves KHO_IF_VERSION. */
 static bool cas_condition_proven(const struct key_op *key_op)
 {
     const struct proposer *proposer = proposer_of(key_op);
@@ -130,7 +131,7 @@ static void cas_end_changed(struct client *client, struct key_op *key_op, struct
                             struct kho_now now)
 {
     client->observed.cas_conflicts++;
-    key_op_reset_replicas(client, key_op); /* no replica is to blame */
+    key_op_reset_replicas(client, key_op); /* so that the error's detail names no replica */
     key_op_abort(client, key_op, KHO_ECHANGED, now);
     cas_report_version(key_op, current);
 }
@@ -204,7 +205,8 @@ static bool cas_trace_may_be_gone(const struct client *client, const struct key_
 }
 
 /* Judges the proposal in doubt by the record that was read. Origins rise from each value to its
- * successor, so a record whose parent is below the proposal's origin has passed it by. */
+ * successor, so another record whose parent is below the proposal's origin has overruled the
+ * proposal. */
 static enum kho_outcome cas_verdict(const struct client *client, const struct key_op *key_op)
 {
     const struct record *own = &proposer_of(key_op)->own;

@@ -5,7 +5,8 @@
  * passed it, and is then asked for the next page. The merge goes partition by partition, and takes
  * the sources of that partition's replicas that cover its position. They must be a vote quorum
  * (R3) in both placements. The merge also waits briefly for the other replicas, because more
- * responses show more versions to be chosen, and outvote a slow clock.
+ * responses show more versions to be chosen, and allow a quorum without a node whose clock is
+ * behind.
  *
  * A source that fails is asked again only if a quorum needs it. The listing fails once nothing is
  * in flight and no missing replica can be expected to return. */

@@ -5,9 +5,9 @@
  * taken from the nodes' clocks. If those are not known, an empty listing comes first to learn them.
  * It also brings the client's map up to date before the cursor is judged by it.
  *
- * Only a page that is returned moves the cursor. Whatever else happens, be it an error, a
- * cancellation or a new map, the listing is abandoned and begins again at the cursor. All work runs
- * in the call's timer, which the responses merely set. */
+ * Only a page that is returned moves the cursor. After an error, a cancellation or a new map, the
+ * listing is abandoned and begins again at the cursor. A listing that only misses the deadline
+ * continues in the next call. All work runs in the call's timer, which the responses merely set. */
 #include "client/feed/feed.h"
 
 #include "client/feed/cursor.h"

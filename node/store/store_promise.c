@@ -96,8 +96,8 @@ void store_promises_allocate(struct store *store, struct kho_now now)
 /* --- Promises --------------------------------------------------------------------------------- */
 
 /* Returns true if a counter is too far in the future for a promise or a fence (R6). `known` is the
- * highest counter that the shard already has for the keys concerned. A counter that comes from
- * another replica has only the limit of a copy. */
+ * highest counter that the shard already has for the keys concerned. If the counter comes from
+ * another replica, the limit of one day does not apply, as for a copy. */
 static bool too_far_ahead(uint64_t counter, uint64_t known, bool from_replica, struct kho_now now)
 {
     uint64_t base = kho_max(version_counter_at(now.wall_ms), known);
@@ -115,7 +115,7 @@ static bool write_in_flight(const struct store *store, const struct wire_probe_r
 }
 
 /* Returns true if another ballot has the key's hold. The hold is over once the key's `version` has
- * reached that ballot, so a write need not end it. */
+ * reached that ballot, so the write path does not have to release it. */
 static bool held_by_another(const struct store *store, const struct wire_prepare_request *request,
                             struct version version, struct kho_now now)
 {

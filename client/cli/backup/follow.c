@@ -314,7 +314,8 @@ static int publish_staging(struct mirror *mirror)
 
 /* --- Following the feed ----------------------------------------------------------------------- */
 
-/* Runs before every write to the copy, so only a process that was the holder a moment ago writes.
+/* Stores the state and inspects the source when these are due. It runs before every write to the
+ * copy, so that a process stops writing soon after another one has become the holder.
  */
 static int heartbeat(struct mirror *mirror)
 {
@@ -408,8 +409,9 @@ static int connect_side(struct mirror *mirror, struct side *side)
     return connection != NULL ? remote_init(&side->remote, side->args, connection) : rc;
 }
 
-/* Returns true if the cursor covers all records of the collection that the mirror writes to. With
- * a zero cursor, a staging collection could hold a page of a source that has since been replaced.
+/* Returns true if the mirror can continue at its cursor, and false if it must start a new copy. An
+ * existing staging collection with a zero cursor is not reused, because it could hold a page of a
+ * source that has since been replaced.
  */
 static bool can_resume(const struct mirror_state *state)
 {
