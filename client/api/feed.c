@@ -3,26 +3,7 @@
 #include <errno.h>
 
 #include "client/api/async.h"
-#include "client/feed/cursor.h"
 #include "client/io/os.h"
-
-int kho_feed_cursor_init(enum kho_feed_start start, unsigned part, unsigned parts,
-                         struct kho_feed_cursor *ret_cursor)
-{
-    if ((start != KHO_FEED_FROM_START && start != KHO_FEED_FROM_NOW) || part >= parts ||
-        parts > CURSOR_PARTS_MAX || ret_cursor == NULL)
-        return -EINVAL;
-    struct cursor cursor = {
-        .from_now = start == KHO_FEED_FROM_NOW, .part = (uint16_t)part, .parts = (uint16_t)parts};
-    cursor_encode(&cursor, ret_cursor);
-    return 0;
-}
-
-uint64_t kho_feed_cursor_time_ms(const struct kho_feed_cursor *cursor)
-{
-    struct cursor decoded;
-    return cursor_decode(cursor, &decoded) == 0 ? decoded.after >> KHO_COUNTER_TIME_BITS : 0;
-}
 
 int kho_feed_open(struct kho *client, const char *collection, const struct kho_feed_cursor *from,
                   struct kho_feed **ret_feed)

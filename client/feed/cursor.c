@@ -20,6 +20,8 @@
  *    44   4 checksum     the low half of XXH3-64 of the 44 bytes before */
 #include "client/feed/cursor.h"
 
+#include <errno.h>
+
 enum { KIND_PLAIN = 1, KIND_FROM_NOW = 2, CHECKSUM_OFFSET = 44 };
 
 static uint32_t cluster_tag(const struct map *map)
@@ -123,4 +125,24 @@ bool cursor_advance(struct cursor *cursor, const struct map *map, uint32_t colle
     cursor->position = (struct position){0};
     cursor->fence = 0;
     return true;
+}
+
+/* --- The public functions, which need no client ----------------------------------------------- */
+
+int kho_feed_cursor_init(enum kho_feed_start start, unsigned part, unsigned parts,
+                         struct kho_feed_cursor *ret_cursor)
+{
+    if ((start != KHO_FEED_FROM_START && start != KHO_FEED_FROM_NOW) || part >= parts ||
+        parts > CURSOR_PARTS_MAX || ret_cursor == NULL)
+        return -EINVAL;
+    struct cursor cursor = {
+        .from_now = start == KHO_FEED_FROM_NOW, .part = (uint16_t)part, .parts = (uint16_t)parts};
+    cursor_encode(&cursor, ret_cursor);
+    return 0;
+}
+
+uint64_t kho_feed_cursor_time_ms(const struct kho_feed_cursor *cursor)
+{
+    struct cursor decoded;
+    return cursor_decode(cursor, &decoded) == 0 ? decoded.after >> KHO_COUNTER_TIME_BITS : 0;
 }

@@ -225,6 +225,7 @@ static void page_fetch(struct client *client, struct page *page, struct fetch *f
                                            .header_only = !entry_wants_value(page, i),
                                            .tag = i};
     }
+    KHO_ASSERT(count > 0);
     fetch->node = node;
     fetch->collection = page->collection;
     fetch->deadline_ns = now.mono_ns + PAGE_FETCH_TIMEOUT_NS;
