@@ -16,6 +16,24 @@ target_link_libraries(kho_mutation_sim PUBLIC kho_mutation_node kho_mutation_cli
 add_executable(kho-mutations main.c hunt.c)
 target_compile_options(kho-mutations PRIVATE -O2)
 target_link_libraries(kho-mutations PRIVATE kho_flags_plain kho_mutation_sim)
+target_compile_definitions(kho-mutations PRIVATE KHO_MUTATED_SCENARIOS="${CMAKE_CURRENT_BINARY_DIR}")
+
+# The programs that scenarios.h names, linked with the mutated cores.
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS scenarios.h)
+file(READ scenarios.h table)
+string(REGEX MATCHALL "[a-z_]+_test" programs "${table}")
+list(REMOVE_DUPLICATES programs)
+mutation_library(kho_mutation_story kho_story)
+target_compile_options(kho_mutation_story PRIVATE ${KHO_TEST_CODE})
+target_link_libraries(kho_mutation_story PUBLIC kho_mutation_sim PkgConfig::CMOCKA)
+foreach(name ${programs})
+  file(GLOB source ${PROJECT_SOURCE_DIR}/tests/scenario/*/${name}.c)
+  add_executable(mutated_${name} ${source} select.c)
+  target_compile_options(mutated_${name} PRIVATE ${KHO_TEST_CODE})
+  target_link_libraries(mutated_${name} PRIVATE kho_flags_plain kho_mutation_story)
+  set_target_properties(mutated_${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})
+  add_dependencies(kho-mutations mutated_${name})
+endforeach()
 
 # Every mutation must be detected (its known seed is tried first), and unmutated runs must pass.
 add_test(NAME mutation.found COMMAND kho-mutations --known --jobs 2)

@@ -4,6 +4,7 @@
 
 #include "tests/sim/workload/workload.h"
 
+#include <fcntl.h>
 #include <signal.h>
 #include <sys/mman.h>
 #include <sys/time.h>
@@ -13,9 +14,9 @@
 
 enum kho_mutation kho_mutation = MUTATION_none;
 
-void hunt_init(struct hunt *hunt, int bug, uint64_t known, uint64_t from, uint64_t to)
+void hunt_init(struct hunt *hunt, int bug, uint64_t from, uint64_t to)
 {
-    *hunt = (struct hunt){.bug = bug, .known = known, .from = from, .to = to};
+    *hunt = (struct hunt){.bug = bug, .from = from, .to = to};
     hunt->state =
         mmap(NULL, sizeof *hunt->state, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     KHO_ASSERT(hunt->state != MAP_FAILED);
@@ -34,16 +35,49 @@ static void clock_start(void)
     KHO_ASSERT(setitimer(ITIMER_PROF, &limit, NULL) == 0);
 }
 
-static bool seed_run(struct hunt_state *state, uint64_t seed)
+static _Noreturn void scenario_exec(const struct hunt *hunt)
+{
+    char path[4096], number[16];
+    snprintf(path, sizeof path, "%s/mutated_%s", KHO_MUTATED_SCENARIOS, hunt->scenario);
+    snprintf(number, sizeof number, "%d", hunt->bug);
+    int null = open("/dev/null", O_WRONLY);
+    clock_start();
+    if (null >= 0 && dup2(null, STDOUT_FILENO) >= 0 && dup2(null, STDERR_FILENO) >= 0 &&
+        setenv("KHO_MUTATION", number, 1) == 0)
+        execl(path, path, (char *)NULL);
+    _exit(0); /* a program that cannot start has detected nothing */
+}
+
+static bool scenario_run(const struct hunt *hunt)
+{
+    int status;
+    pid_t pid = fork();
+    KHO_ASSERT(pid >= 0);
+    if (pid == 0)
+        scenario_exec(hunt);
+    KHO_ASSERT(waitpid(pid, &status, 0) == pid);
+    hunt->state->tried++;
+    hunt->state->found = status != 0;
+    if (hunt->state->found)
+        snprintf(hunt->state->message, sizeof hunt->state->message, "the scenario %s fails",
+                 hunt->scenario);
+    return hunt->state->found;
+}
+
+static bool seed_run(struct hunt_state *state, uint64_t seed, enum run_mode mode)
 {
     struct sim sim;
+    struct plan plan;
+    struct cluster_options options;
     struct workload *workload = calloc(1, sizeof *workload);
     KHO_ASSERT(workload != NULL);
     state->seed = seed;
     state->tried++;
     clock_start();
     sim_init(&sim, seed, false);
-    workload_run(workload, &sim);
+    plan_from_seed(&sim, mode, &plan, &options);
+    state->mode = plan.mode;
+    workload_run_limited(workload, &sim, &(struct limits){.mode = mode});
     if (sim.failed) {
         snprintf(state->message, sizeof state->message, "%s", sim.failure);
         state->found = true;
@@ -61,10 +95,11 @@ static bool seed_run(struct hunt_state *state, uint64_t seed)
 static _Noreturn void child(const struct hunt *hunt)
 {
     kho_mutation = (enum kho_mutation)hunt->bug;
-    if (hunt->known != 0 && seed_run(hunt->state, hunt->known))
+    if ((hunt->scenario != NULL && scenario_run(hunt)) ||
+        (hunt->known != 0 && seed_run(hunt->state, hunt->known, hunt->known_mode)))
         _exit(0);
     for (uint64_t seed = hunt->from; seed <= hunt->to; seed++)
-        if (seed_run(hunt->state, seed))
+        if (seed_run(hunt->state, seed, hunt->mode))
             break;
     _exit(0);
 }

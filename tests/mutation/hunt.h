@@ -1,36 +1,42 @@
 /* hunt.h: searches for the first seed with which the simulator detects a mutation (a deliberate
- * bug).
+ * bug). If a scenario is known to detect the mutation, it runs instead.
  *
  * Seeds run in a child process, because a mutation may crash or hang. A failed assertion, any other
  * signal, or exceeding the time limit for a seed counts as detection. */
 #ifndef KHO_TESTS_MUTATION_HUNT_H
 #define KHO_TESTS_MUTATION_HUNT_H
 
-#include <stdbool.h>
-#include <stdint.h>
+#include "tests/sim/check/run_state.h"
+
 #include <sys/types.h>
 
 enum { HUNT_SEED_SECONDS = 20 }; /* CPU time limit per seed */
 
 /* State shared with the child process. */
 struct hunt_state {
-    uint64_t seed;  /* the running seed, or the one that detected the mutation */
-    uint64_t tried; /* seeds tried, including the running one */
+    uint64_t seed; /* the running seed, or the one that detected the mutation; 0 for a scenario */
+    enum run_mode mode; /* of that seed's run */
+    uint64_t tried;     /* seeds tried, including the running one */
     uint64_t cpu_ns;
     bool found;
     char message[512];
 };
 
 struct hunt {
-    int bug;           /* enum kho_mutation */
-    uint64_t known;    /* the seed to try first, or 0 */
-    uint64_t from, to; /* the range of seeds to try next */
-    pid_t child;       /* 0 if no child is running */
+    int bug;              /* enum kho_mutation */
+    const char *scenario; /* the program to try first (scenarios.h), or NULL */
+    uint64_t known;       /* the seed to try next, or 0 */
+    enum run_mode known_mode;
+    uint64_t from, to; /* the range of seeds to try last */
+    enum run_mode mode;
+    pid_t child; /* 0 if no child is running */
     bool ended;
     struct hunt_state *state;
 };
 
-void hunt_init(struct hunt *hunt, int bug, uint64_t known, uint64_t from, uint64_t to);
+/* Prepares a hunt through the seeds from `from` to `to`. The caller may then set `scenario`,
+ * `known` and the modes. */
+void hunt_init(struct hunt *hunt, int bug, uint64_t from, uint64_t to);
 void hunt_fini(struct hunt *hunt);
 void hunt_start(struct hunt *hunt);
 /* Records that the child has ended with this waitpid() status. */

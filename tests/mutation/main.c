@@ -3,12 +3,14 @@
  *   kho-mutations [--bug NAME] [--seeds N] [--from SEED] [--jobs N]
  *                                tries seeds 1 to N for each mutation
  *   kho-mutations --known        first tries the seed that is known to detect it (seeds.h)
+ *   kho-mutations --mode MODE    runs the seeds 1 to N in this mode: register, cas or mixed
  *   kho-mutations --markdown     prints the results as a Markdown table
  *   kho-mutations --table        prints a new seeds.h
  *   kho-mutations --json FILE    writes the results as JSON
  *
  * Every run includes a control: without a mutation, the same seeds must find nothing. */
 #include "tests/mutation/hunt.h"
+#include "tests/mutation/scenarios.h"
 #include "tests/mutation/seeds.h"
 
 #include <base/mutation.h>
@@ -25,6 +27,7 @@ struct options {
     const char *bug, *json;
     uint64_t from, seeds, control;
     unsigned long jobs;
+    enum run_mode mode;
     bool known, markdown, table;
 };
 
@@ -39,12 +42,17 @@ static const char *const descriptions[] = {"nothing is wrong",
 #undef BUG_DESCRIPTION
 };
 
-static uint64_t known_seed(int bug)
+static void hunt_prepare(struct hunt *hunt, const struct options *o)
 {
-    for (size_t i = 0; i < sizeof known_seeds / sizeof known_seeds[0]; i++)
-        if (known_seeds[i].bug == bug)
-            return known_seeds[i].seed;
-    return 0;
+    hunt->mode = o->mode;
+    for (size_t i = 0; i < KHO_COUNT_OF(known_scenarios); i++)
+        if (known_scenarios[i].bug == hunt->bug)
+            hunt->scenario = known_scenarios[i].program;
+    for (size_t i = 0; i < KHO_COUNT_OF(known_seeds) && o->known; i++)
+        if (known_seeds[i].bug == hunt->bug) {
+            hunt->known = known_seeds[i].seed;
+            hunt->known_mode = run_mode_by_name(known_seeds[i].mode);
+        }
 }
 
 static void print_result(const struct hunt *hunt)
@@ -138,18 +146,19 @@ static void table(const struct hunt *hunts, size_t count)
         "#ifndef KHO_TESTS_MUTATION_SEEDS_H\n#define KHO_TESTS_MUTATION_SEEDS_H\n\n"
         "#include <base/mutation.h>\n\n#include <stdint.h>\n\n"
         "static const struct known_seed {\n    int bug;\n    uint64_t seed;\n"
+        "    const char *mode;\n"
         "} known_seeds[] = {\n");
     for (size_t i = 0; i < count; i++)
-        if (hunts[i].bug != MUTATION_none && hunts[i].state->found)
-            printf("    {MUTATION_%s, %llu},\n", names[hunts[i].bug],
-                   (unsigned long long)hunts[i].state->seed);
+        if (hunts[i].bug != MUTATION_none && hunts[i].state->found && hunts[i].state->seed != 0)
+            printf("    {MUTATION_%s, %llu, \"%s\"},\n", names[hunts[i].bug],
+                   (unsigned long long)hunts[i].state->seed, run_mode_name(hunts[i].state->mode));
     printf("};\n\n#endif\n");
 }
 
 static int usage(void)
 {
     fprintf(stderr, "usage: kho-mutations [--bug NAME] [--from SEED] [--seeds N] [--control N] "
-                    "[--known] [--jobs N] [--json FILE] [--markdown] [--table]\n");
+                    "[--mode MODE] [--known] [--jobs N] [--json FILE] [--markdown] [--table]\n");
     return 2;
 }
 
@@ -180,6 +189,8 @@ static bool options_take(int argc, char **argv, struct options *o)
             o->control = number;
         else if (strcmp(name, "--jobs") == 0)
             o->jobs = number;
+        else if (strcmp(name, "--mode") == 0 && run_mode_by_name(argv[i]) != RUN_MODE_OF_SEED)
+            o->mode = run_mode_by_name(argv[i]);
         else
             return false;
     }
@@ -199,7 +210,8 @@ int main(int argc, char **argv)
         uint64_t seeds = bug == MUTATION_none ? o.control : o.seeds;
         if (bug == MUTATION_none ? seeds == 0 : o.bug != NULL && strcmp(o.bug, names[bug]) != 0)
             continue;
-        hunt_init(&hunts[count++], bug, o.known ? known_seed(bug) : 0, o.from, o.from + seeds - 1);
+        hunt_init(&hunts[count], bug, o.from, o.from + seeds - 1);
+        hunt_prepare(&hunts[count++], &o);
     }
     if (o.bug != NULL && (count == 0 || hunts[count - 1].bug == MUTATION_none)) {
         fprintf(stderr, "kho-mutations: unknown mutation '%s'; see include/base/mutation.h\n",

@@ -1,5 +1,5 @@
 # Each *_test.c is a cmocka program: a few scripted scenarios that run on the simulator.
-add_library(kho_story STATIC lib/story.c)
+add_library(kho_story STATIC ${CMAKE_CURRENT_SOURCE_DIR}/lib/story.c)
 target_link_libraries(kho_story PRIVATE kho_flags kho_sim_lib PkgConfig::CMOCKA)
 target_compile_options(kho_story PRIVATE ${KHO_TEST_CODE})
 

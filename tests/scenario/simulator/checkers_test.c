@@ -1,8 +1,10 @@
 /* checkers_test.c: each check of the simulator fails when it should. A test starts from a run
  * without faults, which passes all checks, and then adds damage that a check must report. */
+#include "tests/sim/check/feed_check.h"
 #include "tests/sim/check/medium_check.h"
 #include "tests/sim/cluster/call_result.h"
 #include "tests/sim/cluster/raw_conn.h"
+#include "tests/sim/workload/actions/consumers.h"
 #include "tests/sim/workload/actions/listing.h"
 #include "tests/sim/workload/workload.h"
 
@@ -29,7 +31,7 @@ static const struct medium_record *acknowledged(struct run *run, bool tombstone,
         for (size_t i = 0; i < scan->count; i++)
             for (size_t k = 0; k < run->w.history.count; k++) {
                 const struct history_op *op = &run->w.history.ops[k];
-                if (version_compare(op->version, scan->records[i].version) == 0 &&
+                if (version_compare(op->version, scan->records[i].origin) == 0 &&
                     op->result == HISTORY_OK && op->kind == HISTORY_WRITE &&
                     scan->records[i].tombstone == tombstone && medium_scan_is_newest(scan, i))
                     return &scan->records[i];
@@ -61,14 +63,14 @@ static bool seed_fits(struct sim *sim)
 {
     struct plan plan;
     struct cluster_options options;
-    plan_from_seed(sim, &plan, &options);
+    plan_from_seed(sim, RUN_MODE_OF_SEED, &plan, &options);
     return !plan.unsurvivable && options.nodes == 3 && plan.keys > 1 && plan.value_max < 10000;
 }
 
 /* Makes a short run without faults, and takes a final snapshot of the disks. */
-static struct run *run_begin(void)
+static struct run *run_begin_in(enum run_mode mode)
 {
-    struct limits limits = {.calls_max = 60, .rounds_max = 1, .keep_running = true};
+    struct limits limits = {.calls_max = 60, .rounds_max = 1, .mode = mode, .keep_running = true};
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
         limits.fault_disabled[i] = true;
     for (uint64_t seed = 1; seed < 200; seed++) {
@@ -94,6 +96,11 @@ static struct run *run_begin(void)
     }
     fail_msg("none of the first 200 seeds has a suitable plan");
     return NULL;
+}
+
+static struct run *run_begin(void)
+{
+    return run_begin_in(RUN_MODE_REGISTER);
 }
 
 static void run_end(struct run *run)
@@ -228,6 +235,29 @@ static void test_wrong_values(void **state)
     write->version.writer--;
     medium_check_records(&run->w, &run->view, true);
     assert_false(run->sim.failed);
+    run_end(run);
+}
+
+/* In a cas collection, the check reports a record without a lineage, a value with a later origin
+ * than its write, and a replica whose newest record has a high ballot but an old origin. */
+static void test_wrong_lineage(void **state)
+{
+    (void)state;
+    struct run *run = run_begin_in(RUN_MODE_CAS);
+    uint32_t shard;
+    const struct medium_record *found = acknowledged(run, false, &shard), original = *found;
+    struct medium_scan *scan = &run->view.scans[1][shard];
+    struct medium_record *r = &scan->records[found - scan->records];
+    r->has_lineage = false;
+    medium_check_records(&run->w, &run->view, true);
+    expect_failed(run, "no lineage");
+    *r = original;
+    r->origin.counter++;
+    medium_check_records(&run->w, &run->view, true);
+    expect_failed(run, "different version");
+    r->origin.counter = 1;
+    medium_check_records(&run->w, &run->view, true);
+    expect_failed(run, "after repair, key");
     run_end(run);
 }
 
@@ -367,7 +397,8 @@ static void story_op(struct listed_story *s, uint32_t key, uint64_t value, uint6
 {
     size_t op = history_begin(&s->w.history, key, 0, HISTORY_WRITE, value);
     s->sim.now_ns += 10;
-    history_end(&s->w.history, op, end, 0, (struct version){.counter = counter, .writer = 1});
+    history_end(&s->w.history, op, end, 0,
+                (struct version){.counter = counter, .writer = counter != 0});
     s->sim.now_ns += 10;
 }
 
@@ -502,6 +533,235 @@ static void test_order(void **state)
     assert_int_equal(check_linearizable(ops, KHO_COUNT_OF(rows)), CHECK_VIOLATED);
 }
 
+/* --- Conditions ------------------------------------------------------------------------------- */
+
+/* These continue the story above, in which the key 0 has the value 1 with the version 10. */
+
+static struct version version_at(uint64_t counter)
+{
+    return (struct version){.counter = counter, .writer = counter != 0};
+}
+
+/* Begins a write of the key 0. It expects the version `expected`, or absence if that is 0. */
+static size_t story_begin_if(struct listed_story *s, uint64_t value, uint64_t expected)
+{
+    size_t op = history_begin(&s->w.history, 0, 0, HISTORY_WRITE, value);
+    s->w.history.ops[op].condition = expected != 0 ? KHO_IF_VERSION : KHO_IF_ABSENT;
+    s->w.history.ops[op].if_version = version_at(expected);
+    return op;
+}
+
+static void story_end_op(struct listed_story *s, size_t op, enum history_result end,
+                         uint64_t counter)
+{
+    s->sim.now_ns += 10;
+    history_end(&s->w.history, op, end, 0, version_at(counter));
+    s->sim.now_ns += 10;
+}
+
+static void story_changed(struct listed_story *s, uint64_t expected, uint64_t current)
+{
+    size_t op = story_begin_if(s, 99, expected);
+    story_end_op(s, op, HISTORY_NO_EFFECT, 0);
+    history_changed(&s->w.history, op, version_at(current));
+    s->sim.now_ns += 10;
+}
+
+static void story_get(struct listed_story *s, uint32_t key, uint64_t value, uint64_t counter)
+{
+    history_observe(&s->w.history, key, 0, s->sim.now_ns, value, version_at(counter));
+    s->sim.now_ns += 10;
+}
+
+static void story_check_history(struct listed_story *s, const char *failure)
+{
+    check_history(&s->w.history);
+    if (failure == NULL ? s->sim.failed : strstr(s->sim.failure, failure) == NULL)
+        fail_msg("expected '%s', got '%s'", failure != NULL ? failure : "", s->sim.failure);
+    history_fini(&s->w.history);
+    sim_fini(&s->sim);
+}
+
+/* A write may be applied only while its condition holds. */
+static void test_conditions(void **state)
+{
+    (void)state;
+    struct listed_story s;
+    for (int second_wins = 0; second_wins < 2; second_wins++) {
+        story_open(&s);
+        size_t first = story_begin_if(&s, 4, 10), second = story_begin_if(&s, 5, 10);
+        story_end_op(&s, first, HISTORY_OK, 30);
+        story_end_op(&s, second, second_wins ? HISTORY_OK : HISTORY_IN_DOUBT, 40);
+        story_check_history(&s, second_wins ? "two successors" : NULL);
+    }
+    story_open(&s);
+    story_op(&s, 0, 4, 20, HISTORY_OK);
+    story_end_op(&s, story_begin_if(&s, 5, 10), HISTORY_OK, 30);
+    story_check_history(&s, "had changed");
+    story_open(&s);
+    story_end_op(&s, story_begin_if(&s, 4, 11), HISTORY_OK, 30);
+    story_check_history(&s, "not linearizable");
+    /* A deleted key has no version that a condition could match. */
+    story_open(&s);
+    story_op(&s, 0, 0, 20, HISTORY_OK);
+    story_end_op(&s, story_begin_if(&s, 4, 20), HISTORY_OK, 30);
+    story_check_history(&s, "not linearizable");
+    /* One delete in doubt explains one creation, but not two. */
+    for (uint64_t creations = 1; creations <= 2; creations++) {
+        story_open(&s);
+        story_op(&s, 0, 0, 0, HISTORY_IN_DOUBT);
+        for (uint64_t i = 0; i < creations; i++)
+            story_end_op(&s, story_begin_if(&s, 4 + i, 0), HISTORY_OK, 30 + i);
+        story_check_history(&s, creations == 1 ? NULL : "not linearizable");
+    }
+    /* A write in doubt must not surface once its condition is false. */
+    story_open(&s);
+    story_end_op(&s, story_begin_if(&s, 4, 10), HISTORY_IN_DOUBT, 0);
+    story_op(&s, 0, 5, 20, HISTORY_OK);
+    story_get(&s, 0, 5, 20);
+    story_get(&s, 0, 4, 30);
+    story_check_history(&s, "not linearizable");
+}
+
+/* KHO_ECHANGED must report a current version that does not meet the condition. */
+static void test_changed(void **state)
+{
+    static const struct {
+        uint64_t expected, current;
+        bool put_in_doubt;
+        const char *failure;
+    } rows[] = {{0, 20, false, NULL},
+                {10, 20, false, NULL},
+                {10, 30, true, NULL},
+                {10, 30, false, "not linearizable"},
+                {20, 20, false, "meets its condition"},
+                {0, 0, false, "meets its condition"},
+                {20, 10, false, "but a later read"},
+                {20, 0, false, "never deleted"}};
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(rows); i++) {
+        struct listed_story s;
+        story_open(&s);
+        story_op(&s, 0, 4, 20, HISTORY_OK);
+        if (rows[i].put_in_doubt)
+            story_op(&s, 0, 5, 0, HISTORY_IN_DOUBT);
+        story_changed(&s, rows[i].expected, rows[i].current);
+        story_check_history(&s, rows[i].failure);
+    }
+}
+
+/* A verdict on a write in doubt must be true, and a version belongs to one write for good. */
+static void test_verdicts(void **state)
+{
+    static const struct {
+        enum history_result verdict;
+        uint64_t value, version; /* of a later get */
+        const char *failure;
+    } rows[] = {{HISTORY_OK, 4, 20, NULL},
+                {HISTORY_NO_EFFECT, 1, 10, NULL},
+                {HISTORY_NO_EFFECT, 4, 20, "is visible"},
+                {HISTORY_OK, 1, 10, "but a later read"},
+                {HISTORY_OK, 4, 30, "changed its version"}};
+    struct listed_story s;
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(rows); i++) {
+        story_open(&s);
+        size_t op = story_begin_if(&s, 4, 10);
+        story_end_op(&s, op, HISTORY_IN_DOUBT, 20);
+        story_end_op(&s, op, rows[i].verdict, 20);
+        story_get(&s, 0, rows[i].value, rows[i].version);
+        story_check_history(&s, rows[i].failure);
+    }
+    story_open(&s);
+    story_op(&s, 1, 0, 20, HISTORY_OK);
+    story_check_history(&s, "version of another write");
+}
+
+/* --- Feeds ------------------------------------------------------------------------------------ */
+
+/* Plays one step of a feed's story. A lowercase letter is the delivery of a change, and an
+ * uppercase letter is another client's call. */
+static void feed_step(struct listed_story *s, struct feed_check *check, char step, uint32_t *part)
+{
+    static const struct {
+        uint32_t key;
+        uint64_t value, counter;
+    } changes[] = {{0, 1, 10}, {1, 0, 20}, {2, 3, 10}, {0, 4, 30}, {2, 0, 20}};
+    s->sim.now_ns += 10;
+    if (step >= 'a' && step <= 'e')
+        feed_check_change(check, *part, changes[step - 'a'].key, changes[step - 'a'].value,
+                          version_at(changes[step - 'a'].counter));
+    else if (step == 'D' || step == 'N') /* the write of 'd' is applied, or not */
+        story_op(s, 0, 4, 30, step == 'D' ? HISTORY_OK : HISTORY_NO_EFFECT);
+    else if (step == 'C' || step == 'E') /* a get returns 'c' or 'e' */
+        story_get(s, 2, step == 'C' ? 3 : 0, step == 'C' ? 10 : 0);
+    else if (step == '(')
+        feed_check_request(check, *part);
+    else if (step == ')' || step == ',') /* a page ends, and with ')' also its round */
+        feed_check_page(check, *part, step == ')');
+    else if (step == '+')
+        feed_check_store(check, *part);
+    else if (step == '<')
+        feed_check_resume(check, *part);
+    else if (step == '=')
+        feed_check_equal(check);
+    else if (step == '@')
+        feed_check_start(check, *part, true);
+    else
+        *part = (uint32_t)(step - '0');
+}
+
+/* Correct feeds pass. The check reports a change that is missing, goes backwards, is not chosen or
+ * comes from two parts, and a copy that ends up different. */
+static void test_feeds(void **state)
+{
+    static const struct {
+        uint32_t parts;
+        const char *steps, *failure;
+    } rows[] = {{1, "(ab,(c)C=", NULL},
+                {1, "(bc)", "misses key 0"},
+                {1, "(ac)", "misses key 1"},
+                {1, "(abcD)(d)", NULL},
+                {1, "(abc)D()", "misses key 0"},
+                {1, "(abc)+D(d)<(d)", NULL},
+                {1, "(abc)+D(d)<()", "misses key 0"},
+                {1, "(a,+Dd<a", "goes backwards"},
+                {1, "(abcNd)", "is visible"},
+                {1, "(abe)C", "but a later read"},
+                {1, "(abc)E=", "copy of key 2"},
+                {1, "@()D(d)", NULL},
+                {1, "@()D()", "misses key 0"},
+                {2, "(a)1(bc)", NULL},
+                {2, "(a)1(b)", "misses key 2"},
+                {2, "(a)1(abc)", "in the parts 0 and 1"}};
+    static struct cluster without_nodes;
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(rows); i++) {
+        struct listed_story s;
+        struct feed_check check;
+        uint32_t part = 0;
+        story_open(&s);
+        s.w.cluster = &without_nodes;
+        feed_check_init(&check, &s.w, false, rows[i].parts);
+        for (const char *step = rows[i].steps; *step != '\0'; step++)
+            feed_step(&s, &check, *step, &part);
+        feed_check_fini(&check);
+        story_check_history(&s, rows[i].failure);
+    }
+}
+
+/* Only a purge watermark at or after a cursor justifies KHO_ECURSOR. */
+static void test_cursor_expiry(void **state)
+{
+    (void)state;
+    assert_true(consumers_cursor_may_expire(999, false, version_counter_at(1000)));
+    assert_false(consumers_cursor_may_expire(1001, false, version_counter_at(1000)));
+    assert_false(consumers_cursor_may_expire(0, true, version_counter_at(1000)));
+    assert_false(consumers_cursor_may_expire(0, false, 0));
+}
+
+/* --- Map changes ------------------------------------------------------------------------------ */
+
 /* Two admin calls drop and create the same collection, and the final map contains it. The check
  * must fail if the last call was certainly the drop. It must also fail if two different maps have
  * the same epoch. */
@@ -552,11 +812,21 @@ static void test_map_changes(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_lost_record),  cmocka_unit_test(test_lost_before_repair),
-        cmocka_unit_test(test_wrong_values), cmocka_unit_test(test_valid_block_with_invalid_record),
-        cmocka_unit_test(test_digests),      cmocka_unit_test(test_votes),
-        cmocka_unit_test(test_listings),     cmocka_unit_test(test_order),
+        cmocka_unit_test(test_lost_record),
+        cmocka_unit_test(test_lost_before_repair),
+        cmocka_unit_test(test_wrong_values),
+        cmocka_unit_test(test_valid_block_with_invalid_record),
+        cmocka_unit_test(test_digests),
+        cmocka_unit_test(test_votes),
+        cmocka_unit_test(test_listings),
+        cmocka_unit_test(test_order),
         cmocka_unit_test(test_map_changes),
+        cmocka_unit_test(test_wrong_lineage),
+        cmocka_unit_test(test_conditions),
+        cmocka_unit_test(test_changed),
+        cmocka_unit_test(test_verdicts),
+        cmocka_unit_test(test_feeds),
+        cmocka_unit_test(test_cursor_expiry),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -51,6 +51,16 @@ void history_end(struct history *history, size_t at, enum history_result result,
         history_exempt(history, at);
 }
 
+size_t history_observe(struct history *history, uint32_t key, uint32_t client, uint64_t begun_ns,
+                       uint64_t value, struct version version)
+{
+    size_t at = history_begin(history, key, client, HISTORY_READ, 0);
+    history->ops[at].begun_ns = begun_ns;
+    history->ops[at].exempt = begun_ns < history->exempt_until_ns;
+    history_end(history, at, HISTORY_OK, value, version);
+    return at;
+}
+
 void history_exempt(struct history *history, size_t at)
 {
     KHO_ASSERT(at < history->count);
@@ -72,6 +82,25 @@ struct version history_highest_acknowledged(const struct history *history, uint3
             highest = version_max(highest, op->version);
     }
     return highest;
+}
+
+const struct history_op *history_last_get(const struct history *history, uint32_t key)
+{
+    for (size_t i = history->count; i-- > 0;) {
+        const struct history_op *op = &history->ops[i];
+        if (op->key == key && op->kind == HISTORY_READ && op->result == HISTORY_OK &&
+            op->client != HISTORY_FEED)
+            return op;
+    }
+    return NULL;
+}
+
+const struct history_op *history_write_of(const struct history *history, uint64_t value)
+{
+    for (size_t i = history->count; i-- > 0;)
+        if (history->ops[i].kind == HISTORY_WRITE && history->ops[i].value == value)
+            return &history->ops[i];
+    return NULL;
 }
 
 bool history_maybe_deleted(const struct history *history, uint32_t key, struct version version_min,

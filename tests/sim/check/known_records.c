@@ -56,8 +56,9 @@ void known_init(struct known *known, const struct workload *w)
                 (struct known_write){.key = op->key, .result = op->result, .version = op->version};
         if (op->result != HISTORY_OK || version_is_zero(op->version))
             continue;
-        known->versions[known->version_count++] =
-            (struct known_version){.key = op->key, .version = op->version, .value = op->value};
+        if (op->value != HISTORY_SOME_VALUE)
+            known->versions[known->version_count++] =
+                (struct known_version){.key = op->key, .version = op->version, .value = op->value};
         known->highest_acknowledged[op->key] =
             version_max(known->highest_acknowledged[op->key], op->version);
     }

@@ -6,8 +6,9 @@
  * writes cause branching. Each visited state (the placed operations and the register's value) is
  * remembered, so that a dead end is explored only once.
  *
- * Writes in doubt may stay unplaced. If no read returned the value of such a write, the write is
- * excluded from the start, because any valid order remains valid without it. */
+ * A conditional write may come next only if the register meets its condition. Writes in doubt may
+ * stay unplaced. If no read or condition can depend on such a write, the write is excluded from the
+ * start, because any valid order remains valid without it. */
 #include "tests/sim/check/history.h"
 
 enum { OPS_MAX = 4096, WORDS = OPS_MAX / 64, TRIES_MAX = 2000000, HALVINGS_MAX = 4 };
@@ -35,6 +36,23 @@ static void set_placed(struct search *s, size_t i, bool now_placed)
     s->placed[i / 64] ^= 1ull << (i % 64);
     if (s->ops[i].result == HISTORY_OK)
         s->unplaced_successes += now_placed ? (size_t)-1 : 1;
+}
+
+/* Returns true if a read or a condition that names the value `wanted` can refer to the value that
+ * `write` stored. A NULL write stands for the absence at the start. A version that no client saw
+ * with a value can only belong to a write whose version is unknown. */
+static bool value_matches(const struct history_op *write, uint64_t wanted)
+{
+    if (wanted == HISTORY_SOME_VALUE)
+        return write != NULL && write->value != 0 && version_is_zero(write->version);
+    return wanted == (write != NULL ? write->value : 0);
+}
+
+static bool condition_holds(const struct history_op *op, const struct history_op *last)
+{
+    if (op->condition == KHO_IF_VERSION)
+        return op->if_value != 0 && value_matches(last, op->if_value);
+    return op->condition == KHO_ALWAYS || value_matches(last, 0);
 }
 
 /* Records the current state. Returns true if this is its first visit. */
@@ -106,7 +124,8 @@ static size_t next_write(const struct search *s, size_t first, uint64_t until, s
     return next;
 }
 
-static enum check_result search(struct search *s, uint64_t value)
+/* Extends an order whose latest write is `last`, which is NULL at the start. */
+static enum check_result search(struct search *s, const struct history_op *last)
 {
     size_t reads_before = s->read_count;
     enum check_result result = CHECK_VIOLATED;
@@ -117,7 +136,8 @@ static enum check_result search(struct search *s, uint64_t value)
         first = first_unplaced(s);
         until = earliest_unplaced_end(s, first);
         for (size_t i = first; i < s->count && s->ops[i].begun_ns <= until; i++)
-            if (!placed(s, i) && s->ops[i].kind == HISTORY_READ && s->ops[i].value == value) {
+            if (!placed(s, i) && s->ops[i].kind == HISTORY_READ &&
+                value_matches(last, s->ops[i].value)) {
                 set_placed(s, i, true);
                 s->reads[s->read_count++] = i;
                 again = true;
@@ -127,11 +147,13 @@ static enum check_result search(struct search *s, uint64_t value)
         return CHECK_OK; /* the remaining operations may stay unplaced */
     if (++s->tries > s->tries_max) {
         result = CHECK_GAVE_UP;
-    } else if (mark_visited(s, value)) {
+    } else if (mark_visited(s, last != NULL ? last->value : 0)) {
         for (size_t i = next_write(s, first, until, 0); i < s->count;
              i = next_write(s, first, until, s->rank[i] + 1)) {
+            if (!condition_holds(&s->ops[i], last))
+                continue;
             set_placed(s, i, true);
-            result = search(s, s->ops[i].value);
+            result = search(s, &s->ops[i]);
             if (result != CHECK_VIOLATED)
                 return result;
             set_placed(s, i, false);
@@ -152,11 +174,18 @@ static int compare_start_times(const void *a, const void *b)
     return x->value < y->value ? -1 : x->value > y->value;
 }
 
-static bool was_read(const struct history_op *ops, size_t count, uint64_t value)
+/* Returns true if a read may have returned the write's value, or a condition may have needed it. */
+static bool may_be_observed(const struct history_op *ops, size_t count,
+                            const struct history_op *write)
 {
-    for (size_t i = 0; i < count; i++)
-        if (ops[i].kind == HISTORY_READ && ops[i].result == HISTORY_OK && ops[i].value == value)
+    for (size_t i = 0; i < count; i++) {
+        const struct history_op *op = &ops[i];
+        if (op->kind == HISTORY_READ
+                ? op->result == HISTORY_OK && value_matches(write, op->value)
+                : op->result != HISTORY_NO_EFFECT && op->condition != KHO_ALWAYS &&
+                      condition_holds(op, write))
             return true;
+    }
     return false;
 }
 
@@ -196,7 +225,7 @@ static enum check_result check_ops(const struct history_op *ops, size_t count, u
     for (size_t i = 0; i < count; i++) {
         bool in_doubt = ops[i].result == HISTORY_IN_DOUBT || ops[i].result == HISTORY_IN_FLIGHT;
         if (ops[i].result == HISTORY_NO_EFFECT || (in_doubt && ops[i].kind == HISTORY_READ) ||
-            (in_doubt && !was_read(ops, count, ops[i].value)))
+            (in_doubt && !may_be_observed(ops, count, &ops[i])))
             continue;
         s.ops[s.count] = ops[i];
         s.unplaced_successes += ops[i].result == HISTORY_OK;
@@ -206,7 +235,7 @@ static enum check_result check_ops(const struct history_op *ops, size_t count, u
     if (s.count <= OPS_MAX) {
         qsort(s.ops, s.count, sizeof *s.ops, compare_start_times);
         order_by_version(&s);
-        result = search(&s, 0);
+        result = search(&s, NULL);
     }
     free(s.seen);
     free(s.reads);
@@ -233,7 +262,7 @@ static void check_versions(struct history *h, const struct history_op *ops, size
             if (i == j || b->result == HISTORY_NO_EFFECT)
                 continue;
             int order = version_compare(a->version, b->version);
-            if (order == 0 && a->value != b->value) {
+            if (order == 0 && history_values_differ(a->value, b->value)) {
                 sim_fail(h->sim, "key %u: version %llu.%u has the values %llu and %llu", a->key,
                          (unsigned long long)a->version.counter, a->version.writer,
                          (unsigned long long)a->value, (unsigned long long)b->value);
@@ -292,10 +321,14 @@ static void trace_history(struct history *h, const struct history_op *ops, size_
 {
     static const char *const ends[] = {"open", "ok", "not applied", "in doubt"};
     for (size_t i = 0; i < count; i++)
-        sim_trace(h->sim, "history: key %u client %u %s %llu version %llu.%u, %.6f to %.6f: %s",
+        sim_trace(h->sim,
+                  "history: key %u client %u %s %lld version %llu.%u, condition %d %llu.%u, %.6f "
+                  "to %.6f: %s",
                   ops[i].key, ops[i].client, ops[i].kind == HISTORY_WRITE ? "write" : "read",
-                  (unsigned long long)ops[i].value, (unsigned long long)ops[i].version.counter,
-                  ops[i].version.writer, (double)ops[i].begun_ns / 1e9,
+                  (long long)ops[i].value, (unsigned long long)ops[i].version.counter,
+                  ops[i].version.writer, (int)ops[i].condition,
+                  (unsigned long long)ops[i].if_version.counter, ops[i].if_version.writer,
+                  (double)ops[i].begun_ns / 1e9,
                   ops[i].ended_ns == UINT64_MAX ? -1 : (double)ops[i].ended_ns / 1e9,
                   ends[ops[i].result]);
 }
@@ -309,6 +342,8 @@ void check_history(struct history *h)
         for (size_t i = 0; i < h->count; i++)
             if (h->ops[i].key == key)
                 ops[count++] = h->ops[i];
+        conditions_resolve(ops, count);
+        check_conditions(h, ops, count);
         check_absence(h, ops, count);
         check_versions(h, ops, count);
         if (h->sim->failed) {

@@ -68,7 +68,9 @@ void medium_view_fini(struct medium_view *view)
 
 /* --- Records ---------------------------------------------------------------------------------- */
 
-/* Checks one version of one key that was found on a disk. */
+/* Checks one version of one key that was found on a disk. A cas collection may also hold attempts
+ * that a later ballot has overruled. Their write was not applied, or was applied by a later
+ * attempt. */
 static void record_check(struct workload *w, const struct known *known, const char *name,
                          const struct medium_scan *scan, const struct medium_record *r)
 {
@@ -78,20 +80,23 @@ static void record_check(struct workload *w, const struct known *known, const ch
         known_key(known, r->collection, scan->keys + r->key_offset, r->key_len);
     uint64_t value = r->tombstone ? 0 : known_value(known, &r->hash);
     const struct known_write *write = &known->writes[value];
+    bool cas = w->cluster->options.cas[r->collection == 2];
+    int order = version_compare(r->origin, write->version);
     const char *problem = NULL;
-    if (!r->tombstone && value == 0)
+    if (r->has_lineage != cas)
+        problem = cas ? "no lineage" : "a lineage in a register collection";
+    else if (!r->tombstone && value == 0)
         problem = "a value that was never written";
     else if (value != 0 && tracked != NULL && write->key != tracked->history_key)
         problem = "the value of another key";
-    else if (value != 0 && write->result == HISTORY_NO_EFFECT)
+    else if (value != 0 && write->result == HISTORY_NO_EFFECT && !cas)
         problem = "the value of a write that ended as not applied";
-    else if (value != 0 && write->result == HISTORY_OK &&
-             version_compare(write->version, r->version) != 0)
+    else if (value != 0 && write->result == HISTORY_OK && (cas ? order > 0 : order != 0))
         problem = "a value with a different version than its write";
     if (tracked != NULL && problem == NULL) {
         bool known_to_clients;
         uint64_t expected =
-            known_version(known, tracked->history_key, r->version, &known_to_clients);
+            known_version(known, tracked->history_key, r->origin, &known_to_clients);
         if (known_to_clients && expected != value)
             problem = "a different value than clients saw";
     }
@@ -123,9 +128,11 @@ static uint32_t count_copies(struct workload *w, const struct medium_view *view,
             medium_scan_newest(&view->scans[node->index][partition % o->shards],
                                tracked->in_events ? 2 : 1, tracked->bytes, tracked->len);
         /* A disk without any record of the key also counts, if the key may have been deleted and
-         * its tombstone purged. A disk with only an older version never counts. */
-        bool has_version = r != NULL ? version_compare(r->version, least) >= 0
-                                     : workload_maybe_purged(w, tracked->history_key, least);
+         * its tombstone purged. So does the tombstone without an origin that a rewrite makes of
+         * such a key. A disk with only an older version never counts. */
+        bool has_version = r != NULL && !version_is_zero(r->origin)
+                               ? version_compare(r->origin, least) >= 0
+                               : workload_maybe_purged(w, tracked->history_key, least);
         bool is_weak = !repaired && node_is_weak(w, node) &&
                        vdisk_recently_damaged(node->shards[partition % o->shards].disk);
         *ret_weak += is_weak;

@@ -3,6 +3,34 @@
 
 #include <proto/map.h>
 
+const char *run_mode_name(enum run_mode mode)
+{
+    static const char *const names[RUN_MODE_COUNT] = {"any", "register", "cas", "mixed"};
+    return names[mode];
+}
+
+enum run_mode run_mode_by_name(const char *name)
+{
+    for (enum run_mode mode = RUN_MODE_REGISTER; mode < RUN_MODE_COUNT; mode++)
+        if (strcmp(name, run_mode_name(mode)) == 0)
+            return mode;
+    return RUN_MODE_OF_SEED;
+}
+
+bool workload_is_cas(const struct workload *w, const struct tracked_key *tracked)
+{
+    return w->cluster->options.cas[tracked->in_events];
+}
+
+const struct tracked_key *workload_tracked_key(const struct workload *w, const void *key,
+                                               size_t len)
+{
+    for (size_t i = 0; i < w->tracked_count; i++)
+        if (w->tracked_keys[i].len == len && memcmp(w->tracked_keys[i].bytes, key, len) == 0)
+            return &w->tracked_keys[i];
+    return NULL;
+}
+
 const struct map *workload_newest_map(const struct workload *w)
 {
     const struct map *newest = NULL;

@@ -13,12 +13,22 @@
 
 enum { WORKLOAD_BATCH_MAX = 80, WORKLOAD_CLIENTS_MAX = 4 };
 
+/* The modes of the two collections of a run. */
+enum run_mode {
+    RUN_MODE_OF_SEED, /* only in `limits` */
+    RUN_MODE_REGISTER,
+    RUN_MODE_CAS,
+    RUN_MODE_MIXED, /* "records" is cas, and "events" is a register collection */
+    RUN_MODE_COUNT
+};
+
 /* Restrictions on a run, used to find the shortest run that still fails. A zeroed struct restricts
  * nothing. */
 struct limits {
     bool fault_disabled[SIM_FAULT_COUNT];
     uint32_t calls_max; /* per round; 0 keeps the planned number */
     uint32_t rounds_max;
+    enum run_mode mode;
     /* Skips the final check (map_loss.h), which kills a node and all clients. Set by tests that use
      * the cluster after the run. */
     bool keep_running;
@@ -27,12 +37,13 @@ struct limits {
 static inline bool limits_same(const struct limits *a, const struct limits *b)
 {
     return memcmp(a->fault_disabled, b->fault_disabled, sizeof a->fault_disabled) == 0 &&
-           a->calls_max == b->calls_max && a->rounds_max == b->rounds_max &&
+           a->calls_max == b->calls_max && a->rounds_max == b->rounds_max && a->mode == b->mode &&
            a->keep_running == b->keep_running;
 }
 
 /* The parameters of a run, which are derived from its seed. */
 struct plan {
+    enum run_mode mode;
     uint32_t rounds;
     uint32_t clients, keys;
     uint32_t calls;            /* per round */
@@ -48,6 +59,9 @@ struct plan {
     uint32_t read_ppm, delete_ppm, append_ppm, stat_ppm;
     /* Chance that a write in doubt is retried with its token. */
     uint32_t retry_ppm;
+    /* In a cas collection: the chance that a put or a delete has conditions, and the chance that
+     * all clients then race to make the same call. */
+    uint32_t condition_ppm, race_ppm;
     /* Chance that a call lists a whole collection (listing.h). */
     uint32_t list_ppm;
     /* Maximum number of concurrent admin calls. */
@@ -95,6 +109,14 @@ struct injector {
     X(votes, "shard votes checked")                                                                \
     X(lists, "listings during writes")                                                             \
     X(listed, "records listed")                                                                    \
+    X(conditions_met, "conditional writes applied")                                                \
+    X(conditions_false, "conditional writes refused")                                              \
+    X(verdicts, "verdicts given for tokens")                                                       \
+    X(undecidable, "writes permanently in doubt")                                                  \
+    X(changes, "changes delivered by feeds")                                                       \
+    X(feed_rounds, "feed rounds checked")                                                          \
+    X(resumes, "feeds resumed")                                                                    \
+    X(cursors_expired, "feed cursors expired")                                                     \
     X(refused_full, "new keys refused as full")                                                    \
     X(updates_full, "writes at the memory limit")                                                  \
     X(map_losses, "nodes lost while the nodes' maps differed")                                     \
@@ -124,7 +146,8 @@ struct workload {
     struct plan plan;
     struct injector injectors[SIM_FAULT_COUNT];
     struct kho_random rng[WORKLOAD_CLIENTS_MAX]; /* chooses each client's calls */
-    struct kho_random admin_rng, list_rng;
+    struct kho_random admin_rng, list_rng, condition_rng;
+    struct consumers *consumers; /* consumers.h */
     struct tracked_key *tracked_keys;
     size_t tracked_count, tracked_capacity;
     struct kho_id *value_hashes; /* indexed by value id */
@@ -138,12 +161,14 @@ struct workload {
     uint32_t collection_changes; /* collection creations and drops so far */
     /* How often the weak node was wiped, or its manifest or map damaged, in this round. */
     uint32_t wipe_count;
-    bool readmit_pending;      /* the weak node is waiting to be readmitted */
-    uint8_t corrupt_file;      /* the file_kind that keeps the weak node from starting, or 0 */
-    uint64_t corrupt_epoch;    /* The cluster's newest epoch when that file was damaged. */
-    int32_t weak_node;         /* the weak node: the one whose disks may be damaged */
-    int32_t second_weak_node;  /* a second weak node in an unsurvivable run, otherwise -1 */
-    int32_t skewed_node;       /* the node whose clock may be far off */
+    bool readmit_pending;     /* the weak node is waiting to be readmitted */
+    uint8_t corrupt_file;     /* the file_kind that keeps the weak node from starting, or 0 */
+    uint64_t corrupt_epoch;   /* The cluster's newest epoch when that file was damaged. */
+    int32_t weak_node;        /* the weak node: the one whose disks may be damaged */
+    int32_t second_weak_node; /* a second weak node in an unsurvivable run, otherwise -1 */
+    int32_t skewed_node;      /* the node whose clock may be far off */
+    uint64_t skew_max_ms;     /* the furthest that a node's clock has been ahead */
+    bool buggy_fence;         /* a buggy client has asked a node for a fence as late as its clock */
     uint64_t node_fault_count; /* node faults so far */
     int32_t faulty_node;       /* the node that is down, unreachable or failing, or -1 */
     bool outage;               /* a site or zone has no power, so no other node fault may begin */
@@ -166,6 +191,15 @@ struct workload {
     bool rolled_back; /* a rebalance may have been rolled back with partitions left to move */
 };
 
+/* Returns the mode's name, as in the option --mode. */
+const char *run_mode_name(enum run_mode mode);
+/* Returns the mode with this name, or RUN_MODE_OF_SEED if there is none. */
+enum run_mode run_mode_by_name(const char *name);
+/* Returns true if the key's collection has the mode cas. */
+bool workload_is_cas(const struct workload *workload, const struct tracked_key *tracked);
+/* Returns the tracked key with these bytes, or NULL. */
+const struct tracked_key *workload_tracked_key(const struct workload *workload, const void *key,
+                                               size_t len);
 /* Returns true if the disks of the node may be damaged in this round. */
 bool node_is_weak(const struct workload *workload, const struct node *node);
 /* Returns the newest map that a running node holds, or NULL if there is none. */

@@ -15,6 +15,7 @@ static const char help[] =
     "  --without FAULT,...      disables these faults (or 'all')\n"
     "  --only FAULT,...         disables all other faults\n"
     "  --rounds N, --calls N    limits the rounds, or the calls per round\n"
+    "  --mode register|cas|mixed  sets the collections' mode, instead of the seed\n"
     "with SEED:\n"
     "  --trace                  prints the whole trace\n"
     "with --seeds:\n"
@@ -215,6 +216,7 @@ enum {
     JOBS,
     JSON,
     MINUTES,
+    MODE,
     ONLY,
     REPLAY,
     ROUNDS,
@@ -224,21 +226,15 @@ enum {
     WITHOUT
 };
 
-static const struct option long_options[] = {{"all-classes", no_argument, NULL, ALL_CLASSES},
-                                             {"bound", required_argument, NULL, BOUND},
-                                             {"calls", required_argument, NULL, CALLS},
-                                             {"help", no_argument, NULL, HELP},
-                                             {"jobs", required_argument, NULL, JOBS},
-                                             {"json", required_argument, NULL, JSON},
-                                             {"minutes", required_argument, NULL, MINUTES},
-                                             {"only", required_argument, NULL, ONLY},
-                                             {"replay", no_argument, NULL, REPLAY},
-                                             {"rounds", required_argument, NULL, ROUNDS},
-                                             {"seeds", required_argument, NULL, SEEDS},
-                                             {"state", required_argument, NULL, STATE},
-                                             {"trace", no_argument, NULL, TRACE},
-                                             {"without", required_argument, NULL, WITHOUT},
-                                             {NULL, 0, NULL, 0}};
+static const struct option long_options[] = {
+    {"all-classes", no_argument, NULL, ALL_CLASSES}, {"bound", required_argument, NULL, BOUND},
+    {"calls", required_argument, NULL, CALLS},       {"help", no_argument, NULL, HELP},
+    {"jobs", required_argument, NULL, JOBS},         {"json", required_argument, NULL, JSON},
+    {"minutes", required_argument, NULL, MINUTES},   {"mode", required_argument, NULL, MODE},
+    {"only", required_argument, NULL, ONLY},         {"replay", no_argument, NULL, REPLAY},
+    {"rounds", required_argument, NULL, ROUNDS},     {"seeds", required_argument, NULL, SEEDS},
+    {"state", required_argument, NULL, STATE},       {"trace", no_argument, NULL, TRACE},
+    {"without", required_argument, NULL, WITHOUT},   {NULL, 0, NULL, 0}};
 
 static bool parse_option(int option, const char *value, struct options *o)
 {
@@ -257,6 +253,9 @@ static bool parse_option(int option, const char *value, struct options *o)
         return true;
     case MINUTES:
         return parse_positive(value, &h->minutes);
+    case MODE:
+        h->limits.mode = run_mode_by_name(value);
+        return h->limits.mode != RUN_MODE_OF_SEED;
     case REPLAY:
         return o->replay = true;
     case ROUNDS:
@@ -302,8 +301,9 @@ static int options_parse(int argc, char **argv, struct options *o)
                : o->print_trace ? usage_error("--seeds cannot be combined with", "--trace")
                : o->replay      ? usage_error("--seeds cannot be combined with", "--replay")
                : o->hunt.state != NULL && has_limits(&o->hunt.limits)
-                   ? usage_error("limits on faults, rounds or calls cannot be combined with",
-                                 "--state")
+                   ? usage_error(
+                         "limits on faults, rounds, calls or the mode cannot be combined with",
+                         "--state")
                    : 0;
     if (optind + 1 != argc)
         return usage_error("expected exactly one seed, but got",

@@ -20,15 +20,66 @@ static void connection_close(void *owner, uint64_t conn)
     vnet_raw_close(cluster->net, (struct vconn *)(uintptr_t)conn);
 }
 
+struct promise_request {
+    uint8_t type;
+    uint8_t body[WIRE_PREPARE_REQUEST + WIRE_CHANGES_REQUEST];
+    size_t len;
+};
+
+/* Makes a PREPARE, a FENCE or a CHANGES that asks a shard to refuse the key's ballots below
+ * `counter`. */
+static struct promise_request promise_request_make(const struct cluster *cluster,
+                                                   struct kho_random *rng, const char *key,
+                                                   uint64_t counter)
+{
+    struct promise_request r = {0};
+    switch (rng_below(rng, 3)) {
+    case 0: {
+        struct wire_prepare_request prepare = {
+            .key = {.collection = 1,
+                    .partition = raw_partition(cluster, key),
+                    .hash = key_hash(1, key, strlen(key), cluster->map_seed)},
+            .ballot = {.counter = counter, .writer = UINT32_MAX},
+            .release = rng_below(rng, 4) == 0,
+            .bound = UINT64_MAX};
+        r = (struct promise_request){.type = WIRE_PREPARE, .len = WIRE_PREPARE_REQUEST};
+        wire_prepare_request_encode(&prepare, r.body);
+        break;
+    }
+    case 1:
+        r = (struct promise_request){.type = WIRE_FENCE, .len = WIRE_FENCE_BODY};
+        kho_store64(r.body, counter);
+        break;
+    default: {
+        struct wire_changes_request changes = {
+            .range = {.collection = 1,
+                      .partition_to = cluster->options.partitions,
+                      .limit = UINT32_MAX},
+            .after = rng_below(rng, 2) == 0 ? counter : 0,
+            .fence = counter};
+        r = (struct promise_request){.type = WIRE_CHANGES, .len = WIRE_CHANGES_REQUEST};
+        wire_changes_request_encode(&changes, r.body);
+    }
+    }
+    return r;
+}
+
 static void request_send_one(struct injector *injector, struct raw *raw, const struct map *map)
 {
     struct workload *w = injector->workload;
     const struct tracked_key *tracked = &w->tracked_keys[rng_below(&injector->rng, w->plan.keys)];
     uint64_t huge = KHO_COUNTER_MAX - rng_below(&injector->rng, 3);
+    char key[sizeof tracked->bytes + 1] = {0};
+    memcpy(key, tracked->bytes, tracked->len);
+    if (w->cluster->options.cas[0] && rng_below(&injector->rng, 2) == 0) {
+        struct promise_request r = promise_request_make(
+            w->cluster, &injector->rng, key, rng_below(&injector->rng, 2) == 0 ? huge : UINT64_MAX);
+        w->buggy_fence |= r.type == WIRE_CHANGES;
+        raw_send(raw, r.type, 0, 1, map->epoch, map->hash, r.body, r.len);
+        return;
+    }
     if (rng_below(&injector->rng, 2) == 0) {
         uint8_t body[RAW_WRITE_MAX];
-        char key[sizeof tracked->bytes + 1] = {0};
-        memcpy(key, tracked->bytes, tracked->len);
         size_t len = raw_write_encode(w->cluster, key, "bad", huge, true, body);
         raw_send(raw, WIRE_WRITE, KHO_FRAME_COPY, 1, map->epoch, map->hash, body, len);
         return;
@@ -171,6 +222,32 @@ static void key_attack(struct buggy_client *buggy_client, const char *key)
     shift_clocks(buggy_client, back_ms);
 }
 
+/* Asks some replicas for a far-future promise, followed by up to two higher ones. Then checks that
+ * a correct client can still use the key. A promise may cover other keys, and a repair may pass it
+ * on, so the later checks also depend on this. */
+static void promise_attack(struct buggy_client *buggy_client, const char *key)
+{
+    const struct cluster *cluster = buggy_client->w->cluster;
+    uint32_t replicas = cluster->options.replicas;
+    uint32_t count = 1 + (uint32_t)rng_below(&buggy_client->rng, replicas);
+    uint32_t first = (uint32_t)rng_below(&buggy_client->rng, replicas);
+    const uint64_t counters[] = {
+        KHO_COUNTER_MAX, counter_ahead(buggy_client, KHO_COUNTER_COPY_AHEAD_MS),
+        counter_ahead(buggy_client, KHO_COUNTER_AHEAD_MS), counter_ahead(buggy_client, HOUR_MS)};
+    uint64_t counter = counters[rng_below(&buggy_client->rng, KHO_COUNT_OF(counters))];
+    uint64_t step = rng_below(&buggy_client->rng, 2) == 0 ? version_counter_at(KHO_COUNTER_AHEAD_MS)
+                                                          : KHO_COUNTER_STEP;
+    for (int i = 0; i < 3; i++, counter += step) {
+        struct promise_request r = promise_request_make(cluster, &buggy_client->rng, key, counter);
+        sim_trace(cluster->sim, "fault: a request of type %u asks %u replicas for the promise %llu",
+                  r.type, count, (unsigned long long)counter);
+        for (uint32_t k = 0; k < count; k++)
+            (void)raw_request(replica(buggy_client, key, (first + k) % replicas),
+                              raw_partition(cluster, key), r.type, 0, r.body, r.len);
+    }
+    expect_usable(buggy_client, key);
+}
+
 /* Forges a map from the newest one, with its epoch raised by `epoch_increase` and with the purge
  * watermark `watermark` (0 keeps it). Pushes that map to all its nodes except the one at index
  * `skipped_node`, or to all if `skipped_node` is -1. */
@@ -265,6 +342,8 @@ void buggy_client_final_check(struct workload *w, struct sim_client *sim_client)
                  ((int64_t)rng_below(&buggy_client.rng, 3) - 1) * 10 * (int64_t)KHO_YEAR_MS);
     for (size_t i = 0; i < KHO_COUNT_OF(keys) && !w->sim->failed; i++)
         key_attack(&buggy_client, keys[i]);
+    if (w->cluster->options.cas[0] && !w->sim->failed)
+        promise_attack(&buggy_client, "buggy-promised");
     verdict_repair(w, sim_client);
     for (size_t i = 0; i < KHO_COUNT_OF(keys); i++)
         expect_usable(&buggy_client, keys[i]);

@@ -11,6 +11,7 @@
 #include "tests/sim/workload/actions/admin.h"
 #include "tests/sim/workload/actions/authority.h"
 #include "tests/sim/workload/actions/calls.h"
+#include "tests/sim/workload/actions/consumers.h"
 #include "tests/sim/workload/actions/faults_disk.h"
 #include "tests/sim/workload/actions/faults_node.h"
 #include "tests/sim/workload/actions/membership.h"
@@ -403,32 +404,13 @@ static void probe_all(struct workload *w, bool repaired)
 
 /* --- Listing ---------------------------------------------------------------------------------- */
 
-static struct tracked_key *tracked_key_of(struct workload *w, const struct kho_result *r)
-{
-    for (size_t i = 0; i < w->tracked_count; i++)
-        if (w->tracked_keys[i].len == r->key_len &&
-            memcmp(w->tracked_keys[i].bytes, r->key, r->key_len) == 0)
-            return &w->tracked_keys[i];
-    return NULL;
-}
-
-/* Returns the last successful read of a key, which shows its final state. */
-static const struct history_op *last_read(const struct workload *w, uint32_t key)
-{
-    for (size_t i = w->history.count; i-- > 0;)
-        if (w->history.ops[i].key == key && w->history.ops[i].kind == HISTORY_READ &&
-            w->history.ops[i].result == HISTORY_OK)
-            return &w->history.ops[i];
-    return NULL;
-}
-
 static void check_listed_record(struct workload *w, const struct kho_result *r,
                                 uint32_t *return_counts)
 {
-    struct tracked_key *tracked = tracked_key_of(w, r);
+    const struct tracked_key *tracked = workload_tracked_key(w, r->key, r->key_len);
     if (tracked == NULL)
         return; /* an append in doubt whose key no client knows */
-    const struct history_op *op = last_read(w, tracked->history_key);
+    const struct history_op *op = history_last_get(&w->history, tracked->history_key);
     uint64_t value = r->value != NULL ? value_check(w, tracked, r->value, r->value_len) : 0;
     return_counts[tracked - w->tracked_keys]++;
     if (op == NULL || op->value != value || value == 0)
@@ -457,7 +439,7 @@ static void check_listings(struct workload *w, struct sim_client *sim_client)
         }
     }
     for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
-        const struct history_op *op = last_read(w, w->tracked_keys[i].history_key);
+        const struct history_op *op = history_last_get(&w->history, w->tracked_keys[i].history_key);
         if (return_counts[i] != (op != NULL && op->value != 0))
             sim_fail(w->sim, "list returns key %u %u times", w->tracked_keys[i].history_key,
                      return_counts[i]);
@@ -527,6 +509,8 @@ void verdict(struct workload *w)
         memory_raise_limit(w);
     if (!w->sim->failed)
         probe_all(w, false);
+    /* The feeds come before the gets, which would settle the writes in doubt for them. */
+    consumers_catch_up(w, sim_client, CONSUMERS_HEALED);
     if (!w->sim->failed)
         verdict_read_all(w, sim_client, false);
     /* Flush the writes that clients retain for lagging replicas, so that none arrives after the
@@ -575,6 +559,7 @@ void verdict(struct workload *w)
         medium_check_votes(w);
     if (!w->sim->failed)
         check_listings(w, sim_client);
+    consumers_catch_up(w, sim_client, CONSUMERS_REPAIRED);
     if (!w->sim->failed)
         wait_for_all_calls(w);
     if (!w->sim->failed)
@@ -689,6 +674,7 @@ void verdict_unsurvivable(struct workload *w)
         return;
     struct sim_client *sim_client = &w->cluster->clients[cluster_client_add(w->cluster)];
     unsurvivable_push_map(w, sim_client);
+    consumers_catch_up(w, sim_client, CONSUMERS_UNSURVIVABLE);
     for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
         const struct tracked_key *tracked = &w->tracked_keys[i];
         struct kho_item item = {.key = tracked->bytes, .key_len = tracked->len};

@@ -3,6 +3,7 @@
 
 #include "tests/sim/workload/actions/authority.h"
 #include "tests/sim/workload/actions/calls.h"
+#include "tests/sim/workload/actions/consumers.h"
 #include "tests/sim/workload/actions/membership.h"
 #include "tests/sim/workload/buggy_client.h"
 #include "tests/sim/workload/faults.h"
@@ -75,7 +76,25 @@ static void rebalance_plan(const struct sim *sim, struct plan *p, struct cluster
     p->think_ns = random_in_range(sim, "rebalance think", 50, 300) * SIM_MS;
 }
 
-void plan_from_seed(struct sim *sim, struct plan *ret_plan, struct cluster_options *ret_options)
+/* Half of the seeds have only register collections. */
+static void mode_plan(const struct sim *sim, enum run_mode mode, struct plan *p,
+                      struct cluster_options *o)
+{
+    if (mode == RUN_MODE_OF_SEED)
+        mode = one_in(sim, "register", 2) ? RUN_MODE_REGISTER
+               : one_in(sim, "mixed", 4)  ? RUN_MODE_MIXED
+                                          : RUN_MODE_CAS;
+    p->mode = mode;
+    o->cas[0] = mode != RUN_MODE_REGISTER;
+    o->cas[1] = mode == RUN_MODE_CAS;
+    if (o->cas[0]) {
+        p->condition_ppm = (uint32_t)one_of(sim, "conditions", 200000, 600000, 950000);
+        p->race_ppm = (uint32_t)one_of(sim, "races", 20000, 100000, 400000);
+    }
+}
+
+void plan_from_seed(struct sim *sim, enum run_mode mode, struct plan *ret_plan,
+                    struct cluster_options *ret_options)
 {
     struct plan *p = ret_plan;
     struct cluster_options *o = ret_options;
@@ -153,6 +172,7 @@ void plan_from_seed(struct sim *sim, struct plan *ret_plan, struct cluster_optio
     if (o->nodes - o->standbys > o->replicas && !one_in(sim, "no zones", 4))
         o->zones = o->replicas;
     authority_plan(sim, p, o);
+    mode_plan(sim, mode, p, o);
     o->clients = p->clients;
     o->deadline_ms = p->deadline_ms;
 }
@@ -193,6 +213,7 @@ static void round_begin(struct workload *w)
         for (uint32_t k = 0; k < w->cluster->options.shards; k++)
             vdisk_clear_recent_damage(w->cluster->nodes[i].shards[k].disk);
     workload_start_calls(w);
+    consumers_start(w);
     faults_begin(w);
 }
 
@@ -210,6 +231,8 @@ static void round_run(struct workload *w)
         faults_heal(w);
     if (!w->sim->failed)
         verdict(w);
+    if (!w->sim->failed && w->cluster->options.cas[0])
+        workload_race_without_faults(w);
     if (!w->sim->failed)
         workload_put_all(w, &w->cluster->clients[w->cluster->client_count - 1]);
 }
@@ -230,11 +253,6 @@ static void choose_disk_speeds(struct workload *w)
     }
 }
 
-void workload_run(struct workload *w, struct sim *sim)
-{
-    workload_run_limited(w, sim, NULL);
-}
-
 void workload_run_limited(struct workload *w, struct sim *sim, const struct limits *limits)
 {
     struct cluster_options options;
@@ -244,25 +262,28 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
         w->limits = *limits;
     history_init(&w->history, sim);
     map_changes_init(&w->map_changes, sim);
-    plan_from_seed(sim, &w->plan, &options);
+    plan_from_seed(sim, w->limits.mode, &w->plan, &options);
     faults_choose(w);
     for (uint32_t i = 0; i < WORKLOAD_CLIENTS_MAX; i++)
         sim_rng(sim, "calls", i, &w->rng[i]);
     sim_rng(sim, "admin", 0, &w->admin_rng);
     sim_rng(sim, "lists", 0, &w->list_rng);
+    sim_rng(sim, "conditional writes", 0, &w->condition_rng);
     if (w->limits.calls_max > 0)
         w->plan.calls = (uint32_t)kho_min(w->plan.calls, w->limits.calls_max);
     if (w->limits.rounds_max > 0)
         w->plan.rounds = (uint32_t)kho_min(w->plan.rounds, w->limits.rounds_max);
-    sim_trace(sim, "plan%s: %u rounds, %u nodes of %u shards, %u clients, %u keys, %u calls",
-              w->plan.unsurvivable ? " (unsurvivable)" : "", w->plan.rounds, options.nodes,
-              options.shards, options.clients, w->plan.keys, w->plan.calls);
+    sim_trace(sim, "plan%s: %s, %u rounds, %u nodes of %u shards, %u clients, %u keys, %u calls",
+              w->plan.unsurvivable ? " (unsurvivable)" : "", run_mode_name(w->plan.mode),
+              w->plan.rounds, options.nodes, options.shards, options.clients, w->plan.keys,
+              w->plan.calls);
     w->cluster = cluster_create(sim, &options);
     if (!sim->failed)
         authority_begin(w);
     if (!sim->failed)
         choose_disk_speeds(w);
     workload_create_keys(w);
+    consumers_create(w);
     if (w->plan.at_memory_limit && !sim->failed)
         memory_fill(w);
     for (uint32_t round = 0; round < w->plan.rounds && !sim->failed; round++) {
@@ -288,6 +309,7 @@ void workload_fini(struct workload *w)
     w->calls_left = 0;
     w->sim->failed = true;
     cluster_destroy(w->cluster);
+    consumers_destroy(w);
     history_fini(&w->history);
     map_changes_fini(&w->map_changes);
     free(w->tracked_keys);

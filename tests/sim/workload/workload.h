@@ -18,10 +18,10 @@
 
 #include "tests/sim/check/run_state.h"
 
-/* Derives the plan and the cluster options from the seed. */
-void plan_from_seed(struct sim *sim, struct plan *ret_plan, struct cluster_options *ret_options);
-/* These run all rounds. The result is in sim->failed. `limits` may be NULL. */
-void workload_run(struct workload *workload, struct sim *sim);
+/* Derives the plan and the cluster options from the seed. `mode` affects no other choice. */
+void plan_from_seed(struct sim *sim, enum run_mode mode, struct plan *ret_plan,
+                    struct cluster_options *ret_options);
+/* Runs all rounds. The result is in sim->failed. `limits` may be NULL. */
 void workload_run_limited(struct workload *workload, struct sim *sim, const struct limits *limits);
 void workload_fini(struct workload *workload);
 

@@ -139,6 +139,10 @@ void admin_create_or_drop_collection(struct workload *w)
     if (sim_client == NULL || w->admin_calls >= w->plan.admin_calls_max ||
         w->collection_changes == (w->cluster->etcd != NULL ? 96 : 24))
         return;
+    const struct kho_collection_info settings = {
+        .name = name,
+        .separator = -1,
+        .mode = w->plan.mode == RUN_MODE_CAS ? KHO_MODE_CAS : KHO_MODE_REGISTER};
     bool drop = w->collection_changes % 2 == 1;
     snprintf(name, sizeof name, "more-%u", w->collection_changes++ / 2);
     sim_trace(w->sim, "admin: client %u %s collection %s", sim_client->index,
@@ -158,9 +162,9 @@ void admin_create_or_drop_collection(struct workload *w)
     map_changes_add(&w->map_changes, MAP_FIELD_COLLECTION, name, !drop);
     admin_call_check_started(
         admin_call,
-        drop
-            ? submit_collection_drop(&admin_call->result, sim_client, name, w->plan.deadline_ms)
-            : submit_collection_create(&admin_call->result, sim_client, name, w->plan.deadline_ms));
+        drop ? submit_collection_drop(&admin_call->result, sim_client, name, w->plan.deadline_ms)
+             : submit_collection_create_with(&admin_call->result, sim_client, &settings,
+                                             w->plan.deadline_ms));
 }
 
 /* Makes etcd the map authority. If it already is, this usually chooses a node instead. */

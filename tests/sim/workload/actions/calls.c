@@ -1,10 +1,16 @@
 /* calls.c: makes clients put, delete, append, get and stat in batches, and records the results in
- * the history. */
+ * the history.
+ *
+ * In a cas collection, some puts and deletes have conditions. Most of them expect the version that
+ * a client has seen last, as in a read-modify-write. In a race, all clients make such a call at
+ * once, with the same keys and conditions. */
 #include "tests/sim/workload/actions/calls.h"
 
 #include <proto/key.h>
 
 #include "tests/sim/workload/actions/listing.h"
+
+enum { CALM_RACES = 4, CALM_DEADLINE_MS = 20000, STALE_DEPTH_MAX = 20 };
 
 struct job_item {
     size_t tracked; /* index in tracked_keys; SIZE_MAX for an append whose key is not known yet */
@@ -22,6 +28,8 @@ struct job {
     enum client_verb verb;
     size_t count;
     uint32_t deadline_ms;
+    bool is_rival; /* it races with another job, and does not lead to its client's next call */
+    bool is_calm;  /* there are no faults, so its writes must not fail */
     struct job_item items[WORKLOAD_BATCH_MAX];
 };
 
@@ -100,6 +108,20 @@ uint64_t value_check(struct workload *w, const struct tracked_key *tracked, cons
     return id;
 }
 
+/* Every second value in a cas collection expires, but long after the end of any run. */
+static uint32_t expiry_of(const struct workload *w, bool in_events, uint64_t value)
+{
+    return value % 2 == 1 && w->cluster->options.cas[in_events] ? UINT32_MAX - (uint32_t)value : 0;
+}
+
+void expiry_check(struct workload *w, const struct tracked_key *tracked, uint64_t value,
+                  const struct kho_result *r)
+{
+    if (r->expires_s != expiry_of(w, tracked->in_events, value))
+        sim_fail(w->sim, "key %u: value %llu was read with the wrong expiry time %u",
+                 tracked->history_key, (unsigned long long)value, r->expires_s);
+}
+
 static uint64_t value_by_hash(struct workload *w, const uint8_t *hash)
 {
     for (uint64_t id = 1; id < w->value_count; id++)
@@ -140,6 +162,7 @@ void record_read_result(struct workload *w, const struct tracked_key *tracked, s
             sim_fail(w->sim, "key %u: stat returned a hash that matches no written value",
                      tracked->history_key);
     }
+    expiry_check(w, tracked, value, r);
     w->ops_ok++;
     history_end(&w->history, op, HISTORY_OK, value, version_of(r));
 }
@@ -161,14 +184,53 @@ static size_t track_key(struct workload *w, const void *key, size_t len, uint32_
 
 /* Checks that the time in the version's counter is at most 11 seconds ahead of the true time. One
  * node's clock may be arbitrarily wrong, but a version uses the lowest time of a majority, and the
- * other clocks are off by at most 10 seconds. */
-static void version_check(struct workload *w, struct version version)
+ * other clocks are off by at most 10 seconds.
+ *
+ * A ballot must also exceed the promise mark, which each restart may move another 10 seconds ahead.
+ * The bound for cas is therefore only low enough to detect a clock that is wrong by an hour. A node
+ * can judge a fence only by its own clock, so a buggy client can make a wrong clock count. */
+static void version_check(struct workload *w, struct version version, bool cas)
 {
     uint64_t now_ms = w->cluster->wall_ms + w->sim->now_ns / SIM_MS;
     uint64_t ms = version.counter >> KHO_COUNTER_TIME_BITS;
-    if (ms > now_ms + 11000)
+    uint64_t ahead_ms = cas ? 30 * 60 * 1000 + (w->buggy_fence ? w->skew_max_ms : 0) : 11000;
+    if (ms > now_ms + ahead_ms)
         sim_fail(w->sim, "a write got a version %llu ms in the future",
                  (unsigned long long)(ms - now_ms));
+}
+
+static bool job_is_cas(const struct job *job)
+{
+    return job->w->cluster->options.cas[job->verb == CLIENT_APPEND];
+}
+
+/* Returns true if kho.h allows this status together with the outcome. */
+static bool status_fits_outcome(const struct job *job, const struct job_item *item,
+                                const struct kho_result *r)
+{
+    if (r->outcome != KHO_IN_DOUBT)
+        return (r->outcome == KHO_APPLIED) == (r->status == 0) && r->status != KHO_EINDOUBT &&
+               r->status != KHO_EUNDECIDABLE;
+    return r->status == KHO_EINDOUBT || r->status == KHO_ECANCELED ||
+           (r->status == KHO_ESTALE && item->is_retry) ||
+           (r->status == KHO_EUNDECIDABLE && job_is_cas(job));
+}
+
+/* Checks and counts what only a write to a cas collection can report. */
+static void record_cas_result(struct job *job, const struct job_item *item,
+                              const struct kho_result *r)
+{
+    struct workload *w = job->w;
+    if (job->is_calm && r->status != 0 && r->status != KHO_ECHANGED &&
+        r->status != KHO_EUNDECIDABLE)
+        sim_fail(w->sim, "without faults, a conditional write of key %u fails with %d",
+                 item->history_key, r->status);
+    w->checked.conditions_met += r->status == 0 && w->history.ops[item->op].condition != KHO_ALWAYS;
+    w->checked.conditions_false += r->status == KHO_ECHANGED;
+    w->checked.verdicts += item->is_retry && r->outcome != KHO_IN_DOUBT;
+    w->checked.undecidable += r->status == KHO_EUNDECIDABLE;
+    if (r->status == KHO_ECHANGED)
+        history_changed(&w->history, item->op, version_of(r));
 }
 
 static void record_write_result(struct job *job, struct job_item *item, const struct kho_result *r)
@@ -177,9 +239,7 @@ static void record_write_result(struct job *job, struct job_item *item, const st
     enum history_result outcome = r->outcome == KHO_APPLIED       ? HISTORY_OK
                                   : r->outcome == KHO_NOT_APPLIED ? HISTORY_NO_EFFECT
                                                                   : HISTORY_IN_DOUBT;
-    if ((outcome == HISTORY_OK) != (r->status == 0) ||
-        (outcome == HISTORY_IN_DOUBT && r->status != KHO_EINDOUBT && r->status != KHO_ECANCELED &&
-         !(r->status == KHO_ESTALE && item->is_retry)))
+    if (!status_fits_outcome(job, item, r))
         sim_fail(w->sim, "a write ended with status %d and outcome %d", r->status, (int)r->outcome);
     if (job->verb == CLIENT_APPEND && item->tracked == SIZE_MAX && r->key != NULL &&
         r->key_len == 16)
@@ -187,13 +247,15 @@ static void record_write_result(struct job *job, struct job_item *item, const st
     if (outcome == HISTORY_OK && item->tracked == SIZE_MAX)
         sim_fail(w->sim, "an append was acknowledged without a key");
     if (outcome == HISTORY_OK)
-        version_check(w, version_of(r));
+        version_check(w, version_of(r), job_is_cas(job));
     w->ops_ok += outcome == HISTORY_OK;
     w->ops_failed += outcome == HISTORY_NO_EFFECT;
     w->checked.refused_full += r->status == KHO_EFULL;
     w->ops_in_doubt += outcome == HISTORY_IN_DOUBT;
     history_end(&w->history, item->op, outcome, 0, version_of(r));
     item->token = r->token;
+    if (job_is_cas(job))
+        record_cas_result(job, item, r);
 }
 
 /* --- Jobs ------------------------------------------------------------------------------------- */
@@ -201,11 +263,16 @@ static void record_write_result(struct job *job, struct job_item *item, const st
 static void job_start(struct job *job);
 static void client_next_call(void *owner, uint64_t client);
 
-void workload_call_completed(struct workload *w, uint32_t client)
+static void call_ended(struct workload *w)
 {
     KHO_ASSERT(w->calls_in_flight > 0);
     w->calls_in_flight--;
     w->calls_completed = w->calls_left == 0 && w->calls_in_flight == 0;
+}
+
+void workload_call_completed(struct workload *w, uint32_t client)
+{
+    call_ended(w);
     if (w->calls_left > 0)
         sim_after(w->sim, 1 + rng_below(&w->rng[client], w->plan.think_ns * 2 + 1),
                   client_next_call, w, client);
@@ -213,7 +280,10 @@ void workload_call_completed(struct workload *w, uint32_t client)
 
 static void job_finish(struct job *job)
 {
-    workload_call_completed(job->w, job->client);
+    if (job->is_rival)
+        call_ended(job->w);
+    else
+        workload_call_completed(job->w, job->client);
     call_result_fini(&job->result);
     free(job);
 }
@@ -232,6 +302,7 @@ static bool job_keep_retries(struct job *job)
         return false;
     for (size_t i = 0; i < job->count; i++) {
         if (result->results[i].outcome != KHO_IN_DOUBT || job->items[i].tracked == SIZE_MAX ||
+            result->results[i].status == KHO_EUNDECIDABLE ||
             !rng_chance(&job->w->rng[job->client], job->w->plan.retry_ppm))
             continue;
         job->items[kept] = job->items[i];
@@ -262,6 +333,14 @@ static void job_abandon(struct job *job, bool refused)
     job_finish(job);
 }
 
+void workload_check_deadline(struct workload *w, uint32_t client, const struct call_result *result,
+                             uint32_t deadline_ms)
+{
+    if (result->ended_ns > result->begun_ns + deadline_ms * SIM_MS + 20 * SIM_MS)
+        sim_fail(w->sim, "client %u: a call with a deadline of %u ms took %llu ms", client,
+                 deadline_ms, (unsigned long long)((result->ended_ns - result->begun_ns) / SIM_MS));
+}
+
 static void job_done(struct call_result *result, void *arg)
 {
     struct job *job = arg;
@@ -271,11 +350,7 @@ static void job_done(struct call_result *result, void *arg)
         job_abandon(job, false);
         return;
     }
-    uint64_t limit = result->begun_ns + job->deadline_ms * SIM_MS + 20 * SIM_MS;
-    if (result->ended_ns > limit)
-        sim_fail(w->sim, "client %u: a call with a deadline of %u ms took %llu ms", job->client,
-                 job->deadline_ms,
-                 (unsigned long long)((result->ended_ns - result->begun_ns) / SIM_MS));
+    workload_check_deadline(w, job->client, result, job->deadline_ms);
     if (result->count != job->count) {
         sim_fail(w->sim, "client %u: a batch of %zu records has %zu results", job->client,
                  job->count, result->count);
@@ -313,11 +388,19 @@ static void on_cancel_timer(void *owner, uint64_t call)
     sim_client_step_soon(sim_client);
 }
 
+void workload_maybe_cancel(struct workload *w, struct sim_client *sim_client, kho_call_id call)
+{
+    struct injector *cancel = &w->injectors[SIM_FAULT_cancel];
+    if (w->faults_stopped || !cancel->enabled || !rng_chance(&cancel->rng, cancel->rate_ppm))
+        return;
+    sim_fault(w->sim, SIM_FAULT_cancel);
+    sim_after(w->sim, rng_below(&cancel->rng, 5 * SIM_MS), on_cancel_timer, sim_client, call);
+}
+
 static void job_start(struct job *job)
 {
     struct workload *w = job->w;
     struct sim_client *sim_client = &w->cluster->clients[job->client];
-    struct injector *cancel = &w->injectors[SIM_FAULT_cancel];
     struct kho_item items[WORKLOAD_BATCH_MAX];
     uint8_t *values[WORKLOAD_BATCH_MAX] = {0};
     if (w->sim->failed || sim_client->client == NULL) {
@@ -335,6 +418,10 @@ static void job_start(struct job *job)
         }
         if (job->verb == CLIENT_PUT || job->verb == CLIENT_APPEND)
             items[i].value = values[i] = value_make(w, item->value, &items[i].value_len);
+        const struct history_op *op = &w->history.ops[item->op];
+        items[i].condition = op->condition;
+        items[i].version = (struct kho_version){op->if_version.counter, op->if_version.writer};
+        items[i].expires_s = expiry_of(w, job->verb == CLIENT_APPEND, item->value);
         if (item->is_retry)
             items[i].token = &item->token;
     }
@@ -350,11 +437,8 @@ static void job_start(struct job *job)
         sim_fail(w->sim, "client %u: a call with verb %d was rejected with error %d", job->client,
                  (int)job->verb, rc);
         job_abandon(job, true);
-    } else if (!w->faults_stopped && cancel->enabled &&
-               rng_chance(&cancel->rng, cancel->rate_ppm)) {
-        sim_fault(w->sim, SIM_FAULT_cancel);
-        sim_after(w->sim, rng_below(&cancel->rng, 5 * SIM_MS), on_cancel_timer, sim_client,
-                  job->result.call);
+    } else {
+        workload_maybe_cancel(w, sim_client, job->result.call);
     }
 }
 
@@ -394,6 +478,106 @@ static void pick_item(struct workload *w, struct job *job, struct job_item *item
                              read ? HISTORY_READ : HISTORY_WRITE, item->value);
 }
 
+static struct job *job_create(struct workload *w, uint32_t client, enum client_verb verb)
+{
+    struct job *job = calloc(1, sizeof *job);
+    KHO_ASSERT(job != NULL);
+    job->w = w;
+    job->client = client;
+    job->verb = verb;
+    job->deadline_ms = w->plan.deadline_ms;
+    w->calls_in_flight++;
+    w->calls_made++;
+    return job;
+}
+
+/* --- Conditions and races --------------------------------------------------------------------- */
+
+/* Returns the key's latest successful operation after skipping `skip` of them, or NULL. */
+static const struct history_op *recent_success(const struct history *h, uint32_t key, uint64_t skip)
+{
+    for (size_t i = h->count; i-- > 0;)
+        if (h->ops[i].key == key && h->ops[i].result == HISTORY_OK && skip-- == 0)
+            return &h->ops[i];
+    return NULL;
+}
+
+/* Most conditions expect the state that was seen last. The others expect a stale version, which may
+ * be that of a deletion, or a version that differs only in its writer, or absence. A few items have
+ * no condition, so that batches are mixed. */
+static void pick_condition(struct workload *w, struct history_op *write)
+{
+    enum { STALE, OTHER_WRITER, ABSENT, NONE, KINDS = 16 };
+    uint64_t kind = rng_below(&w->condition_rng, KINDS);
+    uint64_t skip = kind == STALE ? rng_below(&w->condition_rng, STALE_DEPTH_MAX) : 0;
+    const struct history_op *seen = recent_success(&w->history, write->key, skip);
+    if (kind == NONE)
+        return;
+    if (kind == ABSENT || seen == NULL || version_is_zero(seen->version) ||
+        (seen->value == 0 && kind != STALE)) {
+        write->condition = KHO_IF_ABSENT;
+        return;
+    }
+    write->condition = KHO_IF_VERSION;
+    write->if_version = seen->version;
+    write->if_version.writer ^= kind == OTHER_WRITER ? 1u << 31 : 0;
+}
+
+/* Makes every other client write the job's keys under the same conditions. */
+static void rivals_start(const struct job *job)
+{
+    struct workload *w = job->w;
+    for (uint32_t client = 0; client < w->plan.clients; client++) {
+        if (client == job->client)
+            continue;
+        struct job *rival =
+            job_create(w, client, rng_below(&w->condition_rng, 4) == 0 ? CLIENT_DEL : CLIENT_PUT);
+        rival->is_rival = true;
+        rival->is_calm = job->is_calm;
+        rival->deadline_ms = job->deadline_ms;
+        rival->count = job->count;
+        for (size_t i = 0; i < job->count; i++) {
+            struct job_item *item = &rival->items[i];
+            *item = job->items[i];
+            item->value = rival->verb == CLIENT_PUT ? value_new(w) : 0;
+            item->op =
+                history_begin(&w->history, item->history_key, client, HISTORY_WRITE, item->value);
+            w->history.ops[item->op].condition = w->history.ops[job->items[i].op].condition;
+            w->history.ops[item->op].if_version = w->history.ops[job->items[i].op].if_version;
+        }
+        job_start(rival);
+    }
+}
+
+static void job_add_conditions(struct job *job, bool race)
+{
+    for (size_t i = 0; i < job->count; i++)
+        pick_condition(job->w, &job->w->history.ops[job->items[i].op]);
+    if (race)
+        rivals_start(job);
+}
+
+void workload_race_without_faults(struct workload *w)
+{
+    for (int race = 0; race < CALM_RACES && !w->sim->failed; race++) {
+        struct job *job = job_create(w, 0, CLIENT_PUT);
+        job->is_calm = true;
+        job->deadline_ms = CALM_DEADLINE_MS;
+        job->count = 1 + rng_below(&w->condition_rng, 4);
+        for (size_t i = 0; i < job->count; i++)
+            pick_item(w, job, &job->items[i], false);
+        w->calls_completed = false;
+        job_add_conditions(job, true);
+        job_start(job);
+        if (!sim_run(w->sim, w->sim->now_ns + 60 * SIM_S, &w->calls_completed))
+            sim_fail(w->sim, "without faults, a race of conditional writes does not end");
+    }
+    if (!w->sim->failed)
+        check_history(&w->history);
+}
+
+/* --- The clients' calls ----------------------------------------------------------------------- */
+
 static void client_next_call(void *owner, uint64_t client)
 {
     struct workload *w = owner;
@@ -404,23 +588,21 @@ static void client_next_call(void *owner, uint64_t client)
         return;
     }
     w->calls_left--;
-    w->calls_in_flight++;
-    w->calls_made++;
     if (rng_chance(&w->list_rng, w->plan.list_ppm)) {
+        w->calls_in_flight++;
+        w->calls_made++;
         listing_start(w, (uint32_t)client);
         return;
     }
-    struct job *job = calloc(1, sizeof *job);
-    KHO_ASSERT(job != NULL);
-    job->w = w;
-    job->client = (uint32_t)client;
-    job->verb = pick_verb(w, &w->rng[client]);
+    struct job *job = job_create(w, (uint32_t)client, pick_verb(w, &w->rng[client]));
     job->count = 1 + rng_below(&w->rng[client], w->plan.batch_max);
-    job->deadline_ms = w->plan.deadline_ms;
-    bool event = job->verb != CLIENT_PUT && job->verb != CLIENT_DEL &&
-                 w->tracked_count > w->plan.keys && rng_below(&w->rng[client], 4) == 0;
+    bool overwrites = job->verb == CLIENT_PUT || job->verb == CLIENT_DEL;
+    bool event =
+        !overwrites && w->tracked_count > w->plan.keys && rng_below(&w->rng[client], 4) == 0;
     for (size_t i = 0; i < job->count; i++)
         pick_item(w, job, &job->items[i], event);
+    if (overwrites && rng_chance(&w->condition_rng, w->plan.condition_ppm))
+        job_add_conditions(job, rng_chance(&w->condition_rng, w->plan.race_ppm));
     job_start(job);
 }
 
@@ -451,6 +633,7 @@ void workload_put(struct workload *w, struct sim_client *sim_client,
         history_begin(&w->history, tracked->history_key, sim_client->index, HISTORY_WRITE, value);
     uint8_t *bytes = del ? NULL : value_make(w, value, &item.value_len);
     item.value = bytes;
+    item.expires_s = expiry_of(w, tracked->in_events, value);
     int rc = submit_records(&result, sim_client, del ? CLIENT_DEL : CLIENT_PUT,
                             tracked->in_events ? "events" : "records", &item, 1, 10000);
     if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.count != 1 ||

@@ -139,6 +139,7 @@ void exempt_ops_in_loss_window(void *workload, const struct node_shard *s, uint6
                                uint64_t until_ns)
 {
     struct workload *w = workload;
+    w->history.exempt_until_ns = kho_max(w->history.exempt_until_ns, until_ns + 1);
     for (size_t i = 0; i < w->history.count; i++) {
         const struct history_op *op = &w->history.ops[i];
         if (op->exempt || op->begun_ns > until_ns || op->ended_ns < since_ns ||

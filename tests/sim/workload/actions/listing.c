@@ -26,11 +26,7 @@ void listing_add(struct listing *listing, const struct kho_result *r)
         listing->damaged++;
         return;
     }
-    const struct tracked_key *tracked = NULL;
-    for (size_t i = 0; i < w->tracked_count && tracked == NULL; i++)
-        if (w->tracked_keys[i].len == r->key_len &&
-            memcmp(w->tracked_keys[i].bytes, r->key, r->key_len) == 0)
-            tracked = &w->tracked_keys[i];
+    const struct tracked_key *tracked = workload_tracked_key(w, r->key, r->key_len);
     if (r->status != 0) {
         sim_fail(w->sim, "list returns a record with status %d", r->status);
         return;
@@ -45,8 +41,10 @@ void listing_add(struct listing *listing, const struct kho_result *r)
     listed->return_count++;
     listed->page_ns = listing->page_ns;
     listed->version = (struct version){.counter = r->version.counter, .writer = r->version.writer};
-    if (r->value != NULL)
+    if (r->value != NULL) {
         listed->value = value_check(w, tracked, r->value, r->value_len);
+        expiry_check(w, tracked, listed->value, r);
+    }
     w->checked.listed++;
 }
 
@@ -76,7 +74,8 @@ static void expect_acknowledged(struct listing *listing, struct expected *e,
     }
     if (op->ended_ns < listed->page_ns)
         e->at_page = version_max(e->at_page, op->version);
-    if (listed->return_count > 0 && listed->value != 0 && op->value != listed->value &&
+    if (listed->return_count > 0 && listed->value != 0 &&
+        history_values_differ(op->value, listed->value) &&
         version_compare(op->version, listed->version) == 0)
         sim_fail(listing->w->sim,
                  "list returns value %llu of key %u version %llu.%u, but other calls saw %llu",
