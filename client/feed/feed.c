@@ -64,6 +64,13 @@ static int feed_collection(const struct client *client, const struct kho_feed *f
     return ret_collection->mode == MAP_MODE_CAS ? 0 : KHO_EMODE;
 }
 
+/* Returns the time for a fence, or 0 if too few clocks are known. A node whose clock is ahead
+ * accepts any fence up to it, and writers would then have to draw their ballots above that. */
+static uint64_t feed_node_time(const struct client *client, uint32_t replicas, struct kho_now now)
+{
+    return skew_cautious_time(client, quorum_read(&client->map, replicas), now);
+}
+
 static int feed_start(struct client *client, struct kho_feed *feed, struct kho_now now,
                       uint64_t *ret_due_ns)
 {
@@ -81,16 +88,15 @@ static int feed_start(struct client *client, struct kho_feed *feed, struct kho_n
     struct changes_query query = {
         .collection = collection.id, .replicas = collection.replicas, .after = KHO_COUNTER_MAX};
     cursor_range(&feed->cursor, client->map.partitions, &query.from, &query.partition_to);
-    struct skew_reference clocks = skew_reference(client, now);
-    bool learn_clocks = !feed->clocks_known || clocks.nodes == 0;
+    uint64_t time_ms = feed_node_time(client, collection.replicas, now);
+    bool learn_clocks = !feed->clocks_known || time_ms == 0;
     if (learn_clocks) {
         query.from.partition = (uint32_t)kho_min(query.from.partition, client->map.partitions - 1);
         query.partition_to = query.from.partition + 1;
     } else {
         if (cursor_check(&feed->cursor, &client->map, &collection) != 0)
             return KHO_ECURSOR;
-        uint64_t time_ms = kho_max(now.wall_ms + clocks.offset_ms, KHO_FEED_LAG_MS);
-        query.fence = version_counter_at(time_ms - KHO_FEED_LAG_MS);
+        query.fence = version_counter_at(kho_max(time_ms, KHO_FEED_LAG_MS) - KHO_FEED_LAG_MS);
         query.after = feed->cursor.from_now ? KHO_COUNTER_MAX : feed->cursor.after;
     }
     if (changes_start(client, &feed->changes, &query) != 0)
@@ -123,7 +129,7 @@ static int feed_list(struct client *client, struct kho_feed *feed, struct kho_no
     feed->clocks_known = true;
     feed->phase = FEED_IDLE;
     /* The responses have normally supplied the clocks. If not, the next attempt pauses first. */
-    if (skew_reference(client, now).nodes > 0)
+    if (feed_node_time(client, feed->changes.query.replicas, now) != 0)
         feed->start_ns = now.mono_ns;
     return STEP_CONTINUE;
 }

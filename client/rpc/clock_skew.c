@@ -98,6 +98,24 @@ uint64_t skew_majority_time(const struct client *client, struct kho_now now)
     return wall_ms;
 }
 
+uint64_t skew_cautious_time(const struct client *client, uint32_t nodes_min, struct kho_now now)
+{
+    uint64_t times[SKEW_SAMPLES_MAX]; /* the latest first */
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < client->endpoint_count && count < SKEW_SAMPLES_MAX; i++) {
+        const struct session *session = latest_sample(client->endpoints[i], now);
+        if (session == NULL)
+            continue;
+        uint64_t wall_ms = now.wall_ms + offset_ms(session, now);
+        uint32_t at = count++;
+        for (; at > 0 && times[at - 1] < wall_ms; at--)
+            times[at] = times[at - 1];
+        times[at] = wall_ms;
+    }
+    uint64_t majority = kho_min(client->map.node_count, SKEW_SAMPLES_MAX) / 2 + 1;
+    return count == 0 || count < nodes_min ? 0 : times[kho_min(count, majority) - 1];
+}
+
 static void report_ended(struct client *client, struct request *request, int status,
                          struct kho_now now)
 {

@@ -28,6 +28,10 @@ int64_t skew_of(const struct session *session, const struct skew_reference *refe
 /* Returns the latest time that a majority of the nodes have reported recently, or 0 if fewer have
  * responded. */
 uint64_t skew_majority_time(const struct client *client, struct kho_now now);
+/* Returns an estimate of the current time that a minority of wrong clocks cannot move ahead, or 0
+ * if fewer than `nodes_min` nodes have responded recently. It is the time that a majority of the
+ * nodes have reached. If fewer have responded, it is the earliest of their clocks. */
+uint64_t skew_cautious_time(const struct client *client, uint32_t nodes_min, struct kho_now now);
 /* Sends a health report to one shard without waiting for the response. It does nothing if the
  * session is NULL or not up, if the node lacks KHO_FEATURE_HEALTH, or if a report is already in
  * flight. */

@@ -423,6 +423,20 @@ static void test_wrong_clock(void **state)
     }
 }
 
+/* The consumer's clock and one node's clock are a week ahead, and another node is down. The fence
+ * follows the remaining clock, so writers need not draw their ballots in the future. */
+static void test_two_wrong_clocks(void **state)
+{
+    (void)state;
+    struct story *s = begin(11);
+    s->nodes[2].skew_ms = s->cluster->clients[1].skew_ms = 7 * 24 * 3600 * 1000;
+    node_kill(&s->nodes[1]);
+    struct consumer *c = consumer(s);
+    assert_int_equal(catch_up(c), 0);
+    assert_int_equal(raw_write(&s->nodes[2], "k1", "one", counter_ago(s, 0), false), 0);
+    end(c);
+}
+
 /* During a rebalance, a quorum of the old placement is not enough. */
 static void test_both_placements(void **state)
 {
@@ -665,6 +679,7 @@ int main(void)
         cmocka_unit_test(test_unchosen_writes),
         cmocka_unit_test(test_nodes_down),
         cmocka_unit_test(test_wrong_clock),
+        cmocka_unit_test(test_two_wrong_clocks),
         cmocka_unit_test(test_both_placements),
         cmocka_unit_test(test_wiped_replica),
         cmocka_unit_test(test_damaged_value),
