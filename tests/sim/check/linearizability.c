@@ -8,7 +8,10 @@
  *
  * A conditional write may come next only if the register meets its condition. Writes in doubt may
  * stay unplaced. If no read or condition can depend on such a write, the write is excluded from the
- * start, because any valid order remains valid without it. */
+ * start, because any valid order remains valid without it.
+ *
+ * With conditions, a wrongly placed write may be noticed only much later. The search then also
+ * requires that known versions rise, as kho.h promises, which keeps its dead ends short. */
 #include "tests/sim/check/history.h"
 
 enum { OPS_MAX = 4096, WORDS = OPS_MAX / 64, TRIES_MAX = 2000000, HALVINGS_MAX = 4 };
@@ -24,7 +27,8 @@ struct search {
     size_t *reads; /* stack of the reads placed on the current path */
     size_t read_count;
     size_t *order; /* operations sorted by version, the order in which they are tried */
-    size_t *rank;  /* position of each operation in `order` */
+    bool has_conditions;
+    size_t *rank; /* position of each operation in `order` */
 };
 
 static bool placed(const struct search *s, size_t i)
@@ -124,8 +128,35 @@ static size_t next_write(const struct search *s, size_t first, uint64_t until, s
     return next;
 }
 
-/* Extends an order whose latest write is `last`, which is NULL at the start. */
-static enum check_result search(struct search *s, const struct history_op *last)
+/* Returns true if, in a history with conditions, `write` can follow `last` in a shortest valid
+ * order. It must not pass an unplaced success with a lower version. If it is in doubt, it must
+ * enable an operation that may come next. */
+static bool worth_trying(const struct search *s, size_t first, uint64_t until,
+                         const struct history_op *write, const struct history_op *last,
+                         struct version highest)
+{
+    bool versioned = !version_is_zero(write->version), needed = write->result == HISTORY_OK;
+    if (!condition_holds(write, last) ||
+        (versioned && version_compare(write->version, highest) < 0))
+        return false;
+    for (size_t i = first; i < s->count && s->ops[i].begun_ns <= until; i++) {
+        const struct history_op *op = &s->ops[i];
+        if (placed(s, i) || op == write)
+            continue;
+        if (versioned && op->result == HISTORY_OK && !version_is_zero(op->version) &&
+            version_compare(op->version, write->version) < 0)
+            return false;
+        needed |= op->kind == HISTORY_READ
+                      ? value_matches(write, op->value)
+                      : condition_holds(op, write) && !condition_holds(op, last);
+    }
+    return needed;
+}
+
+/* Extends an order whose latest write is `last`, which is NULL at the start. `highest` is the
+ * highest version of its writes. */
+static enum check_result search(struct search *s, const struct history_op *last,
+                                struct version highest)
 {
     size_t reads_before = s->read_count;
     enum check_result result = CHECK_VIOLATED;
@@ -150,10 +181,11 @@ static enum check_result search(struct search *s, const struct history_op *last)
     } else if (mark_visited(s, last != NULL ? last->value : 0)) {
         for (size_t i = next_write(s, first, until, 0); i < s->count;
              i = next_write(s, first, until, s->rank[i] + 1)) {
-            if (!condition_holds(&s->ops[i], last))
+            const struct history_op *op = &s->ops[i];
+            if (s->has_conditions && !worth_trying(s, first, until, op, last, highest))
                 continue;
             set_placed(s, i, true);
-            result = search(s, &s->ops[i]);
+            result = search(s, op, version_max(highest, op->version));
             if (result != CHECK_VIOLATED)
                 return result;
             set_placed(s, i, false);
@@ -229,13 +261,16 @@ static enum check_result check_ops(const struct history_op *ops, size_t count, u
             continue;
         s.ops[s.count] = ops[i];
         s.unplaced_successes += ops[i].result == HISTORY_OK;
+        s.has_conditions |= ops[i].condition != KHO_ALWAYS;
         s.count++;
     }
     enum check_result result = CHECK_GAVE_UP;
+    if (s.has_conditions)
+        s.tries_max = kho_max(tries_max / 64, 2 * s.count); /* each try takes longer */
     if (s.count <= OPS_MAX) {
         qsort(s.ops, s.count, sizeof *s.ops, compare_start_times);
         order_by_version(&s);
-        result = search(&s, NULL);
+        result = search(&s, NULL, (struct version){0});
     }
     free(s.seen);
     free(s.reads);
