@@ -218,15 +218,15 @@ static void unit_reconciled(struct client *client, struct reconcile *reconcile, 
     unit_next_page(client, unit, now);
 }
 
-/* Returns true if all replicas were listed, and too few are undamaged to rewrite a key (R8). */
+/* Returns true if all replicas were listed, and too few can vote to rewrite a key (R8). */
 static bool unit_lacks_votes(const struct repair_unit *unit)
 {
     const struct merge *merge = &unit->merge;
-    replica_mask_t undamaged = merge->responded & (replica_mask_t)~merge->damaged;
-    struct placements placements = merge->placements;
-    return merge->responded == placements_all(placements) &&
-           !placements_have_quorum(placements, undamaged | unit_new_directories(unit),
-                                   unit->read_quorum);
+    replica_mask_t able =
+        (merge->responded & (replica_mask_t)~merge->damaged) | unit_new_directories(unit);
+    replica_mask_t trusted = (able & (replica_mask_t)~merge->suspects) | unit_new_directories(unit);
+    return merge->responded == placements_all(merge->placements) &&
+           !placements_voted(merge->placements, trusted, able, unit->read_quorum);
 }
 
 /* Starts to copy those records of the listed page that some responding replica lacks. Returns false

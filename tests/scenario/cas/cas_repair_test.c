@@ -502,6 +502,28 @@ static void test_out_of_memory(void **state)
     story_end(s);
 }
 
+/* One replica is wiped and another is suspect, so no ballot can get enough promises to rewrite a
+ * write in doubt. An admin can still accept the loss. */
+static void test_loss_with_suspect(void **state)
+{
+    (void)state;
+    struct story *s = begin(3, 35);
+    story_put(s, "other", "chosen");
+    story_flush(s);
+    write_to_one(s, "k", "in doubt");
+    wipe(s, 2);
+    node_kill(&s->nodes[1]);
+    assert_true(damage_garbage_after_log(&s->sim, s->nodes[1].disk, 0, 6000));
+    story_start(s, 1);
+    assert_int_equal(node_stat(&s->nodes[1], STAT_suspect), 1);
+    story_run_ms(s, 3000);
+    assert_int_equal(story_repair(s, NULL), KHO_EOVERLAP);
+    assert_int_equal(repair_accepting_loss(s), 0);
+    story_expect_verified(s);
+    story_expect(s, "k", "in doubt");
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -519,6 +541,7 @@ int main(void)
         cmocka_unit_test(test_two_replicas_wiped),
         cmocka_unit_test(test_keep_deletes),
         cmocka_unit_test(test_out_of_memory),
+        cmocka_unit_test(test_loss_with_suspect),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
