@@ -27,11 +27,12 @@ from pathlib import Path
 from unittest import mock
 
 import kho
-from kho import _calls, _native
+from kho import _calls, _native, _retries
 
 CLUSTER = sys.argv.pop(1)
 NOTES = f"python.{os.getpid()}"
 PAGED = f"{NOTES}.paged"
+CAS = f"{NOTES}.cas"
 PAGED_KEYS = sorted(b"%d" % i for i in range(200))
 # With these options, only the test ends a call on paused nodes.
 PATIENT = {"deadline_ms": 60_000, "unavailable_after_ms": 60_000}
@@ -41,7 +42,8 @@ def setUpModule():
     logging.getLogger("kho").addHandler(logging.NullHandler())
     logging.getLogger("asyncio").setLevel(logging.ERROR)
     with kho.connect(CLUSTER) as client:
-        client.create_collection(NOTES)
+        client.create_collection(NOTES, mode="register")
+        client.create_collection(CAS, mode="cas", expiry=True)
         client.create_collection(PAGED)
         client.put_batch(PAGED, {key: key for key in PAGED_KEYS})
 
@@ -105,6 +107,10 @@ def are_released(before):
 
 def keys_of(pages):
     return sorted(record.key for page in pages for record in page)
+
+
+def increment(value):
+    return str(int(value or 0) + 1)
 
 
 def run_python(program, **environment):
@@ -253,6 +259,11 @@ class ClientTest(Checks, unittest.TestCase):
             (ValueError, lambda: client.list(NOTES, cursor=b"short")),
             (ValueError, lambda: client.list(NOTES, page_size=-1)),
             (ValueError, lambda: client.create_collection("c", separator="ế")),
+            (ValueError, lambda: client.create_collection("c", mode="fast")),
+            (ValueError, lambda: client.put(CAS, "key", "", expires=0)),
+            (ValueError, lambda: client.put(CAS, "key", "", expires=2**32)),
+            (ValueError, lambda: client.feed(CAS, cursor=bytes(16))),
+            (TypeError, lambda: client.update(CAS, "key", lambda _: 5)),
             (ValueError, lambda: kho.InDoubtError("put", "c", "k", "", b"")),
         ]:
             self.assertRaises(expected, call)
@@ -301,6 +312,62 @@ class ClientTest(Checks, unittest.TestCase):
         self.client.close()
         with self.assert_fails("ECLOSED", kho.InDoubtError):
             self.client.resolve(write)
+
+    def test_concurrent_updates_are_each_applied_once(self):
+        def update(_):
+            return self.client.update(CAS, "counter", increment, timeout=60)
+
+        with ThreadPoolExecutor(4) as threads:
+            values = [int(r.value) for r in threads.map(update, range(40))]
+        self.assertEqual(sorted(values), list(range(1, 41)))
+        self.assertEqual(self.client.get(CAS, "counter"), b"40")
+
+    def test_an_update_starts_again_after_a_conflict(self):
+        seen = []
+
+        def overtaken_once(value):
+            if not seen:
+                self.client.put(CAS, "raced", "7", expires=4e9)
+            seen.append(value)
+            return increment(value)
+
+        self.client.update(CAS, "raced", overtaken_once)
+        record = self.client.get_record(CAS, "raced")
+        self.assertEqual(seen, [None, b"7"])
+        self.assertEqual((record.value, record.expires), (b"8", 4e9))
+        with self.assert_fails("ECHANGED", kho.ChangedError) as caught:
+            self.client.delete(CAS, "raced", if_version=kho.Version(0, 0))
+        copy = pickle.loads(pickle.dumps(caught.exception))
+        self.assertEqual(copy.version, record.version)
+        self.client.update(CAS, "raced", lambda value: None)
+        self.assertIsNone(self.client.get(CAS, "raced"))
+
+    def test_an_update_does_not_retry_the_errors_of_its_function(self):
+        function = mock.Mock(side_effect=kho.Error(_native.EDEADLINE))
+        with self.assert_fails("EDEADLINE"):
+            self.client.update(CAS, "failing", function)
+        function.assert_called_once()
+        with self.assert_fails("EMODE"):
+            self.client.update(NOTES, "absent", increment)
+
+    def test_an_update_in_doubt_is_repeated_only_if_it_was_not_applied(self):
+        def in_doubt(code=_native.EINDOUBT):
+            return kho.InDoubtError("put", CAS, "k", "1", bytes(64), code=code)
+
+        def awaiting_verdict():
+            steps = _retries.update(CAS, "k", increment, 60)
+            next(steps)
+            steps.send(None)  # The key is absent.
+            self.assertIsInstance(steps.throw(in_doubt()), _calls.Retry)
+            return steps
+
+        with self.assertRaises(StopIteration):
+            awaiting_verdict().send(self.client.stat(NOTES, "key"))
+        with self.assert_fails("EUNDECIDABLE", kho.InDoubtError):
+            awaiting_verdict().throw(in_doubt(-1075))
+        steps = awaiting_verdict()
+        steps.throw(kho.Error(_native.ENOTAPPLIED))
+        self.assertIsInstance(next(steps), _calls.Read)
 
     def test_a_listing_continues_from_its_cursor(self):
         pages = self.client.list(PAGED, page_size=20)
@@ -513,6 +580,29 @@ class AsyncClientTest(Checks, unittest.IsolatedAsyncioTestCase):
                     break
                 found.append(page)
             self.assertEqual(keys_of(found), PAGED_KEYS)
+
+    async def test_concurrent_updates_are_each_applied_once(self):
+        records = await asyncio.gather(*(
+            self.client.update(CAS, "tasks", increment, timeout=60)
+            for _ in range(12)
+        ))
+        values = sorted(int(record.value) for record in records)
+        self.assertEqual(values, list(range(1, 13)))
+
+    async def test_a_cancelled_wait_loses_no_change(self):
+        await self.client.put(CAS, "fed", "value")
+        async with self.client.feed(CAS) as feed:
+            found, caught_up = [], False
+            while not caught_up:
+                task = await self.start(anext(feed))
+                self.block_until_completed()
+                task.cancel()
+                await self.interruption_of(task)
+                page = await anext(feed)
+                found.append(page.records)
+                caught_up = page.caught_up
+        self.assertIn(b"fed", keys_of(found))
+        self.assertIsNone(await anext(feed, None))
 
     async def test_close_completes_accepted_calls_and_fails_the_others(self):
         before = resources()

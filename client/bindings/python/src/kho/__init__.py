@@ -27,20 +27,32 @@ AsyncClient, which has the same calls for asyncio. These rules apply to both:
   fail with ECLOSED.
 """
 
-from ._async import AsyncClient, AsyncPages, connect_async
-from ._errors import BatchError, Error, InDoubtError, interrupted_results
-from ._sync import Client, Pages, connect
-from ._types import Collection, Data, Record, Version
+from ._async import AsyncClient, AsyncFeed, AsyncPages, connect_async
+from ._errors import (
+    BatchError,
+    ChangedError,
+    Error,
+    InDoubtError,
+    interrupted_results,
+)
+from ._sync import Client, Feed, Pages, connect
+from ._types import Collection, Data, FeedPage, Item, Mode, Record, Version
 
 __all__ = [
     "AsyncClient",
+    "AsyncFeed",
     "AsyncPages",
     "BatchError",
+    "ChangedError",
     "Client",
     "Collection",
     "Data",
     "Error",
+    "Feed",
+    "FeedPage",
     "InDoubtError",
+    "Item",
+    "Mode",
     "Pages",
     "Record",
     "Version",
@@ -50,4 +62,5 @@ __all__ = [
 ]
 
 # Tracebacks and pickles show the public names of the exceptions.
-Error.__module__ = InDoubtError.__module__ = BatchError.__module__ = __name__
+Error.__module__ = InDoubtError.__module__ = __name__
+BatchError.__module__ = ChangedError.__module__ = __name__

@@ -12,15 +12,16 @@ import weakref
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from contextvars import Context
-from typing import Any, Self, TypeVar
+from typing import Any, Generic, Self, TypeVar
 
 from . import _calls as calls
 from . import _native as native
+from . import _retries as retries
 from ._errors import Error, InDoubtError
 from ._native import CData, ffi, library
-from ._pages import Pager
+from ._pages import FeedPager, Pager, RecordPager
 from ._queue import event_logger, open_queue
-from ._types import Collection, Data, Record
+from ._types import Collection, Data, FeedPage, Item, Mode, Record, Version
 
 T = TypeVar("T")
 
@@ -223,10 +224,18 @@ class AsyncClient:
         key: Data,
         value: Data,
         *,
+        if_version: Version | None = None,
+        if_absent: bool = False,
+        expires: float | None = None,
         timeout: float | None = None,
     ) -> Record:
         """See Client.put()."""
-        call = calls.Write(native.OP_PUT, collection, key, value, timeout)
+        if if_version is None and not if_absent and expires is None:
+            call = calls.Write(native.OP_PUT, collection, key, value, timeout)
+        else:
+            item = Item(key, value, if_version=if_version, if_absent=if_absent)
+            item.expires = expires
+            call = calls.WriteItem(native.OP_PUT, collection, item, timeout)
         return await self._run(call)
 
     async def append(
@@ -237,11 +246,33 @@ class AsyncClient:
         return await self._run(call)
 
     async def delete(
-        self, collection: str, key: Data, *, timeout: float | None = None
+        self,
+        collection: str,
+        key: Data,
+        *,
+        if_version: Version | None = None,
+        if_absent: bool = False,
+        timeout: float | None = None,
     ) -> Record:
         """See Client.delete()."""
-        call = calls.Write(native.OP_DEL, collection, key, b"", timeout)
+        if if_version is None and not if_absent:
+            call = calls.Write(native.OP_DEL, collection, key, b"", timeout)
+        else:
+            item = Item(key, if_version=if_version, if_absent=if_absent)
+            call = calls.WriteItem(native.OP_DEL, collection, item, timeout)
         return await self._run(call)
+
+    async def update(
+        self,
+        collection: str,
+        key: Data,
+        function: retries.Updater,
+        *,
+        timeout: float = 10.0,
+    ) -> Record:
+        """See Client.update(). `function` is not a coroutine function."""
+        steps = retries.update(collection, key, function, timeout)
+        return await self._run_steps(steps)
 
     async def get(
         self, collection: str, key: Data, *, timeout: float | None = None
@@ -272,8 +303,8 @@ class AsyncClient:
         timeout: float | None = None,
     ) -> list[Record]:
         """See Client.put_batch()."""
-        items = calls.pair_items(records)
-        call = calls.WriteBatch(native.OP_PUT, collection, items, timeout)
+        rows = calls.pair_rows(records)
+        call = calls.WriteBatch(native.OP_PUT, collection, rows, timeout)
         return await self._run(call)
 
     async def append_batch(
@@ -284,20 +315,20 @@ class AsyncClient:
         timeout: float | None = None,
     ) -> list[Record]:
         """See Client.append_batch()."""
-        items = calls.value_items(values)
-        call = calls.WriteBatch(native.OP_APPEND, collection, items, timeout)
+        rows = calls.value_rows(values)
+        call = calls.WriteBatch(native.OP_APPEND, collection, rows, timeout)
         return await self._run(call)
 
     async def delete_batch(
         self,
         collection: str,
-        keys: Iterable[Data],
+        keys: Iterable[Data | Item],
         *,
         timeout: float | None = None,
     ) -> list[Record]:
         """See Client.delete_batch()."""
-        items = calls.key_items(keys)
-        call = calls.WriteBatch(native.OP_DEL, collection, items, timeout)
+        rows = calls.key_rows(keys)
+        call = calls.WriteBatch(native.OP_DEL, collection, rows, timeout)
         return await self._run(call)
 
     async def get_batch(
@@ -308,8 +339,8 @@ class AsyncClient:
         timeout: float | None = None,
     ) -> list[Record | None]:
         """See Client.get_batch()."""
-        items = calls.key_items(keys)
-        call = calls.ReadBatch(native.OP_GET, collection, items, timeout)
+        rows = calls.key_rows(keys)
+        call = calls.ReadBatch(native.OP_GET, collection, rows, timeout)
         return await self._run(call)
 
     async def stat_batch(
@@ -320,21 +351,15 @@ class AsyncClient:
         timeout: float | None = None,
     ) -> list[Record | None]:
         """See Client.stat_batch()."""
-        items = calls.key_items(keys)
-        call = calls.ReadBatch(native.OP_STAT, collection, items, timeout)
+        rows = calls.key_rows(keys)
+        call = calls.ReadBatch(native.OP_STAT, collection, rows, timeout)
         return await self._run(call)
 
     async def resolve(
         self, write: InDoubtError, *, timeout: float = 10.0
     ) -> Record:
         """See Client.resolve()."""
-        with calls.Resolution(write, timeout) as resolution:
-            while True:
-                try:
-                    return await self._run(resolution.attempt())
-                except InDoubtError as error:
-                    pause = resolution.pause_after(error)
-                await asyncio.sleep(pause)
+        return await self._run_steps(retries.resolve(write, timeout))
 
     async def flush(self, *, timeout: float | None = None) -> None:
         """See Client.flush()."""
@@ -346,13 +371,25 @@ class AsyncClient:
         *,
         separator: Data | None = None,
         replicas: int | None = None,
+        mode: Mode | None = None,
+        expiry: bool = False,
+        retention: float | None = None,
+        keep_deletes: float | None = None,
         exist_ok: bool = False,
         timeout: float | None = None,
     ) -> None:
         """See Client.create_collection()."""
         await self._run(
             calls.CreateCollection(
-                name, separator, replicas, exist_ok, timeout
+                name,
+                separator,
+                replicas,
+                mode,
+                expiry,
+                retention,
+                keep_deletes,
+                exist_ok,
+                timeout,
             )
         )
 
@@ -379,10 +416,27 @@ class AsyncClient:
     ) -> "AsyncPages":
         """See Client.scan()."""
         close_scan = self._dispatcher.close_scan
-        pager = Pager(
+        pager = RecordPager(
             collection, memory_max or 0, timeout, close_scan=close_scan
         )
         return AsyncPages(self, pager)
+
+    def feed(
+        self,
+        collection: str,
+        *,
+        cursor: bytes | None = None,
+        from_now: bool = False,
+        part: int = 0,
+        parts: int = 1,
+        timeout: float | None = None,
+    ) -> "AsyncFeed":
+        """See Client.feed()."""
+        close_scan = self._dispatcher.close_scan
+        pager = FeedPager(
+            collection, cursor, from_now, part, parts, timeout, close_scan
+        )
+        return AsyncFeed(self, pager)
 
     # This method hides the built-in name `list`, so it must follow all methods
     # that use the built-in in their annotations.
@@ -390,16 +444,40 @@ class AsyncClient:
         self,
         collection: str,
         *,
+        group: Data | None = None,
         values: bool = False,
         page_size: int = 1000,
         cursor: bytes | None = None,
         timeout: float | None = None,
     ) -> "AsyncPages":
         """See Client.list()."""
-        pager = Pager(
-            collection, page_size, timeout, values=values, cursor=cursor
+        pager = RecordPager(
+            collection,
+            page_size,
+            timeout,
+            values=values,
+            group=group,
+            cursor=cursor,
         )
         return AsyncPages(self, pager)
+
+    async def _run_steps(self, steps: retries.Steps) -> Record:
+        resume: Callable[[Any], calls.Call[Any] | float] = steps.send
+        outcome: object = None
+        while True:
+            try:
+                step = resume(outcome)
+            except StopIteration as end:
+                record: Record = end.value
+                return record
+            try:
+                resume, outcome = steps.send, None
+                if isinstance(step, calls.Call):
+                    outcome = await self._run(step)
+                else:
+                    await asyncio.sleep(step)
+            except BaseException as error:
+                resume, outcome = steps.throw, error
 
     async def _run(self, call: calls.Call[T]) -> T:
         dispatcher = self._dispatcher
@@ -429,18 +507,11 @@ class AsyncClient:
         return call.result()
 
 
-class AsyncPages:
-    """The counterpart of Pages for `async for` and `async with`."""
-
-    def __init__(self, client: AsyncClient, pager: Pager) -> None:
+class _AsyncIterator(Generic[T]):
+    def __init__(self, client: AsyncClient, pager: Pager[T]) -> None:
         self._client = client
         self._pager = pager
         self._lock = asyncio.Lock()
-
-    @property
-    def cursor(self) -> bytes | None:
-        """See Pages.cursor."""
-        return self._pager.cursor
 
     async def aclose(self) -> None:
         """See Pages.close()."""
@@ -457,11 +528,24 @@ class AsyncPages:
     def __aiter__(self) -> Self:
         return self
 
-    async def __anext__(self) -> list[Record]:
+    async def __anext__(self) -> T:
         async with self._lock:
             while not self._pager.closed:
                 if call := self._pager.next_call():
                     await self._client._run(call)
-                if records := self._pager.deliver():
-                    return records
+                if page := self._pager.deliver():
+                    return page
         raise StopAsyncIteration
+
+
+class AsyncPages(_AsyncIterator[list[Record]]):
+    """The counterpart of Pages for `async for` and `async with`."""
+
+    @property
+    def cursor(self) -> bytes | None:
+        """See Pages.cursor."""
+        return self._pager.cursor
+
+
+class AsyncFeed(_AsyncIterator[FeedPage]):
+    """The counterpart of Feed for `async for` and `async with`."""

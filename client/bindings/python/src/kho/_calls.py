@@ -16,36 +16,54 @@ import errno
 import functools
 import itertools
 import math
-import random
 import time
 from collections.abc import Callable, Iterable, Mapping
-from typing import Generic, NamedTuple, Self, TypeAlias, TypeVar, cast
+from typing import Generic, NamedTuple, TypeAlias, TypeVar, cast
 
 from . import _native as native
 from ._errors import (
     OPERATION_CODES,
     BatchError,
+    ChangedError,
     Error,
     InDoubtError,
     attach_results,
 )
 from ._native import CData, ffi, from_c_string, library, to_c_string
-from ._types import Collection, Data, Record, Version, to_bytes, to_sized_bytes
+from ._types import (
+    Collection,
+    Data,
+    Item,
+    Mode,
+    Record,
+    Version,
+    to_bytes,
+    to_sized_bytes,
+)
 
 T = TypeVar("T")
 
-# The key and the value of one record.
-Item: TypeAlias = tuple[bytes, bytes]
+# The members of a struct kho_item from `token` to `version`, or none of them.
+Options: TypeAlias = tuple[object, ...]
+
+# The key, the value and the options of one record.
+Row: TypeAlias = tuple[bytes, bytes, Options]
 
 # The key type of a Mapping is invariant, so each usual one is listed.
 Pairs: TypeAlias = (
     Mapping[str, Data]
     | Mapping[bytes, Data]
     | Mapping[str | bytes, Data]
-    | Iterable[tuple[Data, Data]]
+    | Iterable[tuple[Data, Data] | Item]
 )
 
 _OPERATION_NAMES = {code: name for name, code in OPERATION_CODES.items()}
+
+_MODE_CODES: dict[Mode | None, int] = {
+    None: native.MODE_DEFAULT,
+    "register": native.MODE_REGISTER,
+    "cas": native.MODE_CAS,
+}
 
 _tags = itertools.count(1)
 
@@ -73,41 +91,84 @@ def clean_up(step: Callable[[], None]) -> None:
             continue
 
 
-def _item(key: Data, value: Data = b"") -> Item:
-    return to_bytes(key, "a key"), to_bytes(value, "a value")
+def _row(key: Data, value: Data) -> Row:
+    return to_bytes(key, "a key"), to_bytes(value, "a value"), ()
 
 
-def pair_items(records: Pairs) -> list[Item]:
+def _item_row(item: Item) -> Row:
+    condition, version = native.ALWAYS, (0, 0)
+    if item.if_version is not None:
+        if item.if_absent:
+            raise ValueError("use either if_version or if_absent, not both")
+        counter, writer = item.if_version
+        version = (
+            unsigned(counter, "a version's counter", 64),
+            unsigned(writer, "a version's writer", 32),
+        )
+        condition = native.IF_VERSION if any(version) else native.IF_ABSENT
+    elif item.if_absent:
+        condition = native.IF_ABSENT
+    options = ffi.NULL, condition, _seconds(item.expires, "expires"), version
+    key, value, _ = _row(item.key, item.value)
+    return key, value, options
+
+
+def pair_rows(records: Pairs) -> list[Row]:
     """Convert the argument of put_batch()."""
-    pairs = records.items() if isinstance(records, Mapping) else records
-    return [_item(key, value) for key, value in pairs]
+    entries = records.items() if isinstance(records, Mapping) else records
+    return [
+        _item_row(entry) if isinstance(entry, Item) else _row(*entry)
+        for entry in entries
+    ]
 
 
-def key_items(keys: Iterable[Data]) -> list[Item]:
+def key_rows(keys: Iterable[Data | Item]) -> list[Row]:
     """Convert the argument of a batch that has only keys."""
-    return [_item(key) for key in _reject_string(keys)]
+    return [
+        _item_row(key) if isinstance(key, Item) else _row(key, b"")
+        for key in _reject_string(keys)
+    ]
 
 
-def value_items(values: Iterable[Data]) -> list[Item]:
+def value_rows(values: Iterable[Data]) -> list[Row]:
     """Convert the argument of append_batch()."""
-    return [_item(b"", value) for value in _reject_string(values)]
+    return [_row(b"", value) for value in _reject_string(values)]
 
 
-def _reject_string(batch: Iterable[Data]) -> Iterable[Data]:
+def _reject_string(batch: Iterable[T]) -> Iterable[T]:
     if isinstance(batch, str):
         raise TypeError("a batch must not be a str; put it in a list")
     return batch
 
 
-def _unsigned(number: int, what: str, bits: int) -> int:
+def unsigned(number: int, what: str, bits: int) -> int:
+    """Return `number` if it fits into `bits`. `what` names it in errors."""
     if not 0 <= number < 1 << bits:
         raise ValueError(f"{what} is out of range: {number}")
     return number
 
 
+def _seconds(seconds: float | None, what: str) -> int:
+    """Round a time or a period up. Only None becomes C's 0."""
+    if seconds is None:
+        return 0
+    if not 0 < seconds <= 2**32 - 1:
+        raise ValueError(f"{what} is out of range: {seconds}")
+    return math.ceil(seconds)
+
+
 @functools.lru_cache(maxsize=256)
 def _collection_name(name: str) -> CData:
     return to_c_string(name, "a collection's name")
+
+
+def _item_array(rows: list[Row]) -> CData:
+    """Build an array that points into `rows`. libkho makes the only copy."""
+    members = [
+        (_pointer(key), len(key), _pointer(value), len(value)) + options
+        for key, value, options in rows
+    ]
+    return ffi.new(native.ITEMS, members)
 
 
 def _results(completion: CData) -> list[CData]:
@@ -126,7 +187,7 @@ def _record(
     result: CData, with_value: bool = False, key: bytes = b""
 ) -> Record:
     """Copy a struct kho_result whose status is 0. `key` saves a copy."""
-    counter, writer, key_length, length, digest = _unpack_result(
+    counter, writer, key_length, length, digest, expires = _unpack_result(
         _buffer(result, _RESULT_SIZE)
     )
     return Record(
@@ -135,7 +196,15 @@ def _record(
         length,
         tuple.__new__(Version, (counter, writer)),  # faster than Version()
         digest,
+        expires or None,
     )
+
+
+def _change(result: CData) -> Record:
+    """Copy a struct kho_result of a feed."""
+    record = _record(result, not result.deleted)
+    record.deleted = bool(result.deleted)
+    return record
 
 
 def _error(source: CData) -> Error:
@@ -153,6 +222,9 @@ def _write_failure(
 ) -> Error:
     """Copy the failure of a write, which may be in doubt."""
     if result.outcome != native.IN_DOUBT:
+        if result.status == native.ECHANGED:
+            version = result.version
+            return ChangedError(Version(version.counter, version.writer))
         return _error(result)
     return InDoubtError(
         _OPERATION_NAMES[operation],
@@ -278,13 +350,23 @@ class CreateCollection(Command):
         name: str,
         separator: Data | None,
         replicas: int | None,
+        mode: Mode | None,
+        expiry: bool,
+        retention: float | None,
+        keep_deletes: float | None,
         exist_ok: bool,
         timeout: float | None,
     ) -> None:
         self._exist_ok = exist_ok
         super().__init__(native.OP_COLLECTION_CREATE, timeout)
         self._set_collection(name)
-        self.request.replicas = _unsigned(replicas or 0, "replicas", 32)
+        self.request.replicas = unsigned(replicas or 0, "replicas", 32)
+        if mode not in _MODE_CODES:
+            raise ValueError(f"invalid mode {mode!r}: use register or cas")
+        self.request.mode = _MODE_CODES[mode]
+        self.request.expiry = bool(expiry)
+        self.request.retention_s = _seconds(retention, "retention")
+        self.request.keep_deletes_s = _seconds(keep_deletes, "keep_deletes")
         if separator is not None:
             self._separator = to_sized_bytes(separator, "a separator", 1)
             self.request.separator = ffi.from_buffer(self._separator)
@@ -303,6 +385,10 @@ class ListCollections(_GeneralCall[list[Collection]]):
                 from_c_string(info.name),
                 bytes([info.separator]) if info.separator >= 0 else None,
                 info.replicas,
+                "cas" if info.mode == native.MODE_CAS else "register",
+                bool(info.expiry),
+                info.retention_s or None,
+                info.keep_deletes_s or None,
             )
             for info in completion.collections[0:completion.count]
         ]
@@ -322,8 +408,6 @@ class _SingleCall(Call[T]):
     Building a request costs more than the rest of such a call. libkho copies a
     request, so the call only borrows one while it submits.
     """
-
-    _token: CData = ffi.NULL
 
     def __init__(
         self,
@@ -361,7 +445,6 @@ class _SingleCall(Call[T]):
         item.key_len = len(self._key)
         item.value = _pointer(self._value)
         item.value_len = len(self._value)
-        item.token = self._token
         status: int = library().kho_queue_submit(queue, request)
         _spare_requests.append(spare)
         return status
@@ -395,6 +478,30 @@ class Write(_SingleCall[Record]):
         return _record(result, False, self._key)
 
 
+class WriteItem(Write):
+    """A write with options. The borrowed requests never have any."""
+
+    def __init__(
+        self,
+        operation: int,
+        collection: str,
+        item: Item,
+        timeout: float | None,
+    ) -> None:
+        key, value, self._options = _item_row(item)
+        super().__init__(operation, collection, key, value, timeout)
+
+    def _send(self, queue: CData, flags: int) -> int:
+        items = _item_array([(self._key, self._value, self._options)])
+        request = ffi.new(
+            native.REQUEST,
+            (self.tag, self._operation, flags, self._deadline_ms),
+        )
+        request.collection, request.items, request.count = self._name, items, 1
+        status: int = library().kho_queue_submit(queue, request)
+        return status
+
+
 class _BatchCall(_GeneralCall[T]):
     """A call on any number of records that the caller names."""
 
@@ -402,21 +509,16 @@ class _BatchCall(_GeneralCall[T]):
         self,
         operation: int,
         collection: str,
-        items: list[Item],
+        rows: list[Row],
         timeout: float | None,
     ) -> None:
         super().__init__(operation, timeout)
         self._operation = operation
-        self._items = items
+        self._rows = rows
         self._set_collection(collection)
-        # The array points into `items`, so libkho makes the only copy.
-        rows = [
-            (_pointer(key), len(key), _pointer(value), len(value))
-            for key, value in items
-        ]
-        self.request.items = self._array = ffi.new(native.ITEMS, rows)
-        self.request.count = len(items)
-        if not items:
+        self.request.items = self._array = _item_array(rows)
+        self.request.count = len(rows)
+        if not rows:
             # An empty batch succeeds, although libkho would reject it.
             self._result, self.done = cast(T, []), True
 
@@ -444,7 +546,7 @@ class WriteBatch(_BatchCall[list[Record]]):
         elif isinstance(result, list):
             results = result
         else:
-            results = [result] * len(self._items)
+            results = [result] * len(self._rows)
         attach_results(interruption, cast(list[Record | Error], results))
 
     def _decode(self, completion: CData) -> list[Record] | Error:
@@ -452,27 +554,25 @@ class WriteBatch(_BatchCall[list[Record]]):
             _write_failure(result, self._operation, self._collection, value)
             if result.status
             else _record(result, False, key)
-            for result, (key, value) in zip(_results(completion), self._items)
+            for result, (key, value, _) in zip(
+                _results(completion), self._rows
+            )
         ]
         if completion.status > 0:
             return BatchError(results)
         return cast(list[Record], results)
 
 
-class _Retry(Write):
-    """A write with a token. If it fails, the first attempt stays in doubt."""
+class Retry(WriteItem):
+    """A write with a token. Most failures leave the first attempt in doubt."""
 
     def __init__(self, write: InDoubtError, timeout: float) -> None:
         self._write = write
         token = to_sized_bytes(write.token, "a token", native.TOKEN_SIZE)
-        self._token = _pointer(token)
-        super().__init__(
-            OPERATION_CODES[write.operation],
-            write.collection,
-            write.key,
-            write.value,
-            timeout,
-        )
+        operation = OPERATION_CODES[write.operation]
+        item = Item(write.key, write.value)
+        super().__init__(operation, write.collection, item, timeout)
+        self._options = (_pointer(token),)
 
     def fail(self, error: Error) -> None:
         super().fail(self._keep_in_doubt(error))
@@ -484,8 +584,8 @@ class _Retry(Write):
         return result
 
     def _keep_in_doubt(self, error: Error) -> Error:
-        if error.code == native.ETOKEN:
-            return error  # The token does not belong to this write.
+        if error.code in (native.ETOKEN, native.ENOTAPPLIED):
+            return error
         return InDoubtError(
             self._write.operation,
             self._collection,
@@ -497,54 +597,14 @@ class _Retry(Write):
         )
 
 
-class Resolution:
-    """The attempts and pauses of resolve().
-
-    As a context manager, it marks the write as in doubt if a pause is
-    interrupted.
-    """
-
-    _PAUSE_FIRST_S = 0.05
-    _PAUSE_MAX_S = 1.0
-
-    def __init__(self, write: InDoubtError, timeout: float) -> None:
-        if not isinstance(write, InDoubtError):
-            raise TypeError(
-                f"resolve() needs an InDoubtError, not {type(write).__name__}"
-            )
-        self._write = write
-        timeout = min(timeout, native.DEADLINE_MAX_MS / 1000)
-        self._expires = time.monotonic() + timeout
-        self._pause = self._PAUSE_FIRST_S
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(
-        self, kind: object, error: BaseException | None, traceback: object
-    ) -> None:
-        if error is not None and not isinstance(error, Error):
-            attach_results(error, [self._write])
-
-    def attempt(self) -> Write:
-        """Return the next attempt."""
-        return _Retry(self._write, self._expires - time.monotonic())
-
-    def pause_after(self, error: InDoubtError) -> float:
-        """Return the seconds to the next attempt, or raise `error`."""
-        remaining = self._expires - time.monotonic()
-        if remaining <= 0 or not error.retryable:
-            raise error
-        self._write = error
-        pause = random.uniform(self._pause / 2, self._pause)
-        self._pause = min(self._pause * 2, self._PAUSE_MAX_S)
-        return min(pause, remaining)
-
-
 class Page(NamedTuple):
     records: list[Record] | BatchError
     next_cursor: bytes
     last: bool
+
+    def intact_records(self) -> list[Record]:
+        """Return the records, or none if they are raised as an error."""
+        return [] if isinstance(self.records, BatchError) else self.records
 
 
 class ReadPage(_GeneralCall[Page]):
@@ -557,6 +617,7 @@ class ReadPage(_GeneralCall[Page]):
         collection: str,
         count: int,
         values: bool,
+        group: bytes | None,
         cursor: bytes | None,
         scan: int,
         timeout: float | None,
@@ -566,9 +627,13 @@ class ReadPage(_GeneralCall[Page]):
         self._values = values
         self.request.scan = scan
         what = "memory_max" if scan else "page_size"
-        self.request.count = _unsigned(count, what, 8 * ffi.sizeof("size_t"))
+        self.request.count = unsigned(count, what, 8 * ffi.sizeof("size_t"))
         if cursor is not None:
             self.request.cursor = cursor
+        if group is not None:
+            self.request.operation = native.OP_LIST_GROUP
+            self._rows = [_row(group, b"")]
+            self.request.items = self._array = _item_array(self._rows)
         if values and not scan:
             self.request.flags = native.REQUEST_WITH_VALUES
 
@@ -582,6 +647,28 @@ class ReadPage(_GeneralCall[Page]):
             if completion.status > 0
             else cast(list[Record], results),
             ffi.unpack(completion.next, native.CURSOR_SIZE),
+            bool(completion.done),
+        )
+        return self.page
+
+
+class ReadChanges(_GeneralCall[Page]):
+    """One page of the feed with the number `scan`."""
+
+    page: Page | None = None  # also set if the call was interrupted
+
+    def __init__(
+        self, collection: str, cursor: bytes, scan: int, timeout: float | None
+    ) -> None:
+        super().__init__(native.OP_FEED, timeout)
+        self._set_collection(collection)
+        self.request.scan = scan
+        self.request.feed_cursor = self._cursor = _pointer(cursor)
+
+    def _decode(self, completion: CData) -> Page:
+        self.page = Page(
+            [_change(result) for result in _results(completion)],
+            ffi.unpack(completion.feed_cursor, native.FEED_CURSOR_SIZE),
             bool(completion.done),
         )
         return self.page

@@ -5,7 +5,7 @@ from typing import Any, Literal, TypeAlias
 
 from . import _native as native
 from ._native import from_c_string, library
-from ._types import Data, Record, to_bytes, to_sized_bytes
+from ._types import Data, Record, Version, to_bytes, to_sized_bytes
 
 Operation: TypeAlias = Literal["put", "append", "delete"]
 
@@ -46,6 +46,22 @@ class Error(Exception):
         message = from_c_string(library().kho_strerror(self.code))
         detail = f" ({self.detail})" if self.detail else ""
         return f"{self.name}: {message}{detail}"
+
+
+class ChangedError(Error):
+    """The condition of a write is false, so nothing was written.
+
+    Attributes:
+        version: The record's current version. It is Version(0, 0) if the key
+            is absent, and `if_version` accepts that too.
+    """
+
+    def __init__(self, version: Version) -> None:
+        super().__init__(native.ECHANGED)
+        self.version = version
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self.version,), vars(self)
 
 
 class InDoubtError(Error):

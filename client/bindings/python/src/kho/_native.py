@@ -19,19 +19,27 @@ ffi.cdef("""
 struct kho_options;
 struct kho_queue;
 
+struct kho_version {
+    uint64_t counter;
+    uint32_t writer;
+};
+
 struct kho_item {
     const char *key;
     size_t key_len;
     const char *value;
     size_t value_len;
     const char *token;
-    uint64_t reserved[7];
+    int condition;
+    uint32_t expires_s;
+    struct kho_version version;
+    uint64_t reserved[4];
 };
 
 struct kho_result {
     int status;
     int outcome;
-    struct { uint64_t counter; uint32_t writer; } version;
+    struct kho_version version;
     const char *key;
     size_t key_len;
     const char *value;
@@ -39,7 +47,9 @@ struct kho_result {
     char hash[16];
     char token[64];
     const char *detail;
-    uint64_t reserved[4];
+    uint32_t expires_s;
+    int deleted;
+    uint64_t reserved[3];
 };
 
 struct kho_collection_info {
@@ -47,7 +57,12 @@ struct kho_collection_info {
     uint32_t id;
     unsigned replicas;
     int separator;
-    uint64_t reserved[5];
+    int mode;
+    uint32_t retention_s;
+    uint32_t keep_deletes_s;
+    int expiry;
+    uint32_t reserved_32;
+    uint64_t reserved[3];
 };
 
 struct kho_counter {
@@ -76,7 +91,12 @@ struct kho_request {
     char cursor[16];
     uint64_t scan;
     const char *separator;
-    uint64_t reserved[6];
+    const char *feed_cursor;
+    int mode;
+    int expiry;
+    uint32_t retention_s;
+    uint32_t keep_deletes_s;
+    uint64_t reserved[3];
 };
 
 struct kho_completion {
@@ -94,12 +114,14 @@ struct kho_completion {
     char next[16];
     int done;
     void *memory;
-    uint64_t reserved[3];
+    const char *feed_cursor;
+    uint64_t reserved[2];
 };
 
 const char *kho_strerror(int);
 const char *kho_strerror_name(int);
 int kho_error_is_retryable(int);
+int kho_feed_cursor_init(int, unsigned, unsigned, char *);
 
 struct kho_options *kho_options_create(void);
 void kho_options_destroy(struct kho_options *);
@@ -124,9 +146,11 @@ ITEMS = ffi.typeof("struct kho_item[]")
 COMPLETIONS = ffi.typeof("struct kho_completion[]")
 CHARS = ffi.typeof("char[]")
 
-# The version, key_len, value_len and hash of a struct kho_result. One unpack
-# costs much less than reading these members through cffi.
-RESULT = struct.Struct("8x QI0Q {0}xN {0}xN 16s".format(ffi.sizeof("char *")))
+# The version, key_len, value_len, hash and expires_s of a struct kho_result.
+# One unpack costs much less than reading these members through cffi.
+RESULT = struct.Struct(
+    "8x QI0Q {0}xN {0}xN 16s 64x {0}x I".format(ffi.sizeof("char *"))
+)
 
 OP_PUT = 1
 OP_DEL = 2
@@ -140,11 +164,24 @@ OP_CONNECT = 9
 OP_COLLECTION_CREATE = 10
 OP_COLLECTIONS = 11
 OP_COUNTERS = 12
+OP_FEED = 14
+OP_LIST_GROUP = 15
 
 REQUEST_WITH_VALUES = 1
 REQUEST_PRIVATE = 4
 QUEUE_WAITING = 1
 IN_DOUBT = 2
+
+ALWAYS = 0
+IF_VERSION = 1
+IF_ABSENT = 2
+
+MODE_DEFAULT = 0
+MODE_REGISTER = 1
+MODE_CAS = 2
+
+FEED_FROM_START = 0
+FEED_FROM_NOW = 1
 
 EVENT_INFO = 1
 EVENT_WARNING = 2
@@ -158,9 +195,12 @@ EBUSY = -1030
 ECANCELED = -1031
 ECLOSED = -1032
 ETOKEN = -1035
+ECHANGED = -1071
+ENOTAPPLIED = -1077
 
 DEADLINE_MAX_MS = 86_400_000
 CURSOR_SIZE = 16
+FEED_CURSOR_SIZE = 48
 HASH_SIZE = 16
 TOKEN_SIZE = 64
 

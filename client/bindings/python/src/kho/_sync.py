@@ -8,16 +8,17 @@ The client has no Python thread, so the calls also log the queue's events.
 import errno
 import threading
 import time
-from collections.abc import Iterable
-from typing import Self, TypeVar
+from collections.abc import Callable, Iterable
+from typing import Any, Generic, Self, TypeVar
 
 from . import _calls as calls
 from . import _native as native
+from . import _retries as retries
 from ._errors import Error, InDoubtError
 from ._native import CData, ffi, library
-from ._pages import Pager
+from ._pages import FeedPager, Pager, RecordPager
 from ._queue import event_logger, open_queue
-from ._types import Collection, Data, Record
+from ._types import Collection, Data, FeedPage, Item, Mode, Record, Version
 
 T = TypeVar("T")
 
@@ -84,10 +85,31 @@ class Client:
         key: Data,
         value: Data,
         *,
+        if_version: Version | None = None,
+        if_absent: bool = False,
+        expires: float | None = None,
         timeout: float | None = None,
     ) -> Record:
-        """Store a value under a key, durably on a quorum of the replicas."""
-        call = calls.Write(native.OP_PUT, collection, key, value, timeout)
+        """Store a value under a key, durably on a quorum of the replicas.
+
+        The three options need a collection of mode cas, or else the call fails
+        with EMODE. `expires` also needs the setting `expiry` (ENOEXPIRY).
+
+        Args:
+            if_version: Write only if the record has this version.
+            if_absent: Write only if the key has no record.
+            expires: When the record expires, in seconds since 1970. It stays
+                readable until the repair daemon has deleted it.
+
+        Raises:
+            ChangedError: The condition is false.
+        """
+        if if_version is None and not if_absent and expires is None:
+            call = calls.Write(native.OP_PUT, collection, key, value, timeout)
+        else:
+            item = Item(key, value, if_version=if_version, if_absent=if_absent)
+            item.expires = expires
+            call = calls.WriteItem(native.OP_PUT, collection, item, timeout)
         return self._run(call)
 
     def append(
@@ -101,11 +123,57 @@ class Client:
         return self._run(call)
 
     def delete(
-        self, collection: str, key: Data, *, timeout: float | None = None
+        self,
+        collection: str,
+        key: Data,
+        *,
+        if_version: Version | None = None,
+        if_absent: bool = False,
+        timeout: float | None = None,
     ) -> Record:
-        """Delete a record. Deleting an absent key succeeds."""
-        call = calls.Write(native.OP_DEL, collection, key, b"", timeout)
+        """Delete a record. Deleting an absent key succeeds.
+
+        The conditions are those of put().
+        """
+        if if_version is None and not if_absent:
+            call = calls.Write(native.OP_DEL, collection, key, b"", timeout)
+        else:
+            item = Item(key, if_version=if_version, if_absent=if_absent)
+            call = calls.WriteItem(native.OP_DEL, collection, item, timeout)
         return self._run(call)
+
+    def update(
+        self,
+        collection: str,
+        key: Data,
+        function: retries.Updater,
+        *,
+        timeout: float = 10.0,
+    ) -> Record:
+        """Replace a value by `function(value)`, without losing other writes.
+
+        This reads the key, calls the function, and writes its result if the
+        record has not changed. After a conflict or a retryable error, it
+        pauses and starts again. So the function may run several times, but at
+        most one of its results is applied. The collection needs the mode cas.
+
+        Args:
+            function: Receives the value, or None if the key is absent. It
+                returns the new value, or None to delete the record. If it
+                raises an exception, update() ends with that exception.
+            timeout: The deadline of all attempts together, in seconds.
+
+        Returns:
+            The record with its new value. It keeps its expiry time.
+
+        Raises:
+            InDoubtError: The last result may be applied, and resolving it has
+                failed as in resolve(). Do not simply repeat the update.
+            Error: No result was applied. If the time is up, this is the error
+                of the last attempt, which may be a ChangedError.
+        """
+        steps = retries.update(collection, key, function, timeout)
+        return self._run_steps(steps)
 
     def get(
         self, collection: str, key: Data, *, timeout: float | None = None
@@ -137,12 +205,14 @@ class Client:
     ) -> list[Record]:
         """Store a mapping, or an iterable of (key, value) pairs.
 
+        An Item can take the place of a pair, to give that record options.
+
         Like every batch, this is not atomic, and has one result per record in
         the order of the argument. If any record fails, it raises BatchError,
         which has all results.
         """
-        items = calls.pair_items(records)
-        call = calls.WriteBatch(native.OP_PUT, collection, items, timeout)
+        rows = calls.pair_rows(records)
+        call = calls.WriteBatch(native.OP_PUT, collection, rows, timeout)
         return self._run(call)
 
     def append_batch(
@@ -153,20 +223,20 @@ class Client:
         timeout: float | None = None,
     ) -> list[Record]:
         """Work like append() for each value. See put_batch() for errors."""
-        items = calls.value_items(values)
-        call = calls.WriteBatch(native.OP_APPEND, collection, items, timeout)
+        rows = calls.value_rows(values)
+        call = calls.WriteBatch(native.OP_APPEND, collection, rows, timeout)
         return self._run(call)
 
     def delete_batch(
         self,
         collection: str,
-        keys: Iterable[Data],
+        keys: Iterable[Data | Item],
         *,
         timeout: float | None = None,
     ) -> list[Record]:
-        """Work like delete() for each key. See put_batch() for errors."""
-        items = calls.key_items(keys)
-        call = calls.WriteBatch(native.OP_DEL, collection, items, timeout)
+        """Work like delete() for each key or Item. See put_batch()."""
+        rows = calls.key_rows(keys)
+        call = calls.WriteBatch(native.OP_DEL, collection, rows, timeout)
         return self._run(call)
 
     def get_batch(
@@ -177,8 +247,8 @@ class Client:
         timeout: float | None = None,
     ) -> list[Record | None]:
         """Work like get_record() for each key. See put_batch() for errors."""
-        items = calls.key_items(keys)
-        call = calls.ReadBatch(native.OP_GET, collection, items, timeout)
+        rows = calls.key_rows(keys)
+        call = calls.ReadBatch(native.OP_GET, collection, rows, timeout)
         return self._run(call)
 
     def stat_batch(
@@ -189,29 +259,28 @@ class Client:
         timeout: float | None = None,
     ) -> list[Record | None]:
         """Work like stat() for each key. See put_batch() for errors."""
-        items = calls.key_items(keys)
-        call = calls.ReadBatch(native.OP_STAT, collection, items, timeout)
+        rows = calls.key_rows(keys)
+        call = calls.ReadBatch(native.OP_STAT, collection, rows, timeout)
         return self._run(call)
 
     def resolve(self, write: InDoubtError, *, timeout: float = 10.0) -> Record:
-        """Retry a write that is in doubt, with pauses, until it is applied.
+        """Find out what became of a write that is in doubt.
 
-        The retries carry the write's token, so it takes effect only once.
+        This presents the write's token, with pauses, and returns if the write
+        is applied. In a register collection, that repeats the write, which
+        takes effect only once. In a cas collection, it asks for a verdict.
 
         Raises:
             InDoubtError: The write is still in doubt. If the error is
                 retryable, `timeout` has passed and you can resolve it again.
-                After ESTALE, the token has expired: read the key, and decide
-                whether to write it again.
-            Error: The token belongs to another write (ETOKEN).
+                After ESTALE (the token has expired) or EUNDECIDABLE (later
+                writes hide the verdict), read the key, and decide whether to
+                write it again.
+            Error: The write was not applied and never will be, so you may
+                repeat the original call (ENOTAPPLIED), or the token belongs to
+                another write (ETOKEN).
         """
-        with calls.Resolution(write, timeout) as resolution:
-            while True:
-                try:
-                    return self._run(resolution.attempt())
-                except InDoubtError as error:
-                    pause = resolution.pause_after(error)
-                time.sleep(pause)
+        return self._run_steps(retries.resolve(write, timeout))
 
     def flush(self, *, timeout: float | None = None) -> None:
         """Wait until this client's earlier writes are on all replicas.
@@ -227,6 +296,10 @@ class Client:
         *,
         separator: Data | None = None,
         replicas: int | None = None,
+        mode: Mode | None = None,
+        expiry: bool = False,
+        retention: float | None = None,
+        keep_deletes: float | None = None,
         exist_ok: bool = False,
         timeout: float | None = None,
     ) -> None:
@@ -237,12 +310,27 @@ class Client:
             separator: One byte. Keys that are equal up to its first occurrence
                 share a partition.
             replicas: The copies per record. None is the cluster's default.
+            mode: "register" has the fastest writes. "cas" has conditions,
+                expiry and a feed. None is the default mode. The next three
+                settings need "cas".
+            expiry: Allow put() to set `expires`.
+            retention: Records expire this many seconds after they are written.
+            keep_deletes: How long a feed's cursor stays valid, in seconds.
+                None is the minimum of one day.
             exist_ok: Accept an existing collection, whatever its settings,
                 instead of failing with ECOLLECTIONEXISTS.
         """
         self._run(
             calls.CreateCollection(
-                name, separator, replicas, exist_ok, timeout
+                name,
+                separator,
+                replicas,
+                mode,
+                expiry,
+                retention,
+                keep_deletes,
+                exist_ok,
+                timeout,
             )
         )
 
@@ -273,10 +361,38 @@ class Client:
                 a shard, at 30 bytes each. None selects 512 MiB.
             timeout: The deadline of each page, in seconds.
         """
-        pager = Pager(
+        pager = RecordPager(
             collection, memory_max or 0, timeout, close_scan=self._close_scan
         )
         return Pages(self, pager)
+
+    def feed(
+        self,
+        collection: str,
+        *,
+        cursor: bytes | None = None,
+        from_now: bool = False,
+        part: int = 0,
+        parts: int = 1,
+        timeout: float | None = None,
+    ) -> "Feed":
+        """Follow the changes of a collection of mode cas.
+
+        Args:
+            cursor: The FeedPage.cursor of an earlier feed, to resume it. The
+                next three arguments apply only if this is None.
+            from_now: Skip the existing records, except possibly the latest
+                ones. Every write that begins after the first page has arrived
+                is delivered.
+            part: Which of the parts to follow, counted from 0.
+            parts: Divide the collection among 1 to 1,024 consumers.
+            timeout: The deadline of each page, in seconds.
+        """
+        close_scan = self._close_scan
+        pager = FeedPager(
+            collection, cursor, from_now, part, parts, timeout, close_scan
+        )
+        return Feed(self, pager)
 
     # This method hides the built-in name `list`, so it must follow all methods
     # that use the built-in in their annotations.
@@ -284,6 +400,7 @@ class Client:
         self,
         collection: str,
         *,
+        group: Data | None = None,
         values: bool = False,
         page_size: int = 1000,
         cursor: bytes | None = None,
@@ -292,20 +409,46 @@ class Client:
         """Iterate over all records, in the order of their keys' hashes.
 
         Args:
+            group: List only the keys that equal this key up to the
+                collection's separator. With the separator "/", the group "42"
+                has "42" and "42/name", but not "421/name".
             values: Read the values too.
             page_size: The approximate number of records per page, from 1 to
                 65,536.
             cursor: The Pages.cursor of an earlier listing, to continue it.
             timeout: The deadline of each page, in seconds.
         """
-        pager = Pager(
-            collection, page_size, timeout, values=values, cursor=cursor
+        pager = RecordPager(
+            collection,
+            page_size,
+            timeout,
+            values=values,
+            group=group,
+            cursor=cursor,
         )
         return Pages(self, pager)
 
     def _close_scan(self, scan: int) -> None:
         if (queue := self._queue) is not None:
             library().kho_queue_scan_close(queue, scan)
+
+    def _run_steps(self, steps: retries.Steps) -> Record:
+        resume: Callable[[Any], calls.Call[Any] | float] = steps.send
+        outcome: object = None
+        while True:
+            try:
+                step = resume(outcome)
+            except StopIteration as end:
+                record: Record = end.value
+                return record
+            try:
+                resume, outcome = steps.send, None
+                if isinstance(step, calls.Call):
+                    outcome = self._run(step)
+                else:
+                    time.sleep(step)
+            except BaseException as error:
+                resume, outcome = steps.throw, error
 
     def _run(self, call: calls.Call[T]) -> T:
         try:
@@ -318,30 +461,11 @@ class Client:
             raise
 
 
-class Pages:
-    """An iterator over the pages of list() or scan().
-
-    Each page is a list of records that is not empty. A record that was
-    acknowledged before the iteration began, and is not deleted, appears
-    exactly once. The pages are not a snapshot.
-
-    If next() raises an error or is interrupted, call it again to continue. No
-    record is skipped or repeated. A page with damaged records is delivered as
-    a BatchError, whose results include the intact records.
-    """
-
-    def __init__(self, client: Client, pager: Pager) -> None:
+class _Iterator(Generic[T]):
+    def __init__(self, client: Client, pager: Pager[T]) -> None:
         self._client = client
         self._pager = pager
         self._lock = threading.Lock()
-
-    @property
-    def cursor(self) -> bytes | None:
-        """The 16 bytes with which any client's list() continues from here.
-
-        This is None at the start, after the last page, and for a scan.
-        """
-        return self._pager.cursor
 
     def close(self) -> None:
         """End the iteration early, and free its memory."""
@@ -356,14 +480,48 @@ class Pages:
     def __iter__(self) -> Self:
         return self
 
-    def __next__(self) -> list[Record]:
+    def __next__(self) -> T:
         with self._lock:
             while not self._pager.closed:
                 if call := self._pager.next_call():
                     self._client._run(call)
-                if records := self._pager.deliver():
-                    return records
+                if page := self._pager.deliver():
+                    return page
         raise StopIteration
+
+
+class Pages(_Iterator[list[Record]]):
+    """An iterator over the pages of list() or scan().
+
+    Each page is a list of records that is not empty. A record that was
+    acknowledged before the iteration began, and is not deleted, appears
+    exactly once. The pages are not a snapshot.
+
+    If next() raises an error or is interrupted, call it again to continue. No
+    record is skipped or repeated. A page with damaged records is delivered as
+    a BatchError, whose results include the intact records.
+    """
+
+    @property
+    def cursor(self) -> bytes | None:
+        """The 16 bytes with which any client's list() continues from here.
+
+        This is None at the start, after the last page, and for a scan.
+        """
+        return self._pager.cursor
+
+
+class Feed(_Iterator[FeedPage]):
+    """An endless iterator over the pages of feed().
+
+    It delivers the current state of each key that has changed, and not every
+    version in between. Every acknowledged write appears at least once, at that
+    version or a newer one, and a key never goes backwards. While nothing
+    changes, empty pages arrive about 20 times per second.
+
+    If next() raises an error or is interrupted, call it again to continue. No
+    change is skipped. After ECURSOR, start a new feed without a cursor.
+    """
 
 
 def _execute(queue: CData | None, call: calls.Call[T]) -> None:

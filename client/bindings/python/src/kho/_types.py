@@ -1,10 +1,13 @@
 """The values that calls take and return."""
 
-from dataclasses import dataclass
-from typing import NamedTuple, TypeAlias
+from dataclasses import KW_ONLY, dataclass
+from typing import Literal, NamedTuple, TypeAlias
 
 # A key or a value. A string is stored as UTF-8.
 Data: TypeAlias = bytes | bytearray | memoryview | str
+
+# How a collection orders its writes. Conditions, expiry and feeds need "cas".
+Mode: TypeAlias = Literal["register", "cas"]
 
 
 class Version(NamedTuple):
@@ -24,6 +27,9 @@ class Record:
         length: The length of the value in bytes, even if it was not read.
         version: The version that was read or written.
         hash: The XXH3-128 of the value, as 16 bytes. A delete does not set it.
+        expires: When a record that was read expires, in seconds since 1970.
+            None is never.
+        deleted: Whether a feed reports a deletion, or update() has made one.
     """
 
     key: bytes
@@ -31,6 +37,38 @@ class Record:
     length: int
     version: Version
     hash: bytes
+    expires: int | None = None
+    deleted: bool = False
+
+
+@dataclass(slots=True)
+class Item:
+    """An entry of put_batch() or delete_batch() with the options of put()."""
+
+    key: Data
+    value: Data = b""
+    _: KW_ONLY
+    if_version: Version | None = None
+    if_absent: bool = False
+    expires: float | None = None
+
+
+@dataclass(slots=True)
+class FeedPage:
+    """One page of a feed.
+
+    Attributes:
+        records: The current state of keys that have changed. Each has either
+            a value or `deleted`. The list may be empty.
+        cursor: The 48 bytes with which any client's feed() resumes after this
+            page. Store them once the records have been processed.
+        caught_up: Whether this page ends a round. A round delivers everything
+            that was acknowledged before it began.
+    """
+
+    records: list[Record]
+    cursor: bytes
+    caught_up: bool
 
 
 @dataclass(slots=True)
@@ -40,6 +78,10 @@ class Collection:
     name: str
     separator: bytes | None
     replicas: int
+    mode: Mode
+    expiry: bool
+    retention: int | None
+    keep_deletes: int | None
 
 
 def to_bytes(data: Data, what: str) -> bytes:
