@@ -1,7 +1,7 @@
 /* abi.h: the types and constants of libkho that this module uses.
  *
  * They are declared here so that a program builds without libkho's headers. "abi_" takes the place
- * of "kho_", and include/kho/ documents the members. tests/bindings/go/layout.c verifies that both
+ * of "kho_", and include/kho/ documents the members. tests/bindings/go/layout/ verifies that both
  * sets of declarations agree. */
 #ifndef KHO_GO_ABI_H
 #define KHO_GO_ABI_H
@@ -23,6 +23,16 @@ enum {
     ABI_OP_COLLECTIONS = 11,
     ABI_OP_COUNTERS = 12,
     ABI_OP_EVENT = 13,
+    ABI_OP_FEED = 14,
+    ABI_OP_LIST_GROUP = 15,
+
+    ABI_IF_VERSION = 1,
+    ABI_IF_ABSENT = 2,
+    ABI_MODE_DEFAULT = 0,
+    ABI_MODE_REGISTER = 1,
+    ABI_MODE_CAS = 2,
+    ABI_FEED_FROM_START = 0,
+    ABI_FEED_FROM_NOW = 1,
 
     ABI_REQUEST_WITH_VALUES = 1,
     ABI_IN_DOUBT = 2,
@@ -47,7 +57,13 @@ enum {
     ABI_EBUSY = -1030,
     ABI_ECANCELED = -1031,
     ABI_ECLOSED = -1032,
-    ABI_ETOKEN = -1035
+    ABI_ETOKEN = -1035,
+    ABI_ECHANGED = -1071,
+    ABI_EMODE = -1072,
+    ABI_ECURSOR = -1073,
+    ABI_EUNDECIDABLE = -1075,
+    ABI_ENOEXPIRY = -1076,
+    ABI_ENOTAPPLIED = -1077
 };
 
 struct abi_options;
@@ -58,13 +74,20 @@ struct abi_version {
     uint32_t writer;
 };
 
+struct abi_feed_cursor {
+    uint8_t bytes[48];
+};
+
 struct abi_item {
     const void *key;
     size_t key_len;
     const void *value;
     size_t value_len;
     const void *token;
-    uint64_t reserved[7];
+    int condition;
+    uint32_t expires_s;
+    struct abi_version version;
+    uint64_t reserved[4];
 };
 
 struct abi_result {
@@ -78,7 +101,9 @@ struct abi_result {
     uint8_t hash[16];
     uint8_t token[64];
     const char *detail;
-    uint64_t reserved[4];
+    uint32_t expires_s;
+    int deleted;
+    uint64_t reserved[3];
 };
 
 struct abi_collection_info {
@@ -86,7 +111,12 @@ struct abi_collection_info {
     uint32_t id;
     unsigned replicas;
     int separator;
-    uint64_t reserved[5];
+    int mode;
+    uint32_t retention_s;
+    uint32_t keep_deletes_s;
+    int expiry;
+    uint32_t reserved_32;
+    uint64_t reserved[3];
 };
 
 struct abi_counter {
@@ -115,7 +145,12 @@ struct abi_request {
     uint8_t cursor[16];
     uint64_t scan;
     const char *separator;
-    uint64_t reserved[6];
+    const struct abi_feed_cursor *feed_cursor;
+    int mode;
+    int expiry;
+    uint32_t retention_s;
+    uint32_t keep_deletes_s;
+    uint64_t reserved[3];
 };
 
 struct abi_completion {
@@ -128,7 +163,8 @@ struct abi_completion {
     uint8_t next[16];
     int done;
     void *memory;
-    uint64_t reserved[3];
+    const struct abi_feed_cursor *feed_cursor;
+    uint64_t reserved[2];
 };
 
 #endif

@@ -27,6 +27,8 @@ const (
 	opCreateCollection opcode = C.ABI_OP_COLLECTION_CREATE
 	opCollections      opcode = C.ABI_OP_COLLECTIONS
 	opCounters         opcode = C.ABI_OP_COUNTERS
+	opFeed             opcode = C.ABI_OP_FEED
+	opListGroup        opcode = C.ABI_OP_LIST_GROUP
 )
 
 var opNames = [...]string{
@@ -34,7 +36,18 @@ var opNames = [...]string{
 	opGet: "get", opStat: "stat", opList: "list", opScan: "scan", opFlush: "flush",
 	opConnect: "connect", opCreateCollection: "create collection",
 	opCollections: "list collections", opCounters: "read counters",
+	opFeed: "feed", opListGroup: "list",
 }
+
+// A Mode says how a collection orders its writes. It is chosen at creation.
+type Mode int
+
+// These are the modes of a collection.
+const (
+	ModeDefault  Mode = C.ABI_MODE_DEFAULT  // Only for creating a collection.
+	ModeRegister Mode = C.ABI_MODE_REGISTER // It has the fastest writes.
+	ModeCAS      Mode = C.ABI_MODE_CAS      // It has conditions, expiry and a feed.
+)
 
 // A call is a request and its response. From when it is enqueued until the signal on completed, it
 // belongs to the queue.
@@ -51,8 +64,8 @@ type call struct {
 	withValues bool
 	cursor     Cursor
 	scan       uint64
-	separator  string
-	replicas   int
+	settings   *Collection
+	feedCursor *FeedCursor // the response replaces it with the position after the page
 
 	err         *Error // set if the call failed as a whole
 	records     []Record
@@ -120,7 +133,14 @@ func (c *call) complete(from *C.struct_abi_completion) {
 	switch c.op {
 	case opCollections:
 		for _, info := range unsafe.Slice((*C.struct_abi_collection_info)(from.records), from.count) {
-			collection := Collection{Name: C.GoString(info.name), Replicas: int(info.replicas)}
+			collection := Collection{
+				Name:        C.GoString(info.name),
+				Replicas:    int(info.replicas),
+				Mode:        Mode(info.mode),
+				Expiry:      info.expiry != 0,
+				Retention:   time.Duration(info.retention_s) * time.Second,
+				KeepDeletes: time.Duration(info.keep_deletes_s) * time.Second,
+			}
 			if info.separator >= 0 {
 				collection.Separator = string([]byte{byte(info.separator)})
 			}
@@ -142,16 +162,20 @@ func (c *call) complete(from *C.struct_abi_completion) {
 		}
 		c.next = *(*Cursor)(unsafe.Pointer(&from.next))
 		c.lastPage = from.done != 0
+		if c.op == opFeed {
+			*c.feedCursor = *(*FeedCursor)(unsafe.Pointer(from.feed_cursor))
+		}
 	}
 }
 
 func (c *call) completeRecord(i int, from *C.struct_abi_result) {
 	record := &c.records[i]
-	if c.items != nil && c.op != opAppend {
+	if c.items != nil && c.op != opAppend && c.op != opListGroup {
 		record.Key = c.items[i].Key
 	} else if from.key != nil {
 		record.Key = C.GoBytes(from.key, C.int(from.key_len))
 	}
+	version := Version{uint64(from.version.counter), uint32(from.version.writer)}
 	switch {
 	case from.outcome == C.ABI_IN_DOUBT:
 		record.Err = &InDoubtError{
@@ -163,15 +187,20 @@ func (c *call) completeRecord(i int, from *C.struct_abi_result) {
 			cause:      c.failure(Code(from.status), C.GoString(from.detail)),
 			contextErr: contextError(c.ctx),
 		}
+	case from.status == C.ABI_ECHANGED:
+		record.Err = &ChangedError{Version: version, cause: c.failure(ErrChanged, "")}
 	case from.status != 0:
 		record.Err = c.failure(Code(from.status), C.GoString(from.detail))
 	default:
-		record.Version = Version{uint64(from.version.counter), uint32(from.version.writer)}
+		record.Version, record.Deleted = version, from.deleted != 0
 		record.Hash = *(*[16]byte)(unsafe.Pointer(&from.hash))
 		if c.op != opPut && c.op != opAppend {
 			record.Length = int(from.value_len)
 		}
-		if c.op == opGet || c.op == opScan || c.withValues {
+		if from.expires_s != 0 {
+			record.Expires = time.Unix(int64(from.expires_s), 0)
+		}
+		if c.op == opGet || c.op == opScan || c.withValues || c.op == opFeed && !record.Deleted {
 			record.Value = C.GoBytes(from.value, C.int(from.value_len))
 		}
 	}

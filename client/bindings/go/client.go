@@ -132,6 +132,12 @@ type Collection struct {
 	// partition.
 	Separator string
 	Replicas  int // 0 selects the cluster's default
+	Mode      Mode
+
+	// These need ModeCAS. The periods are rounded up to seconds.
+	Expiry      bool          // whether an Item may set Expires
+	Retention   time.Duration // records expire this long after they were written; 0 is never
+	KeepDeletes time.Duration // how long a feed's cursor stays valid; 0 is the minimum, one day
 }
 
 // CreateCollection creates a collection, or fails with [ErrCollectionExists]. After a timeout or a
@@ -145,8 +151,15 @@ func (c *Client) CreateCollection(ctx context.Context, collection Collection) er
 		return errorf(ErrInvalid, "invalid number of replicas %d: use 0 for the cluster's default",
 			collection.Replicas)
 	}
-	return c.do(ctx, &call{op: opCreateCollection, collection: collection.Name,
-		separator: collection.Separator, replicas: collection.Replicas})
+	if collection.Mode < ModeDefault || collection.Mode > ModeCAS {
+		return errorf(ErrInvalid, "invalid mode %d: use ModeRegister or ModeCAS", collection.Mode)
+	}
+	for _, period := range []time.Duration{collection.Retention, collection.KeepDeletes} {
+		if period < 0 || period > math.MaxUint32*time.Second {
+			return errorf(ErrInvalid, "invalid period %v: use 0 to 136 years", period)
+		}
+	}
+	return c.do(ctx, &call{op: opCreateCollection, collection: collection.Name, settings: &collection})
 }
 
 // Collections returns the collections in the newest cluster map that is reachable.

@@ -24,10 +24,16 @@
 // [ErrValueSize], [ErrCollectionName], [ErrNoCollection], [ErrUnavailable], [ErrDamaged], and the
 // rarer codes that libkho's kho.h lists.
 //
+// # Conditions, expiry and the feed
+//
+// In a collection of [ModeCAS], an [Item] may have a [Condition] and an expiry time.
+// [Client.Update] changes a value safely among concurrent writers, and [Client.Feed] follows the
+// collection's changes.
+//
 // # Writes in doubt
 //
 // If a put, append or delete fails after it was sent, it may be stored now or later. Its error is
-// then an [*InDoubtError], which [Client.Resolve] retries so that the write takes effect only once.
+// then an [*InDoubtError], which [Client.Resolve] settles without applying the write twice.
 // Test for this case first, because such an error also matches the context's error if the context
 // has ended. A [*BatchError] has one result per record. After any other error, the record was not
 // written and never will be.

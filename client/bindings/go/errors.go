@@ -31,7 +31,13 @@ const (
 	ErrStale            Code = C.ABI_ESTALE            // The token has expired.
 	ErrConflict         Code = C.ABI_ECONFLICT         // Another value has the same version.
 	ErrToken            Code = C.ABI_ETOKEN            // The token belongs to another write.
-	ErrClosed           Code = C.ABI_ECLOSED           // The client or the scan is closed.
+	ErrChanged          Code = C.ABI_ECHANGED          // Every ChangedError matches it.
+	ErrMode             Code = C.ABI_EMODE             // The call needs a collection of ModeCAS.
+	ErrNoExpiry         Code = C.ABI_ENOEXPIRY         // The collection's Expiry is off.
+	ErrCursor           Code = C.ABI_ECURSOR           // The feed's cursor is invalid or too old.
+	ErrNotApplied       Code = C.ABI_ENOTAPPLIED       // The write in doubt never takes effect.
+	ErrUndecidable      Code = C.ABI_EUNDECIDABLE      // The write stays in doubt permanently.
+	ErrClosed           Code = C.ABI_ECLOSED           // The client, scan or feed is closed.
 	ErrInvalid          Code = -Code(syscall.EINVAL)   // An argument or an option is invalid.
 	ErrLibrary          Code = -Code(syscall.ELIBACC)  // libkho is missing or too old.
 )
@@ -64,6 +70,25 @@ func (e *Error) Unwrap() error { return e.Code }
 func (e *Error) Is(target error) bool {
 	return e.Code == ErrCanceled && target == context.Canceled ||
 		e.Code == ErrDeadline && target == context.DeadlineExceeded
+}
+
+// A ChangedError reports a write whose [Condition] is false. Nothing was written.
+type ChangedError struct {
+	Version Version // the record's current version; the zero value if the key is absent
+
+	cause *Error // nil if the program has built the error
+}
+
+// Error returns the message of the underlying [*Error].
+func (e *ChangedError) Error() string { return e.Unwrap().Error() }
+
+// Unwrap returns an [*Error] with the code [ErrChanged].
+func (e *ChangedError) Unwrap() error {
+	if e.cause == nil {
+		err := describe(ErrChanged)
+		return &err
+	}
+	return e.cause
 }
 
 // An Operation is a kind of write.

@@ -29,6 +29,7 @@ type ListOptions struct {
 type Listing struct {
 	client     *Client
 	collection string
+	group      []Item // nil, or one item whose key names the group
 
 	mu      sync.Mutex
 	options ListOptions // From advances with each page
@@ -41,6 +42,15 @@ func (c *Client) List(collection string, options ListOptions) *Listing {
 		options.PageSize = defaultPageSize
 	}
 	return &Listing{client: c, collection: collection, options: options}
+}
+
+// ListGroup works like [Client.List], but returns only the keys that equal key up to the
+// collection's separator. With the separator "/", the key "42" selects "42" and "42/name", but not
+// "421/name".
+func (c *Client) ListGroup(collection string, key []byte, options ListOptions) *Listing {
+	l := c.List(collection, options)
+	l.group = []Item{{Key: append([]byte(nil), key...)}}
+	return l
 }
 
 // Next returns the next page, which may be empty even if the listing is not done. A record that is
@@ -57,6 +67,9 @@ func (l *Listing) Next(ctx context.Context) ([]Record, error) {
 	}
 	call := &call{op: opList, collection: l.collection, cursor: l.options.From,
 		limit: l.options.PageSize, withValues: l.options.WithValues}
+	if l.group != nil {
+		call.op, call.items = opListGroup, l.group
+	}
 	if err := l.client.do(ctx, call); err != nil {
 		return nil, err
 	}
@@ -89,23 +102,16 @@ type ScanOptions struct {
 // guarantees of a [Listing] and is many times faster, but cannot be resumed by another client. Its
 // methods may be called concurrently, and then run one at a time.
 type Scan struct {
-	client     *Client
-	collection string
-	options    ScanOptions
-
-	mu           sync.Mutex
-	id           uint64 // 0 unless libkho may hold memory for the scan
-	done, closed bool
+	stream
+	options ScanOptions
+	done    bool
 }
 
 // Scan prepares a scan of a collection. [Scan.Next] reports any error. The caller must close the
 // scan, unless it reads all pages.
 func (c *Client) Scan(collection string, options ScanOptions) *Scan {
-	s := &Scan{client: c, collection: collection, options: options}
-	if c != nil && c.queue != nil {
-		s.id = c.queue.lastID.Add(1)
-		runtime.SetFinalizer(s, (*Scan).Close)
-	}
+	s := &Scan{stream: c.newStream(collection), options: options}
+	runtime.SetFinalizer(s, (*Scan).Close)
 	return s
 }
 
@@ -140,7 +146,27 @@ func (s *Scan) Done() bool {
 }
 
 // Close frees the scan. It may be called repeatedly, and always returns nil.
-func (s *Scan) Close() error {
+func (s *Scan) Close() error { return s.close() }
+
+// A stream is the part of a scan or a feed that libkho holds memory for.
+type stream struct {
+	client     *Client
+	collection string
+
+	mu     sync.Mutex
+	id     uint64 // 0 unless libkho may hold memory for the stream
+	closed bool
+}
+
+func (c *Client) newStream(collection string) stream {
+	var id uint64
+	if c != nil && c.queue != nil {
+		id = c.queue.lastID.Add(1)
+	}
+	return stream{client: c, collection: collection, id: id}
+}
+
+func (s *stream) close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = true
@@ -148,7 +174,7 @@ func (s *Scan) Close() error {
 	return nil
 }
 
-func (s *Scan) free() {
+func (s *stream) free() {
 	if s.id != 0 {
 		s.client.queue.closeScan(s.id)
 		s.id = 0

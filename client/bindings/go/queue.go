@@ -109,7 +109,7 @@ type queue struct {
 	handle  *C.struct_abi_queue   // nil once the queue is destroyed
 	request C.struct_shim_request // this and the next two are reused by each submission
 	name    []byte
-	lengths []C.struct_shim_lengths
+	items   []C.struct_shim_item
 	spare   []*call // an empty list, which takes turns with enqueued
 
 	enqueuedMu sync.Mutex
@@ -317,7 +317,6 @@ func (q *queue) submit(c *call) C.int {
 		tag:         C.uint64_t(c.tag),
 		operation:   C.int(c.op),
 		deadline_ms: deadlineMs(c.ctx),
-		replicas:    C.unsigned(c.replicas),
 		count:       C.size_t(c.limit),
 		cursor:      *(*[len(Cursor{})]C.uint8_t)(unsafe.Pointer(&c.cursor)),
 		scan:        C.uint64_t(c.scan),
@@ -325,19 +324,36 @@ func (q *queue) submit(c *call) C.int {
 	if c.withValues {
 		q.request.flags = C.ABI_REQUEST_WITH_VALUES
 	}
-	if c.separator != "" {
-		q.request.has_separator, q.request.separator = true, C.char(c.separator[0])
+	if c.settings != nil {
+		setSettings(&q.request, c.settings)
+	}
+	if c.feedCursor != nil {
+		*(*FeedCursor)(unsafe.Pointer(&q.request.feed_cursor)) = *c.feedCursor
 	}
 
-	var lengths *C.struct_shim_lengths
+	var items *C.struct_shim_item
 	var keys, values []byte
 	if len(c.items) > 0 {
-		q.lengths = q.lengths[:0]
-		for _, item := range c.items {
-			q.lengths = append(q.lengths,
-				C.struct_shim_lengths{key: C.size_t(len(item.Key)), value: C.size_t(len(item.Value))})
+		q.items = q.items[:0]
+		for i := range c.items {
+			item := &c.items[i]
+			expires, ok := item.expiresSeconds()
+			if !ok {
+				return C.int(ErrInvalid)
+			}
+			q.items = append(q.items, C.struct_shim_item{
+				key_len:   C.size_t(len(item.Key)),
+				value_len: C.size_t(len(item.Value)),
+				expires_s: C.uint32_t(expires),
+			})
+			if item.If.set {
+				setCondition(&q.items[i], item.If.version)
+			}
 		}
-		q.request.count, lengths = C.size_t(len(c.items)), &q.lengths[0]
+		q.request.item_count, items = C.size_t(len(c.items)), &q.items[0]
+		if c.op != opListGroup {
+			q.request.count = q.request.item_count
+		}
 		keys, values = c.items[0].Key, c.items[0].Value
 	}
 	if len(c.items) > 1 {
@@ -345,14 +361,56 @@ func (q *queue) submit(c *call) C.int {
 		packed := packedBatches.Get().(*packedBatch)
 		defer packedBatches.Put(packed)
 		keys, values = packed.keys[:0], packed.values[:0]
-		for _, item := range c.items {
-			keys, values = append(keys, item.Key...), append(values, item.Value...)
+		for i := range c.items {
+			keys, values = append(keys, c.items[i].Key...), append(values, c.items[i].Value...)
 		}
 		packed.keys, packed.values = keys, values
 	}
 
-	return C.shim_submit(q.handle, &q.request, cBytes(q.name), lengths, cBytes(keys),
+	return C.shim_submit(q.handle, &q.request, cBytes(q.name), items, cBytes(keys),
 		cBytes(values), (*C.char)(unsafe.Pointer(c.token)))
+}
+
+func setCondition(item *C.struct_shim_item, version Version) {
+	item.condition = C.ABI_IF_VERSION
+	if version == (Version{}) {
+		item.condition = C.ABI_IF_ABSENT
+	}
+	item.version.counter, item.version.writer = C.uint64_t(version.Counter), C.uint32_t(version.Writer)
+}
+
+// setSettings copies the settings of a collection, which CreateCollection has checked.
+func setSettings(request *C.struct_shim_request, from *Collection) {
+	request.replicas, request.mode = C.unsigned(from.Replicas), C.int(from.Mode)
+	request.retention_s = C.uint32_t((from.Retention + time.Second - 1) / time.Second)
+	request.keep_deletes_s = C.uint32_t((from.KeepDeletes + time.Second - 1) / time.Second)
+	if from.Expiry {
+		request.expiry = 1
+	}
+	if from.Separator != "" {
+		request.has_separator, request.separator = true, C.char(from.Separator[0])
+	}
+}
+
+// cursorOf returns the position at which a feed with these options starts.
+func cursorOf(options FeedOptions) (FeedCursor, error) {
+	cursor := options.Cursor
+	if cursor != (FeedCursor{}) {
+		return cursor, nil
+	}
+	if err := loadLibrary(); err != nil {
+		return cursor, err
+	}
+	start, part, parts := C.int(C.ABI_FEED_FROM_START), C.unsigned(options.Part), C.unsigned(options.Parts)
+	if options.FromNow {
+		start = C.ABI_FEED_FROM_NOW
+	}
+	if int(part) != options.Part || int(parts) != options.Parts ||
+		C.shim_feed_cursor_init(start, part, parts, unsafe.Pointer(&cursor)) != 0 {
+		return cursor, errorf(ErrInvalid, "invalid part %d of %d: use 1 to 1,024 parts, and count them from 0",
+			options.Part, options.Parts)
+	}
+	return cursor, nil
 }
 
 // unlessDestroyed runs f, which may use q.handle. It submits the enqueued calls first, so that a

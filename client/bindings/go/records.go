@@ -1,13 +1,13 @@
 //go:build cgo
 
-// This file has the calls that write and read records by key, and resolves writes that are in doubt.
+// This file has the calls that write and read records by key.
 
 package kho
 
 import (
 	"context"
 	"errors"
-	"math/rand"
+	"math"
 	"sync"
 	"time"
 )
@@ -16,7 +16,36 @@ import (
 type Item struct {
 	Key   []byte // 1 to 1,024 bytes
 	Value []byte // 0 to 16 MiB
+
+	// These need a collection of ModeCAS, or else the write fails with ErrMode.
+	If Condition
+	// Expires is when the record expires, rounded up to seconds. The zero value is never, and any
+	// other must be between 1970 and 2106. It needs the collection's Expiry. An expired record stays
+	// readable until the repair daemon has deleted it.
+	Expires time.Time
 }
+
+// expiresSeconds returns the expiry time in libkho's form, and whether it fits.
+func (item *Item) expiresSeconds() (uint32, bool) {
+	if item.Expires.IsZero() {
+		return 0, true
+	}
+	seconds := item.Expires.Add(time.Second - 1).Unix()
+	return uint32(seconds), seconds > 0 && seconds <= math.MaxUint32
+}
+
+// A Condition says when a put or a delete is applied. The zero value is always true. A write whose
+// condition is false fails with a [*ChangedError].
+type Condition struct {
+	set     bool
+	version Version
+}
+
+// IfVersion is true if the key's record has this version. The zero version stands for no record.
+func IfVersion(version Version) Condition { return Condition{true, version} }
+
+// IfAbsent is true if the key has no record, which includes a key that was deleted.
+func IfAbsent() Condition { return IfVersion(Version{}) }
 
 // A Version orders the writes to one key: by Counter, then by Writer.
 type Version struct {
@@ -30,9 +59,12 @@ type Record struct {
 	Value   []byte // nil unless the value was read
 	Length  int    // the size of the stored value in bytes; set by all reads
 	Version Version
-	Hash    [16]byte // the XXH3-128 of the value; not set by deletes
+	Hash    [16]byte  // the XXH3-128 of the value; not set by deletes
+	Expires time.Time // set by all reads; the zero value is never
+	Deleted bool      // a feed reports a deletion, or Update has made one
 
-	// Err is nil, an *Error or an *InDoubtError. If it is not nil, no other field but Key is set.
+	// Err is nil, an *Error, a *ChangedError or an *InDoubtError. If it is not nil, no other field
+	// but Key is set.
 	Err error
 }
 
@@ -44,6 +76,11 @@ func (c *Client) Put(ctx context.Context, collection string, key, value []byte) 
 	return c.single(ctx, opPut, collection, Item{Key: key, Value: value}, nil)
 }
 
+// PutItem works like [Client.Put], with the item's condition and expiry time.
+func (c *Client) PutItem(ctx context.Context, collection string, item Item) (Record, error) {
+	return c.single(ctx, opPut, collection, item, nil)
+}
+
 // Append stores value under a new 16-byte key, and returns that key and the version written. It
 // takes one round trip, whereas Put takes two. The error may be an [*InDoubtError].
 func (c *Client) Append(ctx context.Context, collection string, value []byte) (Record, error) {
@@ -53,6 +90,11 @@ func (c *Client) Append(ctx context.Context, collection string, value []byte) (R
 // Delete deletes a record, and succeeds if the key is absent. The error may be an [*InDoubtError].
 func (c *Client) Delete(ctx context.Context, collection string, key []byte) (Record, error) {
 	return c.single(ctx, opDelete, collection, Item{Key: key}, nil)
+}
+
+// DeleteItem works like [Client.Delete], with the item's condition.
+func (c *Client) DeleteItem(ctx context.Context, collection string, item Item) (Record, error) {
+	return c.single(ctx, opDelete, collection, item, nil)
 }
 
 // Get reads the newest value of key. It fails with [ErrNotFound] if the key is absent.
@@ -86,6 +128,11 @@ func (c *Client) AppendBatch(ctx context.Context, collection string, values [][]
 // DeleteBatch deletes records. Results and errors are as for [Client.PutBatch].
 func (c *Client) DeleteBatch(ctx context.Context, collection string, keys [][]byte) ([]Record, error) {
 	return c.batch(ctx, opDelete, collection, keyItems(keys))
+}
+
+// DeleteItems works like [Client.DeleteBatch], with each item's condition.
+func (c *Client) DeleteItems(ctx context.Context, collection string, items []Item) ([]Record, error) {
+	return c.batch(ctx, opDelete, collection, items)
 }
 
 // GetBatch reads records. Results and errors are as for [Client.PutBatch], except that an absent
@@ -137,67 +184,4 @@ func (c *Client) batch(ctx context.Context, op opcode, collection string, items 
 		}
 	}
 	return call.records, nil
-}
-
-const (
-	resolveTimeout  = 10 * time.Second
-	resolvePauseMin = 20 * time.Millisecond
-	resolvePauseMax = time.Second
-)
-
-var writeOpcodes = map[Operation]opcode{OpPut: opPut, OpAppend: opAppend, OpDelete: opDelete}
-
-// Resolve retries a write that is in doubt, with pauses, until it is applied. The write keeps its
-// version, so it takes effect only once and never replaces a newer write. If the context has no
-// deadline, Resolve gives up after 10 seconds.
-//
-// If the context ends first, the error is again an [*InDoubtError], and Resolve may be repeated.
-// The error has that type too if retries cannot help. After [ErrClosed], use another client. After
-// [ErrStale] or [ErrConflict], read the key and decide whether to write it again. Any other type of
-// error, such as [ErrToken], means that the argument does not describe a write that was in doubt.
-func (c *Client) Resolve(ctx context.Context, write *InDoubtError) (Record, error) {
-	if ctx == nil || write == nil || writeOpcodes[write.Operation] == 0 {
-		err := errorf(ErrInvalid, "resolve needs a context, and a put, append or delete in doubt")
-		return Record{Err: err}, err
-	}
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, resolveTimeout)
-		defer cancel()
-	}
-	op, item, token := writeOpcodes[write.Operation], Item{Key: write.Key, Value: write.Value}, write.Token
-	latest := *write
-	latest.cause, latest.contextErr = nil, nil
-	for pause := resolvePauseMin; contextError(ctx) == nil; pause *= 2 {
-		record, err := c.single(ctx, op, write.Collection, item, &token)
-		switch failure := err.(type) {
-		case nil:
-			return record, nil
-		case *InDoubtError:
-			latest.cause = failure.cause
-			if !failure.cause.Retryable {
-				return record, err
-			}
-		case *Error: // This attempt was not sent, which leaves the earlier ones in doubt.
-			switch failure.Code {
-			case ErrToken, ErrInvalid, ErrKeySize, ErrValueSize, ErrCollectionName:
-				return record, err
-			case ErrClosed:
-				latest.cause = failure
-				return Record{Key: write.Key, Err: &latest}, &latest
-			}
-		}
-		if pause > resolvePauseMax {
-			pause = resolvePauseMax
-		}
-		// The pause varies, so that writes which failed together do not retry together.
-		timer := time.NewTimer(pause/2 + time.Duration(rand.Int63n(int64(pause/2))))
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
-		}
-	}
-	latest.contextErr = contextError(ctx)
-	return Record{Key: write.Key, Err: &latest}, &latest
 }

@@ -21,6 +21,8 @@
     X(const char *, strerror, (int code), (code))                                                  \
     X(const char *, strerror_name, (int code), (code))                                             \
     X(int, error_is_retryable, (int code), (code))                                                 \
+    X(int, feed_cursor_init, (int start, unsigned part, unsigned parts, void *ret),                \
+      (start, part, parts, ret))                                                                   \
     X(struct abi_options *, options_create, (void), ())                                            \
     X(int, options_set, (struct abi_options *o, char *name, char *value), (o, name, value))        \
     X(const char *, options_error, (struct abi_options *o), (o))                                   \
@@ -86,19 +88,30 @@ struct shim_request {
     size_t count;
     uint8_t cursor[16];
     uint64_t scan;
+    size_t item_count;
+    struct abi_feed_cursor feed_cursor;
+    int mode;
+    int expiry;
+    uint32_t retention_s;
+    uint32_t keep_deletes_s;
     bool has_separator;
     char separator;
 };
 
-struct shim_lengths {
-    size_t key, value;
+/* The members of an item that are not pointers. */
+struct shim_item {
+    size_t key_len;
+    size_t value_len;
+    int condition;
+    uint32_t expires_s;
+    struct abi_version version;
 };
 
-/* Works like kho_queue_submit. If the request has items, `lengths` has one entry per item, and
- * `keys` and `values` hold their bytes back to back. `token` is NULL or belongs to the only item.
- * No pointer is kept after the call. */
+/* Works like kho_queue_submit. `from_items` has from->item_count entries, and `keys` and `values`
+ * hold their bytes back to back. `token` is NULL or belongs to the only item. No pointer is kept
+ * after the call. */
 static inline int shim_submit(struct abi_queue *queue, const struct shim_request *from,
-                              const char *collection, const struct shim_lengths *lengths,
+                              const char *collection, const struct shim_item *from_items,
                               const char *keys, const char *values, const char *token)
 {
     struct abi_request request = {.tag = from->tag,
@@ -109,26 +122,36 @@ static inline int shim_submit(struct abi_queue *queue, const struct shim_request
                                   .collection = collection,
                                   .count = from->count,
                                   .scan = from->scan,
-                                  .separator = from->has_separator ? &from->separator : NULL};
+                                  .separator = from->has_separator ? &from->separator : NULL,
+                                  .feed_cursor = &from->feed_cursor,
+                                  .mode = from->mode,
+                                  .expiry = from->expiry,
+                                  .retention_s = from->retention_s,
+                                  .keep_deletes_s = from->keep_deletes_s};
     memcpy(request.cursor, from->cursor, sizeof request.cursor);
-    if (lengths == NULL)
+    if (from->item_count == 0)
         return shim_queue_submit(queue, &request);
 
     struct abi_item only;
-    struct abi_item *items = from->count == 1 ? &only : malloc(from->count * sizeof *items);
+    struct abi_item *items =
+        from->item_count == 1 ? &only : malloc(from->item_count * sizeof *items);
     if (items == NULL)
         return -ENOMEM;
-    for (size_t i = 0; i < from->count; i++) {
-        items[i] = (struct abi_item){.token = token};
-        if (lengths[i].key > 0) {
+    for (size_t i = 0; i < from->item_count; i++) {
+        const struct shim_item *item = &from_items[i];
+        items[i] = (struct abi_item){.key_len = item->key_len,
+                                     .value_len = item->value_len,
+                                     .token = token,
+                                     .condition = item->condition,
+                                     .expires_s = item->expires_s,
+                                     .version = item->version};
+        if (item->key_len > 0) {
             items[i].key = keys;
-            items[i].key_len = lengths[i].key;
-            keys += lengths[i].key;
+            keys += item->key_len;
         }
-        if (lengths[i].value > 0) {
+        if (item->value_len > 0) {
             items[i].value = values;
-            items[i].value_len = lengths[i].value;
-            values += lengths[i].value;
+            values += item->value_len;
         }
     }
     request.items = items;

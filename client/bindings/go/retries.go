@@ -1,0 +1,150 @@
+//go:build cgo
+
+// This file has the calls that retry until a deadline: Resolve and Update.
+
+package kho
+
+import (
+	"context"
+	"errors"
+	"math/rand"
+	"time"
+)
+
+const retriesTimeout = 10 * time.Second
+
+// withDeadline returns a context that has the deadline of ctx, or else retriesTimeout.
+func withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, retriesTimeout)
+}
+
+// A backoff makes pauses that double up to a limit.
+type backoff struct{ next, limit time.Duration }
+
+// pause waits, at most until the context ends. The time varies, so that writes which failed together
+// do not retry together.
+func (b *backoff) pause(ctx context.Context) {
+	timer := time.NewTimer(b.next/2 + time.Duration(rand.Int63n(int64(b.next/2))))
+	defer timer.Stop()
+	if b.next *= 2; b.next > b.limit {
+		b.next = b.limit
+	}
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}
+
+var writeOpcodes = map[Operation]opcode{OpPut: opPut, OpAppend: opAppend, OpDelete: opDelete}
+
+// Resolve finds out what became of a write that is in doubt. It presents the write's token, with
+// pauses, and succeeds if the write is applied. If the context has no deadline, Resolve gives up
+// after 10 seconds.
+//
+// In a collection of [ModeRegister], this repeats the write with its version, so it takes effect
+// only once and never replaces a newer write. With [ModeCAS], it only asks for a verdict. After
+// [ErrNotApplied], the write never will be applied, and the original call may be repeated.
+//
+// If the context ends first, the error is again an [*InDoubtError], and Resolve may be repeated.
+// The error has that type too if retries cannot help. After [ErrClosed], use another client. After
+// [ErrStale], [ErrConflict] or [ErrUndecidable], read the key and decide whether to write it again.
+// Any other error, such as [ErrToken], means that the argument is not a write that was in doubt.
+func (c *Client) Resolve(ctx context.Context, write *InDoubtError) (Record, error) {
+	if ctx == nil || write == nil || writeOpcodes[write.Operation] == 0 {
+		err := errorf(ErrInvalid, "resolve needs a context, and a put, append or delete in doubt")
+		return Record{Err: err}, err
+	}
+	ctx, cancel := withDeadline(ctx)
+	defer cancel()
+	op, item, token := writeOpcodes[write.Operation], Item{Key: write.Key, Value: write.Value}, write.Token
+	latest := *write
+	latest.cause, latest.contextErr = nil, nil
+	for b := (backoff{20 * time.Millisecond, time.Second}); contextError(ctx) == nil; b.pause(ctx) {
+		record, err := c.single(ctx, op, write.Collection, item, &token)
+		switch failure := err.(type) {
+		case nil:
+			return record, nil
+		case *InDoubtError:
+			latest.cause = failure.cause
+			if !failure.cause.Retryable {
+				return record, err
+			}
+		case *Error: // The codes that are not listed leave the earlier attempts in doubt.
+			switch failure.Code {
+			case ErrNotApplied, ErrToken, ErrInvalid, ErrKeySize, ErrValueSize, ErrCollectionName:
+				return record, err
+			case ErrClosed:
+				latest.cause = failure
+				return Record{Key: write.Key, Err: &latest}, &latest
+			}
+		}
+	}
+	latest.contextErr = contextError(ctx)
+	return Record{Key: write.Key, Err: &latest}, &latest
+}
+
+// An UpdateFunc computes a key's new value for [Client.Update]. found is false if the key is absent.
+// The error [DeleteRecord] deletes the record, and any other error ends Update with that error.
+type UpdateFunc func(value []byte, found bool) ([]byte, error)
+
+// DeleteRecord is returned by an [UpdateFunc] to delete the record. No call fails with it.
+var DeleteRecord = errors.New("kho: delete this record")
+
+// Update replaces a value by the result of f, without losing other writes. It reads the key, calls
+// f, and writes the result if the record has not changed. After a conflict or a retryable error, it
+// pauses and starts again. So f may run several times, but at most one of its results is applied.
+// The collection needs [ModeCAS]. If the context has no deadline, Update gives up after 10 seconds.
+//
+// The result has the new value. The record keeps its expiry time.
+//
+// An [*InDoubtError] means that the last result may be applied, and that [Client.Resolve] has failed
+// to decide it. Do not simply repeat the update then. After any other error, nothing was applied.
+func (c *Client) Update(ctx context.Context, collection string, key []byte, f UpdateFunc) (Record, error) {
+	if ctx == nil || f == nil {
+		err := errorf(ErrInvalid, "update needs a context and a function")
+		return Record{Key: key, Err: err}, err
+	}
+	ctx, cancel := withDeadline(ctx)
+	defer cancel()
+	// Once the context has ended, Get fails with its error.
+	for b := (backoff{4 * time.Millisecond, 250 * time.Millisecond}); ; b.pause(ctx) {
+		record, err := c.Get(ctx, collection, key)
+		if err == nil || errors.Is(err, ErrNotFound) {
+			op, item := opPut, Item{Key: key, If: IfVersion(record.Version), Expires: record.Expires}
+			if item.Value, err = f(record.Value, err == nil); err == DeleteRecord {
+				op, item = opDelete, Item{Key: key, If: item.If}
+			} else if err != nil {
+				return Record{Key: key, Err: err}, err
+			}
+			record, err = c.writeAndResolve(ctx, op, collection, item)
+		}
+		if !canStartAgain(err) || contextError(ctx) != nil {
+			return record, err
+		}
+	}
+}
+
+func (c *Client) writeAndResolve(ctx context.Context, op opcode, collection string, item Item) (Record, error) {
+	record, err := c.single(ctx, op, collection, item, nil)
+	if write, ok := err.(*InDoubtError); ok && write.cause.Retryable {
+		record, err = c.Resolve(ctx, write)
+	}
+	if err == nil {
+		record.Value, record.Expires, record.Deleted = item.Value, item.Expires, op == opDelete
+	}
+	return record, err
+}
+
+// canStartAgain reports whether an attempt of Update wrote nothing, and the next one may succeed.
+func canStartAgain(err error) bool {
+	switch failure := err.(type) {
+	case *ChangedError:
+		return true
+	case *Error:
+		return failure.Retryable || failure.Code == ErrNotApplied
+	}
+	return false
+}

@@ -1,0 +1,120 @@
+// This file tests Update, the feed, and the arguments that only collections of mode cas take.
+
+package tests
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"kho.example/kho"
+)
+
+func setUpCAS(t *testing.T) (*kho.Client, string) {
+	client, name := setUp(t)
+	collection := kho.Collection{Name: name + ".cas", Mode: kho.ModeCAS, Expiry: true}
+	expect(t, client.CreateCollection(background, collection), nil)
+	return client, collection.Name
+}
+
+func increment(value []byte, found bool) ([]byte, error) {
+	if !found {
+		return []byte{1}, nil
+	}
+	return []byte{value[0] + 1}, nil
+}
+
+func TestConcurrentUpdatesAreEachAppliedOnce(t *testing.T) {
+	const goroutines, updates = 4, 10
+	client, collection := setUpCAS(t)
+	ctx, cancel := context.WithTimeout(background, time.Minute)
+	defer cancel()
+	var results [goroutines * updates]byte
+	done := start(goroutines, func(i int) error {
+		for j := 0; j < updates; j++ {
+			record, err := client.Update(ctx, collection, key, increment)
+			if err != nil {
+				return err
+			}
+			results[i*updates+j] = record.Value[0]
+		}
+		return nil
+	})
+	for i := 0; i < goroutines; i++ {
+		expect(t, <-done, nil)
+	}
+	distinct := map[byte]bool{}
+	for _, result := range results {
+		distinct[result] = true
+	}
+	counter := must(client.Get(background, collection, key)).Value[0]
+	if len(distinct) != len(results) || int(counter) != len(results) {
+		t.Fatalf("the counter is %d, and the updates returned %v", counter, results)
+	}
+}
+
+func TestUpdateStartsAgainOnlyAfterAConflict(t *testing.T) {
+	client, collection := setUpCAS(t)
+	expires, calls := time.Unix(4_000_000_000, 0), 0
+	must(client.Update(background, collection, key, func(value []byte, found bool) ([]byte, error) {
+		if calls++; calls == 1 {
+			must(client.PutItem(background, collection, kho.Item{Key: key, Value: []byte{7}, Expires: expires}))
+		}
+		return increment(value, found)
+	}))
+	record := must(client.Get(background, collection, key))
+	if calls != 2 || record.Value[0] != 8 || !record.Expires.Equal(expires) {
+		t.Fatalf("after %d calls, the record is %+v", calls, record)
+	}
+
+	_, err := client.Update(background, collection, key, func([]byte, bool) ([]byte, error) {
+		calls++
+		return nil, &kho.Error{Code: kho.ErrUnavailable, Retryable: true}
+	})
+	expect(t, err, kho.ErrUnavailable)
+	if calls != 3 {
+		t.Fatal("an error of the function was retried")
+	}
+
+	must(client.Update(background, collection, key, func([]byte, bool) ([]byte, error) {
+		return nil, kho.DeleteRecord
+	}))
+	expect(t, errorOf(client.Get(background, collection, key)), kho.ErrNotFound)
+}
+
+func TestUpdateNeedsModeCAS(t *testing.T) {
+	client, collection := setUp(t)
+	expect(t, errorOf(client.Update(background, collection, key, increment)), kho.ErrMode)
+}
+
+func TestTimesOutOfRangeAreRejected(t *testing.T) {
+	client, collection := setUpCAS(t)
+	for _, seconds := range []int64{-1, 0, 1 << 32} {
+		item := kho.Item{Key: key, Expires: time.Unix(seconds, 0)}
+		expect(t, errorOf(client.PutItem(background, collection, item)), kho.ErrInvalid)
+	}
+	negative := kho.Collection{Name: "negative", Mode: kho.ModeCAS, Retention: -time.Hour}
+	expect(t, client.CreateCollection(background, negative), kho.ErrInvalid)
+}
+
+func TestFeedContinuesAfterCancellation(t *testing.T) {
+	client, collection := setUpCAS(t)
+	must(client.Put(background, collection, key, value))
+	feed := client.Feed(collection, kho.FeedOptions{})
+	resume := pauseNodes(t)
+	expect(t, interrupt(func(ctx context.Context) error { return errorOf(feed.Next(ctx)) }), context.Canceled)
+	resume()
+	var changes string
+	for page := (kho.FeedPage{}); !page.CaughtUp; {
+		page = must(feed.Next(background))
+		for _, record := range page.Records {
+			changes += fmt.Sprintf("%s=%s", record.Key, record.Value)
+		}
+	}
+	if changes != "key=value" {
+		t.Fatalf("the changes are %q", changes)
+	}
+	feed.Close()
+	expect(t, errorOf(feed.Next(background)), kho.ErrClosed)
+}
