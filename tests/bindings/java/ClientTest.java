@@ -5,12 +5,15 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.File;
 import java.lang.ref.WeakReference;
+import java.lang.reflect.Field;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.Callable;
@@ -28,6 +31,8 @@ import java.util.stream.IntStream;
 import kho.BatchException;
 import kho.Call;
 import kho.Client;
+import kho.CollectionSettings;
+import kho.Feed;
 import kho.InDoubtException;
 import kho.InDoubtWrite;
 import kho.Item;
@@ -43,6 +48,7 @@ final class ClientTest {
     }
 
     private static final String COLLECTION = "java-" + System.currentTimeMillis();
+    private static final String CAS = COLLECTION + ".cas";
     private static final byte[] KEY = bytes("key");
     private static final byte[] VALUE = bytes("value");
     private static final Logger LOGGER = Logger.getLogger("kho");
@@ -58,13 +64,20 @@ final class ClientTest {
             client.putAsync(args[1], KEY, VALUE);
             return;
         }
-        client.createCollection(COLLECTION);
+        client.createCollection(
+                COLLECTION, CollectionSettings.DEFAULT.withMode(CollectionSettings.Mode.REGISTER));
+        client.createCollection(
+                CAS, CollectionSettings.DEFAULT.withMode(CollectionSettings.Mode.CAS).withExpiry(true));
+        run("the offsets match the headers", ClientTest::layout);
         run("wrong arguments are rejected", ClientTest::wrongArguments);
         run("deadlines are rounded, capped or already over", ClientTest::deadlines);
         run("a failed record cannot be mistaken for data", ClientTest::failedRecords);
         run("a cancelled future keeps its true outcome", ClientTest::cancelledFuture);
         run("an interrupt cancels a blocking call", ClientTest::interruptedCall);
         run("listings and scans continue where they stopped", ClientTest::iterators);
+        run("concurrent updates are each applied once", ClientTest::concurrentUpdates);
+        run("an update starts again only after a conflict", ClientTest::updateAttempts);
+        run("a feed continues after an interrupt", ClientTest::feed);
         run("a full client makes its callers wait", ClientTest::backpressure);
         run("a callback may block and close", ClientTest::callbacks);
         run("closing races with calls", ClientTest::closeWhileCalling);
@@ -73,6 +86,29 @@ final class ClientTest {
         run("a process exits without closing", ClientTest::exitWithoutClose);
         run("a missing library is explained", ClientTest::missingLibrary);
         client.close();
+    }
+
+    private static void layout() throws Exception {
+        Map<String, String> members =
+                Map.of("counter", "version.counter", "writer", "version.writer", "array", "records");
+        StringBuilder source = new StringBuilder("#include <kho/queue.h>\n");
+        for (Class<?> type : Class.forName("kho.Libkho").getDeclaredClasses()) {
+            String struct = "struct kho" + type.getSimpleName().substring(1)
+                    .replaceAll("[A-Z]", "_$0").toLowerCase(Locale.ROOT);
+            for (Field field : type.isEnum() ? new Field[0] : type.getDeclaredFields()) {
+                String name = field.getName().toLowerCase(Locale.ROOT);
+                if (!name.matches("(flag|level|hash)_.*")) {
+                    String fact = name.equals("size")
+                            ? "sizeof(" + struct + ")"
+                            : "offsetof(" + struct + ", " + members.getOrDefault(name, name) + ")";
+                    field.setAccessible(true);
+                    source.append("_Static_assert(" + fact + " == " + field.get(null) + ", \"\");\n");
+                }
+            }
+        }
+        check(source.indexOf("kho_item, expires_s") > 0, "the offsets were found");
+        String include = System.getProperty("kho.include");
+        shell("cc -fsyntax-only -I'" + include + "' -xc - <<END\n" + source + "END");
     }
 
     private static void wrongArguments() {
@@ -85,6 +121,8 @@ final class ClientTest {
         thrown(IllegalArgumentException.class, () ->
                 new InDoubtWrite(InDoubtWrite.Operation.PUT, COLLECTION, KEY, VALUE, new byte[65]));
         fails("EINVAL", () -> client.list(COLLECTION).withPageSize(-1).iterator().next());
+        thrown(IllegalArgumentException.class, () -> client.feed(CAS, new byte[16]));
+        thrown(IllegalArgumentException.class, () -> Item.of(KEY, VALUE).expiringAt(Instant.EPOCH));
         fails("EKEYSIZE", client.putAsync(COLLECTION, new byte[0], VALUE)::join);
         String message = fails("EINVAL", () -> open(Map.of("colour", "red"))).getMessage();
         check(message.contains("colour"), "the error names the option: " + message);
@@ -111,6 +149,69 @@ final class ClientTest {
                 thrown(BatchException.class, () -> client.appendBatch("nowhere", List.of(KEY, VALUE)));
         check(batch.results().size() == 2 && batch.inDoubt().isEmpty(), "each record has a result");
         fails("ENOCOLLECTION", batch.results().get(1)::version);
+    }
+
+    private static byte[] increment(byte[] value) {
+        return new byte[] {(byte) (value == null ? 1 : value[0] + 1)};
+    }
+
+    private static void concurrentUpdates() {
+        Client patient = client.withDeadline(Duration.ofMinutes(1));
+        Callable<List<Byte>> tenUpdates = () -> IntStream.range(0, 10)
+                .mapToObj(i -> patient.update(CAS, bytes("counter"), ClientTest::increment).value()[0])
+                .toList();
+        Set<Byte> values = new HashSet<>();
+        IntStream.range(0, 4).mapToObj(i -> inThread(tenUpdates)).toList()
+                .forEach(thread -> values.addAll(thread.join()));
+        check(values.size() == 40, "each update has its own result");
+        check(client.get(CAS, bytes("counter")).orElseThrow().value()[0] == 40, "the counter is 40");
+    }
+
+    private static void updateAttempts() {
+        Instant expires = Instant.ofEpochSecond(4_000_000_000L);
+        List<byte[]> seen = new ArrayList<>();
+        client.update(CAS, KEY, value -> {
+            if (seen.isEmpty()) {
+                client.put(CAS, Item.of(KEY, new byte[] {7}).expiringAt(expires));
+            }
+            seen.add(value);
+            return increment(value);
+        });
+        Result record = client.get(CAS, KEY).orElseThrow();
+        check(seen.size() == 2 && record.value()[0] == 8, "the second attempt is applied");
+        check(record.expires().orElseThrow().equals(expires), "the record keeps its expiry time");
+        fails("EDEADLINE", () -> client.update(CAS, KEY, value -> {
+            seen.add(value);
+            return client.withDeadline(Duration.ZERO).get(CAS, KEY).orElseThrow().value();
+        }));
+        check(seen.size() == 3, "an error of the function is not retried");
+        check(client.update(CAS, KEY, value -> null).isDeleted(), "the result is a deletion");
+        check(client.get(CAS, KEY).isEmpty(), "null deletes the record");
+        fails("EMODE", () -> client.update(COLLECTION, KEY, ClientTest::increment));
+    }
+
+    private static void feed() {
+        client.put(CAS, bytes("fed"), VALUE);
+        Feed feed = client.feed(CAS);
+        withNodesStopped(() -> {
+            Thread reader = Thread.currentThread();
+            inThread(() -> {
+                eventually("the reader waits for a page", () -> isIn(reader, "await"));
+                reader.interrupt();
+                return null;
+            });
+            fails("ECANCELED", feed::next);
+            Thread.interrupted();
+        });
+        Set<String> keys = new HashSet<>();
+        for (Feed.Page page : feed) {
+            page.records().forEach(record -> keys.add(new String(record.key(), UTF_8)));
+            if (page.isCaughtUp()) {
+                feed.close();
+            }
+        }
+        check(keys.contains("fed"), "no change is skipped");
+        fails("ECLOSED", feed::next);
     }
 
     private static void cancelledFuture() {

@@ -10,6 +10,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.function.Function;
+import java.util.function.UnaryOperator;
 import kho.Libkho.Op;
 
 /**
@@ -48,9 +49,10 @@ import kho.Libkho.Op;
 public final class Client implements AutoCloseable {
     static final Cleaner CLEANER = Cleaner.create();
 
-    private static final int RESOLVE_DEADLINE_DEFAULT_MS = 10_000;
     private static final int RESOLVE_PAUSE_MIN_MS = 20;
     private static final int RESOLVE_PAUSE_MAX_MS = 1000;
+    private static final int UPDATE_PAUSE_MIN_MS = 4;
+    private static final int UPDATE_PAUSE_MAX_MS = 250;
 
     private final NativeQueue queue;
     /** A client and its views share this object. The queue closes if it becomes unreachable. */
@@ -120,9 +122,24 @@ public final class Client implements AutoCloseable {
         return run(Request.records(Op.PUT, collection, one(key), one(value)), Completion::written);
     }
 
-    /** Starts {@link #put}. */
+    /** Starts {@link #put(String, byte[], byte[])}. */
     public Call<Result> putAsync(String collection, byte[] key, byte[] value) {
         return start(Request.records(Op.PUT, collection, one(key), one(value)), Completion::written);
+    }
+
+    /**
+     * Stores a record with the item's condition and expiry time.
+     *
+     * @throws ChangedException if the condition is false
+     * @throws InDoubtException if the write may or may not be stored
+     */
+    public Result put(String collection, Item item) {
+        return run(Request.items(Op.PUT, collection, item), Completion::written);
+    }
+
+    /** Starts {@link #put(String, Item)}. */
+    public Call<Result> putAsync(String collection, Item item) {
+        return start(Request.items(Op.PUT, collection, item), Completion::written);
     }
 
     /**
@@ -149,9 +166,90 @@ public final class Client implements AutoCloseable {
         return run(Request.records(Op.DELETE, collection, one(key), null), Completion::written);
     }
 
-    /** Starts {@link #delete}. */
+    /** Starts {@link #delete(String, byte[])}. */
     public Call<Result> deleteAsync(String collection, byte[] key) {
         return start(Request.records(Op.DELETE, collection, one(key), null), Completion::written);
+    }
+
+    /**
+     * Deletes a record if the item's condition is true.
+     *
+     * @throws ChangedException if the condition is false
+     * @throws InDoubtException if the record may or may not be deleted
+     */
+    public Result delete(String collection, Item item) {
+        return run(Request.items(Op.DELETE, collection, item), Completion::written);
+    }
+
+    /** Starts {@link #delete(String, Item)}. */
+    public Call<Result> deleteAsync(String collection, Item item) {
+        return start(Request.items(Op.DELETE, collection, item), Completion::written);
+    }
+
+    /**
+     * Replaces a value by the result of a function, without losing other writes. This reads the key,
+     * calls the function, and writes its result if the record has not changed. After a conflict or a
+     * retryable error, it pauses and starts again. So the function may run several times, but at most
+     * one of its results is applied. All attempts together may take the time that {@link
+     * #withDeadline} sets, or else 10 seconds.
+     *
+     * @param collection a collection of mode {@link CollectionSettings.Mode#CAS}
+     * @param function receives the value, or null if the key is absent. It returns the new value, or
+     *     null to delete the record. If it throws an exception, the update ends with that exception.
+     * @return the record with its new value. It keeps its expiry time.
+     * @throws InDoubtException if the last result may be applied, and {@link #resolve} has failed to
+     *     decide it. Do not simply repeat the update then.
+     * @throws KhoException if no result was applied. If the time is up or the thread is interrupted,
+     *     this is the error of the last attempt, which may be a {@link ChangedException}.
+     */
+    public Result update(String collection, byte[] key, UnaryOperator<byte[]> function) {
+        requireNonNull(function, "the function is null");
+        Backoff backoff = new Backoff(deadlineMs, UPDATE_PAUSE_MIN_MS, UPDATE_PAUSE_MAX_MS);
+        while (true) {
+            Optional<Result> old;
+            try {
+                old = within(backoff).get(collection, key);
+            } catch (KhoException e) {
+                pauseOrThrow(backoff, e);
+                continue;
+            }
+            // This is outside of `try`, because the function may throw a KhoException.
+            byte[] value = function.apply(old.map(Result::value).orElse(null));
+            try {
+                return replace(collection, key, old, value, backoff);
+            } catch (KhoException e) {
+                pauseOrThrow(backoff, e);
+            }
+        }
+    }
+
+    /** Writes or deletes a key if it still has the old record, and resolves any doubt. */
+    private Result replace(
+            String collection, byte[] key, Optional<Result> old, byte[] value, Backoff backoff) {
+        Item item = value == null ? Item.of(key) : Item.of(key, value);
+        if (value != null) {
+            item = old.flatMap(Result::expires).map(item::expiringAt).orElse(item);
+        }
+        item = item.ifVersion(old.map(Result::version).orElse(Version.ABSENT));
+        Result result;
+        try {
+            Request request = Request.items(value == null ? Op.DELETE : Op.PUT, collection, item);
+            result = within(backoff).run(request, Completion::written);
+        } catch (InDoubtException doubt) {
+            try {
+                result = within(backoff).resolve(doubt.write());
+            } catch (KhoException e) {
+                throw e instanceof InDoubtException || e.code() == Libkho.ENOTAPPLIED ? e : doubt;
+            }
+        }
+        return result.withContent(value, item.expiresS);
+    }
+
+    private static void pauseOrThrow(Backoff backoff, KhoException e) {
+        boolean overtaken = e.code() == Libkho.ECHANGED || e.code() == Libkho.ENOTAPPLIED;
+        if (e instanceof InDoubtException || !(overtaken || e.isRetryable()) || !backoff.pause()) {
+            throw e;
+        }
     }
 
     /** Returns the newest value of a key, or nothing if no record has this key. */
@@ -180,12 +278,12 @@ public final class Client implements AutoCloseable {
      * @throws BatchException if any record failed
      */
     public List<Result> putBatch(String collection, List<Item> items) {
-        return runBatch(puts(collection, items), Completion::batch);
+        return runBatch(byItems(Op.PUT, collection, items), Completion::batch);
     }
 
     /** Starts {@link #putBatch}. */
     public Call<List<Result>> putBatchAsync(String collection, List<Item> items) {
-        return startBatch(puts(collection, items), Completion::batch);
+        return startBatch(byItems(Op.PUT, collection, items), Completion::batch);
     }
 
     /**
@@ -216,6 +314,16 @@ public final class Client implements AutoCloseable {
         return startBatch(byKeys(Op.DELETE, collection, keys), Completion::batch);
     }
 
+    /** Works like {@link #deleteBatch}, with each item's condition. */
+    public List<Result> deleteItems(String collection, List<Item> items) {
+        return runBatch(byItems(Op.DELETE, collection, items), Completion::batch);
+    }
+
+    /** Starts {@link #deleteItems}. */
+    public Call<List<Result>> deleteItemsAsync(String collection, List<Item> items) {
+        return startBatch(byItems(Op.DELETE, collection, items), Completion::batch);
+    }
+
     /**
      * Reads several records. An absent key has a result that says so.
      *
@@ -241,46 +349,72 @@ public final class Client implements AutoCloseable {
     }
 
     /**
-     * Retries a write with its token until it is stored. The write takes effect only once, and does
-     * not overwrite a newer one. All attempts together may take the time that {@link #withDeadline}
-     * sets, or else 10 seconds.
+     * Finds out what became of a write that is in doubt. This presents the write's token, with
+     * pauses, and returns if the write is applied. In a register collection, that repeats the write,
+     * which takes effect only once and does not overwrite a newer one. In a cas collection, it only
+     * asks for a verdict. All attempts together may take the time that {@link #withDeadline} sets, or
+     * else 10 seconds.
      *
      * @throws InDoubtException if the write is still in doubt, because the deadline passed, the
-     *     thread was interrupted, the client closed, or the token is too old ({@code ESTALE})
-     * @throws KhoException if the retry is rejected permanently, for example with {@code ETOKEN}.
-     *     This says nothing about the original write.
+     *     thread was interrupted, the client closed, the token is too old ({@code ESTALE}), or later
+     *     writes hide the verdict ({@code EUNDECIDABLE})
+     * @throws KhoException {@code ENOTAPPLIED} if the write was not applied and never will be, so
+     *     that the original call may be repeated. Any other name, such as {@code ETOKEN}, means that
+     *     the token was rejected, and says nothing about the original write.
      */
     public Result resolve(InDoubtWrite write) {
         Op op = Op.valueOf(write.operation().name());
         Request request = Request.records(op, write.collection(), one(write.key()),
                 op == Op.DELETE ? null : one(write.value()));
         request.token = write.token();
-        int totalMs =
-                deadlineMs == NativeQueue.DEADLINE_DEFAULT ? RESOLVE_DEADLINE_DEFAULT_MS : deadlineMs;
-        long startNs = System.nanoTime();
-        int pauseMs = RESOLVE_PAUSE_MIN_MS;
+        Backoff backoff = new Backoff(deadlineMs, RESOLVE_PAUSE_MIN_MS, RESOLVE_PAUSE_MAX_MS);
         while (true) {
             try {
-                return new Client(queue, lifetime, NativeQueue.remaining(totalMs, startNs))
-                        .run(request, Completion::written);
+                return within(backoff).run(request, Completion::written);
             } catch (KhoException e) {
                 boolean stopped = e.code() == Libkho.ECANCELED || e.code() == Libkho.ECLOSED;
                 if (!stopped && !e.isRetryable()) {
                     throw e;
                 }
-                if (stopped || NativeQueue.remaining(totalMs, startNs) <= pauseMs || !sleep(pauseMs)) {
+                if (stopped || !backoff.pause()) {
                     throw e instanceof InDoubtException
                             ? e
                             : new InDoubtException(Libkho.EINDOUBT, "resolve", e.getMessage(), write);
                 }
-                pauseMs = Math.min(2 * pauseMs, RESOLVE_PAUSE_MAX_MS);
             }
         }
     }
 
     /** Returns a listing of a collection's keys. Nothing is read until it is iterated. */
     public Listing list(String collection) {
-        return new Listing(this, requireNonNull(collection, "the collection is null"));
+        return new Listing(this, requireNonNull(collection, "the collection is null"), null);
+    }
+
+    /**
+     * Works like {@link #list}, but has only the keys that equal this key up to the collection's
+     * separator. With the separator {@code '/'}, the key "42" selects "42" and "42/name", but not
+     * "421/name".
+     */
+    public Listing listGroup(String collection, byte[] key) {
+        return new Listing(this, requireNonNull(collection, "the collection is null"),
+                requireNonNull(key, "the key is null").clone());
+    }
+
+    /** Works like {@link #feed(String, byte[])}, and delivers all records before the changes. */
+    public Feed feed(String collection) {
+        return feed(collection, Feed.cursorFromStart(0, 1));
+    }
+
+    /**
+     * Returns the change feed of a collection of mode {@link CollectionSettings.Mode#CAS}, which the
+     * caller closes. Nothing is read until it is iterated.
+     *
+     * @param cursor a {@link Feed.Page#cursor}, {@link Feed#cursorFromStart} or {@link
+     *     Feed#cursorFromNow}
+     * @throws IllegalArgumentException if the cursor does not have 48 bytes
+     */
+    public Feed feed(String collection, byte[] cursor) {
+        return new Feed(this, queue, collection, cursor);
     }
 
     /** Works like {@link #scan(String, long)} with a limit of 512 MiB. */
@@ -383,6 +517,11 @@ public final class Client implements AutoCloseable {
         }
     }
 
+    /** Returns a view for the next attempt of a call that retries. */
+    private Client within(Backoff backoff) {
+        return new Client(queue, lifetime, backoff.remainingMs());
+    }
+
     private List<Result> runBatch(Request request, Function<Completion, List<Result>> decoder) {
         return request.count == 0 ? List.of() : run(request, decoder);
     }
@@ -401,15 +540,8 @@ public final class Client implements AutoCloseable {
         return new byte[][] {bytes};
     }
 
-    private static Request puts(String collection, List<Item> items) {
-        Item[] array = items.toArray(Item[]::new);
-        byte[][] keys = new byte[array.length][];
-        byte[][] values = new byte[array.length][];
-        for (int i = 0; i < array.length; i++) {
-            keys[i] = requireNonNull(array[i], "an item is null").key();
-            values[i] = array[i].value();
-        }
-        return Request.records(Op.PUT, collection, keys, values);
+    private static Request byItems(Op op, String collection, List<Item> items) {
+        return Request.items(op, collection, items.toArray(Item[]::new));
     }
 
     private static Request appends(String collection, List<byte[]> values) {
@@ -422,19 +554,7 @@ public final class Client implements AutoCloseable {
 
     private static Request creation(String name, CollectionSettings settings) {
         Request request = new Request(Op.CREATE, name);
-        request.separator = settings.separator().orElse(-1);
-        request.replicas = settings.replicas();
+        request.settings = requireNonNull(settings, "the settings are null");
         return request;
-    }
-
-    /** Returns false if the thread is interrupted, and keeps its interrupt status set. */
-    private static boolean sleep(int ms) {
-        try {
-            Thread.sleep(ms);
-            return true;
-        } catch (InterruptedException e) {
-            Thread.currentThread().interrupt();
-            return false;
-        }
     }
 }

@@ -1,18 +1,42 @@
 package kho;
 
+import static java.util.Objects.requireNonNull;
+
+import java.time.Duration;
+import java.util.Objects;
 import java.util.OptionalInt;
 
 /** The immutable settings of a collection. Start from {@link #DEFAULT}. */
 public final class CollectionSettings {
-    /** No separator, and the cluster's default number of replicas. */
-    public static final CollectionSettings DEFAULT = new CollectionSettings(-1, 0);
+    /** How a collection orders its writes. The order is that of enum kho_mode. */
+    public enum Mode {
+        /** Selects the default mode when a collection is created. */
+        DEFAULT,
+        /** Has the fastest writes. */
+        REGISTER,
+        /** Has conditions, expiry and a feed. */
+        CAS
+    }
+
+    /** No separator, no expiry, the default mode, and the cluster's default number of replicas. */
+    public static final CollectionSettings DEFAULT =
+            new CollectionSettings(-1, 0, Mode.DEFAULT, false, 0, 0);
 
     private final int separator;
     private final int replicas;
+    private final Mode mode;
+    private final boolean expiry;
+    private final long retentionS;
+    private final long keepDeletesS;
 
-    CollectionSettings(int separator, int replicas) {
+    CollectionSettings(
+            int separator, int replicas, Mode mode, boolean expiry, long retentionS, long keepDeletesS) {
         this.separator = separator;
         this.replicas = replicas;
+        this.mode = requireNonNull(mode, "the mode is null");
+        this.expiry = expiry;
+        this.retentionS = retentionS;
+        this.keepDeletesS = keepDeletesS;
     }
 
     /**
@@ -25,7 +49,7 @@ public final class CollectionSettings {
         if (separator < 0 || separator > 255) {
             throw new IllegalArgumentException("a separator is from 0 to 255, not " + separator);
         }
-        return new CollectionSettings(separator, replicas);
+        return new CollectionSettings(separator, replicas, mode, expiry, retentionS, keepDeletesS);
     }
 
     /**
@@ -37,7 +61,42 @@ public final class CollectionSettings {
         if (replicas < 0) {
             throw new IllegalArgumentException("replicas must not be negative, but is " + replicas);
         }
-        return new CollectionSettings(separator, replicas);
+        return new CollectionSettings(separator, replicas, mode, expiry, retentionS, keepDeletesS);
+    }
+
+    /** Returns settings with this mode. The three settings below need {@link Mode#CAS}. */
+    public CollectionSettings withMode(Mode mode) {
+        return new CollectionSettings(separator, replicas, mode, expiry, retentionS, keepDeletesS);
+    }
+
+    /** Returns settings that allow or forbid {@link Item#expiringAt}. */
+    public CollectionSettings withExpiry(boolean expiry) {
+        return new CollectionSettings(separator, replicas, mode, expiry, retentionS, keepDeletesS);
+    }
+
+    /**
+     * Returns settings in which records expire this long after they were written. Zero is never.
+     *
+     * @throws IllegalArgumentException if the period is negative or longer than 136 years
+     */
+    public CollectionSettings withRetention(Duration period) {
+        return new CollectionSettings(separator, replicas, mode, expiry, seconds(period), keepDeletesS);
+    }
+
+    /**
+     * Returns settings in which a feed's cursor stays valid this long. Zero is the minimum, one day.
+     *
+     * @throws IllegalArgumentException if the period is negative or longer than 136 years
+     */
+    public CollectionSettings withKeepDeletes(Duration period) {
+        return new CollectionSettings(separator, replicas, mode, expiry, retentionS, seconds(period));
+    }
+
+    private static long seconds(Duration period) {
+        if (period.isNegative() || period.getSeconds() >= Libkho.UINT32_MAX) {
+            throw new IllegalArgumentException("a period is from 0 to 136 years, not " + period);
+        }
+        return period.getSeconds() + Integer.signum(period.getNano());
     }
 
     /** Returns the separator's byte value, from 0 to 255, if there is one. */
@@ -50,20 +109,46 @@ public final class CollectionSettings {
         return replicas;
     }
 
+    /** Returns the mode. */
+    public Mode mode() {
+        return mode;
+    }
+
+    /** Returns whether items may have an expiry time. */
+    public boolean hasExpiry() {
+        return expiry;
+    }
+
+    /** Returns how long after a write its record expires, or zero for never. */
+    public Duration retention() {
+        return Duration.ofSeconds(retentionS);
+    }
+
+    /** Returns how long a feed's cursor stays valid, or zero for the minimum. */
+    public Duration keepDeletes() {
+        return Duration.ofSeconds(keepDeletesS);
+    }
+
     @Override
     public boolean equals(Object other) {
         return other instanceof CollectionSettings that
                 && separator == that.separator
-                && replicas == that.replicas;
+                && replicas == that.replicas
+                && mode == that.mode
+                && expiry == that.expiry
+                && retentionS == that.retentionS
+                && keepDeletesS == that.keepDeletesS;
     }
 
     @Override
     public int hashCode() {
-        return 31 * separator + replicas;
+        return Objects.hash(separator, replicas, mode, expiry, retentionS, keepDeletesS);
     }
 
     @Override
     public String toString() {
-        return "CollectionSettings[separator=" + separator + ", replicas=" + replicas + "]";
+        return "CollectionSettings[separator=" + separator + ", replicas=" + replicas + ", mode=" + mode
+                + ", expiry=" + expiry + ", retention=" + retention() + ", keepDeletes=" + keepDeletes()
+                + "]";
     }
 }

@@ -50,6 +50,14 @@ record Completion(Request request, long struct) {
         return CMemory.getString(CMemory.getLong(member));
     }
 
+    private static long unsignedAt(long member) {
+        return Integer.toUnsignedLong(CMemory.getInt(member));
+    }
+
+    private static Version versionOf(long result) {
+        return new Version(CMemory.getLong(result + CResult.COUNTER), unsignedAt(result + CResult.WRITER));
+    }
+
     Void nothing() {
         count();
         return null;
@@ -91,13 +99,25 @@ record Completion(Request request, long struct) {
                 CMemory.getInt(struct + CCompletion.DONE) != 0);
     }
 
+    Feed.Page feedPage() {
+        return new Feed.Page(
+                results(),
+                CMemory.getBytes(
+                        CMemory.getLong(struct + CCompletion.FEED_CURSOR), Libkho.FEED_CURSOR_SIZE),
+                CMemory.getInt(struct + CCompletion.DONE) != 0);
+    }
+
     Map<String, CollectionSettings> collections() {
         Map<String, CollectionSettings> collections = new LinkedHashMap<>();
         for (int i = 0, count = count(); i < count; i++) {
             long info = element(i, CCollectionInfo.SIZE);
             collections.put(stringAt(info + CCollectionInfo.NAME), new CollectionSettings(
                     CMemory.getInt(info + CCollectionInfo.SEPARATOR),
-                    CMemory.getInt(info + CCollectionInfo.REPLICAS)));
+                    CMemory.getInt(info + CCollectionInfo.REPLICAS),
+                    CollectionSettings.Mode.values()[CMemory.getInt(info + CCollectionInfo.MODE)],
+                    CMemory.getInt(info + CCollectionInfo.EXPIRY) != 0,
+                    unsignedAt(info + CCollectionInfo.RETENTION_S),
+                    unsignedAt(info + CCollectionInfo.KEEP_DELETES_S)));
         }
         return Collections.unmodifiableMap(collections);
     }
@@ -121,20 +141,27 @@ record Completion(Request request, long struct) {
             return new Result(key, status, failure(index, result, key, status));
         }
         int length = (int) CMemory.getLong(result + CResult.VALUE_LEN);
-        boolean hasValue = request.op == Op.GET || request.op == Op.SCAN || request.withValues;
+        boolean deleted = request.op == Op.FEED && CMemory.getInt(result + CResult.DELETED) != 0;
+        boolean hasValue = request.op == Op.GET || request.op == Op.SCAN || request.withValues
+                || (request.op == Op.FEED && !deleted);
         return new Result(
                 key,
                 hasValue ? CMemory.getBytes(CMemory.getLong(result + CResult.VALUE), length) : null,
                 length,
-                new Version(CMemory.getLong(result + CResult.COUNTER),
-                        Integer.toUnsignedLong(CMemory.getInt(result + CResult.WRITER))),
-                CMemory.getBytes(result + CResult.HASH, CResult.HASH_SIZE));
+                versionOf(result),
+                CMemory.getBytes(result + CResult.HASH, CResult.HASH_SIZE),
+                CMemory.getInt(result + CResult.EXPIRES_S),
+                deleted);
     }
 
     /** Defers the exception, which is expensive and seldom needed for an absent key. */
     private Supplier<KhoException> failure(int index, long result, byte[] key, int status) {
         String detail = stringAt(result + CResult.DETAIL);
         if (CMemory.getInt(result + CResult.OUTCOME) != Libkho.IN_DOUBT) {
+            if (status == Libkho.ECHANGED) {
+                Version current = versionOf(result);
+                return () -> new ChangedException(request.toString(), current);
+            }
             return () -> request.error(status, detail);
         }
         InDoubtWrite write = new InDoubtWrite(

@@ -23,9 +23,9 @@ public record InDoubtWrite(
 
     /** The kinds of write. */
     public enum Operation {
-        /** {@link Client#put}. */
+        /** {@link Client#put(String, byte[], byte[])}. */
         PUT,
-        /** {@link Client#delete}. */
+        /** {@link Client#delete(String, byte[])}. */
         DELETE,
         /** {@link Client#append}. */
         APPEND

@@ -2,19 +2,66 @@ package kho;
 
 import static java.util.Objects.requireNonNull;
 
-/** One record of {@link Client#putBatch}. It refers to the caller's arrays without copying them. */
+import java.time.Instant;
+
+/**
+ * One record of a put or a delete. An item is immutable, but refers to the caller's arrays without
+ * copying them.
+ *
+ * <p>A condition or an expiry time needs a collection of mode {@link CollectionSettings.Mode#CAS},
+ * or else the write fails with {@code EMODE}. A write whose condition is false fails with a {@link
+ * ChangedException}.
+ */
 public final class Item {
+    private static final byte[] EMPTY = {};
+
     private final byte[] key;
     private final byte[] value;
+    /** Null if the write has no condition. */
+    final Version ifVersion;
+    /** Unsigned seconds since 1970, or 0 for never. */
+    final int expiresS;
 
-    private Item(byte[] key, byte[] value) {
+    private Item(byte[] key, byte[] value, Version ifVersion, int expiresS) {
         this.key = requireNonNull(key, "the key is null");
         this.value = requireNonNull(value, "the value is null");
+        this.ifVersion = ifVersion;
+        this.expiresS = expiresS;
     }
 
     /** Returns an item with this key and value. */
     public static Item of(byte[] key, byte[] value) {
-        return new Item(key, value);
+        return new Item(key, value, null, 0);
+    }
+
+    /** Returns an item for a delete, which needs no value. */
+    public static Item of(byte[] key) {
+        return of(key, EMPTY);
+    }
+
+    /** Returns an item that is written only if the key's record has this version. */
+    public Item ifVersion(Version version) {
+        return new Item(key, value, requireNonNull(version, "the version is null"), expiresS);
+    }
+
+    /** Returns an item that is written only if the key has no record. */
+    public Item ifAbsent() {
+        return ifVersion(Version.ABSENT);
+    }
+
+    /**
+     * Returns an item for a put whose record expires. The record stays readable until the repair
+     * daemon has deleted it. The put fails with {@code ENOEXPIRY} unless the collection allows it.
+     *
+     * @param time is rounded up to seconds
+     * @throws IllegalArgumentException if the time is not between 1970 and 2106
+     */
+    public Item expiringAt(Instant time) {
+        long seconds = time.getEpochSecond() + Integer.signum(time.getNano());
+        if (seconds <= 0 || seconds > Libkho.UINT32_MAX) {
+            throw new IllegalArgumentException("an expiry time is between 1970 and 2106, not " + time);
+        }
+        return new Item(key, value, ifVersion, (int) seconds);
     }
 
     /** Returns the key. */

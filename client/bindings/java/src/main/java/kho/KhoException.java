@@ -4,11 +4,12 @@ package kho;
  * The failure of a call or of one record. The message names the call, the cause, the remedy and the
  * nodes to blame. Programs should read {@link #name} instead.
  *
- * <p>A write that fails with exactly this class is not stored, and never will be. The subclasses
- * {@link InDoubtException} and {@link BatchException} report the other cases. {@link
- * Client#resolve} differs: if it throws this class, the original write may still be stored.
+ * <p>A write that fails with exactly this class or with {@link ChangedException} is not stored, and
+ * never will be. {@link InDoubtException} and {@link BatchException} report the other cases. {@link
+ * Client#resolve} differs: there, only {@code ENOTAPPLIED} means that the write is not stored.
  */
-public sealed class KhoException extends RuntimeException permits InDoubtException, BatchException {
+public sealed class KhoException extends RuntimeException
+        permits ChangedException, InDoubtException, BatchException {
     private static final long serialVersionUID = 1;
 
     /** The error code. */

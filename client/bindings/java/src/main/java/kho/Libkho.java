@@ -17,6 +17,8 @@ final class Libkho {
     static final int EBUSY = -1030;
     static final int ECANCELED = -1031;
     static final int ECLOSED = -1032;
+    static final int ECHANGED = -1071;
+    static final int ENOTAPPLIED = -1077;
     static final int ETIMEDOUT = -110;
 
     static final int QUEUE_WAITING = 1;
@@ -24,6 +26,11 @@ final class Libkho {
     static final int DEADLINE_MAX_MS = 86_400_000;
     static final int TOKEN_SIZE = 64;
     static final int CURSOR_SIZE = 16;
+    static final int FEED_CURSOR_SIZE = 48;
+    static final long UINT32_MAX = 0xffff_ffffL;
+
+    static final int IF_VERSION = 1, IF_ABSENT = 2;
+    static final int FEED_FROM_START = 0, FEED_FROM_NOW = 1;
 
     /** The requests in enum kho_operation, and their names in messages. */
     enum Op {
@@ -38,7 +45,9 @@ final class Libkho {
         CONNECT(9, "connect"),
         CREATE(10, "create"),
         COLLECTIONS(11, "list collections"),
-        COUNTERS(12, "read counters");
+        COUNTERS(12, "read counters"),
+        FEED(14, "feed"),
+        LIST_GROUP(15, "list");
 
         final int code;
         final String verb;
@@ -52,27 +61,30 @@ final class Libkho {
     static final class CRequest {
         static final int TAG = 0, OPERATION = 8, FLAGS = 12, DEADLINE_MS = 16, REPLICAS = 20;
         static final int COLLECTION = 24, ITEMS = 32, COUNT = 40, CURSOR = 48, SCAN = 64;
-        static final int SEPARATOR = 72, SIZE = 128;
+        static final int SEPARATOR = 72, FEED_CURSOR = 80, MODE = 88, EXPIRY = 92, RETENTION_S = 96;
+        static final int KEEP_DELETES_S = 100, SIZE = 128;
         static final int FLAG_WITH_VALUES = 1, FLAG_BLOCK = 2, FLAG_PRIVATE = 4;
     }
 
     static final class CCompletion {
         static final int TAG = 0, STATUS = 12, COUNT = 16, ARRAY = 24, DETAIL = 32, NEXT = 40;
-        static final int DONE = 56, SIZE = 96;
+        static final int DONE = 56, FEED_CURSOR = 72, SIZE = 96;
     }
 
     static final class CItem {
-        static final int KEY = 0, KEY_LEN = 8, VALUE = 16, VALUE_LEN = 24, TOKEN = 32, SIZE = 96;
+        static final int KEY = 0, KEY_LEN = 8, VALUE = 16, VALUE_LEN = 24, TOKEN = 32;
+        static final int CONDITION = 40, EXPIRES_S = 44, COUNTER = 48, WRITER = 56, SIZE = 96;
     }
 
     static final class CResult {
         static final int STATUS = 0, OUTCOME = 4, COUNTER = 8, WRITER = 16, KEY = 24, KEY_LEN = 32;
         static final int VALUE = 40, VALUE_LEN = 48, HASH = 56, TOKEN = 72, DETAIL = 136;
-        static final int HASH_SIZE = 16, SIZE = 176;
+        static final int EXPIRES_S = 144, DELETED = 148, HASH_SIZE = 16, SIZE = 176;
     }
 
     static final class CCollectionInfo {
-        static final int NAME = 0, REPLICAS = 12, SEPARATOR = 16, SIZE = 64;
+        static final int NAME = 0, REPLICAS = 12, SEPARATOR = 16, MODE = 20, RETENTION_S = 24;
+        static final int KEEP_DELETES_S = 28, EXPIRY = 32, SIZE = 64;
     }
 
     static final class CCounter {
@@ -121,6 +133,8 @@ final class Libkho {
     static native String kho_strerror_name(int code);
 
     static native int kho_error_is_retryable(int code);
+
+    static native int kho_feed_cursor_init(int start, int part, int parts, byte[] retCursor);
 
     static native long kho_options_create();
 

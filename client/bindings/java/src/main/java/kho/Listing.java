@@ -23,18 +23,22 @@ public final class Listing implements Iterable<Page> {
 
     private final Client client;
     private final String collection;
+    /** Null if the listing has the whole collection. */
+    private final byte[] group;
+
     private final int pageSize;
     private final boolean withValues;
     private final byte[] cursor;
 
-    Listing(Client client, String collection) {
-        this(client, collection, PAGE_SIZE_DEFAULT, false, null);
+    Listing(Client client, String collection, byte[] group) {
+        this(client, collection, group, PAGE_SIZE_DEFAULT, false, null);
     }
 
-    private Listing(
-            Client client, String collection, int pageSize, boolean withValues, byte[] cursor) {
+    private Listing(Client client, String collection, byte[] group, int pageSize, boolean withValues,
+            byte[] cursor) {
         this.client = client;
         this.collection = collection;
+        this.group = group;
         this.pageSize = pageSize;
         this.withValues = withValues;
         this.cursor = cursor;
@@ -42,12 +46,12 @@ public final class Listing implements Iterable<Page> {
 
     /** Returns a listing with about this many records per page: 1 to 65,536, by default 1,000. */
     public Listing withPageSize(int pageSize) {
-        return new Listing(client, collection, pageSize, withValues, cursor);
+        return new Listing(client, collection, group, pageSize, withValues, cursor);
     }
 
     /** Returns a listing that also reads the values. */
     public Listing withValues() {
-        return new Listing(client, collection, pageSize, true, cursor);
+        return new Listing(client, collection, group, pageSize, true, cursor);
     }
 
     /**
@@ -59,7 +63,7 @@ public final class Listing implements Iterable<Page> {
         if (cursor.length != Libkho.CURSOR_SIZE) {
             throw new IllegalArgumentException("a cursor has 16 bytes, not " + cursor.length);
         }
-        return new Listing(client, collection, pageSize, withValues, cursor.clone());
+        return new Listing(client, collection, group, pageSize, withValues, cursor.clone());
     }
 
     /** Fetches the first page of this listing. Continue with {@code from(page.cursor())}. */
@@ -94,7 +98,9 @@ public final class Listing implements Iterable<Page> {
     }
 
     private Request request() {
-        Request request = new Request(Op.LIST, collection);
+        Request request = group == null
+                ? new Request(Op.LIST, collection)
+                : Request.records(Op.LIST_GROUP, collection, new byte[][] {group}, null);
         request.count = pageSize;
         request.withValues = withValues;
         request.cursor = cursor;

@@ -18,11 +18,13 @@ final class Request {
     byte[][] keys;
     byte[][] values;
     byte[] token;
+    /** The conditions and expiry times of the records, or null. */
+    Item[] items;
     byte[] cursor;
+    byte[] feedCursor;
     long count;
     long scan;
-    int replicas;
-    int separator = -1;
+    CollectionSettings settings;
     boolean withValues;
 
     Request(Op op) {
@@ -42,7 +44,20 @@ final class Request {
         Request request = new Request(op, collection);
         request.keys = checked(keys, "a key is null");
         request.values = checked(values, "a value is null");
-        request.count = (keys != null ? keys : values).length;
+        request.count = request.itemCount();
+        return request;
+    }
+
+    /** Creates a request for a put or a delete. It keeps the array. */
+    static Request items(Op op, String collection, Item... items) {
+        byte[][] keys = new byte[items.length][];
+        byte[][] values = new byte[items.length][];
+        for (int i = 0; i < items.length; i++) {
+            keys[i] = requireNonNull(items[i], "an item is null").key();
+            values[i] = items[i].value();
+        }
+        Request request = records(op, collection, keys, op == Op.PUT ? values : null);
+        request.items = items;
         return request;
     }
 
@@ -53,8 +68,9 @@ final class Request {
         return arrays;
     }
 
-    private boolean hasItems() {
-        return keys != null || values != null;
+    /** Returns the number of items. It differs from {@code count} in the listing of a group. */
+    private int itemCount() {
+        return keys != null ? keys.length : values != null ? values.length : 0;
     }
 
     /** Copies the values, so that a write in doubt has them even if the caller reuses its arrays. */
@@ -66,9 +82,9 @@ final class Request {
 
     /** Returns an upper bound on the bytes that {@link #encode} writes. */
     long size() {
-        long size = CRequest.SIZE + Libkho.TOKEN_SIZE + 1;
+        long size = CRequest.SIZE + Libkho.TOKEN_SIZE + Libkho.FEED_CURSOR_SIZE + 1;
         size += collection == null ? 0 : encodedCollection.length;
-        return hasItems() ? size + count * CItem.SIZE + length(keys) + length(values) : size;
+        return size + (long) itemCount() * CItem.SIZE + length(keys) + length(values);
     }
 
     private static long length(byte[][] arrays) {
@@ -86,30 +102,46 @@ final class Request {
         CMemory.putInt(struct + CRequest.OPERATION, op.code);
         CMemory.putInt(struct + CRequest.FLAGS, flags | (withValues ? CRequest.FLAG_WITH_VALUES : 0));
         CMemory.putInt(struct + CRequest.DEADLINE_MS, deadlineMs);
-        CMemory.putInt(struct + CRequest.REPLICAS, replicas);
         CMemory.putLong(struct + CRequest.COUNT, count);
         CMemory.putLong(struct + CRequest.SCAN, scan);
         if (cursor != null) {
             CMemory.putBytes(struct + CRequest.CURSOR, cursor);
         }
         long free = struct + CRequest.SIZE;
-        if (hasItems()) {
+        if (itemCount() > 0) {
             CMemory.putLong(struct + CRequest.ITEMS, free);
             free = encodeItems(free);
         }
         if (collection != null) {
             free = attach(struct + CRequest.COLLECTION, free, encodedCollection);
         }
-        if (separator >= 0) {
-            attach(struct + CRequest.SEPARATOR, free, new byte[] {(byte) separator});
+        if (feedCursor != null) {
+            free = attach(struct + CRequest.FEED_CURSOR, free, feedCursor);
+        }
+        if (settings != null) {
+            encodeSettings(struct, free);
         }
     }
 
-    private long encodeItems(long items) {
-        long free = items + count * CItem.SIZE;
-        for (int i = 0; i < count; i++) {
-            long item = items + (long) i * CItem.SIZE;
+    private void encodeSettings(long struct, long free) {
+        CMemory.putInt(struct + CRequest.REPLICAS, settings.replicas());
+        CMemory.putInt(struct + CRequest.MODE, settings.mode().ordinal());
+        CMemory.putInt(struct + CRequest.EXPIRY, settings.hasExpiry() ? 1 : 0);
+        CMemory.putInt(struct + CRequest.RETENTION_S, (int) settings.retention().getSeconds());
+        CMemory.putInt(struct + CRequest.KEEP_DELETES_S, (int) settings.keepDeletes().getSeconds());
+        settings.separator().ifPresent(
+                separator -> attach(struct + CRequest.SEPARATOR, free, new byte[] {(byte) separator}));
+    }
+
+    private long encodeItems(long array) {
+        int itemCount = itemCount();
+        long free = array + (long) itemCount * CItem.SIZE;
+        for (int i = 0; i < itemCount; i++) {
+            long item = array + (long) i * CItem.SIZE;
             CMemory.zero(item, CItem.SIZE);
+            if (items != null) {
+                encodeOptions(item, items[i]);
+            }
             if (keys != null) {
                 CMemory.putLong(item + CItem.KEY_LEN, keys[i].length);
                 free = attach(item + CItem.KEY, free, keys[i]);
@@ -119,7 +151,17 @@ final class Request {
                 free = attach(item + CItem.VALUE, free, values[i]);
             }
         }
-        return token == null ? free : attach(items + CItem.TOKEN, free, token);
+        return token == null ? free : attach(array + CItem.TOKEN, free, token);
+    }
+
+    private static void encodeOptions(long struct, Item item) {
+        CMemory.putInt(struct + CItem.EXPIRES_S, item.expiresS);
+        if (item.ifVersion != null) {
+            boolean absent = item.ifVersion.equals(Version.ABSENT);
+            CMemory.putInt(struct + CItem.CONDITION, absent ? Libkho.IF_ABSENT : Libkho.IF_VERSION);
+            CMemory.putLong(struct + CItem.COUNTER, item.ifVersion.counter());
+            CMemory.putInt(struct + CItem.WRITER, (int) item.ifVersion.writer());
+        }
     }
 
     /** Copies bytes to the free space, points a member at them, and returns the new free space. */

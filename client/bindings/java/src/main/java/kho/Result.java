@@ -1,5 +1,6 @@
 package kho;
 
+import java.time.Instant;
 import java.util.Optional;
 import java.util.function.Supplier;
 
@@ -15,15 +16,20 @@ public final class Result {
     private final int length;
     private final Version version;
     private final byte[] hash;
+    private final int expiresS;
+    private final boolean deleted;
     private final int status;
     private final Supplier<KhoException> failure;
 
-    Result(byte[] key, byte[] value, int length, Version version, byte[] hash) {
+    Result(byte[] key, byte[] value, int length, Version version, byte[] hash, int expiresS,
+            boolean deleted) {
         this.key = key;
         this.value = value;
         this.length = length;
         this.version = version;
         this.hash = hash;
+        this.expiresS = expiresS;
+        this.deleted = deleted;
         this.status = 0;
         this.failure = null;
     }
@@ -34,6 +40,8 @@ public final class Result {
         this.length = 0;
         this.version = null;
         this.hash = null;
+        this.expiresS = 0;
+        this.deleted = false;
         this.status = status;
         this.failure = failure;
     }
@@ -59,14 +67,15 @@ public final class Result {
     }
 
     /**
-     * Returns the value that a get, a scan or a listing with values has read.
+     * Returns the value that a get, a scan, a feed or a listing with values has read.
      *
-     * @throws IllegalStateException if the call does not read values
+     * @throws IllegalStateException if the call does not read values, or the record is deleted
      */
     public byte[] value() {
         if (checked().value == null) {
-            throw new IllegalStateException(
-                    "the call did not read the value; use get, scan or Listing.withValues");
+            throw new IllegalStateException(deleted
+                    ? "a deletion has no value; check isDeleted first"
+                    : "the call did not read the value; use get, scan or Listing.withValues");
         }
         return value;
     }
@@ -84,6 +93,24 @@ public final class Result {
     /** Returns the 16 bytes of the value's XXH3-128 hash. A delete does not set them. */
     public byte[] hash() {
         return checked().hash;
+    }
+
+    /** Returns when a record that was read expires, if it does. */
+    public Optional<Instant> expires() {
+        return checked().expiresS == 0
+                ? Optional.empty()
+                : Optional.of(Instant.ofEpochSecond(Integer.toUnsignedLong(expiresS)));
+    }
+
+    /** Returns whether a feed reports a deletion, or {@link Client#update} has made one. */
+    public boolean isDeleted() {
+        return deleted;
+    }
+
+    /** Returns the result of a write together with what it wrote. A null value is a deletion. */
+    Result withContent(byte[] value, int expiresS) {
+        return new Result(key, value, value == null ? 0 : value.length, version, hash, expiresS,
+                value == null);
     }
 
     /** Returns this result, or throws its error. */
