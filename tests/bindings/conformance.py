@@ -24,12 +24,17 @@ from harness import BIN, Cluster, Program, check, fail, say, wait_for
 
 C_DRIVER = os.path.join(BIN, "conformance_driver")
 STEP_SECONDS = 120
+SMALL_FILE_MAX = 64 * 1024
 MODIFIERS = {"in", "cluster", "deadline_ms", "cancel_ms", "other_value", "retry_on", "error",
-             "mentions", "status", "value", "holds", "version", "newer_than", "save"}
+             "mentions", "status", "value", "holds", "version", "newer_than", "save", "if", "expires",
+             "group", "deleted", "with", "once"}
+SETTINGS = [-1, 0, "register", 0, 0, 0]  # for the arguments that `create` leaves out
+IN_DOUBT = ("EINDOUBT", "EUNDECIDABLE")
 VERSION = re.compile(r"[1-9]\d*\.\d+")
 
-Record = collections.namedtuple("Record", "status outcome key value length version token")
+Record = collections.namedtuple("Record", "status outcome key value length version token expires")
 Saved = collections.namedtuple("Saved", "operation collection value record")
+Fed = collections.namedtuple("Fed", "records cursor")
 Failure = collections.namedtuple("Failure", "driver case step reason")
 
 
@@ -79,7 +84,7 @@ class Driver:
 
 
 class Data:
-    """The named bytes and series of the suite, and the records that steps have saved."""
+    """The named bytes and series of the suite, and the records and cursors that steps saved."""
 
     def __init__(self, suite):
         self.retryable = suite["retryable"]
@@ -139,8 +144,16 @@ class Step:
             return ["open", self.step["cluster"], *self.argument]
         if self.call in ("close", "flush", "collections", "counters"):
             return [self.call]
-        if self.call in ("create", "list", "scan"):
-            return [self.call, self.collection, *map(str, self.argument)]
+        if self.call == "create":
+            settings = self.argument + SETTINGS[len(self.argument):]
+            return [self.call, self.collection, *map(str, settings)]
+        if self.call == "feed" and isinstance(self.argument, str):
+            if self.argument.startswith("$"):
+                return [self.call, self.collection, self.field(self.argument)]
+            return [self.call, self.collection, self.saved(self.argument).cursor]
+        if self.call in ("list", "scan", "feed"):
+            group = [self.field(self.step["group"])] if "group" in self.step else []
+            return [self.call, self.collection, *map(str, self.argument), *group]
         if self.call == "resolve":
             self.operation, self.collection, value, record = self.saved(self.argument)
             if "other_value" in self.step:
@@ -154,10 +167,21 @@ class Step:
             self.items = [(None, self.field(value)) for value in records]
         else:
             self.items = [(self.field(key), "-") for key in records]
+        if self.operation in ("put", "delete") and self.step.keys() & {"if", "expires"}:
+            return self.conditional_command()
         parts = {"put": (0, 1), "append": (1,)}.get(self.operation, (0,))
         cancel = ["cancel", str(self.step["cancel_ms"])] if "cancel_ms" in self.step else []
         return [*cancel, self.call, self.collection,
                 *(item[part] for item in self.items for part in parts)]
+
+    def conditional_command(self):
+        command = [self.call.replace(self.operation, f"{self.operation}_if"), self.collection]
+        for item, condition, expires in zip(self.items, self.per_record("if", "-"),
+                                            self.per_record("expires", 0)):
+            if condition not in ("-", "absent"):
+                condition = self.saved(condition).record.version
+            command += [*item, condition, str(expires)]
+        return command
 
     def run(self):
         command = self.command()
@@ -170,12 +194,14 @@ class Step:
         if "deadline_ms" in self.step:
             self.driver.exchange(["deadline", "0"])
         self.check_final(final)
-        if self.step.get("error") == "EINDOUBT":
-            self.check_records(self.records(lines), "EINDOUBT")
+        if self.step.get("error") in ("ECHANGED", *IN_DOUBT):
+            self.check_records(self.records(lines), self.step["error"])
         elif "error" in self.step:
             expect("the response before the error", lines, [])
         elif self.call in ("list", "scan"):
             self.check_listing(self.records(lines))
+        elif self.call == "feed":
+            self.check_feed(lines)
         elif self.call in ("collections", "counters"):
             self.check_table(lines)
         else:
@@ -210,13 +236,16 @@ class Step:
             values = [value for _, value in self.pairs(values)]
         else:
             values = [self.field(value) if value else "-" for value in self.per_record("value", "")]
-        for record, (key, _), status, value in zip(
-                records, self.items, self.per_record("status", default_status), values):
-            in_doubt = status == "EINDOUBT"
+        for record, (key, _), status, value, expires in zip(
+                records, self.items, self.per_record("status", default_status), values,
+                self.per_record("expires", 0)):
+            in_doubt = status in IN_DOUBT
             expect_record(record, Record(
                 status, "in_doubt" if in_doubt else "-", key or record.key,
                 value if self.operation == "get" else "-", length(value),
-                record.version if status == "OK" else "-", record.token if in_doubt else "-"))
+                record.version if status in ("OK", "ECHANGED") else "-",
+                record.token if in_doubt else "-",
+                str(expires if self.operation in ("get", "stat") else 0)))
             if in_doubt:
                 expect("the length of the token", length(record.token), "64")
             if key is None:
@@ -233,21 +262,37 @@ class Step:
 
         for record, same, older in zip(records, self.per_record("version"),
                                        self.per_record("newer_than")):
-            if same:
+            if same == "absent":
+                expect("the version", record.version, "0.0")
+            elif same:
                 expect("the version", record.version, self.saved(same).record.version)
             if older and ordered(record) <= ordered(self.saved(older).record):
                 raise Mismatch(f"version {record.version} is not newer than '{self.text(older)}'")
 
     def check_listing(self, records):
         held = dict(self.pairs(self.step["holds"]))
+        deleted = {self.field(key): "-" for key in self.step.get("deleted", ())}
+        held |= deleted
         expect("the number of records", len(records), len(held))
         for record in records:
             if record.key not in held:
                 raise Mismatch(f"the key {record.key} is unexpected or repeated")
             value = held.pop(record.key)
             expect_record(record, Record(
-                "OK", "-", record.key, "-" if "keys" in self.argument else value, length(value),
-                record.version, "-"))
+                "OK", "deleted" if record.key in deleted else "-", record.key,
+                "-" if self.argument[1:] == ["keys"] else value, length(value), record.version, "-",
+                str(self.step.get("expires", 0))))
+
+    def check_feed(self, lines):
+        expect("the line before the last", [line[0] for line in lines[-1:]], ["cursor"])
+        records, (_, cursor) = self.records(lines[:-1]), lines[-1]
+        expect("the length of the cursor", length(cursor), "48")
+        if "save" in self.step:
+            self.data.saved[self.text(self.step["save"])] = Fed(records, cursor)
+        if "with" in self.step:
+            records += self.saved(self.step["with"]).records
+        if "holds" in self.step:
+            self.check_listing(records)
 
     def check_table(self, lines):
         table = {tuple(line[:2]): line[2:] for line in lines}
@@ -255,6 +300,7 @@ class Step:
             if self.call == "counters":
                 expect(f"the counter {name}", table.get(("counter", name)), [str(wanted)])
             else:
+                wanted = wanted + SETTINGS[len(wanted):]
                 expect(f"the collection {self.text(name)}",
                        table.get(("collection", self.field(name))), [str(n) for n in wanted])
 
@@ -263,7 +309,7 @@ class Nodes:
     """The cluster, with one method per fault. Asking it for process ids is slow while a node is
     paused, so they are remembered."""
 
-    FAULTS = {"kill", "start", "pause", "resume", "fail_disk"}
+    FAULTS = {"kill", "start", "pause", "resume", "fail_disk", "fail_large_writes"}
 
     def __init__(self):
         self.cluster = Cluster(collection=None)
@@ -294,6 +340,10 @@ class Nodes:
     def fail_disk(self, name):
         """Makes every write to a file fail, until the node is restarted."""
         resource.prlimit(self.pids[name], resource.RLIMIT_FSIZE, (0, 0))
+
+    def fail_large_writes(self, name):
+        """Works like fail_disk, but spares the manifest, which a promise may need."""
+        resource.prlimit(self.pids[name], resource.RLIMIT_FSIZE, (SMALL_FILE_MAX, SMALL_FILE_MAX))
 
 
 def run_together(steps):
@@ -328,7 +378,7 @@ def run_suite(drivers, large=True):
         suite = tomllib.load(file)
     data, nodes, failures = Data(suite), Nodes(), []
     for name in {name.format(me=each.name) for name in suite["collections"] for each in drivers}:
-        nodes.cluster.kho("collection", "create", name)
+        nodes.cluster.kho("collection", "create", name, "--mode", "register")
     for case in suite["case"]:
         if case.get("large") and not large:
             continue
@@ -343,7 +393,7 @@ def run_suite(drivers, large=True):
                 continue
             steps = [Step(defaults | step, data, driver, drivers[(i + distance) % len(drivers)])
                      for i, driver in enumerate(drivers)
-                     if case.get("only", driver.kind) == driver.kind]
+                     if case.get("only", driver.kind) == driver.kind and not (step.get("once") and i > 0)]
             failures += [Failure(failed.driver.name, case["name"], step, str(mismatch))
                          for failed, mismatch in run_together(steps)]
         say(f"{time.monotonic() - started:5.1f} s  {case['name']}")

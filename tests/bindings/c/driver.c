@@ -22,14 +22,19 @@ static const struct verb {
     const char *name, *batch_name;
     enum kho_operation operation;
     single_call *call;
-    bool has_key, has_value, writes;
+    bool has_key, has_value, writes, has_options;
 } verbs[] = {
-    {"put", "put_batch", KHO_OP_PUT, kho_blocking_put, true, true, true},
-    {"append", "append_batch", KHO_OP_APPEND, kho_blocking_append, false, true, true},
-    {"delete", "delete_batch", KHO_OP_DEL, kho_blocking_del, true, false, true},
-    {"get", "get_batch", KHO_OP_GET, kho_blocking_get, true, false, false},
-    {"stat", "stat_batch", KHO_OP_STAT, kho_blocking_stat, true, false, false},
+    {"put", "put_batch", KHO_OP_PUT, kho_blocking_put, true, true, true, false},
+    {"append", "append_batch", KHO_OP_APPEND, kho_blocking_append, false, true, true, false},
+    {"delete", "delete_batch", KHO_OP_DEL, kho_blocking_del, true, false, true, false},
+    {"get", "get_batch", KHO_OP_GET, kho_blocking_get, true, false, false, false},
+    {"stat", "stat_batch", KHO_OP_STAT, kho_blocking_stat, true, false, false, false},
+    {"put_if", "put_if_batch", KHO_OP_PUT, kho_blocking_put, true, true, true, true},
+    {"delete_if", "delete_if_batch", KHO_OP_DEL, kho_blocking_del, true, true, true, true},
 };
+
+static const char *const modes[] = {
+    [KHO_MODE_DEFAULT] = "default", [KHO_MODE_REGISTER] = "register", [KHO_MODE_CAS] = "cas"};
 
 static struct kho_blocking *client;
 static struct kho_queue *queue;
@@ -79,14 +84,46 @@ static const char *read_collection(void)
     return read_bytes(&len);
 }
 
-static struct kho_item read_item(bool has_key, bool has_value)
+static void read_exactly(void *ret_bytes, size_t size)
+{
+    size_t len;
+    const char *bytes = read_bytes(&len);
+    require(len == size, "a token of 64 bytes or a cursor of 48");
+    memcpy(ret_bytes, bytes, size);
+}
+
+static void read_options(struct kho_item *item)
+{
+    char *condition = read_word();
+    if (strcmp(condition, "absent") == 0) {
+        item->condition = KHO_IF_ABSENT;
+    } else if (strcmp(condition, "-") != 0) {
+        item->condition = KHO_IF_VERSION;
+        item->version.counter = strtoull(condition, &condition, 10);
+        item->version.writer = (uint32_t)strtoul(condition + 1, NULL, 10);
+    }
+    item->expires_s = (uint32_t)read_number();
+}
+
+static struct kho_item read_item(const struct verb *verb)
 {
     struct kho_item item = {0};
-    if (has_key)
+    if (verb->has_key)
         item.key = read_bytes(&item.key_len);
-    if (has_value)
+    if (verb->has_value)
         item.value = read_bytes(&item.value_len);
+    if (verb->has_options)
+        read_options(&item);
     return item;
+}
+
+static enum kho_mode read_mode(void)
+{
+    const char *name = read_word();
+    enum kho_mode mode = KHO_MODE_DEFAULT;
+    while (strcmp(name, modes[mode]) != 0)
+        require(++mode <= KHO_MODE_CAS, "a known mode");
+    return mode;
 }
 
 static const struct verb *verb_find(const char *name)
@@ -112,16 +149,17 @@ static void print_bytes(const void *bytes, size_t len)
 static void print_record(const struct kho_result *record, bool written)
 {
     bool in_doubt = written && record->outcome == KHO_IN_DOUBT;
-    printf("record %s %s", kho_strerror_name(record->status), in_doubt ? "in_doubt" : "-");
+    const char *otherwise = record->deleted ? "deleted" : "-";
+    printf("record %s %s", kho_strerror_name(record->status), in_doubt ? "in_doubt" : otherwise);
     print_bytes(record->key, record->key_len);
     print_bytes(record->value, record->value != NULL ? record->value_len : 0);
     printf(" %zu", record->status == 0 && !written ? record->value_len : 0);
-    if (record->status == 0)
+    if (record->status == 0 || record->status == KHO_ECHANGED)
         printf(" %" PRIu64 ".%" PRIu32, record->version.counter, record->version.writer);
     else
         fputs(" -", stdout);
     print_bytes(record->token.bytes, in_doubt ? sizeof record->token.bytes : 0);
-    putchar('\n');
+    printf(" %" PRIu32 "\n", record->status == 0 && !written ? record->expires_s : 0);
 }
 
 /* Prints the records of a completion, and releases it. */
@@ -145,7 +183,8 @@ static void print_final(int status, const char *detail)
 static void print_single(const struct verb *verb, int status, const char *detail,
                          struct kho_completion *completion)
 {
-    if (status == 0 || (completion->count == 1 && completion->records->outcome == KHO_IN_DOUBT))
+    if (status == 0 || status == KHO_ECHANGED ||
+        (completion->count == 1 && completion->records->outcome == KHO_IN_DOUBT))
         print_record(completion->records, verb->writes);
     print_final(status, detail);
     kho_completions_release(completion, 1);
@@ -217,11 +256,14 @@ static void run_flush(void)
 
 static void run_create(void)
 {
-    const char *collection = read_collection();
-    int separator = (int)read_number();
-    unsigned replicas = (unsigned)read_number();
-    int status =
-        kho_blocking_collection_create(client, collection, separator, replicas, deadline_ms);
+    struct kho_collection_info settings = {.name = read_collection()};
+    settings.separator = (int)read_number();
+    settings.replicas = (unsigned)read_number();
+    settings.mode = read_mode();
+    settings.expiry = (int)read_number();
+    settings.retention_s = (uint32_t)read_number();
+    settings.keep_deletes_s = (uint32_t)read_number();
+    int status = kho_blocking_collection_create_with(client, &settings, deadline_ms);
     print_final(status, kho_blocking_detail());
 }
 
@@ -229,7 +271,7 @@ static void run_single(const struct verb *verb)
 {
     struct kho_completion completion;
     const char *collection = read_collection();
-    struct kho_item item = read_item(verb->has_key, verb->has_value);
+    struct kho_item item = read_item(verb);
     int status = verb->call(client, collection, &item, deadline_ms, &completion);
     print_single(verb, status, kho_blocking_detail(), &completion);
 }
@@ -244,7 +286,7 @@ static void run_batch(const struct verb *verb)
     struct kho_item *items = calloc(fields, sizeof *items);
     require(items != NULL, "enough memory");
     while (unread != NULL)
-        items[count++] = read_item(verb->has_key, verb->has_value);
+        items[count++] = read_item(verb);
     int status = kho_blocking_batch(client, verb->operation, collection, items, count, deadline_ms,
                                     &completion);
     free(items);
@@ -257,7 +299,7 @@ static void run_cancel(void)
     int cancel_ms = (int)read_number();
     const struct verb *verb = verb_find(read_word());
     const char *collection = read_collection();
-    struct kho_item item = read_item(verb->has_key, verb->has_value);
+    struct kho_item item = read_item(verb);
     struct kho_request request = {.operation = (int)verb->operation,
                                   .deadline_ms = deadline_ms,
                                   .collection = collection,
@@ -281,13 +323,12 @@ static void run_resolve(void)
 {
     struct kho_completion completion;
     struct kho_token token;
-    size_t token_len;
     const struct verb *verb = verb_find(read_word());
     const char *collection = read_collection();
-    struct kho_item item = read_item(true, true);
-    const char *token_bytes = read_bytes(&token_len);
-    require(token_len == sizeof token.bytes, "a token of 64 bytes");
-    memcpy(token.bytes, token_bytes, token_len);
+    struct kho_item item = {0};
+    item.key = read_bytes(&item.key_len);
+    item.value = read_bytes(&item.value_len);
+    read_exactly(token.bytes, sizeof token.bytes);
     item.token = &token;
 
     int64_t left_ms = deadline_ms != 0 ? deadline_ms : RESOLVE_DEADLINE_MS;
@@ -309,11 +350,18 @@ static void run_list(void)
     const char *collection = read_collection();
     size_t limit = (size_t)read_number();
     unsigned flags = strcmp(read_word(), "values") == 0 ? KHO_LIST_WITH_VALUES : 0;
+    size_t group_len = 0;
+    const char *group = unread != NULL ? read_bytes(&group_len) : NULL;
     struct kho_cursor cursor = {0};
     int status = 0;
     for (bool done = false; status >= 0 && !done;) {
         struct kho_completion page;
-        status = kho_blocking_list(client, collection, &cursor, limit, flags, deadline_ms, &page);
+        if (group == NULL)
+            status =
+                kho_blocking_list(client, collection, &cursor, limit, flags, deadline_ms, &page);
+        else
+            status = kho_blocking_list_group(client, collection, group, group_len, &cursor, limit,
+                                             flags, deadline_ms, &page);
         cursor = page.next;
         done = page.done;
         print_records(&page, false);
@@ -335,6 +383,45 @@ static void run_scan(void)
     kho_blocking_scan_close(scan);
 }
 
+/* Reads a cursor, or the three fields that make one. Returns 0 or -EINVAL. */
+static int read_feed_start(struct kho_feed_cursor *ret_cursor)
+{
+    if (unread != NULL && strchr(unread, ' ') == NULL) {
+        read_exactly(ret_cursor->bytes, sizeof ret_cursor->bytes);
+        return 0;
+    }
+    bool now = strcmp(read_word(), "now") == 0;
+    unsigned part = (unsigned)read_number();
+    unsigned parts = (unsigned)read_number();
+    return kho_feed_cursor_init(now ? KHO_FEED_FROM_NOW : KHO_FEED_FROM_START, part, parts,
+                                ret_cursor);
+}
+
+static void run_feed(void)
+{
+    struct kho_blocking_feed *feed = NULL;
+    struct kho_feed_cursor cursor;
+    const char *collection = read_collection();
+    int status = read_feed_start(&cursor);
+    if (status == 0)
+        status = kho_blocking_feed_open(client, collection, &cursor, &feed);
+    for (bool caught_up = false; status >= 0 && !caught_up;) {
+        struct kho_completion page;
+        status = kho_blocking_feed_next(feed, deadline_ms, &page);
+        if (status >= 0)
+            cursor = *page.feed_cursor;
+        caught_up = page.done;
+        print_records(&page, false);
+    }
+    if (status >= 0) {
+        fputs("cursor", stdout);
+        print_bytes(cursor.bytes, sizeof cursor.bytes);
+        putchar('\n');
+    }
+    print_final(status, kho_blocking_detail());
+    kho_blocking_feed_close(feed);
+}
+
 static void run_collections(void)
 {
     struct kho_completion completion;
@@ -343,7 +430,9 @@ static void run_collections(void)
         const struct kho_collection_info *collection = &completion.collections[i];
         fputs("collection", stdout);
         print_bytes(collection->name, strlen(collection->name));
-        printf(" %d %u\n", collection->separator, collection->replicas);
+        printf(" %d %u %s %d %" PRIu32 " %" PRIu32 "\n", collection->separator,
+               collection->replicas, modes[collection->mode], collection->expiry,
+               collection->retention_s, collection->keep_deletes_s);
     }
     print_final(status, kho_blocking_detail());
     kho_completions_release(&completion, 1);
@@ -369,7 +458,7 @@ static const struct {
     {"create", run_create},     {"cancel", run_cancel},
     {"resolve", run_resolve},   {"list", run_list},
     {"scan", run_scan},         {"collections", run_collections},
-    {"counters", run_counters},
+    {"counters", run_counters}, {"feed", run_feed},
 };
 
 static void run_command(const char *name)

@@ -9,6 +9,7 @@ import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.PrintWriter;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.ArrayList;
 import java.util.HexFormat;
 import java.util.LinkedHashMap;
@@ -20,8 +21,10 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import kho.BatchException;
 import kho.Call;
+import kho.ChangedException;
 import kho.Client;
 import kho.CollectionSettings;
+import kho.Feed;
 import kho.InDoubtException;
 import kho.InDoubtWrite;
 import kho.Item;
@@ -30,6 +33,7 @@ import kho.Listing;
 import kho.Page;
 import kho.Result;
 import kho.Scan;
+import kho.Version;
 
 final class Driver {
     /** What a result contains besides its key and version. */
@@ -66,6 +70,8 @@ final class Driver {
         } catch (KhoException e) {
             if (e instanceof InDoubtException doubt) {
                 printFailure(doubt.write().key(), e);
+            } else if (e instanceof ChangedException) {
+                printFailure(bytes(words[2]), e);
             }
             out.println("error " + e.name() + (e.isRetryable() ? " 1 " : " 0 ")
                     + e.getMessage().replaceAll("\\R", " "));
@@ -79,7 +85,7 @@ final class Driver {
             case "close" -> opened.close();
             case "flush" -> client().flush();
             case "deadline" -> deadlineMs = Long.parseLong(w[1]);
-            case "create" -> create(text(w[1]), Integer.parseInt(w[2]), Integer.parseInt(w[3]));
+            case "create" -> create(w);
             case "put" -> print(client().put(text(w[1]), bytes(w[2]), bytes(w[3])), Shows.NOTHING);
             case "append" -> print(client().append(text(w[1]), bytes(w[2])), Shows.NOTHING);
             case "delete" -> print(client().delete(text(w[1]), bytes(w[2])), Shows.NOTHING);
@@ -90,7 +96,15 @@ final class Driver {
             case "delete_batch" -> print(client().deleteBatchAsync(text(w[1]), rest(w)), Shows.NOTHING);
             case "get_batch" -> print(client().getBatchAsync(text(w[1]), rest(w)), Shows.VALUE);
             case "stat_batch" -> print(client().statBatchAsync(text(w[1]), rest(w)), Shows.LENGTH);
-            case "list" -> list(text(w[1]), Integer.parseInt(w[2]), w[3].equals("values"));
+            case "put_if" -> print(client().put(text(w[1]), item(w, 2)), Shows.NOTHING);
+            case "delete_if" -> print(client().delete(text(w[1]), item(w, 2)), Shows.NOTHING);
+            case "put_if_batch" -> print(client().putBatchAsync(text(w[1]), itemsIf(w)), Shows.NOTHING);
+            case "delete_if_batch" ->
+                    print(client().deleteItemsAsync(text(w[1]), itemsIf(w)), Shows.NOTHING);
+            case "list" -> list(
+                    w.length > 4 ? client().listGroup(text(w[1]), bytes(w[4])) : client().list(text(w[1])),
+                    Integer.parseInt(w[2]), w[3].equals("values"));
+            case "feed" -> feed(text(w[1]), cursor(w));
             case "scan" -> {
                 try (Scan scan = client().scan(text(w[1]))) {
                     scan.forEach(result -> print(result, Shows.VALUE));
@@ -109,7 +123,10 @@ final class Driver {
             }
             case "collections" -> client().collections().forEach((name, settings) -> out.println(
                     "collection " + hex(name.getBytes(UTF_8)) + " "
-                            + settings.separator().orElse(-1) + " " + settings.replicas()));
+                            + settings.separator().orElse(-1) + " " + settings.replicas() + " "
+                            + settings.mode().name().toLowerCase(Locale.ROOT)
+                            + (settings.hasExpiry() ? " 1 " : " 0 ") + settings.retention().getSeconds()
+                            + " " + settings.keepDeletes().getSeconds()));
             case "counters" -> client().counters().forEach((name, value) -> out.println(
                     "counter " + name + " " + Long.toUnsignedString(value)));
             default -> throw new IllegalStateException("unknown command '" + w[0] + "'");
@@ -132,13 +149,43 @@ final class Driver {
         opened = Client.open(words[1], options);
     }
 
-    private void create(String name, int separator, int replicas) {
-        CollectionSettings settings = CollectionSettings.DEFAULT.withReplicas(replicas);
-        client().createCollection(name, separator == -1 ? settings : settings.withSeparator(separator));
+    private void create(String[] w) {
+        CollectionSettings settings = CollectionSettings.DEFAULT
+                .withReplicas(Integer.parseInt(w[3]))
+                .withMode(CollectionSettings.Mode.valueOf(w[4].toUpperCase(Locale.ROOT)))
+                .withExpiry(w[5].equals("1"))
+                .withRetention(Duration.ofSeconds(Long.parseLong(w[6])))
+                .withKeepDeletes(Duration.ofSeconds(Long.parseLong(w[7])));
+        int separator = Integer.parseInt(w[2]);
+        client().createCollection(
+                text(w[1]), separator == -1 ? settings : settings.withSeparator(separator));
     }
 
-    private void list(String collection, int pageSize, boolean withValues) {
-        Listing listing = client().list(collection).withPageSize(pageSize);
+    private static byte[] cursor(String[] w) {
+        if (w.length == 3) {
+            return bytes(w[2]);
+        }
+        int part = Integer.parseInt(w[3]);
+        int parts = Integer.parseInt(w[4]);
+        return w[2].equals("now") ? Feed.cursorFromNow(part, parts) : Feed.cursorFromStart(part, parts);
+    }
+
+    private void feed(String collection, byte[] cursor) {
+        try (Feed feed = client().feed(collection, cursor)) {
+            for (Feed.Page page : feed) {
+                for (Result result : page.records()) {
+                    print(result, result.isDeleted() ? Shows.LENGTH : Shows.VALUE);
+                }
+                if (page.isCaughtUp()) {
+                    out.println("cursor " + hex(page.cursor()));
+                    return;
+                }
+            }
+        }
+    }
+
+    private void list(Listing all, int pageSize, boolean withValues) {
+        Listing listing = all.withPageSize(pageSize);
         for (Page page : withValues ? listing.withValues() : listing) {
             page.records().forEach(result -> print(result, withValues ? Shows.VALUE : Shows.LENGTH));
         }
@@ -177,16 +224,17 @@ final class Driver {
             printFailure(result.key(), result.error().orElseThrow());
             return;
         }
-        out.println("record OK - " + hex(result.key())
+        out.println("record OK " + (result.isDeleted() ? "deleted " : "- ") + hex(result.key())
                 + " " + (shows == Shows.VALUE ? hex(result.value()) : "-")
                 + " " + (shows == Shows.NOTHING ? 0 : result.length())
-                + " " + result.version() + " -");
+                + " " + result.version() + " - " + result.expires().map(Instant::getEpochSecond).orElse(0L));
     }
 
     private void printFailure(byte[] key, KhoException error) {
+        Object version = error instanceof ChangedException changed ? changed.version() : "-";
         out.println("record " + error.name() + (error instanceof InDoubtException doubt
                 ? " in_doubt " + hex(key) + " - 0 - " + hex(doubt.write().token())
-                : " - " + hex(key) + " - 0 - -"));
+                : " - " + hex(key) + " - 0 " + version + " -") + " 0");
     }
 
     private static List<byte[]> rest(String[] words) {
@@ -199,6 +247,27 @@ final class Driver {
             items.add(Item.of(bytes(words[i]), bytes(words[i + 1])));
         }
         return items;
+    }
+
+    private static List<Item> itemsIf(String[] words) {
+        List<Item> items = new ArrayList<>();
+        for (int i = 2; i < words.length; i += 4) {
+            items.add(item(words, i));
+        }
+        return items;
+    }
+
+    private static Item item(String[] words, int first) {
+        Item item = Item.of(bytes(words[first]), bytes(words[first + 1]));
+        String[] condition = words[first + 2].split("\\.");
+        if (condition[0].equals("absent")) {
+            item = item.ifAbsent();
+        } else if (condition.length == 2) {
+            item = item.ifVersion(
+                    new Version(Long.parseUnsignedLong(condition[0]), Long.parseLong(condition[1])));
+        }
+        long expires = Long.parseLong(words[first + 3]);
+        return expires == 0 ? item : item.expiringAt(Instant.ofEpochSecond(expires));
     }
 
     private static byte[] bytes(String word) {

@@ -11,7 +11,7 @@ import kho
 
 ENOTFOUND = -1001
 ECANCELED = -1031
-WRITES = ("put", "append", "delete")
+WRITES = ("put", "append", "delete", "put_if", "delete_if")
 
 
 def decode(field):
@@ -22,19 +22,31 @@ def encode(data):
     return data.hex() if data else "-"
 
 
+def decode_item(key, value, condition, expires):
+    item = kho.Item(decode(key), decode(value), expires=int(expires) or None)
+    if condition == "absent":
+        item.if_absent = True
+    elif condition != "-":
+        item.if_version = kho.Version(*map(int, condition.split(".")))
+    return item
+
+
 def print_record(result, key=b"", written=False):
     """Print a Record, an Error, or None for an absent key."""
+    outcome, value, version, token, length, expires = "-", b"", "-", b"", 0, 0
     if isinstance(result, kho.Record):
-        data = f"{encode(result.key)} {encode(result.value)}"
-        length = 0 if written else result.length
-        counter, writer = result.version
-        print(f"record OK - {data} {length} {counter}.{writer} -")
-    elif isinstance(result, kho.InDoubtError):
-        key, token = encode(result.key), encode(result.token)
-        print(f"record {result.name} in_doubt {key} - 0 - {token}")
+        status, key, value = "OK", result.key, result.value
+        outcome = "deleted" if result.deleted else "-"
+        if not written:
+            length, expires = result.length, result.expires or 0
     else:
-        name = "ENOTFOUND" if result is None else result.name
-        print(f"record {name} - {encode(key)} - 0 - -")
+        status = "ENOTFOUND" if result is None else result.name
+    if isinstance(result, kho.InDoubtError):
+        outcome, key, token = "in_doubt", result.key, result.token
+    if isinstance(result, (kho.Record, kho.ChangedError)):
+        version = "%d.%d" % result.version
+    data = encode(key), encode(value), length
+    print("record", status, outcome, *data, version, encode(token), expires)
 
 
 async def settle(result):
@@ -55,7 +67,9 @@ class Driver:
         return await settle(function(*args, **options, **self.options))
 
     async def execute(self, command, *fields):
-        if command in (*WRITES, "get", "stat"):
+        if command in ("put_if", "delete_if"):
+            await self.single_if(command.removesuffix("_if"), *fields)
+        elif command in (*WRITES, "get", "stat"):
             await self.single(command, *fields)
         elif command.endswith("_batch"):
             await self.batch(command, *fields)
@@ -78,12 +92,17 @@ class Driver:
     async def deadline(self, ms):
         self.options = {"timeout": int(ms) / 1000} if int(ms) else {}
 
-    async def create(self, collection, separator, replicas):
+    async def create(self, collection, separator, replicas, mode, *rest):
+        expiry, retention, keep_deletes = map(int, rest)
         await self.call(
             "create_collection",
             decode(collection).decode(),
             separator=None if separator == "-1" else bytes([int(separator)]),
             replicas=int(replicas),
+            mode=None if mode == "default" else mode,
+            expiry=bool(expiry),
+            retention=retention or None,
+            keep_deletes=keep_deletes or None,
         )
 
     async def single(self, command, collection, *fields):
@@ -94,12 +113,31 @@ class Driver:
             raise kho.Error(ENOTFOUND)
         print_record(record, written=command in WRITES)
 
+    async def single_if(self, method, collection, *fields):
+        item = decode_item(*fields)
+        options = {"if_version": item.if_version, "if_absent": item.if_absent}
+        if method == "put":
+            options |= {"value": item.value, "expires": item.expires}
+        name = decode(collection).decode()
+        try:
+            record = await self.call(method, name, item.key, **options)
+        except kho.ChangedError as error:
+            print_record(error, item.key)
+            raise
+        print_record(record, written=True)
+
     async def batch(self, command, collection, *fields):
-        keys = items = [decode(field) for field in fields]
-        if command == "put_batch":
-            keys, items = items[::2], zip(items[::2], items[1::2])
-        elif command == "append_batch":
-            keys = [b""] * len(items)
+        if "_if" in command:
+            command = command.replace("_if", "")
+            items = [decode_item(*fields[i:i + 4])
+                     for i in range(0, len(fields), 4)]
+            keys = [item.key for item in items]
+        else:
+            keys = items = [decode(field) for field in fields]
+            if command == "put_batch":
+                keys, items = items[::2], zip(items[::2], items[1::2])
+            elif command == "append_batch":
+                keys = [b""] * len(items)
         name = decode(collection).decode()
         try:
             results = await self.call(command, name, items)
@@ -108,8 +146,9 @@ class Driver:
         for result, key in zip(results, keys, strict=True):
             print_record(result, key, written=command.startswith(WRITES))
 
-    async def list(self, collection, page_size, content):
+    async def list(self, collection, page_size, content, group=None):
         options = {"page_size": int(page_size), "values": content == "values"}
+        options["group"] = group and decode(group)
         await self.pages("list", collection, **options)
 
     async def scan(self, collection):
@@ -121,6 +160,21 @@ class Driver:
         while page := await settle(step(pages, None)):
             for record in page:
                 print_record(record)
+
+    async def feed(self, collection, start, *numbers):
+        if numbers:
+            part, parts = map(int, numbers)
+            how = {"from_now": start == "now", "part": part, "parts": parts}
+        else:
+            how = {"cursor": decode(start)}
+        feed = await self.call("feed", decode(collection).decode(), **how)
+        step = anext if self.use_asyncio else next
+        while page := await settle(step(feed)):
+            for record in page.records:
+                print_record(record)
+            if page.caught_up:
+                print("cursor", encode(page.cursor))
+                break
 
     async def resolve(self, operation, collection, *parts):
         name = decode(collection).decode()
@@ -149,7 +203,9 @@ class Driver:
         for found in await self.call("collections"):
             separator = found.separator[0] if found.separator else -1
             name = encode(found.name.encode())
-            print("collection", name, separator, found.replicas)
+            print("collection", name, separator, found.replicas, found.mode,
+                  int(found.expiry), found.retention or 0,
+                  found.keep_deletes or 0)
 
     async def counters(self):
         for name, value in (await self.call("counters")).items():

@@ -22,6 +22,8 @@ type driver struct {
 	deadline time.Duration // 0 selects the client's default
 }
 
+var modes = map[kho.Mode]string{kho.ModeRegister: "register", kho.ModeCAS: "cas"}
+
 func main() {
 	d := driver{out: bufio.NewWriter(os.Stdout)}
 	in := bufio.NewScanner(os.Stdin)
@@ -89,8 +91,13 @@ func (d *driver) run(fields []string) error {
 			if collection.Separator != "" {
 				separator = int(collection.Separator[0])
 			}
+			expiry := 0
+			if collection.Expiry {
+				expiry = 1
+			}
 			fmt.Fprintln(d.out, "collection", encode([]byte(collection.Name)), separator,
-				collection.Replicas)
+				collection.Replicas, modes[collection.Mode], expiry,
+				int64(collection.Retention/time.Second), int64(collection.KeepDeletes/time.Second))
 		}
 		return err
 	case "counters":
@@ -107,7 +114,13 @@ func (d *driver) run(fields []string) error {
 func (d *driver) runOnCollection(ctx context.Context, command, collection string, args []string) error {
 	switch command {
 	case "create":
-		settings := kho.Collection{Name: collection, Replicas: number(args[1])}
+		settings := kho.Collection{Name: collection, Replicas: number(args[1]), Expiry: args[3] == "1",
+			Retention: 1000 * milliseconds(args[4]), KeepDeletes: 1000 * milliseconds(args[5])}
+		for mode, name := range modes {
+			if name == args[2] {
+				settings.Mode = mode
+			}
+		}
 		if separator := number(args[0]); separator > 255 {
 			settings.Separator = string(rune(separator)) // It has several bytes, and is invalid.
 		} else if separator >= 0 {
@@ -119,11 +132,24 @@ func (d *driver) runOnCollection(ctx context.Context, command, collection string
 		if options.PageSize == 0 {
 			options.PageSize = -1 // The protocol's 0 is an invalid size, but Go's is the default.
 		}
+		if len(args) > 2 {
+			return d.pages(ctx, d.client.ListGroup(collection, decode(args[2]), options))
+		}
 		return d.pages(ctx, d.client.List(collection, options))
 	case "scan":
 		scan := d.client.Scan(collection, kho.ScanOptions{})
 		defer scan.Close()
 		return d.pages(ctx, scan)
+	case "feed":
+		return d.feed(ctx, collection, args)
+	case "put_if":
+		return d.single(d.client.PutItem(ctx, collection, itemsOf(args)[0]))
+	case "delete_if":
+		return d.single(d.client.DeleteItem(ctx, collection, itemsOf(args)[0]))
+	case "put_if_batch":
+		return d.batch(d.client.PutBatch(ctx, collection, itemsOf(args)))
+	case "delete_if_batch":
+		return d.batch(d.client.DeleteItems(ctx, collection, itemsOf(args)))
 	}
 
 	data := make([][]byte, len(args))
@@ -160,7 +186,7 @@ func (d *driver) runOnCollection(ctx context.Context, command, collection string
 }
 
 func (d *driver) single(record kho.Record, err error) error {
-	if err == nil || errors.Is(err, kho.ErrInDoubt) {
+	if err == nil || errors.Is(err, kho.ErrInDoubt) || errors.Is(err, kho.ErrChanged) {
 		d.print(record)
 	}
 	return err
@@ -191,6 +217,46 @@ func (d *driver) pages(ctx context.Context, pages iterator) error {
 	return nil
 }
 
+func (d *driver) feed(ctx context.Context, collection string, args []string) error {
+	var options kho.FeedOptions
+	if len(args) == 1 {
+		copy(options.Cursor[:], decode(args[0]))
+	} else {
+		options = kho.FeedOptions{FromNow: args[0] == "now", Part: number(args[1]), Parts: number(args[2])}
+	}
+	feed := d.client.Feed(collection, options)
+	defer feed.Close()
+	for {
+		page, err := feed.Next(ctx)
+		if err != nil {
+			return err
+		}
+		d.print(page.Records...)
+		if page.CaughtUp {
+			fmt.Fprintln(d.out, "cursor", encode(page.Cursor[:]))
+			return nil
+		}
+	}
+}
+
+func itemsOf(args []string) (items []kho.Item) {
+	for ; len(args) > 0; args = args[4:] {
+		item := kho.Item{Key: decode(args[0]), Value: decode(args[1])}
+		if args[2] == "absent" {
+			item.If = kho.IfAbsent()
+		} else if args[2] != "-" {
+			var version kho.Version
+			must(fmt.Sscanf(args[2], "%d.%d", &version.Counter, &version.Writer))
+			item.If = kho.IfVersion(version)
+		}
+		if expires := number(args[3]); expires != 0 {
+			item.Expires = time.Unix(int64(expires), 0)
+		}
+		items = append(items, item)
+	}
+	return items
+}
+
 func (d *driver) print(records ...kho.Record) {
 	for _, record := range records {
 		status, outcome, version, token := "OK", "-", "-", "-"
@@ -199,12 +265,23 @@ func (d *driver) print(records ...kho.Record) {
 		} else {
 			status = causeOf(record.Err).Name
 		}
+		var changed *kho.ChangedError
+		if errors.As(record.Err, &changed) {
+			version = fmt.Sprintf("%d.%d", changed.Version.Counter, changed.Version.Writer)
+		}
+		var expires int64
+		if !record.Expires.IsZero() {
+			expires = record.Expires.Unix()
+		}
+		if record.Deleted {
+			outcome = "deleted"
+		}
 		var inDoubt *kho.InDoubtError
 		if errors.As(record.Err, &inDoubt) {
 			outcome, token, record.Key = "in_doubt", encode(inDoubt.Token[:]), inDoubt.Key
 		}
 		fmt.Fprintln(d.out, "record", status, outcome, encode(record.Key), encode(record.Value),
-			record.Length, version, token)
+			record.Length, version, token, expires)
 	}
 }
 
