@@ -190,6 +190,14 @@ static void print_page(struct following *f, struct connection *connection, struc
         progress_clear(&f->progress);
 }
 
+/* Returns true if the failure is a state of the nodes, which ends without any help from the
+ * consumer. Nodes that refuse writes are among them, because a feed settles writes in doubt. */
+static bool may_pass(int status)
+{
+    return kho_error_is_retryable(status) || status == KHO_EUNKNOWN || status == KHO_ENOSPACE ||
+           status == KHO_EFULL || status == KHO_EREADONLY;
+}
+
 /* Prints pages until the feed has caught up, or with `follow` until it is interrupted. Returns an
  * exit code for a failure of the output or the cursor's file, and leaves any other in f->status. */
 static int print_pages(struct following *f, struct connection *connection, struct kho_feed *feed,
@@ -205,7 +213,7 @@ static int print_pages(struct following *f, struct connection *connection, struc
             return code;
         if (f->status == 0)
             continue;
-        if (!follow || !(kho_error_is_retryable(f->status) || f->status == KHO_EUNKNOWN))
+        if (!follow || !may_pass(f->status))
             break;
         if (f->status != before)
             report_message("%s: %s; the feed waits and tries again", f->collection,

@@ -9,7 +9,7 @@ import subprocess
 import threading
 import time
 
-from harness import KHO, check, done, options, path, say, wait_for
+from harness import KHO, check, cleanups, done, options, path, say, wait_for
 from members import Member, free_ports, loopback
 
 SECONDS = options(seconds=3).seconds
@@ -149,4 +149,36 @@ for name, text, code in (("other", stored, "ECURSOR"), ("plain", stored, "EMODE"
     check(result.code != 0 and result.json()["code"] == code, "%s: %s" % (code, result))
     with open(path("refused")) as file:
         check(file.read() == text, "a refused cursor is left as it was")
+
+say("a cursor survives a rename, and a follower waits while a node that it needs is full")
+cluster.kho("collection", "rename", "people", "renamed")
+
+
+def restart(member, options):
+    member.kill()
+    member.options = options
+    member.start()
+
+
+# Without b, every quorum includes the one replica that has the write.
+cluster.members[1].kill()
+restart(new, ("--reserve", "16T"))
+wait_for("a write in doubt",
+         lambda: cluster.kho("put", "renamed", "doubtful", "value", "--deadline", "500ms", expect=None).code == 4)
+with open(path("waiting"), "wb") as output:
+    follower = subprocess.Popen([KHO, "--cluster", cluster.cluster, "feed", "renamed", "--cursor", path("now"),
+                                 "--follow", "--deadline", "2s"], stdout=output, stderr=output)
+cleanups.append(follower.kill)
+
+
+def has_printed(text):
+    check(follower.poll() is None, "the follower keeps running")
+    with open(path("waiting"), "rb") as output:
+        return text in output.read()
+
+
+wait_for("the follower waits", lambda: has_printed(b"add nodes; the feed waits"))
+restart(new, NODE_OPTIONS)
+cluster.kho("put", "renamed", "afterwards", "value")
+wait_for("the follower continues", lambda: has_printed(b'"afterwards"'))
 done()
