@@ -33,6 +33,9 @@ foreach(name ${programs})
   target_link_libraries(mutated_${name} PRIVATE kho_flags_plain kho_mutation_story)
   set_target_properties(mutated_${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})
   add_dependencies(kho-mutations mutated_${name})
+  # The control: the program must pass while no mutation is enabled.
+  add_test(NAME mutation.control.${name} COMMAND mutated_${name})
+  set_tests_properties(mutation.control.${name} PROPERTIES LABELS "mutation;long" TIMEOUT 120)
 endforeach()
 
 # Every mutation must be detected (its known seed is tried first), and unmutated runs must pass.
