@@ -282,7 +282,8 @@ static void ballot_note_promise(struct replica_op *replica_op,
     replica_op->replied = true;
 }
 
-static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal refusal)
+static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal refusal,
+                                uint64_t wall_ms)
 {
     struct key_op *key_op = replica_op->key_op;
     struct proposer *proposer = proposer_of(key_op);
@@ -292,9 +293,13 @@ static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal
     }
     /* If another replica's version or promise has forced the ballot too far ahead for this replica,
      * the next ballot sets `insist`, which lifts the limit of one day. If the ballot is too far
-     * ahead for another reason, or `insist` has not helped, this replica cannot promise. */
+     * ahead for another reason, or `insist` has not helped, this replica cannot promise. The
+     * exception is a ballot that the replica's limit is about to reach, because that limit rises
+     * with its clock. */
+    bool soon =
+        proposer->ballot.counter <= version_counter_limit(wall_ms + KHO_CLOCK_SKEW_MAX_MS, 0);
     if (refusal == WIRE_REFUSED_TOO_FAR &&
-        ((proposer->insist && !proposer->contended) ||
+        ((proposer->insist && !proposer->contended && !soon) ||
          proposer->ballot.counter > key_op->highest_version.counter + 1)) {
         replica_op->unknown = true;
         replica_op_note_error(replica_op, KHO_ETOOFAR);
@@ -314,7 +319,6 @@ void ballot_query_response(struct client *client, struct replica_op *replica_op,
 {
     struct key_op *key_op = replica_op->key_op;
     const struct proposer *proposer = proposer_of(key_op);
-    (void)wall_ms;
     if (proposer->step == PROPOSER_PREPARING) {
         enum wire_refusal refusal = ballot_refusal(proposer, response);
         uint64_t heard = kho_max(response->promise, response->probe.version.counter);
@@ -329,7 +333,7 @@ void ballot_query_response(struct client *client, struct replica_op *replica_op,
         if (refusal == WIRE_PROMISED)
             ballot_note_promise(replica_op, &response->probe);
         else
-            ballot_note_refusal(replica_op, refusal);
+            ballot_note_refusal(replica_op, refusal, wall_ms);
     }
     ballot_advance(client, key_op, now);
 }

@@ -481,6 +481,26 @@ static void test_ballots_differ(void **state)
     story_end(s);
 }
 
+/* One replica has a version at the limit of the counters. The other clocks are a little behind, so
+ * those replicas refuse a higher ballot until their limit has caught up. The write waits for that.
+ */
+static void test_version_at_limit(void **state)
+{
+    (void)state;
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.cas[0] = true;
+    struct story *s = story_begin(&options, 74);
+    story_put(s, "k", "one");
+    s->nodes[1].skew_ms = s->nodes[2].skew_ms = -200;
+    uint64_t limit = version_counter_limit(node_now(&s->nodes[0]).wall_ms, 0);
+    assert_int_equal(raw_write(&s->nodes[0], "k", "far", limit, true), 0);
+    node_kill(&s->nodes[2]);
+    story_put(s, "k", "two");
+    story_expect(s, "k", "two");
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -508,6 +528,7 @@ int main(void)
         cmocka_unit_test(test_settle),
         cmocka_unit_test(test_lost_value),
         cmocka_unit_test(test_ballots_differ),
+        cmocka_unit_test(test_version_at_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
