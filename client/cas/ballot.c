@@ -23,6 +23,7 @@
 
 #define BALLOT_BACKOFF_MIN_NS UINT64_C(300000) /* the mean pause after the first lost ballot */
 #define BALLOT_LOSSES_MAX     8u
+#define BALLOT_CLOCK_RETRIES  3u
 #define BALLOT_AHEAD_MAX_MS   10000u
 #define BALLOT_RECENT_MS      1000u
 
@@ -289,6 +290,14 @@ static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal
     struct proposer *proposer = proposer_of(key_op);
     if (refusal == WIRE_REFUSED_UNABLE) {
         replica_op->unknown = true;
+        return;
+    }
+    /* A ballot from the clocks is too far ahead if they have been set back since the client last
+     * heard them. The refusals bring the new time, so the next ballot may succeed. */
+    if (refusal == WIRE_REFUSED_TOO_FAR && proposer->losses < BALLOT_CLOCK_RETRIES &&
+        proposer->ballot.counter > key_op->highest_version.counter + 1) {
+        replica_op_note_error(replica_op, KHO_ETOOFAR);
+        proposer->contended = true;
         return;
     }
     /* If another replica's version or promise has forced the ballot too far ahead for this replica,

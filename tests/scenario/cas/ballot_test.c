@@ -501,6 +501,23 @@ static void test_version_at_limit(void **state)
     story_end(s);
 }
 
+/* All clocks are set back by a week, which the client learns only from its next write. */
+static void test_clocks_set_back(void **state)
+{
+    (void)state;
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.cas[0] = true;
+    struct story *s = story_begin(&options, 74);
+    story_put(s, "k", "one");
+    story_flush(s);
+    for (unsigned n = 0; n < 3; n++)
+        s->nodes[n].skew_ms = -7 * 24 * 3600 * 1000;
+    story_put(s, "new", "two");
+    story_expect(s, "new", "two");
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -529,6 +546,7 @@ int main(void)
         cmocka_unit_test(test_lost_value),
         cmocka_unit_test(test_ballots_differ),
         cmocka_unit_test(test_version_at_limit),
+        cmocka_unit_test(test_clocks_set_back),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
