@@ -3,10 +3,9 @@
  *   kho-mutations [--bug NAME] [--seeds N] [--from SEED] [--jobs N]
  *                                tries seeds 1 to N for each mutation
  *   kho-mutations --known        first tries the seed that is known to detect it (seeds.h)
- *   kho-mutations --mode MODE    runs the seeds 1 to N in this mode: register, cas or mixed
- *   kho-mutations --markdown     prints the results as a Markdown table
- *   kho-mutations --table        prints a new seeds.h
- *   kho-mutations --json FILE    writes the results as JSON
+ *   kho-mutations --mode MODE    runs the seeds in this mode (register, cas or mixed), and no
+ * scenario kho-mutations --markdown     prints the results as a Markdown table kho-mutations
+ * --table        prints a new seeds.h kho-mutations --json FILE    writes the results as JSON
  *
  * Every run includes a control: without a mutation, the same seeds must find nothing. */
 #include "tests/mutation/hunt.h"
@@ -45,7 +44,7 @@ static const char *const descriptions[] = {"nothing is wrong",
 static void hunt_prepare(struct hunt *hunt, const struct options *o)
 {
     hunt->mode = o->mode;
-    for (size_t i = 0; i < KHO_COUNT_OF(known_scenarios); i++)
+    for (size_t i = 0; i < KHO_COUNT_OF(known_scenarios) && o->mode == RUN_MODE_OF_SEED; i++)
         if (known_scenarios[i].bug == hunt->bug)
             hunt->scenario = known_scenarios[i].program;
     for (size_t i = 0; i < KHO_COUNT_OF(known_seeds) && o->known; i++)
