@@ -55,7 +55,7 @@ def add():
 
 
 def drain():
-    """Drains the oldest node that has data, other than the map authority."""
+    """Drains the oldest node other than the map authority, which stays first."""
     leaving = members.members[1]
     change_nodes("drain", leaving.name)
     members.members.remove(leaving)
@@ -90,9 +90,9 @@ class Contest:
             check(False, "the clients keep running: %s" % self.program.wait(expect=None))
         return len(self.events["applied"])
 
-    def progress(self, goal):
-        """Waits for a few more writes. Returns False if `goal` writes have been applied."""
-        wanted = min(self.applied() + 20, goal)
+    def progress(self, writes, goal):
+        """Waits for more writes. Returns False if `goal` writes have been applied."""
+        wanted = min(self.applied() + writes, goal)
         wait_for("%d writes are applied" % wanted, lambda: self.applied() >= wanted, 60)
         return self.applied() < goal
 
@@ -100,15 +100,17 @@ class Contest:
         """Divides the rounds among the faults. Each fault strikes when its rounds have begun, and
         more nodes are killed until they have ended."""
         faults = [kill_all, add, kill_some, drain]
+        writes_per_kill = max(self.rounds * writes_per_round // 40, 40)
         for number, fault in enumerate(faults, 1):
             began, allowed = time.monotonic(), self.rounds * number // len(faults)
             self.program.process.stdin.write(b"%d\n" % allowed)
             self.program.process.stdin.flush()
-            self.progress(allowed * writes_per_round)
+            goal = allowed * writes_per_round
+            self.progress(10, goal)
             fault()
             kills = 0
-            while self.progress(allowed * writes_per_round):
-                time.sleep(random.random() * 0.5)
+            while self.progress(writes_per_kill, goal):
+                time.sleep(random.random() * 0.02)
                 kill_some()
                 kills += 1
             say("  %s, and %d more kills: %.1f s" % (fault.__name__, kills, time.monotonic() - began))

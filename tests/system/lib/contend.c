@@ -28,6 +28,9 @@
 #include <kho/blocking.h>
 
 enum { CLIENTS_MAX = 256, TEXT_SIZE = 32, PAUSE_US = 20000, BACKOFF_MIN_US = 4000 };
+/* The library settles most writes by itself if it has time. Every other client therefore gives its
+ * writes less time than a restart takes, so that tokens are needed. */
+enum { IMPATIENT_MS = 100 };
 
 struct contender {
     pthread_t thread;
@@ -67,11 +70,13 @@ static void print_event(const char *event, const struct contender *contender, un
 /* Puts an item once. The result's pointers are not valid. */
 static struct kho_result put(const struct contender *contender, const struct kho_item *item)
 {
+    uint32_t deadline_ms = item->token == NULL && contender->index % 2 == 1 ? IMPATIENT_MS : 0;
     struct kho_completion done;
-    int status = kho_blocking_put(contender->client, collection, item, 0, &done);
-    if (done.count != 1)
-        die("a put has no result", status);
-    struct kho_result result = done.records[0];
+    int status = kho_blocking_put(contender->client, collection, item, deadline_ms, &done);
+    /* A request that fails as a whole has written nothing. */
+    struct kho_result result = {.status = status, .outcome = KHO_NOT_APPLIED};
+    if (done.count == 1)
+        result = done.records[0];
     kho_completions_release(&done, 1);
     return result;
 }
