@@ -283,8 +283,16 @@ static void ballot_note_promise(struct replica_op *replica_op,
     replica_op->replied = true;
 }
 
+/* Returns true if a replica's record makes it likely that "if absent" is false, which no bound can
+ * express. Without this, all losers of a race would have to get the hold, one after another. */
+static bool ballot_key_exists(const struct key_op *key_op, const struct wire_probe_response *probe)
+{
+    return probe->state == WIRE_PRESENT && !proposer_of(key_op)->rewriting &&
+           key_op_condition(key_op).kind == KHO_IF_ABSENT && !proposer_of(key_op)->has_base;
+}
+
 static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal refusal,
-                                uint64_t wall_ms)
+                                const struct wire_probe_response *probe, uint64_t wall_ms)
 {
     struct key_op *key_op = replica_op->key_op;
     struct proposer *proposer = proposer_of(key_op);
@@ -319,7 +327,7 @@ static void ballot_note_refusal(struct replica_op *replica_op, enum wire_refusal
     proposer->contended = true;
     proposer->insist |= refusal == WIRE_REFUSED_TOO_FAR;
     proposer->overtaken |= refusal == WIRE_REFUSED_BALLOT;
-    proposer->must_read |= refusal == WIRE_REFUSED_BOUND;
+    proposer->must_read |= refusal == WIRE_REFUSED_BOUND || ballot_key_exists(key_op, probe);
 }
 
 void ballot_query_response(struct client *client, struct replica_op *replica_op,
@@ -342,7 +350,7 @@ void ballot_query_response(struct client *client, struct replica_op *replica_op,
         if (refusal == WIRE_PROMISED)
             ballot_note_promise(replica_op, &response->probe);
         else
-            ballot_note_refusal(replica_op, refusal, wall_ms);
+            ballot_note_refusal(replica_op, refusal, &response->probe, wall_ms);
     }
     ballot_advance(client, key_op, now);
 }

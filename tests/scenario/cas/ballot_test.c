@@ -518,6 +518,24 @@ static void test_clocks_set_back(void **state)
     story_end(s);
 }
 
+/* The loser of a race to create a key learns from a refusal that the key exists. It reads at once,
+ * and does not queue for the hold with all other losers. */
+static void test_loser_does_not_wait(void **state)
+{
+    (void)state;
+    struct call_result holder;
+    struct story *s = cas_begin(3, 3);
+    struct kho_result winner = write_item(s, 0, item_if_absent("first"));
+    story_run_ms(s, 50);
+    propose_to(s, 1, item_of("held"), 0, 200, &holder);
+    struct kho_result loser = write_item(s, 2, item_if_absent("second"));
+    expect_result(loser, KHO_ECHANGED, KHO_NOT_APPLIED);
+    expect_version(loser.version, winner.version);
+    assert_int_equal(observed(s, 2)->cas_retries, 1);
+    result_of(s, 1, &holder);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -537,6 +555,7 @@ int main(void)
         cmocka_unit_test(test_own_success),
         cmocka_unit_test(test_slow_writer),
         cmocka_unit_test(test_release),
+        cmocka_unit_test(test_loser_does_not_wait),
         cmocka_unit_test(test_far_ballot),
         cmocka_unit_test(test_refusing_replica_gets_copy),
         cmocka_unit_test(test_proposal_stays_in_its_epoch),
