@@ -70,7 +70,7 @@ for name in ("drain.bytes", "replace.bytes", "outage.seconds", "verify.seconds",
     check(rows[name] > 0, "%s is positive in %s" % (name, rows))
 check(rows["errors"] == 0 and rows["wrong"] == 0, "all records were correct: %s" % rows)
 
-say("the feed and backups against their goals")
+say("the feed, through bench/modes")
 result = run(os.path.join(ROOT, "bench", "modes"),
              "--build", os.path.dirname(BIN), "--only", "feed", "--rounds", "1",
              "--records", "20000", "--rate", "200", "--seconds", "0.5", "--json", "-", within=120)
