@@ -3,7 +3,19 @@
 #include <errno.h>
 
 #include "client/api/async.h"
+#include "client/feed/cursor.h"
 #include "client/io/os.h"
+
+int kho_feed_cursor_init(enum kho_feed_start start, unsigned part, unsigned parts,
+                         struct kho_feed_cursor *ret_cursor)
+{
+    return cursor_first(start, part, parts, ret_cursor);
+}
+
+uint64_t kho_feed_cursor_time_ms(const struct kho_feed_cursor *cursor)
+{
+    return cursor_time_ms(cursor);
+}
 
 int kho_feed_open(struct kho *client, const char *collection, const struct kho_feed_cursor *from,
                   struct kho_feed **ret_feed)

@@ -127,10 +127,10 @@ bool cursor_advance(struct cursor *cursor, const struct map *map, uint32_t colle
     return true;
 }
 
-/* --- The public functions, which need no client ----------------------------------------------- */
+/* --- Cursors as the application sees them ----------------------------------------------------- */
 
-int kho_feed_cursor_init(enum kho_feed_start start, unsigned part, unsigned parts,
-                         struct kho_feed_cursor *ret_cursor)
+int cursor_first(enum kho_feed_start start, unsigned part, unsigned parts,
+                 struct kho_feed_cursor *ret_cursor)
 {
     if ((start != KHO_FEED_FROM_START && start != KHO_FEED_FROM_NOW) || part >= parts ||
         parts > CURSOR_PARTS_MAX || ret_cursor == NULL)
@@ -141,7 +141,7 @@ int kho_feed_cursor_init(enum kho_feed_start start, unsigned part, unsigned part
     return 0;
 }
 
-uint64_t kho_feed_cursor_time_ms(const struct kho_feed_cursor *cursor)
+uint64_t cursor_time_ms(const struct kho_feed_cursor *cursor)
 {
     struct cursor decoded;
     return cursor_decode(cursor, &decoded) == 0 ? decoded.after >> KHO_COUNTER_TIME_BITS : 0;

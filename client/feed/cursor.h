@@ -33,6 +33,11 @@ void cursor_encode(const struct cursor *cursor, struct kho_feed_cursor *ret_byte
  * KHO_ECURSOR. */
 int cursor_decode(const struct kho_feed_cursor *bytes, struct cursor *ret_cursor);
 
+/* These implement kho_feed_cursor_init() and kho_feed_cursor_time_ms(). */
+int cursor_first(enum kho_feed_start start, unsigned part, unsigned parts,
+                 struct kho_feed_cursor *ret_cursor);
+uint64_t cursor_time_ms(const struct kho_feed_cursor *cursor);
+
 /* Returns 0 if the cursor may continue in this collection under this map, else KHO_ECURSOR. */
 int cursor_check(const struct cursor *cursor, const struct map *map,
                  const struct map_collection *collection);

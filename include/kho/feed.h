@@ -28,7 +28,7 @@ struct kho_feed_cursor {
 
 enum kho_feed_start {
     KHO_FEED_FROM_START = 0, /* all records, and then the changes */
-    KHO_FEED_FROM_NOW = 1    /* only the writes that begin after the first page has arrived */
+    KHO_FEED_FROM_NOW = 1    /* the writes that begin after the first page, and some just before */
 };
 
 /* Makes the first cursor of a consumer. The collection is divided into `parts` (1 to 1,024) without

@@ -2,6 +2,7 @@
  * values to numbers. Errors are printed on stderr, and the caller exits with EXIT_USAGE. */
 #include "client/cli/util/args.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -241,6 +242,17 @@ bool args_long_duration(const struct args *args, const char *name, uint64_t *ret
     }
     *ret_ms = ms;
     return true;
+}
+
+const char *period_text(uint32_t seconds, struct small_text *text)
+{
+    static const struct unit units[] = {
+        {"y", YEAR_S}, {"d", DAY_S}, {"h", 3600}, {"m", 60}, {"s", 1}};
+    const struct unit *unit = units;
+    while (seconds % unit->factor != 0)
+        unit++;
+    snprintf(text->text, sizeof text->text, "%u%s", (unsigned)(seconds / unit->factor), unit->name);
+    return text->text;
 }
 
 bool args_period(const struct args *args, const char *name, uint32_t minimum_s, uint32_t *ret_s)

@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 struct command;
+struct small_text;
 
 struct option_spec {
     const char *name;  /* without dashes */
@@ -71,5 +72,9 @@ bool args_duration(const struct args *args, const char *name, uint32_t *ret_ms);
 bool args_long_duration(const struct args *args, const char *name, uint64_t *ret_ms);
 /* Like args_duration(), but in whole seconds, from `minimum_s` to 100 years. */
 bool args_period(const struct args *args, const char *name, uint32_t minimum_s, uint32_t *ret_s);
+
+enum { DAY_S = 86400, YEAR_S = DAY_S * 1461 / 4 };
+/* Formats a duration exactly, in the largest unit that divides it: "90s", "36h", "5y". */
+const char *period_text(uint32_t seconds, struct small_text *text);
 
 #endif

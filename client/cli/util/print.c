@@ -473,17 +473,6 @@ const char *human_seconds(double seconds, struct small_text *text)
     return units_format_duration(seconds, text->text);
 }
 
-const char *period_text(uint32_t seconds, struct small_text *text)
-{
-    static const struct unit units[] = {
-        {"y", YEAR_S}, {"d", DAY_S}, {"h", 3600}, {"m", 60}, {"s", 1}};
-    const struct unit *unit = units;
-    while (seconds % unit->factor != 0)
-        unit++;
-    snprintf(text->text, sizeof text->text, "%u%s", (unsigned)(seconds / unit->factor), unit->name);
-    return text->text;
-}
-
 const char *version_text(struct kho_version version, struct small_text *text)
 {
     snprintf(text->text, sizeof text->text, "%llu-%08x", (unsigned long long)version.counter,

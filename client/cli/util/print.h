@@ -102,9 +102,6 @@ static inline const char *plural(uint64_t count)
 }
 
 const char *human_seconds(double seconds, struct small_text *text); /* "1 h 02 min", "3 d 04 h" */
-enum { DAY_S = 86400, YEAR_S = DAY_S * 1461 / 4 };
-/* Formats a duration exactly, in the largest unit that divides it: "90s", "36h", "5y". */
-const char *period_text(uint32_t seconds, struct small_text *text);
 /* Formats a version: "1789569971234567890-1a2b3c4d". */
 const char *version_text(struct kho_version version, struct small_text *text);
 /* Reverses version_text(). Returns false for any other text. */

@@ -1,6 +1,7 @@
 /* consumers.c: requests the pages of the feeds, and passes them to the feed check. */
 #include "tests/sim/workload/actions/consumers.h"
 
+#include "client/feed/cursor.h"
 #include <kho/feed.h>
 
 #include "tests/sim/check/feed_check.h"
@@ -10,7 +11,7 @@ enum { CATCH_UP_PAGES_MAX = 1000, CATCH_UP_DEADLINE_MS = 10000 };
 
 struct position {
     struct kho_feed_cursor cursor;
-    bool is_first; /* kho_feed_cursor_init() made the cursor */
+    bool is_first; /* cursor_first() made the cursor */
 };
 
 struct consumer {
@@ -63,7 +64,7 @@ static void feed_close(struct consumer *c)
 static void consumer_start(struct consumer *c, enum kho_feed_start start)
 {
     feed_close(c);
-    int rc = kho_feed_cursor_init(start, c->part, c->check->part_count, &c->position.cursor);
+    int rc = cursor_first(start, c->part, c->check->part_count, &c->position.cursor);
     KHO_ASSERT(rc == 0);
     c->position.is_first = true;
     c->stored = c->position;
@@ -89,7 +90,7 @@ static void cursor_refused(struct consumer *c)
     const struct map *map = client_map(c->sim_client->client), *newest = workload_newest_map(c->w);
     uint64_t watermark =
         kho_max(map != NULL ? map->watermark : 0, newest != NULL ? newest->watermark : 0);
-    uint64_t cursor_ms = kho_feed_cursor_time_ms(&c->position.cursor);
+    uint64_t cursor_ms = cursor_time_ms(&c->position.cursor);
     if (!consumers_cursor_may_expire(cursor_ms, c->position.is_first, watermark))
         sim_fail(c->w->sim,
                  "the feed refuses a cursor at %llu ms, but the purge watermark is at %llu ms",
@@ -140,11 +141,11 @@ static void page_apply(struct consumer *c)
         return;
     for (size_t i = 0; i < page->count && !c->w->sim->failed; i++)
         change_apply(c, &page->results[i]);
-    uint64_t cursor_ms = kho_feed_cursor_time_ms(&page->feed_cursor);
+    uint64_t cursor_ms = cursor_time_ms(&page->feed_cursor);
     sim_trace(c->w->sim, "feed: part %u of collection %d is at %llu ms%s", c->part,
               c->check->in_events + 1, (unsigned long long)cursor_ms,
               page->list_done != 0 ? " and has caught up" : "");
-    if (cursor_ms < kho_feed_cursor_time_ms(&c->position.cursor))
+    if (cursor_ms < cursor_time_ms(&c->position.cursor))
         sim_fail(c->w->sim, "the time of a feed's cursor has gone backwards");
     c->position = (struct position){.cursor = page->feed_cursor};
     feed_check_page(c->check, c->part, page->list_done != 0);
