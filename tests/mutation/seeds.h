@@ -47,7 +47,6 @@ static const struct known_seed {
     {MUTATION_padding_counted_live, 8, "register"},
     {MUTATION_reclaim_before_manifest, 19, "register"},
     {MUTATION_digest_not_updated, 1, "register"},
-    {MUTATION_retry_acked_early, 151, "register"},
     {MUTATION_wrong_shard, 3, "register"},
     {MUTATION_write_quorum_one, 5, "register"},
     {MUTATION_read_quorum_one, 2, "register"},
@@ -77,7 +76,7 @@ static const struct known_seed {
     {MUTATION_watermark_unbounded, 2, "register"},
     {MUTATION_lease_unbounded, 2, "register"},
     {MUTATION_fresh_tombstone_purged, 2, "register"},
-    {MUTATION_purge_without_watermark, 6, "register"},
+    {MUTATION_purge_without_watermark, 4, "register"},
 };
 
 #endif

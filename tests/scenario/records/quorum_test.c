@@ -195,6 +195,27 @@ static void test_back_in_time(void **state)
     }
 }
 
+/* A write arrives again while its first copy is on the way to a slow disk. The duplicate is not
+ * acknowledged before the record is durable. */
+static void test_duplicate_in_flight(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 151);
+    struct node *node = &s->nodes[0];
+    struct raw raw;
+    uint8_t body[RAW_WRITE_MAX];
+    uint64_t counter = version_counter_at(node_now(node).wall_ms);
+    uint32_t shard = raw_partition(s->cluster, "k") % node->shard_count;
+    assert_int_equal(raw_open_shard(&raw, node, shard, NULL, 0), 0);
+    vdisk_faults(node->shards[shard].disk)->write_ns = SIM_S;
+    raw_send(&raw, WIRE_WRITE, 0, 1, raw.hello.epoch, raw.hello.map_hash, body,
+             raw_write_encode(s->cluster, "k", "one", counter, false, body));
+    assert_int_equal(raw_write(node, "k", "one", counter, false), 0);
+    assert_int_equal(story_probe(s, 0, "k").version.counter, counter);
+    raw_close(&raw);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -202,6 +223,7 @@ int main(void)
         cmocka_unit_test(test_one_node_dead),          cmocka_unit_test(test_two_nodes_dead),
         cmocka_unit_test(test_sent_write_is_in_doubt), cmocka_unit_test(test_read_writes_back),
         cmocka_unit_test(test_stopped_node),           cmocka_unit_test(test_slow_disk),
+        cmocka_unit_test(test_duplicate_in_flight),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
