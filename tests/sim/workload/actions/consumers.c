@@ -9,7 +9,7 @@
 
 enum { CATCH_UP_PAGES_MAX = 1000, CATCH_UP_DEADLINE_MS = 10000 };
 
-struct position {
+struct consumer_position {
     struct kho_feed_cursor cursor;
     bool is_first; /* cursor_first() made the cursor */
 };
@@ -23,7 +23,7 @@ struct consumer {
     uint32_t store_ppm, kill_ppm; /* chances per page */
     uint32_t pages_left;          /* in this round of faults */
     bool following;               /* a page is in flight, or the next request is scheduled */
-    struct position position, stored;
+    struct consumer_position position, stored;
     struct kho_feed *feed; /* NULL if none is open */
     struct sim_client *sim_client;
     uint64_t generation; /* of the client that owns the feed */
@@ -147,7 +147,7 @@ static void page_apply(struct consumer *c)
               page->list_done != 0 ? " and has caught up" : "");
     if (cursor_ms < cursor_time_ms(&c->position.cursor))
         sim_fail(c->w->sim, "the time of a feed's cursor has gone backwards");
-    c->position = (struct position){.cursor = page->feed_cursor};
+    c->position = (struct consumer_position){.cursor = page->feed_cursor};
     feed_check_page(c->check, c->part, page->list_done != 0);
     if (rng_chance(&c->rng, c->store_ppm)) {
         c->stored = c->position;
