@@ -26,7 +26,7 @@ enum consumers_cluster {
 void consumers_catch_up(struct workload *workload, struct sim_client *sim_client,
                         enum consumers_cluster cluster);
 
-/* Returns true if a feed may refuse a cursor with this time (kho_feed_cursor_time_ms), because
+/* Returns true if a feed may refuse a cursor with this time (cursor_time_ms), because
  * deletions after it may have been purged. `is_first` is set if no page has returned the cursor. */
 bool consumers_cursor_may_expire(uint64_t cursor_ms, bool is_first, uint64_t watermark);
 
