@@ -139,16 +139,17 @@ static bool worth_trying(const struct search *s, size_t first, uint64_t until,
     if (!condition_holds(write, last) ||
         (versioned && version_compare(write->version, highest) < 0))
         return false;
-    for (size_t i = first; i < s->count && s->ops[i].begun_ns <= until; i++) {
+    for (size_t i = first; i < s->count; i++) {
         const struct history_op *op = &s->ops[i];
         if (placed(s, i) || op == write)
             continue;
         if (versioned && op->result == HISTORY_OK && !version_is_zero(op->version) &&
             version_compare(op->version, write->version) < 0)
             return false;
-        needed |= op->kind == HISTORY_READ
-                      ? value_matches(write, op->value)
-                      : condition_holds(op, write) && !condition_holds(op, last);
+        needed |=
+            op->begun_ns <= until &&
+            (op->kind == HISTORY_READ ? value_matches(write, op->value)
+                                      : condition_holds(op, write) && !condition_holds(op, last));
     }
     return needed;
 }
@@ -182,6 +183,7 @@ static enum check_result search(struct search *s, const struct history_op *last,
         for (size_t i = next_write(s, first, until, 0); i < s->count;
              i = next_write(s, first, until, s->rank[i] + 1)) {
             const struct history_op *op = &s->ops[i];
+            s->tries += s->has_conditions; /* judging a write takes as long as a try */
             if (s->has_conditions && !worth_trying(s, first, until, op, last, highest))
                 continue;
             set_placed(s, i, true);
@@ -266,7 +268,7 @@ static enum check_result check_ops(const struct history_op *ops, size_t count, u
     }
     enum check_result result = CHECK_GAVE_UP;
     if (s.has_conditions)
-        s.tries_max = kho_max(tries_max / 64, 2 * s.count); /* each try takes longer */
+        s.tries_max /= 16; /* more writes in doubt take part, so each try takes longer */
     if (s.count <= OPS_MAX) {
         qsort(s.ops, s.count, sizeof *s.ops, compare_start_times);
         order_by_version(&s);
