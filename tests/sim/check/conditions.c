@@ -37,7 +37,7 @@ static const char *contradiction(const struct history_op *write, const struct hi
         return "was reported as not applied, but is visible";
     if (write->result != HISTORY_OK)
         return NULL;
-    if (same_value && order != 0)
+    if (same_value && order != 0 && !version_is_zero(seen->version)) /* zero means unknown */
         return "has changed its version";
     if (seen->kind == HISTORY_WRITE && order == 0)
         return "has the version of another write";

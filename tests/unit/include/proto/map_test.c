@@ -235,7 +235,7 @@ static void test_rules(void **state)
     made.collections[1].separator = 256;
     expect_refused(&made);
     make_parts(&made);
-    made.collections[1].mode = 1;
+    made.collections[1].mode = MAP_MODE_CAS + 1;
     expect_refused(&made);
     make_parts(&made);
     made.parts.replicas = 4; /* more than the table lists */
