@@ -71,6 +71,7 @@ static void unlock(struct kho_queue *q)
 /* Returns the pointer that points to the tag's job, or the NULL at the end of the tag's bucket. */
 static struct job **table_find(const struct kho_queue *q, uint64_t tag)
 {
+    KHO_ASSERT(q->buckets != NULL);
     /* Multiplicative hashing spreads both counters and addresses, which are the usual tags. */
     struct job **at = &q->buckets[(tag * UINT64_C(0x9E3779B97F4A7C15)) >> (64 - q->bucket_bits)];
     while (*at != NULL && (*at)->tag != tag)

@@ -572,7 +572,7 @@ static void kv_call_lost_collection(struct client *client, struct kv_call *call,
         else if (!kv_call_may_follow_name(client, key_op))
             key_op_abort(client, key_op, KHO_ECOLLECTIONGONE, now);
     }
-    if (!ended && !call->all_ended)
+    if (successor != NULL && !ended && !call->all_ended)
         kv_call_follow_name(client, call, successor, now);
 }
 

@@ -135,8 +135,10 @@ static inline size_t record_encode_header(const struct record *r, uint8_t *to)
     kho_store32(to + 28, r->expires_s);
     memcpy(to + 32, r->hash.bytes, 16);
     memcpy(to + KHO_RECORD_HEADER, r->key, r->key_len);
-    if (lineage_size(r->flags) > 0)
+    if (lineage_size(r->flags) > 0) {
+        KHO_ASSERT(r->lineage != NULL);
         memcpy(to + KHO_RECORD_HEADER + r->key_len, r->lineage, KHO_LINEAGE_SIZE);
+    }
     return record_prefix_size(r);
 }
 /* Returns the size of an encoded record, given its first KHO_RECORD_HEADER bytes. If the value is
