@@ -75,7 +75,7 @@ enum kho_outcome {
  *
  * In a collection of mode cas, the retry needs no condition and never writes the value. It reports
  * that the write was applied, or KHO_ENOTAPPLIED if it must be repeated without the token, or
- * KHO_EUNDECIDABLE if it stays in doubt for good. */
+ * KHO_EUNDECIDABLE if it stays permanently in doubt. */
 struct kho_token {
     uint8_t bytes[64];
 };

@@ -6,7 +6,7 @@
  * goes on serving other requests meanwhile.
  *
  * If the mark cannot be stored, or there is no memory to wait for it, a PREPARE reports its
- * promises as refused and a FENCE gets the error. They remain in force in memory, which is safe. If
+ * promises as refused and a FENCE gets the error. They still apply in memory, which is safe. If
  * a newer map is installed during the wait, the response is KHO_EEPOCHOLD (R5). */
 #include "node/server/data/handle_promise.h"
 

@@ -650,7 +650,7 @@ static void test_changed(void **state)
     }
 }
 
-/* A verdict on a write in doubt must be true, and a version belongs to one write for good. */
+/* A verdict on a write in doubt must be true, and a version never passes to another write. */
 static void test_verdicts(void **state)
 {
     static const struct {

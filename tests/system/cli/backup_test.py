@@ -102,7 +102,7 @@ for name, damage, code, word in (
     refused(run(KHO, "backup", BAD, "--check", "--json", expect=5), code, word)
     refused(cluster.kho("restore", BAD, "people", "--take-over", "--json", expect=5), code, word)
 refused(cluster.kho("backup", BAD, "people", "--json", expect=5), "EDAMAGED", "--full")
-check(cluster.kho("backup", BAD, "people", "--full", "--json").json()["points"][0]["full"], "--full starts anew")
+check(cluster.kho("backup", BAD, "people", "--full", "--json").json()["points"][0]["full"], "--full starts a new chain")
 check(collections(cluster) == before, "no collection was created or renamed")
 check_equal(records(cluster, "people"), history[2], "people is unchanged")
 
