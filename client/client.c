@@ -61,6 +61,10 @@ static void client_apply_options(struct client *client, const struct client_opti
         options->retained_bytes_max != 0 ? options->retained_bytes_max : CLIENT_BYTES_MAX;
     if (options->zone != NULL)
         memcpy(client->zone, options->zone, strlen(options->zone));
+    client->crypto = options->crypto;
+    client->accept_unsigned_map = options->accept_unsigned_map;
+    if (options->purpose != NULL)
+        memcpy(client->purpose, options->purpose, strnlen(options->purpose, KHO_PURPOSE_MAX));
     client->has_etcd = options->etcd != NULL;
     client->compress_min = options->compress_min != 0 ? options->compress_min : CLIENT_COMPRESS_MIN;
 }
@@ -208,6 +212,11 @@ void client_disconnected(struct client *client, int32_t conn, int error, struct 
     struct session *session = client_session(client, conn);
     if (session != NULL)
         session_break(client, session, error != 0 ? error : -ECONNRESET, now);
+}
+
+void client_set_crypto(struct client *client, const struct crypto *crypto)
+{
+    client->crypto = crypto;
 }
 
 void client_tick(struct client *client, struct kho_now now)

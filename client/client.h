@@ -68,6 +68,8 @@ void client_received(struct client *client, int32_t conn, const uint8_t *bytes, 
 /* Reports that the peer closed the connection or that it broke. The core then queues
  * CLIENT_OP_CLOSE. */
 void client_disconnected(struct client *client, int32_t conn, int error, struct kho_now now);
+/* Replaces options.crypto after a reload. The old object is not used after the call. */
+void client_set_crypto(struct client *client, const struct crypto *crypto);
 /* Runs the timers that are due. */
 void client_tick(struct client *client, struct kho_now now);
 /* Ends a step: packs the waiting work into sends, and makes the step's results available. */

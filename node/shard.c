@@ -93,7 +93,7 @@ void shard_progress(const struct shard *shard, uint64_t *ret_done, uint64_t *ret
 /* --- Inputs ----------------------------------------------------------------------------------- */
 
 void shard_accepted(struct shard *shard, int32_t conn, const struct wire_hello_client *hello,
-                    struct kho_now now)
+                    const struct principal *peer, struct kho_now now)
 {
     int refusal = 0;
     if (shard_phase(shard) == SHARD_STARTING)
@@ -101,7 +101,7 @@ void shard_accepted(struct shard *shard, int32_t conn, const struct wire_hello_c
     else if (shard_phase(shard) != SHARD_SERVING)
         refusal = KHO_ESTOPPING;
     shard->server.shared.now = now;
-    server_accepted(&shard->server, conn, hello, refusal);
+    server_accepted(&shard->server, conn, hello, peer, refusal);
 }
 
 size_t shard_receive_max(struct shard *shard, int32_t conn)
@@ -169,6 +169,11 @@ void shard_stop(struct shard *shard, struct kho_now now)
     shard->stopping = true;
     shard->stop_deadline_ns = now.mono_ns + SHARD_STOP_NS;
     server_stop(&shard->server);
+}
+
+void shard_set_crypto(struct shard *shard, const struct crypto *crypto)
+{
+    shard->options.crypto = crypto;
 }
 
 void shard_tune(struct shard *shard, const struct shard_tuning *tuning)

@@ -54,9 +54,10 @@ void shard_progress(const struct shard *shard, uint64_t *ret_done, uint64_t *ret
 
 /* Passes in a new connection. The driver has received exactly its HELLO and decoded it with
  * wire_hello_client_decode(). `conn` is below options.connections_max. The shard always responds to
- * the HELLO, and closes the connection if it refuses it. */
+ * the HELLO, and closes the connection if it refuses it. `peer` is the client's verified identity,
+ * or NULL if it does not use TLS. It is borrowed for the call. */
 void shard_accepted(struct shard *shard, int32_t conn, const struct wire_hello_client *hello,
-                    struct kho_now now);
+                    const struct principal *peer, struct kho_now now);
 /* Returns how many bytes the driver should read from the connection at most: 256 KiB, or less while
  * memory is short. A driver that reads more wastes memory, but does no other harm. */
 size_t shard_receive_max(struct shard *shard, int32_t conn);
@@ -75,6 +76,8 @@ void shard_stop(struct shard *shard, struct kho_now now);
 /* Changes options, in any phase. A rate of 0 takes effect once the segment that is being compacted
  * is finished; everything else takes effect in this step. */
 void shard_tune(struct shard *shard, const struct shard_tuning *tuning);
+/* Replaces options.crypto after a reload. The old object is not used after the call. */
+void shard_set_crypto(struct shard *shard, const struct crypto *crypto);
 
 /* Adopts the current map of another shard of this node. The bytes are copied, then checked,
  * persisted and installed like a pushed map. Returns 0 if that has started or the map is already

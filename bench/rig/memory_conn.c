@@ -167,7 +167,7 @@ int memory_conn_open(struct memory_conn *client, struct shard_rig *node)
         memory_conn_close(client);
         return report_error("out of memory");
     }
-    shard_accepted(node->shard, 0, &hello, node->now);
+    shard_accepted(node->shard, 0, &hello, NULL, node->now);
     while (!client->handshake_done)
         if (memory_conn_step(client) != 0) {
             memory_conn_close(client);

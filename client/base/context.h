@@ -144,6 +144,9 @@ struct client {
     uint32_t newest_map_calls;   /* how many calls in flight need the newest map */
     struct endpoint **endpoints; /* indexed like the nodes of the map */
     uint32_t endpoint_count;
+    const struct crypto *crypto; /* NULL if the client has no certificate */
+    char purpose[KHO_PURPOSE_MAX + 1];
+    bool accept_unsigned_map;
     char *seed_list;         /* a copy of options.cluster */
     struct endpoint **seeds; /* NULL unless the seeds are being queried */
     uint32_t seed_count;

@@ -9,6 +9,7 @@
 #define KHO_CLIENT_BASE_OP_H
 
 #include <base/base.h>
+#include <proto/principal.h>
 
 enum client_op_kind {
     CLIENT_OP_CONNECT =
@@ -35,6 +36,9 @@ struct client_op {
     uint32_t driver; /* private to the driver */
     /* CONNECT: the driver sets it if `host` resolves to loopback addresses only. */
     bool loopback;
+    /* CONNECT: a driver with credentials completes the op after the TLS handshake, and sets the
+     * node's verified identity. */
+    struct principal peer;
 };
 
 #endif

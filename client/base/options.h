@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 #include <kho/options.h>
+#include <proto/crypto.h>
 
 #define CLIENT_DEADLINE_MS    10000u
 #define CLIENT_UNAVAILABLE_MS 2000u
@@ -24,6 +25,12 @@ struct client_options {
     uint64_t inflight_bytes_max;
     uint64_t retained_bytes_max;
     const char *zone;
+    const char *certs; /* the driver loads this directory, and sets `crypto` */
+    /* The client's credentials, or NULL. They are borrowed until client_set_crypto() replaces them.
+     */
+    const struct crypto *crypto;
+    const char *purpose;
+    bool accept_unsigned_map;
     const char *etcd;
     const char *etcd_user, *etcd_password;
     const char *etcd_ca, *etcd_cert, *etcd_key;

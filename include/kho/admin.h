@@ -6,6 +6,7 @@
 #define KHO_ADMIN_H
 
 #include <kho/kho.h>
+#include <kho/security.h>
 
 #ifdef __cplusplus
 extern "C" {
@@ -600,6 +601,62 @@ typedef void (*kho_node_change_cb)(struct kho *client, int status,
  * - KHO_ETOOLARGE: the new map would exceed KHO_MAP_SIZE_MAX. */
 KHO_API int kho_node_change(struct kho *client, const struct kho_node_change *change,
                             uint32_t deadline_ms, kho_node_change_cb cb, void *arg);
+
+/* --- Security --------------------------------------------------------------------------------- */
+
+/* What a map says about access. The counts are 0 if the level is KHO_SECURITY_OFF. */
+struct kho_map_security {
+    enum kho_security level;
+    uint32_t grant_count, limit_count, revocation_count;
+};
+KHO_API void kho_map_security(const struct kho_map *map, struct kho_map_security *ret_security);
+/* Each of these copies one entry. The index must be less than its count, or the process aborts. */
+KHO_API void kho_map_grant(const struct kho_map *map, uint32_t index, struct kho_grant *ret_grant);
+KHO_API void kho_map_limit(const struct kho_map *map, uint32_t index, struct kho_limit *ret_limit);
+KHO_API void kho_map_revocation(const struct kho_map *map, uint32_t index,
+                                struct kho_revocation *ret_revocation);
+
+enum kho_security_action {
+    /* Raises the cluster to `level` unless it is there already, records the keys of the nodes, and
+     * signs the map with this client's certificate. */
+    KHO_SECURITY_SIGN = 1,
+    KHO_SECURITY_GRANT,        /* adds `grant`, or replaces its rights and its end */
+    KHO_SECURITY_REMOVE_GRANT, /* removes `grant`; with an empty purpose, that for every purpose */
+    KHO_SECURITY_LIMIT,        /* sets `limit`; with two rates of 0, removes it */
+    KHO_SECURITY_REVOKE        /* adds `revocation` */
+};
+struct kho_security_change {
+    size_t struct_size;
+    enum kho_security_action action;
+    enum kho_security level;
+    struct kho_grant grant;
+    struct kho_limit limit;
+    struct kho_revocation revocation;
+};
+/* Commits one change of the map; `change` is copied. It needs an admin's certificate, and ends with
+ * 0 when a majority of the nodes has the new map. */
+KHO_API int kho_security_change(struct kho *client, const struct kho_security_change *change,
+                                uint32_t deadline_ms, kho_done_cb cb, void *arg);
+
+/* A party whose certificate is in use, summed over all nodes that respond. */
+struct kho_principal {
+    enum kho_role role; /* KHO_ROLE_NONE stands for all plaintext connections */
+    char name[KHO_PRINCIPAL_NAME_MAX + 1];
+    int signed_map; /* 1 if this entry describes the certificate that signed the client's map */
+    /* The validity of its certificate, in seconds since 1970. If it uses several, this is the one
+     * that expires first. A CA that expires earlier shortens the period. */
+    uint64_t not_before_s, not_after_s;
+    uint64_t connections;
+    uint64_t denials;      /* including the requests that a permissive cluster would have denied */
+    uint64_t throttled_ms; /* how long its limit has paused it */
+};
+typedef void (*kho_principals_cb)(struct kho *client, int status,
+                                  const struct kho_principal *principals, size_t count, void *arg);
+/* Lists the signer of the map, the nodes, and the clients that are connected or were recently
+ * denied something. Unreachable nodes are skipped. It needs the role of an admin, a monitor or an
+ * auditor. The entries are valid during the callback. */
+KHO_API int kho_principals(struct kho *client, uint32_t deadline_ms, kho_principals_cb cb,
+                           void *arg);
 
 /* --- The map authority ------------------------------------------------------------------------ */
 

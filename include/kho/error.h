@@ -85,8 +85,8 @@
       "loss with 'kho repair --accept-loss'")                                                      \
     X(ENOTAUTHORITY, -1038, "this node is not the map authority, so it cannot commit map changes") \
     X(EDENIED, -1039,                                                                              \
-      "access denied; if etcd is the map authority, check the etcd user, password, permissions "   \
-      "and certificate")                                                                           \
+      "access denied; ask an admin for a grant with 'kho grant add', or check the credentials "    \
+      "for etcd if that is the map authority")                                                     \
     X(ECOLLISION, -1040, "two keys have the same hash, so the record's value is unknown")          \
     X(ESTOPPING, -1041, "the node is stopping; retry later")                                       \
     X(EMAPLIMIT, -1068,                                                                            \
@@ -112,6 +112,47 @@
     X(ENOTAPPLIED, -1077,                                                                          \
       "the write that was in doubt was not applied and never will be; repeat it without the "      \
       "token")                                                                                     \
+    X(ECERTFILES, -1078,                                                                           \
+      "the certificate directory cannot be used; it needs cert.pem, a matching key.pem and "       \
+      "ca.pem")                                                                                    \
+    X(ECERTEXPIRED, -1079,                                                                         \
+      "the certificate has expired or is not valid yet; check the clock, or issue a new one with " \
+      "'kho cert issue'")                                                                          \
+    X(ECERTISSUER, -1080,                                                                          \
+      "the certificate is from an unknown CA; add the CA to ca.pem on the nodes, or use a "        \
+      "certificate from the cluster's CA")                                                         \
+    X(ECERTNAME, -1081,                                                                            \
+      "the certificate has a wrong name; it needs one URI kho://DOMAIN/ROLE/NAME with the "        \
+      "cluster's domain and a suitable role")                                                      \
+    X(ECERTREVOKED, -1082,                                                                         \
+      "the certificate is revoked; issue one with a new key with 'kho cert issue'")                \
+    X(ENODEEXPIRED, -1083,                                                                         \
+      "the node's certificate has expired or is not valid yet; check the clock, or renew the "     \
+      "certificate on the node")                                                                   \
+    X(ENODEISSUER, -1084,                                                                          \
+      "the node's certificate is from an unknown CA; add the cluster's CA to this client's "       \
+      "ca.pem")                                                                                    \
+    X(ENODENAME, -1085,                                                                            \
+      "the certificate at this address has a wrong name or is revoked; the node needs a valid "    \
+      "certificate for its own name and domain")                                                   \
+    X(EPLAINTEXT, -1086,                                                                           \
+      "the node is secured and refuses plaintext; name a certificate directory with --certs or "   \
+      "the option certs")                                                                          \
+    X(ENOTLS, -1087,                                                                               \
+      "the node has no certificate, and a client with one never uses plaintext; start the node "   \
+      "with --certs")                                                                              \
+    X(ETLS, -1088,                                                                                 \
+      "the TLS connection failed; both sides need TLS 1.3 and a certificate, and nothing between " \
+      "them may alter the traffic")                                                                \
+    X(ESIGNATURE, -1089,                                                                           \
+      "a signature is missing or invalid, so the message may be forged; check the node that sent " \
+      "it")                                                                                        \
+    X(EUNSIGNED, -1090,                                                                            \
+      "the cluster map is not signed by a valid admin certificate; an admin must run 'kho "        \
+      "cluster secure'")                                                                           \
+    X(EQUOTA, -1091,                                                                               \
+      "the collection's quota is used up; delete records, or raise it with 'kho collection set "   \
+      "--quota'")                                                                                  \
     X(EINTERNAL, -1042, "internal error: this is a bug in kho")                                    \
     X(ETOOLARGE, -1043, "the cluster map or message would exceed the largest frame (256 KiB)")     \
     X(EREBALANCING, -1044, "the cluster is still rebalancing; run 'kho repair' to finish")         \

@@ -327,7 +327,10 @@ struct kho_collection_info {
     uint32_t keep_deletes_s; /* how long a feed cursor stays valid; 0 for the minimum, one day */
     int expiry;              /* 1 if items may set expires_s */
     uint32_t reserved_32;
-    uint64_t reserved[3];
+    /* Puts fail with KHO_EQUOTA if the uncompressed records of one replica exceed this size. It
+     * applies in both modes; 0 means no quota. */
+    uint64_t quota_bytes;
+    uint64_t reserved[2];
 };
 
 struct kho_cluster_info {

@@ -9,6 +9,16 @@
  *     The expected cluster id, as 32 hexadecimal digits. The client rejects a seed of another
  *     cluster with KHO_ECLUSTER, so a reassigned address cannot make a service use the wrong
  *     cluster. By default, the client uses the cluster of the first seed that responds.
+ * certs
+ *     The directory with this client's cert.pem, key.pem and ca.pem. The client then uses only TLS,
+ *     and accepts only a map that an admin has signed. It reloads the files when they change, and
+ *     keeps the old ones if the new ones are invalid.
+ * purpose (at most 48 printable ASCII characters, without spaces)
+ *     Why this client accesses records. Only the grants with this purpose then apply. By default,
+ *     all grants of the service apply.
+ * unsigned_map ("accept" or "refuse"; default "refuse")
+ *     With "accept", a client with `certs` accepts an unsigned map until it has seen a signed one.
+ *     Only the program that secures a cluster needs this.
  * deadline_ms (1 to 86,400,000; default 10,000)
  *     The deadline of calls whose own deadline is 0.
  * unavailable_after_ms (1 to 86,400,000; default 2,000)

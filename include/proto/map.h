@@ -17,6 +17,7 @@
  *                        5 if a host name has more than 64 characters
  *                        6 if a collection has the mode cas, because an older reader would ignore
  *                          promises (R8)
+ *                        7 if the map is signed, because an older node would enforce nothing
  *     8  16 cluster      a random id, chosen at creation; never zero
  *    24   8 epoch        1 at creation, incremented by each change; below 2^32
  *    32  16 hash         XXH3-128, canonical order (big-endian, high half first), of all that
@@ -36,9 +37,10 @@
  *                        bit 2: there is a watermark
  *                        bit 3: a host name has more than 64 characters
  *                        bit 4: a collection has the mode cas
+ *                        bit 5: the map is signed
  *    72   4 feature_level  1
  *    76   4 length       of the whole map
- *    80   8 changed_ms   the wall time of this change; informational only
+ *    80   8 changed_ms   the wall time of this change. It never decreases in a signed map
  *    88   4 previous_count  the number of previous rows; at least 1 with flags bit 0, else 0
  *    92   8 etcd_id      the id of the etcd cluster with flags bit 1, else 0
  *   100   8 etcd_since   the epoch in which etcd took over, which is that of the last map that a
@@ -65,7 +67,7 @@
  *   154   6 reserved
  *   160   8 since        the epoch in which the node was added
  *   168   8 readmitted   the epoch in which its incarnation last changed, or 0
- *   176  16 reserved
+ *   176  16 key_id       the id of the node key (crypto.h), or zero if the node has none
  *
  * Collections (collection_count entries of 128 bytes, sorted by id)
  *     0  64 name         NUL-padded, unique
@@ -81,7 +83,8 @@
  *    88   4 loss_epoch   the latest epoch in which an admin accepted a loss of data, or 0. Feed
  *                        cursors from before it are refused (R9)
  *    92   1 expiry       1 if records may have an expiry time of their own, else 0
- *    93  11 reserved
+ *    93   3 reserved
+ *    96   8 quota_bytes  puts are refused beyond this size of the records; 0 for no quota
  *   104  24 agency       the owner, NUL-padded, may be empty
  *
  * The placement table follows: for each partition `width` x { node 2 }. The nodes of a partition
@@ -96,8 +99,9 @@
  *     0   4 partition
  *     4   width x { node 2 }, width x { since 4 }, both as in the table
  *
- * Last, with flags bit 3, come the host_tail remaining characters of each node's host name, in the
- * order of the nodes and without terminators. */
+ * Then, with flags bit 3, come the host_tail remaining characters of each node's host name, in the
+ * order of the nodes and without terminators. Last, with flags bit 5, comes the section that
+ * map_security.h describes. */
 #ifndef KHO_PROTO_MAP_H
 #define KHO_PROTO_MAP_H
 
@@ -106,15 +110,17 @@
 #include <kho/admin.h>
 #include <kho/error.h>
 #include <proto/key.h>
+#include <proto/map_security.h>
 #include <proto/version.h>
 
 #define KHO_MAP_MAGIC            0x4D6F686Bu /* "khoM" */
-#define KHO_MAP_FORMAT           6u
+#define KHO_MAP_FORMAT           7u
 #define KHO_MAP_FLAG_REBALANCING 1u
 #define KHO_MAP_FLAG_ETCD        2u
 #define KHO_MAP_FLAG_WATERMARK   4u
 #define KHO_MAP_FLAG_LONG_HOSTS  8u
 #define KHO_MAP_FLAG_CAS         16u
+#define KHO_MAP_FLAG_SIGNED      32u
 #define KHO_MAP_HOST_INLINE      64u /* characters of a host name that fit in a node's entry */
 #define KHO_MAP_HEADER           128u
 #define KHO_MAP_NODE             192u
@@ -145,6 +151,7 @@ struct map_node {
     uint8_t state;
     uint64_t since;
     uint64_t readmitted;
+    struct kho_id key_id;
 };
 
 enum map_mode { MAP_MODE_REGISTER = 0, MAP_MODE_CAS = 1 };
@@ -157,6 +164,7 @@ struct map_collection {
     uint16_t separator;
     uint64_t since;
     char agency[25];
+    uint64_t quota_bytes;
     /* These are 0 unless the mode is cas. */
     uint32_t retention_s, keep_deletes_s, loss_epoch;
     uint8_t expiry;
@@ -183,6 +191,7 @@ struct map {
     const uint8_t *previous; /* previous_count rows of map_row_size() bytes */
     uint32_t previous_count;
     const uint8_t *host_tails; /* NULL without KHO_MAP_FLAG_LONG_HOSTS */
+    struct map_security security;
 };
 
 static inline struct kho_id map_hash(const uint8_t *bytes, size_t length)
@@ -264,11 +273,6 @@ static inline uint32_t map_row_since(const struct map *m, const uint8_t *row, ui
 {
     return kho_load32(row + 4 + (size_t)m->width * 2 + (size_t)k * 4);
 }
-static inline void map_get_text(char *to, const uint8_t *from, size_t len)
-{
-    memcpy(to, from, len);
-    to[len] = '\0';
-}
 /* Returns the total length of the host name tails of the first `count` nodes. A tail is the part of
  * a host name that does not fit in the node's entry. */
 static inline size_t map_host_tails_size(const struct map *m, uint32_t count)
@@ -295,6 +299,7 @@ static inline void map_node(const struct map *m, uint32_t index, struct map_node
     ret->state = p[152];
     ret->since = kho_load64(p + 160);
     ret->readmitted = kho_load64(p + 168);
+    memcpy(ret->key_id.bytes, p + 176, 16);
 }
 /* These return the index of the node with this incarnation or name, or -1. */
 static inline int map_node_by_incarnation(const struct map *m, const struct kho_id *incarnation)
@@ -325,6 +330,7 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->separator = kho_load16(p + 70);
     ret->since = kho_load64(p + 72);
     map_get_text(ret->agency, p + 104, 24);
+    ret->quota_bytes = kho_load64(p + 96);
     bool cas = ret->mode == MAP_MODE_CAS;
     ret->retention_s = cas ? kho_load32(p + 80) : 0;
     ret->keep_deletes_s = cas ? kho_load32(p + 84) : 0;
@@ -414,23 +420,10 @@ static inline uint64_t map_node_replica_since(const struct map *m, uint32_t part
             return map_row_since(m, row, k);
     return 0;
 }
-static inline bool map_padded_text_valid(const uint8_t *p, size_t len)
-{
-    size_t n = 0;
-    while (n < len && p[n] != 0)
-        if (p[n] < 0x21 || p[n++] > 0x7E)
-            return false;
-    for (; n < len; n++)
-        if (p[n] != 0)
-            return false;
-    return true;
-}
-/* Checks the host name tails, which occupy the map from m->host_tails to its end. */
+/* Checks the host name tails. The caller has checked that they lie within the map. */
 static inline int map_check_host_tails(const struct map *m)
 {
-    size_t size = (size_t)(m->bytes + m->length - m->host_tails);
-    if (size != map_host_tails_size(m, m->node_count))
-        return KHO_EMALFORMED;
+    size_t size = map_host_tails_size(m, m->node_count);
     if (size == 0 || !map_padded_text_valid(m->host_tails, size) || m->host_tails[size - 1] == 0)
         return KHO_EMAP;
     for (uint32_t i = 0; i < m->node_count; i++) {
@@ -515,6 +508,8 @@ static inline uint16_t map_flags(uint32_t previous_count, uint64_t etcd_since, u
 }
 static inline uint16_t map_least_reader(uint16_t flags)
 {
+    if ((flags & KHO_MAP_FLAG_SIGNED) != 0)
+        return 7;
     if ((flags & KHO_MAP_FLAG_CAS) != 0)
         return 6;
     if ((flags & KHO_MAP_FLAG_LONG_HOSTS) != 0)
@@ -522,6 +517,21 @@ static inline uint16_t map_least_reader(uint16_t flags)
     if ((flags & KHO_MAP_FLAG_WATERMARK) != 0)
         return 4;
     return (flags & KHO_MAP_FLAG_ETCD) != 0 ? 3 : (flags & KHO_MAP_FLAG_REBALANCING) != 0 ? 2 : 1;
+}
+/* Decodes the host name tails and the security section, which start at `offset` and end the map. */
+static inline int map_decode_variable(struct map *m, size_t offset)
+{
+    uint16_t flags = kho_load16(m->bytes + 70);
+    if (offset <= m->length && (flags & KHO_MAP_FLAG_LONG_HOSTS) != 0) {
+        m->host_tails = m->bytes + offset;
+        offset += map_host_tails_size(m, m->node_count);
+    }
+    bool is_signed = (flags & KHO_MAP_FLAG_SIGNED) != 0;
+    if (is_signed ? offset > m->length : offset != m->length)
+        return KHO_EMALFORMED;
+    if (m->host_tails != NULL && map_check_host_tails(m) != 0)
+        return KHO_EMAP;
+    return is_signed ? map_security_decode(m->bytes + offset, m->length - offset, &m->security) : 0;
 }
 /* Validates `length` bytes and creates a view of them. Returns 0, KHO_EMALFORMED (not a map, or
  * truncated), KHO_ECHECKSUM, KHO_EVERSION (a newer format) or KHO_EMAP (a field breaks a rule given
@@ -573,7 +583,7 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         return KHO_EMAP;
     if (m.node_count < m.width || m.node_count > KHO_MAP_NODES_MAX || m.authority >= m.node_count ||
         m.collection_count > KHO_MAP_COLLECTIONS_MAX ||
-        (kho_load16(bytes + 70) & ~KHO_MAP_FLAG_CAS) !=
+        (kho_load16(bytes + 70) & ~(KHO_MAP_FLAG_CAS | KHO_MAP_FLAG_SIGNED)) !=
             map_flags(m.previous_count, m.etcd_since, m.watermark, long_hosts) ||
         m.watermark > KHO_COUNTER_MAX || m.previous_count > m.partitions ||
         kho_load16(bytes + 6) != map_least_reader(kho_load16(bytes + 70)))
@@ -587,14 +597,9 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
     m.since = m.table + entries * 2;
     m.previous = m.since + entries * 4;
     size_t end = (size_t)(m.previous - bytes) + m.previous_count * map_row_size(m.width);
-    if (long_hosts ? end > length : end != length)
-        return KHO_EMALFORMED;
-    if (long_hosts) {
-        m.host_tails = bytes + end;
-        int status = map_check_host_tails(&m);
-        if (status != 0)
-            return status;
-    }
+    int status = map_decode_variable(&m, end);
+    if (status != 0)
+        return status;
     if (map_check_nodes(&m) != 0 || map_check_collections(&m) != 0)
         return KHO_EMAP;
     for (uint32_t p = 0; p < m.partitions; p++)
@@ -627,6 +632,7 @@ struct map_parts {
     const uint8_t *previous;
     uint32_t previous_count;
     uint32_t term;
+    struct map_security security;
 };
 
 /* Returns how many characters of the node's host name do not fit in its entry. */
@@ -647,13 +653,7 @@ static inline size_t map_size(const struct map_parts *parts)
     return KHO_MAP_HEADER + map_parts_host_tails(parts) + (size_t)parts->node_count * KHO_MAP_NODE +
            (size_t)parts->collection_count * KHO_MAP_COLLECTION +
            (size_t)parts->partitions * parts->width * 6 +
-           parts->previous_count * map_row_size(parts->width);
-}
-/* Copies at most `size` bytes of a string into a field that the caller has zeroed. */
-static inline void map_put_text(uint8_t *to, const char *text, size_t size)
-{
-    size_t len = strlen(text);
-    memcpy(to, text, len < size ? len : size);
+           parts->previous_count * map_row_size(parts->width) + map_security_size(&parts->security);
 }
 /* Writes map_size() bytes, including the hash, to `to`. The caller validates the result with
  * map_decode(). */
@@ -667,6 +667,11 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         map_flags(parts->previous_count, parts->etcd_since, parts->watermark, tails > 0);
     for (uint32_t i = 0; i < parts->collection_count; i++)
         flags |= parts->collections[i].mode == MAP_MODE_CAS ? KHO_MAP_FLAG_CAS : 0;
+    size_t security_offset = length - map_security_size(&parts->security);
+    if (parts->security.level != KHO_SECURITY_OFF) {
+        flags |= KHO_MAP_FLAG_SIGNED;
+        map_security_encode(&parts->security, to + security_offset);
+    }
     kho_store16(to + 4, (uint16_t)kho_max(4, map_least_reader(flags)));
     kho_store16(to + 6, map_least_reader(flags));
     memcpy(to + 8, parts->cluster.bytes, 16);
@@ -690,7 +695,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     kho_store64(to + 108, parts->change_id);
     kho_store64(to + 116, parts->watermark);
     kho_store32(to + 124, parts->term);
-    uint8_t *p = to + KHO_MAP_HEADER, *tail = to + length - tails;
+    uint8_t *p = to + KHO_MAP_HEADER, *tail = to + security_offset - tails;
     for (uint32_t i = 0; i < parts->node_count; i++, p += KHO_MAP_NODE) {
         const struct map_node *n = &parts->nodes[i];
         map_put_text(p, n->name, 32);
@@ -706,6 +711,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         p[152] = n->state;
         kho_store64(p + 160, n->since);
         kho_store64(p + 168, n->readmitted);
+        memcpy(p + 176, n->key_id.bytes, 16);
     }
     for (uint32_t i = 0; i < parts->collection_count; i++, p += KHO_MAP_COLLECTION) {
         const struct map_collection *c = &parts->collections[i];
@@ -715,6 +721,7 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         p[69] = c->mode;
         kho_store16(p + 70, c->separator);
         kho_store64(p + 72, c->since);
+        kho_store64(p + 96, c->quota_bytes);
         map_put_text(p + 104, c->agency, 24);
         if (c->mode != MAP_MODE_CAS)
             continue;

@@ -6,6 +6,10 @@
  * of one type, and its response has the same `request` id. Responses arrive in any order. A
  * response may span several frames; all but the last have KHO_FRAME_MORE.
  *
+ * With mutual TLS 1.3, all of this happens inside the TLS connection, on the same port. A node
+ * tells the two apart by the first byte. node/rpc/access.c has the table of who may send which
+ * request.
+ *
  * All integers are little-endian. Reserved fields are sent as 0. A node rejects a frame with a
  * nonzero reserved field, but ignores the reserved fields of HELLO and of a map. Hashes are
  * unseeded unless a seed is named. ARCHITECTURE.md defines the terms and the rules R1 to R9.
@@ -22,7 +26,8 @@
  *    24   4 shard
  *    28   4 flags        KHO_CLIENT_*
  *    32   8 epoch        of the client's map
- *    40  16 reserved
+ *    40   8 purpose      purpose_id() of all requests on this connection, or 0 if none is stated
+ *    48   8 reserved
  *    56   8 XXH3-64 of the 56 bytes before
  *
  * HELLO from the node (128 bytes)
@@ -39,7 +44,7 @@
  *    80   8 durable      the shard's durable sequence
  *    88   8 wall_ms      the node's time in milliseconds since 1970
  *    96   8 features     KHO_FEATURE_*
- *   104  16 reserved
+ *   104  16 key_id       the id of the node key (crypto.h), or zero if the node has none
  *   120   8 XXH3-64 of the 120 bytes before
  *
  * Frame header (64 bytes)
@@ -124,6 +129,20 @@
  * They carry no purge generation, so the node rejects a record that would need one with
  * KHO_EPURGED. That is a record whose key is absent and whose counter is at or below the watermark
  * of a partition that has purged tombstones (R7).
+ *
+ * With KHO_FRAME_ATTESTED, a client proves that it may store a record which it has no right to
+ * write (attestation.h). A COPY carries one attestation of the record. Any other such WRITE is a
+ * rewrite, and carries the signed promises of a quorum. WRITE_LARGE does the same, but WRITE_BLOCKS
+ * cannot. request   { purge_generation 8 (COPY only), attestations 4, { attestation 100 } x
+ * attestations, record } x count
+ *
+ * With KHO_FRAME_ATTESTED, a PREPARE names the record that the client will rewrite, and a promise
+ * is signed. A version of zero stands for a key without a record, and needs no attestation. request
+ * { the entry of a PREPARE 48, counter 8, writer 4, digest 32, attestation 100 } x count response
+ * { the entry of a PREPARE response 48, attestation 100 (zeros if refused) } x count
+ *
+ * With the mode KHO_READ_ATTESTED, the record in a READ response is preceded by an attestation,
+ * which record_len does not count. The frame then has KHO_FRAME_ATTESTED.
  *
  * READ returns records. `mode` is KHO_READ_*. With key_len 0, the record is identified by its
  * fingerprint (key.h), which is all that listing and repair know.
@@ -246,6 +265,13 @@
  * Older nodes send no metrics, and older clients ignore them. A client ignores the reserved field,
  * further operations and any bytes after them. It treats invalid metrics as absent.
  *
+ * PRINCIPALS (KHO_FEATURE_SECURITY) lists the shard's own certificate, and then the principals that
+ * are connected or were denied something recently. Role 0 stands for all plaintext connections. If
+ * a principal uses several certificates, the period is that of the one which expires first.
+ * `denials` includes the requests that a permissive cluster would have denied. request   empty
+ *   response  { name 32, role 1, reserved 3, connections 4, not_before_s 8, not_after_s 8,
+ *             denials 8, throttled_ms 8 } x count
+ *
  * MAP has an empty request. The response is the node's map with count 1, or is empty with count 0
  * if the node has no map.
  *
@@ -335,10 +361,11 @@
 #define KHO_FEATURE_HEALTH     128u  /* a report in the STATUS request */
 #define KHO_FEATURE_FROM_DISK  512u  /* LIST with KHO_LIST_FROM_DISK */
 #define KHO_FEATURE_CAS        1024u /* reads map format 6, and serves cas collections */
+#define KHO_FEATURE_SECURITY   2048u /* reads map format 7, and serves PRINCIPALS */
 #define KHO_FEATURES                                                                               \
     (KHO_FEATURE_LEASE | KHO_FEATURE_ACCEPT | KHO_FEATURE_STREAM | KHO_FEATURE_SCAN |              \
      KHO_FEATURE_RELAY | KHO_FEATURE_LONG_HOSTS | KHO_FEATURE_HEALTH | KHO_FEATURE_FROM_DISK |     \
-     KHO_FEATURE_CAS)
+     KHO_FEATURE_CAS | KHO_FEATURE_SECURITY)
 
 /* Frame flags. */
 #define KHO_FRAME_MORE      1u  /* more frames of this response or value follow */
@@ -349,11 +376,13 @@
 #define KHO_FRAME_DAMAGED   32u /* LIST response: the range has a damage marker */
 /* Set in a response if the shard has served no put or get by key within the last KHO_QUIET_NS, so a
  * repair need not slow down. */
-#define KHO_FRAME_QUIET 64u
-#define KHO_QUIET_NS    1000000000ull
+#define KHO_FRAME_QUIET    64u
+#define KHO_FRAME_ATTESTED 128u /* the entries carry attestations (attestation.h) */
+#define KHO_QUIET_NS       1000000000ull
 
 #define KHO_READ_RECORD    0u
 #define KHO_READ_HEADER    1u
+#define KHO_READ_ATTESTED  2u
 #define KHO_LIST_RECORDS   1u
 #define KHO_LIST_FROM_DISK 2u
 #define KHO_PUSH_RELAY     2u /* a value of `commit` in MAP_PUSH */
@@ -382,6 +411,7 @@ enum wire_type {
     WIRE_PREPARE = 21,
     WIRE_FENCE = 22,
     WIRE_CHANGES = 23,
+    WIRE_PRINCIPALS = 24,
     WIRE_TYPE_END
 };
 
@@ -478,7 +508,16 @@ enum wire_marker_kind {
     X(disk_reserve, "free disk space below which user writes are refused, in bytes")               \
     X(promises_given, "ballots promised for keys of cas collections since start")                  \
     X(promises_refused, "ballots refused for keys of cas collections since start")                 \
-    X(writes_outbid, "writes refused since start because a higher ballot was promised")
+    X(writes_outbid, "writes refused since start because a higher ballot was promised")            \
+    X(plaintext_connections, "open connections without TLS")                                       \
+    X(requests_denied,                                                                             \
+      "requests denied since start, including those that permissive mode allowed")                 \
+    X(handshakes_failed, "TLS handshakes that failed or were dropped since start")                 \
+    X(certificate_rejected,                                                                        \
+      "1 if the certificate files are invalid, so that older ones stay in use")                    \
+    X(throttled_ms, "time for which limits have paused services since start")                      \
+    X(writes_over_quota, "writes refused since start because a collection's quota is used up")     \
+    X(attestations, "attestations signed or checked since start")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,
@@ -494,6 +533,7 @@ struct wire_hello_client {
     uint32_t shard;
     uint32_t flags;
     uint64_t epoch;
+    uint64_t purpose;
 };
 
 struct wire_hello_node {
@@ -509,6 +549,7 @@ struct wire_hello_node {
     uint64_t durable;
     uint64_t wall_ms;
     uint64_t features;
+    struct kho_id key_id;
 };
 
 /* A decoded frame header. Requests use `cluster`; responses use `wall_ms` and `durable`. */
@@ -550,6 +591,7 @@ enum {
     WIRE_TOMBSTONES_REQUEST = 16,
     WIRE_TOMBSTONES_RESPONSE = 40,
     WIRE_PURGE_REQUEST = 16,
+    WIRE_PRINCIPAL_ENTRY = 72,
     WIRE_STAT_VALUE = 8,
     WIRE_HEALTH_REPORT = 16,
     WIRE_LEASE_NAME = 40,

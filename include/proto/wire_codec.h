@@ -29,6 +29,7 @@ static inline void wire_hello_client_encode(const struct wire_hello_client *h, u
     kho_store32(to + 24, h->shard);
     kho_store32(to + 28, h->flags);
     kho_store64(to + 32, h->epoch);
+    kho_store64(to + 40, h->purpose);
     kho_store64(to + 56, XXH3_64bits(to, 56));
 }
 /* Returns 0, KHO_EMALFORMED (wrong magic or checksum) or KHO_EVERSION (no common protocol). */
@@ -42,6 +43,7 @@ static inline int wire_hello_client_decode(const uint8_t *from, struct wire_hell
         .shard = kho_load32(from + 24),
         .flags = kho_load32(from + 28),
         .epoch = kho_load64(from + 32),
+        .purpose = kho_load64(from + 40),
     };
     memcpy(h.cluster.bytes, from + 8, 16);
     if (h.protocol_min > KHO_PROTOCOL || h.protocol_max < KHO_PROTOCOL)
@@ -65,6 +67,7 @@ static inline void wire_hello_node_encode(const struct wire_hello_node *h, uint8
     kho_store64(to + 80, h->durable);
     kho_store64(to + 88, h->wall_ms);
     kho_store64(to + 96, h->features);
+    memcpy(to + 104, h->key_id.bytes, 16);
     kho_store64(to + 120, XXH3_64bits(to, 120));
 }
 static inline int wire_hello_node_decode(const uint8_t *from, struct wire_hello_node *ret)
@@ -85,6 +88,7 @@ static inline int wire_hello_node_decode(const uint8_t *from, struct wire_hello_
     memcpy(h.cluster.bytes, from + 16, 16);
     memcpy(h.incarnation.bytes, from + 32, 16);
     memcpy(h.boot.bytes, from + 48, 16);
+    memcpy(h.key_id.bytes, from + 104, 16);
     if (h.status == 0 && h.protocol != KHO_PROTOCOL)
         return KHO_EVERSION;
     *ret = h;

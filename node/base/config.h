@@ -3,6 +3,7 @@
 #define KHO_NODE_BASE_CONFIG_H
 
 #include <base/base.h>
+#include <proto/crypto.h>
 
 /* The default and the maximum of shard_options.footer_entries. */
 enum { FOOTER_ENTRIES = 16384 };
@@ -45,6 +46,12 @@ struct shard_options {
     /* Compaction starts when this percentage of the bytes in sealed segments is dead, that is, no
      * longer referenced by the index: 10 to 90. */
     uint32_t compact_dead_percent;
+    /* The node's credentials, or NULL if it has no certificate. They are borrowed until
+     * shard_set_crypto() replaces them. */
+    const struct crypto *crypto;
+    /* Until it has a map, a node with a certificate acts as in an enforcing cluster. With this
+     * option it serves everybody instead, so that it can join a cluster that is not secured yet. */
+    bool insecure;
 };
 
 /* The options that can change while a shard runs; see shard_options for their meanings. */

@@ -179,7 +179,7 @@ void sockets_adopt(struct sockets *sockets, int fd, const struct wire_hello_clie
         .task = {.ended = readable_ended}, .sockets = sockets, .conn = sock->conn, .fd = fd};
     queue_init(&sock->link);
     sockets->open++;
-    shard_accepted(sockets->shard, sock->conn, hello, sockets->now);
+    shard_accepted(sockets->shard, sock->conn, hello, NULL, sockets->now);
 }
 
 void sockets_stop(struct sockets *sockets)

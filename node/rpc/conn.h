@@ -77,6 +77,8 @@ struct conn {
     /* The waiting frame is a repair, write-back or admin request, so it may use the capacity that
      * user requests must leave free. */
     bool wait_may_use_reserve;
+    struct principal peer;    /* its role is KHO_ROLE_NONE without TLS */
+    uint64_t purpose;         /* from the HELLO */
     struct queue lru_link;    /* in shared->lru */
     struct queue dirty_link;  /* in shared->dirty */
     struct queue closed_link; /* in shared->closed */

@@ -179,6 +179,7 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
     case WIRE_FLUSH:
         return handle_flush(conn, header, body, len);
     case WIRE_NOTICE:
+    case WIRE_PRINCIPALS:
     case WIRE_TYPE_END:
         break;
     }

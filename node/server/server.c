@@ -127,7 +127,7 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
 }
 
 void server_accepted(struct server *server, int32_t handle, const struct wire_hello_client *hello,
-                     int refusal)
+                     const struct principal *peer, int refusal)
 {
     struct wire_hello_node response;
     struct conn *conn = server_conn(server, handle);
@@ -147,6 +147,8 @@ void server_accepted(struct server *server, int32_t handle, const struct wire_he
     else
         health_epoch_seen(server, hello->epoch);
     conn_open(conn, &server->shared, handle, hello->flags, &response);
+    conn->peer = peer != NULL ? *peer : (struct principal){0};
+    conn->purpose = hello->purpose;
 }
 
 size_t server_receive_max(struct server *server, int32_t handle)

@@ -21,7 +21,7 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
 /* Admits or refuses a new connection. `refusal` is 0, or the error to send because the shard is not
  * serving. */
 void server_accepted(struct server *server, int32_t handle, const struct wire_hello_client *hello,
-                     int refusal);
+                     const struct principal *peer, int refusal);
 /* Implements shard_receive_max(). */
 size_t server_receive_max(struct server *server, int32_t handle);
 void server_received(struct server *server, int32_t handle, const uint8_t *bytes, size_t len);

@@ -213,7 +213,7 @@ static inline void serving_hello(struct serving *s, int32_t conn, const struct k
     struct serving_conn *c = &s->conns[conn];
     free(c->sent);
     *c = (struct serving_conn){.open = true};
-    shard_accepted(s->shard, conn, &hello, s->now);
+    shard_accepted(s->shard, conn, &hello, NULL, s->now);
     serving_step(s);
     assert_true(c->sent_len >= KHO_HELLO_NODE_SIZE);
     assert_int_equal(wire_hello_node_decode(c->sent, ret), 0);

@@ -471,7 +471,7 @@ static void net_node_accepted(void *owner, uint32_t index, int32_t conn,
     node->shard_of[conn] = (uint8_t)(hello->shard < node->shard_count ? hello->shard : 0);
     struct node_shard *s = shard_of(node, conn);
     deliver_completions(s);
-    shard_accepted(s->shard, conn, hello, node_now(node));
+    shard_accepted(s->shard, conn, hello, NULL, node_now(node));
     node_step_soon(node);
 }
 static void net_node_refused(void *owner, uint32_t index, int status,

@@ -1,0 +1,74 @@
+/* security.h: the terms of access control: roles, rights, grants, limits and revocations.
+ *
+ * In a secured cluster, every party has a certificate that names its role and its name. The cluster
+ * map, which an admin signs, says what each service may do. A service needs none of this header: it
+ * only sets the options `certs` and `purpose`. node/doc/security.md is the guide. */
+#ifndef KHO_SECURITY_H
+#define KHO_SECURITY_H
+
+#include <stdint.h>
+
+/* A name has 1 to 32 characters of a-z, 0-9 and '-'. A purpose has 1 to 48 printable ASCII
+ * characters other than the space. */
+#define KHO_PRINCIPAL_NAME_MAX 32
+#define KHO_PURPOSE_MAX        48
+#define KHO_FINGERPRINT_SIZE   32
+
+enum kho_role {
+    KHO_ROLE_NONE = 0, /* a connection without TLS */
+    KHO_ROLE_NODE,     /* serves records, and may not connect as a client */
+    KHO_ROLE_SERVICE,  /* may do what its grants allow */
+    KHO_ROLE_MONITOR,  /* sees statistics and digests, and reads and writes kho.health */
+    KHO_ROLE_AUDITOR,  /* sees statistics and digests */
+    KHO_ROLE_ADMIN,    /* may do everything, and signs maps */
+    KHO_ROLES
+};
+
+/* Returns the static name of a role as it appears in a certificate, or "none". */
+static inline const char *kho_role_name(unsigned role)
+{
+    static const char *const names[KHO_ROLES] = {"none",    "node",    "service",
+                                                 "monitor", "auditor", "admin"};
+    return names[role < KHO_ROLES ? role : 0];
+}
+
+/* The level of a cluster never decreases. */
+enum kho_security {
+    KHO_SECURITY_OFF = 0,    /* the map is not signed, and every client may do everything */
+    KHO_SECURITY_PERMISSIVE, /* the map is signed; nodes count what they would deny, and allow it */
+    KHO_SECURITY_ENFORCED    /* nodes refuse plaintext, and deny what is not granted */
+};
+
+/* There is no right to write without reading, because the response to a conflicting write would let
+ * its holder confirm a guessed value. */
+#define KHO_RIGHT_READ  1u /* get records by key */
+#define KHO_RIGHT_LIST  2u /* list, scan and follow the change feed; includes KHO_RIGHT_READ */
+#define KHO_RIGHT_WRITE 4u /* put and delete; includes KHO_RIGHT_READ */
+#define KHO_RIGHT_ERASE 8u /* delete, read headers and list one group, all without seeing values   \
+                            */
+#define KHO_RIGHTS_ALL 15u
+
+/* Gives a service rights on a collection. The service, the collection and the purpose identify a
+ * grant. */
+struct kho_grant {
+    char service[KHO_PRINCIPAL_NAME_MAX + 1];
+    char purpose[KHO_PURPOSE_MAX + 1];
+    uint32_t collection; /* the id of the collection */
+    uint32_t rights;     /* KHO_RIGHT_* */
+    uint64_t until_s;    /* the grant ends at this time, in seconds since 1970 */
+};
+
+/* The rates at which each node serves all connections of one service; 0 means no limit. */
+struct kho_limit {
+    char service[KHO_PRINCIPAL_NAME_MAX + 1];
+    uint64_t operations; /* keys and records per second; a signature counts as 100 */
+    uint64_t bytes;      /* bytes received and sent per second */
+};
+
+/* Makes nodes and clients refuse every certificate with one key. */
+struct kho_revocation {
+    uint8_t fingerprint[KHO_FINGERPRINT_SIZE]; /* the SHA-256 of the DER SubjectPublicKeyInfo */
+    uint64_t until_s; /* when the certificate expires, in seconds since 1970 */
+};
+
+#endif

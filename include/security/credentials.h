@@ -1,0 +1,48 @@
+/* credentials.h: one party's certificate, private key and trusted CAs, loaded from a directory.
+ *
+ * The directory has three PEM files:
+ *   cert.pem  the party's certificate, followed by its intermediate CAs
+ *   key.pem   its private key, without a passphrase
+ *   ca.pem    one or more root CAs
+ *
+ * Credentials never change, count their references, and may be used from any thread. To reload a
+ * directory is to load it again, so an invalid set of files leaves the old credentials in use. */
+#ifndef KHO_SECURITY_CREDENTIALS_H
+#define KHO_SECURITY_CREDENTIALS_H
+
+#include <openssl/x509.h>
+
+#include <proto/crypto.h>
+
+#define CREDENTIALS_NODE_SECRET_SIZE 32u /* an Ed25519 private key */
+#define CREDENTIALS_DOMAIN_MAX       63u /* characters of a-z, 0-9, '-' and '.' */
+#define CREDENTIALS_ERROR_SIZE       512u
+
+struct credentials;
+
+/* Loads a directory, and checks that the key belongs to the certificate and that the certificate is
+ * valid at `time_s`. `node_secret` is the node key, or NULL for a client. Returns 0, -ENOMEM,
+ * KHO_ECERTFILES, KHO_ECERTEXPIRED, KHO_ECERTISSUER or KHO_ECERTNAME. After an error, `ret_error`
+ * has a sentence that names the file, the cause and the remedy. */
+int credentials_load(const char *directory, const uint8_t *node_secret, uint64_t time_s,
+                     struct credentials **ret_credentials, char ret_error[CREDENTIALS_ERROR_SIZE]);
+struct credentials *credentials_ref(struct credentials *credentials);
+/* Releases a reference. NULL is allowed. */
+void credentials_unref(struct credentials *credentials);
+
+/* Returns a value that changes whenever one of the directory's files is changed or replaced. It
+ * reads only the files' metadata. */
+uint64_t credentials_files_stamp(const char *directory);
+
+/* These return parts of the credentials, which are valid as long as a reference is held. */
+const struct crypto *credentials_crypto(const struct credentials *credentials);
+/* The context allows only TLS 1.3 without resumption, and requires a certificate from the peer. */
+SSL_CTX *credentials_tls_context(const struct credentials *credentials);
+
+/* Derives a peer's principal from a chain that OpenSSL has verified, which starts with the peer's
+ * certificate. Returns 0, -ENOMEM, or KHO_ECERTNAME if the certificate has no valid name in the
+ * domain of `credentials`. */
+int credentials_principal(const struct credentials *credentials, const STACK_OF(X509) * chain,
+                          struct principal *ret_principal);
+
+#endif
