@@ -137,6 +137,7 @@ if(KHO_LTO AND CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT KHO_SANITIZE AND NOT 
   check_ipo_supported(RESULT KHO_NODE_WHOLE OUTPUT KHO_LTO_ERROR LANGUAGES C)
 endif()
 
+add_subdirectory(include)
 add_subdirectory(node)
 add_subdirectory(client)
 add_subdirectory(bench)

@@ -1,5 +1,5 @@
 # libkho consists of the core (kho_client_core), which does no I/O, and the libuv driver with the
-# public API. The command line uses only the public API.
+# public API. The command line uses only the public API, and kho_security for certificates.
 kho_sources(KHO_CLIENT_DRIVER api io)
 kho_sources(KHO_CLIENT_CORE repair admin scan feed observe reconcile cas register kv map rpc placement base)
 list(APPEND KHO_CLIENT_CORE ${CMAKE_CURRENT_SOURCE_DIR}/client.c ${CMAKE_CURRENT_SOURCE_DIR}/send.c)
@@ -12,12 +12,13 @@ target_link_libraries(kho_client_core PRIVATE kho_flags PUBLIC PkgConfig::LZ4 Pk
 add_library(kho_driver OBJECT ${KHO_CLIENT_DRIVER})
 set_target_properties(kho_driver PROPERTIES C_VISIBILITY_PRESET hidden)
 target_link_libraries(kho_driver PRIVATE kho_flags PkgConfig::UV PkgConfig::JANSSON PkgConfig::XXHASH
-  Threads::Threads)
+  PkgConfig::OPENSSL Threads::Threads)
 target_include_directories(kho_driver SYSTEM PRIVATE ${CURL_INCLUDE_DIRS})
 
-set(KHO_OBJECTS $<TARGET_OBJECTS:kho_driver> $<TARGET_OBJECTS:kho_client_core>)
+set(KHO_OBJECTS $<TARGET_OBJECTS:kho_driver> $<TARGET_OBJECTS:kho_client_core>
+  $<TARGET_OBJECTS:kho_security>)
 set(KHO_LIBRARIES PkgConfig::UV PkgConfig::JANSSON PkgConfig::LZ4 PkgConfig::XXHASH Threads::Threads
-  ${CMAKE_DL_LIBS})
+  PkgConfig::OPENSSL ${CMAKE_DL_LIBS})
 set(KHO_INCLUDES $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/include>
   $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>)
 
@@ -40,7 +41,7 @@ set(KHO_OBJECT ${CMAKE_CURRENT_BINARY_DIR}/libkho$<CONFIG>.o)
 add_custom_command(OUTPUT ${KHO_OBJECT}
   COMMAND ${CMAKE_LINKER} -r -o ${KHO_OBJECT} ${KHO_OBJECTS}
   COMMAND ${CMAKE_OBJCOPY} --localize-hidden ${KHO_OBJECT}
-  DEPENDS kho_driver kho_client_core ${KHO_OBJECTS} COMMAND_EXPAND_LISTS VERBATIM)
+  DEPENDS kho_driver kho_client_core kho_security ${KHO_OBJECTS} COMMAND_EXPAND_LISTS VERBATIM)
 add_library(kho_static STATIC ${KHO_OBJECT})
 set_target_properties(kho_static PROPERTIES OUTPUT_NAME kho LINKER_LANGUAGE C)
 target_link_libraries(kho_static PRIVATE $<BUILD_INTERFACE:kho_flags> ${KHO_LIBRARIES})
@@ -68,7 +69,7 @@ if(KHO_CLI)
   set_target_properties(kho_cli PROPERTIES OUTPUT_NAME kho)
   target_link_libraries(kho_cli PRIVATE kho_flags kho_cli_formats kho_cli_page kho_static PkgConfig::UV
     PkgConfig::LZ4 PkgConfig::INIH PkgConfig::JANSSON PkgConfig::MICROHTTPD
-    PkgConfig::XXHASH Threads::Threads)
+    PkgConfig::XXHASH kho_security Threads::Threads)
   set_source_files_properties(cli/util/config.c PROPERTIES COMPILE_DEFINITIONS
     KHO_INSTALLED_CONF="${CMAKE_INSTALL_FULL_SYSCONFDIR}/kho/kho.conf")
   kho_install_conf(kho.conf)

@@ -11,7 +11,8 @@ target_link_libraries(kho_node_core PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgC
 
 add_library(kho_node_driver STATIC ${KHO_NODE_DRIVER})
 target_link_libraries(kho_node_driver PRIVATE kho_flags
-  PUBLIC kho_node_core PkgConfig::URING PkgConfig::INIH PkgConfig::JANSSON Threads::Threads)
+  PUBLIC kho_node_core kho_security PkgConfig::URING PkgConfig::INIH PkgConfig::JANSSON
+  Threads::Threads)
 
 # The program is compiled separately with link-time optimisation, which makes a put 2 to 3 % cheaper.
 # The tests use the ordinary libraries, which link faster.
@@ -20,7 +21,7 @@ if(KHO_NODE_WHOLE)
   set_target_properties(kho_node_whole PROPERTIES INTERPROCEDURAL_OPTIMIZATION ON)
   target_compile_options(kho_node_whole PRIVATE -fno-semantic-interposition)
   target_link_libraries(kho_node_whole PRIVATE kho_flags PUBLIC PkgConfig::LZ4 PkgConfig::XXHASH
-    PkgConfig::URING PkgConfig::INIH PkgConfig::JANSSON Threads::Threads)
+    kho_security PkgConfig::URING PkgConfig::INIH PkgConfig::JANSSON Threads::Threads)
 else()
   add_library(kho_node_whole ALIAS kho_node_driver)
 endif()

@@ -2,21 +2,23 @@
  *
  * The directory has three PEM files:
  *   cert.pem  the party's certificate, followed by its intermediate CAs
- *   key.pem   its private key, without a passphrase
- *   ca.pem    one or more root CAs
+ *   key.pem   its private key, without a passphrase; only its owner and its group may have access
+ *   ca.pem    one or more trusted CAs, usually roots
  *
  * Credentials never change, count their references, and may be used from any thread. To reload a
  * directory is to load it again, so an invalid set of files leaves the old credentials in use. */
 #ifndef KHO_SECURITY_CREDENTIALS_H
 #define KHO_SECURITY_CREDENTIALS_H
 
-#include <openssl/x509.h>
+#include <security/certificate.h>
+#include <security/pem_file.h>
 
-#include <proto/crypto.h>
+#define CREDENTIALS_CERTIFICATE "cert.pem"
+#define CREDENTIALS_KEY         "key.pem"
+#define CREDENTIALS_CAS         "ca.pem"
 
 #define CREDENTIALS_NODE_SECRET_SIZE 32u /* an Ed25519 private key */
-#define CREDENTIALS_DOMAIN_MAX       63u /* characters of a-z, 0-9, '-' and '.' */
-#define CREDENTIALS_ERROR_SIZE       512u
+#define CREDENTIALS_ERROR_SIZE       PEM_ERROR_SIZE
 
 struct credentials;
 
@@ -31,11 +33,12 @@ struct credentials *credentials_ref(struct credentials *credentials);
 void credentials_unref(struct credentials *credentials);
 
 /* Returns a value that changes whenever one of the directory's files is changed or replaced. It
- * reads only the files' metadata. */
+ * reads only the files' metadata. Take it before loading, so that no change is missed. */
 uint64_t credentials_files_stamp(const char *directory);
 
 /* These return parts of the credentials, which are valid as long as a reference is held. */
 const struct crypto *credentials_crypto(const struct credentials *credentials);
+const char *credentials_domain(const struct credentials *credentials);
 /* The context allows only TLS 1.3 without resumption, and requires a certificate from the peer. */
 SSL_CTX *credentials_tls_context(const struct credentials *credentials);
 
@@ -44,5 +47,11 @@ SSL_CTX *credentials_tls_context(const struct credentials *credentials);
  * domain of `credentials`. */
 int credentials_principal(const struct credentials *credentials, const STACK_OF(X509) * chain,
                           struct principal *ret_principal);
+
+/* Reads the principal of the first certificate in a file, or in the cert.pem of a directory. It
+ * verifies nothing, and the period is that of this certificate alone. Returns 0, -ENOMEM,
+ * KHO_ECERTFILES or KHO_ECERTNAME, and describes an error as credentials_load() does. */
+int credentials_read_principal(const char *path, struct principal *ret_principal,
+                               char ret_error[CREDENTIALS_ERROR_SIZE]);
 
 #endif

@@ -39,7 +39,7 @@ foreach(call shard_create shard_destroy shard_start shard_accepted shard_receive
   target_link_options(kho-failures PRIVATE LINKER:--wrap=${call})
 endforeach()
 target_link_libraries(kho-failures PRIVATE kho_flags kho_static_failing kho_node_driver_failing
-  kho_node_core_failing kho_client_core_failing
+  kho_node_core_failing kho_client_core_failing kho_security
   kho_cli_formats_failing PkgConfig::JANSSON PkgConfig::UV PkgConfig::URING PkgConfig::INIH
   PkgConfig::LZ4 PkgConfig::XXHASH Threads::Threads ${CMAKE_DL_LIBS})
 
