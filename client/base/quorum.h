@@ -111,16 +111,6 @@ static inline uint32_t placements_nodes(const struct map *map, uint32_t partitio
     return count;
 }
 
-/* These return W and Q for a collection with `replicas` replicas. */
-static inline uint8_t quorum_write(const struct map *map, uint32_t replicas)
-{
-    return replicas == map->replicas ? map->write_quorum : (uint8_t)(replicas / 2 + 1);
-}
-static inline uint8_t quorum_read(const struct map *map, uint32_t replicas)
-{
-    return replicas == map->replicas ? map->read_quorum
-                                     : (uint8_t)(replicas - quorum_write(map, replicas) + 1);
-}
 /* Returns the number of replicas that must have exactly a version before a listing returns it. That
  * is W, and in a cas collection the larger of W and Q (R8). */
 static inline uint8_t quorum_returned(const struct map *map, const struct map_collection *c)

@@ -117,6 +117,28 @@
     X(promise_ignores_write_in_flight, "a node promises while a write of the key is in flight")    \
     X(restart_forgets_promises, "a restarted node ignores its promise mark")                       \
     X(promise_before_mark, "a node reports a promise before its promise mark is durable")          \
+    X(copy_unattested, "a node stores a copy from a service without an attestation")               \
+    X(attestation_signature, "a node does not check the signature of an attestation")              \
+    X(attestation_key, "a node accepts an attestation by a key that is not in the map")            \
+    X(attestation_replica, "a node accepts an attestation by a node that is not a replica")        \
+    X(attestation_epoch, "an attestation stays valid in later epochs")                             \
+    X(attestation_value, "an attestation does not cover the value of its record")                  \
+    X(attestation_kind, "the attestation of a record counts as a promise")                         \
+    X(attested_mode, "a node stores an attested copy in a cas collection")                         \
+    X(attested_large, "a node does not check the attestations of a large value")                   \
+    X(rewrite_quorum, "one signed promise is enough for a rewrite")                                \
+    X(rewrite_distinct, "the signed promise of one replica counts twice")                          \
+    X(rewrite_suspects, "the signed promise of a suspect counts as a vote")                        \
+    X(rewrite_both_placements, "signed promises of the new placement are enough")                  \
+    X(rewrite_unattested, "a node signs a promise for a record that nobody has attested")          \
+    X(rewrite_older, "a node signs a promise for a record below its own version")                  \
+    X(rewrite_below_record, "a node signs a ballot that is not above the named record")            \
+    X(ballot_promised_twice, "a node of a secured cluster promises one ballot twice")              \
+    X(reader_holds, "a signed promise makes writers wait")                                         \
+    X(reader_overtakes, "readers may overtake a writer again and again")                           \
+    X(promises_shared, "the collections of a secured cluster share promises")                      \
+    X(ballot_unbounded, "a service may use a ballot that is a day ahead")                          \
+    X(counter_unbounded, "each write of a service may raise a counter by a day")                   \
     X(purge_without_watermark, "old tombstones are purged without raising the purge watermark")
 
 enum kho_mutation {

@@ -382,6 +382,16 @@ static inline struct key_scheme map_key_scheme(const struct map *m, uint32_t id)
     }
     return scheme;
 }
+/* These return W and Q for a collection with `replicas` replicas. */
+static inline uint8_t quorum_write(const struct map *map, uint32_t replicas)
+{
+    return replicas == map->replicas ? map->write_quorum : (uint8_t)(replicas / 2 + 1);
+}
+static inline uint8_t quorum_read(const struct map *map, uint32_t replicas)
+{
+    return replicas == map->replicas ? map->read_quorum
+                                     : (uint8_t)(replicas - quorum_write(map, replicas) + 1);
+}
 /* Returns true if the node is among the first `replicas` nodes of the partition. */
 static inline bool map_is_replica(const struct map *m, uint32_t partition, uint32_t replicas,
                                   uint32_t node)

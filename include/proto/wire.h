@@ -12,7 +12,7 @@
  *
  * All integers are little-endian. Reserved fields are sent as 0. A node rejects a frame with a
  * nonzero reserved field, but ignores the reserved fields of HELLO and of a map. Hashes are
- * unseeded unless a seed is named. ARCHITECTURE.md defines the terms and the rules R1 to R9.
+ * unseeded unless a seed is named. ARCHITECTURE.md defines the terms and the rules R1 to R11.
  *
  * client/doc/protocol-limits.md gives the limit of every number in these messages, and
  * tests/unit/include/proto/wire_vectors.txt has examples of their bytes.
@@ -130,19 +130,29 @@
  * KHO_EPURGED. That is a record whose key is absent and whose counter is at or below the watermark
  * of a partition that has purged tombstones (R7).
  *
- * With KHO_FRAME_ATTESTED, a client proves that it may store a record which it has no right to
- * write (attestation.h). A COPY carries one attestation of the record. Any other such WRITE is a
- * rewrite, and carries the signed promises of a quorum. WRITE_LARGE does the same, but WRITE_BLOCKS
- * cannot. request   { purge_generation 8 (COPY only), attestations 4, { attestation 100 } x
- * attestations, record } x count
+ * A request with KHO_FRAME_ATTESTED asks for attestations or carries them (attestation.h, R11). It
+ * has at most ATTESTATIONS_PER_FRAME_MAX entries, and at most as many attestations in all. Its
+ * status is KHO_EUNSIGNED unless the map is signed.
  *
- * With KHO_FRAME_ATTESTED, a PREPARE names the record that the client will rewrite, and a promise
- * is signed. A version of zero stands for a key without a record, and needs no attestation. request
- * { the entry of a PREPARE 48, counter 8, writer 4, digest 32, attestation 100 } x count response
- * { the entry of a PREPARE response 48, attestation 100 (zeros if refused) } x count
+ * An attested WRITE or WRITE_LARGE proves that the client may store records which it has no right
+ * to write. A COPY is for register collections, and has one attestation per record. Any other such
+ * write is a rewrite in a cas collection, and has the signed promises of a quorum. The status of a
+ * record is KHO_EDENIED in the other mode, and KHO_ESIGNATURE if an attestation is invalid or
+ * missing.
+ *   request   { purge_generation 8 (COPY only), attestations 4, { attestation 100 } x attestations,
+ *             record } x count
  *
- * With the mode KHO_READ_ATTESTED, the record in a READ response is preceded by an attestation,
- * which record_len does not count. The frame then has KHO_FRAME_ATTESTED.
+ * An attested PREPARE names the record that the client will rewrite, by its version and its digest,
+ * and proves with an attestation that a replica has it. The refusal is WIRE_REFUSED_UNABLE if the
+ * proof is invalid, and WIRE_REFUSED_BOUND if the key's version is above the named one. `bound` is
+ * ignored, and `release` and `insist` must be 0.
+ *   request   { the entry of a PREPARE 48, counter 8, writer 4, digest 32, attestation 100 }
+ *             x count
+ *   response  { the entry of a PREPARE response 48, attestation 100, zero if refused } x count
+ *
+ * The entries of an attested READ, and no others, have the mode KHO_READ_ATTESTED. Each record in
+ * the response is preceded by its attestation, which record_len does not count. The frames of the
+ * response have KHO_FRAME_ATTESTED, except for DATA frames and a rejection.
  *
  * READ returns records. `mode` is KHO_READ_*. With key_len 0, the record is identified by its
  * fingerprint (key.h), which is all that listing and repair know.

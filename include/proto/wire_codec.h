@@ -295,7 +295,7 @@ static inline int wire_read_request_decode(const uint8_t *from, size_t len,
         .hash = {.low = kho_load64(from + 16), .high = kho_load64(from + 24)},
         .key = from + WIRE_READ_REQUEST,
     };
-    if (e.key_len > KHO_KEY_MAX || e.mode > KHO_READ_HEADER || kho_load32(from + 12) != 0 ||
+    if (e.key_len > KHO_KEY_MAX || e.mode > KHO_READ_ATTESTED || kho_load32(from + 12) != 0 ||
         len - WIRE_READ_REQUEST < e.key_len)
         return KHO_EMALFORMED;
     *ret = e;

@@ -1,12 +1,17 @@
 /* access.c: access checks and key placement, both based on the current cluster map. */
 #include "node/rpc/access.h"
 
+bool access_restricted(const struct conn *conn)
+{
+    const struct map *map = store_map(conn->shared->store);
+    return map != NULL && map->security.level == KHO_SECURITY_ENFORCED &&
+           conn->peer.role != KHO_ROLE_ADMIN;
+}
+
 bool access_allowed(const struct conn *conn, uint32_t collection, enum access_kind kind)
 {
-    (void)conn;
     (void)collection;
-    (void)kind;
-    return true;
+    return kind != ACCESS_COPY || !access_restricted(conn) || KHO_MUTATION(copy_unattested);
 }
 
 int access_policy(const struct conn *conn, struct access_policy *policy, uint32_t collection,

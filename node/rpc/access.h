@@ -6,7 +6,16 @@
 #include "node/rpc/context.h"
 
 /* The kind of access that access_allowed() checks. */
-enum access_kind { ACCESS_READ, ACCESS_WRITE, ACCESS_LIST, ACCESS_ADMIN };
+enum access_kind {
+    ACCESS_READ,
+    ACCESS_WRITE,
+    ACCESS_LIST,
+    ACCESS_COPY, /* storing an existing version without an attestation (R11) */
+    ACCESS_ADMIN
+};
+
+/* Returns true if the cluster enforces its grants and the client is not an admin. */
+bool access_restricted(const struct conn *conn);
 
 /* Returns true if the client may access `collection` (KHO_ALL for requests that concern no single
  * collection). Handlers call this before they reveal or change anything, so it is the only place
