@@ -13,6 +13,7 @@
 #include "client/cli/backup/backup.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/security/cert.h"
 #include "client/cli/util/config.h"
 #include "client/cli/util/help.h"
 #include "client/cli/util/print.h"
@@ -59,6 +60,9 @@ static const struct {
     {&command_node_reweight, NULL},
     {&command_node_set_zone, NULL},
     {&command_node_set_address, NULL},
+    {&command_cert_ca, "Certificates"},
+    {&command_cert_issue, NULL},
+    {&command_cert_show, NULL},
     {&command_local_up, "Local test cluster"},
     {&command_local_down, NULL},
     {&command_local_status, NULL},

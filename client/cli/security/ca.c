@@ -1,0 +1,434 @@
+/* ca.c: creates, uses and rotates the CA in a directory.
+ *
+ * Files are written in an order that makes an interrupted command harmless. A root is in ca.pem
+ * before its key can issue, and a certificate is in issued/ before its party has it. The key and
+ * its root share one file, so they always match. */
+#include "client/cli/security/ca.h"
+
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/file.h>
+#include <time.h>
+#include <unistd.h>
+
+#include <security/credentials.h>
+#include <security/signature.h>
+
+#include "client/cli/util/print.h"
+
+/* Prints an error as report_error() does, and evaluates to the status. */
+#define FAIL(status, ...) (report_error(status, __VA_ARGS__), (status))
+
+static uint64_t now_s(void)
+{
+    return (uint64_t)time(NULL);
+}
+
+static int openssl_failed(void)
+{
+    return FAIL(CLI_EFAILED, "OpenSSL cannot make an Ed25519 key or a certificate; check that its "
+                             "configuration allows Ed25519, or use an external CA");
+}
+
+static int check_length(const char *directory)
+{
+    if (directory[0] == '\0' || strlen(directory) > CERT_DIRECTORY_MAX)
+        return FAIL(CLI_EUSAGE, "the path of a directory must have 1 to %d bytes",
+                    CERT_DIRECTORY_MAX);
+    return 0;
+}
+
+/* Initialises `ca`, and waits until no other command uses its directory. On a file system without
+ * locks, another command goes undetected. */
+static int lock(struct ca *ca, const char *directory)
+{
+    *ca = (struct ca){.directory = directory,
+                      .lock_fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC)};
+    if (ca->lock_fd < 0) {
+        int status = -errno;
+        return FAIL(status, "cannot open the CA directory %s: %s; 'kho cert ca' creates one",
+                    directory, strerror(-status));
+    }
+    (void)flock(ca->lock_fd, LOCK_EX);
+    return 0;
+}
+
+static void issuer_fini(struct issuer *issuer)
+{
+    X509_free(issuer->certificate);
+    EVP_PKEY_free(issuer->key);
+}
+
+void ca_close(struct ca *ca)
+{
+    issuer_fini(&ca->issuer);
+    certificate_chain_destroy(ca->roots);
+    close(ca->lock_fd);
+}
+
+static struct cert_file roots_file(const struct ca *ca)
+{
+    return (struct cert_file){.name = CREDENTIALS_CAS, .bundle = ca->roots};
+}
+
+static struct cert_file issuer_file(const char *name, const struct issuer *issuer)
+{
+    return (struct cert_file){.name = name, .key = issuer->key, .certificate = issuer->certificate};
+}
+
+/* Makes a new root the issuer, and appends it to the roots. */
+static int add_root(struct ca *ca, uint32_t lifetime_s)
+{
+    struct issuer old = ca->issuer, *issuer = &ca->issuer;
+    *issuer = (struct issuer){.key = issue_key()};
+    if (issuer->key != NULL)
+        issuer->certificate = issue_root(issuer->key, ca->domain, now_s(), lifetime_s);
+    const struct cert_file files[] = {roots_file(ca), issuer_file(CA_KEY, issuer)};
+    int status = 0;
+    if (issuer->certificate == NULL ||
+        X509_add_cert(ca->roots, issuer->certificate, X509_ADD_FLAG_UP_REF) != 1)
+        status = openssl_failed();
+    if (status == 0 && old.key != NULL) {
+        struct cert_file old_file = issuer_file(CA_OLD_KEY, &old);
+        status = cert_files_write(ca->directory, &old_file, 1);
+    }
+    if (status == 0)
+        status = cert_files_write(ca->directory, files, KHO_COUNT_OF(files));
+    issuer_fini(&old);
+    return status;
+}
+
+int ca_create(struct ca *ca, const char *directory, const char *domain, uint32_t lifetime_s)
+{
+    int status = check_length(directory);
+    if (status == 0)
+        status = cert_directory_make(directory);
+    if (status == 0)
+        status = lock(ca, directory);
+    if (status != 0)
+        return status;
+    snprintf(ca->domain, sizeof ca->domain, "%s", domain);
+    ca->roots = exit_if_null(sk_X509_new_null());
+    if (cert_file_exists(directory, CA_KEY))
+        status = FAIL(-EEXIST,
+                      "%s already has a CA; use it with 'kho cert issue', or replace it with "
+                      "'kho cert ca --rotate'",
+                      directory);
+    else if (cert_file_exists(directory, CREDENTIALS_CAS))
+        status = FAIL(-EEXIST, "%s already has a ca.pem; choose a new directory", directory);
+    else
+        status = add_root(ca, lifetime_s);
+    if (status != 0)
+        ca_close(ca);
+    return status;
+}
+
+/* Returns the position of the issuer among the roots, or -1. */
+static int issuer_position(const struct ca *ca)
+{
+    for (int i = 0; i < sk_X509_num(ca->roots); i++) {
+        if (X509_cmp(sk_X509_value(ca->roots, i), ca->issuer.certificate) == 0)
+            return i;
+    }
+    return -1;
+}
+
+static int read_ca(struct ca *ca)
+{
+    char error[PEM_ERROR_SIZE];
+    struct cert_path key, roots;
+    STACK_OF(X509) *own = NULL;
+    if (!cert_file_exists(ca->directory, CA_KEY))
+        return FAIL(-ENOENT, "%s has no " CA_KEY "; name a directory that 'kho cert ca' has made",
+                    ca->directory);
+    int status = pem_read_key(cert_path(ca->directory, CA_KEY, &key), &ca->issuer.key, error);
+    if (status == 0)
+        status = pem_read_certificates(key.text, &own, error);
+    if (status == 0)
+        status = pem_read_certificates(cert_path(ca->directory, CREDENTIALS_CAS, &roots),
+                                       &ca->roots, error);
+    ca->issuer.certificate = sk_X509_shift(own);
+    certificate_chain_destroy(own);
+    if (status != 0)
+        return FAIL(status, "%s", error);
+    if (X509_check_private_key(ca->issuer.certificate, ca->issuer.key) != 1 ||
+        !issue_root_domain(ca->issuer.certificate, ca->domain) || issuer_position(ca) < 0)
+        return FAIL(KHO_ECERTFILES,
+                    "%s is not the key of a root in %s that 'kho cert ca' has made; restore both "
+                    "files from a backup",
+                    key.text, roots.text);
+    return 0;
+}
+
+int ca_open(struct ca *ca, const char *directory)
+{
+    int status = check_length(directory);
+    if (status == 0)
+        status = lock(ca, directory);
+    if (status != 0)
+        return status;
+    status = read_ca(ca);
+    if (status != 0)
+        ca_close(ca);
+    return status;
+}
+
+/* Returns the expiry of a certificate, or 0 if it is malformed. */
+static uint64_t expiry_s(const X509 *certificate)
+{
+    uint64_t time_s;
+    return certificate_time(X509_get0_notAfter(certificate), &time_s) ? time_s : 0;
+}
+
+static const char *party_directory(const struct ca *ca, const struct ca_request *request,
+                                   struct cert_path *path)
+{
+    struct cert_path role;
+    if (request->out == NULL)
+        return cert_path(cert_path(ca->directory, kho_role_name(request->role), &role),
+                         request->name, path);
+    snprintf(path->text, sizeof path->text, "%s", request->out);
+    return path->text;
+}
+
+/* Checks that a renewal replaces the certificate of the same party. */
+static int check_same_party(const char *directory, const struct ca_request *request)
+{
+    char error[CREDENTIALS_ERROR_SIZE];
+    struct principal old;
+    int status = credentials_read_principal(directory, &old, error);
+    if (status != 0)
+        return FAIL(status, "%s; or remove it, and run the command again", error);
+    if (old.role != request->role || strcmp(old.name, request->name) != 0)
+        return FAIL(-EEXIST,
+                    "%s has the certificate of %s %s, not of %s %s; choose another directory",
+                    directory, kho_role_name(old.role), old.name, kho_role_name(request->role),
+                    request->name);
+    return 0;
+}
+
+/* Checks that a directory's key is the one for which a certificate is requested. */
+static int check_same_key(const char *directory, const EVP_PKEY *public_key)
+{
+    char error[PEM_ERROR_SIZE];
+    struct cert_path path;
+    EVP_PKEY *key = NULL;
+    int status = pem_read_key(cert_path(directory, CREDENTIALS_KEY, &path), &key, error);
+    if (status != 0)
+        return FAIL(status, "%s", error);
+    if (EVP_PKEY_eq(key, public_key) != 1)
+        status = FAIL(-EEXIST,
+                      "%s is not the key of the request; remove it, or name another directory "
+                      "with --out",
+                      path.text);
+    EVP_PKEY_free(key);
+    return status;
+}
+
+int ca_check(const struct ca *ca, const struct ca_request *request)
+{
+    struct cert_path path;
+    int status = request->out == NULL ? 0 : check_length(request->out);
+    if (status != 0)
+        return status;
+    if (expiry_s(ca->issuer.certificate) < now_s())
+        return FAIL(KHO_ECERTEXPIRED,
+                    "the CA in %s has expired; replace it with 'kho cert ca --rotate'",
+                    ca->directory);
+    if (request->public_key != NULL && signature_size(request->public_key) == 0)
+        return FAIL(KHO_ECERTFILES,
+                    "the request's type of key is not supported; use " SIGNATURE_KEY_TYPES);
+
+    const char *directory = party_directory(ca, request, &path);
+    if (cert_file_exists(directory, CA_KEY))
+        return FAIL(-EEXIST, "%s is the directory of a CA; give each party its own", directory);
+    bool has_certificate = cert_file_exists(directory, CREDENTIALS_CERTIFICATE);
+    bool has_key = cert_file_exists(directory, CREDENTIALS_KEY);
+    if (!request->renew && (has_certificate || (has_key && request->public_key == NULL)))
+        return FAIL(-EEXIST, "%s already has a %s; add --renew to replace it", directory,
+                    has_certificate ? "certificate" : "private key");
+    if (has_certificate)
+        status = check_same_party(directory, request);
+    if (status == 0 && has_key && request->public_key != NULL)
+        status = check_same_key(directory, request->public_key);
+    return status;
+}
+
+/* Saves a copy as issued/ROLE.NAME.EXPIRY.FINGERPRINT.pem, with the start of the fingerprint. */
+static int save_copy(const struct ca *ca, const X509 *certificate, const struct principal *party)
+{
+    char name[128], expiry[32], fingerprint[9];
+    struct cert_path directory;
+    struct tm fields;
+    strftime(expiry, sizeof expiry, "%Y%m%dT%H%M%SZ",
+             gmtime_r(&(time_t){(time_t)party->not_after_s}, &fields));
+    hex_encode(party->fingerprint, sizeof fingerprint / 2, fingerprint);
+    snprintf(name, sizeof name, "%s.%s.%s.%s.pem", kho_role_name(party->role), party->name, expiry,
+             fingerprint);
+    int status = cert_directory_make(cert_path(ca->directory, CA_ISSUED, &directory));
+    if (status != 0)
+        return status;
+    return cert_files_write(directory.text,
+                            &(struct cert_file){.name = name, .certificate = certificate}, 1);
+}
+
+/* Writes a party's directory. `key` is NULL if the party has its own. */
+static int save_party(const struct ca *ca, const char *directory, const X509 *certificate,
+                      const EVP_PKEY *key)
+{
+    const struct cert_file files[] = {roots_file(ca),
+                                      {.name = CREDENTIALS_CERTIFICATE, .certificate = certificate},
+                                      {.name = CREDENTIALS_KEY, .key = key}};
+    return cert_files_write(directory, files, key != NULL ? 3 : 2);
+}
+
+static int make_party_directory(const struct ca *ca, const struct ca_request *request,
+                                struct cert_path *ret_path)
+{
+    int status = 0;
+    if (request->out == NULL)
+        status =
+            cert_directory_make(cert_path(ca->directory, kho_role_name(request->role), ret_path));
+    return status != 0 ? status : cert_directory_make(party_directory(ca, request, ret_path));
+}
+
+/* Returns the certificate that a request asks for, or NULL. Without a key, it always fails. */
+static X509 *certify(const struct ca *ca, const struct ca_request *request, EVP_PKEY *key,
+                     struct principal *ret_principal)
+{
+    struct certificate_name name = {.role = request->role};
+    snprintf(name.domain, sizeof name.domain, "%s", ca->domain);
+    snprintf(name.name, sizeof name.name, "%s", request->name);
+    STACK_OF(X509) *chain = exit_if_null(sk_X509_new_null());
+    X509 *certificate =
+        key == NULL ? NULL
+                    : issue_certificate(&ca->issuer, &name, key, now_s(), request->lifetime_s);
+    if (certificate != NULL && (sk_X509_push(chain, certificate) <= 0 ||
+                                certificate_principal(chain, ca->domain, ret_principal) != 0)) {
+        X509_free(certificate);
+        certificate = NULL;
+    }
+    sk_X509_free(chain);
+    return certificate;
+}
+
+/* A renewal also generates a new key. A revocation names a key, and lasts until one certificate
+ * expires, so it would not cover a later certificate for the same key. */
+int ca_issue(const struct ca *ca, const struct ca_request *request, struct ca_issued *ret_issued)
+{
+    int status = ca_check(ca, request);
+    if (status == 0)
+        status = make_party_directory(ca, request, &ret_issued->directory);
+    if (status != 0)
+        return status;
+    EVP_PKEY *generated = request->public_key == NULL ? issue_key() : NULL;
+    X509 *certificate = certify(ca, request, generated != NULL ? generated : request->public_key,
+                                &ret_issued->principal);
+    status =
+        certificate == NULL ? openssl_failed() : save_copy(ca, certificate, &ret_issued->principal);
+    if (status == 0)
+        status = save_party(ca, ret_issued->directory.text, certificate, generated);
+    X509_free(certificate);
+    EVP_PKEY_free(generated);
+
+    struct small_text when;
+    uint64_t root_expiry_s = expiry_s(ca->issuer.certificate);
+    if (status == 0 && root_expiry_s < ret_issued->principal.not_after_s)
+        report_message("warning: the CA expires at %s, and the certificate of %s stops working "
+                       "then; replace the CA with 'kho cert ca --rotate'",
+                       clock_time(root_expiry_s * 1000, true, &when), request->name);
+    return status;
+}
+
+typedef int party_visitor(const struct ca *ca, const char *directory);
+
+static int visit_role(const struct ca *ca, const char *directory, party_visitor *visit)
+{
+    struct dirent **entries;
+    int count = scandir(directory, &entries, NULL, alphasort);
+    if (count < 0) {
+        int status = -errno;
+        if (status == -ENOENT)
+            return 0;
+        return FAIL(status, "cannot list %s: %s; check its permissions", directory,
+                    strerror(-status));
+    }
+    int status = 0;
+    for (int i = 0; i < count; i++) {
+        struct cert_path party;
+        const char *name = entries[i]->d_name;
+        if (status == 0 && certificate_name_valid(name, strlen(name)) &&
+            cert_file_exists(cert_path(directory, name, &party), CREDENTIALS_CERTIFICATE))
+            status = visit(ca, party.text);
+        free(entries[i]);
+    }
+    free(entries);
+    return status;
+}
+
+/* Calls `visit` for each ROLE/NAME that has a certificate, until it fails. */
+static int visit_parties(const struct ca *ca, party_visitor *visit)
+{
+    struct cert_path path;
+    int status = 0;
+    for (unsigned role = KHO_ROLE_NONE + 1; status == 0 && role < KHO_ROLES; role++)
+        status = visit_role(ca, cert_path(ca->directory, kho_role_name(role), &path), visit);
+    return status;
+}
+
+static int write_roots(const struct ca *ca, const char *directory)
+{
+    struct cert_file file = roots_file(ca);
+    return cert_files_write(directory, &file, 1);
+}
+
+int ca_rotate(struct ca *ca, uint32_t lifetime_s)
+{
+    int status = 0;
+    if (issuer_position(ca) == 0)
+        status = add_root(ca, lifetime_s);
+    else
+        report_message("a rotation has already begun, so no further root is created; end it with "
+                       "--drop-old");
+    return status != 0 ? status : visit_parties(ca, write_roots);
+}
+
+static int check_renewed(const struct ca *ca, const char *directory)
+{
+    char error[PEM_ERROR_SIZE];
+    struct cert_path path;
+    STACK_OF(X509) *chain = NULL;
+    int status =
+        pem_read_certificates(cert_path(directory, CREDENTIALS_CERTIFICATE, &path), &chain, error);
+    if (status != 0)
+        return FAIL(status, "%s", error);
+    X509 *certificate = sk_X509_value(chain, 0);
+    if (expiry_s(certificate) >= now_s() && X509_verify(certificate, ca->issuer.key) != 1)
+        status = FAIL(-EBUSY,
+                      "the certificate in %s is from the old root, and would stop working; renew "
+                      "it with 'kho cert issue --renew', or remove the directory if it is unused",
+                      directory);
+    certificate_chain_destroy(chain);
+    return status;
+}
+
+int ca_drop_old(struct ca *ca)
+{
+    int status = visit_parties(ca, check_renewed);
+    if (status != 0)
+        return status;
+    X509 *current = sk_X509_delete(ca->roots, issuer_position(ca));
+    certificate_chain_destroy(ca->roots);
+    ca->roots = exit_if_null(sk_X509_new_reserve(NULL, 1));
+    sk_X509_push(ca->roots, current);
+    status = write_roots(ca, ca->directory);
+    if (status == 0)
+        status = visit_parties(ca, write_roots);
+    if (status == 0 && unlinkat(ca->lock_fd, CA_OLD_KEY, 0) != 0 && errno != ENOENT) {
+        status = -errno;
+        report_error(status, "cannot delete " CA_OLD_KEY " in %s: %s; delete it by hand",
+                     ca->directory, strerror(-status));
+    }
+    return status;
+}

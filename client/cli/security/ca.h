@@ -1,0 +1,63 @@
+/* ca.h: a certificate authority (CA) that is kept in a directory.
+ *
+ *   ca-key.pem      the private key that issues certificates, followed by its root certificate
+ *   ca-key.old.pem  the previous ca-key.pem, during a rotation
+ *   ca.pem          the roots that the parties trust; during a rotation, the old and the new one
+ *   issued/         a copy of each certificate, so that one can be revoked after it is lost
+ *   ROLE/NAME/      a party's certificate directory, unless it was written elsewhere
+ *
+ * The functions that return a number return 0, or a negative status after printing an error. */
+#ifndef KHO_CLIENT_CLI_SECURITY_CA_H
+#define KHO_CLIENT_CLI_SECURITY_CA_H
+
+#include "client/cli/security/cert_files.h"
+#include "client/cli/security/issue.h"
+#include "client/cli/util/args.h"
+
+#define CA_KEY     "ca-key.pem"
+#define CA_OLD_KEY "ca-key.old.pem"
+#define CA_ISSUED  "issued"
+
+#define CA_DEFAULT_DOMAIN "kho"
+enum { CA_ROOT_LIFETIME_S = 10 * YEAR_S, CA_PARTY_LIFETIME_S = YEAR_S };
+
+struct ca {
+    const char *directory; /* borrowed */
+    int lock_fd;           /* keeps other commands out of the directory */
+    char domain[CERTIFICATE_DOMAIN_MAX + 1];
+    struct issuer issuer;
+    STACK_OF(X509) * roots;
+};
+
+/* Creates a CA in a directory that has none, and opens it. `domain` must be valid. */
+int ca_create(struct ca *ca, const char *directory, const char *domain, uint32_t lifetime_s);
+int ca_open(struct ca *ca, const char *directory);
+/* Closes a CA that was created or opened without an error. */
+void ca_close(struct ca *ca);
+
+struct ca_request {
+    enum kho_role role;
+    const char *name; /* must be valid */
+    uint32_t lifetime_s;
+    const char *out;      /* the certificate directory to write, or NULL for ROLE/NAME */
+    EVP_PKEY *public_key; /* the party's own key, or NULL to generate one */
+    bool renew;           /* allows replacing this party's certificate and key */
+};
+struct ca_issued {
+    struct cert_path directory;
+    struct principal principal;
+};
+
+/* Checks that a request would overwrite nothing that it must not. It writes nothing. */
+int ca_check(const struct ca *ca, const struct ca_request *request);
+/* Checks the request, issues the certificate, and writes the party's directory. */
+int ca_issue(const struct ca *ca, const struct ca_request *request, struct ca_issued *ret_issued);
+
+/* Begins a rotation: creates a root that issues all further certificates, and adds it to ca.pem
+ * here and in each ROLE/NAME. If a rotation has already begun, it only updates those files. */
+int ca_rotate(struct ca *ca, uint32_t lifetime_s);
+/* Ends a rotation: removes the old root from the same files, and deletes its key. It refuses while
+ * a ROLE/NAME has an unexpired certificate from the old root. */
+int ca_drop_old(struct ca *ca);
+
+#endif

@@ -1,0 +1,302 @@
+/* cert.c: `kho cert ca` and `kho cert issue`.
+ *
+ * Both check all of their arguments before they write, so a mistake in the last name leaves no
+ * certificates for the first ones. ca.c does the work. */
+#include "client/cli/security/cert.h"
+
+#include <security/pem_file.h>
+
+#include "client/cli/security/ca.h"
+#include "client/cli/util/print.h"
+
+/* The certificates that one command issues. */
+struct batch {
+    struct ca_request *requests; /* each owns its name */
+    size_t count;
+};
+
+static void batch_fini(struct batch *batch)
+{
+    for (size_t i = 0; i < batch->count; i++)
+        free((char *)batch->requests[i].name);
+    free(batch->requests);
+}
+
+/* Adds a copy of `request` with this name. Returns false after printing an error. */
+static bool batch_add(struct batch *batch, struct ca_request request, const char *name, size_t len)
+{
+    if (!certificate_name_valid(name, len)) {
+        report_message("invalid name '%.*s': use 1 to %d of a-z, 0-9 and '-'", (int)len, name,
+                       KHO_PRINCIPAL_NAME_MAX);
+        return false;
+    }
+    for (size_t i = 0; i < batch->count; i++) {
+        const struct ca_request *other = &batch->requests[i];
+        if (other->role == request.role && strlen(other->name) == len &&
+            memcmp(other->name, name, len) == 0) {
+            report_message("the name '%s' is given twice; each party needs its own", other->name);
+            return false;
+        }
+    }
+    request.name = exit_if_null(strndup(name, len));
+    batch->requests = exit_if_null(reallocarray(batch->requests, batch->count + 1, sizeof request));
+    batch->requests[batch->count++] = request;
+    return true;
+}
+
+/* Adds the names in a comma-separated list, which may be NULL. */
+static bool batch_add_list(struct batch *batch, enum kho_role role, const char *list)
+{
+    const struct ca_request request = {.role = role, .lifetime_s = CA_PARTY_LIFETIME_S};
+    while (list != NULL) {
+        size_t len = strcspn(list, ",");
+        if (!batch_add(batch, request, list, len))
+            return false;
+        list = list[len] == ',' ? list + len + 1 : NULL;
+    }
+    return true;
+}
+
+/* Prints what was issued, or appends it to `list` if that is not NULL. */
+static void report_issued(const struct ca_issued *issued, json_t *list)
+{
+    const struct principal *party = &issued->principal;
+    const char *role = kho_role_name(party->role), *directory = issued->directory.text;
+    char fingerprint[2 * KHO_FINGERPRINT_SIZE + 1];
+    struct small_text when;
+    hex_encode(party->fingerprint, KHO_FINGERPRINT_SIZE, fingerprint);
+    if (list == NULL)
+        printf("issued %s %s in %s, valid until %s\n", role, party->name, directory,
+               clock_time(party->not_after_s * 1000, true, &when));
+    else
+        json_array_append_new(
+            list, json_pack("{s:s, s:s, s:o, s:s, s:I}", "role", role, "name", party->name,
+                            "directory", text_json(directory, strlen(directory)), "fingerprint",
+                            fingerprint, "not_after_s", (json_int_t)party->not_after_s));
+}
+
+/* Issues the batch, and sets the command's JSON result. */
+static int batch_issue(const struct batch *batch, const struct ca *ca, const struct args *args)
+{
+    int status = 0;
+    for (size_t i = 0; status == 0 && i < batch->count; i++)
+        status = ca_check(ca, &batch->requests[i]);
+    json_t *list = args_flag(args, "json") ? exit_if_null(json_array()) : NULL;
+    for (size_t i = 0; status == 0 && i < batch->count; i++) {
+        struct ca_issued issued;
+        status = ca_issue(ca, &batch->requests[i], &issued);
+        if (status == 0)
+            report_issued(&issued, list);
+    }
+    if (status == 0 && list != NULL)
+        print_json_result(json_pack("{s:s, s:i, s:O}", "domain", ca->domain, "roots",
+                                    sk_X509_num(ca->roots), "issued", list),
+                          false);
+    json_decref(list);
+    return status;
+}
+
+static int create_ca(const struct args *args, uint32_t lifetime_s)
+{
+    const char *directory = args->words[0], *domain = args_text(args, "domain");
+    if (domain == NULL)
+        domain = CA_DEFAULT_DOMAIN;
+    if (!certificate_domain_valid(domain, strlen(domain)))
+        return report_error(CLI_EUSAGE, "invalid domain '%s': use 1 to %u of a-z, 0-9, '-' and '.'",
+                            domain, CERTIFICATE_DOMAIN_MAX);
+    struct batch batch = {.count = 0};
+    struct ca ca;
+    int status = CLI_EUSAGE;
+    if (batch_add_list(&batch, KHO_ROLE_ADMIN, args_text(args, "admin")) &&
+        batch_add_list(&batch, KHO_ROLE_NODE, args_text(args, "nodes")))
+        status = ca_create(&ca, directory, domain, lifetime_s);
+    if (status == 0) {
+        struct cert_path key;
+        if (!args_flag(args, "json"))
+            printf("created a CA for the domain %s\n"
+                   "Whoever has %s controls the cluster; keep it off the nodes.\n",
+                   domain, cert_path(directory, CA_KEY, &key));
+        status = batch_issue(&batch, &ca, args);
+        ca_close(&ca);
+    }
+    batch_fini(&batch);
+    return exit_code_for_status(status);
+}
+
+static void print_rotation_steps(const struct ca *ca, bool begun)
+{
+    struct cert_path path;
+    const char *roots = cert_path(ca->directory, "ca.pem", &path);
+    if (begun)
+        printf("%s now has the old and the new root. Next:\n"
+               "  1. Copy it into the certificate directory of every node and client.\n"
+               "  2. Renew each certificate with 'kho cert issue --renew', and install it.\n"
+               "  3. Sign the map with a renewed admin certificate: 'kho cluster secure'.\n"
+               "  4. Run 'kho cert ca %s --drop-old'.\n",
+               roots, ca->directory);
+    else
+        printf("%s now has only the current root.\n"
+               "Copy it into the certificate directory of every node and client.\n",
+               roots);
+}
+
+static int rotate_ca(const struct args *args, uint32_t lifetime_s)
+{
+    bool begin = args_flag(args, "rotate");
+    const char *const excluded[] = {"domain", "admin", "nodes", begin ? "drop-old" : "lifetime"};
+    for (size_t i = 0; i < KHO_COUNT_OF(excluded); i++) {
+        if (args_given(args, excluded[i]))
+            return report_error(CLI_EUSAGE, "--%s cannot be used with --%s", excluded[i],
+                                begin ? "rotate" : "drop-old");
+    }
+    struct ca ca;
+    int status = ca_open(&ca, args->words[0]);
+    if (status != 0)
+        return exit_code_for_status(status);
+    status = begin ? ca_rotate(&ca, lifetime_s) : ca_drop_old(&ca);
+    if (status == 0 && args_flag(args, "json"))
+        print_json_result(
+            json_pack("{s:s, s:i}", "domain", ca.domain, "roots", sk_X509_num(ca.roots)), false);
+    else if (status == 0)
+        print_rotation_steps(&ca, begin);
+    ca_close(&ca);
+    return exit_code_for_status(status);
+}
+
+static int ca_run(const struct args *args)
+{
+    uint32_t lifetime_s = CA_ROOT_LIFETIME_S;
+    if (!args_period(args, "lifetime", 1, &lifetime_s))
+        return EXIT_USAGE;
+    if (args_flag(args, "rotate") || args_flag(args, "drop-old"))
+        return rotate_ca(args, lifetime_s);
+    return create_ca(args, lifetime_s);
+}
+
+/* Takes only the key from a certificate request. The requester must not choose its own role, so the
+ * subject and the extensions are ignored. */
+static int read_requested_key(const char *path, EVP_PKEY **ret_key)
+{
+    char error[PEM_ERROR_SIZE];
+    X509_REQ *request = NULL;
+    int status = pem_read_request(path, &request, error);
+    if (status == 0) {
+        EVP_PKEY *key = X509_REQ_get0_pubkey(request);
+        if (key != NULL && X509_REQ_verify(request, key) == 1)
+            *ret_key = exit_if_null(X509_REQ_get_pubkey(request));
+        else
+            status = pem_error(error, KHO_ESIGNATURE, path,
+                               "the request is not signed by its own key; ask for a new one");
+    }
+    if (status != 0)
+        report_error(status, "%s", error);
+    X509_REQ_free(request);
+    return status;
+}
+
+/* Parses what all requests of `kho cert issue` share. Returns false after printing an error. */
+static bool parse_request(const struct args *args, struct ca_request *ret_request)
+{
+    const char *role = args->words[0];
+    *ret_request = (struct ca_request){.role = certificate_role(role, strlen(role)),
+                                       .lifetime_s = CA_PARTY_LIFETIME_S,
+                                       .out = args_text(args, "out"),
+                                       .renew = args_flag(args, "renew")};
+    if (ret_request->role == KHO_ROLE_NONE)
+        report_message("invalid role '%s': use node, service, monitor, auditor or admin", role);
+    else if (!args_given(args, "ca"))
+        report_message("name the CA's directory with --ca; 'kho cert ca' creates one");
+    else if (args->word_count > 2 && (args_given(args, "out") || args_given(args, "csr")))
+        report_message("--out and --csr are for one certificate; give one name");
+    else
+        return args_period(args, "lifetime", 1, &ret_request->lifetime_s);
+    return false;
+}
+
+static int issue_run(const struct args *args)
+{
+    struct ca_request request;
+    struct batch batch = {.count = 0};
+    struct ca ca;
+    if (!parse_request(args, &request))
+        return EXIT_USAGE;
+    const char *csr = args_text(args, "csr");
+    int status = csr == NULL ? 0 : read_requested_key(csr, &request.public_key);
+    for (size_t i = 1; status == 0 && i < args->word_count; i++) {
+        if (!batch_add(&batch, request, args->words[i], strlen(args->words[i])))
+            status = CLI_EUSAGE;
+    }
+    if (status == 0)
+        status = ca_open(&ca, args_text(args, "ca"));
+    if (status == 0) {
+        status = batch_issue(&batch, &ca, args);
+        ca_close(&ca);
+    }
+    batch_fini(&batch);
+    EVP_PKEY_free(request.public_key);
+    return exit_code_for_status(status);
+}
+
+static const struct option_spec ca_options[] = {
+    {"domain", "NAME", "The domain that all certificates of the cluster share (default: kho)."},
+    {"admin", "NAME,...", "Also issue certificates for these admins, valid for a year."},
+    {"nodes", "NAME,...", "Also issue certificates for these nodes, valid for a year."},
+    {"lifetime", "TIME", "How long the new root certificate is valid (default: 10y)."},
+    {"rotate", NULL, "Add a new root to an existing CA. It issues all further certificates."},
+    {"drop-old", NULL, "End a rotation: remove the old root, and delete its key."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_cert_ca = {
+    .words = "cert ca",
+    .arguments = "DIR",
+    .summary = "Create or rotate a certificate authority (CA).",
+    .details =
+        "DIR gets the CA's private key in ca-key.pem, its root certificate in ca.pem, and a "
+        "certificate directory ROLE/NAME for each admin and node. Copy each of those to the "
+        "machine that uses it, and name it there with --certs. Whoever has ca-key.pem controls "
+        "the cluster, so keep it off the nodes, and keep a backup.\n\n"
+        "To replace the CA without downtime, run --rotate, and copy the new ca.pem into every "
+        "certificate directory. Only then renew and install the certificates. Sign the map with a "
+        "renewed admin certificate by running 'kho cluster secure'. Finally run --drop-old, and "
+        "copy ca.pem again. Both options update the certificate directories within DIR.",
+    .examples = "kho cert ca pki --admin lan --nodes a,b,c\n"
+                "kho cert ca pki --rotate\n"
+                "kho cert ca pki --drop-old",
+    .options = ca_options,
+    .words_min = 1,
+    .words_max = 1,
+    .run = ca_run,
+};
+
+static const struct option_spec issue_options[] = {
+    {"ca", "DIR", "The directory that 'kho cert ca' has created. Required."},
+    {"out", "DIR",
+     "The certificate directory to write (default: ROLE/NAME within that of the CA)."},
+    {"lifetime", "TIME", "How long the certificate is valid (default: 1y)."},
+    {"csr", "FILE",
+     "Certify the key of this certificate request, and write no key.pem. The names in the request "
+     "are ignored."},
+    {"renew", NULL, "Replace the party's existing certificate and key."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_cert_issue = {
+    .words = "cert issue",
+    .arguments = "ROLE NAME...",
+    .summary = "Issue or renew certificates.",
+    .details =
+        "ROLE is node, service, monitor, auditor or admin. A name has 1 to 32 of the characters "
+        "a-z, 0-9 and '-'. A node's name must be the one that it has in the cluster map.\n\n"
+        "Each party gets a directory with its certificate in cert.pem, a new private key in "
+        "key.pem, and the CA's roots in ca.pem. Running nodes and clients notice when these files "
+        "change. Renewing does not revoke the old certificate. The CA keeps a copy of every "
+        "certificate in its directory issued, so that a lost one can be revoked.",
+    .examples = "kho cert issue service tax-office --ca pki\n"
+                "kho cert issue node a b c --ca pki --renew --lifetime 90d\n"
+                "kho cert issue admin minh --ca pki --csr minh.csr --out for-minh",
+    .options = issue_options,
+    .words_min = 2,
+    .words_max = -1,
+    .run = issue_run,
+};

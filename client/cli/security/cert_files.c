@@ -1,0 +1,125 @@
+/* cert_files.c: writes keys and certificates.
+ *
+ * A party's key and certificate are two files, so they cannot be replaced in one step. The renames
+ * follow each other directly. A program that reloads between them rejects the mismatched pair and
+ * keeps its old credentials, and the second rename makes it load again. */
+#include "client/cli/security/cert_files.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <openssl/pem.h>
+
+#include <base/base.h>
+
+#include "client/cli/util/atomic_file.h"
+#include "client/cli/util/print.h"
+
+const char *cert_path(const char *directory, const char *name, struct cert_path *path)
+{
+    size_t len = strlen(directory);
+    const char *slash = len > 0 && directory[len - 1] == '/' ? "" : "/";
+    KHO_ASSERT(snprintf(path->text, sizeof path->text, "%s%s%s", directory, slash, name) <
+               (int)sizeof path->text);
+    return path->text;
+}
+
+bool cert_file_exists(const char *directory, const char *name)
+{
+    struct cert_path path;
+    struct stat info;
+    return lstat(cert_path(directory, name, &path), &info) == 0;
+}
+
+int cert_directory_make(const char *directory)
+{
+    struct stat info;
+    if ((mkdir(directory, 0700) != 0 && errno != EEXIST) || stat(directory, &info) != 0) {
+        int status = -errno;
+        report_error(status, "cannot create the directory %s: %s; check its parent", directory,
+                     strerror(-status));
+        return status;
+    }
+    if (!S_ISDIR(info.st_mode)) {
+        report_error(-ENOTDIR, "%s is not a directory; choose another name", directory);
+        return -ENOTDIR;
+    }
+    if ((info.st_mode & S_IWOTH) != 0) {
+        report_error(-EPERM,
+                     "all users can write to %s, so they could replace its certificates; choose "
+                     "another directory, or run 'chmod o-w' on it",
+                     directory);
+        return -EPERM;
+    }
+    return 0;
+}
+
+/* Writes a file's contents and makes them durable. */
+static int write_contents(const struct cert_file *file, FILE *out)
+{
+    errno = 0;
+    bool done =
+        file->key == NULL || PEM_write_PrivateKey(out, file->key, NULL, NULL, 0, NULL, NULL) == 1;
+    done = done && (file->certificate == NULL || PEM_write_X509(out, file->certificate) == 1);
+    for (int i = 0; done && i < sk_X509_num(file->bundle); i++)
+        done = PEM_write_X509(out, sk_X509_value(file->bundle, i)) == 1;
+    if (done && fflush(out) == 0 && fsync(fileno(out)) == 0)
+        return 0;
+    return errno != 0 ? -errno : -EIO;
+}
+
+static int open_file(struct atomic_file *atomic, const char *directory,
+                     const struct cert_file *file)
+{
+    struct cert_path path;
+    struct stat info;
+    cert_path(directory, file->name, &path);
+    if (cert_file_exists(directory, file->name)) {
+        /* atomic_file_open() would write directly to a pipe, a device or a dangling link. */
+        if (stat(path.text, &info) != 0 || !S_ISREG(info.st_mode))
+            return -EEXIST;
+        /* The new file gets the mode of the old one, and a key must never be open to others. */
+        if (file->key != NULL && (info.st_mode & S_IRWXO) != 0 &&
+            chmod(path.text, info.st_mode & (S_IRWXU | S_IRWXG)) != 0)
+            return -errno;
+    }
+    return atomic_file_open(atomic, path.text);
+}
+
+static int sync_directory(const char *directory)
+{
+    int fd = open(directory, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd < 0)
+        return -errno;
+    int status = fsync(fd) == 0 ? 0 : -errno;
+    close(fd);
+    return status;
+}
+
+int cert_files_write(const char *directory, const struct cert_file *files, size_t count)
+{
+    struct atomic_file parts[CERT_FILES_MAX];
+    size_t opened = 0;
+    const char *current = "";
+    int status = 0;
+    KHO_ASSERT(count <= CERT_FILES_MAX);
+    for (size_t i = 0; status == 0 && i < count; i++) {
+        current = files[i].name;
+        status = open_file(&parts[i], directory, &files[i]);
+        if (status == 0)
+            status = write_contents(&files[i], parts[opened++].out);
+    }
+    for (size_t i = 0; i < opened; i++) {
+        if (status == 0)
+            current = files[i].name;
+        status = atomic_file_close(&parts[i], status);
+    }
+    if (status == 0)
+        status = sync_directory(directory);
+    if (status != 0)
+        report_error(status, "cannot write %s in %s: %s; correct that, and run the command again",
+                     current, directory, strerror(-status));
+    return status;
+}

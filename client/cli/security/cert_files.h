@@ -1,0 +1,39 @@
+/* cert_files.h: writes keys and certificates, so that only their owner can read them.
+ *
+ * The functions that return a number return 0, or -errno after printing an error. */
+#ifndef KHO_CLIENT_CLI_SECURITY_CERT_FILES_H
+#define KHO_CLIENT_CLI_SECURITY_CERT_FILES_H
+
+#include <limits.h>
+#include <stdbool.h>
+
+#include <openssl/x509.h>
+
+/* The longest path of a directory. It leaves room for the names of the files below it. */
+#define CERT_DIRECTORY_MAX (PATH_MAX - 256)
+
+struct cert_path {
+    char text[PATH_MAX];
+};
+/* Joins a directory and a name. The caller has checked the length against CERT_DIRECTORY_MAX. */
+const char *cert_path(const char *directory, const char *name, struct cert_path *path);
+/* Returns true if the directory has this entry, which may also be a dangling symbolic link. */
+bool cert_file_exists(const char *directory, const char *name);
+
+/* Creates a directory with mode 0700, unless it exists. It refuses one that all users can write. */
+int cert_directory_make(const char *directory);
+
+/* A PEM file, which consists of those of the three parts that are not NULL. */
+struct cert_file {
+    const char *name;
+    const EVP_PKEY *key;
+    const X509 *certificate;
+    const STACK_OF(X509) * bundle;
+};
+enum { CERT_FILES_MAX = 3 };
+/* Creates or replaces files in a directory. All are made durable under temporary names before the
+ * first is renamed, so a full disk changes none of them. They are renamed in the given order. A new
+ * file has mode 0600, and a replaced one keeps its owner and its mode. */
+int cert_files_write(const char *directory, const struct cert_file *files, size_t count);
+
+#endif
