@@ -6,6 +6,9 @@
  * yet, so two admins cannot create two clusters with the same first node. The other nodes get the
  * map afterwards.
  *
+ * With an admin's certificate, the map is signed and enforcing, and the nodes have the names in
+ * their certificates.
+ *
  * The call fails if the plan is invalid, or if a node cannot be reached, speaks another protocol,
  * already has a map, is listed twice, refuses the map or does not respond before the deadline. The
  * message names the node and the cause. The cluster exists once the first node has committed the
@@ -15,6 +18,7 @@
 #include <base/address.h>
 
 #include "client/admin/bootstrap_spec.h"
+#include "client/map/signing.h"
 #include "client/rpc/session.h"
 
 #define INIT_POLL_NS            (10 * CLIENT_MS_NS) /* how often the sessions are checked */
@@ -32,7 +36,8 @@ struct cluster_init {
     struct call call;
     uint32_t deadline_ms;
     struct plan plan;
-    struct init_node *nodes; /* one per node of the plan; NULL if the plan is invalid */
+    bool has_names, has_zones; /* the caller has given them, so they are not the defaults */
+    struct init_node *nodes;   /* one per node of the plan; NULL if the plan is invalid */
     /* Number of nodes whose HELLO has been accepted, and that have stored the map. */
     uint32_t identified_count, stored_count;
     uint8_t *body; /* the MAP_PUSH body: a header, then the map; NULL until the map is built */
@@ -148,6 +153,17 @@ static int init_session_error(struct cluster_init *init, uint32_t index)
 
 /* --- The map ---------------------------------------------------------------------------------- */
 
+/* Returns the time of a signed first map. It is that of the slowest clock, because the time of
+ * later maps cannot be lower, but not before the signer became valid. */
+static uint64_t init_signing_time_ms(const struct client *client, const struct cluster_init *init,
+                                     struct kho_now now)
+{
+    uint64_t time_ms = now.wall_ms;
+    for (uint32_t i = 0; i < init->plan.node_count; i++)
+        time_ms = kho_min(time_ms, init->nodes[i].adhoc->sessions[0]->hello.wall_ms);
+    return kho_max(time_ms, client->crypto->self.not_before_s * 1000);
+}
+
 static int init_encode_and_install_map(struct client *client, struct cluster_init *init,
                                        const uint16_t *table, const uint32_t *since,
                                        struct kho_now now)
@@ -156,14 +172,25 @@ static int init_encode_and_install_map(struct client *client, struct cluster_ini
     parts.cluster = kho_random_id(&client->random);
     parts.seed = kho_random_next(&client->random);
     parts.changed_ms = now.wall_ms;
+    if (client->crypto != NULL) {
+        parts.security.level = KHO_SECURITY_ENFORCED;
+        parts.changed_ms = init_signing_time_ms(client, init, now);
+        map_parts_set_signer(&parts, client->crypto);
+    }
     init->map_len = map_size(&parts);
+    if (init->map_len > signing_size_max(&parts))
+        return KHO_ETOOLARGE;
     /* The MAP_PUSH header stays zeroed, which tells a node to store the map only if it has none
      * yet. */
     init->body = client_allocate_zeroed(client, WIRE_MAP_PUSH_HEADER + init->map_len);
     if (init->body == NULL)
         return -ENOMEM;
     map_encode(&parts, init->body + WIRE_MAP_PUSH_HEADER);
-    int rc = routing_map_install(client, init->body + WIRE_MAP_PUSH_HEADER, init->map_len, now);
+    int rc = client->crypto != NULL
+                 ? map_sign(client->crypto, init->body + WIRE_MAP_PUSH_HEADER, init->map_len)
+                 : 0;
+    if (rc == 0)
+        rc = routing_map_install(client, init->body + WIRE_MAP_PUSH_HEADER, init->map_len, now);
     return rc < 0 ? rc : 0;
 }
 
@@ -178,10 +205,11 @@ static int init_build_map(struct client *client, struct cluster_init *init, stru
         rc = init_encode_and_install_map(client, init, table, since, now);
     client_release(client, table);
     client_release(client, since);
+    char number[32];
     if (rc != 0)
         snprintf(init->message, sizeof init->message, "cannot build the cluster map: %s",
-                 rc == -ENOMEM ? "out of memory"
-                               : "the nodes reported values that do not form a valid map");
+                 rc == KHO_EMAP ? "the nodes reported values that do not form a valid map"
+                                : init_error_text(rc, number, sizeof number));
     return rc;
 }
 
@@ -237,8 +265,36 @@ static bool init_has_long_host(const struct cluster_init *init)
     return map_parts_host_tails(&parts) > 0;
 }
 
+/* Takes a node's name from its certificate, or compares the two if the caller has given names.
+ * Returns 0, or an error with a message. */
+static int init_check_certificate(struct cluster_init *init, uint32_t index)
+{
+    const struct session *session = init->nodes[index].adhoc->sessions[0];
+    const char *name = session->connect_op.peer.name;
+    struct map_node *n = &init->plan.nodes[index];
+    struct address_text address;
+    bool taken = false;
+    for (uint32_t i = 0; i < init->plan.node_count; i++)
+        taken |=
+            init->nodes[i].state != INIT_CONNECTING && strcmp(init->plan.nodes[i].name, name) == 0;
+    if (taken || (init->has_names && strcmp(n->name, name) != 0)) {
+        snprintf(init->message, sizeof init->message,
+                 "the node at %s has a certificate for the name '%s', %s",
+                 address_format(n->address, n->port, &address), name,
+                 taken ? "like another node; issue one certificate per node"
+                       : "not for the given name; omit the names to take them from the "
+                         "certificates");
+        return KHO_ENODENAME;
+    }
+    snprintf(n->name, sizeof n->name, "%s", name);
+    if (!init->has_zones)
+        memcpy(n->zone, n->name, sizeof n->zone);
+    int status = signing_check_node(&session->hello);
+    return status == 0 ? 0 : init_node_error(init, index, status, "cannot store a signed map");
+}
+
 /* Checks a node's HELLO and records it in the plan. Returns 0, or an error with a message. */
-static int init_identify(struct cluster_init *init, uint32_t index,
+static int init_identify(const struct client *client, struct cluster_init *init, uint32_t index,
                          const struct wire_hello_node *hello)
 {
     struct map_node *n = &init->plan.nodes[index];
@@ -269,7 +325,11 @@ static int init_identify(struct cluster_init *init, uint32_t index,
                  address.text);
         return -EEXIST;
     }
+    int status = client->crypto != NULL ? init_check_certificate(init, index) : 0;
+    if (status != 0)
+        return status;
     n->incarnation = hello->incarnation;
+    n->key_id = hello->key_id;
     n->shards = (uint16_t)hello->shard_count;
     init->nodes[index].state = INIT_IDENTIFIED;
     init->identified_count++;
@@ -277,7 +337,7 @@ static int init_identify(struct cluster_init *init, uint32_t index,
 }
 
 /* Checks the session to a node. Returns 0, or an error with a message. */
-static int init_check_node(struct cluster_init *init, uint32_t index)
+static int init_check_node(const struct client *client, struct cluster_init *init, uint32_t index)
 {
     const struct init_node *node = &init->nodes[index];
     const struct session *session = node->adhoc->sessions[0];
@@ -292,7 +352,7 @@ static int init_check_node(struct cluster_init *init, uint32_t index)
     if (address_scope(node->adhoc->address) == ADDRESS_NAME && !session->connect_op.loopback &&
         bootstrap_spec_check_loopback(&init->plan, index, init->message, sizeof init->message) != 0)
         return KHO_EADDRESS;
-    return session->state == SESSION_UP ? init_identify(init, index, &session->hello) : 0;
+    return session->state == SESSION_UP ? init_identify(client, init, index, &session->hello) : 0;
 }
 
 /* Writes a timeout message to init->message, naming the first node that the call is still waiting
@@ -316,7 +376,7 @@ static void init_timer(struct client *client, struct call *call, struct kho_now 
     struct cluster_init *init = init_of(call);
     int rc = 0;
     for (uint32_t i = 0; rc == 0 && i < init->plan.node_count; i++)
-        rc = init_check_node(init, i);
+        rc = init_check_node(client, init, i);
     if (rc == 0 && init->identified_count == init->plan.node_count && init->body == NULL) {
         rc = init_build_map(client, init, now);
         if (rc == 0)
@@ -383,6 +443,14 @@ int client_cluster_init(struct client *client, const struct kho_cluster_plan *pl
         return rc;
     init->deadline_ms = (uint32_t)((init->call.deadline_ns - now.mono_ns) / CLIENT_MS_NS);
     rc = bootstrap_spec_read(plan, &init->plan, init->message, sizeof init->message);
+    init->has_names = plan->names != NULL;
+    init->has_zones = plan->zones != NULL;
+    if (rc == 0 && client->crypto != NULL && !signing_is_admin(client)) {
+        snprintf(init->message, sizeof init->message,
+                 "the certificate of %s '%s' cannot create a cluster; use an admin's certificate",
+                 kho_role_name(client->crypto->self.role), client->crypto->self.name);
+        rc = KHO_EDENIED;
+    }
     if (rc == 0)
         rc = init_connect(client, init, now);
     if (rc == -ENOMEM)

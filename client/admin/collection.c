@@ -215,6 +215,11 @@ static void collection_start(struct client *client, struct admin_call *base, str
     collection->change.discards_records = base->call.done.verb == CLIENT_COLLECTION_DROP;
     admin_call_prepare_change(base, &collection->change, collection->edit, collection_update_ended);
     int rc = map_update_start(client, &collection->change, now);
+    /* A service that makes sure of its collection at each start keeps working once the cluster is
+     * secured. */
+    if (rc == KHO_EDENIED && base->call.done.verb == CLIENT_COLLECTION_CREATE &&
+        map_collection_by_name(&client->map, collection->name) >= 0)
+        rc = KHO_ECOLLECTIONEXISTS;
     base->deadline_status = rc == KHO_EUNAVAILABLE ? rc : 0;
     if (rc == KHO_EUNAVAILABLE)
         admin_call_retry(client, base, now.mono_ns + COLLECTION_POLL_NS);

@@ -192,7 +192,9 @@ static void handover_start(struct client *client, struct admin_call *base, struc
     struct handover *handover = handover_of(base);
     bool in_etcd = map_in_etcd(&client->map);
     handover->replaces_etcd = in_etcd && handover->force && handover->authority[0] == '\0';
-    if (handover->authority[0] != '\0')
+    if (map_is_signed(&client->map) && !signing_is_admin(client))
+        admin_call_end(client, base, KHO_EDENIED, now);
+    else if (handover->authority[0] != '\0')
         handover_start_update(client, handover, false, now);
     else if (in_etcd && !handover->force)
         handover_settle(client, handover, now);

@@ -195,6 +195,19 @@ int kho_node_change(struct kho *client, const struct kho_node_change *change, ui
     return submission_end(client, &s, NULL);
 }
 
+int kho_security_change(struct kho *client, const struct kho_security_change *change,
+                        uint32_t deadline_ms, kho_done_cb cb, void *arg)
+{
+    struct kho_security_change copy;
+    bool valid = options_copy_struct(change, &copy, sizeof copy);
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.done = cb, .arg = arg});
+    if (s.error == 0)
+        s.error =
+            client_security_change(client->core, &copy, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
 int kho_set_authority(struct kho *client, const struct kho_set_authority *request,
                       uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {

@@ -85,6 +85,34 @@ void kho_map_partition(const struct kho_map *map, uint32_t index,
     }
 }
 
+void kho_map_security(const struct kho_map *map, struct kho_map_security *ret_security)
+{
+    struct map_security s = unwrap(map).security;
+    *ret_security = (struct kho_map_security){.level = (enum kho_security)s.level,
+                                              .grant_count = s.grant_count,
+                                              .limit_count = s.limit_count,
+                                              .revocation_count = s.revocation_count};
+}
+
+void kho_map_grant(const struct kho_map *map, uint32_t index, struct kho_grant *ret_grant)
+{
+    struct map view = unwrap(map);
+    map_grant(&view.security, index, ret_grant);
+}
+
+void kho_map_limit(const struct kho_map *map, uint32_t index, struct kho_limit *ret_limit)
+{
+    struct map view = unwrap(map);
+    map_limit(&view.security, index, ret_limit);
+}
+
+void kho_map_revocation(const struct kho_map *map, uint32_t index,
+                        struct kho_revocation *ret_revocation)
+{
+    struct map view = unwrap(map);
+    map_revocation(&view.security, index, ret_revocation);
+}
+
 int kho_map_cluster_id(const void *bytes, size_t len, uint8_t ret_id[16])
 {
     if (len < KHO_MAP_PREFIX_SIZE || kho_load32(bytes) != KHO_MAP_MAGIC)

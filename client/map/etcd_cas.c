@@ -137,6 +137,22 @@ static void etcd_cas_act(struct client *client, struct etcd_cas *cas,
     }
 }
 
+/* A map that would replace ours but is not properly signed counts as lost data. The exchange then
+ * fails, unless the admin has chosen to overwrite etcd. */
+static void etcd_cas_on_map(struct client *client, struct etcd_cas *cas,
+                            const struct etcd_op_report *report, const struct map *stored,
+                            struct kho_now now)
+{
+    int rc = stored->epoch >= client->map.epoch ? routing_map_verify(client, stored) : 0;
+    if (rc == 0)
+        etcd_cas_act(client, cas, report, stored, now);
+    else if (rc == KHO_EUNSIGNED && cas->overwrite_etcd &&
+             kho_id_equal(&stored->cluster, &client->map.cluster))
+        etcd_cas_act(client, cas, report, NULL, now);
+    else
+        etcd_cas_end(client, cas, rc == KHO_EUNSIGNED ? KHO_EETCDMAP : rc, now);
+}
+
 static void etcd_cas_on_get(struct client *client, struct etcd_op *op,
                             const struct etcd_op_report *report, struct kho_now now)
 {
@@ -152,7 +168,7 @@ static void etcd_cas_on_get(struct client *client, struct etcd_op *op,
     else if (map_decode(report->value, report->len, &stored) != 0)
         etcd_cas_end(client, cas, KHO_EETCDMAP, now);
     else
-        etcd_cas_act(client, cas, report, &stored, now);
+        etcd_cas_on_map(client, cas, report, &stored, now);
 }
 
 int etcd_cas_start(struct client *client, struct etcd_cas *cas)

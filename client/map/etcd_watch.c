@@ -14,9 +14,9 @@
  * A watch that ends is restarted from the next unseen revision, after a pause that grows to
  * ETCD_WATCH_PAUSE_MAX. After any failure, including a compacted revision (KHO_ESTALE), it starts
  * with a GET again. It can therefore miss only maps that have since been replaced. A push that does
- * not reach a majority is repeated. A map is ignored if it is not newer or cannot be decoded. It is
- * also ignored if it comes from another etcd than the current map names, because it is then not
- * committed.
+ * not reach a majority is repeated. A map is ignored if it is not newer, cannot be decoded or is
+ * not properly signed (R10). It is also ignored if it comes from another etcd than the current map
+ * names, because it is then not committed.
  *
  * The first GET is delayed, so that a short-lived client, such as a CLI command, usually starts no
  * watch. */
@@ -159,7 +159,11 @@ static void etcd_watch_handle_map(struct client *client, struct etcd_watch *watc
         !kho_id_equal(&map.cluster, &client->map.cluster) || map.epoch <= client->map.epoch ||
         (watch->bytes != NULL && map.epoch <= watch->map.epoch))
         return;
-    etcd_watch_save_map(client, watch, report->value, report->len, now);
+    int status = routing_map_verify(client, &map);
+    if (status != 0)
+        client->observed.etcd_error = status;
+    else
+        etcd_watch_save_map(client, watch, report->value, report->len, now);
 }
 
 static void etcd_watch_pause(struct etcd_watch *watch, struct kho_now now)

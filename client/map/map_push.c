@@ -6,6 +6,8 @@
  * has then installed. The owner determines whether a failure matters. */
 #include "client/map/map_push.h"
 
+#include "client/map/signing.h"
+
 void map_push_stop(struct client *client, struct map_push *push)
 {
     for (uint32_t i = 0; i < push->node_count; i++)
@@ -137,7 +139,8 @@ int map_push_start(struct client *client, struct map_push *push, const struct ma
         goto fail;
     memset(push->body, 0, WIRE_MAP_PUSH_HEADER);
     memcpy(push->body + WIRE_MAP_PUSH_HEADER, map->bytes, map->length);
-    push->body[16] = push->relay_to != NULL ? KHO_PUSH_RELAY : 0;
+    bool may_only_relay = map_is_signed(map) && !signing_is_admin(client);
+    push->body[16] = push->relay_to != NULL || may_only_relay ? KHO_PUSH_RELAY : 0;
     push->node_count = current->node_count;
     /* Withhold a forced map from its authority (map_push.h). A relay, and a forced update that
      * passes `new_authority`, apply that rule themselves. */

@@ -53,13 +53,15 @@
 #define MAP_UPDATE_REQUEST_NS        (3000 * CLIENT_MS_NS)
 /* The pause after KHO_EBUSY. A node stores one map at a time, which takes a few disk writes. */
 #define MAP_UPDATE_BUSY_NS (20 * CLIENT_MS_NS)
+/* How often to check whether enough nodes have connected for the map to be signed. */
+#define MAP_UPDATE_CONNECT_NS (5 * CLIENT_MS_NS)
 /* How long to wait for the remaining nodes once a majority has the map. */
 #define MAP_UPDATE_GRACE_NS (500 * CLIENT_MS_NS)
 
 /* For each phase, a bit mask of the phases that may follow it. */
 static const uint8_t map_update_transitions[] = {
-    [MAP_UPDATE_IDLE] =
-        1u << MAP_UPDATE_COMMIT | 1u << MAP_UPDATE_GATHER | 1u << MAP_UPDATE_DISTRIBUTE,
+    [MAP_UPDATE_IDLE] = 1u << MAP_UPDATE_PAUSE | 1u << MAP_UPDATE_COMMIT | 1u << MAP_UPDATE_GATHER |
+                        1u << MAP_UPDATE_DISTRIBUTE,
     [MAP_UPDATE_PAUSE] = 1u << MAP_UPDATE_COMMIT | 1u << MAP_UPDATE_GATHER |
                          1u << MAP_UPDATE_DISTRIBUTE | 1u << MAP_UPDATE_IDLE,
     [MAP_UPDATE_COMMIT] =
@@ -162,8 +164,12 @@ static void map_update_unpack(const struct map *map, struct map_update_parts *to
 
 /* Encodes the edited map into update->body. */
 static int map_update_pack(struct client *client, struct map_update *update,
-                           const struct map_update_parts *parts)
+                           struct map_update_parts *parts, struct kho_now now)
 {
+    bool signs = parts->parts.security.level != KHO_SECURITY_OFF;
+    int rc = signs ? signing_complete(client, &parts->parts, &parts->entries, now) : 0;
+    if (rc != 0)
+        return rc;
     size_t size = map_size(&parts->parts);
     struct map map;
     if (size > KHO_MAP_SIZE_MAX)
@@ -178,7 +184,10 @@ static int map_update_pack(struct client *client, struct map_update *update,
     kho_store64(update->body + 8, client->map.hash);
     update->body[16] = 1;
     map_encode(&parts->parts, update->body + WIRE_MAP_PUSH_HEADER);
-    int rc = map_decode(update->body + WIRE_MAP_PUSH_HEADER, size, &map);
+    if (signs)
+        rc = signing_sign(client, update->body + WIRE_MAP_PUSH_HEADER, size, now);
+    if (rc == 0)
+        rc = map_decode(update->body + WIRE_MAP_PUSH_HEADER, size, &map);
     if (rc == 0)
         update->hash = map.hash;
     return rc;
@@ -206,6 +215,7 @@ static void map_update_parts_free(struct client *client, struct map_update_parts
     client_release(client, parts->table);
     client_release(client, parts->since);
     client_release(client, parts->previous);
+    client_release(client, parts->entries.grants);
     client_release(client, parts);
 }
 
@@ -235,8 +245,10 @@ static int map_update_draft(struct client *client, struct map_update *update,
         map_update_unpack(&client->map, parts, now);
         parts->parts.change_id = (uint64_t)client->writer << 32 | ++client->update_serial;
         update->now = now;
-        rc = update->edit(client, update, parts);
+        rc = signing_unpack(client, &parts->parts, &parts->entries);
     }
+    if (rc == 0)
+        rc = update->edit(client, update, parts);
     if (rc != 0) {
         map_update_parts_free(client, parts);
         parts = NULL;
@@ -255,16 +267,23 @@ int map_update_preview(struct client *client, struct map_update *update, struct 
 
 static bool map_update_needs_force(const struct client *client, const struct map_update *update);
 
+static bool map_update_signs(const struct client *client, const struct map_update *update)
+{
+    return map_is_signed(&client->map) || update->secures;
+}
+
 /* Builds the proposal from the current map. */
 static int map_update_propose(struct client *client, struct map_update *update, struct kho_now now)
 {
     struct map_update_parts *parts;
+    if (map_update_signs(client, update) && !signing_is_admin(client))
+        return KHO_EDENIED;
     int rc = map_update_draft(client, update, &parts, now);
     if (rc != 0)
         return rc;
     if (map_update_needs_force(client, update))
         parts->parts.term = (uint32_t)parts->parts.epoch;
-    rc = map_update_pack(client, update, parts);
+    rc = map_update_pack(client, update, parts, now);
     if (rc == 0) {
         /* The edit still had something to change, so no earlier proposal has taken effect. */
         update->proposed_epoch = client->map.epoch + 1;
@@ -638,7 +657,8 @@ static void map_update_map_frame(struct client *client, struct request *request,
         node->responded = true;
         return;
     }
-    if (map_decode(body, len, &map) != 0 || !kho_id_equal(&map.cluster, &client->map.cluster))
+    if (map_decode(body, len, &map) != 0 || !kho_id_equal(&map.cluster, &client->map.cluster) ||
+        (map.epoch >= client->map.epoch && routing_map_verify(client, &map) != 0))
         return;
     node->responded = true;
     node->epoch = map.epoch;
@@ -888,6 +908,22 @@ static void map_update_retry(struct client *client, struct map_update *update, i
     map_update_wake_at(client, update, now.mono_ns + wait_ns);
 }
 
+/* Returns 0 if a new proposal can be made now, or an error of signing_prepare(). */
+static int map_update_prepare(struct client *client, const struct map_update *update,
+                              struct kho_now now)
+{
+    if (!map_update_signs(client, update) || !signing_is_admin(client))
+        return 0;
+    uint32_t lost = 0;
+    for (uint32_t i = 0; i < client->map.node_count; i++) {
+        struct map_node node;
+        map_node(&client->map, i, &node);
+        lost += name_list_contains(update->lost_names, node.name);
+    }
+    /* Other nodes can be declared lost only together with the authority. */
+    return signing_prepare(client, lost + (lost > 0), update->unconfirmed, now);
+}
+
 /* Starts an attempt, with a new or a repeated proposal. If it returns an error, the attempt has not
  * started. */
 static int map_update_try(struct client *client, struct map_update *update, struct kho_now now)
@@ -912,7 +948,16 @@ static int map_update_try(struct client *client, struct map_update *update, stru
         same = map_is_forced(&proposal) == map_update_needs_force(client, update);
     }
     update->sealing &= same;
-    int rc = same ? 0 : map_update_propose(client, update, now);
+    int rc = same ? 0 : map_update_prepare(client, update, now);
+    if (rc == -EAGAIN) {
+        if (update->phase != MAP_UPDATE_PAUSE)
+            map_update_set_phase(update, MAP_UPDATE_PAUSE);
+        update->cause = KHO_EUNAVAILABLE;
+        map_update_wake_at(client, update, now.mono_ns + MAP_UPDATE_CONNECT_NS);
+        return 0;
+    }
+    if (rc == 0 && !same)
+        rc = map_update_propose(client, update, now);
     if (rc == -EALREADY) {
         update->already_applied_epoch = client->map.epoch;
         map_update_distribute(client, update, now);

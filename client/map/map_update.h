@@ -5,6 +5,7 @@
 
 #include "client/map/etcd_cas.h"
 #include "client/map/map_push.h"
+#include "client/map/signing.h"
 #include "client/rpc/session.h"
 
 struct map_update;
@@ -16,6 +17,7 @@ struct map_update_parts {
     uint16_t *table;
     uint32_t *since;
     uint8_t *previous;
+    struct signing_entries entries; /* all NULL unless the client is an admin */
     struct map_node nodes[KHO_MAP_NODES_MAX];
     struct map_collection collections[KHO_MAP_COLLECTIONS_MAX + 1];
 };
@@ -71,6 +73,8 @@ struct map_update {
      * committed. If the update finds two different maps of one epoch, it is therefore not forced
      * (map_update.c), and ends with KHO_EMAP instead. */
     bool discards_records;
+    bool secures;     /* the edit may turn an unsigned map into a signed one */
+    bool unconfirmed; /* the nodes need not confirm the current map (signing_prepare()) */
 
     /* When the owner must call map_update_tick(), or CLIENT_NEVER. */
     uint64_t wake_ns;
@@ -115,8 +119,8 @@ int map_update_raise_epoch(struct client *client, struct map_update *update,
 /* Runs the edit on the current map and discards the result. Returns 0, -ENOMEM, or the edit's
  * error. */
 int map_update_preview(struct client *client, struct map_update *update, struct kho_now now);
-/* Starts the update. Returns 0, or an error if nothing was started, such as -ENOMEM or the edit's
- * error. */
+/* Starts the update. Returns 0, or an error if nothing was started, such as -ENOMEM, the edit's
+ * error, or KHO_EDENIED if the map must be signed and the client is not an admin. */
 int map_update_start(struct client *client, struct map_update *update, struct kho_now now);
 void map_update_tick(struct client *client, struct map_update *update, struct kho_now now);
 /* Abandons the update without calling `end`, and frees its memory. A zeroed struct is allowed. */

@@ -119,9 +119,9 @@ static int epoch_adopt_saved(struct client *client, struct kho_now now)
     struct newer_map newer = client->newer_map;
     client->newer_map = (struct newer_map){0};
     int status = routing_map_install(client, newer.bytes, newer.len, now);
-    if (status >= 0) {
+    if (status != -ENOMEM) {
         client_release(client, newer.bytes);
-    } else { /* out of memory */
+    } else {
         newer.probe_ns = now.mono_ns + EPOCH_WAIT_MIN;
         client->newer_map = newer;
     }
@@ -231,7 +231,8 @@ static int epoch_maybe_revert(struct client *client, const struct map *map, stru
 {
     struct session *from;
     bool sure;
-    if (epoch_revert_target(client, &from, &sure, now) != map->epoch || !sure)
+    if (epoch_revert_target(client, &from, &sure, now) != map->epoch || !sure ||
+        routing_map_verify(client, map) != 0)
         return 0;
     (void)epoch_save_newer(client, &client->map,
                            now); /* if this fails, a node will send the map again */
@@ -253,7 +254,12 @@ int epoch_on_map(struct client *client, struct session *session, const uint8_t *
         return routing_map_install(client, bytes, len, now);
     if (map.epoch < client->map.epoch)
         return epoch_maybe_revert(client, &map, now);
-    int status = epoch_save_newer(client, &map, now);
+    int status = routing_map_verify(client, &map);
+    /* An honest node may still hold a map whose signer the saved map revokes. */
+    if (status == KHO_EUNSIGNED && map.epoch < client->newer_map.epoch)
+        return 0;
+    if (status == 0)
+        status = epoch_save_newer(client, &map, now);
     if (status < 0)
         return status;
     /* The sender has another incarnation than our map lists, so our map does not let us use it.

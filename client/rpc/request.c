@@ -300,6 +300,18 @@ static int request_refused(struct client *client, struct session *session,
     }
 }
 
+/* Returns true if a node of a secured cluster has refused a request as outdated, and has not proved
+ * that with a map. The owner would start again, so one node could make it do so for ever. */
+static bool request_refusal_unproven(const struct client *client, const struct request *request,
+                                     const struct wire_header *header)
+{
+    if (client->map.security.level == KHO_SECURITY_OFF || request == NULL ||
+        request->carries_key_ops || KHO_MUTATION(epoch_claim_believed))
+        return false;
+    /* A new map would have ended any other request. */
+    return request->type != WIRE_MAP_PUSH || header->epoch > client->map.epoch;
+}
+
 static void request_response_refusal(struct client *client, struct session *session,
                                      struct inflight *inflight, const struct wire_header *header,
                                      const uint8_t *body, struct kho_now now)
@@ -330,9 +342,13 @@ static void request_response_refusal(struct client *client, struct session *sess
         /* The node is ahead, but the client keeps its older map for now (epoch.h), so it cannot use
          * this node. */
         status = KHO_EUNAVAILABLE;
+    if (status == KHO_EEPOCHOLD && request_refusal_unproven(client, request, header))
+        status = KHO_EUNAVAILABLE;
     if (request != NULL)
         request_finish(client, request, status, now);
-    if (broken != 0)
+    if (broken == KHO_EUNSIGNED)
+        session_distrust(client, session, now);
+    else if (broken != 0)
         session_break(client, session, broken, now);
 }
 

@@ -6,12 +6,13 @@
  * While most nodes of the map do not respond, the seeds are queried again, because the nodes may
  * have been replaced or moved.
  *
- * A map is refused if it cannot be decoded, belongs to another cluster, or has our epoch with
- * another hash. The session that delivered it records the reason. All memory is allocated before
- * any state changes. */
+ * A map is refused if it cannot be decoded, belongs to another cluster, has our epoch with another
+ * hash, or is not properly signed (R10). The session that delivered it records the reason. All
+ * memory is allocated before any state changes. */
 #include "client/rpc/routing.h"
 
 #include <base/address.h>
+#include <proto/map_signature.h>
 
 #include "client/rpc/epoch.h"
 #include "client/rpc/hooks.h"
@@ -193,6 +194,35 @@ void routing_adhoc_close(struct client *client, struct endpoint *adhoc, struct k
 
 /* --- The map ---------------------------------------------------------------------------------- */
 
+static bool map_bytes_equal(const struct map *map, const uint8_t *bytes, size_t len)
+{
+    return map->length == len && memcmp(map->bytes, bytes, len) == 0;
+}
+
+int routing_map_verify(const struct client *client, const struct map *map)
+{
+    const struct newer_map *saved = &client->newer_map;
+    const struct map *held = client_has_map(client) ? &client->map : NULL;
+    struct map_judgement judgement;
+    struct map newer;
+    /* The hash would not do for these comparisons, because it can be forged. */
+    if (client->crypto == NULL || map_bytes_equal(map, client->map.bytes, client->map.length) ||
+        map_bytes_equal(map, saved->bytes, saved->len))
+        return 0;
+    if (!map_is_signed(map) && held == NULL && !client->accept_unsigned_map &&
+        !KHO_MUTATION(map_unsigned_first))
+        return KHO_EUNSIGNED;
+    int status = map_may_follow(client->crypto, held, map, MAP_NO_CLOCK, &judgement);
+    if (status != 0)
+        return status == -ENOMEM ? status : KHO_EUNSIGNED;
+    if (saved->bytes == NULL || map_decode(saved->bytes, saved->len, &newer) != 0 ||
+        !map_is_signed(&newer))
+        return 0;
+    return map_is_signed(map) && !map_is_revoked(&newer.security, &judgement.signer)
+               ? 0
+               : KHO_EUNSIGNED;
+}
+
 /* Returns 1 if the map should be installed, 0 if it is not newer, or the reason to refuse it. */
 static int routing_map_check(const struct client *client, const struct map *map)
 {
@@ -289,15 +319,19 @@ static void routing_map_swap(struct client *client, const struct map *map, uint8
     client_release(client, old_bytes);
 }
 
-static int routing_map_replace(struct client *client, const uint8_t *bytes, size_t len,
-                               struct kho_now now)
+/* Every map becomes current through this function. */
+static int routing_map_replace(struct client *client, const struct map *next, struct kho_now now)
 {
+    int status = routing_map_verify(client, next);
+    if (status != 0)
+        return status;
     struct map map;
+    size_t len = next->length;
     uint8_t *copy = (uint8_t *)client_allocate(client, len);
     if (copy == NULL)
         return -ENOMEM;
-    memcpy(copy, bytes, len);
-    int status = map_decode(copy, len, &map);
+    memcpy(copy, next->bytes, len);
+    status = map_decode(copy, len, &map);
     KHO_ASSERT(status == 0);
     /* The number of partitions never changes, and calls in flight have tables indexed by
      * partition. */
@@ -326,7 +360,7 @@ int routing_map_install(struct client *client, const uint8_t *bytes, size_t len,
     int status = map_decode(bytes, len, &map);
     if (status == 0)
         status = routing_map_check(client, &map);
-    return status > 0 ? routing_map_replace(client, bytes, len, now) : status;
+    return status > 0 ? routing_map_replace(client, &map, now) : status;
 }
 
 int routing_map_adopt(struct client *client, const uint8_t *bytes, size_t len, struct kho_now now)
@@ -336,7 +370,7 @@ int routing_map_adopt(struct client *client, const uint8_t *bytes, size_t len, s
     if (status != 0)
         return status;
     KHO_ASSERT(map.epoch <= client->map.epoch && kho_id_equal(&map.cluster, &client->map.cluster));
-    return routing_map_replace(client, bytes, len, now);
+    return routing_map_replace(client, &map, now);
 }
 
 bool routing_refresh(struct client *client, struct kho_now now)

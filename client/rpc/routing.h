@@ -23,13 +23,18 @@ struct endpoint {
     struct session *sessions[];        /* one per shard; NULL until needed */
 };
 
+/* Checks the signature of a map against the current map and the saved newer one (R10). A client
+ * without a certificate checks nothing. Returns 0, KHO_EUNSIGNED or -ENOMEM. The two functions
+ * below do this themselves. Other code must call it before it keeps a received map or acts on it.
+ */
+int routing_map_verify(const struct client *client, const struct map *map);
 /* Decodes a map and makes a copy of it current, if it is the first map or a newer one of this
  * cluster. The endpoints and sessions are updated. Outstanding requests end with KHO_EEPOCHOLD,
  * except for MAP, MAP_PUSH and STATUS. Key ops restart, and calls get `map_changed`.
  *
  * Returns 1 if the map was installed, and 0 if it is the current map or an older one. The errors
  * are KHO_ECLUSTER, KHO_EMAP (the same epoch with another hash, or another number of partitions),
- * -ENOMEM, and those of map_decode(). */
+ * and those of map_decode() and routing_map_verify(). */
 int routing_map_install(struct client *client, const uint8_t *bytes, size_t len,
                         struct kho_now now);
 /* Like routing_map_install(), but for a map that is not newer than ours. That is either an older

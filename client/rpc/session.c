@@ -429,6 +429,15 @@ static void session_hello_received(struct client *client, struct session *sessio
 
 /* --- The node's map --------------------------------------------------------------------------- */
 
+void session_distrust(struct client *client, struct session *session, struct kho_now now)
+{
+    session->epoch = session->map_hash = 0;
+    session_break(client, session, KHO_EUNSIGNED, now);
+    session->backoff_ns = SESSION_BACKOFF_MAX;
+    session->connect_attempts = 2 * SESSION_TRIES;
+    session->unreachable = true;
+}
+
 static void session_map_frame(struct client *client, struct request *request,
                               const struct wire_header *header, const uint8_t *body, size_t len,
                               struct kho_now now)
@@ -439,6 +448,8 @@ static void session_map_frame(struct client *client, struct request *request,
         client->map_error = status;
     if (status < 0 && session->endpoint != NULL)
         session->error = status;
+    if (status == KHO_EUNSIGNED)
+        session_distrust(client, session, now);
 }
 
 static void session_map_end(struct client *client, struct request *request, int status,

@@ -177,6 +177,10 @@ bool session_has_work(const struct session *session);
 void session_query_epoch(struct client *client, struct session *session, struct kho_now now);
 /* Requests the node's map, unless such a request is outstanding. */
 void session_fetch_map(struct client *client, struct session *session, struct kho_now now);
+/* Closes the connection to a node that has sent a map without a valid signature, and forgets the
+ * epoch that it has claimed. The node counts as unreachable until the next attempt, which is late.
+ */
+void session_distrust(struct client *client, struct session *session, struct kho_now now);
 /* Closes the connection, if there is one, because of `error`, and reconnects after the backoff.
  * Requests in flight end with KHO_EUNAVAILABLE, unless they can safely be sent again
  * (request_end_sent()). Replica ops are queued again. */

@@ -84,6 +84,22 @@
     X(no_relay, "clients do not relay a committed map to a node that is behind")                   \
     X(relay_uncommitted, "clients relay a map without evidence that it is committed")              \
     X(forced_map_abandoned, "clients do not finish a forced map change that blocks a quorum")      \
+    X(map_unsigned_follows, "an unsigned map may follow a signed one")                             \
+    X(map_unsigned_first, "a party with a certificate accepts an unsigned first map")              \
+    X(map_signature_ignored, "a map with an invalid signature is accepted")                        \
+    X(map_signer_any_role, "any certificate may sign a map")                                       \
+    X(map_signer_revoked, "an admin that the held map revokes may sign a map")                     \
+    X(map_signer_revokes_itself, "a map may revoke its own signer")                                \
+    X(map_signer_expired, "a node accepts a backdated map from an expired admin")                  \
+    X(map_signer_forgotten, "a client accepts a rival map from an admin that expired long ago")    \
+    X(map_time_decreases, "the time of a signed map may decrease")                                 \
+    X(map_time_unbounded, "a node accepts a signed map with any time")                             \
+    X(map_level_decreases, "a permissive map may follow an enforcing one")                         \
+    X(map_revocation_dropped, "a map may drop the revocation of a valid certificate")              \
+    X(map_any_shard, "every shard accepts signed maps, although it may lack a revocation")         \
+    X(map_base_unconfirmed, "an admin signs a successor of a backdated map from one node")         \
+    X(map_own_clock, "an admin dates a map by its own clock alone")                                \
+    X(epoch_claim_believed, "a node that claims a newer epoch without a map restarts calls")       \
     X(repair_raises_version, "a repair copies a record under a new version")                       \
     X(repair_takes_first, "a repair copies the first version reported instead of the highest")     \
     X(repair_skips_deletes, "a repair does not copy tombstones")                                   \

@@ -632,9 +632,26 @@ struct kho_security_change {
     struct kho_grant grant;
     struct kho_limit limit;
     struct kho_revocation revocation;
+    /* If the current map is unsigned or its signer has expired, a majority of the nodes must hold
+     * it, because it could be forged. With 1, KHO_SECURITY_SIGN does not require that. */
+    int force;
 };
-/* Commits one change of the map; `change` is copied. It needs an admin's certificate, and ends with
- * 0 when a majority of the nodes has the new map. */
+/* Commits one change of the map; `change` is copied. It ends with 0 when a majority of the nodes
+ * has the new map, or if the map already contains the change. KHO_SECURITY_SIGN always commits a
+ * new epoch. All nodes must be reachable for the first signature, and a majority afterwards.
+ *
+ * The call returns -EINVAL if a name, a purpose, the rights or the level is invalid. It can end
+ * with the errors of kho_collection_drop(), and with these:
+ * - KHO_EDENIED: the client has no admin's certificate. Nothing was sent.
+ * - KHO_ECERTEXPIRED, KHO_ECERTREVOKED: the nodes would refuse this admin's signature.
+ * - KHO_EUNSIGNED: the map is not signed, and the change is not KHO_SECURITY_SIGN with the level
+ *   KHO_SECURITY_PERMISSIVE. It also means that too few nodes hold the map (see `force`).
+ * - -EOPNOTSUPP, KHO_ENOTLS: a node is too old for a signed map, or has no node key.
+ * - KHO_ENOCOLLECTION: the grant's collection does not exist.
+ * - KHO_ETOOLARGE: grants and limits would exceed 64 KiB, or the map is full.
+ * - -EPERM: the revocation names this client's own key.
+ *
+ * The errors about this client's certificate apply to every call that changes a signed map. */
 KHO_API int kho_security_change(struct kho *client, const struct kho_security_change *change,
                                 uint32_t deadline_ms, kho_done_cb cb, void *arg);
 

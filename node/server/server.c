@@ -112,6 +112,9 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
         .wall_ms = server->shared.now.wall_ms,
         .features = KHO_FEATURES,
     };
+    /* If memory runs out, the id stays zero, and no admin records it. */
+    if (options->crypto != NULL)
+        (void)crypto_node_key_id(options->crypto, options->crypto->node_key, &hello.key_id);
     if (map != NULL) {
         hello.cluster = map->cluster;
         hello.epoch = map->epoch;

@@ -171,6 +171,7 @@ static void member_contacted(struct client *client, struct request *request, int
         member_end(client, member, KHO_EMALFORMED, now);
     } else {
         member->identified = true;
+        member->peer = session->connect_op.peer;
         member->loopback = session->connect_op.loopback;
         if (!member_readdresses_authority(client, member))
             member_disconnect(client, member, now);
@@ -206,7 +207,9 @@ static void member_start(struct client *client, struct admin_call *base, struct 
         member_end(client, member, -ENOENT, now);
         return;
     }
-    if (member->address[0] != '\0' && !member->identified)
+    if (map_is_signed(&client->map) && !signing_is_admin(client) && !member->dry_run)
+        member_end(client, member, KHO_EDENIED, now);
+    else if (member->address[0] != '\0' && !member->identified)
         member_contact(client, member, now);
     else
         member_continue(client, member, now);

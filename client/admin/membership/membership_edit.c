@@ -63,6 +63,7 @@ static int member_add(const struct member *member, struct map_update_parts *part
         if (parts->nodes[i].state != MAP_NODE_DRAINING)
             return 0;
         parts->nodes[i].state = MAP_NODE_JOINING;
+        parts->nodes[i].key_id = member->hello.key_id;
         parts->nodes[i].port = member->port;
         parts->nodes[i].shards = (uint16_t)member->hello.shard_count;
         memcpy(parts->nodes[i].address, member->address, sizeof parts->nodes[i].address);
@@ -74,6 +75,7 @@ static int member_add(const struct member *member, struct map_update_parts *part
         return KHO_ETOOLARGE;
     struct map_node *node = &parts->nodes[count];
     *node = (struct map_node){.incarnation = member->hello.incarnation,
+                              .key_id = member->hello.key_id,
                               .port = member->port,
                               .shards = (uint16_t)member->hello.shard_count,
                               .weight = weight,
@@ -104,6 +106,7 @@ static int member_set_address(const struct member *member, struct map_update_par
         node->incarnation = hello->incarnation;
         node->readmitted = parts->parts.epoch;
     }
+    node->key_id = hello->key_id;
     node->port = member->port;
     node->shards = (uint16_t)hello->shard_count;
     memcpy(node->address, member->address, sizeof node->address);
@@ -312,7 +315,7 @@ static int member_start_round(struct client *client, struct member *member,
 {
     struct map_parts *p = &parts->parts;
     size_t size = map_size(p), row = map_row_size(p->width);
-    uint64_t capacity = size < KHO_MAP_SIZE_MAX ? (KHO_MAP_SIZE_MAX - size) / row : 0;
+    uint64_t capacity = size < signing_size_max(p) ? (signing_size_max(p) - size) / row : 0;
     uint64_t reserve = MEMBER_RESERVE_BYTES / row;
     capacity = capacity > reserve ? capacity - reserve : kho_min(capacity, 1u);
     uint64_t rows = member->partitions_max != 0 ? member->partitions_max : UINT64_MAX;

@@ -26,6 +26,7 @@ struct member {
     bool requested, identified;
     bool loopback; /* the address resolves to loopback */
     struct wire_hello_node hello;
+    struct principal peer; /* the certificate of that node */
 
     struct digest_set digest_set;
     bool has_digests;

@@ -145,6 +145,9 @@ static int admin_edit_readmit(struct client *client, struct map_update *change,
         return -EEXIST; /* another node, or a copy of its data directory, responds there */
     if (client->map.has_cas && (admin->hello.features & KHO_FEATURE_CAS) == 0)
         return -EOPNOTSUPP;
+    int status = map_is_signed(&client->map) ? signing_check_node(&admin->hello) : 0;
+    if (status != 0)
+        return status;
     /* A directory that has belonged to the cluster and contains commits is an outdated one. Its
      * records may have been deleted since, and their tombstones purged, so readmitting it could
      * bring deleted records back. */
@@ -152,6 +155,7 @@ static int admin_edit_readmit(struct client *client, struct map_update *change,
         return KHO_EINCARNATION;
     struct map_node *node = &parts->nodes[index];
     node->incarnation = admin->hello.incarnation;
+    node->key_id = admin->hello.key_id;
     node->shards = (uint16_t)admin->hello.shard_count;
     node->readmitted = parts->parts.epoch;
     change->lost_authority = -1;
@@ -292,6 +296,8 @@ static void admin_start(struct client *client, struct admin_call *base, struct k
     struct admin *admin = admin_of(base);
     if (admin->base.call.done.verb == CLIENT_MAP_PUSH || admin->committed)
         admin_push(client, admin, now);
+    else if (map_is_signed(&client->map) && !signing_is_admin(client))
+        admin_call_end(client, base, KHO_EDENIED, now);
     else
         readmit_contact(client, admin, now);
 }

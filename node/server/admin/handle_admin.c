@@ -6,8 +6,8 @@
  * too.
  *
  * Only the map authority commits a map change, by compare-and-swap (R5). A map is refused if it is
- * not newer, is invalid, or does not list this node's incarnation. A damage marker can be cleared
- * only in a later epoch than the one in which it was created (R2). */
+ * not newer, is invalid, is not properly signed (R10), or does not list this node's incarnation. A
+ * damage marker can be cleared only in a later epoch than the one in which it was created (R2). */
 #include "node/server/admin/handle_admin.h"
 
 #include "node/rpc/access.h"
@@ -16,6 +16,7 @@
 #include "node/server/admin/map_limits.h"
 
 #include <errno.h>
+#include <proto/map_signature.h>
 
 void handle_status_stats(const struct server *server, uint64_t *stats)
 {
@@ -155,6 +156,38 @@ static int map_admit(struct server *server, const struct map *next, enum map_tru
     return status;
 }
 
+/* Checks the signature of a pushed map (R10), and logs a refusal. A map that is not newer passes,
+ * because store_map_set() never installs it. */
+static int map_authenticate(struct server *server, const struct map *next)
+{
+    const struct shard_options *options = server->options;
+    const struct map *map = store_map(server->store);
+    struct map_judgement judgement;
+    int status;
+    if (map != NULL && (next->epoch <= map->epoch || !kho_id_equal(&map->cluster, &next->cluster)))
+        return 0;
+    /* The other shards take over the first shard's map unchecked. If they accepted maps too, one
+     * that has yet to learn of a revocation could pass a forged map to the rest. */
+    if (map_is_signed(next) && options->shard != 0 && !KHO_MUTATION(map_any_shard))
+        return KHO_ESHARD;
+    if (map_is_signed(next) && options->crypto == NULL) {
+        judgement.reason = "it is signed, and this node was started without --certs";
+        status = KHO_ENOTLS;
+    } else if (!map_is_signed(next) && map == NULL && options->crypto != NULL &&
+               !options->insecure && !KHO_MUTATION(map_unsigned_first)) {
+        judgement.reason = "it is not signed; a node with a certificate joins an unsecured cluster "
+                           "only with --insecure";
+        status = KHO_EUNSIGNED;
+    } else {
+        status = map_may_follow(options->crypto, map, next, server->shared.now.wall_ms / 1000,
+                                &judgement);
+    }
+    if (judgement.reason != NULL)
+        env_log(server->env, EVENT_WARNING, "refused a cluster map of epoch %llu: %s",
+                (unsigned long long)next->epoch, judgement.reason);
+    return status;
+}
+
 static int map_push(struct conn *conn, const uint8_t *body, uint32_t len, struct request *request,
                     bool *ret_done)
 {
@@ -171,6 +204,8 @@ static int map_push(struct conn *conn, const uint8_t *body, uint32_t len, struct
         status = map_check_commit(server, kho_load64(body), kho_load64(body + 8), &next);
     else if (body[16] == KHO_PUSH_RELAY)
         status = map_check_relayed(server, &next);
+    if (status == 0)
+        status = map_authenticate(server, &next);
     if (status == 0)
         status = map_admit(server, &next, (enum map_trust)body[16]);
     if (status < 0)

@@ -218,3 +218,26 @@ void story_run_ms(struct story *s, uint64_t ms)
     if (s->sim.failed)
         fail_msg("%s", s->sim.failure);
 }
+
+int story_security_change(struct sim_client *sim_client, struct kho_security_change change)
+{
+    struct call_result result = {0};
+    int status = submit_security_change(&result, sim_client, &change, 0);
+    if (status != 0)
+        return status;
+    assert_true(call_result_wait(&result, sim_client, 60 * SIM_S));
+    status = result.status;
+    call_result_fini(&result);
+    return status;
+}
+
+void story_grant(struct story *s, const char *service, uint32_t collection, uint32_t rights)
+{
+    struct kho_security_change change = {.action = KHO_SECURITY_GRANT,
+                                         .grant = {.purpose = "test",
+                                                   .collection = collection,
+                                                   .rights = rights,
+                                                   .until_s = FAKE_FOREVER_S}};
+    snprintf(change.grant.service, sizeof change.grant.service, "%s", service);
+    assert_int_equal(story_security_change(s->client, change), 0);
+}

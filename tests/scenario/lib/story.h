@@ -60,6 +60,10 @@ void story_fill_value(const char *prefix, unsigned i, uint8_t *ret_value);
 void story_flush(struct story *s);
 /* Repairs all collections and returns the status. `ret_result` may be NULL. */
 int story_repair(struct story *s, struct kho_repair_result *ret_result);
+/* Has a client commit a change of the map's security section, and returns the status. */
+int story_security_change(struct sim_client *sim_client, struct kho_security_change change);
+/* Has the first client grant a service rights on a collection, for the purpose "test". */
+void story_grant(struct story *s, const char *service, uint32_t collection, uint32_t rights);
 /* Checks that all replicas are equal and undamaged. */
 void story_expect_verified(struct story *s);
 /* Sends a PROBE request to one node, bypassing the client. Returns the state and version that the

@@ -468,6 +468,15 @@ int submit_set_authority(struct call_result *result, struct sim_client *sim_clie
                                               sim_client_now(sim_client), &result->call));
 }
 
+int submit_security_change(struct call_result *result, struct sim_client *sim_client,
+                           const struct kho_security_change *change, uint32_t deadline_ms)
+{
+    call_result_reset(result, sim_client, CLIENT_SECURITY_CHANGE);
+    return finish_submit(result, sim_client,
+                         client_security_change(sim_client->client, change, deadline_ms, result,
+                                                sim_client_now(sim_client), &result->call));
+}
+
 int submit_rebalance_status(struct call_result *result, struct sim_client *sim_client,
                             uint32_t deadline_ms)
 {

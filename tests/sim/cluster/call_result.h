@@ -78,6 +78,8 @@ int submit_node_change(struct call_result *result, struct sim_client *sim_client
 /* If `authority` is NULL, etcd becomes the map authority. */
 int submit_set_authority(struct call_result *result, struct sim_client *sim_client,
                          const char *authority, uint32_t deadline_ms);
+int submit_security_change(struct call_result *result, struct sim_client *sim_client,
+                           const struct kho_security_change *change, uint32_t deadline_ms);
 int submit_rebalance_status(struct call_result *result, struct sim_client *sim_client,
                             uint32_t deadline_ms);
 int submit_lease(struct call_result *result, struct sim_client *sim_client, const char *name,

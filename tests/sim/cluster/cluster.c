@@ -463,7 +463,7 @@ static int net_node_listening(void *owner, uint32_t index)
         return -1;
     return node_serving(node);
 }
-static void net_node_accepted(void *owner, uint32_t index, int32_t conn,
+static void net_node_accepted(void *owner, uint32_t index, uint32_t client, int32_t conn,
                               const struct wire_hello_client *hello)
 {
     struct node *node = node_of(owner, index);
@@ -471,7 +471,9 @@ static void net_node_accepted(void *owner, uint32_t index, int32_t conn,
     node->shard_of[conn] = (uint8_t)(hello->shard < node->shard_count ? hello->shard : 0);
     struct node_shard *s = shard_of(node, conn);
     deliver_completions(s);
-    shard_accepted(s->shard, conn, hello, NULL, node_now(node));
+    const struct crypto *peer =
+        client == UINT32_MAX ? node->cluster->raw_crypto : node->cluster->clients[client].crypto;
+    shard_accepted(s->shard, conn, hello, peer != NULL ? &peer->self : NULL, node_now(node));
     node_step_soon(node);
 }
 static void net_node_refused(void *owner, uint32_t index, int status,
@@ -548,6 +550,8 @@ void node_start(struct node *node)
     shard_options_init(&options);
     options.shard_count = node->shard_count;
     options.incarnation = node->incarnation;
+    options.crypto = node->crypto;
+    options.insecure = cluster->options.level == KHO_SECURITY_OFF;
     options.boot = kho_random_id(&rng);
     options.segment_bytes = cluster->options.segment_bytes;
     options.compact_rate = cluster->options.compact_rate;
@@ -752,10 +756,14 @@ struct cluster *cluster_create(struct sim *sim, const struct cluster_options *op
     cluster->net = vnet_create(sim, &options->net, &net_callbacks, cluster);
     if (options->etcd)
         cluster->etcd = vetcd_create(sim, sim_client_etcd_reported, cluster);
+    fake_crypto_init(&cluster->admin, KHO_ROLE_ADMIN, "admin", 0);
+    cluster->raw_crypto = options->certificates ? &cluster->admin.crypto : NULL;
     for (uint32_t i = 0; i < options->nodes; i++) {
         struct node *node = &cluster->nodes[i];
         *node = (struct node){.cluster = cluster, .index = i};
         snprintf(node->name, sizeof node->name, "n%u", i);
+        fake_crypto_init(&node->credentials, KHO_ROLE_NODE, node->name, 0);
+        node->crypto = options->certificates ? &node->credentials.crypto : NULL;
         sim_rng(sim, "node", i, &node->rng);
         node->incarnation = kho_random_id(&cluster->random);
         node->shard_count = options->shards;

@@ -9,6 +9,7 @@
 
 #include "client/client.h"
 #include "node/shard.h"
+#include "tests/lib/fake_crypto.h"
 #include "tests/sim/cluster/etcd.h"
 #include "tests/sim/disk/disk.h"
 #include "tests/sim/net/net.h"
@@ -42,6 +43,9 @@ struct cluster_options {
     uint64_t inflight_bytes_max, retained_bytes_max;
     struct vnet_options net;
     bool push_first_map; /* push a first map to the nodes at creation */
+    /* The nodes have certificates, and clients and raw connections start with the admin's. */
+    bool certificates;
+    enum kho_security level; /* of the first map; a signed one needs `certificates` */
     /* Simulates an etcd. Its address is given to every client except those whose bit is set in
      * `clients_without_etcd`. */
     bool etcd;
@@ -72,6 +76,8 @@ struct node {
     uint32_t index;
     char name[16];
     struct kho_id incarnation;
+    struct fake_crypto credentials;
+    const struct crypto *crypto; /* used from the next start on; NULL for no certificate */
     struct node_shard shards[NODE_SHARDS_MAX];
     uint32_t shard_count;
     struct vdisk *disk;               /* the first shard's disk */
@@ -110,6 +116,11 @@ struct sim_client {
     struct cluster *cluster;
     uint32_t index;
     struct client *client; /* NULL while the client is down */
+    /* These are used from the next start on. `crypto` is NULL for a client without a certificate.
+     */
+    const struct crypto *crypto;
+    const char *purpose;
+    bool accept_unsigned_map;
     uint64_t generation;
     int64_t skew_ms;
     bool step_scheduled;
@@ -132,6 +143,8 @@ struct cluster {
     struct node nodes[VNET_NODES_MAX];
     struct sim_client clients[VNET_CLIENTS_MAX];
     uint32_t client_count;
+    struct fake_crypto admin;        /* signs the first map */
+    const struct crypto *raw_crypto; /* that of new raw connections; NULL for plaintext */
     /* Returns true if a planned crash of the node may happen now; the node then goes down. If the
      * callback is NULL, planned crashes never happen. */
     bool (*may_crash)(void *owner, struct node *node);
@@ -203,6 +216,8 @@ uint64_t node_stat(const struct node *node, enum wire_stat stat);
 /* Adds and starts a client. Returns its index. */
 uint32_t cluster_client_add(struct cluster *cluster);
 void sim_client_start(struct sim_client *sim_client);
+/* Restarts the client with another certificate, or with none if `crypto` is NULL. */
+void sim_client_restart_as(struct sim_client *sim_client, const struct crypto *crypto);
 /* Ends the client abruptly, together with all its calls. */
 void sim_client_crash(struct sim_client *sim_client);
 struct kho_now sim_client_now(const struct sim_client *sim_client);

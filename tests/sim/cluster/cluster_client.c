@@ -154,6 +154,10 @@ void sim_client_disconnected(void *owner, uint32_t index, int32_t conn, int erro
 void sim_client_completed(void *owner, uint32_t index, struct client_op *op)
 {
     struct sim_client *sim_client = client_at(owner, index);
+    if (op->kind == CLIENT_OP_CONNECT && op->result >= 0 && sim_client->crypto != NULL) {
+        const struct crypto *node = sim_client->cluster->nodes[op->port - VNET_PORT].crypto;
+        op->peer = node != NULL ? node->self : (struct principal){0};
+    }
     queue_push(&sim_client->completed_ops, &op->link);
     sim_client_step_soon(sim_client);
 }
@@ -177,6 +181,9 @@ void sim_client_start(struct sim_client *sim_client)
     memset(&options, 0, sizeof options);
     options.cluster = cluster->seeds;
     options.deadline_ms = cluster->options.deadline_ms;
+    options.crypto = sim_client->crypto;
+    options.purpose = sim_client->purpose;
+    options.accept_unsigned_map = sim_client->accept_unsigned_map;
     options.unavailable_after_ms = 2000;
     options.hedge_ms = cluster->options.hedge_ms;
     options.inflight_bytes_max = cluster->options.inflight_bytes_max;
@@ -208,6 +215,13 @@ void sim_client_start(struct sim_client *sim_client)
     sim_client_step_soon(sim_client);
 }
 
+void sim_client_restart_as(struct sim_client *sim_client, const struct crypto *crypto)
+{
+    sim_client_crash(sim_client);
+    sim_client->crypto = crypto;
+    sim_client_start(sim_client);
+}
+
 void sim_client_crash(struct sim_client *sim_client)
 {
     if (sim_client->client == NULL)
@@ -230,6 +244,8 @@ uint32_t cluster_client_add(struct cluster *cluster)
     KHO_ASSERT(index < VNET_CLIENTS_MAX);
     struct sim_client *sim_client = &cluster->clients[index];
     *sim_client = (struct sim_client){.cluster = cluster, .index = index};
+    sim_client->crypto = cluster->options.certificates ? &cluster->admin.crypto : NULL;
+    sim_client->accept_unsigned_map = cluster->options.level == KHO_SECURITY_OFF;
     sim_rng(cluster->sim, "client", index, &sim_client->rng);
     queue_init(&sim_client->completed_ops);
     queue_init(&sim_client->calls);

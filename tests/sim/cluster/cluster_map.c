@@ -2,7 +2,7 @@
  * round-robin placement. */
 #include "tests/sim/cluster/cluster.h"
 
-#include <proto/map.h>
+#include <proto/map_signature.h>
 
 struct cluster_zone cluster_zone(const struct cluster_options *o, uint64_t n)
 {
@@ -53,6 +53,9 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
         snprintf(nodes[i].address, sizeof nodes[i].address, "n%u", i);
         memcpy(nodes[i].zone, cluster_zone(o, i).name, sizeof(struct cluster_zone));
         nodes[i].incarnation = cluster->nodes[i].incarnation;
+        const struct crypto *crypto = cluster->nodes[i].crypto;
+        if (o->level != KHO_SECURITY_OFF)
+            KHO_ASSERT(crypto_node_key_id(crypto, crypto->node_key, &nodes[i].key_id) == 0);
         nodes[i].port = (uint16_t)(VNET_PORT + i);
         nodes[i].shards = (uint16_t)o->shards;
         nodes[i].weight = 1;
@@ -91,11 +94,15 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
                               .collections = collections,
                               .table = table,
                               .since = since};
+    parts.security.level = (uint8_t)o->level;
+    map_parts_set_signer(&parts, &cluster->admin.crypto);
     size_t len = map_size(&parts);
     uint8_t *bytes = malloc(len);
     struct map map;
     KHO_ASSERT(bytes != NULL);
     map_encode(&parts, bytes);
+    if (o->level != KHO_SECURITY_OFF)
+        KHO_ASSERT(map_sign(&cluster->admin.crypto, bytes, len) == 0);
     KHO_ASSERT(map_decode(bytes, len, &map) == 0);
     free(table);
     free(since);

@@ -471,6 +471,19 @@ void vetcd_compact(struct vetcd *etcd, struct kho_random *rng)
               (unsigned long long)etcd->compacted);
 }
 
+void vetcd_overwrite(struct vetcd *etcd, const uint8_t *value, size_t len)
+{
+    free(etcd->value);
+    etcd->value = malloc(len);
+    KHO_ASSERT(etcd->value != NULL);
+    memcpy(etcd->value, value, len);
+    etcd->len = len;
+    etcd->revision = ++etcd->store_revision;
+    QUEUE_FOREACH (link, &etcd->requests) {
+        watch_notify_soon(KHO_CONTAINER_OF(link, struct request, link));
+    }
+}
+
 void vetcd_heal(struct vetcd *etcd)
 {
     if (etcd == NULL)

@@ -56,6 +56,8 @@ void vetcd_outage(struct vetcd *etcd, struct kho_random *rng, uint32_t client, u
 bool vetcd_break_watch(struct vetcd *etcd, struct kho_random *rng);
 /* Simulates writes by other users of the store, followed by a compaction of its history. */
 void vetcd_compact(struct vetcd *etcd, struct kho_random *rng);
+/* Replaces the value with a copy of `value`, as an attacker with access to etcd can. */
+void vetcd_overwrite(struct vetcd *etcd, const uint8_t *value, size_t len);
 /* Ends all faults. */
 void vetcd_heal(struct vetcd *etcd);
 

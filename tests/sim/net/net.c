@@ -210,7 +210,8 @@ static void on_hello(struct vconn *c)
         return;
     }
     c->flow[CLIENT].receiving = false; /* until the core starts receiving */
-    net->callbacks.node_accepted(net->owner, c->node, c->handle[NODE], &hello);
+    net->callbacks.node_accepted(net->owner, c->node, c->raw ? UINT32_MAX : c->client,
+                                 c->handle[NODE], &hello);
 }
 
 /* Delivers bytes to the node: to the driver until HELLO is complete, then to the core. Returns the

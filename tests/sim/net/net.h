@@ -30,7 +30,8 @@ struct vnet_callbacks {
     /* Returns 1 if the node accepts connections, 0 if it refuses them, and -1 if it does not
      * respond. */
     int (*node_listening)(void *owner, uint32_t node);
-    void (*node_accepted)(void *owner, uint32_t node, int32_t conn,
+    /* `client` is UINT32_MAX for a raw connection. */
+    void (*node_accepted)(void *owner, uint32_t node, uint32_t client, int32_t conn,
                           const struct wire_hello_client *hello);
     void (*node_refused)(void *owner, uint32_t node, int status, struct wire_hello_node *ret_hello);
     /* Returns the maximum bytes of the next delivery, as shard_receive_max() does. NULL is

@@ -1,0 +1,174 @@
+/* signing.c: owns what an admin does to sign the successor of a map (signing.h).
+ *
+ * The admin first hears from the nodes. It then copies the security section, lets the edit change
+ * it, dates the map, signs it, and applies the nodes' own rule to the result. That last step
+ * matters because etcd commits whatever it is given, and a committed map cannot be taken back.
+ *
+ * Two precautions need the nodes. The time of a signed map never decreases, so a wrong clock on the
+ * admin's machine must not decide it. And a client accepts a map whose signer has expired since,
+ * which the holder of an expired key can forge by backdating it. A new signature would make such a
+ * map valid, so the admin builds on it only if a majority of the nodes holds it. */
+#include "client/map/signing.h"
+
+#include "client/rpc/epoch.h"
+
+int signing_check_node(const struct wire_hello_node *hello)
+{
+    if ((hello->features & KHO_FEATURE_SECURITY) == 0)
+        return -EOPNOTSUPP;
+    return kho_id_is_zero(&hello->key_id) ? KHO_ENOTLS : 0;
+}
+
+/* --- What the nodes report -------------------------------------------------------------------- */
+
+/* Returns the lower median of this client's clock and the clocks of the connected nodes. */
+static uint64_t signing_time_ms(const struct client *client, struct kho_now now)
+{
+    uint64_t sorted[KHO_MAP_NODES_MAX + 1] = {now.wall_ms};
+    uint32_t count = 1;
+    for (uint32_t i = 0; i < client->endpoint_count && !KHO_MUTATION(map_own_clock); i++) {
+        const struct session *session = epoch_view(client, i, now).session;
+        if (session == NULL || session->wall_ms == 0)
+            continue;
+        uint64_t time_ms =
+            session->wall_ms + (now.mono_ns - session->wall_received_ns) / CLIENT_MS_NS;
+        uint32_t at = count++;
+        for (; at > 0 && sorted[at - 1] > time_ms; at--)
+            sorted[at] = sorted[at - 1];
+        sorted[at] = time_ms;
+    }
+    return sorted[(count - 1) / 2];
+}
+
+/* Returns 0 if a node would accept the signature of the current map now, else an error. */
+static int signing_check_current(const struct client *client, struct kho_now now)
+{
+    struct principal signer;
+    if (!map_is_signed(&client->map))
+        return KHO_EUNSIGNED;
+    return map_signer(client->crypto, &client->map, signing_time_ms(client, now) / 1000, &signer);
+}
+
+int signing_prepare(struct client *client, uint32_t lost, bool force, struct kho_now now)
+{
+    const struct map *map = &client->map;
+    uint32_t connected = 0, connecting = 0, holders = 0;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        if (routing_session(client, i, 0, now) == NULL)
+            return -ENOMEM;
+        struct epoch_view view = epoch_view(client, i, now);
+        connected += view.session != NULL;
+        connecting += view.session == NULL && view.connecting;
+        holders += view.epoch == map->epoch && view.hash == map->hash;
+    }
+    if (2 * connected + lost <= map->node_count && connecting > 0)
+        return -EAGAIN;
+    if (force || (holders > 0 && 2 * holders + lost > map->node_count) ||
+        KHO_MUTATION(map_base_unconfirmed))
+        return 0;
+    int status = signing_check_current(client, now);
+    if (status == 0 || status == -ENOMEM)
+        return status;
+    return connecting > 0 ? -EAGAIN : KHO_EUNSIGNED;
+}
+
+/* --- The next map ----------------------------------------------------------------------------- */
+
+int signing_unpack(struct client *client, struct map_parts *parts,
+                   struct signing_entries *ret_entries)
+{
+    struct map_security *s = &parts->security;
+    *s = client->map.security;
+    if (!signing_is_admin(client))
+        return 0; /* the map is not signed, or this is a preview */
+    size_t grants = (size_t)s->grant_count * MAP_GRANT, limits = (size_t)s->limit_count * MAP_LIMIT,
+           revocations = (size_t)s->revocation_count * MAP_REVOCATION;
+    struct signing_entries entries;
+    entries.grants = client_allocate(client, grants + MAP_GRANT + limits + MAP_LIMIT + revocations +
+                                                 MAP_REVOCATION);
+    if (entries.grants == NULL)
+        return -ENOMEM;
+    entries.limits = map_put_bytes(entries.grants, s->grants, grants) + MAP_GRANT;
+    entries.revocations = map_put_bytes(entries.limits, s->limits, limits) + MAP_LIMIT;
+    map_put_bytes(entries.revocations, s->revocations, revocations);
+    s->grants = entries.grants;
+    s->limits = entries.limits;
+    s->revocations = entries.revocations;
+    map_parts_set_signer(parts, client->crypto);
+    *ret_entries = entries;
+    return 0;
+}
+
+static bool parts_have_collection(const struct map_parts *parts, uint32_t id)
+{
+    for (uint32_t i = 0; i < parts->collection_count; i++)
+        if (parts->collections[i].id == id)
+            return true;
+    return false;
+}
+
+/* Removes the grants of dropped collections and the revocations of expired certificates. */
+static void signing_prune(struct map_parts *parts, const struct signing_entries *entries)
+{
+    struct map_security *s = &parts->security;
+    uint16_t grants = 0, revocations = 0;
+    for (uint32_t i = 0; i < s->grant_count; i++) {
+        struct kho_grant grant;
+        map_grant(s, i, &grant);
+        if (parts_have_collection(parts, grant.collection))
+            map_grant_encode(&grant, entries->grants + (size_t)grants++ * MAP_GRANT);
+    }
+    for (uint32_t i = 0; i < s->revocation_count; i++) {
+        struct kho_revocation revocation;
+        map_revocation(s, i, &revocation);
+        if (!map_time_outlives(parts->changed_ms, revocation.until_s))
+            map_revocation_encode(&revocation,
+                                  entries->revocations + (size_t)revocations++ * MAP_REVOCATION);
+    }
+    s->grant_count = grants;
+    s->revocation_count = revocations;
+}
+
+/* Returns how many bytes of a map may lie in the reserve: its revocations and its signer. */
+static size_t signing_reserve_bytes(const struct map_security *s)
+{
+    return (size_t)s->revocation_count * MAP_REVOCATION + s->chain_len + s->signature_len;
+}
+
+static bool signing_fits(const struct map *current, const struct map_parts *parts)
+{
+    const struct map_security *s = &parts->security;
+    size_t size = map_size(parts);
+    size_t rules = (size_t)s->grant_count * MAP_GRANT + (size_t)s->limit_count * MAP_LIMIT;
+    bool grows = size - signing_reserve_bytes(s) >
+                 current->length - signing_reserve_bytes(&current->security);
+    return !grows || (rules <= SIGNING_RULES_BYTES_MAX && size <= signing_size_max(parts));
+}
+
+int signing_complete(const struct client *client, struct map_parts *parts,
+                     const struct signing_entries *entries, struct kho_now now)
+{
+    const struct map *current = &client->map;
+    const struct principal *self = &client->crypto->self;
+    uint64_t time_ms = signing_time_ms(client, now);
+    parts->changed_ms = kho_max(time_ms, map_is_signed(current) ? current->changed_ms : 0);
+    if (time_ms / 1000 < self->not_before_s || parts->changed_ms / 1000 > self->not_after_s)
+        return KHO_ECERTEXPIRED;
+    if (map_is_revoked(&current->security, self))
+        return KHO_ECERTREVOKED;
+    signing_prune(parts, entries);
+    return signing_fits(current, parts) ? 0 : KHO_ETOOLARGE;
+}
+
+int signing_sign(const struct client *client, uint8_t *bytes, size_t length, struct kho_now now)
+{
+    struct map map;
+    struct map_judgement judgement;
+    int status = map_sign(client->crypto, bytes, length);
+    if (status == 0)
+        status = map_decode(bytes, length, &map);
+    if (status == 0)
+        status = map_may_follow(client->crypto, &client->map, &map,
+                                signing_time_ms(client, now) / 1000, &judgement);
+    return status;
+}

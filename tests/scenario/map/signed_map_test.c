@@ -1,0 +1,632 @@
+/* signed_map_test.c: which maps nodes and clients accept in a secured cluster (R10), and how admins
+ * sign them. */
+#include "tests/scenario/lib/story.h"
+
+#include <proto/map_signature.h>
+
+#define DAY_S  UINT64_C(86400)
+#define DAY_MS INT64_C(86400000)
+
+/* `other` is a second admin, and `service` may write the collection "records". */
+static struct fake_crypto other, service;
+
+static struct story *begin_with(struct cluster_options options, uint64_t seed)
+{
+    options.clients = 2;
+    options.certificates = true;
+    fake_crypto_init(&other, KHO_ROLE_ADMIN, "other", 0);
+    fake_crypto_init(&service, KHO_ROLE_SERVICE, "tax", 0);
+    struct story *s = story_begin(&options, seed);
+    if (options.level != KHO_SECURITY_OFF)
+        story_grant(s, "tax", 1, KHO_RIGHT_WRITE);
+    return s;
+}
+
+static struct cluster_options enforcing(void)
+{
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.level = KHO_SECURITY_ENFORCED;
+    return options;
+}
+
+static const struct map *node_map(const struct story *s, unsigned node)
+{
+    return shard_map(s->nodes[node].shards[0].shard);
+}
+
+static uint64_t now_s(const struct story *s)
+{
+    return node_now(&s->nodes[0]).wall_ms / 1000;
+}
+
+static struct sim_client *second_client(struct story *s, const struct fake_crypto *as)
+{
+    sim_client_restart_as(&s->cluster->clients[1], as != NULL ? &as->crypto : NULL);
+    return &s->cluster->clients[1];
+}
+
+static int wait_status(struct sim_client *client, struct call_result *result, int submitted)
+{
+    assert_int_equal(submitted, 0);
+    assert_true(call_result_wait(result, client, 60 * SIM_S));
+    int status = result->status;
+    call_result_fini(result);
+    return status;
+}
+
+static int create(struct sim_client *client, const char *collection)
+{
+    struct call_result r = {0};
+    return wait_status(client, &r, submit_collection_create(&r, client, collection, 10000));
+}
+
+static int refresh(struct sim_client *client)
+{
+    struct call_result r = {0};
+    return wait_status(client, &r, submit_map_refresh(&r, client, 10000));
+}
+
+static int change_node(struct sim_client *client, struct kho_node_change change)
+{
+    struct call_result r = {0};
+    return wait_status(client, &r, submit_node_change(&r, client, &change, 10000));
+}
+
+static int sign(struct sim_client *client, enum kho_security level)
+{
+    return story_security_change(
+        client, (struct kho_security_change){.action = KHO_SECURITY_SIGN, .level = level});
+}
+
+static struct kho_revocation revocation_of(const struct fake_crypto *fake)
+{
+    struct kho_revocation revocation = {.until_s = fake->crypto.self.not_after_s};
+    memcpy(revocation.fingerprint, fake->crypto.self.fingerprint, KHO_FINGERPRINT_SIZE);
+    return revocation;
+}
+
+static int revoke_key(struct sim_client *client, const struct fake_crypto *fake)
+{
+    return story_security_change(client,
+                                 (struct kho_security_change){.action = KHO_SECURITY_REVOKE,
+                                                              .revocation = revocation_of(fake)});
+}
+
+static void expect_put(struct story *s, struct sim_client *client)
+{
+    assert_int_equal(story_write(s, client, CLIENT_PUT, "key", "value", NULL, 0).status, 0);
+}
+
+/* --- Forged maps ------------------------------------------------------------------------------ */
+
+/* How a forged map differs from the one that it is made from. */
+struct forgery {
+    const struct fake_crypto *signer; /* NULL for an unsigned map */
+    int epochs;
+    int64_t later_ms;
+    bool permissive, drops_revocations, altered;
+    const struct fake_crypto *revokes; /* becomes the only revocation */
+};
+
+/* The result is valid until the next call. */
+static const struct map *forge(const struct map *base, struct forgery how)
+{
+    static uint8_t bytes[KHO_MAP_SIZE_MAX];
+    static struct map map;
+    uint8_t entry[MAP_REVOCATION];
+    struct map_parts parts = {.security = base->security};
+    struct map_security *section = &parts.security;
+    size_t offset = base->length - map_security_size(section);
+    uint16_t flags = kho_load16(base->bytes + 70) & ~KHO_MAP_FLAG_SIGNED;
+    memset(bytes, 0, sizeof bytes);
+    memcpy(bytes, base->bytes, offset);
+    section->level = how.permissive ? KHO_SECURITY_PERMISSIVE : KHO_SECURITY_ENFORCED;
+    if (how.drops_revocations)
+        section->revocation_count = 0;
+    if (how.revokes != NULL) {
+        struct kho_revocation revocation = revocation_of(how.revokes);
+        map_revocation_encode(&revocation, entry);
+        section->revocations = entry;
+        section->revocation_count = 1;
+    }
+    if (how.signer != NULL) {
+        flags |= KHO_MAP_FLAG_SIGNED;
+        map_parts_set_signer(&parts, &how.signer->crypto);
+        map_security_encode(section, bytes + offset);
+    }
+    size_t length = offset + (how.signer != NULL ? map_security_size(section) : 0);
+    kho_store16(bytes + 4, KHO_MAP_FORMAT);
+    kho_store16(bytes + 6, map_least_reader(flags));
+    kho_store64(bytes + 24, base->epoch + (uint64_t)how.epochs);
+    kho_store16(bytes + 70, flags);
+    kho_store32(bytes + 76, (uint32_t)length);
+    kho_store64(bytes + 80, base->changed_ms + (uint64_t)how.later_ms);
+    if (how.signer != NULL)
+        assert_int_equal(map_sign(&how.signer->crypto, bytes, length), 0);
+    bytes[108] ^= how.altered;
+    memcpy(bytes + 32, map_hash(bytes, length).bytes, 16);
+    assert_int_equal(map_decode(bytes, length, &map), 0);
+    return &map;
+}
+
+/* Sends a map to a shard with the given `commit` field, and returns the status. */
+static int push(struct node *node, uint32_t shard, uint8_t commit, const struct map *map)
+{
+    static uint8_t body[WIRE_MAP_PUSH_HEADER + KHO_MAP_SIZE_MAX];
+    struct raw raw;
+    struct wire_header header;
+    const uint8_t *response;
+    assert_int_equal(raw_open_shard(&raw, node, shard, NULL, 0), 0);
+    kho_store64(body, raw.hello.epoch);
+    kho_store64(body + 8, raw.hello.map_hash);
+    body[16] = commit;
+    memcpy(body + WIRE_MAP_PUSH_HEADER, map->bytes, map->length);
+    raw_send(&raw, WIRE_MAP_PUSH, 0, 1, map->epoch, map->hash, body,
+             WIRE_MAP_PUSH_HEADER + map->length);
+    assert_int_equal(raw_receive(&raw, &header, &response), 0);
+    raw_close(&raw);
+    return header.status;
+}
+
+/* Checks that the map authority refuses a forged successor of its map, however it is sent. */
+static void expect_refused(struct story *s, struct forgery how, int status)
+{
+    uint64_t epoch = node_map(s, 0)->epoch;
+    how.epochs = 1;
+    for (uint8_t commit = 0; commit <= KHO_PUSH_RELAY; commit++)
+        assert_int_equal(push(&s->nodes[0], 0, commit, forge(node_map(s, 0), how)), status);
+    assert_int_equal(node_map(s, 0)->epoch, epoch);
+}
+
+/* Makes a node store and serve a map without checking it. */
+static void compromise(struct story *s, unsigned node, const struct map *map)
+{
+    struct raw raw;
+    struct node *n = &s->nodes[node];
+    assert_int_equal(shard_map_set(n->shards[0].shard, map->bytes, map->length, node_now(n)), 0);
+    (void)raw_open(&raw, n, NULL, 0); /* this makes the node take a step */
+    raw_close(&raw);
+    story_run_ms(s, 500);
+    assert_int_equal(node_map(s, node)->hash, map->hash);
+}
+
+/* The forgeries that neither nodes nor clients accept once `other` is revoked. */
+static struct forgery forgery(unsigned index)
+{
+    const struct forgery all[] = {
+        {.epochs = 1},
+        {.epochs = 1, .signer = &service},
+        {.epochs = 1, .signer = &other},
+        {.epochs = 1, .signer = &other, .drops_revocations = true},
+    };
+    return all[index];
+}
+enum { FORGERIES = 4 };
+
+/* --- Nodes ------------------------------------------------------------------------------------ */
+
+/* A node accepts only a map that a valid admin has signed, and lets a service relay that one. */
+static void test_node_checks_signer(void **state)
+{
+    (void)state;
+    struct story *s = begin_with(enforcing(), 1);
+    const struct fake_crypto *admin = &s->cluster->admin;
+    struct fake_crypto foreign, expiring;
+    fake_crypto_init(&foreign, KHO_ROLE_ADMIN, "foreign", 0);
+    foreign.certificate.ca = 1;
+    fake_crypto_init(&expiring, KHO_ROLE_ADMIN, "expiring", 0);
+    fake_crypto_set_period(&expiring, 0, now_s(s) + 2);
+    expect_refused(s, (struct forgery){.signer = admin, .revokes = admin}, KHO_EUNSIGNED);
+    assert_int_equal(revoke_key(s->client, &other), 0);
+    story_run_ms(s, 4000);
+    for (unsigned i = 0; i < FORGERIES; i++)
+        expect_refused(s, forgery(i), KHO_EUNSIGNED);
+    expect_refused(s, (struct forgery){.signer = admin, .altered = true}, KHO_EUNSIGNED);
+    expect_refused(s, (struct forgery){.signer = &foreign}, KHO_EUNSIGNED);
+    expect_refused(s, (struct forgery){.signer = &expiring}, KHO_EUNSIGNED);
+    s->cluster->raw_crypto = &service.crypto;
+    const struct map *genuine =
+        forge(node_map(s, 0), (struct forgery){.signer = admin, .epochs = 1});
+    assert_int_equal(push(&s->nodes[0], 0, KHO_PUSH_RELAY, genuine), 0);
+    story_end(s);
+}
+
+/* Not even an admin can take back a revocation, the level or the time. */
+static void test_node_checks_succession(void **state)
+{
+    (void)state;
+    struct cluster_options options = enforcing();
+    options.shards = 2;
+    struct story *s = begin_with(options, 2);
+    const struct fake_crypto *admin = &s->cluster->admin;
+    assert_int_equal(revoke_key(s->client, &other), 0);
+    expect_refused(s, (struct forgery){.signer = admin, .drops_revocations = true}, KHO_EMAPLIMIT);
+    expect_refused(s, (struct forgery){.signer = admin, .permissive = true}, KHO_EMAPLIMIT);
+    expect_refused(s, (struct forgery){.signer = admin, .later_ms = -1}, KHO_EMAPLIMIT);
+    expect_refused(s, (struct forgery){.signer = admin, .later_ms = 2 * DAY_MS}, KHO_EMAPLIMIT);
+    const struct map *genuine =
+        forge(node_map(s, 0), (struct forgery){.signer = admin, .epochs = 1});
+    assert_int_equal(push(&s->nodes[0], 1, KHO_PUSH_RELAY, genuine), KHO_ESHARD);
+    story_end(s);
+}
+
+/* A node without a map takes only a signed one, and only if it has a certificate. */
+static void test_first_map(void **state)
+{
+    (void)state;
+    struct cluster_options options = enforcing();
+    struct map first;
+    options.certificates = true;
+    options.push_first_map = false;
+    struct story *s = story_begin(&options, 3);
+    assert_int_equal(map_decode(s->cluster->map, s->cluster->map_len, &first), 0);
+    assert_true(node_wait_serving(&s->nodes[0], 10 * SIM_S));
+    assert_int_equal(push(&s->nodes[0], 0, 0, forge(&first, (struct forgery){0})), KHO_EUNSIGNED);
+    assert_int_equal(push(&s->nodes[0], 0, 0, &first), 0);
+    node_kill(&s->nodes[1]);
+    s->nodes[1].crypto = s->cluster->raw_crypto = NULL;
+    story_start(s, 1);
+    assert_int_equal(push(&s->nodes[1], 0, 0, &first), KHO_ENOTLS);
+    story_end(s);
+}
+
+/* --- Clients ---------------------------------------------------------------------------------- */
+
+/* One node serves a forged map. Services and admins go on working with the other nodes. */
+static void test_forged_map_from_node(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < FORGERIES; i++) {
+        struct story *s = begin_with(enforcing(), 10 + i);
+        assert_int_equal(revoke_key(s->client, &other), 0);
+        struct sim_client *client = second_client(s, &service);
+        expect_put(s, client);
+        uint64_t epoch = node_map(s, 0)->epoch;
+        struct forgery how = forgery(i);
+        how.epochs = 100;
+        compromise(s, 2, forge(node_map(s, 0), how));
+        expect_put(s, client);
+        assert_int_equal(refresh(client), 0);
+        assert_int_equal(client_map(client->client)->epoch, epoch);
+        assert_int_equal(refresh(s->client), 0);
+        assert_int_equal(create(s->client, "new"), 0);
+        assert_int_equal(node_map(s, 0)->epoch, epoch + 1);
+        story_end(s);
+    }
+}
+
+/* A new client refuses the forged map of its only reachable seed, and starts when another responds.
+ */
+static void test_forged_map_from_seed(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 3; i++) {
+        struct story *s = begin_with(enforcing(), 20 + i);
+        assert_int_equal(revoke_key(s->client, &other), 0);
+        compromise(s, 2, forge(node_map(s, 0), forgery(i)));
+        for (unsigned node = 0; node < 2; node++)
+            vnet_block(s->cluster->net, 1, node, true, true);
+        struct sim_client *client = second_client(s, &service);
+        story_run_ms(s, 1000);
+        assert_null(client_map(client->client));
+        vnet_heal(s->cluster->net);
+        story_run_ms(s, 5000);
+        expect_put(s, client);
+        assert_int_equal(client_map(client->client)->hash, node_map(s, 0)->hash);
+        story_end(s);
+    }
+}
+
+/* A node that refuses requests as outdated, but shows no map that proves it, counts as unavailable.
+ * It does not make a refresh start again and again while the authority is slow. */
+static void test_unproven_epoch(void **state)
+{
+    (void)state;
+    struct story *s = begin_with(enforcing(), 25);
+    struct call_result r = {0};
+    story_put(s, "key", "value");
+    compromise(s, 2, forge(node_map(s, 0), forgery(0)));
+    vnet_block(s->cluster->net, 0, 0, false, true);
+    assert_int_equal(submit_map_refresh(&r, s->client, 10000), 0);
+    story_run_ms(s, 5);
+    /* The authority has the first request by now, and would never get a second one. */
+    vnet_block(s->cluster->net, 0, 0, true, true);
+    story_run_ms(s, 100);
+    vnet_block(s->cluster->net, 0, 0, false, false);
+    assert_int_equal(wait_status(s->client, &r, 0), 0);
+    story_end(s);
+}
+
+/* The authority is lost, and one of the other nodes offers a forged map when the admin collects
+ * their maps. The forced map descends from the genuine one. */
+static void test_forged_map_in_forced_update(void **state)
+{
+    (void)state;
+    struct cluster_options options = enforcing();
+    options.nodes = 5;
+    struct story *s = begin_with(options, 26);
+    uint64_t epoch = node_map(s, 0)->epoch;
+    compromise(s, 4, forge(node_map(s, 0), (struct forgery){.signer = &service, .epochs = 100}));
+    node_kill(&s->nodes[0]);
+    struct kho_node_change change = {.verb = KHO_NODE_SET_AUTHORITY, .name = "n1", .force = 1};
+    assert_int_equal(change_node(s->client, change), 0);
+    assert_int_equal(node_map(s, 1)->epoch, epoch + 2);
+    assert_int_equal(node_map(s, 1)->security.grant_count, 1);
+    story_end(s);
+}
+
+static struct story *begin_in_etcd(uint64_t seed)
+{
+    struct cluster_options options = enforcing();
+    struct call_result r = {0};
+    options.etcd = true;
+    struct story *s = begin_with(options, seed);
+    assert_int_equal(wait_status(s->client, &r, submit_set_authority(&r, s->client, NULL, 0)), 0);
+    return s;
+}
+
+/* etcd holds a forged map. Clients ignore it, no admin builds on it, and an admin can replace it.
+ */
+static void test_forged_map_from_etcd(void **state)
+{
+    (void)state;
+    for (unsigned i = 0; i < 2 * FORGERIES; i++) {
+        struct story *s = begin_in_etcd(30 + i);
+        assert_int_equal(revoke_key(s->client, &other), 0);
+        struct sim_client *client = second_client(s, &service);
+        expect_put(s, client);
+        uint64_t hash = node_map(s, 0)->hash;
+        struct forgery how = forgery(i / 2);
+        how.epochs = i % 2 == 0 ? 0 : 100;
+        const struct map *forged = forge(node_map(s, 0), how);
+        vetcd_overwrite(s->cluster->etcd, forged->bytes, forged->length);
+        story_run_ms(s, 3000);
+        expect_put(s, client);
+        assert_int_equal(create(s->client, "new"), KHO_EETCDMAP);
+        assert_int_equal(client_map(client->client)->hash, hash);
+        assert_int_equal(client_map(s->client->client)->hash, hash);
+        struct call_result r = {0};
+        struct kho_set_authority overwrite = {.force = 1};
+        r.verb = CLIENT_SET_AUTHORITY;
+        assert_int_equal(client_set_authority(s->client->client, &overwrite, 0, &r,
+                                              sim_client_now(s->client), &r.call),
+                         0);
+        queue_push(&s->client->calls, &r.link);
+        sim_client_step_soon(s->client);
+        assert_int_equal(wait_status(s->client, &r, 0), 0);
+        assert_int_equal(create(s->client, "new"), 0);
+        story_end(s);
+    }
+}
+
+/* Moves all clocks forward. */
+static void skip_days(struct story *s, unsigned days)
+{
+    s->cluster->wall_ms += days * (uint64_t)DAY_MS;
+    for (unsigned i = 0; i < s->cluster->client_count; i++)
+        sim_client_restart_as(&s->cluster->clients[i], s->cluster->clients[i].crypto);
+}
+
+/* A revocation leaves the map a day after its certificate has expired. The key cannot come back
+ * with a backdated rival of the current map. */
+static void test_revocation_expires(void **state)
+{
+    (void)state;
+    struct story *s = begin_in_etcd(40);
+    fake_crypto_set_period(&other, 0, now_s(s) + DAY_S / 2);
+    assert_int_equal(revoke_key(s->client, &other), 0);
+    skip_days(s, 1);
+    assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), 0);
+    assert_int_equal(node_map(s, 0)->security.revocation_count, 1);
+    skip_days(s, 1);
+    assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), 0);
+    assert_int_equal(node_map(s, 0)->security.revocation_count, 0);
+    const struct map *rival =
+        forge(node_map(s, 0), (struct forgery){.signer = &other, .later_ms = -2 * DAY_MS});
+    vetcd_overwrite(s->cluster->etcd, rival->bytes, rival->length);
+    assert_int_equal(create(s->client, "new"), KHO_EETCDMAP);
+    story_end(s);
+}
+
+/* --- Admins ----------------------------------------------------------------------------------- */
+
+/* The map authority serves a map that an expired admin has backdated. A client cannot tell, but an
+ * admin does not make it valid by signing a successor. */
+static void test_backdated_map_is_not_signed(void **state)
+{
+    (void)state;
+    struct story *s = begin_with(enforcing(), 50);
+    fake_crypto_set_period(&other, 0, now_s(s) + 1);
+    story_run_ms(s, 5000);
+    uint64_t epoch = node_map(s, 1)->epoch;
+    compromise(s, 0, forge(node_map(s, 1), (struct forgery){.signer = &other, .epochs = 1}));
+    assert_int_equal(create(s->client, "new"), KHO_EUNSIGNED);
+    assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), KHO_EUNSIGNED);
+    assert_int_equal(node_map(s, 1)->epoch, epoch);
+    struct kho_security_change forced = {
+        .action = KHO_SECURITY_SIGN, .level = KHO_SECURITY_ENFORCED, .force = 1};
+    assert_int_equal(story_security_change(s->client, forced), 0);
+    story_end(s);
+}
+
+/* After the last signer has expired, nodes restart, services work, and a new admin takes over while
+ * a node is down. */
+static void test_signer_expires(void **state)
+{
+    (void)state;
+    struct story *s = begin_with(enforcing(), 51);
+    fake_crypto_set_period(&other, 0, now_s(s) + 60);
+    assert_int_equal(sign(second_client(s, &other), KHO_SECURITY_PERMISSIVE), 0);
+    assert_int_equal(node_map(s, 0)->security.level, KHO_SECURITY_ENFORCED);
+    node_kill(&s->nodes[1]);
+    node_kill(&s->nodes[2]);
+    skip_days(s, 3);
+    story_start(s, 1);
+    expect_put(s, second_client(s, &service));
+    assert_int_equal(revoke_key(s->client, &service), 0);
+    assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), 0);
+    story_start(s, 2);
+    story_put(s, "key", "value");
+    story_run_ms(s, 5000);
+    assert_int_equal(node_map(s, 2)->hash, node_map(s, 0)->hash);
+    story_end(s);
+}
+
+/* etcd would commit a map of any date. An admin whose clock is a year off dates it by the nodes. */
+static void test_wrong_admin_clock(void **state)
+{
+    (void)state;
+    for (int direction = -1; direction <= 1; direction += 2) {
+        struct story *s = begin_in_etcd(52);
+        s->cluster->clients[1].skew_ms = direction * 365 * DAY_MS;
+        assert_int_equal(create(second_client(s, &other), "new"), 0);
+        assert_in_range(node_map(s, 0)->changed_ms / 1000, now_s(s) - 60, now_s(s));
+        story_end(s);
+    }
+}
+
+static void expect_key_recorded(const struct story *s, unsigned index)
+{
+    const struct crypto *crypto = s->nodes[index].crypto;
+    struct map_node node;
+    struct kho_id id;
+    map_node(node_map(s, 0), index, &node);
+    assert_int_equal(crypto_node_key_id(crypto, crypto->node_key, &id), 0);
+    assert_true(kho_id_equal(&node.key_id, &id));
+}
+
+/* A running cluster is secured in two steps, and the first needs every node and its key. */
+static void test_securing(void **state)
+{
+    (void)state;
+    struct cluster_options options;
+    cluster_options_init(&options);
+    struct story *s = begin_with(options, 60);
+    struct sim_client *plain = second_client(s, NULL);
+    assert_int_equal(sign(plain, KHO_SECURITY_PERMISSIVE), KHO_EDENIED);
+    assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), KHO_EUNSIGNED);
+    assert_int_equal(revoke_key(s->client, &other), KHO_EUNSIGNED);
+    node_kill(&s->nodes[2]);
+    story_run_ms(s, 1000);
+    assert_int_equal(sign(s->client, KHO_SECURITY_PERMISSIVE), KHO_EUNAVAILABLE);
+    story_start(s, 2);
+    assert_int_equal(sign(s->client, KHO_SECURITY_PERMISSIVE), 0);
+    for (unsigned i = 0; i < 3; i++)
+        expect_key_recorded(s, i);
+    expect_put(s, plain);
+    assert_int_equal(create(plain, "new"), KHO_EDENIED);
+    assert_int_equal(create(plain, "records"), KHO_ECOLLECTIONEXISTS);
+    assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), 0);
+    assert_int_equal(node_map(s, 2)->security.level, KHO_SECURITY_ENFORCED);
+    story_end(s);
+}
+
+/* Grants and limits are replaced and removed by their keys, and a grant ends with its collection.
+ */
+static void test_entries(void **state)
+{
+    (void)state;
+    struct story *s = begin_with(enforcing(), 61);
+    struct kho_security_change change = {
+        .action = KHO_SECURITY_GRANT, .grant = {"tax", "audit", 1, KHO_RIGHT_READ, FAKE_FOREVER_S}};
+    assert_int_equal(story_security_change(second_client(s, &service), change), KHO_EDENIED);
+    assert_int_equal(story_security_change(s->client, change), 0);
+    uint64_t epoch = node_map(s, 0)->epoch;
+    assert_int_equal(story_security_change(s->client, change), 0);
+    assert_int_equal(node_map(s, 0)->epoch, epoch);
+    change.grant.collection = 99;
+    assert_int_equal(story_security_change(s->client, change), KHO_ENOCOLLECTION);
+    change.grant.service[0] = 'T';
+    assert_int_equal(story_security_change(s->client, change), -EINVAL);
+    story_grant(s, "tax", 1, KHO_RIGHT_LIST);
+    story_grant(s, "tax", 2, KHO_RIGHT_LIST);
+    assert_int_equal(node_map(s, 0)->security.grant_count, 3);
+    change = (struct kho_security_change){.action = KHO_SECURITY_LIMIT, .limit = {"tax", 10, 0}};
+    assert_int_equal(story_security_change(s->client, change), 0);
+    struct call_result r = {0};
+    assert_int_equal(wait_status(s->client, &r, submit_collection_drop(&r, s->client, "events", 0)),
+                     0);
+    assert_int_equal(node_map(s, 0)->security.grant_count, 2);
+    assert_int_equal(node_map(s, 0)->security.limit_count, 1);
+    change.limit.operations = 0;
+    assert_int_equal(story_security_change(s->client, change), 0);
+    change = (struct kho_security_change){.action = KHO_SECURITY_REMOVE_GRANT,
+                                          .grant = {.service = "tax", .collection = 1}};
+    assert_int_equal(story_security_change(s->client, change), 0);
+    assert_int_equal(node_map(s, 0)->security.grant_count + node_map(s, 0)->security.limit_count,
+                     0);
+    assert_int_equal(revoke_key(s->client, &s->cluster->admin), -EPERM);
+    story_end(s);
+}
+
+/* Grants stop at 64 KiB, and a key can still be revoked then. */
+static void test_grants_are_bounded(void **state)
+{
+    (void)state;
+    struct cluster_options options = enforcing();
+    options.nodes = options.replicas = options.write_quorum = options.read_quorum = 1;
+    struct story *s = begin_with(options, 62);
+    struct kho_security_change change = {.action = KHO_SECURITY_GRANT,
+                                         .grant = {"tax", "", 1, KHO_RIGHT_READ, FAKE_FOREVER_S}};
+    int status = 0;
+    for (unsigned i = 0; status == 0 && i < 1000; i++) {
+        snprintf(change.grant.purpose, sizeof change.grant.purpose, "p%u", i);
+        status = story_security_change(s->client, change);
+    }
+    assert_int_equal(status, KHO_ETOOLARGE);
+    assert_int_equal(node_map(s, 0)->security.grant_count, 65536 / MAP_GRANT);
+    assert_int_equal(revoke_key(s->client, &other), 0);
+    story_end(s);
+}
+
+/* A readmitted node's new key is recorded, and a node joins only under its certificate's name. */
+static void test_membership(void **state)
+{
+    (void)state;
+    struct cluster_options options = enforcing();
+    struct call_result r = {0};
+    options.nodes = 4;
+    options.standbys = 1;
+    struct story *s = begin_with(options, 63);
+    story_put(s, "key", "value");
+    node_kill(&s->nodes[2]);
+    node_wipe(&s->nodes[2]);
+    fake_crypto_init(&s->nodes[2].credentials, KHO_ROLE_NODE, "n2", 1);
+    story_start(s, 2);
+    story_run_ms(s, 3000);
+    assert_int_equal(wait_status(s->client, &r, submit_readmit(&r, s->client, "n2", 0)), 0);
+    expect_key_recorded(s, 2);
+    struct kho_node_change add = {.verb = KHO_NODE_ADD, .name = "n9", .address = "n3:7003"};
+    assert_int_equal(change_node(s->client, add), KHO_ENODENAME);
+    add.name = "n3";
+    assert_int_equal(change_node(second_client(s, &service), add), KHO_EDENIED);
+    assert_int_equal(change_node(s->client, add), 0);
+    expect_key_recorded(s, 3);
+    assert_int_equal(story_repair(s, NULL), 0);
+    story_expect(s, "key", "value");
+    story_end(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_node_checks_signer),
+        cmocka_unit_test(test_node_checks_succession),
+        cmocka_unit_test(test_first_map),
+        cmocka_unit_test(test_forged_map_from_node),
+        cmocka_unit_test(test_forged_map_from_seed),
+        cmocka_unit_test(test_unproven_epoch),
+        cmocka_unit_test(test_forged_map_in_forced_update),
+        cmocka_unit_test(test_forged_map_from_etcd),
+        cmocka_unit_test(test_revocation_expires),
+        cmocka_unit_test(test_backdated_map_is_not_signed),
+        cmocka_unit_test(test_signer_expires),
+        cmocka_unit_test(test_wrong_admin_clock),
+        cmocka_unit_test(test_securing),
+        cmocka_unit_test(test_entries),
+        cmocka_unit_test(test_grants_are_bounded),
+        cmocka_unit_test(test_membership),
+    };
+    return cmocka_run_group_tests_name("signed_map", tests, NULL, NULL);
+}
