@@ -6,12 +6,14 @@
 
 #include <errno.h>
 #include <sys/random.h>
+#include <sys/stat.h>
 #include <time.h>
 
 #include <base/units.h>
 
 #include "node/daemon/capacity.h"
 #include "node/io/datadir.h"
+#include "node/io/logger.h"
 #include "node/shard.h"
 
 /* Warns if the volume is too small for the default reserve and the chosen segment size, or if the
@@ -31,10 +33,9 @@ static void volume_report(const struct options *options, const struct identity *
                 (unsigned long long)(identity->segment_bytes >> 20));
 }
 
-int init_run(const struct options *options, char *error)
+static int create(const struct options *options, struct identity *ret_identity, char *error)
 {
-    char incarnation[33], size[UNITS_TEXT_SIZE];
-    struct identity identity = {.shard_count = (uint32_t)options->shards,
+    struct identity identity = {.shard_count = (uint32_t)kho_max(options->shards, 1),
                                 .segment_bytes = options->segment_bytes};
     struct shard_options defaults;
     shard_options_init(&defaults);
@@ -58,6 +59,31 @@ int init_run(const struct options *options, char *error)
     if (status != 0)
         return status;
     volume_report(options, &identity, free_bytes, &defaults);
+    *ret_identity = identity;
+    return 0;
+}
+
+/* An empty directory is not initialised, because it may be the mount point of a missing volume. */
+int init_if_requested(const struct options *options, char *error)
+{
+    struct stat info;
+    struct identity identity = {.shard_count = 0};
+    if (!options->init || lstat(options->data, &info) == 0 || errno != ENOENT)
+        return 0;
+    int status = create(options, &identity, error);
+    if (status == 0)
+        logger_write(EVENT_INFO, "created the data directory %s with %u shard%s", options->data,
+                     identity.shard_count, identity.shard_count == 1 ? "" : "s");
+    return status;
+}
+
+int init_run(const struct options *options, char *error)
+{
+    char incarnation[33], size[UNITS_TEXT_SIZE];
+    struct identity identity = {.shard_count = 0};
+    int status = create(options, &identity, error);
+    if (status != 0)
+        return status;
     datadir_id_text(&identity.incarnation, incarnation);
     units_format_size(identity.segment_bytes, size);
     if (options->json)

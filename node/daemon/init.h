@@ -7,5 +7,8 @@
 /* Creates the directory and prints the result. Returns 0, or -errno with the cause and the remedy
  * in `error`, which has DATADIR_ERROR_MAX bytes. */
 int init_run(const struct options *options, char *error);
+/* Does nothing unless `run` was given --init and its directory does not exist. Then it creates the
+ * directory, and logs that. It returns as init_run() does. */
+int init_if_requested(const struct options *options, char *error);
 
 #endif

@@ -84,6 +84,7 @@ static const char help_run[] =
     "  reserve, compact-rate, recluster-rate and scrub-days. The log says what\n"
     "  changed and what needs a restart. An invalid file changes nothing.\n"
     "\n"
+    "  --init               If DIR does not exist, first create it as init does.\n"
     "  --data DIR           Another way to give the data directory.\n"
     "  --listen HOST:PORT   Address to listen on. The port defaults to 7700; port 0\n"
     "                       selects a free one and logs it. Default: 127.0.0.1:7700.\n"
@@ -294,7 +295,9 @@ static int run(int argc, char **argv)
         logger_write(EVENT_ERROR, "%s", error);
         return listen_fd == -2 ? EXIT_USAGE : EXIT_FAILED;
     }
-    int result, status = datadir_open(options->data, &datadir, error);
+    int result, status = init_if_requested(options, error);
+    if (status == 0)
+        status = datadir_open(options->data, &datadir, error);
     if (status != 0) {
         logger_write(EVENT_ERROR, "%s", error);
         result = needs_admin(status) ? EXIT_NO_DATA : EXIT_FAILED;

@@ -50,6 +50,7 @@ struct spec {
 
 static const struct spec run_specs[] = {
     {"data", KIND_TEXT, FILE_AT_START, FIELD(data), 1, OPTIONS_PATH_MAX},
+    {"init", KIND_SWITCH, COMMAND_LINE, FIELD(init), 0, 1},
     {"config", KIND_TEXT, COMMAND_LINE, FIELD(config), 1, OPTIONS_PATH_MAX},
     {"listen", KIND_ADDRESS, FILE_AT_START, FIELD(listen), 1, KHO_ADDRESS_SIZE},
     {"insecure", KIND_SWITCH, FILE_AT_START, FIELD(insecure), 0, 1},
@@ -79,7 +80,7 @@ static const struct spec init_specs[] = {
     {"help", KIND_SWITCH, COMMAND_LINE, FIELD(help), 0, 1},
 };
 
-enum { SPECS_MAX = 20, CHECK_SPECS = 2 };
+enum { SPECS_MAX = 24, CHECK_SPECS = 2 };
 static_assert(KHO_COUNT_OF(run_specs) <= SPECS_MAX, "SPECS_MAX is too small");
 static_assert(KHO_COUNT_OF(init_specs) <= SPECS_MAX, "SPECS_MAX is too small");
 

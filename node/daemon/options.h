@@ -20,6 +20,7 @@ struct options {
     uint64_t insecure;
     uint64_t recluster_rate;
     uint64_t memory_bytes;
+    uint64_t init;        /* create the data directory if it does not exist */
     uint64_t connections; /* 0 if not given */
     uint64_t reserve_bytes;
     uint64_t compact_rate;

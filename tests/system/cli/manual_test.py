@@ -79,7 +79,7 @@ offered = {command: complete(*node, command, "--") for command in commands}
 check(set().union(*offered.values()) == options_in(text) and "--listen" not in offered["init"],
       "bash completes the options of each command of kho-node: %s" % offered)
 page = man_page("node/dist/man/kho-node.conf.5.scd", NODE)
-for option in offered["run"] - {"--config"}:
+for option in offered["run"] - {"--config", "--init"}:
     check("\n%s = " % option[2:] in page, "kho-node.conf(5) describes " + option[2:])
 
 headers = "".join(read(file) for file in glob.glob(ROOT + "/include/kho/*.h"))

@@ -136,4 +136,15 @@ with open(path("empty", "node"), "r+b") as file:
     file.write(b"0" if content[content.index(b"incarnation ") + 12:][:1] != b"0" else b"1")
 refused(4, "run", path("empty"), "--listen", "127.0.0.1:0",
         expected_texts=["empty/node", "checksum", "node readmit"])
+
+say("run --init creates a missing directory, and never touches an existing one")
+fresh = Node("fresh", "--init", "--shards", "2", init=False)
+for _ in range(2):
+    fresh.start().end()
+check(fresh.log().count("created the data directory") == 1 and "with 2 shards" in fresh.log(),
+      "only the first start creates the directory")
+os.mkdir(path("mount-point"))
+refused(4, "run", path("mount-point"), "--init", "--listen", "127.0.0.1:0",
+        expected_texts=["kho-node init"])
+check(os.listdir(path("mount-point")) == [], "the empty directory stays empty")
 done()
