@@ -13,5 +13,7 @@ extern const struct model model_mapchange;
 extern const struct model model_authority;
 extern const struct model model_ballots;
 extern const struct model model_ballots_large;
+extern const struct model model_attested_copy;
+extern const struct model model_attested_rewrite;
 
 #endif

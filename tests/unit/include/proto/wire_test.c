@@ -185,7 +185,7 @@ static void test_entries(void **state)
     assert_int_equal(ra2.hash.high, 12);
     for (size_t len = 0; len < 35; len++)
         assert_int_equal(wire_read_request_decode(b, len, &ra2), KHO_EMALFORMED);
-    kho_store16(b + 6, 2);
+    kho_store16(b + 6, KHO_READ_ATTESTED + 1);
     assert_int_equal(wire_read_request_decode(b, 35, &ra2), KHO_EMALFORMED);
     struct wire_read_response rn = {1, KHO_EUNKNOWN, 2, 3, WIRE_UNKNOWN, 4}, rn2;
     wire_read_response_encode(&rn, b);
