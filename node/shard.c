@@ -176,6 +176,12 @@ void shard_set_crypto(struct shard *shard, const struct crypto *crypto)
     shard->options.crypto = crypto;
 }
 
+void shard_report_tls(struct shard *shard, uint64_t handshakes_failed, bool certificate_rejected)
+{
+    shard->server.handshakes_failed = handshakes_failed;
+    shard->server.certificate_rejected = certificate_rejected;
+}
+
 void shard_tune(struct shard *shard, const struct shard_tuning *tuning)
 {
     store_tune(shard->store, tuning);

@@ -78,6 +78,9 @@ void shard_stop(struct shard *shard, struct kho_now now);
 void shard_tune(struct shard *shard, const struct shard_tuning *tuning);
 /* Replaces options.crypto after a reload. The old object is not used after the call. */
 void shard_set_crypto(struct shard *shard, const struct crypto *crypto);
+/* Sets the statistics that only the driver knows. They describe the whole node, and clients add up
+ * the values of all shards, so the driver reports them to only one. */
+void shard_report_tls(struct shard *shard, uint64_t handshakes_failed, bool certificate_rejected);
 
 /* Adopts the current map of another shard of this node. The bytes are copied, then checked,
  * persisted and installed like a pushed map. Returns 0 if that has started or the map is already

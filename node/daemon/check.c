@@ -26,6 +26,7 @@
 #include <base/units.h>
 
 #include "node/daemon/capacity.h"
+#include "node/daemon/certs.h"
 #include "node/daemon/sync_probe.h"
 #include "node/io/listen.h"
 #include "node/io/logger.h"
@@ -146,11 +147,42 @@ static void configuration_check(struct check *check, const char *file_error)
         report(check, name, RESULT_OK, "the options are valid; --config FILE checks a file too");
 }
 
+static void certificate_check(struct check *check)
+{
+    struct credentials *credentials;
+    char text[CERTS_TEXT_MAX];
+    if (certs_load(check->options->certs, NULL, &credentials, text) != 0) {
+        report(check, "certificate", RESULT_FAILURE, "%s", text);
+        return;
+    }
+    const struct principal *self = &credentials_crypto(credentials)->self;
+    uint64_t last_fifth_s = self->not_after_s - (self->not_after_s - self->not_before_s) / 5;
+    bool ending = (uint64_t)time(NULL) >= last_fifth_s;
+    certs_describe(credentials, text);
+    report(check, "certificate", ending ? RESULT_WARNING : RESULT_OK, "%s%s", text,
+           ending ? "; less than a fifth of its life is left; renew it with 'kho cert issue'" : "");
+    credentials_unref(credentials);
+}
+
+static void node_key_check(struct check *check)
+{
+    char error[DATADIR_ERROR_MAX];
+    struct node_key key;
+    int status = node_key_read(check->options->data, &check->datadir, &key, error);
+    OPENSSL_cleanse(&key, sizeof key);
+    if (status == 0)
+        report(check, "node_key", RESULT_OK, "the file is intact");
+    else if (status == -ENOENT)
+        report(check, "node_key", RESULT_OK, "the next start will create it");
+    else
+        report(check, "node_key", RESULT_FAILURE, "%s", error);
+}
+
 static void address_check(struct check *check)
 {
     const char *address = check->options->listen;
     char error[OPTIONS_ERROR_MAX];
-    int code = listen_check(address, check->options->insecure != 0, error, sizeof error);
+    int code = listen_check(address, options_allow_remote(check->options), error, sizeof error);
     if (code == 0)
         report(check, "address", RESULT_OK, "%s is available", address);
     else if (code == LISTEN_IN_USE && check->node_pid != 0)
@@ -498,6 +530,8 @@ bool check_run(const struct options *options, const char *file_error)
     check.initialised = status == 0;
     check.node_pid = check.initialised ? datadir_lock_holder(&check.datadir) : 0;
     configuration_check(&check, file_error);
+    if (options->certs[0] != '\0')
+        certificate_check(&check);
     if (complete) {
         options_shard(options, shard_count(&check), &check.shard, files_warning);
         address_check(&check);
@@ -505,6 +539,8 @@ bool check_run(const struct options *options, const char *file_error)
         uring_check(&check);
         directory_check(&check, status, error);
         ownership_check(&check);
+        if (options->certs[0] != '\0' && check.initialised)
+            node_key_check(&check);
         volumes_check(&check);
         memory_check(&check);
         locked_memory_check(&check);

@@ -1,9 +1,10 @@
 /* main.c: the commands of kho-node, and the setup that precedes the shards' event loops.
  *
- * `run` parses the options, binds the listening socket, locks the data directory, sets the limits,
- * generates a boot id, and calls threads_run() until a signal arrives. It binds the socket first
- * because that changes nothing on disk. On SIGHUP, it parses the same arguments and the
- * configuration file again. The help text below lists the exit codes. */
+ * `run` parses the options, binds the listening socket, locks the data directory, loads the
+ * node key and the certificate, sets the limits, generates a boot id, and calls threads_run() until
+ * a signal arrives. It binds the socket first because that changes nothing on disk. On SIGHUP, it
+ * parses the same arguments and the configuration file again. The help text below lists the exit
+ * codes. */
 #include <errno.h>
 #include <jansson.h>
 #include <sys/prctl.h>
@@ -15,6 +16,7 @@
 #include <base/units.h>
 
 #include "node/daemon/capacity.h"
+#include "node/daemon/certs.h"
 #include "node/daemon/check.h"
 #include "node/daemon/init.h"
 #include "node/daemon/options.h"
@@ -31,6 +33,7 @@ struct settings {
     char **argv;
     struct options options; /* those in effect */
     uint32_t shards;
+    struct certs certs; /* zero without --certs */
 };
 
 /* The help has several parts, because ISO C limits the length of a string. */
@@ -41,7 +44,7 @@ static const char help_setup[] =
     "SYNOPSIS\n"
     "  kho-node check DIR [--config FILE] [--json] ...\n"
     "  kho-node init DIR [--segment-size SIZE] [--shards N] [--json]\n"
-    "  kho-node run DIR [--listen HOST:PORT] [--memory SIZE] [--config FILE] ...\n"
+    "  kho-node run DIR [--listen HOST:PORT] [--certs DIR] [--config FILE] ...\n"
     "  kho-node help | version\n"
     "\n"
     "EXAMPLE\n"
@@ -50,16 +53,18 @@ static const char help_setup[] =
     "  kho-node run ./data --listen 127.0.0.1:7700 --memory 4G\n"
     "\n"
     "CHECK\n"
-    "  Check that this machine can run a node in DIR: the configuration, the listen\n"
-    "  address, the kernel and io_uring, the directory and its owner, the file\n"
-    "  system, free space, direct I/O, the latency of a synced write, memory, the\n"
-    "  limits on locked memory and open files, and the clock. Each line says ok,\n"
-    "  warning or failure, with the remedy. The exit code is 1 after a failure.\n"
+    "  Check that this machine can run a node in DIR: the configuration, the\n"
+    "  certificate, the listen address, the kernel and io_uring, the directory and\n"
+    "  its owner, the node key, the file system, free space, direct I/O, the latency\n"
+    "  of a synced write, memory, the limits on locked memory and open files, and\n"
+    "  the clock. Each line says ok, warning or failure, with the remedy. The exit\n"
+    "  code is 1 after a failure.\n"
     "  The check works before and after init, and beside a running node. It writes\n"
     "  only to a temporary file. Run it as the node's user; the limits that it\n"
     "  reports are those of its own process. It takes the options of run, and:\n"
     "\n"
-    "  --config-only        Check only the options and the configuration file.\n"
+    "  --config-only        Check only the options, the configuration file and the\n"
+    "                       certificate.\n"
     "  --json               Print the results as one JSON object.\n"
     "\n"
     "INIT\n"
@@ -88,17 +93,24 @@ static const char help_run[] =
     "  --data DIR           Another way to give the data directory.\n"
     "  --listen HOST:PORT   Address to listen on. The port defaults to 7700; port 0\n"
     "                       selects a free one and logs it. Default: 127.0.0.1:7700.\n"
-    "  --insecure           Allow an address other than loopback. There is no TLS:\n"
-    "                       anyone who can connect can read, change and delete all\n"
-    "                       records.\n"
-    "  --shards N           Refuse to start unless DIR has N shards.\n"
+    "  --certs DIR          Serve mutual TLS 1.3 with the files cert.pem, key.pem and\n"
+    "                       ca.pem in DIR. The certificate must have the role node.\n"
+    "                       The files are reloaded when they change and on SIGHUP.\n"
+    "                       An address other than loopback needs this option or\n"
+    "                       --insecure.\n"
+    "  --insecure           Accept plaintext from other machines, unless the cluster\n"
+    "                       enforces security. Anyone who can connect can then read,\n"
+    "                       change and delete all records.\n"
+    "  --shards N           Refuse to start unless DIR has N shards.\n";
+static const char help_tuning[] =
     "  --memory SIZE        Memory limit for index, cache and buffers, divided among\n"
     "                       the shards; at least 72M per shard. At the limit, new\n"
     "                       keys are refused. Default: 1G.\n"
     "  --connections N      Clients served at once, 1 to 16384, plus 64 more for\n"
     "                       admins. At the limit, idle clients are disconnected and\n"
     "                       active ones are served in rotation. Default: 4096, or\n"
-    "                       down to 256 with less than 105M of memory per shard.\n"
+    "                       down to 256 with less than 105M of memory per shard\n"
+    "                       (2G with --certs).\n"
     "  --reserve SIZE       Refuse user writes if less disk space is free. Deletes\n"
     "                       and repairs continue down to half of it. Default: 1G.\n"
     "  --compact-rate SIZE  Bytes per second that compaction reads to reclaim disk\n"
@@ -147,7 +159,7 @@ static const char help_end[] =
     "EXIT STATUS\n"
     "  0  Success, or stopped by a signal.\n"
     "  1  Failure. The last log line gives the cause.\n"
-    "  2  Invalid command, option or configuration file.\n"
+    "  2  Invalid command, option, configuration file or certificate directory.\n"
     "  3  io_uring is required but not available. The log gives the remedy.\n"
     "  4  The data directory is missing or unusable. The log gives the remedy.\n";
 
@@ -159,7 +171,7 @@ static int usage_refuse(const char *error)
 
 static int help_print(void)
 {
-    printf("%s%s%s", help_setup, help_run, help_end);
+    printf("%s%s%s%s", help_setup, help_run, help_tuning, help_end);
     return fflush(stdout) == 0 ? EXIT_DONE : EXIT_FAILED;
 }
 
@@ -170,9 +182,9 @@ static bool settings_reload(void *argument, struct shard_tuning *ret_tuning)
     struct options *options = &settings->options, wanted;
     char error[OPTIONS_ERROR_MAX], applied[OPTIONS_ERROR_MAX], deferred[OPTIONS_ERROR_MAX];
     if (options->config[0] == '\0') {
-        logger_write(
-            EVENT_WARNING,
-            "SIGHUP ignored: the node was started without --config, so it has no file to reload");
+        if (options->certs[0] == '\0')
+            logger_write(EVENT_WARNING, "SIGHUP ignored: the node was started without --config, so "
+                                        "it has no file to reload");
         return false;
     }
     if (options_read_run(settings->argc, settings->argv, &wanted, error) != 0 ||
@@ -193,6 +205,13 @@ static bool settings_reload(void *argument, struct shard_tuning *ret_tuning)
     logger_configure((enum event_level)options->log_level, (enum logger_format)options->log_format);
     *ret_tuning = options_tuning(options, settings->shards);
     return true;
+}
+
+static void settings_refresh_credentials(void *argument, bool requested,
+                                         struct mailboxes *mailboxes)
+{
+    struct settings *settings = argument;
+    certs_refresh(&settings->certs, requested, mailboxes);
 }
 
 static void capacity_warn(const struct options *options, const struct datadir *datadir)
@@ -217,7 +236,9 @@ static int serve_datadir(struct settings *settings, const struct datadir *datadi
                                      .listen_fd = listen_fd,
                                      .address = address,
                                      .description = serving,
+                                     .credentials = settings->certs.credentials,
                                      .reload = settings_reload,
+                                     .refresh_credentials = settings_refresh_credentials,
                                      .reload_argument = settings};
     struct shard_options *shard = &shards.shard;
     settings->shards = datadir->identity.shard_count;
@@ -241,6 +262,8 @@ static int serve_datadir(struct settings *settings, const struct datadir *datadi
         return EXIT_DONE;
     case LOOP_NO_URING:
         return EXIT_NO_URING;
+    case LOOP_NO_CERTIFICATE:
+        return EXIT_USAGE;
     case LOOP_FAILED:
         break;
     }
@@ -266,6 +289,27 @@ static bool needs_admin(int status)
            status == -EPERM || status == -EROFS || status == -EOPNOTSUPP || status == -EBADMSG;
 }
 
+/* Loads the node key and the certificate, if the node has one. Returns an exit code. */
+static int credentials_open(struct settings *settings, const struct datadir *datadir)
+{
+    const struct options *options = &settings->options;
+    char error[DATADIR_ERROR_MAX];
+    struct node_key key;
+    if (options->certs[0] == '\0')
+        return EXIT_DONE;
+    int status = node_key_open(options->data, datadir, &key, error);
+    if (status != 0) {
+        logger_write(EVENT_ERROR, "%s", error);
+        return needs_admin(status) ? EXIT_NO_DATA : EXIT_FAILED;
+    }
+    status = certs_init(&settings->certs, options->certs, &key);
+    OPENSSL_cleanse(&key, sizeof key);
+    /* A service manager should try again if a renewal or a corrected clock can cure the error. */
+    if (status == KHO_ECERTEXPIRED || status == -ENOMEM)
+        return EXIT_FAILED;
+    return status == 0 ? EXIT_DONE : EXIT_USAGE;
+}
+
 static int run(int argc, char **argv)
 {
     static struct settings settings;
@@ -289,8 +333,8 @@ static int run(int argc, char **argv)
     logger_write(EVENT_INFO, "kho-node %s (protocol %u) is starting with pid %d", KHO_VERSION,
                  KHO_PROTOCOL, (int)getpid());
     huge_pages_disable();
-    int listen_fd = listen_bind(options->listen, options->insecure != 0, address, sizeof address,
-                                error, sizeof error);
+    int listen_fd = listen_bind(options->listen, options_allow_remote(options), address,
+                                sizeof address, error, sizeof error);
     if (listen_fd < 0) {
         logger_write(EVENT_ERROR, "%s", error);
         return listen_fd == -2 ? EXIT_USAGE : EXIT_FAILED;
@@ -306,7 +350,10 @@ static int run(int argc, char **argv)
         datadir_close(&datadir);
         result = EXIT_USAGE;
     } else {
-        result = serve_datadir(&settings, &datadir, listen_fd, address);
+        result = credentials_open(&settings, &datadir);
+        if (result == EXIT_DONE)
+            result = serve_datadir(&settings, &datadir, listen_fd, address);
+        certs_fini(&settings.certs);
         datadir_close(&datadir);
     }
     close(listen_fd);

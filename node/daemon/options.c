@@ -21,7 +21,7 @@
 #include "node/daemon/capacity.h"
 #include "node/io/datadir.h"
 #include "node/io/logger.h"
-#include "node/shard.h"
+#include "node/io/sockets.h"
 
 enum kind { KIND_TEXT, KIND_ADDRESS, KIND_SIZE, KIND_NUMBER, KIND_SWITCH, KIND_LEVEL, KIND_FORMAT };
 
@@ -45,14 +45,17 @@ struct spec {
 #define GIB    ((uint64_t)1 << 30)
 #define DAY_MS ((uint64_t)24 * 3600 * 1000)
 /* The memory that the driver needs per shard, for its receive buffer and its io_uring. */
-#define DRIVER_BYTES  ((uint64_t)2 << 20)
-#define FIELD(member) offsetof(struct options, member)
+#define DRIVER_BYTES ((uint64_t)2 << 20)
+/* The least memory with which the core of a shard works. */
+#define CORE_BYTES_MIN (64 * MIB)
+#define FIELD(member)  offsetof(struct options, member)
 
 static const struct spec run_specs[] = {
     {"data", KIND_TEXT, FILE_AT_START, FIELD(data), 1, OPTIONS_PATH_MAX},
     {"init", KIND_SWITCH, COMMAND_LINE, FIELD(init), 0, 1},
     {"config", KIND_TEXT, COMMAND_LINE, FIELD(config), 1, OPTIONS_PATH_MAX},
     {"listen", KIND_ADDRESS, FILE_AT_START, FIELD(listen), 1, KHO_ADDRESS_SIZE},
+    {"certs", KIND_TEXT, FILE_AT_START, FIELD(certs), 1, OPTIONS_PATH_MAX},
     {"insecure", KIND_SWITCH, FILE_AT_START, FIELD(insecure), 0, 1},
     {"shards", KIND_NUMBER, FILE_AT_START, FIELD(shards), 1, DATADIR_SHARDS_MAX},
     {"memory", KIND_SIZE, FILE_AT_START, FIELD(memory_bytes), 64 * MIB, 16384 * GIB},
@@ -334,14 +337,28 @@ static uint64_t shard_memory(const struct options *options, uint32_t shards)
 
 /* Returns --connections, or its default. The connection table is part of a shard's memory, of which
  * the shard needs 64 MiB for other things. The default is one client per 8 KiB of the remainder,
- * but at least 256 and at most 4,096. */
+ * but at least 256 and at most 4,096. With TLS, the clients get an eighth of the remainder. */
 static uint32_t clients_wanted(const struct options *options, uint32_t shards)
 {
     if (options->connections != 0)
         return (uint32_t)options->connections;
     uint64_t memory = shard_memory(options, shards);
-    uint64_t extra = memory - kho_min(memory, 64u << 20);
-    return (uint32_t)kho_min(kho_max(extra / (8u << 10), 256), 4096);
+    uint64_t extra = memory - kho_min(memory, CORE_BYTES_MIN);
+    uint64_t per_client = options->certs[0] != '\0' ? 8 * SOCKETS_TLS_CONNECTION_BYTES : 8 << 10;
+    return (uint32_t)kho_min(kho_max(extra / per_client, 256), 4096);
+}
+
+/* Returns the memory that one shard sets aside for TLS with `connections` connections. */
+static uint64_t tls_memory(const struct options *options, uint64_t connections)
+{
+    if (options->certs[0] == '\0')
+        return 0;
+    return SOCKETS_TLS_SHARD_BYTES + connections * SOCKETS_TLS_CONNECTION_BYTES;
+}
+
+bool options_allow_remote(const struct options *options)
+{
+    return options->certs[0] != '\0' || options->insecure != 0;
 }
 
 struct shard_tuning options_tuning(const struct options *options, uint32_t shards)
@@ -362,13 +379,29 @@ void options_shard(const struct options *options, uint32_t shards, struct shard_
     ret_shard->shard_count = shards;
     ret_shard->clients_max = capacity_clients(clients_wanted(options, shards), shards, ret_warning);
     ret_shard->connections_max = ret_shard->clients_max + CAPACITY_ADMIN_CONNECTIONS;
-    ret_shard->memory_max = shard_memory(options, shards);
+    uint64_t memory = shard_memory(options, shards);
+    ret_shard->memory_max = memory - kho_min(tls_memory(options, ret_shard->connections_max),
+                                             memory - kho_min(memory, CORE_BYTES_MIN));
+    ret_shard->insecure = options->insecure != 0;
     ret_shard->commits_max = (uint32_t)options->commits;
     ret_shard->empty_commit_ms = (uint32_t)options->empty_commit_ms;
     ret_shard->reserve_bytes = tuning.reserve_bytes;
     ret_shard->compact_rate = tuning.compact_rate;
     ret_shard->recluster_rate = tuning.recluster_rate;
     ret_shard->scrub_ms = tuning.scrub_ms;
+}
+
+/* The default number of clients always passes, so that --certs alone never stops a node. */
+static int tls_memory_check(const struct options *options, uint32_t shards, char *error)
+{
+    uint64_t need = tls_memory(options, options->connections);
+    if (options->connections <= 256 || CORE_BYTES_MIN + need <= shard_memory(options, shards))
+        return 0;
+    snprintf(error, OPTIONS_ERROR_MAX,
+             "--connections %llu needs %llu MiB per shard for TLS, which --memory does not leave; "
+             "raise --memory, or lower --connections",
+             (unsigned long long)options->connections, (unsigned long long)(need / MIB + 1));
+    return -1;
 }
 
 int options_shards_check(const struct options *options, uint32_t shards, char *error)
@@ -385,7 +418,7 @@ int options_shards_check(const struct options *options, uint32_t shards, char *e
     }
     const uint64_t need = (uint64_t)shards * 72 * MIB;
     if (options->memory_bytes >= need)
-        return 0;
+        return tls_memory_check(options, shards, error);
     /* The minimum is printed as an exact number of MiB. units_format_size() could round it down to
      * a value that is still too small. */
     snprintf(error, OPTIONS_ERROR_MAX,

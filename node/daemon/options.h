@@ -17,6 +17,7 @@ struct options {
     /* Options of `run` and `check`. */
     char config[OPTIONS_PATH_MAX];
     char listen[KHO_ADDRESS_SIZE];
+    char certs[OPTIONS_PATH_MAX]; /* empty if not given */
     uint64_t insecure;
     uint64_t recluster_rate;
     uint64_t memory_bytes;
@@ -56,6 +57,8 @@ int options_read_check(int argc, char **argv, struct options *ret_options, char 
 void options_update(struct options *options, const struct options *wanted, char *ret_applied,
                     char *ret_deferred);
 
+/* Returns true if the node may listen on an address that other machines can reach. */
+bool options_allow_remote(const struct options *options);
 /* Checks the options against a data directory with `shards` shards. Returns 0, or -1 with the
  * reason in `error` if --shards differs or --memory is too small. */
 int options_shards_check(const struct options *options, uint32_t shards, char *error);

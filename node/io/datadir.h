@@ -1,6 +1,7 @@
 /* datadir.h: a node's data directory, with its identity, its lock and one subdirectory per shard.
  *
  *      DIR/node         the identity, written once (datadir.c describes the format)
+ *      DIR/node-key     the node key, once the node has run with a certificate (node_key.c)
  *      DIR/lock         locked with flock() by the running node; contains its pid
  *      DIR/shard-000/   segment-<id>, manifest, map, and temporary files ending in ".new" */
 #ifndef KHO_NODE_IO_DATADIR_H

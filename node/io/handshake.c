@@ -3,11 +3,12 @@
  * This file owns the accept request and the sockets whose HELLO is incomplete. It receives exactly
  * the 64 bytes of the HELLO, so that all later bytes go to the shard. The HELLO names a shard. The
  * socket then becomes a connection of this shard, or is passed to the mailbox of the other shard.
+ * A socket whose first byte is that of TLS goes to the handshake thread instead (tls_handshake.c).
  *
  * The cost of hostile clients is bounded. At most HANDSHAKES_MAX sockets wait for a HELLO, each for
  * ten seconds. At that limit a new socket replaces the oldest, so that silent clients cannot lock
- * others out. An invalid HELLO gets a response with the reason, unless it lacks the magic
- * number. */
+ * others out. A source with many waiting sockets replaces only its own. An invalid HELLO gets a
+ * response with the reason, unless it lacks the magic number. */
 #include "node/io/handshake.h"
 
 #include <errno.h>
@@ -24,6 +25,7 @@
 
 enum {
     HANDSHAKES_MAX = 1024,
+    SOURCE_SHARE = 64, /* at the limit, a source with this many sockets replaces its own */
     ACCEPTS_PER_STEP = 48,
     HANDSHAKE_SLOTS = 2 * HANDSHAKES_MAX, /* includes the sockets that are being closed */
     HANDSHAKE_TIMEOUT_S = 10,
@@ -37,6 +39,7 @@ struct handshake {
      * `dropped` (shut down, but its receive is still in flight). */
     struct queue link;
     int fd;
+    struct listen_peer peer;
     uint64_t deadline_ns;
     uint32_t received_len;
     bool is_dropped;
@@ -49,7 +52,7 @@ struct acceptor {
     struct mailboxes *mailboxes;
     uint32_t shard;
     struct kho_now now;
-    int listen_fd;
+    struct acceptor_options options;
     struct task accept;
     bool accepting;           /* an accept request is in flight */
     bool stopped;             /* handshake_stop() was called */
@@ -66,7 +69,8 @@ static void hello_ended(struct task *task, int result);
 /* --- Lifecycle -------------------------------------------------------------------------------- */
 
 struct acceptor *handshake_create(struct uring *uring, struct sockets *sockets,
-                                  struct mailboxes *mailboxes, uint32_t shard, int listen_fd)
+                                  struct mailboxes *mailboxes, uint32_t shard,
+                                  const struct acceptor_options *options)
 {
     struct acceptor *acceptor = calloc(1, sizeof *acceptor);
     if (acceptor == NULL)
@@ -75,7 +79,7 @@ struct acceptor *handshake_create(struct uring *uring, struct sockets *sockets,
     acceptor->sockets = sockets;
     acceptor->mailboxes = mailboxes;
     acceptor->shard = shard;
-    acceptor->listen_fd = listen_fd;
+    acceptor->options = *options;
     acceptor->accept.ended = accept_ended;
     acceptor->accept_retry_ns = UINT64_MAX;
     queue_init(&acceptor->free);
@@ -163,14 +167,34 @@ static void socket_tune(int fd)
                    sizeof tunings[i].value);
 }
 
+/* Returns the waiting socket that must make room for a new one from `peer`. */
+static struct handshake *hello_to_replace(const struct acceptor *acceptor,
+                                          const struct listen_peer *peer)
+{
+    struct handshake *oldest_of_source = NULL;
+    uint32_t count = 0;
+    QUEUE_FOREACH (link, &acceptor->waiting) {
+        struct handshake *handshake = KHO_CONTAINER_OF(link, struct handshake, link);
+        if (!listen_same_source(&handshake->peer, peer))
+            continue;
+        if (oldest_of_source == NULL)
+            oldest_of_source = handshake;
+        if (++count == SOURCE_SHARE)
+            return oldest_of_source;
+    }
+    return hello_oldest(acceptor);
+}
+
 static void hello_begin(struct acceptor *acceptor, int fd)
 {
+    struct listen_peer peer = listen_peer_of(fd);
     socket_tune(fd);
     if (acceptor->waiting_count >= HANDSHAKES_MAX) {
+        struct handshake *replaced = hello_to_replace(acceptor, &peer);
         sockets_log_refusal(
-            acceptor->sockets, hello_oldest(acceptor)->fd,
+            acceptor->sockets, &replaced->peer,
             "too many connections have not sent their HELLO yet, and this was the oldest");
-        hello_drop(hello_oldest(acceptor));
+        hello_drop(replaced);
     }
     struct queue *link = queue_pop(&acceptor->free);
     if (link == NULL) {
@@ -179,6 +203,7 @@ static void hello_begin(struct acceptor *acceptor, int fd)
     }
     struct handshake *handshake = KHO_CONTAINER_OF(link, struct handshake, link);
     handshake->fd = fd;
+    handshake->peer = peer;
     handshake->received_len = 0;
     handshake->is_dropped = false;
     handshake->deadline_ns = acceptor->now.mono_ns + HANDSHAKE_TIMEOUT_S * SECOND_NS;
@@ -191,22 +216,39 @@ static void hello_begin(struct acceptor *acceptor, int fd)
 static void hello_finish(struct handshake *handshake)
 {
     struct acceptor *acceptor = handshake->acceptor;
-    struct wire_hello_client hello;
-    int fd = handshake->fd;
-    int code = wire_hello_client_decode(handshake->hello, &hello);
+    struct arrival arrival = {.fd = handshake->fd};
+    arrival.refusal = wire_hello_client_decode(handshake->hello, &arrival.hello);
     hello_release(handshake);
-    if (code == KHO_EMALFORMED && kho_load32(handshake->hello) != KHO_HELLO_MAGIC) {
-        sockets_log_refusal(acceptor->sockets, fd, "its first bytes are not a kho HELLO");
-        close(fd);
-    } else if (code != 0) {
-        sockets_refuse(acceptor->sockets, fd, code);
-    } else if (hello.shard == acceptor->shard ||
-               hello.shard >= mailbox_shards(acceptor->mailboxes)) {
-        /* An index that is out of range also goes to this shard, whose core then refuses it. */
-        sockets_adopt(acceptor->sockets, fd, &hello);
-    } else if (!mailbox_hand_over(acceptor->mailboxes, hello.shard, fd, &hello)) {
-        sockets_refuse(acceptor->sockets, fd, KHO_ESTOPPING);
+    if (kho_load32(handshake->hello) != KHO_HELLO_MAGIC) {
+        sockets_log_refusal(acceptor->sockets, &handshake->peer,
+                            "its first bytes are not a kho HELLO");
+        close(arrival.fd);
+        return;
     }
+    if (acceptor->options.refuse_remote_plaintext && !listen_is_loopback(&handshake->peer))
+        arrival.refusal = KHO_EPLAINTEXT;
+    /* An index that is out of range goes to this shard, whose core then refuses it. */
+    if (arrival.refusal == 0 && arrival.hello.shard != acceptor->shard &&
+        arrival.hello.shard < mailbox_shards(acceptor->mailboxes)) {
+        if (mailbox_hand_over(acceptor->mailboxes, arrival.hello.shard, &arrival))
+            return;
+        arrival.refusal = KHO_ESTOPPING;
+    }
+    sockets_adopt(acceptor->sockets, &arrival);
+}
+
+/* Passes a socket that speaks TLS to the handshake thread. A node without a certificate responds
+ * with a plain HELLO, which a TLS client recognises by its first byte. */
+static void hello_divert_tls(struct handshake *handshake)
+{
+    struct acceptor *acceptor = handshake->acceptor;
+    int fd = handshake->fd;
+    hello_release(handshake);
+    if (acceptor->options.handshaker != NULL)
+        tls_handshake_submit(acceptor->options.handshaker, fd, &handshake->peer, handshake->hello,
+                             handshake->received_len);
+    else
+        sockets_adopt(acceptor->sockets, &(struct arrival){.fd = fd, .refusal = KHO_ENOTLS});
 }
 
 static void hello_ended(struct task *task, int result)
@@ -219,7 +261,9 @@ static void hello_ended(struct task *task, int result)
         return;
     }
     handshake->received_len += retry ? 0 : (uint32_t)result;
-    if (handshake->received_len < sizeof handshake->hello)
+    if (handshake->received_len > 0 && handshake->hello[0] == TLS_FIRST_BYTE)
+        hello_divert_tls(handshake);
+    else if (handshake->received_len < sizeof handshake->hello)
         hello_receive(handshake); /* the deadline bounds these retries */
     else
         hello_finish(handshake);
@@ -232,7 +276,7 @@ static void accept_arm(struct acceptor *acceptor)
     KHO_ASSERT(!acceptor->accepting);
     acceptor->accept_retry_ns = UINT64_MAX;
     acceptor->accepting = true;
-    uring_accept(acceptor->uring, &acceptor->accept, acceptor->listen_fd);
+    uring_accept(acceptor->uring, &acceptor->accept, acceptor->options.listen_fd);
 }
 
 void handshake_accept(struct acceptor *acceptor)
@@ -246,9 +290,9 @@ void handshake_accept(struct acceptor *acceptor)
  * accept4() does not block if the socket is readable. */
 static void accept_queued(struct acceptor *acceptor)
 {
-    struct pollfd listener = {.fd = acceptor->listen_fd, .events = POLLIN};
+    struct pollfd listener = {.fd = acceptor->options.listen_fd, .events = POLLIN};
     for (int i = 1; i < ACCEPTS_PER_STEP && poll(&listener, 1, 0) == 1; i++) {
-        int fd = accept4(acceptor->listen_fd, NULL, NULL, SOCK_CLOEXEC);
+        int fd = accept4(acceptor->options.listen_fd, NULL, NULL, SOCK_CLOEXEC);
         if (fd < 0)
             return; /* the next accept on the ring reports the error if it persists */
         hello_begin(acceptor, fd);
@@ -288,7 +332,7 @@ void handshake_stop(struct acceptor *acceptor)
     acceptor->stopped = true;
     acceptor->accept_retry_ns = UINT64_MAX;
     /* This ends the accept in flight, and makes the kernel refuse new connections. */
-    shutdown(acceptor->listen_fd, SHUT_RDWR);
+    shutdown(acceptor->options.listen_fd, SHUT_RDWR);
     while (!queue_empty(&acceptor->waiting))
         hello_drop(hello_oldest(acceptor));
 }
@@ -299,7 +343,7 @@ void handshake_tick(struct acceptor *acceptor)
 {
     while (!queue_empty(&acceptor->waiting) &&
            hello_oldest(acceptor)->deadline_ns <= acceptor->now.mono_ns) {
-        sockets_log_refusal(acceptor->sockets, hello_oldest(acceptor)->fd,
+        sockets_log_refusal(acceptor->sockets, &hello_oldest(acceptor)->peer,
                             "it did not send a complete HELLO within 10 s");
         hello_drop(hello_oldest(acceptor));
     }

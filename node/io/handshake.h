@@ -5,12 +5,21 @@
 
 #include "node/io/mailbox.h"
 #include "node/io/sockets.h"
+#include "node/io/tls_handshake.h"
 
 struct acceptor;
 
+struct acceptor_options {
+    /* The bound socket; the main thread calls listen() before it sends the accept command. */
+    int listen_fd;
+    struct tls_handshaker *handshaker; /* NULL if the node has no certificate */
+    bool refuse_remote_plaintext;
+};
+
 /* Returns NULL if there is no memory. All arguments are borrowed until handshake_destroy(). */
 struct acceptor *handshake_create(struct uring *uring, struct sockets *sockets,
-                                  struct mailboxes *mailboxes, uint32_t shard, int listen_fd);
+                                  struct mailboxes *mailboxes, uint32_t shard,
+                                  const struct acceptor_options *options);
 /* NULL is allowed. Destroy the ring first. */
 void handshake_destroy(struct acceptor *acceptor);
 /* Starts accepting. listen_start() must have been called on the socket. */

@@ -1,4 +1,4 @@
-/* listen.c: the node's listening socket.
+/* listen.c: the node's listening socket, and the peers that connect to it.
  *
  * The socket is bound before recovery, so that a port conflict is reported early. It listens only
  * once the shards serve. Until then, a client is refused immediately and tries another node,
@@ -14,6 +14,10 @@
 #include <unistd.h>
 
 #include <base/address.h>
+
+#include "node/io/logger.h"
+
+#define REFUSAL_LOG_INTERVAL_NS ((uint64_t)10 * 1000000000)
 
 static int socket_bind(const struct addrinfo *info)
 {
@@ -58,7 +62,7 @@ static int socket_address(int fd, char *ret, size_t size)
     return 0;
 }
 
-static int address_bind(const char *text, bool insecure, bool retry, char *ret_address,
+static int address_bind(const char *text, bool allow_remote, bool retry, char *ret_address,
                         size_t address_size, char *error, size_t error_size)
 {
     struct address address;
@@ -79,11 +83,11 @@ static int address_bind(const char *text, bool insecure, bool retry, char *ret_a
         return -1;
     }
     int fd = -1;
-    if (address_scope_socket(found->ai_addr) != ADDRESS_LOOPBACK && !insecure) {
+    if (address_scope_socket(found->ai_addr) != ADDRESS_LOOPBACK && !allow_remote) {
         snprintf(error, error_size,
-                 "--listen %s is reachable from other machines, and this version has no TLS: "
-                 "listen on 127.0.0.1, or pass --insecure to let anyone on the network read and "
-                 "write all records",
+                 "--listen %s is reachable from other machines, but the node has no certificate "
+                 "for TLS: pass --certs DIR, listen on 127.0.0.1, or pass --insecure to let anyone "
+                 "on the network read and write all records",
                  text);
         fd = -2;
         goto out;
@@ -108,16 +112,16 @@ out:
     return fd;
 }
 
-int listen_bind(const char *text, bool insecure, char *ret_address, size_t address_size,
+int listen_bind(const char *text, bool allow_remote, char *ret_address, size_t address_size,
                 char *error, size_t error_size)
 {
-    return address_bind(text, insecure, true, ret_address, address_size, error, error_size);
+    return address_bind(text, allow_remote, true, ret_address, address_size, error, error_size);
 }
 
-int listen_check(const char *text, bool insecure, char *error, size_t error_size)
+int listen_check(const char *text, bool allow_remote, char *error, size_t error_size)
 {
     char address[LISTEN_TEXT_MAX];
-    int fd = address_bind(text, insecure, false, address, sizeof address, error, error_size);
+    int fd = address_bind(text, allow_remote, false, address, sizeof address, error, error_size);
     if (fd < 0)
         return fd;
     close(fd);
@@ -127,4 +131,61 @@ int listen_check(const char *text, bool insecure, char *error, size_t error_size
 int listen_start(int fd)
 {
     return listen(fd, SOMAXCONN) == 0 ? 0 : -errno;
+}
+
+/* --- Accepted sockets ------------------------------------------------------------------------- */
+
+struct listen_peer listen_peer_of(int fd)
+{
+    struct listen_peer peer = {.ipv6 = {.sin6_family = AF_UNSPEC}};
+    socklen_t len = sizeof peer;
+    getpeername(fd, &peer.any, &len);
+    if (peer.any.sa_family != AF_INET6 || !IN6_IS_ADDR_V4MAPPED(&peer.ipv6.sin6_addr))
+        return peer;
+    /* All IPv4 clients of an IPv6 socket would otherwise be one source. */
+    struct sockaddr_in ipv4 = {.sin_family = AF_INET, .sin_port = peer.ipv6.sin6_port};
+    memcpy(&ipv4.sin_addr, peer.ipv6.sin6_addr.s6_addr + 12, sizeof ipv4.sin_addr);
+    peer.ipv4 = ipv4;
+    return peer;
+}
+
+bool listen_is_loopback(const struct listen_peer *peer)
+{
+    return peer->any.sa_family != AF_UNSPEC && address_scope_socket(&peer->any) == ADDRESS_LOOPBACK;
+}
+
+bool listen_same_source(const struct listen_peer *a, const struct listen_peer *b)
+{
+    if (a->any.sa_family != b->any.sa_family)
+        return false;
+    if (a->any.sa_family == AF_INET)
+        return a->ipv4.sin_addr.s_addr == b->ipv4.sin_addr.s_addr;
+    return memcmp(&a->ipv6.sin6_addr, &b->ipv6.sin6_addr, 8) == 0;
+}
+
+void listen_log_refusal(struct listen_log *log, uint64_t now_ns, const struct listen_peer *peer,
+                        const char *why)
+{
+    char host[NI_MAXHOST] = "?", port[NI_MAXSERV] = "?";
+    log->refused++;
+    if (now_ns < log->next_ns)
+        return;
+    getnameinfo(&peer->any, sizeof *peer, host, sizeof host, port, sizeof port,
+                NI_NUMERICHOST | NI_NUMERICSERV);
+    logger_write(EVENT_WARNING,
+                 "refused the connection from %s port %s: %s (%llu refused since the last warning "
+                 "of this kind)",
+                 host, port, why, (unsigned long long)log->refused);
+    *log = (struct listen_log){.next_ns = now_ns + REFUSAL_LOG_INTERVAL_NS};
+}
+
+bool listen_flush(int fd, struct tls *tls)
+{
+    for (struct crypto_bytes output; (output = tls_output(tls)).len > 0;) {
+        ssize_t len = send(fd, output.data, output.len, MSG_DONTWAIT | MSG_NOSIGNAL);
+        if (len <= 0)
+            return false;
+        tls_sent(tls, (size_t)len);
+    }
+    return true;
 }

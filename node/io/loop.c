@@ -6,10 +6,10 @@
  * new ops and logs the events. One system call then submits all requests and waits for the next
  * completion. The loop exits when the shard has stopped and every socket is closed.
  *
- * Other threads send sockets and the accept, tune and stop commands through the shard's mailbox,
- * whose eventfd the ring polls. The shard publishes each new cluster map there, and adopts newer
- * maps from other shards; if it cannot store one now, it retries later. A stop command during
- * recovery ends the loop immediately, because nothing has been acknowledged yet. */
+ * Other threads send sockets, credentials and the accept, tune and stop commands through the
+ * shard's mailbox, whose eventfd the ring polls. The shard publishes each new cluster map there,
+ * and adopts newer maps from other shards; if it cannot store one now, it retries later. A stop
+ * command during recovery ends the loop immediately, because nothing has been acknowledged yet. */
 #include "node/io/loop.h"
 
 #include <errno.h>
@@ -18,7 +18,6 @@
 #include <unistd.h>
 
 #include "node/io/disk.h"
-#include "node/io/handshake.h"
 #include "node/io/logger.h"
 #include "node/io/uring.h"
 
@@ -40,8 +39,9 @@ struct driver {
     struct disk *disk;
     struct sockets *sockets;
     struct acceptor *acceptor;
-    struct queue done;      /* completed ops that the shard has not received yet */
-    uint64_t ops_in_flight; /* ops taken from the shard and not yet returned */
+    struct credentials *credentials; /* NULL if the node has no certificate */
+    struct queue done;               /* completed ops that the shard has not received yet */
+    uint64_t ops_in_flight;          /* ops taken from the shard and not yet returned */
     struct kho_now now;
     uint64_t progress_log_ns;         /* when to log the progress of recovery */
     uint64_t published_epoch;         /* the epoch of the last map that this shard published */
@@ -68,20 +68,35 @@ static struct kho_now time_read(void)
 
 /* --- Mailbox ---------------------------------------------------------------------------------- */
 
+/* Switches to the node's newest credentials. */
+static void credentials_update(struct driver *driver)
+{
+    struct credentials *old = driver->credentials;
+    driver->credentials = mailbox_credentials(driver->options->mailboxes);
+    if (driver->credentials != old) {
+        shard_set_crypto(driver->shard, credentials_crypto(driver->credentials));
+        sockets_set_credentials(driver->sockets, driver->credentials);
+    }
+    credentials_unref(old);
+}
+
 static void mailbox_read(struct driver *driver)
 {
     struct mailboxes *mailboxes = driver->options->mailboxes;
     uint32_t shard = driver->options->shard.shard;
     struct mailbox_commands commands;
-    struct wire_hello_client hello;
-    int fd;
+    struct arrival arrival;
     mailbox_collect(mailboxes, shard, &commands);
     if (commands.accept)
         handshake_accept(driver->acceptor);
     if (commands.tune)
         shard_tune(driver->shard, &commands.tuning);
-    while (mailbox_next_socket(mailboxes, shard, &fd, &hello))
-        sockets_adopt(driver->sockets, fd, &hello);
+    credentials_update(driver);
+    while (mailbox_next_socket(mailboxes, shard, &arrival)) {
+        if (arrival.tls != NULL) /* its handshake may have used even newer credentials */
+            credentials_update(driver);
+        sockets_adopt(driver->sockets, &arrival);
+    }
     driver->stop_requested = driver->stop_requested || commands.stop;
 }
 
@@ -155,6 +170,19 @@ static void serving_begin(struct driver *driver)
                          shard_stat(driver->shard, STAT_records), 0);
 }
 
+/* Returns true, and logs why, if the recovered shard cannot serve without a certificate. */
+static bool certificate_missing(const struct driver *driver)
+{
+    const struct map *map = shard_map(driver->shard);
+    if (driver->credentials != NULL || map == NULL || map->security.level == KHO_SECURITY_OFF)
+        return false;
+    logger_write(EVENT_ERROR,
+                 "shard %u belongs to a secured cluster, but the node has no certificate; start it "
+                 "with --certs DIR, or set \"certs = DIR\" in the configuration file",
+                 driver->options->shard.shard);
+    return true;
+}
+
 static void progress_log(struct driver *driver)
 {
     uint64_t done, total;
@@ -180,8 +208,12 @@ static bool phase_handle(struct driver *driver, enum loop_exit *ret_exit)
         *ret_exit = LOOP_DONE;
         return !driver->stop_requested;
     }
-    if (phase == SHARD_SERVING && !driver->serving)
+    if (phase == SHARD_SERVING && !driver->serving) {
+        *ret_exit = LOOP_NO_CERTIFICATE;
+        if (certificate_missing(driver))
+            return false;
         serving_begin(driver);
+    }
     *ret_exit = LOOP_DONE;
     return phase != SHARD_STOPPED || !sockets_idle(driver->sockets) ||
            !handshake_idle(driver->acceptor) || !queue_empty(&driver->done);
@@ -199,7 +231,14 @@ static void stop_begin(struct driver *driver)
 
 static void inputs_feed(struct driver *driver)
 {
+    const struct mailboxes *mailboxes = driver->options->mailboxes;
     struct queue ended, *link;
+    if (driver->credentials != NULL) {
+        sockets_tick(driver->sockets);
+        if (driver->options->shard.shard == 0)
+            shard_report_tls(driver->shard, mailbox_failed_handshakes(mailboxes),
+                             mailbox_certificate_rejected(mailboxes));
+    }
     uring_reap(driver->uring);
     disk_take_completed(&driver->done, &ended);
     while ((link = queue_pop(&ended)) != NULL) {
@@ -257,6 +296,8 @@ static uint64_t wait_ns(const struct driver *driver)
     uint64_t deadline =
         kho_min(shard_deadline(driver->shard), handshake_deadline(driver->acceptor));
     deadline = kho_min(deadline, disk_deadline(driver->disk));
+    if (driver->credentials != NULL)
+        deadline = kho_min(deadline, sockets_deadline(driver->sockets));
     if (!driver->serving)
         deadline = kho_min(deadline, driver->progress_log_ns);
     deadline = kho_min(deadline, map_deadline(driver));
@@ -351,7 +392,10 @@ static enum loop_exit driver_open(struct driver *driver)
         return refused ? LOOP_NO_URING : LOOP_FAILED;
     }
     uring_set_busy_poll(driver->uring, options->busy_poll_ns);
-    int code = shard_create(&options->shard, &driver->shard);
+    struct shard_options shard = options->shard;
+    driver->credentials = mailbox_credentials(options->mailboxes);
+    shard.crypto = driver->credentials != NULL ? credentials_crypto(driver->credentials) : NULL;
+    int code = shard_create(&shard, &driver->shard);
     if (code == 0) {
         driver->disk = disk_create(driver->uring, options->dir, &driver->done);
         driver->sockets = sockets_create(driver->uring, driver->shard,
@@ -359,12 +403,13 @@ static enum loop_exit driver_open(struct driver *driver)
     }
     if (driver->sockets != NULL)
         driver->acceptor = handshake_create(driver->uring, driver->sockets, options->mailboxes,
-                                            options->shard.shard, options->listen_fd);
+                                            options->shard.shard, &options->acceptor);
     if (driver->disk == NULL || driver->acceptor == NULL) {
         logger_write(EVENT_ERROR, "cannot create shard %u: %s", options->shard.shard,
                      code != 0 ? strerror(-code) : "out of memory");
         return LOOP_FAILED;
     }
+    sockets_set_credentials(driver->sockets, driver->credentials);
     areas_register(driver);
     return LOOP_DONE;
 }
@@ -394,5 +439,6 @@ enum loop_exit loop_run(const struct loop_options *options)
     handshake_destroy(driver.acceptor);
     sockets_destroy(driver.sockets);
     shard_destroy(driver.shard);
+    credentials_unref(driver.credentials);
     return result;
 }

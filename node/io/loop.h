@@ -3,7 +3,7 @@
 #define KHO_NODE_IO_LOOP_H
 
 #include "node/io/datadir.h"
-#include "node/io/mailbox.h"
+#include "node/io/handshake.h"
 #include "node/shard.h"
 
 struct loop_options {
@@ -11,15 +11,14 @@ struct loop_options {
     const struct shard_dir *dir; /* already open; borrowed */
     struct mailboxes *mailboxes; /* borrowed */
     uint64_t busy_poll_ns;       /* see uring_set_busy_poll() */
-    /* The bound socket; the main thread calls listen() before it sends the accept command. */
-    int listen_fd;
+    struct acceptor_options acceptor;
     /* A watchdog for stalls, which the main thread reads (threads.c). During a step, the loop
      * stores the time at which the step began. While it sleeps, it stores the time at which the
      * next step is due, or UINT64_MAX if none is. */
     _Atomic uint64_t *due_ns;
 };
 
-enum loop_exit { LOOP_DONE, LOOP_FAILED, LOOP_NO_URING };
+enum loop_exit { LOOP_DONE, LOOP_FAILED, LOOP_NO_URING, LOOP_NO_CERTIFICATE };
 
 /* Returns the number of requests in flight for which a shard's ring is created. */
 uint32_t loop_tasks_max(const struct shard_options *shard);

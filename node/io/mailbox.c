@@ -20,8 +20,7 @@
 
 struct handoff {
     struct queue link;
-    int fd;
-    struct wire_hello_client hello;
+    struct arrival arrival;
 };
 
 struct mailbox {
@@ -41,6 +40,9 @@ struct mailboxes {
     uint8_t *map;
     size_t map_len;
     _Atomic uint64_t newest_epoch, lowest_epoch; /* epochs; written under the lock */
+    struct credentials *credentials;
+    _Atomic bool certificate_rejected;
+    _Atomic uint64_t failed_handshakes;
     struct mailbox boxes[];
 };
 
@@ -75,17 +77,19 @@ void mailbox_destroy(struct mailboxes *mailboxes)
 {
     if (mailboxes == NULL)
         return;
-    struct wire_hello_client hello;
-    int fd;
+    struct arrival arrival;
     for (uint32_t i = 0; i < mailboxes->shards; i++) {
-        while (mailbox_next_socket(mailboxes, i, &fd, &hello))
-            close(fd);
+        while (mailbox_next_socket(mailboxes, i, &arrival)) {
+            close(arrival.fd);
+            tls_destroy(arrival.tls);
+        }
         if (mailboxes->boxes[i].event_fd >= 0)
             close(mailboxes->boxes[i].event_fd);
     }
     if (mailboxes->state_fd >= 0)
         close(mailboxes->state_fd);
     pthread_mutex_destroy(&mailboxes->lock);
+    credentials_unref(mailboxes->credentials);
     free(mailboxes->map);
     free(mailboxes);
 }
@@ -126,8 +130,7 @@ void mailbox_collect(struct mailboxes *mailboxes, uint32_t shard,
     pthread_mutex_unlock(&mailboxes->lock);
 }
 
-bool mailbox_next_socket(struct mailboxes *mailboxes, uint32_t shard, int *ret_fd,
-                         struct wire_hello_client *ret_hello)
+bool mailbox_next_socket(struct mailboxes *mailboxes, uint32_t shard, struct arrival *ret_arrival)
 {
     pthread_mutex_lock(&mailboxes->lock);
     struct queue *link = queue_pop(&mailbox_of(mailboxes, shard)->handoffs);
@@ -135,20 +138,18 @@ bool mailbox_next_socket(struct mailboxes *mailboxes, uint32_t shard, int *ret_f
     if (link == NULL)
         return false;
     struct handoff *handoff = KHO_CONTAINER_OF(link, struct handoff, link);
-    *ret_fd = handoff->fd;
-    *ret_hello = handoff->hello;
+    *ret_arrival = handoff->arrival;
     free(handoff);
     return true;
 }
 
-bool mailbox_hand_over(struct mailboxes *mailboxes, uint32_t shard, int fd,
-                       const struct wire_hello_client *hello)
+bool mailbox_hand_over(struct mailboxes *mailboxes, uint32_t shard, const struct arrival *arrival)
 {
     struct mailbox *box = mailbox_of(mailboxes, shard);
     struct handoff *handoff = malloc(sizeof *handoff);
     if (handoff == NULL)
         return false;
-    *handoff = (struct handoff){.fd = fd, .hello = *hello};
+    *handoff = (struct handoff){.arrival = *arrival};
     queue_init(&handoff->link);
     pthread_mutex_lock(&mailboxes->lock);
     bool taken = !box->closed;
@@ -265,6 +266,50 @@ uint8_t *mailbox_map_copy(struct mailboxes *mailboxes, size_t *ret_length)
     }
     pthread_mutex_unlock(&mailboxes->lock);
     return copy;
+}
+
+/* --- TLS -------------------------------------------------------------------------------------- */
+
+void mailbox_publish_credentials(struct mailboxes *mailboxes, struct credentials *credentials)
+{
+    pthread_mutex_lock(&mailboxes->lock);
+    struct credentials *old = mailboxes->credentials;
+    mailboxes->credentials = credentials_ref(credentials);
+    pthread_mutex_unlock(&mailboxes->lock);
+    credentials_unref(old);
+    atomic_store(&mailboxes->certificate_rejected, false);
+    for (uint32_t i = 0; i < mailboxes->shards; i++)
+        wake(mailboxes->boxes[i].event_fd);
+}
+
+struct credentials *mailbox_credentials(struct mailboxes *mailboxes)
+{
+    pthread_mutex_lock(&mailboxes->lock);
+    struct credentials *credentials = mailboxes->credentials;
+    if (credentials != NULL)
+        credentials_ref(credentials);
+    pthread_mutex_unlock(&mailboxes->lock);
+    return credentials;
+}
+
+void mailbox_reject_certificate(struct mailboxes *mailboxes)
+{
+    atomic_store(&mailboxes->certificate_rejected, true);
+}
+
+bool mailbox_certificate_rejected(const struct mailboxes *mailboxes)
+{
+    return atomic_load(&mailboxes->certificate_rejected);
+}
+
+void mailbox_count_failed_handshake(struct mailboxes *mailboxes)
+{
+    atomic_fetch_add(&mailboxes->failed_handshakes, 1);
+}
+
+uint64_t mailbox_failed_handshakes(const struct mailboxes *mailboxes)
+{
+    return atomic_load(&mailboxes->failed_handshakes);
 }
 
 /* --- Shard states ----------------------------------------------------------------------------- */

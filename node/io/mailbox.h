@@ -1,5 +1,5 @@
 /* mailbox.h: communication between the shard threads of a node: one mailbox per shard, the newest
- * cluster map, and the state of each shard.
+ * cluster map, the credentials, and the state of each shard.
  *
  * Every function may be called from any thread. None is on the path of a request: a socket is
  * handed over once, maps change rarely, and a step only loads the epochs without a lock. A shard
@@ -10,6 +10,7 @@
 #include <base/base.h>
 #include <proto/map.h>
 #include <proto/wire.h>
+#include <security/tls.h>
 
 #include "node/base/config.h"
 
@@ -22,6 +23,14 @@ struct mailbox_commands {
     bool stop;
     bool tune; /* the shard must apply `tuning` */
     struct shard_tuning tuning;
+};
+
+/* A socket whose HELLO has arrived. Its holder owns `fd` and `tls`. */
+struct arrival {
+    int fd;
+    struct tls *tls; /* NULL for plaintext; else its handshake is complete */
+    int refusal;     /* 0, or the status with which to refuse the socket */
+    struct wire_hello_client hello;
 };
 
 /* Returns 0, -ENOMEM, or the -errno of eventfd(). */
@@ -40,12 +49,10 @@ void mailbox_collect(struct mailboxes *mailboxes, uint32_t shard,
                      struct mailbox_commands *ret_commands);
 /* Takes the next socket that was handed to this shard. The caller then owns it. Returns false if
  * there is none. */
-bool mailbox_next_socket(struct mailboxes *mailboxes, uint32_t shard, int *ret_fd,
-                         struct wire_hello_client *ret_hello);
-/* Hands `fd` to the shard. Returns false if the shard has ended or there is no memory; the caller
- * then still owns `fd`. */
-bool mailbox_hand_over(struct mailboxes *mailboxes, uint32_t shard, int fd,
-                       const struct wire_hello_client *hello);
+bool mailbox_next_socket(struct mailboxes *mailboxes, uint32_t shard, struct arrival *ret_arrival);
+/* Hands a socket to the shard. Returns false if the shard has ended or there is no memory; the
+ * caller then still owns it. */
+bool mailbox_hand_over(struct mailboxes *mailboxes, uint32_t shard, const struct arrival *arrival);
 void mailbox_send_accept(struct mailboxes *mailboxes, uint32_t shard);
 /* Sends the stop command to all shards. */
 void mailbox_send_stop(struct mailboxes *mailboxes);
@@ -66,6 +73,20 @@ bool mailbox_publish_map(struct mailboxes *mailboxes, uint32_t shard, const stru
 /* Returns a copy of the newest map, which the caller must free, or NULL if there is no map or no
  * memory. */
 uint8_t *mailbox_map_copy(struct mailboxes *mailboxes, size_t *ret_length);
+
+/* --- TLS -------------------------------------------------------------------------------------- */
+
+/* Replaces the node's credentials, ends a rejection, and wakes all shards. It takes its own
+ * reference. */
+void mailbox_publish_credentials(struct mailboxes *mailboxes, struct credentials *credentials);
+/* Returns a new reference to the node's credentials, or NULL if it has none. */
+struct credentials *mailbox_credentials(struct mailboxes *mailboxes);
+/* These write and read the statistics certificate_rejected and handshakes_failed, without a
+ * lock. */
+void mailbox_reject_certificate(struct mailboxes *mailboxes);
+bool mailbox_certificate_rejected(const struct mailboxes *mailboxes);
+void mailbox_count_failed_handshake(struct mailboxes *mailboxes);
+uint64_t mailbox_failed_handshakes(const struct mailboxes *mailboxes);
 
 /* --- Shard states ----------------------------------------------------------------------------- */
 

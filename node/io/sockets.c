@@ -6,6 +6,12 @@
  * or copies the bytes before it returns. An idle connection therefore needs no buffer, and the
  * buffer stays in the CPU cache. While receiving is stopped, bytes stay in the socket.
  *
+ * With TLS, all received bytes are decrypted at once into a second shared buffer, because a poll
+ * cannot see bytes that wait inside OpenSSL. A response is encrypted in slices, each after the
+ * previous one has been sent, so a client that does not read causes the same backpressure as
+ * without TLS. A connection ends if a reload removes its CA, or if the certificate that the node
+ * showed to it expires. The core watches the client's certificate.
+ *
  * OP_CLOSE shuts the socket down, which ends its requests in flight, and completes last. The handle
  * is reused only after the shard has received that completion.
  *
@@ -13,20 +19,23 @@
  * line about refusals per ten seconds. */
 #include "node/io/sockets.h"
 
-#include <arpa/inet.h>
 #include <errno.h>
-#include <netdb.h>
-#include <netinet/in.h>
 #include <poll.h>
 #include <proto/wire_codec.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include "node/io/logger.h"
-
 #define SECOND_NS ((uint64_t)1000000000)
 
-enum { BUFFER_BYTES = KHO_FRAME_MAX, REFUSAL_LOG_INTERVAL_S = 10, RETRIES_MAX = 16 };
+enum {
+    BUFFER_BYTES = KHO_FRAME_MAX,
+    RETRIES_MAX = 16,
+    /* A slice is a whole frame while the shard's unsent slices fit into SLICES_BYTES_MAX, and one
+     * TLS record otherwise. */
+    SLICE_LARGE = KHO_FRAME_MAX,
+    SLICE_SMALL = 16 << 10,
+    SLICES_BYTES_MAX = SOCKETS_TLS_SHARD_BYTES - BUFFER_BYTES
+};
 
 struct sock {
     struct task task; /* completes when the socket is readable */
@@ -34,6 +43,7 @@ struct sock {
     struct queue link; /* in sockets->free or sockets->closed */
     int32_t conn;
     int fd;                   /* -1 if this entry is free */
+    struct tls *tls;          /* NULL for plaintext */
     uint32_t sends_in_flight; /* sends in flight */
     uint32_t tries;
     bool receiving;      /* the core wants bytes */
@@ -47,7 +57,8 @@ struct send {
     struct sock *sock;
     struct op *op;
     struct queue link; /* in sockets->send_pool */
-    uint32_t sent;
+    uint32_t sent;     /* the bytes of the op that are sent or, with TLS, encrypted */
+    uint32_t slice;    /* with TLS, the size of the slice that is being sent */
     uint32_t tries;
 };
 
@@ -64,8 +75,11 @@ struct sockets {
     struct queue closed; /* entries whose OP_CLOSE completion the shard has not received yet */
     uint8_t *buffer;     /* the shared receive buffer, BUFFER_BYTES long */
     struct queue send_pool;
-    uint64_t refused;        /* refusals since the last log line */
-    uint64_t refused_log_ns; /* the earliest time for the next log line */
+    struct listen_log refusal_log;
+    const struct credentials *credentials; /* NULL if the node has no certificate */
+    uint8_t *decrypted;    /* the shared buffer for decrypted bytes, BUFFER_BYTES long */
+    uint64_t slices_bytes; /* the total size of the slices that are being sent */
+    uint64_t expiry_s;     /* no TLS connection has an earlier tls_expiry_s(); UINT64_MAX if none */
 };
 
 static void readable_ended(struct task *task, int result);
@@ -80,13 +94,16 @@ struct sockets *sockets_create(struct uring *uring, struct shard *shard, uint32_
     if (sockets == NULL)
         return NULL;
     sockets->table = calloc(connections_max, sizeof *sockets->table);
-    sockets->buffer = malloc(BUFFER_BYTES);
+    /* A node without TLS never touches the second half, which then takes no memory. */
+    sockets->buffer = malloc((size_t)2 * BUFFER_BYTES);
     if (sockets->table == NULL || sockets->buffer == NULL) {
         free(sockets->table);
         free(sockets->buffer);
         free(sockets);
         return NULL;
     }
+    sockets->decrypted = sockets->buffer + BUFFER_BYTES;
+    sockets->expiry_s = UINT64_MAX;
     sockets->uring = uring;
     sockets->shard = shard;
     sockets->done = done;
@@ -109,6 +126,7 @@ void sockets_destroy(struct sockets *sockets)
     for (uint32_t i = 0; i < sockets->connections_max; i++) {
         if (sockets->table[i].fd >= 0)
             close(sockets->table[i].fd);
+        tls_destroy(sockets->table[i].tls);
     }
     QUEUE_FOREACH_SAFE (link, &sockets->send_pool)
         free(KHO_CONTAINER_OF(link, struct send, link));
@@ -127,59 +145,131 @@ bool sockets_idle(const struct sockets *sockets)
     return sockets->open == 0;
 }
 
-/* --- Adopting and refusing -------------------------------------------------------------------- */
-
-void sockets_log_refusal(struct sockets *sockets, int fd, const char *why)
+static void socket_failed(struct sock *sock)
 {
-    struct sockaddr_storage address;
-    socklen_t len = sizeof address;
-    char host[NI_MAXHOST] = "?", port[NI_MAXSERV] = "?";
-    sockets->refused++;
-    if (sockets->now.mono_ns < sockets->refused_log_ns)
-        return;
-    if (getpeername(fd, (struct sockaddr *)&address, &len) == 0)
-        getnameinfo((struct sockaddr *)&address, len, host, sizeof host, port, sizeof port,
-                    NI_NUMERICHOST | NI_NUMERICSERV);
-    logger_write(EVENT_WARNING,
-                 "refused the connection from %s port %s: %s (%llu refused since the last warning "
-                 "of this kind)",
-                 host, port, why, (unsigned long long)sockets->refused);
-    sockets->refused = 0;
-    sockets->refused_log_ns = sockets->now.mono_ns + REFUSAL_LOG_INTERVAL_S * SECOND_NS;
+    sock->disconnected = true;
+    shard_disconnected(sock->sockets->shard, sock->conn, sock->sockets->now);
 }
 
-void sockets_refuse(struct sockets *sockets, int fd, int status)
+/* --- Trust in TLS connections ----------------------------------------------------------------- */
+
+/* Returns the last second in which the certificate that the node showed to the client is valid. */
+static uint64_t tls_expiry_s(const struct tls *tls)
 {
-    struct wire_hello_node hello;
+    return credentials_crypto(tls_credentials(tls))->self.not_after_s;
+}
+
+/* Returns why a TLS connection must end, or NULL after noting when it will expire. */
+static const char *trust_check(struct sockets *sockets, const struct tls *tls)
+{
+    if (sockets->now.wall_ms / 1000 > tls_expiry_s(tls))
+        return "the node's certificate for this connection has expired";
+    if (!tls_peer_trusted(tls, sockets->credentials))
+        return "the node no longer trusts the CA or the domain of the client's certificate";
+    sockets->expiry_s = kho_min(sockets->expiry_s, tls_expiry_s(tls));
+    return NULL;
+}
+
+static void trust_check_all(struct sockets *sockets)
+{
+    sockets->expiry_s = UINT64_MAX;
+    for (uint32_t i = 0; i < sockets->connections_max; i++) {
+        struct sock *sock = &sockets->table[i];
+        if (sock->tls == NULL || sock->disconnected || sock->close_op != NULL)
+            continue;
+        const char *why = trust_check(sockets, sock->tls);
+        if (why == NULL)
+            continue;
+        struct listen_peer peer = listen_peer_of(sock->fd);
+        sockets_log_refusal(sockets, &peer, why);
+        socket_failed(sock);
+    }
+}
+
+void sockets_set_credentials(struct sockets *sockets, const struct credentials *credentials)
+{
+    sockets->credentials = credentials;
+    trust_check_all(sockets);
+}
+
+void sockets_tick(struct sockets *sockets)
+{
+    if (sockets->now.wall_ms / 1000 > sockets->expiry_s)
+        trust_check_all(sockets);
+}
+
+uint64_t sockets_deadline(const struct sockets *sockets)
+{
+    /* The wall clock can jump, so it is read again at the start of each of its seconds. */
+    if (sockets->expiry_s == UINT64_MAX)
+        return UINT64_MAX;
+    return sockets->now.mono_ns + (1000 - sockets->now.wall_ms % 1000) * (SECOND_NS / 1000);
+}
+
+/* --- Adopting and refusing -------------------------------------------------------------------- */
+
+void sockets_log_refusal(struct sockets *sockets, const struct listen_peer *peer, const char *why)
+{
+    listen_log_refusal(&sockets->refusal_log, sockets->now.mono_ns, peer, why);
+}
+
+static void arrival_close(struct sockets *sockets, const struct arrival *arrival, const char *why)
+{
+    struct listen_peer peer = listen_peer_of(arrival->fd);
+    sockets_log_refusal(sockets, &peer, why);
+    close(arrival->fd);
+    tls_destroy(arrival->tls);
+}
+
+/* Responds to the HELLO with `status`, and closes the socket. */
+static void arrival_refuse(struct sockets *sockets, const struct arrival *arrival, int status)
+{
+    struct wire_hello_node hello = {.shard_count = 1};
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
-    shard_hello(sockets->shard, sockets->now, &hello);
+    /* A stranger learns nothing about the node and its cluster. */
+    if (status != KHO_EPLAINTEXT)
+        shard_hello(sockets->shard, sockets->now, &hello);
     hello.protocol = KHO_PROTOCOL;
     hello.status = status;
     wire_hello_node_encode(&hello, bytes);
-    /* The send buffer of a new socket always holds these 128 bytes, so the call does not block. */
-    ssize_t sent = send(fd, bytes, sizeof bytes, MSG_DONTWAIT | MSG_NOSIGNAL);
-    (void)sent; /* a failure means that the client is gone */
-    sockets_log_refusal(sockets, fd, kho_error_sentence(status));
-    close(fd);
+    /* The send buffer of a new socket always holds these bytes, so a failure means that the client
+     * is gone. */
+    if (arrival->tls == NULL)
+        (void)send(arrival->fd, bytes, sizeof bytes, MSG_DONTWAIT | MSG_NOSIGNAL);
+    else if (tls_send(arrival->tls, bytes, sizeof bytes) == 0)
+        listen_flush(arrival->fd, arrival->tls);
+    /* Closing with unread bytes would reset the connection, and might discard the response. */
+    (void)recv(arrival->fd, sockets->buffer, BUFFER_BYTES, MSG_DONTWAIT);
+    arrival_close(sockets, arrival, kho_error_sentence(status));
 }
 
-void sockets_adopt(struct sockets *sockets, int fd, const struct wire_hello_client *hello)
+void sockets_adopt(struct sockets *sockets, const struct arrival *arrival)
 {
-    if (sockets->stopped || shard_phase(sockets->shard) != SHARD_SERVING) {
-        sockets_refuse(sockets, fd, KHO_ESTOPPING);
+    /* The credentials may have changed or expired since the handshake began. */
+    const char *distrust = arrival->tls != NULL ? trust_check(sockets, arrival->tls) : NULL;
+    if (distrust != NULL) {
+        arrival_close(sockets, arrival, distrust);
         return;
     }
-    struct queue *link = queue_pop(&sockets->free);
-    if (link == NULL) {
-        sockets_refuse(sockets, fd, KHO_ECONNLIMIT);
+    int refusal = arrival->refusal;
+    if (refusal == 0 && (sockets->stopped || shard_phase(sockets->shard) != SHARD_SERVING))
+        refusal = KHO_ESTOPPING;
+    if (refusal == 0 && queue_empty(&sockets->free))
+        refusal = KHO_ECONNLIMIT;
+    if (refusal != 0) {
+        arrival_refuse(sockets, arrival, refusal);
         return;
     }
-    struct sock *sock = KHO_CONTAINER_OF(link, struct sock, link);
-    *sock = (struct sock){
-        .task = {.ended = readable_ended}, .sockets = sockets, .conn = sock->conn, .fd = fd};
+    struct sock *sock = KHO_CONTAINER_OF(queue_pop(&sockets->free), struct sock, link);
+    *sock = (struct sock){.task = {.ended = readable_ended},
+                          .sockets = sockets,
+                          .conn = sock->conn,
+                          .fd = arrival->fd,
+                          .tls = arrival->tls};
     queue_init(&sock->link);
     sockets->open++;
-    shard_accepted(sockets->shard, sock->conn, hello, NULL, sockets->now);
+    shard_accepted(sockets->shard, sock->conn, &arrival->hello,
+                   sock->tls != NULL ? tls_peer(sock->tls) : NULL, sockets->now);
 }
 
 void sockets_stop(struct sockets *sockets)
@@ -220,16 +310,38 @@ static void socket_close_if_done(struct sock *sock)
         return;
     close(sock->fd);
     sock->fd = -1;
+    tls_destroy(sock->tls);
+    sock->tls = NULL;
     sock->close_op = NULL;
     sockets->open--;
     queue_push(&sockets->closed, &sock->link);
     op_end(sockets, op, 0);
 }
 
-static void socket_failed(struct sock *sock)
+/* Decrypts the `len` bytes in the receive buffer and passes them to the shard. */
+static void socket_decrypt(struct sock *sock, size_t len)
 {
-    sock->disconnected = true;
-    shard_disconnected(sock->sockets->shard, sock->conn, sock->sockets->now);
+    struct sockets *sockets = sock->sockets;
+    struct crypto_bytes input = {sockets->buffer, len};
+    int result;
+    do {
+        result = tls_receive(sock->tls, &input, sockets->decrypted, BUFFER_BYTES);
+        if (result > 0)
+            shard_received(sockets->shard, sock->conn, sockets->decrypted, (size_t)result,
+                           sockets->now);
+    } while (result == BUFFER_BYTES);
+    if (result >= 0)
+        return;
+    if (result != -ECONNRESET) {
+        char why[200];
+        struct listen_peer peer = listen_peer_of(sock->fd);
+        snprintf(why, sizeof why, "TLS failed after the handshake (%s)",
+                 tls_error_detail(sock->tls));
+        sockets_log_refusal(sockets, &peer, why);
+    }
+    if (sock->sends_in_flight == 0)
+        listen_flush(sock->fd, sock->tls);
+    socket_failed(sock);
 }
 
 static void socket_receive(struct sock *sock)
@@ -246,7 +358,10 @@ static void socket_receive(struct sock *sock)
     }
     if (len > 0) {
         sock->tries = 0;
-        shard_received(sockets->shard, sock->conn, sockets->buffer, (size_t)len, sockets->now);
+        if (sock->tls != NULL)
+            socket_decrypt(sock, (size_t)len);
+        else
+            shard_received(sockets->shard, sock->conn, sockets->buffer, (size_t)len, sockets->now);
     }
     socket_arm(sock);
 }
@@ -276,10 +391,44 @@ static void receive_start(struct sockets *sockets, struct sock *sock, struct op 
 
 /* --- Sending and closing ---------------------------------------------------------------------- */
 
+static void send_finish(struct send *send, int result)
+{
+    struct sock *sock = send->sock;
+    sock->sockets->slices_bytes -= send->slice;
+    queue_push_front(&sock->sockets->send_pool, &send->link);
+    sock->sends_in_flight--;
+    op_end(sock->sockets, send->op, result);
+    socket_close_if_done(sock);
+}
+
+/* Encrypts the op's next slice. Returns 0 or an error of tls_send(). */
+static int send_encrypt(struct send *send)
+{
+    struct sockets *sockets = send->sock->sockets;
+    const uint8_t *plain = send->op->data + send->sent;
+    sockets->slices_bytes -= send->slice;
+    send->slice = (uint32_t)kho_min(send->op->len - send->sent, SLICE_LARGE);
+    if (sockets->slices_bytes + send->slice > SLICES_BYTES_MAX)
+        send->slice = (uint32_t)kho_min(send->slice, SLICE_SMALL);
+    sockets->slices_bytes += send->slice;
+    send->sent += send->slice;
+    return tls_send(send->sock->tls, plain, send->slice);
+}
+
 static void send_submit(struct send *send)
 {
-    uring_send(send->sock->sockets->uring, &send->task, send->sock->fd, send->op->data + send->sent,
-               send->op->len - send->sent);
+    struct sock *sock = send->sock;
+    struct crypto_bytes bytes = {send->op->data + send->sent, send->op->len - send->sent};
+    if (sock->tls != NULL) {
+        KHO_ASSERT(sock->sends_in_flight == 1); /* the core sends one buffer at a time */
+        int code = tls_output(sock->tls).len == 0 ? send_encrypt(send) : 0;
+        if (code != 0) {
+            send_finish(send, code == -ENOMEM ? code : -EPIPE);
+            return;
+        }
+        bytes = tls_output(sock->tls);
+    }
+    uring_send(sock->sockets->uring, &send->task, sock->fd, bytes.data, (uint32_t)bytes.len);
 }
 
 static void send_start(struct sockets *sockets, struct sock *sock, struct op *op)
@@ -306,10 +455,12 @@ static void send_ended(struct task *task, int result)
     struct send *send = KHO_CONTAINER_OF(task, struct send, task);
     struct sock *sock = send->sock;
     struct op *op = send->op;
-    if (result > 0)
+    if (result > 0 && sock->tls != NULL)
+        tls_sent(sock->tls, (size_t)result);
+    else if (result > 0)
         send->sent += (uint32_t)result;
     KHO_ASSERT(send->sent <= op->len);
-    bool all_sent = send->sent == op->len;
+    bool all_sent = send->sent == op->len && (sock->tls == NULL || tls_output(sock->tls).len == 0);
     bool retry = result > 0 || ((result == -EINTR || result == -EAGAIN || result == -ENOMEM) &&
                                 send->tries++ < RETRIES_MAX);
     if (!all_sent && retry && sock->close_op == NULL) {
@@ -320,10 +471,7 @@ static void send_ended(struct task *task, int result)
                : sock->close_op != NULL ? -ECANCELED
                : result < 0             ? result
                                         : -EPIPE;
-    queue_push_front(&sock->sockets->send_pool, &send->link);
-    sock->sends_in_flight--;
-    op_end(sock->sockets, op, code);
-    socket_close_if_done(sock);
+    send_finish(send, code);
 }
 
 static void close_start(struct sock *sock, struct op *op)

@@ -3,8 +3,14 @@
 #define KHO_NODE_IO_SOCKETS_H
 
 #include "node/base/op.h"
+#include "node/io/listen.h"
+#include "node/io/mailbox.h"
 #include "node/io/uring.h"
 #include "node/shard.h"
+
+/* The memory that TLS needs. A connection holds its keys, the client's certificates, and at most
+ * one record in each direction. A shard holds the rest of the encrypted responses. */
+enum { SOCKETS_TLS_CONNECTION_BYTES = 56 << 10, SOCKETS_TLS_SHARD_BYTES = 2 << 20 };
 
 struct sockets;
 
@@ -17,11 +23,17 @@ struct sockets *sockets_create(struct uring *uring, struct shard *shard, uint32_
 void sockets_destroy(struct sockets *sockets);
 /* Takes ownership of a socket that has sent its HELLO. The socket becomes a connection, or is
  * refused with a reason and closed. */
-void sockets_adopt(struct sockets *sockets, int fd, const struct wire_hello_client *hello);
-/* Responds to a HELLO with `status` and closes the socket. */
-void sockets_refuse(struct sockets *sockets, int fd, int status);
+void sockets_adopt(struct sockets *sockets, const struct arrival *arrival);
+/* Sets the credentials that TLS connections must satisfy, and ends those that do not. They are
+ * borrowed until the next call. */
+void sockets_set_credentials(struct sockets *sockets, const struct credentials *credentials);
+/* Ends the connections that were made with a certificate of the node that has since expired. Call
+ * it once per step, before uring_reap(). */
+void sockets_tick(struct sockets *sockets);
+/* Returns the monotonic time in ns at which sockets_tick() is due, or UINT64_MAX. */
+uint64_t sockets_deadline(const struct sockets *sockets);
 /* Logs that a socket is refused, with a rate limit. It does not close the socket. */
-void sockets_log_refusal(struct sockets *sockets, int fd, const char *why);
+void sockets_log_refusal(struct sockets *sockets, const struct listen_peer *peer, const char *why);
 /* Refuses all new sockets from now on. */
 void sockets_stop(struct sockets *sockets);
 /* Sets the current time. Call it at the start of each step. */

@@ -4,6 +4,8 @@
  * for signals and for state changes. When all shards have recovered, it starts listening, commands
  * shard 0 to accept, and logs that the node is serving. The first SIGTERM or SIGINT stops all
  * shards cleanly. A second one exits immediately, like a crash. SIGHUP reloads the configuration.
+ * A node with a certificate has one more thread (tls_handshake.c), and the calling thread keeps its
+ * credentials current.
  *
  * The calling thread also notifies systemd's watchdog, unless a shard is spinning, that is, using
  * the CPU without ending its step. A shard that is blocked uses no CPU and is only logged. It waits
@@ -46,6 +48,7 @@ struct worker {
 struct node {
     const struct threads_options *options;
     struct mailboxes *mailboxes;
+    struct tls_handshaker *handshaker; /* NULL if the node has no certificate */
     int signal_fd;
     uint64_t started_ns;
     uint64_t watchdog_ms;   /* see kho_watchdog_interval_ms() */
@@ -85,12 +88,16 @@ static bool worker_start(struct node *node, uint32_t number)
     const struct threads_options *options = node->options;
     struct worker *worker = &node->workers[number];
     const struct shard_dir *dir = &options->datadir->shards[number];
+    struct acceptor_options acceptor = {.listen_fd = options->listen_fd,
+                                        .handshaker = node->handshaker,
+                                        .refuse_remote_plaintext =
+                                            node->handshaker != NULL && !options->shard.insecure};
     worker->loop_options = (struct loop_options){.shard = options->shard,
                                                  .dir = dir,
                                                  .mailboxes = node->mailboxes,
                                                  .busy_poll_ns = options->busy_poll_ns,
                                                  .due_ns = &worker->due_ns,
-                                                 .listen_fd = options->listen_fd};
+                                                 .acceptor = acceptor};
     struct shard_options *shard = &worker->loop_options.shard;
     shard->shard = number;
     shard->shard_count = node->shard_count;
@@ -119,6 +126,13 @@ static void stop_begin(struct node *node)
     mailbox_send_stop(node->mailboxes);
 }
 
+static void credentials_refresh(const struct node *node, bool requested)
+{
+    const struct threads_options *options = node->options;
+    if (node->handshaker != NULL)
+        options->refresh_credentials(options->reload_argument, requested, node->mailboxes);
+}
+
 static void signals_read(struct node *node)
 {
     struct signalfd_siginfo info;
@@ -129,6 +143,7 @@ static void signals_read(struct node *node)
         if (info.ssi_signo == SIGHUP) {
             if (node->options->reload(node->options->reload_argument, &tuning))
                 mailbox_send_tuning(node->mailboxes, &tuning);
+            credentials_refresh(node, true);
             continue;
         }
         if (info.ssi_signo != SIGTERM && info.ssi_signo != SIGINT) {
@@ -241,8 +256,10 @@ static void supervise(struct node *node, uint32_t started)
             {.fd = node->signal_fd, .events = POLLIN},
             {.fd = mailbox_state_eventfd(node->mailboxes), .events = POLLIN}};
         uint64_t wakeups, now_ns = mono_ns();
-        if (now_ns >= node->next_check_ns)
+        if (now_ns >= node->next_check_ns) {
             workers_check(node, started);
+            credentials_refresh(node, false);
+        }
         /* Whatever ends the wait, the reads below fail harmlessly if they find nothing. */
         poll(watched, KHO_COUNT_OF(watched), (int)((node->next_check_ns - now_ns) / 1000000) + 1);
         ssize_t len = read(mailbox_state_eventfd(node->mailboxes), &wakeups, sizeof wakeups);
@@ -276,6 +293,15 @@ static enum loop_exit node_run(struct node *node)
 {
     uint32_t started = 0;
     struct mailbox_summary summary;
+    if (node->options->credentials != NULL) {
+        mailbox_publish_credentials(node->mailboxes, node->options->credentials);
+        int code = tls_handshake_create(node->mailboxes, &node->handshaker);
+        if (code != 0) {
+            logger_write(EVENT_ERROR, "cannot start the thread for TLS handshakes: %s",
+                         strerror(-code));
+            return LOOP_FAILED;
+        }
+    }
     while (started < node->shard_count && worker_start(node, started))
         started++;
     if (started < node->shard_count) {
@@ -285,6 +311,7 @@ static enum loop_exit node_run(struct node *node)
     supervise(node, started);
     for (uint32_t i = 0; i < started; i++)
         pthread_join(node->workers[i].thread, NULL);
+    tls_handshake_destroy(node->handshaker);
     mailbox_summary(node->mailboxes, &summary);
     if (summary.result != 0)
         return (enum loop_exit)summary.result;

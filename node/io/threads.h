@@ -7,15 +7,19 @@
 struct threads_options {
     /* A template: the index, count, alignment and seed are set per shard. */
     struct shard_options shard;
-    const struct datadir *datadir; /* opened and locked; borrowed */
-    uint64_t busy_poll_ns;         /* see uring_set_busy_poll() */
-    int listen_fd;                 /* bound, not listening yet; borrowed */
-    const char *address;           /* the address of listen_fd */
-    const char *description;       /* a description of the node for the "serving on" log line */
+    const struct datadir *datadir;   /* opened and locked; borrowed */
+    uint64_t busy_poll_ns;           /* see uring_set_busy_poll() */
+    int listen_fd;                   /* bound, not listening yet; borrowed */
+    const char *address;             /* the address of listen_fd */
+    const char *description;         /* a description of the node for the "serving on" log line */
+    struct credentials *credentials; /* the first ones, or NULL; borrowed until a refresh */
     /* Runs in the calling thread when SIGHUP arrives. If it returns true, all shards apply
      * *ret_tuning. */
     bool (*reload)(void *argument, struct shard_tuning *ret_tuning);
-    void *reload_argument;
+    /* If there are credentials, this runs in the calling thread once per second, and with
+     * `requested` set when SIGHUP arrives. It publishes new credentials in the mailboxes. */
+    void (*refresh_credentials)(void *argument, bool requested, struct mailboxes *mailboxes);
+    void *reload_argument; /* for both functions */
 };
 
 /* Recovers the shards and serves until SIGTERM or SIGINT arrives. */

@@ -111,6 +111,9 @@ struct server {
     /* Connections evicted and refused since the last log line, and when the next may be written. */
     uint64_t evictions, refusals, limit_log_ns;
 
+    uint64_t handshakes_failed; /* this and the next are from shard_report_tls() */
+    bool certificate_rejected;
+
     bool stopping;
     uint64_t refused_count; /* requests and connections refused since the start */
     /* The monotonic second in which `malformed_logged` lines were written. */

@@ -120,6 +120,10 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
         hello.epoch = map->epoch;
         hello.map_hash = map->hash;
     }
+    /* Without the id, a client would conclude that the node has lost its key. */
+    if (options->crypto != NULL &&
+        crypto_node_key_id(options->crypto, options->crypto->node_key, &hello.key_id) != 0)
+        hello.status = KHO_ECONNLIMIT;
     if (store_suspect(store))
         hello.flags |= KHO_HELLO_SUSPECT;
     if (store_failed(store) != 0)
@@ -135,7 +139,8 @@ void server_accepted(struct server *server, int32_t handle, const struct wire_he
     struct wire_hello_node response;
     struct conn *conn = server_conn(server, handle);
     server_hello(server, &response);
-    response.status = refusal;
+    if (refusal != 0)
+        response.status = refusal;
     if (response.status == 0 && hello->shard != server->options->shard)
         response.status = KHO_ESHARD;
     if (response.status == 0 && !kho_id_is_zero(&hello->cluster) &&

@@ -14,6 +14,10 @@ _/var/lib/kho/data_
 	The data directory of that service. Never restore it from a copy, because
 	the node would forget writes that it has acknowledged.
 
+_/var/lib/kho/data/node-key_
+	The private key with which the node signs attestations. The first start
+	with *--certs* creates it.
+
 # SEE ALSO
 
 *kho*(1), *kho-node.conf*(5)

@@ -30,6 +30,8 @@ void handle_status_stats(const struct server *server, uint64_t *stats)
     stats[STAT_durable_sequence] = store_durable(server->store);
     stats[STAT_epoch] = map != NULL ? map->epoch : 0;
     stats[STAT_requests_refused] = server->refused_count;
+    stats[STAT_handshakes_failed] = server->handshakes_failed;
+    stats[STAT_certificate_rejected] = server->certificate_rejected;
     stats[STAT_promises_given] = server->promises_given;
     stats[STAT_promises_refused] = server->promises_refused;
     stats[STAT_writes_outbid] = server->writes_outbid;

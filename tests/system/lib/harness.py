@@ -238,7 +238,7 @@ class Node:
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self.environment)
         if serving:
             wait_for("'serving on' in the log of " + self.data,
-                     lambda: "serving on" in self.log()[log_offset:] or
+                     lambda: "serving on " in self.log()[log_offset:] or
                      self.process.poll() is not None)
             found = re.search(r"serving on 127\.0\.0\.1:(\d+)", self.log()[log_offset:])
             check(found, "the node exited before it started serving")
