@@ -100,7 +100,7 @@ static int sync_directory(const char *directory)
 
 int cert_files_write(const char *directory, const struct cert_file *files, size_t count)
 {
-    struct atomic_file parts[CERT_FILES_MAX];
+    struct atomic_file parts[CERT_FILES_MAX] = {0};
     size_t opened = 0;
     const char *current = "";
     int status = 0;
