@@ -38,9 +38,9 @@ int access_policy(const struct conn *conn, struct access_policy *policy, uint32_
 /* Like access_policy(), for writing a record. It returns KHO_EMALFORMED if a record of a cas
  * collection has no lineage, or if any other record has one. */
 static inline int access_policy_write(const struct conn *conn, struct access_policy *policy,
-                                      const struct record *record)
+                                      const struct record *record, enum access_kind kind)
 {
-    int status = access_policy(conn, policy, record->collection, ACCESS_WRITE);
+    int status = access_policy(conn, policy, record->collection, kind);
     return status == 0 && policy->cas != (lineage_size(record->flags) > 0) ? KHO_EMALFORMED
                                                                            : status;
 }

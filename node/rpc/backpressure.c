@@ -48,6 +48,14 @@ bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t record
     return false;
 }
 
+bool backpressure_check_signatures(struct conn *conn)
+{
+    if (server_of(conn)->signatures_left > 0)
+        return true;
+    backpressure_wait(conn, CONN_WAIT_SIGNATURES);
+    return false;
+}
+
 static bool conn_over_limit(const struct conn *conn, uint32_t limit_divisor)
 {
     return conn->requests_in_flight >= CONN_REQUESTS_MAX / limit_divisor ||
@@ -77,6 +85,9 @@ bool backpressure_may_resume(struct server *server, const struct conn *conn, boo
     case CONN_WAIT_LARGE:
         may_resume = budget->large_used + conn->wait_bytes <= budget->large_max &&
                      buffers_available(budget, conn->wait_bytes, true);
+        break;
+    case CONN_WAIT_SIGNATURES:
+        may_resume = server->signatures_left > 0;
         break;
     case CONN_WAIT_POOL:
         may_resume = !queue_empty(&server->free_requests) ||

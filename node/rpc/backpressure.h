@@ -17,6 +17,9 @@ enum frame_result backpressure_wait(struct conn *conn, enum conn_wait why);
  * connection waits. `is_repair` is set for the writes of read repair and of repair
  * (KHO_FRAME_COPY), which may use the store capacity that user writes must leave free. */
 bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t records, bool is_repair);
+/* Returns true if this step has time for an attested request. Otherwise the connection waits for
+ * its turn in a later step. */
+bool backpressure_check_signatures(struct conn *conn);
 /* Returns true if the connection is within its limits and the buffer budget has memory for the
  * response. Otherwise the connection waits. */
 bool backpressure_check(struct server *server, struct conn *conn, const struct wire_header *header);

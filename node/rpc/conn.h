@@ -33,11 +33,12 @@ enum conn_phase { CONN_FREE = 0, CONN_OPEN, CONN_DRAINING, CONN_CLOSING };
  * into a frame, and therefore travels in several DATA frames. */
 enum conn_wait {
     CONN_WAIT_NOTHING = 0,
-    CONN_WAIT_OWN_LIMIT, /* it has too much in flight or unsent; it resumes at half the limit */
-    CONN_WAIT_STORE,     /* the store has no capacity for more writes */
-    CONN_WAIT_BUDGET,    /* the buffer budget is exhausted */
-    CONN_WAIT_LARGE,     /* there is no memory for another large value */
-    CONN_WAIT_POOL       /* the pool of requests is exhausted */
+    CONN_WAIT_OWN_LIMIT,  /* it has too much in flight or unsent; it resumes at half the limit */
+    CONN_WAIT_STORE,      /* the store has no capacity for more writes */
+    CONN_WAIT_BUDGET,     /* the buffer budget is exhausted */
+    CONN_WAIT_LARGE,      /* there is no memory for another large value */
+    CONN_WAIT_SIGNATURES, /* this step has made or checked enough signatures */
+    CONN_WAIT_POOL        /* the pool of requests is exhausted */
 };
 
 /* The state that all connections of a shard share. */

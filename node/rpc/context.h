@@ -17,6 +17,8 @@ enum {
     /* The budget of work per step, which limits how long jobs (job.h) can delay other requests.
      * Processing one entry of a request costs about one unit. */
     SERVER_WORK_UNITS = 4096,
+    /* A step begins no further attested request once it has paid for this many signatures. */
+    SERVER_SIGNATURES = 32,
     SERVER_MALFORMED_LOGS_PER_SECOND = 4 /* log lines about malformed frames per second */
 };
 
@@ -88,6 +90,7 @@ struct server {
     struct queue awaiting_mark;  /* requests that wait for the promise mark to be durable (R8) */
     struct queue awaiting_fence; /* CHANGES requests that may not list yet (R9) */
     uint64_t promises_given, promises_refused, writes_outbid; /* the statistics of these names */
+    uint64_t attestations;                                    /* likewise */
 
     struct queue map_pushes;   /* MAP_PUSH requests that wait for the node's other shards */
     uint64_t propagated_epoch; /* the highest epoch that all shards have stored */
@@ -101,6 +104,7 @@ struct server {
     uint64_t
         slot_reserved_bytes;  /* the bytes of the buffer budget that all read slots have reserved */
     uint32_t work_units_left; /* work units left in this step */
+    uint32_t signatures_left; /* of SERVER_SIGNATURES */
     bool more_work;           /* jobs need another step immediately */
     bool slot_freed;          /* a slot was freed since the starved connections last ran */
 

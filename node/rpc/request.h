@@ -39,10 +39,9 @@ struct request {
     /* LIST, CHANGES, DIGEST: the range. partition_from and the fingerprint are the cursor. */
     struct wire_list_request query;
     uint32_t page_bytes, page_entries;
-    uint32_t page_batches;     /* CHANGES: the calls of store_changes() so far */
-    uint64_t after;            /* CHANGES: the counter above which versions are listed */
-    uint32_t replicas;         /* LIST, CHANGES: the collection's replica count */
-    uint64_t purge_generation; /* WRITE_LARGE: the purge generation of a write-back or repair */
+    uint32_t page_batches; /* CHANGES: the calls of store_changes() so far */
+    uint64_t after;        /* CHANGES: the counter above which versions are listed */
+    uint32_t replicas;     /* LIST, CHANGES: the collection's replica count */
 
     /* If not NULL, request_end() calls this first, so that the handler can release its state. */
     void (*release)(struct request *request);

@@ -32,9 +32,10 @@
 
 void dispatch_resume(struct server *server)
 {
-    struct queue waiting, *link;
+    struct queue waiting, served, *link;
     bool store_full = false;
     queue_init(&waiting);
+    queue_init(&served);
     queue_append_all(&waiting, &server->paused);
     server->store_waiters = 0;
     server->resuming = true;
@@ -43,6 +44,7 @@ void dispatch_resume(struct server *server)
         if (!backpressure_may_resume(server, conn, &store_full)) {
             queue_push(&server->paused, &conn->paused_link);
             server->store_waiters += conn->wait_reason == CONN_WAIT_STORE;
+            server->more_work |= conn->wait_reason == CONN_WAIT_SIGNATURES;
             continue;
         }
         conn->wait_reason = CONN_WAIT_NOTHING;
@@ -51,7 +53,14 @@ void dispatch_resume(struct server *server)
         store_full = store_full || conn->wait_reason == CONN_WAIT_STORE;
         if (conn->phase == CONN_OPEN && conn->wait_reason == CONN_WAIT_NOTHING && !server->stopping)
             conn_want_receive(conn, true);
+        /* A connection that has used up this step's signatures goes behind those that got none. */
+        if (conn->phase == CONN_OPEN && conn->wait_reason == CONN_WAIT_SIGNATURES) {
+            queue_remove(&conn->paused_link);
+            queue_push(&served, &conn->paused_link);
+            server->more_work = true;
+        }
     }
+    queue_append_all(&server->paused, &served);
     server->resuming = false;
 }
 
@@ -89,11 +98,15 @@ static void reject_malformed(struct server *server, struct conn *conn, const uin
 static uint8_t allowed_flags(uint8_t type)
 {
     switch (type) {
+    case WIRE_READ:
+    case WIRE_PREPARE:
+        return KHO_FRAME_ATTESTED;
     case WIRE_WRITE:
+        return KHO_FRAME_COPY | KHO_FRAME_ATTESTED;
     case WIRE_WRITE_BLOCKS:
         return KHO_FRAME_COPY;
     case WIRE_WRITE_LARGE:
-        return KHO_FRAME_COPY | KHO_FRAME_MORE;
+        return KHO_FRAME_COPY | KHO_FRAME_ATTESTED | KHO_FRAME_MORE;
     case WIRE_DATA:
         return KHO_FRAME_MORE | KHO_FRAME_LAST_DATA;
     default:
@@ -186,6 +199,23 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
     return FRAME_MALFORMED;
 }
 
+/* Signatures are slow, so an attested request is small and may have to wait for its turn. */
+static enum frame_result serve_attested(struct server *server, struct conn *conn,
+                                        const struct wire_header *header, const uint8_t *body,
+                                        uint32_t len)
+{
+    if (header->count > ATTESTATIONS_PER_FRAME_MAX)
+        return FRAME_MALFORMED;
+    if (store_map(server->store)->security.level == KHO_SECURITY_OFF ||
+        server->options->crypto == NULL) {
+        request_send_status(conn, header->type, header->request, KHO_EUNSIGNED);
+        return FRAME_DONE;
+    }
+    if (!backpressure_check_signatures(conn))
+        return FRAME_WAIT;
+    return call_handler(conn, header, body, len);
+}
+
 static enum frame_result serve_frame(struct server *server, struct conn *conn,
                                      const struct wire_header *header, const uint8_t *frame)
 {
@@ -206,6 +236,8 @@ static enum frame_result serve_frame(struct server *server, struct conn *conn,
         server->shared.last_user_request_ns = server->shared.now.mono_ns;
         conn->admin = false;
     }
+    if ((header->flags & KHO_FRAME_ATTESTED) != 0)
+        return serve_attested(server, conn, header, body, len);
     return call_handler(conn, header, body, len);
 }
 

@@ -244,6 +244,7 @@ static void server_store_done(struct server *server)
 void server_step(struct server *server)
 {
     server->work_units_left = SERVER_WORK_UNITS;
+    server->signatures_left = SERVER_SIGNATURES;
     server->more_work = false;
     end_closed_requests(server);
     server_store_done(server);

@@ -176,11 +176,22 @@ uint32_t store_collections(const struct store *store, uint32_t partition, uint32
 
 /* Prefetches what store_promise() will touch. */
 void store_prefetch_promise(const struct store *store, const struct wire_probe_request *key);
+/* Who asks for a promise (R11). */
+struct store_proposer {
+    bool restricted; /* the tighter limits on ballots apply, and `insist` has no effect */
+    /* For a promise that will be signed: the attested version of the record to rewrite. It replaces
+     * the request's `bound`. NULL for any other promise. */
+    const struct version *rewrites;
+};
 /* Decides on one entry of a PREPARE (wire.h) in a cas collection. `probe` is what store_probe() has
  * just returned for the key, or has the state WIRE_UNKNOWN. */
 void store_promise(struct store *store, const struct wire_prepare_request *request,
-                   const struct wire_probe_response *probe, struct kho_now now,
-                   struct wire_prepare_response *ret_response);
+                   const struct store_proposer *proposer, const struct wire_probe_response *probe,
+                   struct kho_now now, struct wire_prepare_response *ret_response);
+/* Returns true if a restricted client may use the entry's counter in a first-hand write, in either
+ * mode (R11). The entry's record, hash and partition must be set. */
+bool store_counter_allowed(const struct store *store, const struct store_entry *entry,
+                           struct kho_now now);
 /* Refuses all ballots with a counter below `below`, in every collection. Returns 0, KHO_ESTOPPING,
  * KHO_EMODE if the map has no cas collection, or KHO_ETOOFAR. The counter may be more than a day
  * ahead only if the shard has a damage marker or the cluster is rebalancing. */

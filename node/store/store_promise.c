@@ -50,6 +50,7 @@ void store_promises_restore(struct store *store)
     store->mark.durable = shared->manifest.promise_mark;
     if (!KHO_MUTATION(restart_forgets_promises))
         promises_raise_floor(&store->promises, shared->manifest.promise_mark);
+    promises_separate(&store->promises, &shared->map);
     state_handle_cas(shared, &shared->map);
 }
 
@@ -93,6 +94,58 @@ void store_promises_allocate(struct store *store, struct kho_now now)
     store->promises_retry_ns = now.mono_ns + TABLE_RETRY_NS;
 }
 
+/* --- The limits of restricted clients (R11) --------------------------------------------------- */
+
+/* How far a ballot may be ahead of the clock. Both leads exceed MARK_AHEAD_MS, so that a replica
+ * accepts a ballot above the floor of another one that has restarted. A writer may always go
+ * further than a reader, so a reader cannot use up the ballots that a writer needs. */
+enum { READER_AHEAD_MS = 15000, WRITER_AHEAD_MS = 30000 };
+/* How far it may be above a counter that is already beyond that. The steps are so small that no
+ * series of requests can outrun the clock. */
+enum { READER_STEP = KHO_COUNTER_STEP, WRITER_STEP = 2 * KHO_COUNTER_STEP, PROMISE_STEP = 16 };
+/* A ballot that the limit will reach within this time is told to wait instead of giving up. */
+enum { LIMIT_WAIT_MS = 60000 };
+
+/* Returns the highest counter that the key has from a record, a purge or the floor. */
+static uint64_t known_counter(const struct store *store, const struct wire_probe_response *probe)
+{
+    uint64_t watermark = kho_max(store->shared.map.watermark, probe->watermark);
+    return kho_max(kho_max(probe->version.counter, watermark), store->promises.floor);
+}
+
+/* Returns the highest ballot that a restricted client may use. `rewrites` is as in struct
+ * store_proposer. */
+static uint64_t ballot_limit(uint64_t known, struct version promise, const struct version *rewrites,
+                             struct kho_now now)
+{
+    if (KHO_MUTATION(ballot_unbounded))
+        return KHO_COUNTER_CEILING;
+    if (rewrites != NULL)
+        return kho_max(version_counter_at(now.wall_ms + READER_AHEAD_MS),
+                       kho_max(known, rewrites->counter) + READER_STEP);
+    return kho_max(version_counter_at(now.wall_ms + WRITER_AHEAD_MS),
+                   kho_max(known + WRITER_STEP, promise.counter + PROMISE_STEP));
+}
+
+bool store_counter_allowed(const struct store *store, const struct store_entry *entry,
+                           struct kho_now now)
+{
+    const struct record *record = &entry->record;
+    bool cas = lineage_size(record->flags) > 0;
+    uint64_t counter = record->version.counter;
+    if (counter <= version_counter_at(now.wall_ms + (cas ? WRITER_AHEAD_MS : KHO_COUNTER_AHEAD_MS)))
+        return true;
+    struct wire_probe_request key = {record->collection, entry->partition, entry->hash};
+    struct wire_probe_response probe;
+    store_probe(store, &key, 1, &probe);
+    uint64_t known = known_counter(store, &probe);
+    if (!cas)
+        return counter <= known + WRITER_STEP || KHO_MUTATION(counter_unbounded);
+    struct version promise =
+        promises_get(&store->promises, record->collection, key_fingerprint(entry->hash));
+    return counter <= ballot_limit(known, promise, NULL, now);
+}
+
 /* --- Promises --------------------------------------------------------------------------------- */
 
 /* Returns true if a counter is too far in the future for a promise or a fence (R6). `known` is the
@@ -117,63 +170,115 @@ static bool write_in_flight(const struct store *store, const struct wire_probe_r
 /* Returns true if another ballot has the key's hold. The hold is over once the key's `version` has
  * reached that ballot, so the write path does not have to release it. */
 static bool held_by_another(const struct store *store, const struct wire_prepare_request *request,
-                            struct version version, struct kho_now now)
+                            const struct store_proposer *proposer, struct version version,
+                            struct kho_now now)
 {
-    struct version holder =
-        promises_holder(&store->promises, key_fingerprint(request->key.hash), now.mono_ns);
+    uint32_t collection = request->key.collection;
+    struct key_fingerprint key = key_fingerprint(request->key.hash);
+    if (proposer->rewrites != NULL)
+        return promises_reader_waits(&store->promises, collection, key, version, now.mono_ns) &&
+               !KHO_MUTATION(reader_overtakes);
+    struct version holder = promises_holder(&store->promises, collection, key, now.mono_ns);
     return version_compare(holder, version) > 0 && version_compare(holder, request->ballot) != 0;
+}
+
+/* Returns WIRE_PROMISED unless the ballot is too far ahead. */
+static enum wire_refusal refusal_by_limit(const struct wire_prepare_request *request,
+                                          const struct store_proposer *proposer, uint64_t known,
+                                          struct version promise, struct kho_now now)
+{
+    uint64_t counter = request->ballot.counter;
+    if (!proposer->restricted) {
+        /* Only an insisting proposer may count from the key's promise. Otherwise a series of
+         * PREPAREs could gain a day with each one. */
+        if (request->insist)
+            known = kho_max(known, promise.counter);
+        else if (proposer->rewrites != NULL)
+            known = kho_max(known, proposer->rewrites->counter);
+        return too_far_ahead(counter, known, request->insist, now) ? WIRE_REFUSED_TOO_FAR
+                                                                   : WIRE_PROMISED;
+    }
+    if (counter > KHO_COUNTER_CEILING)
+        return WIRE_REFUSED_TOO_FAR;
+    if (counter <= ballot_limit(known, promise, proposer->rewrites, now))
+        return WIRE_PROMISED;
+    now.wall_ms += LIMIT_WAIT_MS;
+    return counter <= ballot_limit(known, promise, proposer->rewrites, now) ? WIRE_REFUSED_WAIT
+                                                                            : WIRE_REFUSED_TOO_FAR;
+}
+
+/* Returns true if the ballot is above everything that it must exceed. A cluster with a signed map
+ * promises each ballot only once. Otherwise a reader could have a writer's ballot signed for
+ * another value (R11). */
+static bool ballot_high_enough(const struct store *store, struct version ballot,
+                               const struct store_proposer *proposer,
+                               const struct wire_probe_response *probe, struct version promise)
+{
+    const struct map *map = &store->shared.map;
+    bool only_once =
+        map->security.level != KHO_SECURITY_OFF && !KHO_MUTATION(ballot_promised_twice);
+    int order = version_compare(ballot, promise);
+    if (proposer->rewrites != NULL && version_compare(ballot, *proposer->rewrites) <= 0 &&
+        !KHO_MUTATION(rewrite_below_record))
+        return false;
+    return (order > 0 || (order == 0 && !only_once)) &&
+           version_compare(ballot, probe->version) > 0 &&
+           ballot.counter > kho_max(map->watermark, probe->watermark);
 }
 
 /* `probe` is the key's durable state, and `promise` is its promise. */
 static enum wire_refusal refusal_of(const struct store *store,
                                     const struct wire_prepare_request *request,
+                                    const struct store_proposer *proposer,
                                     const struct wire_probe_response *probe, struct version promise,
                                     struct kho_now now)
 {
-    const struct store_state *shared = &store->shared;
-    struct version ballot = request->ballot;
-    uint64_t watermark = kho_max(shared->map.watermark, probe->watermark);
-    uint64_t known = kho_max(kho_max(probe->version.counter, watermark), store->promises.floor);
-    if (request->release || probe->state == WIRE_UNKNOWN || shared->read_only ||
+    if (request->release || probe->state == WIRE_UNKNOWN || store->shared.read_only ||
         store->phase != STORE_READY)
         return WIRE_REFUSED_UNABLE;
-    /* Only an insisting proposer may count from the key's promise. Otherwise a series of PREPAREs
-     * could gain a day with each one. */
-    if (too_far_ahead(ballot.counter, request->insist ? kho_max(known, promise.counter) : known,
-                      request->insist, now))
-        return WIRE_REFUSED_TOO_FAR;
-    if (probe->version.counter > request->bound)
+    enum wire_refusal refusal =
+        refusal_by_limit(request, proposer, known_counter(store, probe), promise, now);
+    if (refusal != WIRE_PROMISED)
+        return refusal;
+    if (proposer->rewrites == NULL ? probe->version.counter > request->bound
+                                   : version_compare(probe->version, *proposer->rewrites) > 0 &&
+                                         !KHO_MUTATION(rewrite_older))
         return WIRE_REFUSED_BOUND;
     if (write_in_flight(store, &request->key) ||
-        held_by_another(store, request, probe->version, now))
+        held_by_another(store, request, proposer, probe->version, now))
         return WIRE_REFUSED_WAIT;
-    if (version_compare(ballot, promise) < 0 || version_compare(ballot, probe->version) <= 0 ||
-        ballot.counter <= watermark)
-        return WIRE_REFUSED_BALLOT;
-    return WIRE_PROMISED;
+    return ballot_high_enough(store, request->ballot, proposer, probe, promise)
+               ? WIRE_PROMISED
+               : WIRE_REFUSED_BALLOT;
 }
 
 void store_prefetch_promise(const struct store *store, const struct wire_probe_request *key)
 {
     struct key_fingerprint fingerprint = key_fingerprint(key->hash);
-    promises_prefetch(&store->promises, fingerprint);
+    promises_prefetch(&store->promises, key->collection, fingerprint);
     log_prefetch(&store->log, key->collection, key->partition, fingerprint);
 }
 
 void store_promise(struct store *store, const struct wire_prepare_request *request,
-                   const struct wire_probe_response *probe, struct kho_now now,
-                   struct wire_prepare_response *ret_response)
+                   const struct store_proposer *proposer, const struct wire_probe_response *probe,
+                   struct kho_now now, struct wire_prepare_response *ret_response)
 {
     struct promises *promises = &store->promises;
+    uint32_t collection = request->key.collection;
     struct key_fingerprint key = key_fingerprint(request->key.hash);
-    struct version promise = promises_get(promises, request->key.collection, key);
-    enum wire_refusal refusal = refusal_of(store, request, probe, promise, now);
-    if (request->release)
-        promises_release(promises, key, request->ballot);
-    if (refusal == WIRE_PROMISED) {
+    struct version promise = promises_get(promises, collection, key);
+    enum wire_refusal refusal = refusal_of(store, request, proposer, probe, promise, now);
+    if (request->release) {
+        promises_release(promises, collection, key, request->ballot);
+    } else if (refusal == WIRE_PROMISED) {
         promise = request->ballot;
-        promises_give(promises, key, promise, now.mono_ns);
+        if (proposer->rewrites != NULL && !KHO_MUTATION(reader_holds))
+            promises_give_reader(promises, collection, key, promise);
+        else
+            promises_give(promises, collection, key, promise, now.mono_ns);
         mark_advance(store, promise.counter + 1, now);
+    } else if (proposer->rewrites == NULL) {
+        promises_note_refused_writer(promises, collection, key, now.mono_ns);
     }
     uint64_t watermark = kho_max(store->shared.map.watermark, probe->watermark);
     *ret_response = (struct wire_prepare_response){

@@ -297,7 +297,7 @@ static uint32_t keys_to_look_up(const struct store *store, const struct store_en
             continue;
         log_prefetch(&store->log, e->record.collection, e->partition, key_fingerprint(e->hash));
         if (lineage_size(e->record.flags) > 0)
-            promises_prefetch(&store->promises, key_fingerprint(e->hash));
+            promises_prefetch(&store->promises, e->record.collection, key_fingerprint(e->hash));
         lookup_mask |= (uint32_t)(all || !counter_above_table(store, e->partition, &e->record))
                        << i;
     }

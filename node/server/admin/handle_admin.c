@@ -35,6 +35,7 @@ void handle_status_stats(const struct server *server, uint64_t *stats)
     stats[STAT_promises_given] = server->promises_given;
     stats[STAT_promises_refused] = server->promises_refused;
     stats[STAT_writes_outbid] = server->writes_outbid;
+    stats[STAT_attestations] = server->attestations;
     stats[STAT_uptime_ms] = (server->shared.now.mono_ns - server->metrics.started_ns) / 1000000u;
     health_stats(server, stats);
 }

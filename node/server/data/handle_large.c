@@ -4,7 +4,7 @@
  * buffer budget, and DATA frames fill it in order. The value is decompressed and hashed as it
  * arrives, so that one step rarely processes all of it. The last frame waits until the store has
  * capacity. The record is then stored as in WRITE, and only then is it compared with its key's
- * promise (R8).
+ * promise (R8). Its attestations cover the value, so they are checked then too (R11).
  *
  * If the record is refused at the start, its DATA frames are discarded. If no buffer is available,
  * the connection waits. If the connection is still receiving another large value, the request gets
@@ -14,6 +14,7 @@
 
 #include "node/rpc/access.h"
 #include "node/rpc/request.h"
+#include "node/server/data/attested.h"
 #include "node/server/data/handle_write.h"
 
 #include <proto/value_codec.h>
@@ -41,8 +42,9 @@ static uint32_t large_in_flight(const struct conn *conn)
     return count;
 }
 
-/* Returns the buffer size: the whole record, followed by an aligned struct value_check. */
-static uint32_t large_buffer_size(const struct record *record)
+/* The buffer holds the whole record, an aligned struct value_check, and then what preceded the
+ * record in its frame. Returns the offset of that preamble. */
+static uint32_t large_preamble_offset(const struct record *record)
 {
     return (uint32_t)(record_size(record) + alignof(struct value_check) - 1 +
                       sizeof(struct value_check));
@@ -56,30 +58,32 @@ static struct value_check *large_hash_state(const struct request *request)
 }
 
 /* Makes the checks that do not need the value. Returns 0 or the record's error. */
-static int large_check(struct conn *conn, const struct record *record)
+static int large_check(struct conn *conn, const struct record *record, uint8_t flags,
+                       uint32_t preamble_len)
 {
     struct server *server = server_of(conn);
     struct access_policy policy = {0};
     struct key_hash hash;
-    int status = access_policy_write(conn, &policy, record);
+    int status = access_policy_write(conn, &policy, record, handle_write_access(flags));
     if (status != 0)
         return status;
     uint32_t partition = key_locate(&policy.keys, record->key, record->key_len, &hash);
     if (!access_is_replica(server, partition, policy.replicas))
         return KHO_ENOTREPLICA;
     status = store_failed(server->store);
-    if (status == 0 && large_buffer_size(record) > server->shared.budget.large_max)
+    if (status == 0 &&
+        large_preamble_offset(record) + preamble_len > server->shared.budget.large_max)
         status = KHO_EFULL;
     return status;
 }
 
 /* Allocates the buffer and copies what precedes the record's value into it. */
 static enum frame_result large_begin(struct conn *conn, const struct wire_header *header,
-                                     const uint8_t *body, uint32_t len, const struct record *record)
+                                     const uint8_t *body, uint32_t preamble_len,
+                                     const struct record *record)
 {
     struct buffer_budget *budget = &conn->shared->budget;
-    uint32_t generation_len = (header->flags & KHO_FRAME_COPY) != 0 ? WIRE_PURGE_GENERATION : 0;
-    uint32_t size = large_buffer_size(record);
+    uint32_t size = large_preamble_offset(record) + preamble_len;
     bool memory_available =
         budget->large_used + size <= budget->large_max && buffers_available(budget, size, true);
     if (!memory_available && !queue_empty(&conn->incoming_values)) {
@@ -99,11 +103,11 @@ static enum frame_result large_begin(struct conn *conn, const struct wire_header
         conn->wait_bytes = size;
         return backpressure_wait(conn, CONN_WAIT_LARGE);
     }
-    memcpy(request->body, body + generation_len, len - generation_len);
-    request->body_offset = len - generation_len;
+    request->body_offset = (uint32_t)record_prefix_size(record);
+    memcpy(request->body, body + preamble_len, request->body_offset);
+    memcpy(request->body + large_preamble_offset(record), body, preamble_len);
     request->body_len = (uint32_t)record_size(record);
     value_check_begin(large_hash_state(request));
-    request->purge_generation = generation_len > 0 ? kho_load64(body) : 0;
     queue_push(&conn->incoming_values, &request->link);
     conn->incoming_value_bytes += request->body_len;
     conn_arm_sweep(conn);
@@ -113,22 +117,24 @@ static enum frame_result large_begin(struct conn *conn, const struct wire_header
 enum frame_result handle_large(struct conn *conn, const struct wire_header *header,
                                const uint8_t *body, uint32_t len)
 {
-    uint32_t generation_len = (header->flags & KHO_FRAME_COPY) != 0 ? WIRE_PURGE_GENERATION : 0;
+    struct write_preamble preamble;
     struct record record;
-    if (header->count != 1 || len < generation_len)
+    int size = handle_write_preamble(body, len, header->flags, &preamble);
+    if (header->count != 1 || size < 0)
         return FRAME_MALFORMED;
-    int used = record_decode_header(body + generation_len, len - generation_len, &record);
-    if (used < 0 || (uint32_t)used != len - generation_len || record.stored_len == 0 ||
+    uint32_t preamble_len = (uint32_t)size;
+    int used = record_decode_header(body + preamble_len, len - preamble_len, &record);
+    if (used < 0 || (uint32_t)used != len - preamble_len || record.stored_len == 0 ||
         large_find(conn, header->request) != NULL)
         return FRAME_MALFORMED;
-    int32_t status = large_check(conn, &record);
+    int32_t status = large_check(conn, &record, header->flags, preamble_len);
     if (status == 0 && large_in_flight(conn) >= LARGE_PER_CONN_MAX)
         status = KHO_EBUSY;
     if (status != 0) {
         request_send_statuses(conn, header->type, header->request, 1, &status);
         return FRAME_DONE;
     }
-    return large_begin(conn, header, body, len, &record);
+    return large_begin(conn, header, body, preamble_len, &record);
 }
 
 /* Stores the complete record, like a WRITE with one entry. */
@@ -140,7 +146,12 @@ static void large_write(struct conn *conn, struct request *request)
     uint64_t sequence = 0;
     int used = record_decode(request->body, request->body_len, &record);
     KHO_ASSERT(used > 0 && (uint32_t)used == request->body_len);
-    bool is_repair = (request->flags & KHO_FRAME_COPY) != 0;
+    struct write_preamble preamble;
+    uint32_t offset = large_preamble_offset(&record);
+    used = handle_write_preamble(request->body + offset, request->body_size - offset,
+                                 request->flags, &preamble);
+    KHO_ASSERT(used >= 0);
+    attested_charge(conn, preamble.proof.count);
     queue_remove(&request->link);
     KHO_ASSERT(request->body_offset == request->body_len &&
                conn->incoming_value_bytes >= request->body_len);
@@ -149,8 +160,8 @@ static void large_write(struct conn *conn, struct request *request)
     int32_t status = KHO_EEPOCHOLD;
     if (server_epoch(server) == request->epoch) {
         bool matches = value_check_end(large_hash_state(request), &record);
-        status = matches ? handle_write_record(conn, &policy, &record, is_repair,
-                                               request->purge_generation, &sequence)
+        status = matches ? handle_write_record(conn, &policy, &record, request->flags, &preamble,
+                                               &sequence)
                          : KHO_ECHECKSUM;
         request_body_release(request);
         if (status != 0)
@@ -189,6 +200,8 @@ enum frame_result handle_data(struct conn *conn, const struct wire_header *heade
     if (len == 0 || len > remaining || last != (len == remaining))
         return FRAME_MALFORMED;
     bool is_repair = (request->flags & KHO_FRAME_COPY) != 0;
+    if (last && (request->flags & KHO_FRAME_ATTESTED) != 0 && !backpressure_check_signatures(conn))
+        return FRAME_WAIT;
     if (last && !backpressure_check_store(conn, request->body_len, 1, is_repair))
         return FRAME_WAIT;
     memcpy(request->body + request->body_offset, body, len);

@@ -3,7 +3,8 @@
  *
  * The store decides at once, and normally the response follows at once too. If the durable promise
  * mark does not cover the promises yet, the response waits in server->awaiting_mark. The connection
- * goes on serving other requests meanwhile.
+ * goes on serving other requests meanwhile. An attested PREPARE gets signed promises (R11), which
+ * wait in the same way.
  *
  * If the mark cannot be stored, or there is no memory to wait for it, a PREPARE reports its
  * promises as refused and a FENCE gets the error. They still apply in memory, which is safe. If
@@ -11,6 +12,7 @@
 #include "node/server/data/handle_promise.h"
 
 #include "node/rpc/request.h"
+#include "node/server/data/attested.h"
 #include "node/server/data/handle_probe.h"
 
 #include <assert.h>
@@ -27,13 +29,22 @@ static void await_mark(struct request *request, uint64_t mark)
 
 /* --- PREPARE ---------------------------------------------------------------------------------- */
 
-static bool prepare_valid(const uint8_t *body, uint32_t len, uint32_t count)
+static uint32_t prepare_response_size(const struct request *request)
 {
-    struct wire_prepare_request entry;
-    if (len != count * WIRE_PREPARE_REQUEST)
+    return (request->flags & KHO_FRAME_ATTESTED) != 0 ? WIRE_ATTESTED_PREPARE_RESPONSE
+                                                      : WIRE_PREPARE_RESPONSE;
+}
+
+static bool prepare_valid(const uint8_t *body, uint32_t len, uint32_t count, bool attested)
+{
+    struct wire_prepare_request plain;
+    struct wire_attested_prepare entry;
+    uint32_t size = attested ? WIRE_ATTESTED_PREPARE_REQUEST : WIRE_PREPARE_REQUEST;
+    if (len != count * size)
         return false;
-    for (uint32_t at = 0; at < len; at += WIRE_PREPARE_REQUEST)
-        if (wire_prepare_request_decode(body + at, &entry) != 0)
+    for (uint32_t at = 0; at < len; at += size)
+        if ((attested ? wire_attested_prepare_decode(body + at, &entry)
+                      : wire_prepare_request_decode(body + at, &plain)) != 0)
             return false;
     return true;
 }
@@ -47,6 +58,7 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
     struct wire_prepare_request entries[STORE_LOOKUP_BATCH];
     struct wire_probe_request keys[STORE_LOOKUP_BATCH];
     struct wire_probe_response probes[STORE_LOOKUP_BATCH];
+    struct store_proposer proposer = {.restricted = access_restricted(conn)};
     uint64_t mark = 0;
     KHO_ASSERT(count > 0 && count <= STORE_LOOKUP_BATCH);
     for (uint32_t i = 0; i < count; i++) {
@@ -61,7 +73,8 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
         struct wire_prepare_response response = {.probe = probes[i],
                                                  .refusal = WIRE_REFUSED_UNABLE};
         if (access_policy(conn, policy, keys[i].collection, ACCESS_WRITE) == 0 && policy->cas)
-            store_promise(server->store, &entries[i], &probes[i], server->shared.now, &response);
+            store_promise(server->store, &entries[i], &proposer, &probes[i], server->shared.now,
+                          &response);
         if (response.refusal == WIRE_PROMISED)
             mark = kho_max(mark, response.promise + 1);
         else
@@ -71,12 +84,64 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
     return mark;
 }
 
-/* Counts the promises among encoded responses. Unless the mark covers them, they become refusals.
- */
-static void prepare_confirm(struct server *server, uint8_t *responses, uint32_t count, bool covered)
+/* Does the same for one entry of an attested PREPARE, and signs its promise. */
+static uint64_t prepare_attested(struct conn *conn, struct access_policy *policy,
+                                 const uint8_t *from, uint8_t *to)
 {
-    for (uint32_t i = 0; i < count; i++) {
-        uint8_t *at = responses + (size_t)i * WIRE_PREPARE_RESPONSE;
+    struct server *server = server_of(conn);
+    struct wire_attested_prepare entry;
+    struct wire_probe_response probe;
+    int error = wire_attested_prepare_decode(from, &entry);
+    KHO_ASSERT(error == 0);
+    struct wire_prepare_request plain = {.key = entry.record.key, .ballot = entry.ballot};
+    struct store_proposer proposer = {.restricted = access_restricted(conn),
+                                      .rewrites = &entry.record.version};
+    handle_probe_keys(conn, policy, ACCESS_READ, &plain.key, 1, &probe);
+    struct wire_prepare_response response = {.probe = probe, .refusal = WIRE_REFUSED_UNABLE};
+    if (access_policy(conn, policy, plain.key.collection, ACCESS_READ) == 0 && policy->cas &&
+        attested_check_prepare(conn, policy, &entry) == 0)
+        store_promise(server->store, &plain, &proposer, &probe, server->shared.now, &response);
+    if (response.refusal == WIRE_PROMISED &&
+        attested_sign_promise(conn, &entry, to + WIRE_PREPARE_RESPONSE) != 0)
+        response.refusal = WIRE_REFUSED_UNABLE;
+    wire_prepare_response_encode(&response, to);
+    if (response.refusal == WIRE_PROMISED)
+        return response.promise + 1;
+    memset(to + WIRE_PREPARE_RESPONSE, 0, ATTESTATION_SIZE);
+    server->promises_refused++;
+    return 0;
+}
+
+/* Decides on all entries, and encodes their responses. Returns the promise mark that they need. */
+static uint64_t prepare_entries(struct conn *conn, const struct wire_header *header,
+                                const uint8_t *body, uint8_t *to)
+{
+    struct access_policy policy = {0};
+    uint64_t mark = 0;
+    if ((header->flags & KHO_FRAME_ATTESTED) != 0) {
+        attested_charge(conn, 2u * header->count); /* one is checked, and one is made */
+        for (size_t i = 0; i < header->count; i++)
+            mark = kho_max(mark,
+                           prepare_attested(conn, &policy, body + i * WIRE_ATTESTED_PREPARE_REQUEST,
+                                            to + i * WIRE_ATTESTED_PREPARE_RESPONSE));
+        return mark;
+    }
+    for (size_t i = 0; i < header->count; i += STORE_LOOKUP_BATCH) {
+        uint32_t group = (uint32_t)kho_min(STORE_LOOKUP_BATCH, header->count - i);
+        mark = kho_max(mark, prepare_group(conn, &policy, body + i * WIRE_PREPARE_REQUEST, group,
+                                           to + i * WIRE_PREPARE_RESPONSE));
+    }
+    return mark;
+}
+
+/* Counts the promises among encoded responses. Unless the mark covers them, they become refusals
+ * and lose their signatures. */
+static void prepare_confirm(const struct request *request, uint8_t *responses, bool covered)
+{
+    struct server *server = server_of(request->conn);
+    uint32_t size = prepare_response_size(request);
+    for (uint32_t i = 0; i < request->count; i++) {
+        uint8_t *at = responses + (size_t)i * size;
         struct wire_prepare_response response;
         wire_prepare_response_decode(at, &response);
         if (response.refusal != WIRE_PROMISED)
@@ -87,6 +152,7 @@ static void prepare_confirm(struct server *server, uint8_t *responses, uint32_t 
         }
         server->promises_refused++;
         response.refusal = WIRE_REFUSED_UNABLE;
+        memset(at, 0, size);
         wire_prepare_response_encode(&response, at);
     }
 }
@@ -94,14 +160,14 @@ static void prepare_confirm(struct server *server, uint8_t *responses, uint32_t 
 /* Sends the encoded responses and ends the request. `status` is 0 if the mark covers them. */
 static void prepare_finish(struct request *request, uint8_t *responses, int status)
 {
-    uint32_t bytes = (uint32_t)request->count * WIRE_PREPARE_RESPONSE;
+    uint32_t bytes = request->count * prepare_response_size(request);
     metrics_note_statuses(&request->tally, &status, 1);
-    prepare_confirm(server_of(request->conn), responses, request->count, status == 0);
+    prepare_confirm(request, responses, status == 0);
     uint8_t *to = conn_frame_reserve(request->conn, NULL, WIRE_PREPARE, request->id, 0, bytes);
     if (to != NULL) {
         memcpy(to, responses, bytes);
         conn_frame_added(request->conn, bytes, request->count);
-        conn_frame_end(request->conn, 0, 0);
+        conn_frame_end(request->conn, request->flags & KHO_FRAME_ATTESTED, 0);
     }
     request_end(request);
 }
@@ -110,22 +176,15 @@ enum frame_result handle_prepare(struct conn *conn, const struct wire_header *he
                                  const uint8_t *body, uint32_t len)
 {
     struct server *server = server_of(conn);
-    struct access_policy policy = {0};
     uint8_t *responses = server->raw_blocks;
-    uint64_t mark = 0;
-    if (!prepare_valid(body, len, header->count))
+    if (!prepare_valid(body, len, header->count, (header->flags & KHO_FRAME_ATTESTED) != 0))
         return FRAME_MALFORMED;
     struct request *request = request_begin(conn, header);
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
-    for (uint32_t i = 0; i < header->count; i += STORE_LOOKUP_BATCH) {
-        uint32_t group = (uint32_t)kho_min(STORE_LOOKUP_BATCH, header->count - i);
-        uint64_t needed = prepare_group(conn, &policy, body + (size_t)i * WIRE_PREPARE_REQUEST,
-                                        group, responses + (size_t)i * WIRE_PREPARE_RESPONSE);
-        mark = kho_max(mark, needed);
-    }
+    uint64_t mark = prepare_entries(conn, header, body, responses);
     request->tally = server->metrics.frame; /* which has the errors of the lookups */
-    uint32_t bytes = (uint32_t)header->count * WIRE_PREPARE_RESPONSE;
+    uint32_t bytes = header->count * prepare_response_size(request);
     int status = store_mark_status(server->store, mark);
     if (status == -EAGAIN && request_body_allocate_admitted(request, bytes)) {
         memcpy(request->body, responses, bytes);

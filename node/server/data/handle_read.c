@@ -10,12 +10,15 @@
  * DATA frames, without copying, as fast as the client reads them. A connection sends one such value
  * at a time. Later results of the same request wait for it, but other requests do not.
  *
+ * In an attested request, each record is signed when it is written to the response (R11).
+ *
  * An unreadable record gets an error status, which is not a vote. It is never reported as absent
  * (R2). */
 #include "node/server/data/handle_read.h"
 
 #include "node/rpc/access.h"
 #include "node/rpc/request.h"
+#include "node/server/data/attested.h"
 
 #include <errno.h>
 
@@ -37,23 +40,43 @@ static bool read_entry_done(struct request *request)
     return true;
 }
 
+/* Returns the bytes that precede a record in the response. */
+static uint32_t read_entry_size(uint32_t mode)
+{
+    return WIRE_READ_RESPONSE + (mode == KHO_READ_ATTESTED ? ATTESTATION_SIZE : 0);
+}
+
+/* Marks the open frame as attested, and signs the record, if there is one, into the entry at `to`.
+ * Returns false if that fails for lack of memory, which closes the connection. */
+static bool read_attest(struct conn *conn, const struct record *record, uint8_t *to)
+{
+    conn_frame_add_flags(conn, KHO_FRAME_ATTESTED);
+    if (record == NULL || attested_sign_record(conn, record, to + WIRE_READ_RESPONSE) == 0)
+        return true;
+    conn_abort(conn);
+    return false;
+}
+
 /* Appends an entry to the response, followed by `record` unless that is NULL. */
 static void read_emit_entry(struct request *request, const struct wire_read_response *response,
                             const struct record *record)
 {
     struct conn *conn = request->conn;
-    uint32_t bytes = WIRE_READ_RESPONSE + response->record_len;
+    bool attested = (request->flags & KHO_FRAME_ATTESTED) != 0;
+    uint32_t offset =
+        read_entry_size(attested && record != NULL ? KHO_READ_ATTESTED : KHO_READ_RECORD);
+    uint32_t bytes = offset + response->record_len;
     if (response->status != 0)
         metrics_note_error(&request->tally, response->status);
     uint8_t *to = conn_frame_reserve(conn, request, WIRE_READ, request->id, 0, bytes);
-    if (to == NULL)
+    if (to == NULL || (attested && !read_attest(conn, record, to)))
         return;
     wire_read_response_encode(response, to);
     if (record != NULL) {
-        size_t header = record_encode_header(record, to + WIRE_READ_RESPONSE);
+        size_t header = record_encode_header(record, to + offset);
         size_t value = response->record_len - header;
         if (value > 0)
-            memcpy(to + WIRE_READ_RESPONSE + header, record->value, value);
+            memcpy(to + offset + header, record->value, value);
     }
     conn_frame_added(conn, bytes, 1);
 }
@@ -77,7 +100,7 @@ static bool read_has_record(const struct store_read *read)
 static bool read_is_large(const struct store_read *read, uint32_t mode)
 {
     return read_has_record(read) && mode != KHO_READ_HEADER &&
-           KHO_FRAME_HEADER + WIRE_READ_RESPONSE + record_size(&read->record) > KHO_FRAME_MAX;
+           KHO_FRAME_HEADER + read_entry_size(mode) + record_size(&read->record) > KHO_FRAME_MAX;
 }
 
 static void read_make_response(const struct server *server, const struct store_read *read,
@@ -103,17 +126,17 @@ static void read_large_begin(struct conn *conn, struct read_slot *slot)
     struct request *request = slot->request;
     const struct record *record = &slot->read.record;
     struct wire_read_response response;
-    uint32_t bytes = WIRE_READ_RESPONSE + (uint32_t)record_prefix_size(record);
+    uint32_t bytes = read_entry_size(slot->mode) + (uint32_t)record_prefix_size(record);
     KHO_ASSERT(conn->large_slot == NULL);
     conn->large_slot = slot;
     conn->large_sent_bytes = 0;
     read_make_response(server_of(conn), &slot->read, slot->index, slot->mode, &response);
     conn_frame_seal_partial(conn);
     uint8_t *to = conn_frame_reserve(conn, NULL, WIRE_READ, request->id, 0, bytes);
-    if (to == NULL)
+    if (to == NULL || (slot->mode == KHO_READ_ATTESTED && !read_attest(conn, record, to)))
         return;
     wire_read_response_encode(&response, to);
-    record_encode_header(record, to + WIRE_READ_RESPONSE);
+    record_encode_header(record, to + read_entry_size(slot->mode));
     conn_frame_added(conn, bytes, 1);
     conn_frame_end(conn, KHO_FRAME_LARGE | KHO_FRAME_MORE, 0);
     job_schedule(conn);
@@ -277,6 +300,7 @@ static struct read_slot *read_issue(struct request *request, const struct wire_r
 {
     struct conn *conn = request->conn;
     uint32_t size = read->record_len > 0 ? store_record_size_max(read->record_len) : 0;
+    size += size > 0 && query->mode == KHO_READ_ATTESTED ? ATTESTATION_SIZE : 0;
     bool large = size > READ_DATA_MAX && query->mode != KHO_READ_HEADER;
     bool large_busy = conn->large_slot != NULL || !queue_empty(&conn->large_send_queue);
     if (large && (large_busy || request->reads_in_flight > 0)) {
@@ -390,7 +414,8 @@ static uint32_t read_group_respond(struct request *request, struct read_group *g
         }
         read_make_response(server, read, group->index[i], group->queries[i].mode, &response);
         if (read_is_large(read, group->queries[i].mode) ||
-            !read_may_write(server, conn, WIRE_READ_RESPONSE + response.record_len))
+            !read_may_write(server, conn,
+                            read_entry_size(group->queries[i].mode) + response.record_len))
             deferred_mask |= 1u << i;
         else
             read_emit_entry(request, &response, read_has_record(read) ? &read->record : NULL);
@@ -461,14 +486,14 @@ static bool read_serve_cached(struct request *request, const uint8_t *body, uint
     return true;
 }
 
-static int read_check(const uint8_t *body, uint32_t len, uint32_t count)
+static int read_check(const uint8_t *body, uint32_t len, uint32_t count, bool attested)
 {
     uint32_t at = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct wire_read_request query;
         int used = wire_read_request_decode(body + at, len - at, &query);
-        if (used < 0)
-            return used;
+        if (used < 0 || (query.mode == KHO_READ_ATTESTED) != attested)
+            return KHO_EMALFORMED;
         at += (uint32_t)used;
     }
     return at == len ? 0 : KHO_EMALFORMED;
@@ -477,7 +502,8 @@ static int read_check(const uint8_t *body, uint32_t len, uint32_t count)
 enum frame_result handle_read(struct conn *conn, const struct wire_header *header,
                               const uint8_t *body, uint32_t len)
 {
-    if (read_check(body, len, header->count) < 0)
+    bool attested = (header->flags & KHO_FRAME_ATTESTED) != 0;
+    if (read_check(body, len, header->count, attested) < 0)
         return FRAME_MALFORMED;
     if (header->count == 0) {
         request_send_status(conn, header->type, header->request, 0);
@@ -486,6 +512,8 @@ enum frame_result handle_read(struct conn *conn, const struct wire_header *heade
     struct request *request = request_begin(conn, header);
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
+    if (attested)
+        attested_charge(conn, header->count);
     if (!read_serve_cached(request, body, len)) {
         /* The client reconnects and retries. */
         conn_abort(conn);

@@ -4,47 +4,76 @@
  * The whole frame is decoded first, so that nothing of a malformed frame is stored. Each value's
  * content hash is verified, after decompression if necessary. The record is then copied unchanged
  * into the open commit. The request waits until the last commit that holds one of its records is
- * durable, and its response has one status per entry.
+ * durable, and its response has one status per entry. With KHO_FRAME_ATTESTED, a record
+ * is stored only if its attestations allow that (attested.h).
  *
  * If the store has no capacity, the frame waits. A refused entry gets an error status. If the disk
  * fails before the commit, the status is KHO_EREADONLY (R4). If a newer map is installed meanwhile,
  * it is KHO_EEPOCHOLD, because a write accepted in an older epoch must not be acknowledged (R5). */
 #include "node/server/data/handle_write.h"
 
+#include "node/server/data/attested.h"
+
 #include <errno.h>
 #include <proto/value_codec.h>
 
-/* Decodes all entries of a frame into server->entries. Returns 0 or KHO_EMALFORMED. */
-static int write_decode(struct server *server, const uint8_t *body, uint32_t len, uint32_t count,
-                        bool is_repair)
+int handle_write_preamble(const uint8_t *from, uint32_t len, uint8_t flags,
+                          struct write_preamble *ret_preamble)
 {
-    uint32_t at = 0, generation_len = is_repair ? WIRE_PURGE_GENERATION : 0, value_bytes = 0;
-    for (uint32_t i = 0; i < count; i++) {
+    uint32_t at = (flags & KHO_FRAME_COPY) != 0 ? WIRE_PURGE_GENERATION : 0;
+    if (len < at)
+        return KHO_EMALFORMED;
+    *ret_preamble = (struct write_preamble){.purge_generation = at > 0 ? kho_load64(from) : 0};
+    if ((flags & KHO_FRAME_ATTESTED) == 0)
+        return (int)at;
+    int used = attestations_decode(from + at, len - at, &ret_preamble->proof);
+    return used < 0 ? used : (int)at + used;
+}
+
+/* Decodes all entries of a frame into server->entries, and those of an attested frame also into
+ * `ret_preambles`. Returns the number of attestations, or KHO_EMALFORMED. */
+static int write_decode(struct server *server, const struct wire_header *header,
+                        const uint8_t *body, uint32_t len,
+                        struct write_preamble ret_preambles[ATTESTATIONS_PER_FRAME_MAX])
+{
+    uint32_t at = 0, value_bytes = 0, attestations = 0;
+    for (uint32_t i = 0; i < header->count; i++) {
         struct store_entry *e = &server->entries[i];
-        if (len - at < generation_len)
-            return KHO_EMALFORMED;
-        int used = record_decode(body + at + generation_len, len - at - generation_len, &e->record);
+        e->purge_generation = 0;
+        if (header->flags != 0) {
+            struct write_preamble preamble;
+            int size = handle_write_preamble(body + at, len - at, header->flags, &preamble);
+            if (size < 0)
+                return size;
+            at += (uint32_t)size;
+            e->purge_generation = preamble.purge_generation;
+            attestations += preamble.proof.count;
+            if ((header->flags & KHO_FRAME_ATTESTED) != 0)
+                ret_preambles[i] = preamble;
+        }
+        int used = record_decode(body + at, len - at, &e->record);
         if (used < 0)
             return used;
         if (e->record.raw_len > KHO_FRAME_VALUES_MAX - value_bytes)
             return KHO_EMALFORMED; /* this bounds the decompression work for the hash checks */
         value_bytes += e->record.raw_len;
-        e->purge_generation = is_repair ? kho_load64(body + at) : 0;
-        at += generation_len + (uint32_t)used;
+        at += (uint32_t)used;
     }
-    return at == len ? 0 : KHO_EMALFORMED;
+    return at == len && attestations <= ATTESTATIONS_PER_FRAME_MAX ? (int)attestations
+                                                                   : KHO_EMALFORMED;
 }
 
 /* Finds each record's partition, and sets its status if it may not be stored here. Returns the
  * number of refused records. The first loop prefetches the partition data that the second loop and
  * the store read. */
-static uint32_t write_admit(struct conn *conn, struct access_policy *policy,
+static uint32_t write_admit(struct conn *conn, struct access_policy *policy, enum access_kind kind,
                             struct store_entry *entries, uint32_t count)
 {
     const struct server *server = server_of(conn);
+    bool limited = kind == ACCESS_WRITE && access_restricted(conn);
     uint32_t refused = 0;
     for (struct store_entry *e = entries; e < entries + count; e++) {
-        e->status = access_policy_write(conn, policy, &e->record);
+        e->status = access_policy_write(conn, policy, &e->record, kind);
         if (e->status != 0)
             continue;
         e->partition = key_locate(&policy->keys, e->record.key, e->record.key_len, &e->hash);
@@ -54,6 +83,9 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy,
     for (struct store_entry *e = entries; e < entries + count; e++) {
         if (e->status == 0 && !access_is_replica(server, e->partition, e->replicas))
             e->status = KHO_ENOTREPLICA;
+        if (limited && e->status == 0 &&
+            !store_counter_allowed(server->store, e, server->shared.now))
+            e->status = KHO_ETOOFAR;
         refused += e->status != 0;
     }
     return refused;
@@ -69,13 +101,42 @@ static int write_store(struct server *server, const struct store_entry *entry, b
 }
 
 int handle_write_record(struct conn *conn, struct access_policy *policy,
-                        const struct record *record, bool is_repair, uint64_t purge_generation,
-                        uint64_t *ret_sequence)
+                        const struct record *record, uint8_t flags,
+                        const struct write_preamble *preamble, uint64_t *ret_sequence)
 {
-    struct store_entry entry = {.record = *record, .purge_generation = purge_generation};
-    if (write_admit(conn, policy, &entry, 1) > 0)
+    struct store_entry entry = {.record = *record, .purge_generation = preamble->purge_generation};
+    bool is_repair = (flags & KHO_FRAME_COPY) != 0;
+    if (write_admit(conn, policy, handle_write_access(flags), &entry, 1) > 0)
         return entry.status;
+    if ((flags & KHO_FRAME_ATTESTED) != 0 &&
+        !(KHO_MUTATION(attested_large) && record_size(record) > KHO_FRAME_MAX)) {
+        int status = attested_check_write(conn, policy, record, is_repair, preamble->proof);
+        if (status != 0)
+            return status;
+    }
     return write_store(server_of(conn), &entry, is_repair, ret_sequence);
+}
+
+/* Does for the entries of an attested frame what handle_write_entries() does for others. */
+static uint32_t write_attested(struct conn *conn, const struct wire_header *header,
+                               const struct write_preamble *preambles, uint64_t *highest_sequence)
+{
+    struct server *server = server_of(conn);
+    struct access_policy policy = {0};
+    uint32_t refused = 0;
+    for (uint32_t i = 0; i < header->count; i++) {
+        const struct record *record = &server->entries[i].record;
+        uint64_t sequence = 0;
+        int status = value_matches(record, server->chunk_buffer)
+                         ? handle_write_record(conn, &policy, record, header->flags, &preambles[i],
+                                               &sequence)
+                         : KHO_ECHECKSUM;
+        server->statuses[i] = status;
+        refused += status != 0;
+        if (status == 0)
+            *highest_sequence = kho_max(*highest_sequence, sequence);
+    }
+    return refused;
 }
 
 /* Tries to store the client's compressed block unchanged, with all of its entries. Returns true on
@@ -100,7 +161,8 @@ uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, u
     KHO_ASSERT(first + count <= KHO_FRAME_ENTRIES_MAX);
     int32_t *statuses = server->statuses + first;
     uint64_t sequence = 0;
-    uint32_t refused = write_admit(conn, policy, entries, count);
+    uint32_t refused =
+        write_admit(conn, policy, is_repair ? ACCESS_COPY : ACCESS_WRITE, entries, count);
     if (refused == 0 && block != NULL &&
         write_block(server, block, entries, is_repair, &sequence)) {
         *highest_sequence = kho_max(*highest_sequence, sequence);
@@ -153,16 +215,23 @@ enum frame_result handle_write(struct conn *conn, const struct wire_header *head
     struct server *server = server_of(conn);
     struct access_policy policy = {0};
     bool is_repair = (header->flags & KHO_FRAME_COPY) != 0;
+    struct write_preamble preambles[ATTESTATIONS_PER_FRAME_MAX];
     uint64_t sequence = 0;
-    if (write_decode(server, body, len, header->count, is_repair) < 0)
+    int attestations = write_decode(server, header, body, len, preambles);
+    if (attestations < 0)
         return FRAME_MALFORMED;
     if (!backpressure_check_store(conn, len, header->count, is_repair))
         return FRAME_WAIT;
     struct request *request = request_begin(conn, header);
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
-    uint32_t refused =
-        handle_write_entries(conn, &policy, 0, header->count, is_repair, NULL, &sequence);
+    uint32_t refused;
+    if ((header->flags & KHO_FRAME_ATTESTED) != 0) {
+        attested_charge(conn, (uint32_t)attestations);
+        refused = write_attested(conn, header, preambles, &sequence);
+    } else {
+        refused = handle_write_entries(conn, &policy, 0, header->count, is_repair, NULL, &sequence);
+    }
     handle_write_await(request, sequence, refused);
     return FRAME_DONE;
 }

@@ -6,19 +6,36 @@
 #include "node/rpc/backpressure.h"
 #include "node/rpc/request.h"
 
+#include <proto/attestation.h>
+
+/* Returns the access that a write with these frame flags needs. */
+static inline enum access_kind handle_write_access(uint8_t flags)
+{
+    if ((flags & KHO_FRAME_ATTESTED) != 0)
+        return ACCESS_READ;
+    return (flags & KHO_FRAME_COPY) != 0 ? ACCESS_COPY : ACCESS_WRITE;
+}
+
+/* What precedes a record in a WRITE or a WRITE_LARGE. */
+struct write_preamble {
+    /* With KHO_FRAME_COPY: the purge generation that this node reported before the source replica
+     * was read (R7). */
+    uint64_t purge_generation;
+    struct attestations proof; /* with KHO_FRAME_ATTESTED */
+};
+/* Decodes it for a frame with these flags. Returns its size, or KHO_EMALFORMED. */
+int handle_write_preamble(const uint8_t *from, uint32_t len, uint8_t flags,
+                          struct write_preamble *ret_preamble);
+
 enum frame_result handle_write(struct conn *conn, const struct wire_header *header,
                                const uint8_t *body, uint32_t len);
 /* Stores one record whose encoding and content hash have been verified.
  *
- * `is_repair` is false for a new write, and true for an existing version that read repair or repair
- * sends (KHO_FRAME_COPY). In that case, `purge_generation` is the one that this node reported
- * before the source replica was read (R7); otherwise it is unused. `policy` caches the collection's
- * settings, and starts zeroed.
- *
+ * `flags` are those of its frame. `policy` caches the collection's settings, and starts zeroed.
  * Returns the record's status. On success, *ret_sequence is the commit to wait for. */
 int handle_write_record(struct conn *conn, struct access_policy *policy,
-                        const struct record *record, bool is_repair, uint64_t purge_generation,
-                        uint64_t *ret_sequence);
+                        const struct record *record, uint8_t flags,
+                        const struct write_preamble *preamble, uint64_t *ret_sequence);
 /* Responds to the waiting requests whose commit has become durable or has failed. */
 void handle_write_acknowledge(struct server *server);
 
@@ -29,9 +46,9 @@ struct received_block {
     uint32_t records;
 };
 
-/* Checks and stores `count` records of server->entries, starting at `first`. `policy` and
- * `is_repair` are as for handle_write_record(). If `block` is not NULL and all records are
- * accepted, they are stored as that block; otherwise one by one.
+/* Checks and stores `count` records of server->entries, starting at `first`. `policy` is as for
+ * handle_write_record(). `is_repair` is true for existing versions (KHO_FRAME_COPY). If `block` is
+ * not NULL and all records are accepted, they are stored as that block; otherwise one by one.
  *
  * It writes their statuses to server->statuses, and raises *highest_sequence to the sequence of the
  * commit to wait for. Returns the number of refused records. */

@@ -10,10 +10,14 @@
  * concurrent writers retry more often. */
 #include "node/store/state/promises.h"
 
+#include <base/mutation.h>
+
 #include <assert.h>
 #include <errno.h>
 
 static_assert(sizeof(struct promise_bucket) == 64, "a bucket is one CPU cache line");
+
+static const uint64_t READER_BIT = KHO_COUNTER_MAX + 1;
 
 void promises_init(struct promises *promises, struct shard_env *env, uint64_t seed)
 {
@@ -30,7 +34,7 @@ void promises_fini(struct promises *promises)
 }
 
 /* The low bits of a hash select the bucket, so each new bucket starts as a copy of the one that its
- * keys had before. */
+ * keys had before. With regions, the keys move instead. */
 int promises_grow(struct promises *promises, uint32_t bucket_count)
 {
     KHO_ASSERT(promises->buckets == promises->built_in && bucket_count > PROMISE_BUCKETS_MIN &&
@@ -43,7 +47,28 @@ int promises_grow(struct promises *promises, uint32_t bucket_count)
         memcpy(buckets + i, promises->built_in, sizeof promises->built_in);
     promises->buckets = buckets;
     promises->bucket_count = bucket_count;
+    if (promises->region_count > 0)
+        promises_raise_floor(promises, promises->ceiling);
     return 0;
+}
+
+void promises_separate(struct promises *promises, const struct map *map)
+{
+    uint32_t count = 0;
+    bool moved = false;
+    if (map->security.level == KHO_SECURITY_OFF || KHO_MUTATION(promises_shared))
+        return;
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection collection;
+        map_collection(map, i, &collection);
+        if (collection.mode != MAP_MODE_CAS)
+            continue;
+        moved |= promises->regions[count] != collection.id;
+        promises->regions[count++] = collection.id;
+    }
+    if (moved || count != promises->region_count)
+        promises_raise_floor(promises, promises->ceiling);
+    promises->region_count = count;
 }
 
 /* --- Keys ------------------------------------------------------------------------------------- */
@@ -53,17 +78,42 @@ struct place {
     uint16_t tag;
 };
 
-static struct place place_of(const struct promises *promises, struct key_fingerprint key)
+/* Returns the index of a bucket in the collection's region. Regions overlap only if there are more
+ * of them than buckets. */
+static uint64_t bucket_in_region(const struct promises *promises, uint32_t collection,
+                                 uint32_t hash)
+{
+    uint32_t low = 0, high = promises->region_count - 1;
+    while (low < high) {
+        uint32_t middle = low + (high - low) / 2;
+        if (promises->regions[middle] < collection)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    uint64_t size = kho_max(promises->bucket_count / promises->region_count, 1);
+    return low * size + (hash * size >> 32);
+}
+
+static struct place place_of(const struct promises *promises, uint32_t collection,
+                             struct key_fingerprint key)
 {
     uint64_t state = key.high ^ promises->seed;
     uint64_t hash = kho_splitmix(&state);
-    return (struct place){.bucket = &promises->buckets[hash & (promises->bucket_count - 1)],
+    uint64_t index =
+        promises->region_count == 0 ? hash : bucket_in_region(promises, collection, (uint32_t)hash);
+    return (struct place){.bucket = &promises->buckets[index & (promises->bucket_count - 1)],
                           .tag = (uint16_t)(hash >> 48)};
 }
 
 static struct version ballot_of(const struct promise_entry *entry)
 {
-    return (struct version){entry->counter, entry->writer};
+    return (struct version){entry->counter & ~READER_BIT, entry->writer};
+}
+
+static bool is_readers(const struct promise_entry *entry)
+{
+    return (entry->counter & READER_BIT) != 0;
 }
 
 /* Returns the entry with the key's tag, or else the lowest entry of its bucket. */
@@ -84,52 +134,99 @@ static uint16_t short_ms(uint64_t mono_ns)
     return (uint16_t)(mono_ns / 1000000u);
 }
 
-void promises_prefetch(const struct promises *promises, struct key_fingerprint key)
+static void hold_begin(struct promise_entry *entry, uint64_t mono_ns)
 {
-    kho_prefetch(place_of(promises, key).bucket);
+    uint16_t end_ms = (uint16_t)(short_ms(mono_ns) + PROMISE_HOLD_MS);
+    entry->hold_end_ms = end_ms != 0 ? end_ms : UINT16_MAX;
+}
+
+/* Returns true if the entry's hold is running, or has ended less than `extra_ms` ago.
+ *
+ * An expired hold seems to return each time the 16-bit clock wraps around. That only delays a
+ * client briefly, and a writer only if the promised write never came. */
+static bool hold_running(const struct promise_entry *entry, uint32_t extra_ms, uint64_t mono_ns)
+{
+    uint16_t left_ms = (uint16_t)(entry->hold_end_ms + extra_ms - short_ms(mono_ns));
+    return entry->hold_end_ms != 0 && left_ms >= 1 && left_ms <= PROMISE_HOLD_MS + extra_ms;
+}
+
+/* Raises the key's promise, and returns its entry, which has no hold. */
+static struct promise_entry *entry_raise(struct promises *promises, uint32_t collection,
+                                         struct key_fingerprint key, struct version ballot)
+{
+    struct place place = place_of(promises, collection, key);
+    struct promise_entry *entry = entry_at(place);
+    KHO_ASSERT(version_compare(ballot, ballot_of(entry)) >= 0 && ballot.counter < READER_BIT);
+    *entry = (struct promise_entry){
+        .counter = ballot.counter, .writer = ballot.writer, .tag = place.tag};
+    promises->ceiling = kho_max(promises->ceiling, ballot.counter + 1);
+    return entry;
+}
+
+void promises_prefetch(const struct promises *promises, uint32_t collection,
+                       struct key_fingerprint key)
+{
+    kho_prefetch(place_of(promises, collection, key).bucket);
 }
 
 struct version promises_get(const struct promises *promises, uint32_t collection,
                             struct key_fingerprint key)
 {
     uint64_t below = kho_max(promises->floor, promises->fences[collection % PROMISE_FENCES]);
-    return version_max(ballot_of(entry_at(place_of(promises, key))),
+    return version_max(ballot_of(entry_at(place_of(promises, collection, key))),
                        (struct version){.counter = below});
 }
 
-/* An expired hold seems to return for PROMISE_HOLD_MS each time the 16-bit clock wraps around. That
- * only delays a writer, and only if the promised write never came. */
-struct version promises_holder(const struct promises *promises, struct key_fingerprint key,
-                               uint64_t mono_ns)
+struct version promises_holder(const struct promises *promises, uint32_t collection,
+                               struct key_fingerprint key, uint64_t mono_ns)
 {
-    struct place place = place_of(promises, key);
+    struct place place = place_of(promises, collection, key);
     const struct promise_entry *entry = entry_at(place);
-    uint16_t left_ms = (uint16_t)(entry->hold_end_ms - short_ms(mono_ns));
-    bool held = entry->tag == place.tag && entry->hold_end_ms != 0 && left_ms >= 1 &&
-                left_ms <= PROMISE_HOLD_MS;
+    bool held = entry->tag == place.tag && !is_readers(entry) && hold_running(entry, 0, mono_ns);
     return held ? ballot_of(entry) : (struct version){0};
 }
 
-void promises_give(struct promises *promises, struct key_fingerprint key, struct version ballot,
-                   uint64_t mono_ns)
+void promises_give(struct promises *promises, uint32_t collection, struct key_fingerprint key,
+                   struct version ballot, uint64_t mono_ns)
 {
-    struct place place = place_of(promises, key);
-    struct promise_entry *entry = entry_at(place);
-    uint16_t hold_end_ms = (uint16_t)(short_ms(mono_ns) + PROMISE_HOLD_MS);
-    KHO_ASSERT(version_compare(ballot, ballot_of(entry)) >= 0);
-    *entry = (struct promise_entry){.counter = ballot.counter,
-                                    .writer = ballot.writer,
-                                    .tag = place.tag,
-                                    .hold_end_ms = hold_end_ms != 0 ? hold_end_ms : UINT16_MAX};
-    promises->ceiling = kho_max(promises->ceiling, ballot.counter + 1);
+    hold_begin(entry_raise(promises, collection, key, ballot), mono_ns);
 }
 
-void promises_release(struct promises *promises, struct key_fingerprint key, struct version ballot)
+void promises_release(struct promises *promises, uint32_t collection, struct key_fingerprint key,
+                      struct version ballot)
 {
-    struct place place = place_of(promises, key);
+    struct place place = place_of(promises, collection, key);
     struct promise_entry *entry = entry_at(place);
     if (entry->tag == place.tag && version_compare(ballot_of(entry), ballot) == 0)
         entry->hold_end_ms = 0;
+}
+
+/* --- Readers ---------------------------------------------------------------------------------- */
+
+void promises_give_reader(struct promises *promises, uint32_t collection,
+                          struct key_fingerprint key, struct version ballot)
+{
+    entry_raise(promises, collection, key, ballot)->counter |= READER_BIT;
+}
+
+/* The hold of a reader's entry binds only readers. It begins at most once, so that writers who are
+ * refused again and again do not stop readers for ever. */
+void promises_note_refused_writer(struct promises *promises, uint32_t collection,
+                                  struct key_fingerprint key, uint64_t mono_ns)
+{
+    struct promise_entry *entry = entry_at(place_of(promises, collection, key));
+    if (is_readers(entry) && entry->hold_end_ms == 0)
+        hold_begin(entry, mono_ns);
+}
+
+bool promises_reader_waits(const struct promises *promises, uint32_t collection,
+                           struct key_fingerprint key, struct version version, uint64_t mono_ns)
+{
+    struct place place = place_of(promises, collection, key);
+    const struct promise_entry *entry = entry_at(place);
+    bool writer_finished = entry->tag == place.tag && !is_readers(entry) &&
+                           version_compare(version, ballot_of(entry)) >= 0;
+    return !writer_finished && hold_running(entry, PROMISE_READER_WAIT_MS, mono_ns);
 }
 
 /* --- Many keys at once ------------------------------------------------------------------------ */

@@ -7,17 +7,21 @@
  * - the fence of the key's collection (R9), which collections may share;
  * - the key's entry in a hash table, or the lowest entry of its bucket if it has none.
  *
+ * With a signed map, each cas collection has its own region of the table, so that the ballots of
+ * one collection cannot disturb the writers of another (R11).
+ *
  * This module keeps nothing on disk. store_promise.c makes the promises survive a restart. */
 #ifndef KHO_NODE_STORE_STATE_PROMISES_H
 #define KHO_NODE_STORE_STATE_PROMISES_H
 
-#include <proto/key.h>
+#include <proto/map.h>
 #include <proto/version.h>
 
 #include "node/base/env.h"
 
 enum {
     PROMISE_HOLD_MS = 20,
+    PROMISE_READER_WAIT_MS = 100,  /* how long readers give way to a writer */
     PROMISE_WAYS = 4,              /* entries per bucket, which fill one CPU cache line */
     PROMISE_BUCKETS_MIN = 1 << 6,  /* 4 KiB */
     PROMISE_BUCKETS_MAX = 1 << 16, /* 4 MiB */
@@ -25,7 +29,7 @@ enum {
 };
 
 struct promise_entry {
-    uint64_t counter;
+    uint64_t counter; /* its top bit is set if the promise is a reader's */
     uint32_t writer;
     uint16_t tag;         /* bits of the key's hash that did not select the bucket */
     uint16_t hold_end_ms; /* monotonic time modulo 2^16, or 0 if there is no hold */
@@ -45,6 +49,9 @@ struct promises {
     uint64_t ceiling; /* a floor at this counter would refuse all that the promises refuse */
     uint64_t fences[PROMISE_FENCES]; /* indexed by the collection's id, modulo their number */
     struct promise_bucket built_in[PROMISE_BUCKETS_MIN];
+    uint32_t region_count; /* 0 if all collections share the whole table */
+    uint32_t
+        regions[KHO_MAP_COLLECTIONS_MAX]; /* the ids of their collections, in ascending order */
 };
 
 /* Starts with the small built-in table. Nodes need different seeds, so that keys that share a
@@ -52,21 +59,42 @@ struct promises {
 void promises_init(struct promises *promises, struct shard_env *env, uint64_t seed);
 void promises_fini(struct promises *promises);
 /* Replaces the built-in table with one of `bucket_count` buckets, which is a higher power of two.
- * All promises and holds are kept. Returns 0, or -ENOMEM without changing anything. */
+ * No promise falls. Returns 0, or -ENOMEM without changing anything. */
 int promises_grow(struct promises *promises, uint32_t bucket_count);
+/* Gives each cas collection of a signed map its own region. If that moves keys, the floor rises to
+ * the ceiling, so that no promise falls. */
+void promises_separate(struct promises *promises, const struct map *map);
 
-void promises_prefetch(const struct promises *promises, struct key_fingerprint key);
+void promises_prefetch(const struct promises *promises, uint32_t collection,
+                       struct key_fingerprint key);
 struct version promises_get(const struct promises *promises, uint32_t collection,
                             struct key_fingerprint key);
 /* Returns the ballot that has the key's hold at this time, or version zero. */
-struct version promises_holder(const struct promises *promises, struct key_fingerprint key,
-                               uint64_t mono_ns);
+struct version promises_holder(const struct promises *promises, uint32_t collection,
+                               struct key_fingerprint key, uint64_t mono_ns);
 /* Raises the key's promise to `ballot`, which must not be below it, and gives that ballot the hold
  * for PROMISE_HOLD_MS. */
-void promises_give(struct promises *promises, struct key_fingerprint key, struct version ballot,
-                   uint64_t mono_ns);
+void promises_give(struct promises *promises, uint32_t collection, struct key_fingerprint key,
+                   struct version ballot, uint64_t mono_ns);
 /* Ends the key's hold if `ballot` has it. The promise remains. */
-void promises_release(struct promises *promises, struct key_fingerprint key, struct version ballot);
+void promises_release(struct promises *promises, uint32_t collection, struct key_fingerprint key,
+                      struct version ballot);
+
+/* A reader is a client that gets a signed promise (R11). Readers give way to writers, so that no
+ * flood of their requests can stop a writer. */
+
+/* Like promises_give(), but without a hold. */
+void promises_give_reader(struct promises *promises, uint32_t collection,
+                          struct key_fingerprint key, struct version ballot);
+/* Notes that a writer was refused. If the key's promise is a reader's, readers may not raise it for
+ * a hold and PROMISE_READER_WAIT_MS, so that the writer's next ballot succeeds. */
+void promises_note_refused_writer(struct promises *promises, uint32_t collection,
+                                  struct key_fingerprint key, uint64_t mono_ns);
+/* Returns true if a reader must wait for that reason, or because its promise would replace that of
+ * a writer whose hold has ended less than PROMISE_READER_WAIT_MS ago. `version` is the key's, which
+ * shows whether its own writer has finished. */
+bool promises_reader_waits(const struct promises *promises, uint32_t collection,
+                           struct key_fingerprint key, struct version version, uint64_t mono_ns);
 
 /* These two functions refuse all ballots with a counter below `below`, in all collections or in
  * one. */

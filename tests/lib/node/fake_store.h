@@ -382,10 +382,10 @@ void store_prefetch_promise(const struct store *store, const struct wire_probe_r
     (void)store, (void)key;
 }
 void store_promise(struct store *store, const struct wire_prepare_request *request,
-                   const struct wire_probe_response *probe, struct kho_now now,
-                   struct wire_prepare_response *ret_response)
+                   const struct store_proposer *proposer, const struct wire_probe_response *probe,
+                   struct kho_now now, struct wire_prepare_response *ret_response)
 {
-    (void)now;
+    (void)proposer, (void)now;
     uint8_t refusal = WIRE_PROMISED;
     if (request->release || probe->state == WIRE_UNKNOWN)
         refusal = WIRE_REFUSED_UNABLE;
@@ -394,6 +394,12 @@ void store_promise(struct store *store, const struct wire_prepare_request *reque
     else
         store->promised = request->ballot.counter;
     *ret_response = (struct wire_prepare_response){*probe, store->promised, refusal};
+}
+bool store_counter_allowed(const struct store *store, const struct store_entry *entry,
+                           struct kho_now now)
+{
+    (void)store, (void)entry, (void)now;
+    return true;
 }
 int store_fence(struct store *store, uint64_t below, struct kho_now now)
 {

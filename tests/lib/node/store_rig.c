@@ -398,7 +398,7 @@ struct wire_prepare_response rig_prepare(struct rig *rig, struct wire_prepare_re
     struct wire_probe_response probe;
     struct wire_prepare_response response;
     store_probe(rig->store, &request.key, 1, &probe);
-    store_promise(rig->store, &request, &probe, rig->now, &response);
+    store_promise(rig->store, &request, &(struct store_proposer){0}, &probe, rig->now, &response);
     return response;
 }
 

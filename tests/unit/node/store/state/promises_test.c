@@ -53,7 +53,7 @@ static void never_falls(void **state)
         seen[n] = promise;
         if (step % 3 != 1) {
             seen[n] = ballot(promise.counter + 1 + kho_random_next(&random) % 1000);
-            promises_give(&promises, key(n), seen[n], 0);
+            promises_give(&promises, 1, key(n), seen[n], 0);
             assert_int_equal(promises_get(&promises, 1, key(n)).counter, seen[n].counter);
         }
         if (step == STEPS / 2)
@@ -67,7 +67,7 @@ static uint32_t count_outbid(bool *ret_outbid)
 {
     uint32_t count = 0;
     for (uint32_t n = 0; n < 1000; n++)
-        promises_give(&promises, key(n), ballot(1 + n), 0);
+        promises_give(&promises, 1, key(n), ballot(1 + n), 0);
     for (uint32_t n = 0; n < 1000; n++) {
         ret_outbid[n] = promises_get(&promises, 1, key(n)).counter != 1 + n;
         count += ret_outbid[n];
@@ -99,12 +99,12 @@ static void hold_expires(void **state)
 {
     (void)state;
     for (uint64_t ms = 65500; ms < 65560; ms++) {
-        promises_give(&promises, key(1), ballot(ms), ms * MS);
-        assert_int_equal(promises_holder(&promises, key(1), ms * MS).counter, ms);
-        assert_int_equal(promises_holder(&promises, key(1), (ms + 18) * MS).counter, ms);
-        assert_int_equal(promises_holder(&promises, key(1), (ms + 20) * MS).counter, 0);
-        promises_release(&promises, key(1), ballot(ms));
-        assert_int_equal(promises_holder(&promises, key(1), ms * MS).counter, 0);
+        promises_give(&promises, 1, key(1), ballot(ms), ms * MS);
+        assert_int_equal(promises_holder(&promises, 1, key(1), ms * MS).counter, ms);
+        assert_int_equal(promises_holder(&promises, 1, key(1), (ms + 18) * MS).counter, ms);
+        assert_int_equal(promises_holder(&promises, 1, key(1), (ms + 20) * MS).counter, 0);
+        promises_release(&promises, 1, key(1), ballot(ms));
+        assert_int_equal(promises_holder(&promises, 1, key(1), ms * MS).counter, 0);
     }
 }
 
@@ -113,16 +113,16 @@ static void hold_is_per_key(void **state)
 {
     (void)state;
     for (uint32_t n = 0; n < 2000; n++)
-        promises_give(&promises, key(n), ballot(1 + n), 0);
+        promises_give(&promises, 1, key(n), ballot(1 + n), 0);
     assert_true(promises_get(&promises, 1, key(5000)).counter > 0);
-    assert_int_equal(promises_holder(&promises, key(5000), 0).counter, 0);
+    assert_int_equal(promises_holder(&promises, 1, key(5000), 0).counter, 0);
 }
 
 /* A table that cannot grow keeps its promises. */
 static void growth_fails(void **state)
 {
     (void)state;
-    promises_give(&promises, key(1), ballot(9), 0);
+    promises_give(&promises, 1, key(1), ballot(9), 0);
     assert_int_equal(promises_grow(&promises, PROMISE_BUCKETS_MAX), -ENOMEM);
     assert_int_equal(promises_get(&promises, 1, key(1)).counter, 9);
 }

@@ -1,0 +1,159 @@
+/* attested.c: the node's part in attested write-backs and rewrites (R11).
+ *
+ * A node signs the records that it returns and the promises that it gives, if the client asks for
+ * that. It stores a record from a client without the right to write only if other replicas have
+ * signed for it: one for a copy, and a quorum for a rewrite. Each statement is derived from the
+ * request and the current map, so a signature for another record, key or epoch does not match.
+ *
+ * A proof is refused as a whole if any of its attestations is invalid. */
+#include "node/server/data/attested.h"
+
+/* Computing the digest of this many bytes takes about as long as checking a signature. */
+enum { DIGEST_BYTES_PER_SIGNATURE = 64 << 10 };
+
+void attested_charge(struct conn *conn, uint32_t signatures)
+{
+    struct server *server = server_of(conn);
+    server->signatures_left -= (uint32_t)kho_min(server->signatures_left, signatures);
+}
+
+static int subject_of(struct conn *conn, const struct record *record,
+                      struct attestation_subject *ret_subject)
+{
+    const struct server *server = server_of(conn);
+    attested_charge(conn, record->stored_len / DIGEST_BYTES_PER_SIGNATURE);
+    return attestation_subject_of(server->options->crypto, store_map(server->store), record,
+                                  ret_subject);
+}
+
+/* --- Signing ---------------------------------------------------------------------------------- */
+
+static int sign(struct server *server, enum attestation_kind kind,
+                const struct attestation_subject *subject, uint8_t *ret_attestation)
+{
+    int self = store_map_self(server->store);
+    KHO_ASSERT(self >= 0);
+    server->attestations++;
+    return attestation_sign(server->options->crypto, store_map(server->store), (uint32_t)self, kind,
+                            subject, ret_attestation);
+}
+
+int attested_sign_record(struct conn *conn, const struct record *record,
+                         uint8_t ret_attestation[ATTESTATION_SIZE])
+{
+    struct attestation_subject subject;
+    int status = subject_of(conn, record, &subject);
+    if (status != 0)
+        return status;
+    return sign(server_of(conn), ATTESTATION_RECORD, &subject, ret_attestation);
+}
+
+int attested_sign_promise(struct conn *conn, const struct wire_attested_prepare *prepare,
+                          uint8_t ret_attestation[ATTESTATION_SIZE])
+{
+    struct server *server = server_of(conn);
+    struct attestation_subject subject = prepare->record;
+    subject.version = prepare->ballot;
+    return sign(server,
+                store_suspect(server->store) ? ATTESTATION_SUSPECT_PROMISE : ATTESTATION_PROMISE,
+                &subject, ret_attestation);
+}
+
+/* --- Checking --------------------------------------------------------------------------------- */
+
+static int verify(struct server *server, uint32_t replicas,
+                  const struct attestation_subject *subject, const uint8_t *attestation)
+{
+    server->attestations++;
+    return attestation_verify(server->options->crypto, store_map(server->store), replicas, subject,
+                              attestation);
+}
+
+static int check_record(struct server *server, uint32_t replicas,
+                        const struct attestation_subject *subject, const uint8_t *attestation)
+{
+    if (attestation_kind(attestation) != ATTESTATION_RECORD)
+        return KHO_ESIGNATURE;
+    return verify(server, replicas, subject, attestation);
+}
+
+int attested_check_prepare(struct conn *conn, const struct access_policy *policy,
+                           const struct wire_attested_prepare *prepare)
+{
+    if (KHO_MUTATION(rewrite_unattested))
+        return 0;
+    return check_record(server_of(conn), policy->replicas, &prepare->record, prepare->attestation);
+}
+
+/* The promises among the replicas of one placement. */
+struct promise_count {
+    uint32_t signers;
+    uint32_t votes; /* the signers that are not suspect */
+};
+
+/* Counts a replica once, however many of the attestations are its own. */
+static void promise_count_add(struct promise_count *count, struct attestations proof, uint32_t node)
+{
+    for (uint32_t i = 0; i < proof.count; i++) {
+        const uint8_t *attestation = attestations_at(proof, i);
+        if (attestation_node(attestation) != node)
+            continue;
+        count->signers++;
+        count->votes += attestation_kind(attestation) != ATTESTATION_SUSPECT_PROMISE ||
+                        KHO_MUTATION(rewrite_suspects);
+        if (!KHO_MUTATION(rewrite_distinct))
+            return;
+    }
+}
+
+/* Returns true if the signers are a quorum as in R8.4. `row` is the partition's row in the previous
+ * placement, or NULL to check the current one. */
+static bool placement_has_promised(const struct map *map, uint32_t partition, const uint8_t *row,
+                                   uint32_t replicas, struct attestations proof)
+{
+    struct promise_count count = {0};
+    for (uint32_t k = 0; k < replicas; k++)
+        promise_count_add(&count, proof,
+                          row != NULL ? map_row_replica(row, k) : map_replica(map, partition, k));
+    uint32_t quorum = KHO_MUTATION(rewrite_quorum) ? 1 : quorum_read(map, replicas);
+    return count.votes >= quorum || count.signers == replicas;
+}
+
+static int check_promises(struct server *server, uint32_t replicas,
+                          const struct attestation_subject *subject, struct attestations proof)
+{
+    const struct map *map = store_map(server->store);
+    uint32_t partition = subject->key.partition;
+    const uint8_t *previous = map->previous_count > 0 ? map_previous(map, partition) : NULL;
+    if (!placement_has_promised(map, partition, NULL, replicas, proof))
+        return KHO_ESIGNATURE;
+    if (previous != NULL && !placement_has_promised(map, partition, previous, replicas, proof) &&
+        !KHO_MUTATION(rewrite_both_placements))
+        return KHO_ESIGNATURE;
+    int status = 0;
+    for (uint32_t i = 0; i < proof.count && status == 0; i++) {
+        const uint8_t *attestation = attestations_at(proof, i);
+        uint8_t kind = attestation_kind(attestation);
+        bool is_promise = kind == ATTESTATION_PROMISE || kind == ATTESTATION_SUSPECT_PROMISE ||
+                          KHO_MUTATION(attestation_kind);
+        status = is_promise ? verify(server, replicas, subject, attestation) : KHO_ESIGNATURE;
+    }
+    return status;
+}
+
+int attested_check_write(struct conn *conn, const struct access_policy *policy,
+                         const struct record *record, bool copy, struct attestations proof)
+{
+    struct attestation_subject subject;
+    /* In a cas collection, a copy could revive a record that a later ballot has overruled (R8.8).
+     */
+    if (copy == policy->cas && !KHO_MUTATION(attested_mode))
+        return KHO_EDENIED;
+    if (copy && proof.count != 1)
+        return KHO_ESIGNATURE;
+    int status = subject_of(conn, record, &subject);
+    if (status != 0)
+        return status;
+    return copy ? check_record(server_of(conn), policy->replicas, &subject, proof.bytes)
+                : check_promises(server_of(conn), policy->replicas, &subject, proof);
+}

@@ -1,0 +1,29 @@
+/* attested.h: signs and checks the attestations of requests with KHO_FRAME_ATTESTED (R11). */
+#ifndef KHO_NODE_SERVER_DATA_ATTESTED_H
+#define KHO_NODE_SERVER_DATA_ATTESTED_H
+
+#include "node/rpc/access.h"
+
+#include <proto/attestation.h>
+
+/* Accounts for `signatures` that a request is going to make or check. Call it once the frame can no
+ * longer wait. */
+void attested_charge(struct conn *conn, uint32_t signatures);
+
+/* These write an attestation by this node, which must have a signed map. They return 0 or -ENOMEM.
+ * The record must have its value. */
+int attested_sign_record(struct conn *conn, const struct record *record,
+                         uint8_t ret_attestation[ATTESTATION_SIZE]);
+int attested_sign_promise(struct conn *conn, const struct wire_attested_prepare *prepare,
+                          uint8_t ret_attestation[ATTESTATION_SIZE]);
+
+/* Checks that a replica has the record that a PREPARE names. `policy` is that of its collection.
+ * Returns 0, KHO_ESIGNATURE or -ENOMEM. */
+int attested_check_prepare(struct conn *conn, const struct access_policy *policy,
+                           const struct wire_attested_prepare *prepare);
+/* Checks that `proof` allows the record to be stored, as a copy or else as a rewrite. `policy` is
+ * that of its collection. Returns 0, KHO_EDENIED (the wrong mode), KHO_ESIGNATURE or -ENOMEM. */
+int attested_check_write(struct conn *conn, const struct access_policy *policy,
+                         const struct record *record, bool copy, struct attestations proof);
+
+#endif
