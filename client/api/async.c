@@ -14,6 +14,7 @@
 
 #include "client/api/options.h"
 #include "client/io/etcd_http.h"
+#include "client/io/secure.h"
 
 enum { ITEMS_MAX = 65536, CALLBACKS_KEPT = 1024 };
 
@@ -103,6 +104,34 @@ static void etcd_submit_ops(struct kho *client)
         etcd_start(client->etcd, op);
 }
 
+/* --- Certificates ----------------------------------------------------------------------------- */
+
+static void on_certs_reloaded(void *owner, const struct crypto *crypto, int error,
+                              const char *problem)
+{
+    struct kho *client = owner;
+    struct kho_event *event = &client->certs_event;
+    if (crypto == NULL) {
+        *event = (struct kho_event){
+            .level = KHO_EVENT_ERROR, .error = error, .code = "certificate_rejected"};
+        snprintf(event->message, sizeof event->message, "the old certificate stays in use: %s",
+                 problem);
+    } else {
+        client_set_crypto(client->core, crypto);
+        *event = (struct kho_event){.level = KHO_EVENT_INFO, .code = "certificate_reloaded"};
+        snprintf(event->message, sizeof event->message,
+                 "the client has reloaded the certificate of %s '%s'",
+                 kho_role_name(crypto->self.role), crypto->self.name);
+    }
+    event->time_ms = os_now().wall_ms;
+}
+
+void kho_reload_certs(struct kho *client)
+{
+    if (async_usable(client) && client->secure != NULL)
+        secure_reload(client->secure, os_now());
+}
+
 /* --- Delivery -------------------------------------------------------------------------------- */
 
 void async_destroy(struct kho *client)
@@ -111,6 +140,7 @@ void async_destroy(struct kho *client)
     client_destroy(client->core);
     callbacks_free(client);
     cluster_info_fini(&client->cluster, &heap);
+    secure_destroy(client->secure);
     net_fini(&client->net);
     os_release(&heap, client);
 }
@@ -205,6 +235,12 @@ static void deliver_one(struct kho *client, const struct client_done *d)
 static void deliver_events(struct kho *client)
 {
     struct kho_event event;
+    if (client->certs_event.level != 0) {
+        event = client->certs_event;
+        client->certs_event.level = 0;
+        if (client->on_event != NULL)
+            client->on_event(client, &event, client->on_event_arg);
+    }
     while (client_next_event(client->core, &event))
         if (client->on_event != NULL)
             client->on_event(client, &event, client->on_event_arg);
@@ -293,6 +329,8 @@ int async_create(struct uv_loop_s *loop, const struct client_options *options,
     int error = os_forks_watch();
     if (error == 0)
         error = net_init(&client->net, loop, &options->heap, &kho_core, client);
+    if (error == 0 && options->certs != NULL)
+        error = secure_create(&client->net, options->certs, on_certs_reloaded, &client->secure);
     if (error == 0 && options->etcd != NULL)
         error = etcd_create(loop, options, on_etcd_report, client, &client->etcd);
     if (error != 0) {

@@ -48,8 +48,9 @@ int kho_cluster_init(struct uv_loop_s *loop, const struct kho_cluster_plan *plan
     if (loop == NULL || !options_copy_struct(plan, &copy, sizeof copy) || copy.addresses == NULL ||
         copy.struct_size < offsetof(struct kho_cluster_plan, names))
         return -EINVAL;
-    options_defaults(&options);
-    int error = async_create(loop, &options, &client);
+    int error = options_resolve_identity(copy.options, &options);
+    if (error == 0)
+        error = async_create(loop, &options, &client);
     if (error != 0)
         return error;
     struct init_result *result = os_allocate_zeroed(&client->heap, sizeof *result);

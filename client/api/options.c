@@ -14,6 +14,8 @@
 #include <base/units.h>
 #include <proto/key.h>
 
+#include "client/io/certs.h"
+
 enum { MESSAGE_SIZE = 600, ZONE_MAX = 32, QUOTED_MAX = 80 };
 
 /* A value while it is being parsed. */
@@ -55,6 +57,24 @@ static const char *parse_zone(struct setting *s)
     if (len > ZONE_MAX || s->text[len] != '\0')
         return "a zone has at most 32 characters of a-z, 0-9 and '-'";
     return parse_text(s);
+}
+
+static const char *parse_purpose(struct setting *s)
+{
+    size_t len = 0;
+    while (s->text[len] > ' ' && s->text[len] <= '~')
+        len++;
+    if (len == 0 || len > KHO_PURPOSE_MAX || s->text[len] != '\0')
+        return "a purpose has 1 to 48 printable ASCII characters, and no spaces";
+    return parse_text(s);
+}
+
+static const char *parse_unsigned_map(struct setting *s)
+{
+    if (strcmp(s->text, "accept") != 0 && strcmp(s->text, "refuse") != 0)
+        return "write 'accept' or 'refuse'";
+    *(bool *)s->member = strcmp(s->text, "accept") == 0;
+    return NULL;
 }
 
 static const char *parse_id(struct setting *s)
@@ -120,11 +140,15 @@ static const char *parse_value_size_or_off(struct setting *s)
 
 static const struct option {
     const char *name;
-    const char *(*parse)(struct setting *s);
+    const char *(*parse)(struct setting *s); /* NULL for `certs`, which names files to load */
     size_t offset, size;
 } OPTIONS[] = {
     OPTION(cluster, parse_cluster),
     OPTION(cluster_id, parse_id),
+    {"certs", NULL, 0, 0},
+    OPTION(purpose, parse_purpose),
+    {"unsigned_map", parse_unsigned_map, offsetof(struct client_options, accept_unsigned_map),
+     sizeof(bool)},
     OPTION(deadline_ms, parse_ms),
     OPTION(unavailable_after_ms, parse_ms),
     OPTION(hedge_ms, parse_ms_or_off),
@@ -144,6 +168,7 @@ struct kho_options {
     struct client_options values;
     char *texts[KHO_COUNT_OF(OPTIONS)]; /* what each option was set to, or NULL */
     struct kho_id cluster_id;
+    struct certs certs;
     int error; /* the first error, which `message` explains */
     char message[MESSAGE_SIZE];
 };
@@ -185,8 +210,11 @@ static void text_free(char *text)
 
 void kho_options_destroy(struct kho_options *options)
 {
-    for (size_t i = 0; options != NULL && i < KHO_COUNT_OF(OPTIONS); i++)
+    if (options == NULL)
+        return;
+    for (size_t i = 0; i < KHO_COUNT_OF(OPTIONS); i++)
         text_free(options->texts[i]);
+    credentials_unref(options->certs.credentials);
     free(options);
 }
 
@@ -224,9 +252,27 @@ static int options_fail_unknown(struct kho_options *options, const char *name)
                         quoted_len(name), name, names);
 }
 
+static int options_store_certs(struct kho_options *options, const char *directory)
+{
+    char problem[CREDENTIALS_ERROR_SIZE];
+    struct credentials *old = options->certs.credentials;
+    int error = directory != NULL ? certs_load(&options->certs, directory, problem) : 0;
+    if (error != 0)
+        return options_fail(options, error, "%s", problem);
+    credentials_unref(old);
+    if (directory == NULL)
+        options->certs.credentials = NULL;
+    options->values.certs = directory != NULL ? &options->certs : NULL;
+    options->values.crypto =
+        directory != NULL ? credentials_crypto(options->certs.credentials) : NULL;
+    return 0;
+}
+
 static int options_store(struct kho_options *options, const struct option *option,
                          const char *value)
 {
+    if (option->parse == NULL)
+        return options_store_certs(options, value);
     char *text = NULL, *member = (char *)&options->values + option->offset;
     if (value == NULL) {
         struct client_options defaults;
@@ -288,6 +334,19 @@ int options_resolve(const struct kho_options *options, struct client_options *re
     if (kho_options_error(options) != NULL)
         return options->error != 0 ? options->error : -EINVAL;
     *ret = options->values;
+    return 0;
+}
+
+int options_resolve_identity(const struct kho_options *options, struct client_options *ret)
+{
+    if (options != NULL && options->error != 0)
+        return options->error;
+    options_defaults(ret);
+    if (options != NULL) {
+        ret->certs = options->values.certs;
+        ret->crypto = options->values.crypto;
+        ret->accept_unsigned_map = options->values.accept_unsigned_map;
+    }
     return 0;
 }
 

@@ -10,6 +10,8 @@
 #include <kho/options.h>
 #include <proto/crypto.h>
 
+struct certs;
+
 #define CLIENT_DEADLINE_MS    10000u
 #define CLIENT_UNAVAILABLE_MS 2000u
 #define CLIENT_HEDGE_MS       50u
@@ -25,9 +27,8 @@ struct client_options {
     uint64_t inflight_bytes_max;
     uint64_t retained_bytes_max;
     const char *zone;
-    const char *certs; /* the driver loads this directory, and sets `crypto` */
-    /* The client's credentials, or NULL. They are borrowed until client_set_crypto() replaces them.
-     */
+    const struct certs *certs; /* for the driver; NULL if the client has no certificate */
+    /* The client's keys, or NULL. They are borrowed until client_set_crypto() replaces them. */
     const struct crypto *crypto;
     const char *purpose;
     bool accept_unsigned_map;

@@ -96,7 +96,8 @@ static void print_overview(void)
          "  1  no such record         6  any other failure\n"
          "  2  usage error            7  no such collection or node\n"
          "  3  unavailable            8  the cluster is degraded\n"
-         "  4  a write is in doubt    9  the condition of a write is false\n");
+         "  4  a write is in doubt    9  the condition of a write is false\n"
+         "                           10  access is denied, or a certificate is refused\n");
     help_print_text(
         "A TIME is written as 500ms, 10s, 5m, 2h, 14d or 5y, and a SIZE as 64K, 32M or 4G "
         "(powers of 1,024). 'kho help get' explains how keys are written.");

@@ -763,7 +763,7 @@ static void on_hook_closed(uv_handle_t *handle)
     struct net *net = handle->data;
     KHO_ASSERT(net->open_handles > 0);
     if (--net->open_handles == 0)
-        net->closed(net->owner);
+        net->closed(net->closed_owner);
 }
 
 static void net_hooks_close(struct net *net)
@@ -812,6 +812,7 @@ int net_init(struct net *net, uv_loop_t *loop, const struct kho_heap *heap,
              const struct net_core *core, void *owner)
 {
     *net = (struct net){.loop = loop, .heap = *heap, .core = core, .owner = owner};
+    net->closed_owner = owner;
     queue_init(&net->unsent);
     queue_init(&net->ended);
     queue_init(&net->lookups);

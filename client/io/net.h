@@ -32,9 +32,10 @@ struct net_core {
 struct net {
     uv_loop_t *loop;
     struct kho_heap heap;
-    const struct net_core *core;
+    const struct net_core *core; /* a filter may replace these two before net_start() */
     void *owner;
     void (*closed)(void *owner);
+    void *closed_owner; /* the `owner` that was passed to net_init() */
 
     struct conn **conns; /* indexed by handle; NULL if the handle is unused */
     uint32_t conn_capacity;

@@ -277,6 +277,7 @@ static void session_hello_send(struct client *client, struct session *session, s
      * needs one to get the map before it can make any call. */
     bool admin = session->endpoint->seed || session_serves_admin(client);
     hello.flags = KHO_CLIENT_NOTICES | (admin ? KHO_CLIENT_ADMIN : 0);
+    hello.purpose = purpose_id(client->purpose, strlen(client->purpose));
     if (!session->endpoint->adhoc)
         hello.cluster = client->cluster;
     if (client_has_map(client) && !session->endpoint->seed) {

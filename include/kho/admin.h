@@ -757,6 +757,9 @@ struct kho_cluster_plan {
     unsigned replicas;     /* 0 selects 3, or the number of nodes if that is smaller */
     unsigned write_quorum; /* 0 selects a majority of the replicas */
     unsigned read_quorum;  /* 0 selects the smallest quorum that overlaps the write quorum */
+    /* NULL, or options of which only `certs` and `unsigned_map` are used. Nodes that have
+     * certificates need the certificate of an admin. */
+    const struct kho_options *options;
 };
 typedef void (*kho_init_cb)(int status, const char *message, const void *map, size_t map_len,
                             void *arg);

@@ -155,12 +155,23 @@ typedef uint64_t kho_call_id;
 
 /* Creates a client on `loop`, stores it in *ret_client, and starts to connect to the seeds. The
  * options are copied. `opened` may be NULL. It runs with 0 when the client has the cluster map, or
- * with an error if the option deadline_ms passes first; the client then keeps trying. Calls may be
- * submitted before `opened` has run. The caller must call kho_close in either case.
+ * with an error if the option deadline_ms passes first; the client then keeps trying. If
+ * certificates are the cause, the error comes as soon as no seed is usable. Calls may be submitted
+ * before `opened` has run. The caller must call kho_close in either case.
  *
- * Returns 0, -EINVAL (the option cluster is not set), KHO_ENOLIBCURL or -ENOMEM. */
+ * Returns 0, -EINVAL (the option cluster is not set), an error of kho_options_set, KHO_ENOLIBCURL
+ * or -ENOMEM. */
 KHO_API int kho_open(struct uv_loop_s *loop, const struct kho_options *options, kho_done_cb opened,
                      void *arg, struct kho **ret_client);
+
+/* Reads the certificate files now, for example after SIGHUP. An event reports the result. A client
+ * also finds changed files by itself, within a second. It does nothing without the option certs. */
+KHO_API void kho_reload_certs(struct kho *client);
+
+/* Returns a sentence that explains the status KHO_EDENIED, which the running callback has received:
+ * who lacks which right or role. It is valid until the callback returns. Returns NULL for any other
+ * status, and outside a callback. A result for a record has its own `detail` instead. */
+KHO_API const char *kho_denial(struct kho *client);
 
 /* Closes the client. New calls fail with KHO_ECLOSED, and calls in flight run to their end. The
  * client waits until every acknowledged write has reached all replicas or its deadline. It then

@@ -11,8 +11,9 @@
  *     cluster. By default, the client uses the cluster of the first seed that responds.
  * certs
  *     The directory with this client's cert.pem, key.pem and ca.pem. The client then uses only TLS,
- *     and accepts only a map that an admin has signed. It reloads the files when they change, and
- *     keeps the old ones if the new ones are invalid.
+ *     and accepts only a map that an admin has signed. kho_options_set reads the files, and fails
+ *     if they are unusable. A client reloads them within a second of a change, and keeps the old
+ *     ones if the new ones are invalid.
  * purpose (at most 48 printable ASCII characters, without spaces)
  *     Why this client accesses records. Only the grants with this purpose then apply. By default,
  *     all grants of the service apply.
@@ -81,7 +82,8 @@ KHO_API struct kho_options *kho_options_create(void);
 KHO_API void kho_options_destroy(struct kho_options *options);
 
 /* Sets an option to a copy of `value`, or to its default if `value` is NULL. Returns 0, -ENOMEM,
- * or -EINVAL for an unknown name or an invalid value.
+ * or -EINVAL for an unknown name or an invalid value. For `certs`, it can also return
+ * KHO_ECERTFILES, KHO_ECERTEXPIRED, KHO_ECERTISSUER or KHO_ECERTNAME.
  *
  * The options remember the first error, and opening a client with them returns it. A program may
  * therefore set several options and check only the open call. */
@@ -98,8 +100,8 @@ struct kho_heap {
     void *arg;
 };
 
-/* Makes clients use a copy of `heap` instead of malloc and free. libuv, libcurl and jansson still
- * use malloc. Returns 0, or -EINVAL if a function is NULL. */
+/* Makes clients use a copy of `heap` instead of malloc and free. libuv, libcurl, jansson and TLS
+ * still use malloc. Returns 0, or -EINVAL if a function is NULL. */
 KHO_API int kho_options_set_heap(struct kho_options *options, const struct kho_heap *heap);
 
 #ifdef __cplusplus

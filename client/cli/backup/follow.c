@@ -402,7 +402,7 @@ static int connect_side(struct mirror *mirror, struct side *side)
         return 0;
     struct connection *connection =
         connection_open_at(side->args, side->addresses, side->dir, mirror->deadline_ms, &rc);
-    if (rc == -EPERM) { /* The etcd options are invalid, and the error has been printed. */
+    if (rc == -EPERM) { /* The options are invalid, and the error has been printed. */
         mirror->refused = true;
         return CLI_EUSAGE;
     }
@@ -511,18 +511,20 @@ static int finish(struct mirror *mirror, int status)
     return EXIT_OK;
 }
 
-/* The target has its own etcd, if any, but gets the same credentials as the source. */
+/* The target has its own etcd, if any, but gets the same credentials as the source. It also gets
+ * the source's certificate unless --to-certs names another one. */
 static void target_args_init(struct args *target, const struct args *args)
 {
-    static const char *const shared[] = {"etcd-user", "etcd-password-file", "etcd-ca", "etcd-cert",
-                                         "etcd-key"};
+    static const char *const shared[] = {"etcd-user", "etcd-password-file", "etcd-ca",
+                                         "etcd-cert", "etcd-key",           NULL};
     const char *etcd = args_text(args, "to-etcd");
     *target = (struct args){.command = args->command};
     args_add_default(target, "etcd", etcd != NULL ? etcd : "", "--to-etcd");
-    for (size_t i = 0; etcd != NULL && i < KHO_COUNT_OF(shared); i++)
-        if (args_flag(args, shared[i]))
-            args_add_default(target, shared[i], args_text(args, shared[i]),
-                             args_source(args, shared[i]));
+    if (etcd != NULL)
+        args_copy_defaults(target, args, shared);
+    if (args_flag(args, "to-certs"))
+        args_add_default(target, "certs", args_text(args, "to-certs"), "--to-certs");
+    args_copy_defaults(target, args, (const char *const[]){"certs", "purpose", NULL});
 }
 
 int follow_run(const struct args *args, const char *name)

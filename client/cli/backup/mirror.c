@@ -119,6 +119,7 @@ static int mirror_run(const struct args *command_line)
 
 static const struct option_spec mirror_options[] = {
     {"to", "ADDRESSES", "Seed nodes of the target cluster, as HOST:PORT,..."},
+    {"to-certs", "DIR", "Certificate directory for the target (default: that of --certs)."},
     {"to-etcd", "URL,...", "The etcd that is the target's map authority, if it has one."},
     {"once", NULL, "Exit when the copy has every write from before this command."},
     {"take-over", NULL,

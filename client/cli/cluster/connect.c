@@ -192,13 +192,29 @@ static void free_closed_connections(void)
     }
 }
 
+bool certs_options(const struct args *args, struct kho_options *options)
+{
+    static const struct {
+        const char *argument, *option;
+    } names[] = {{"certs", "certs"}, {"purpose", "purpose"}, {"unsigned-map", "unsigned_map"}};
+    for (size_t i = 0; args != NULL && i < KHO_COUNT_OF(names); i++) {
+        int rc = kho_options_set(options, names[i].option, args_text(args, names[i].argument));
+        if (rc != 0) {
+            report_error(rc == -EINVAL ? CLI_EUSAGE : rc, "%s: %s",
+                         args_source(args, names[i].argument), kho_options_error(options));
+            return false;
+        }
+    }
+    return true;
+}
+
 struct kho_options *connection_options(const struct args *args, const char *addresses,
                                        const char *dir, uint32_t deadline_ms)
 {
     struct kho_options *options = exit_if_null(kho_options_create());
     uint8_t cluster_id[LOCAL_CLUSTER_ID];
     char text[2 * LOCAL_CLUSTER_ID + 1];
-    if (!etcd_options(args, dir, options)) {
+    if (!certs_options(args, options) || !etcd_options(args, dir, options)) {
         kho_options_destroy(options);
         return NULL;
     }
@@ -254,9 +270,25 @@ struct connection *connection_open_at(const struct args *args, const char *addre
     return NULL;
 }
 
+struct connection *connection_open_briefly(const struct args *args, const char *addresses,
+                                           const char *dir, uint32_t deadline_ms, int *ret_status)
+{
+    struct args identity = {.command = args->command};
+    args_copy_defaults(&identity, args, (const char *const[]){"certs", "purpose", NULL});
+    struct connection *connection =
+        connection_open_at(&identity, addresses, dir, deadline_ms, ret_status);
+    args_fini(&identity);
+    return connection;
+}
+
 void report_open_failure(const char *addresses, bool local, uint32_t deadline_ms, int status)
 {
     struct small_text time;
+    if (exit_code_for_status(status) == EXIT_DENIED) {
+        report_error(status, "cannot connect to %s: %s", addresses, kho_strerror(status));
+        peers_report_saved_except(status);
+        return;
+    }
     report_error(status, "no node at %s returned the cluster map within %s%s", addresses,
                  human_seconds(deadline_ms / 1000.0, &time),
                  local ? "; are they running ('kho local status', 'kho local up')?"

@@ -41,11 +41,18 @@ char *cluster_addresses(const struct args *args, const char **ret_dir);
  * connection. On failure it prints an error, sets *ret_exit to an exit code and returns NULL. */
 struct connection *connection_open(const struct args *args, int *ret_exit);
 /* Like connection_open(), but with explicit seeds (copied) and deadline. If `dir` is not NULL, only
- * nodes of the local cluster in that directory are accepted. `args` supplies the etcd options; NULL
- * is allowed. On failure it sets *ret_status. -EPERM means that the etcd options are invalid, and
- * only then has an error been printed. */
+ * nodes of the local cluster in that directory are accepted. `args` supplies the certificate and
+ * the etcd options; NULL is allowed. On failure it sets *ret_status. -EPERM means that those are
+ * invalid, and only then has an error been printed. */
 struct connection *connection_open_at(const struct args *args, const char *addresses,
                                       const char *dir, uint32_t deadline_ms, int *ret_status);
+/* Like connection_open_at(), for a look at some nodes. It takes only the certificate and the
+ * purpose from `args`. */
+struct connection *connection_open_briefly(const struct args *args, const char *addresses,
+                                           const char *dir, uint32_t deadline_ms, int *ret_status);
+/* Sets the options for --certs and --purpose; `args` may be NULL. A command that must accept an
+ * unsigned map adds the default "unsigned-map" to `args`. Returns false after printing an error. */
+bool certs_options(const struct args *args, struct kho_options *options);
 /* Returns the client options that connection_open_at() uses, which the caller destroys, or NULL
  * after printing an error. */
 struct kho_options *connection_options(const struct args *args, const char *addresses,

@@ -173,6 +173,16 @@ bool peers_report_saved(void)
     return any;
 }
 
+void peers_report_saved_except(int cause)
+{
+    bool others = false;
+    for (size_t i = 0; i < saved.count; i++)
+        others |= saved.errors[i].cause != cause;
+    if (others)
+        report_saved_errors(&saved);
+    peers_forget_saved();
+}
+
 /* Opens a second client to look for moved nodes. The saved errors stay as they are. */
 static struct peers locate_again(const struct args *args, uint32_t deadline_ms)
 {
@@ -182,7 +192,7 @@ static struct peers locate_again(const struct args *args, uint32_t deadline_ms)
     saved = located;
     char *seeds = cluster_addresses(args, &dir);
     struct connection *connection =
-        seeds != NULL ? connection_open_at(NULL, seeds, dir, LOCATE_MS, &status) : NULL;
+        seeds != NULL ? connection_open_briefly(args, seeds, dir, LOCATE_MS, &status) : NULL;
     if (connection != NULL) {
         connection->deadline_ms = deadline_ms;
         peers_locate(connection, NULL);
@@ -208,8 +218,8 @@ void peers_explain_exit_code(const struct args *args, int code)
 {
     bool errors_are_relevant = code == EXIT_UNAVAILABLE || code == EXIT_IN_DOUBT;
     for (size_t i = 0; i < saved.count; i++)
-        errors_are_relevant |=
-            code == EXIT_OTHER && exit_code_for_status(saved.errors[i].cause) == EXIT_OTHER;
+        errors_are_relevant |= (code == EXIT_OTHER || code == EXIT_DENIED) &&
+                               exit_code_for_status(saved.errors[i].cause) == code;
     if (errors_are_relevant && saved_may_have_moved) {
         struct peers located = locate_again(args, LOCATE_MS);
         report_saved_errors(&located);

@@ -42,6 +42,8 @@ void peers_save(const struct connection *connection);
 void peers_forget_saved(void);
 /* Prints and forgets the saved errors. Returns false if there were none. */
 bool peers_report_saved(void);
+/* Like peers_report_saved(), but prints nothing if all peers have the error `cause`. */
+void peers_report_saved_except(int cause);
 /* Runs after a command has ended with the exit code `code`. If the saved errors can explain that
  * code, it prints them. Before that, it looks for moved nodes if the seeds or the errors suggest
  * that there are some. */

@@ -102,6 +102,11 @@ static int init_run(const struct args *args)
     /* Check the etcd options first, so that a mistake in them creates no cluster. */
     if (args_given(args, "etcd") && !etcd_options_check(args, NULL))
         return EXIT_USAGE;
+    struct kho_options *options = exit_if_null(kho_options_create());
+    if (!certs_options(args, options)) {
+        kho_options_destroy(options);
+        return EXIT_USAGE;
+    }
     char *addresses = join_addresses(args);
     struct kho_cluster_plan plan = {
         .struct_size = sizeof plan,
@@ -112,6 +117,7 @@ static int init_run(const struct args *args)
         .replicas = (unsigned)replicas,
         .write_quorum = (unsigned)write_quorum,
         .read_quorum = (unsigned)read_quorum,
+        .options = options,
     };
     struct kho_map preview;
     int rc = cluster_preview(&plan, &preview);
@@ -126,6 +132,7 @@ static int init_run(const struct args *args)
         json_decref(warnings);
     }
     free(addresses);
+    kho_options_destroy(options);
     return exit_code_for_status(rc);
 }
 

@@ -188,6 +188,8 @@ static void signals_handle(struct monitor *monitor)
             continue;
         signals_received[number] = 0;
         struct kho_signal_name name = kho_signal_name(number);
+        if (number == SIGHUP && monitor->connection != NULL)
+            kho_reload_certs(monitor->connection->client);
         if (number == SIGTERM || number == SIGINT)
             monitor->stopping = true;
         else if (number == SIGHUP)

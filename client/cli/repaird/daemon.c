@@ -229,8 +229,12 @@ static void supervise(struct repaird *repaird)
         if (!signals_received[number])
             continue;
         signals_received[number] = 0;
-        if (number == SIGHUP && args_text(repaird->command_line, "config") != NULL) {
-            reload(repaird);
+        bool has_config = args_flag(repaird->command_line, "config");
+        if (number == SIGHUP && (has_config || args_flag(&repaird->started.args, "certs"))) {
+            if (has_config)
+                reload(repaird);
+            if (repaird->connection != NULL)
+                kho_reload_certs(repaird->connection->client);
             continue;
         }
         struct kho_signal_name name = kho_signal_name(number);
@@ -716,14 +720,14 @@ static void start_watching(struct repaird *repaird)
 }
 
 /* Checks the standby nodes at startup, so that problems show before they are needed. */
-static void check_standbys(const char *standbys)
+static void check_standbys(const struct args *args, const char *standbys)
 {
     for (struct address_list list = {.rest = standbys}; address_list_next(&list);) {
         char standby[KHO_ADDRESS_SIZE];
         int status = 0;
         snprintf(standby, sizeof standby, "%.*s", (int)list.len, list.item);
         struct connection *connection =
-            connection_open_at(NULL, standby, NULL, STANDBY_TIMEOUT_MS, &status);
+            connection_open_briefly(args, standby, NULL, STANDBY_TIMEOUT_MS, &status);
         if (connection != NULL)
             logger_event(
                 LEVEL_WARNING, "standby_in_use", KHO_ECLUSTER,
@@ -753,7 +757,7 @@ int repaird_run(const struct args *command_line)
     signals_ignore();
     kho_notify("READY=1");
     if (args_text(args, "standby") != NULL)
-        check_standbys(args_text(args, "standby"));
+        check_standbys(args, args_text(args, "standby"));
     logger_event(LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
                  "repair daemon of kho %s started", kho_version_string());
     repaird.connection = repaird_connect(&repaird, &code);

@@ -9,6 +9,13 @@
 #include "client/cli/security/ca.h"
 #include "client/cli/util/print.h"
 
+/* These commands contact no node, so an expired CA is a failure and not a denial. */
+static int cert_exit_code(int status)
+{
+    int code = exit_code_for_status(status);
+    return code == EXIT_DENIED ? EXIT_OTHER : code;
+}
+
 /* The certificates that one command issues. */
 struct batch {
     struct ca_request *requests; /* each owns its name */
@@ -120,7 +127,7 @@ static int create_ca(const struct args *args, uint32_t lifetime_s)
         ca_close(&ca);
     }
     batch_fini(&batch);
-    return exit_code_for_status(status);
+    return cert_exit_code(status);
 }
 
 static void print_rotation_steps(const struct ca *ca, bool begun)
@@ -152,7 +159,7 @@ static int rotate_ca(const struct args *args, uint32_t lifetime_s)
     struct ca ca;
     int status = ca_open(&ca, args->words[0]);
     if (status != 0)
-        return exit_code_for_status(status);
+        return cert_exit_code(status);
     status = begin ? ca_rotate(&ca, lifetime_s) : ca_drop_old(&ca);
     if (status == 0 && args_flag(args, "json"))
         print_json_result(
@@ -160,7 +167,7 @@ static int rotate_ca(const struct args *args, uint32_t lifetime_s)
     else if (status == 0)
         print_rotation_steps(&ca, begin);
     ca_close(&ca);
-    return exit_code_for_status(status);
+    return cert_exit_code(status);
 }
 
 static int ca_run(const struct args *args)
@@ -234,7 +241,7 @@ static int issue_run(const struct args *args)
     }
     batch_fini(&batch);
     EVP_PKEY_free(request.public_key);
-    return exit_code_for_status(status);
+    return cert_exit_code(status);
 }
 
 static const struct option_spec ca_options[] = {

@@ -121,8 +121,10 @@ static int show_directory(const char *directory, json_t *list)
         return code;
     struct credentials *credentials = NULL;
     int status = credentials_load(directory, NULL, (uint64_t)time(NULL), &credentials, error);
-    if (status != 0)
-        return report_error(status, "%s", error);
+    if (status != 0) {
+        report_error(status, "%s", error);
+        return EXIT_OTHER;
+    }
     credentials_unref(credentials);
     if (list == NULL)
         printf("%s is ready for --certs\n", directory);

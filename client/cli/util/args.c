@@ -17,6 +17,9 @@ const struct option_spec args_globals[] = {
     {"cluster", "ADDRESSES",
      "Seed nodes, as HOST:PORT,... (default: KHO_CLUSTER, the local cluster or kho.conf)."},
     {"dir", "DIR", "Directory of the local cluster (default: ./kho-local)."},
+    {"certs", "DIR",
+     "Directory with cert.pem, key.pem and ca.pem (default: KHO_CERTS or kho.conf)."},
+    {"purpose", "NAME", "Use only the grants with this purpose (default: all grants)."},
     {"deadline", "TIME", "Time limit of one operation (default: 10s)."},
     {"etcd", "URL,...", "The etcd that is the map authority (default: KHO_ETCD or kho.conf)."},
     {"etcd-user", "NAME", "User name for etcd."},
@@ -139,6 +142,13 @@ void args_add_default(struct args *args, const char *name, const char *text, con
     args->defaults[args->default_count].name = name;
     args->defaults[args->default_count].text = exit_if_null(strdup(text));
     args->defaults[args->default_count++].source = exit_if_null(strdup(source));
+}
+
+void args_copy_defaults(struct args *args, const struct args *from, const char *const *names)
+{
+    for (; *names != NULL; names++)
+        if (args_flag(from, *names))
+            args_add_default(args, *names, args_text(from, *names), args_source(from, *names));
 }
 
 bool args_given(const struct args *args, const char *name)

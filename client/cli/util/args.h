@@ -16,7 +16,7 @@ struct option_spec {
     const char *help;
 };
 
-enum { ARGS_OPTIONS_MAX = 32, ARGS_DEFAULTS_MAX = 16 };
+enum { ARGS_OPTIONS_MAX = 32, ARGS_DEFAULTS_MAX = 20 };
 
 struct args {
     const struct command *command;
@@ -50,6 +50,8 @@ void args_fini(struct args *args);
 /* Gives an option a value unless it has one. `name` must be static, and the rest is copied.
  * `source` says where the value was set, such as "KHO_ETCD" or "kho.conf, line 3: etcd". */
 void args_add_default(struct args *args, const char *name, const char *text, const char *source);
+/* Adds the values that `from` has for some options as defaults. `names` ends with NULL. */
+void args_copy_defaults(struct args *args, const struct args *from, const char *const *names);
 /* Returns true if the option is on the command line. */
 bool args_given(const struct args *args, const char *name);
 /* Returns how a message names the option: the source of its default, or else "--NAME", which is

@@ -307,17 +307,20 @@ static bool apply(struct args *args, struct config *config)
     bool is_local_command = strncmp(args->command->words, "local ", 6) == 0;
     if (!choose_cluster(args, config, is_local_command))
         return false;
-    /* A local cluster has its own etcd, and must not get the address or password of another. */
+    /* A local cluster has its own etcd and CA, and must not get the settings of another. */
     bool is_local = is_local_command || (!args_flag(args, "cluster") &&
                                          (args_flag(args, "dir") || access(LOCAL_DIR, F_OK) == 0));
     if (!is_local && variable("KHO_ETCD") != NULL)
         args_add_default(args, "etcd", variable("KHO_ETCD"), "KHO_ETCD");
+    if (variable("KHO_CERTS") != NULL)
+        args_add_default(args, "certs", variable("KHO_CERTS"), "KHO_CERTS");
     for (size_t i = 0; i < config->count; i++) {
         const struct setting *setting = &config->settings[i];
         const char *name = setting->spec->name;
         bool chooses_cluster = setting->spec == &node_config || strcmp(name, "cluster") == 0 ||
                                strcmp(name, "dir") == 0;
-        if (!chooses_cluster && !(is_local && strncmp(name, "etcd", 4) == 0))
+        bool of_cluster = strncmp(name, "etcd", 4) == 0 || strcmp(name, "certs") == 0;
+        if (!chooses_cluster && !(is_local && of_cluster))
             args_add_default(args, name, setting->text, setting->source);
     }
     const struct setting *choice = find_cluster_choice(config);

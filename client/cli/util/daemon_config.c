@@ -1,9 +1,9 @@
 /* daemon_config.c: reads the files of the services, such as kho-repair.conf (daemon_config.h).
  *
  * A line is empty, a comment that starts with "#" or ";", or NAME=VALUE, where the value may be in
- * quotes. KHO_CLUSTER and KHO_ETCD stand for --cluster and --etcd, and the command's own variable,
- * such as KHO_REPAIR, holds further arguments, separated by spaces. Any other name is an
- * error, because a mistyped one would otherwise be ignored silently. */
+ * quotes. KHO_CLUSTER, KHO_CERTS and KHO_ETCD stand for --cluster, --certs and --etcd. The
+ * command's own variable, such as KHO_REPAIR, holds further arguments, separated by spaces. Any
+ * other name is an error, because a mistyped one would otherwise be ignored silently. */
 #include "client/cli/util/daemon_config.h"
 
 #include <ctype.h>
@@ -54,12 +54,13 @@ static char *trim(char *text)
 /* Appends the arguments that a line stands for. Returns 0, -EINVAL or -E2BIG. */
 static int line_parse(char *line, const char *variable, struct words *words)
 {
-    static char cluster[] = "--cluster", etcd[] = "--etcd";
+    static char cluster[] = "--cluster", certs[] = "--certs", etcd[] = "--etcd";
     line += strspn(line, " \t\r");
     if (line[0] == '\0' || line[0] == '#' || line[0] == ';')
         return 0;
     const char *name = trim(strsep(&line, "="));
     char *option = strcmp(name, "KHO_CLUSTER") == 0 ? cluster
+                   : strcmp(name, "KHO_CERTS") == 0 ? certs
                    : strcmp(name, "KHO_ETCD") == 0  ? etcd
                                                     : NULL;
     if (line == NULL || (option == NULL && strcmp(name, variable) != 0))
@@ -92,8 +93,9 @@ bool daemon_config_read(const struct args *command_line, struct daemon_config *r
     for (int number = 1; rest != NULL; number++) {
         int rc = line_parse(strsep(&rest, "\n"), variable, &words);
         if (rc == -EINVAL)
-            report_message("--config %s, line %d: expected KHO_CLUSTER=, KHO_ETCD= or %s=", path,
-                           number, variable);
+            report_message(
+                "--config %s, line %d: expected KHO_CERTS=, KHO_CLUSTER=, KHO_ETCD= or %s=", path,
+                number, variable);
         else if (rc != 0)
             report_message("--config %s, line %d: too many options", path, number);
         if (rc != 0)

@@ -169,6 +169,18 @@ int exit_code_for_status(int status)
         return EXIT_IN_DOUBT;
     case KHO_ECHANGED:
         return EXIT_CHANGED;
+    case KHO_EDENIED:
+    case KHO_ECERTEXPIRED:
+    case KHO_ECERTISSUER:
+    case KHO_ECERTNAME:
+    case KHO_ECERTREVOKED:
+    case KHO_ENODEEXPIRED:
+    case KHO_ENODEISSUER:
+    case KHO_ENODENAME:
+    case KHO_EPLAINTEXT:
+    case KHO_ENOTLS:
+    case KHO_EUNSIGNED:
+        return EXIT_DENIED;
     case CLI_EUNHEALTHY:
         return EXIT_DEGRADED;
     case KHO_EDAMAGED:
@@ -185,9 +197,9 @@ int exit_code_for_status(int status)
 
 int more_serious_exit_code(int a, int b)
 {
-    static const int order[] = {EXIT_DAMAGE,    EXIT_IN_DOUBT, EXIT_UNAVAILABLE,
-                                EXIT_OTHER,     EXIT_DEGRADED, EXIT_USAGE,
-                                EXIT_NO_TARGET, EXIT_CHANGED,  EXIT_NO_RECORD};
+    static const int order[] = {EXIT_DAMAGE,  EXIT_IN_DOUBT, EXIT_UNAVAILABLE, EXIT_DENIED,
+                                EXIT_OTHER,   EXIT_DEGRADED, EXIT_USAGE,       EXIT_NO_TARGET,
+                                EXIT_CHANGED, EXIT_NO_RECORD};
     for (size_t i = 0; i < sizeof order / sizeof order[0]; i++)
         if (a == order[i] || b == order[i])
             return order[i];
@@ -729,7 +741,7 @@ static int final_status(int code)
         [EXIT_UNAVAILABLE] = KHO_EUNAVAILABLE, [EXIT_IN_DOUBT] = KHO_EINDOUBT,
         [EXIT_DAMAGE] = KHO_EDAMAGED,          [EXIT_OTHER] = CLI_EFAILED,
         [EXIT_NO_TARGET] = KHO_ENOCOLLECTION,  [EXIT_DEGRADED] = CLI_EUNHEALTHY,
-        [EXIT_CHANGED] = KHO_ECHANGED};
+        [EXIT_CHANGED] = KHO_ECHANGED,         [EXIT_DENIED] = KHO_EDENIED};
     return code != EXIT_OK && final_report.status != 0 ? final_report.status : defaults[code];
 }
 

@@ -271,9 +271,9 @@ check(o.call("auth/enable") is not None, "etcd authentication is enabled")
 for name, password in (("good", "secret\n"), ("bad", "guess\n")):
     with open(path(name), "w") as file:
         file.write(password)
-members.kho(*secured, "collection", "create", "anonymous", "--deadline", "5s", expect=6)
+members.kho(*secured, "collection", "create", "anonymous", "--deadline", "5s", expect=10)
 denied = members.kho(*secured, "--etcd-user", "root", "--etcd-password-file", path("bad"),
-                     "collection", "create", "guessed", expect=6)
+                     "collection", "create", "guessed", expect=10)
 members.kho(*secured, "--etcd-user", "root", "--etcd-password-file", path("good"),
             "collection", "create", "let-in")
 check("let-in" in collections() and "anonymous" not in collections(),
