@@ -26,13 +26,6 @@ static bool event_precedes(const struct sim_event *a, const struct sim_event *b)
     return a->at_ns != b->at_ns ? a->at_ns < b->at_ns : a->order < b->order;
 }
 
-static void swap(struct sim_event *a, struct sim_event *b)
-{
-    struct sim_event c = *a;
-    *a = *b;
-    *b = c;
-}
-
 void sim_at(struct sim *sim, uint64_t at_ns, sim_callback call, void *owner, uint64_t arg)
 {
     if (sim->heap_count == sim->heap_capacity) {
@@ -40,11 +33,12 @@ void sim_at(struct sim *sim, uint64_t at_ns, sim_callback call, void *owner, uin
         sim->heap = realloc(sim->heap, sim->heap_capacity * sizeof *sim->heap);
         KHO_ASSERT(sim->heap != NULL);
     }
+    /* The new event has the highest order, so it passes only events with a later time. */
+    at_ns = kho_max(at_ns, sim->now_ns);
     size_t i = sim->heap_count++;
-    sim->heap[i] =
-        (struct sim_event){kho_max(at_ns, sim->now_ns), sim->next_order++, call, owner, arg};
-    for (; i > 0 && event_precedes(&sim->heap[i], &sim->heap[(i - 1) / 2]); i = (i - 1) / 2)
-        swap(&sim->heap[i], &sim->heap[(i - 1) / 2]);
+    for (; i > 0 && at_ns < sim->heap[(i - 1) / 2].at_ns; i = (i - 1) / 2)
+        sim->heap[i] = sim->heap[(i - 1) / 2];
+    sim->heap[i] = (struct sim_event){at_ns, sim->next_order++, call, owner, arg};
 }
 
 void sim_after(struct sim *sim, uint64_t delay_ns, sim_callback call, void *owner, uint64_t arg)
@@ -54,18 +48,16 @@ void sim_after(struct sim *sim, uint64_t delay_ns, sim_callback call, void *owne
 
 static struct sim_event heap_pop(struct sim *sim)
 {
-    struct sim_event first = sim->heap[0];
-    sim->heap[0] = sim->heap[--sim->heap_count];
-    for (size_t i = 0;;) {
-        size_t least = i;
-        for (size_t child = 2 * i + 1; child <= 2 * i + 2 && child < sim->heap_count; child++)
-            if (event_precedes(&sim->heap[child], &sim->heap[least]))
-                least = child;
-        if (least == i)
-            return first;
-        swap(&sim->heap[i], &sim->heap[least]);
-        i = least;
+    struct sim_event *heap = sim->heap, first = heap[0];
+    size_t count = --sim->heap_count, i = 0;
+    for (size_t child = 1; child < count; i = child, child = 2 * i + 1) {
+        child += child + 1 < count && event_precedes(&heap[child + 1], &heap[child]);
+        if (!event_precedes(&heap[child], &heap[count]))
+            break;
+        heap[i] = heap[child];
     }
+    heap[i] = heap[count];
+    return first;
 }
 
 bool sim_step(struct sim *sim)

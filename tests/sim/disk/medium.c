@@ -48,34 +48,29 @@ void inode_grow(struct inode *inode, uint64_t size, bool stable, uint64_t now)
         inode->resized_at = 0;
 }
 
-/* Writes bytes within one sector. They become visible, and also stable if `stable` is set. */
-static void sector_write(struct inode *inode, uint64_t offset, const uint8_t *bytes, size_t len,
-                         bool stable, uint64_t now)
-{
-    if (chunk_get(inode, offset) == NULL && all_zero(bytes, len))
-        return;
-    struct chunk *chunk = chunk_make(inode, offset);
-    memcpy(chunk->visible + offset % CHUNK, bytes, len);
-    chunk->unreadable_mask &= ~(1u << offset % CHUNK / MEDIUM_SECTOR);
-    uint64_t *written = &chunk->written_at[offset % CHUNK / MEDIUM_SECTOR];
-    if (stable) {
-        memcpy(chunk->stable + offset % CHUNK, bytes, len);
-        *written = 0;
-    } else {
-        *written = now;
-    }
-}
-
-/* Writes bytes within one chunk. Most writes put zeros into unallocated chunks, so that case is
- * fast. */
+/* Writes bytes within one chunk. They become visible, and also stable if `stable` is set. Sectors
+ * of zeros at the start of the write do not allocate the chunk, and do not count as written. */
 static void chunk_write(struct inode *inode, uint64_t offset, const uint8_t *bytes, size_t len,
                         bool stable, uint64_t now)
 {
     if (chunk_get(inode, offset) == NULL && all_zero(bytes, len))
         return;
-    for (size_t done = 0, part; done < len; done += part) {
-        part = (size_t)kho_min(len - done, MEDIUM_SECTOR - (offset + done) % MEDIUM_SECTOR);
-        sector_write(inode, offset + done, bytes + done, part, stable, now);
+    while (chunk_get(inode, offset) == NULL) {
+        size_t part = (size_t)kho_min(len, MEDIUM_SECTOR - offset % MEDIUM_SECTOR);
+        if (!all_zero(bytes, part))
+            break;
+        offset += part;
+        bytes += part;
+        len -= part;
+    }
+    struct chunk *chunk = chunk_make(inode, offset);
+    size_t at = offset % CHUNK;
+    memcpy(chunk->visible + at, bytes, len);
+    if (stable)
+        memcpy(chunk->stable + at, bytes, len);
+    for (size_t s = at / MEDIUM_SECTOR; s * MEDIUM_SECTOR < at + len; s++) {
+        chunk->unreadable_mask &= ~(1u << s);
+        chunk->written_at[s] = stable ? 0 : now;
     }
 }
 
@@ -174,7 +169,9 @@ bool inode_unreadable(const struct inode *inode, uint64_t offset, size_t len)
     uint64_t end = offset + len;
     for (uint64_t at = offset & ~(uint64_t)(MEDIUM_SECTOR - 1); at < end; at += MEDIUM_SECTOR) {
         const struct chunk *chunk = chunk_get(inode, at);
-        if (chunk != NULL && (chunk->unreadable_mask >> at % CHUNK / MEDIUM_SECTOR & 1) != 0)
+        if (chunk == NULL || chunk->unreadable_mask == 0)
+            at += CHUNK - at % CHUNK - MEDIUM_SECTOR; /* skip the rest of the chunk */
+        else if ((chunk->unreadable_mask >> at % CHUNK / MEDIUM_SECTOR & 1) != 0)
             return true;
     }
     return false;

@@ -152,9 +152,11 @@ int hunt(const struct hunt_options *options, struct counts *counts)
                counts->violations[i].failure);
     h.begun_s = h.saved_s = now_s();
     h.earlier_real_s = counts->real_s;
-    for (unsigned i = 0; i < options->jobs; i++)
+    for (unsigned i = 0; i < options->jobs; i++) {
         if (subprocess_init(&h.children[i]) != 0)
             return 2;
+        h.children[i].reuse = options->reuse;
+    }
     int code = 0;
     while (poll_jobs(&h) > 0 && h.signals < 2) {
         int number = subprocess_wait(0.5);

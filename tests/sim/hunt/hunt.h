@@ -1,5 +1,5 @@
-/* hunt.h: a hunt runs a range of seeds in search of violations. Each seed gets its own process, and
- * `jobs` of them run at a time. */
+/* hunt.h: a hunt runs a range of seeds in search of violations. Each seed gets its own process
+ * unless `reuse` is set, and `jobs` of them run at a time. */
 #ifndef KHO_TESTS_SIM_HUNT_HUNT_H
 #define KHO_TESTS_SIM_HUNT_HUNT_H
 
@@ -16,6 +16,7 @@ struct hunt_options {
     double cpu_limit_s;
     const char *state, *json;
     bool all_classes; /* fail if some fault class never fired */
+    bool reuse;       /* see struct subprocess */
     struct limits limits;
     run_call run;
 };

@@ -20,6 +20,7 @@ static const char help[] =
     "  --trace                  prints the whole trace\n"
     "with --seeds:\n"
     "  --jobs N                 number of processes (default: one per CPU)\n"
+    "  --reuse                  runs several seeds per process, which is faster\n"
     "  --minutes N              starts no new seed after N minutes\n"
     "  --bound SECONDS          CPU time after which a seed fails (default: 120)\n"
     "  --state FILE             saves the progress to FILE and resumes from it\n"
@@ -219,6 +220,7 @@ enum {
     MODE,
     ONLY,
     REPLAY,
+    REUSE,
     ROUNDS,
     SEEDS,
     STATE,
@@ -226,15 +228,23 @@ enum {
     WITHOUT
 };
 
-static const struct option long_options[] = {
-    {"all-classes", no_argument, NULL, ALL_CLASSES}, {"bound", required_argument, NULL, BOUND},
-    {"calls", required_argument, NULL, CALLS},       {"help", no_argument, NULL, HELP},
-    {"jobs", required_argument, NULL, JOBS},         {"json", required_argument, NULL, JSON},
-    {"minutes", required_argument, NULL, MINUTES},   {"mode", required_argument, NULL, MODE},
-    {"only", required_argument, NULL, ONLY},         {"replay", no_argument, NULL, REPLAY},
-    {"rounds", required_argument, NULL, ROUNDS},     {"seeds", required_argument, NULL, SEEDS},
-    {"state", required_argument, NULL, STATE},       {"trace", no_argument, NULL, TRACE},
-    {"without", required_argument, NULL, WITHOUT},   {NULL, 0, NULL, 0}};
+static const struct option long_options[] = {{"all-classes", no_argument, NULL, ALL_CLASSES},
+                                             {"bound", required_argument, NULL, BOUND},
+                                             {"calls", required_argument, NULL, CALLS},
+                                             {"help", no_argument, NULL, HELP},
+                                             {"jobs", required_argument, NULL, JOBS},
+                                             {"json", required_argument, NULL, JSON},
+                                             {"minutes", required_argument, NULL, MINUTES},
+                                             {"mode", required_argument, NULL, MODE},
+                                             {"only", required_argument, NULL, ONLY},
+                                             {"replay", no_argument, NULL, REPLAY},
+                                             {"rounds", required_argument, NULL, ROUNDS},
+                                             {"seeds", required_argument, NULL, SEEDS},
+                                             {"state", required_argument, NULL, STATE},
+                                             {"trace", no_argument, NULL, TRACE},
+                                             {"without", required_argument, NULL, WITHOUT},
+                                             {"reuse", no_argument, NULL, REUSE},
+                                             {NULL, 0, NULL, 0}};
 
 static bool parse_option(int option, const char *value, struct options *o)
 {
@@ -258,6 +268,8 @@ static bool parse_option(int option, const char *value, struct options *o)
         return h->limits.mode != RUN_MODE_OF_SEED;
     case REPLAY:
         return o->replay = true;
+    case REUSE:
+        return h->reuse = true;
     case ROUNDS:
         return parse_count(value, &h->limits.rounds_max);
     case SEEDS:

@@ -6,7 +6,9 @@
 #include <errno.h>
 #include <execinfo.h>
 #include <malloc.h>
+#include <semaphore.h>
 #include <signal.h>
+#include <stdatomic.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
@@ -104,6 +106,12 @@ struct subprocess_shared {
     bool ended; /* the run has returned normally */
     struct run_result result;
     struct events events;
+    /* A reused child stores its `usage`, sets `idle`, and waits until the parent has stored the
+     * next `seed` and posted `resume`. */
+    struct rusage usage;
+    atomic_bool idle;
+    uint64_t seed;
+    sem_t resume;
 };
 
 /* Defined by the leak sanitizer, otherwise NULL. */
@@ -159,6 +167,9 @@ void subprocess_fini(struct subprocess *subprocess)
 {
     if (subprocess->shared == NULL)
         return;
+    if (subprocess->idle_pid != 0)
+        subprocess->pid = subprocess->idle_pid;
+    subprocess->idle_pid = 0;
     subprocess_kill(subprocess);
     munmap(subprocess->shared, sizeof *subprocess->shared);
     close(subprocess->output);
@@ -180,6 +191,31 @@ static void on_abort(int number)
  * allocations between them would make the heap grow with every start. */
 #define MMAP_THRESHOLD_BYTES (16 << 20)
 
+/* Fragmentation makes the heap of a reused child grow, so the child ends after this many runs. */
+enum { RUNS_PER_CHILD_MAX = 32 };
+
+/* Performs the run, and those that follow it in a reused child. */
+static void child_run_seeds(struct subprocess *subprocess, run_call run,
+                            const struct limits *limits)
+{
+    struct subprocess_shared *shared = subprocess->shared;
+    bool reuse = subprocess->reuse && __lsan_do_leak_check == NULL;
+#ifdef KHO_COVERAGE
+    reuse = false;
+#endif
+    for (int runs = 1;; runs++) {
+        run(shared->seed, limits, reuse ? NULL : &shared->events, &shared->result);
+        if (!reuse || shared->result.failed || runs == RUNS_PER_CHILD_MAX)
+            return;
+        getrusage(RUSAGE_SELF, &shared->usage);
+        shared->ended = true;
+        shared->idle = true;
+        kill(getppid(), SIGCHLD);
+        while (sem_wait(&shared->resume) != 0)
+            KHO_ASSERT(errno == EINTR);
+    }
+}
+
 static _Noreturn void child_run(struct subprocess *subprocess, run_call run,
                                 const struct limits *limits)
 {
@@ -199,7 +235,7 @@ static _Noreturn void child_run(struct subprocess *subprocess, run_call run,
     if (__lsan_do_leak_check == NULL)
         setrlimit(RLIMIT_DATA, &memory);
     dup2(subprocess->output, STDERR_FILENO);
-    run(subprocess->seed, limits, &subprocess->shared->events, &subprocess->shared->result);
+    child_run_seeds(subprocess, run, limits);
     if (__lsan_do_leak_check != NULL)
         __lsan_do_leak_check();
 #ifdef KHO_COVERAGE
@@ -213,12 +249,21 @@ int subprocess_start(struct subprocess *subprocess, run_call run, uint64_t seed,
                      const struct limits *limits, uint32_t key)
 {
     KHO_ASSERT(subprocess->pid == 0);
-    subprocess->seed = seed;
+    subprocess->seed = subprocess->shared->seed = seed;
     subprocess->begun_ns = mono_ns();
     subprocess->shared->ended = false;
+    subprocess->shared->idle = false;
     memset(&subprocess->shared->result, 0, sizeof subprocess->shared->result);
     events_init(&subprocess->shared->events, key);
     if (ftruncate(subprocess->output, 0) != 0 || lseek(subprocess->output, 0, SEEK_SET) != 0)
+        return -errno;
+    if (subprocess->idle_pid != 0) {
+        subprocess->pid = subprocess->idle_pid;
+        subprocess->idle_pid = 0;
+        return sem_post(&subprocess->shared->resume) == 0 ? 0 : -errno;
+    }
+    subprocess->cpu_before_ns = 0;
+    if (sem_init(&subprocess->shared->resume, 1, 0) != 0)
         return -errno;
     fflush(stdout);
     fflush(stderr);
@@ -287,20 +332,24 @@ static bool exceeded_time_limit(const struct subprocess *subprocess, double cpu_
     clockid_t clock;
     if (clock_getcpuclockid(subprocess->pid, &clock) == 0)
         (void)clock_gettime(clock, &cpu);
-    return (double)cpu.tv_sec + (double)cpu.tv_nsec / 1e9 > cpu_limit_s ||
+    return (double)cpu.tv_sec + (double)cpu.tv_nsec / 1e9 >
+               (double)subprocess->cpu_before_ns / 1e9 + cpu_limit_s ||
            (double)(mono_ns() - subprocess->begun_ns) / 1e9 > 30 * cpu_limit_s;
 }
 
 bool subprocess_ended(struct subprocess *subprocess, double cpu_limit_s,
                       struct run_result *ret_result)
 {
-    int status;
+    int status = 0;
     struct rusage usage;
     bool timed_out = false;
     if (subprocess->pid == 0)
         return false;
     pid_t pid = wait4(subprocess->pid, &status, WNOHANG, &usage);
-    if (pid == 0 && exceeded_time_limit(subprocess, cpu_limit_s)) {
+    if (pid == 0 && subprocess->shared->idle) {
+        pid = subprocess->idle_pid = subprocess->pid;
+        usage = subprocess->shared->usage;
+    } else if (pid == 0 && exceeded_time_limit(subprocess, cpu_limit_s)) {
         timed_out = true;
         kill(subprocess->pid, SIGKILL);
         pid = wait4(subprocess->pid, &status, 0, &usage);
@@ -311,8 +360,10 @@ bool subprocess_ended(struct subprocess *subprocess, double cpu_limit_s,
     *ret_result = subprocess->shared->result;
     if (!subprocess->shared->ended || timed_out)
         report_abnormal_exit(subprocess, status, cpu_limit_s, timed_out, ret_result);
-    ret_result->cpu_ns = (uint64_t)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) * SIM_S +
-                         (uint64_t)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) * SIM_US;
+    uint64_t cpu_ns = (uint64_t)(usage.ru_utime.tv_sec + usage.ru_stime.tv_sec) * SIM_S +
+                      (uint64_t)(usage.ru_utime.tv_usec + usage.ru_stime.tv_usec) * SIM_US;
+    ret_result->cpu_ns = cpu_ns - subprocess->cpu_before_ns;
+    subprocess->cpu_before_ns = cpu_ns;
     ret_result->memory_bytes = (uint64_t)usage.ru_maxrss * 1024;
     return true;
 }

@@ -45,6 +45,12 @@ struct subprocess {
     uint64_t begun_ns; /* CLOCK_MONOTONIC */
     int output;        /* an in-memory file that receives the child's stderr */
     struct subprocess_shared *shared;
+    /* If the caller sets `reuse`, a child whose run has passed waits for the next seed. That saves
+     * the page faults of a new heap. All runs must then have the same `run` and `limits`, and they
+     * record no events. Builds with a sanitizer or with coverage ignore it. */
+    bool reuse;
+    pid_t idle_pid;         /* the child that waits, or 0 */
+    uint64_t cpu_before_ns; /* CPU time that the child has used for earlier runs */
 };
 
 /* Must be called once before the first child starts. It blocks SIGCHLD, SIGINT and SIGTERM, which

@@ -73,11 +73,11 @@ static const char *failure_of(const struct counts *c, uint64_t seed)
 }
 
 /* A hunt reports crashes, hangs, violations, leaks and error exits, and still runs every seed. */
-static void every_kind_of_failure(void **state)
+static void check_every_kind_of_failure(bool reuse)
 {
-    (void)state;
     struct counts c;
     struct hunt_options o = options(fails_by_seed, 12);
+    o.reuse = reuse;
     counts_init(&c, 1);
     assert_int_equal(hunt(&o, &c), 1);
     assert_int_equal(c.seeds, 12);
@@ -92,6 +92,19 @@ static void every_kind_of_failure(void **state)
     for (uint64_t seed = 1; seed <= 12; seed++)
         assert_true(times_run[seed] >= 1);
     counts_fini(&c);
+}
+
+static void every_kind_of_failure(void **state)
+{
+    (void)state;
+    check_every_kind_of_failure(false);
+}
+
+/* A process that is reused for several seeds hides no failure, and blames no other seed. */
+static void every_kind_of_failure_with_reuse(void **state)
+{
+    (void)state;
+    check_every_kind_of_failure(true);
 }
 
 /* A hunt that requires all fault classes fails if one was never injected. */
@@ -311,6 +324,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(every_kind_of_failure),
+        cmocka_unit_test(every_kind_of_failure_with_reuse),
         cmocka_unit_test(silent_classes),
         cmocka_unit_test(resumes),
         cmocka_unit_test(resumes_with_gaps),

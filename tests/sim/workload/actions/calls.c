@@ -58,7 +58,7 @@ uint8_t *value_make(const struct workload *w, uint64_t id, size_t *ret_len)
     const uint64_t text = 0x206f686b206f686bull + (id & 1) * 0x0101010101010101ull; /* "kho kho " */
     uint64_t state = id;
     for (size_t i = 8; i < len; i += 8) {
-        uint64_t random = kho_splitmix(&state);
+        uint64_t random = random_bytes > 0 ? kho_splitmix(&state) : 0;
         uint8_t word[8];
         kho_store64(word, i % 128 < random_bytes ? random : text);
         if (len - i >= sizeof word) /* a constant size compiles to one move instead of a call */
