@@ -485,6 +485,39 @@ static void test_listings(void **state)
     story_check(&s, "another collection");
 }
 
+/* Lists "a" while its key is unknown, as that of an append is until the append ends. A feed has
+ * already delivered the record, so the listing must return it. */
+static void story_open_with_append(struct listed_story *s, unsigned times, uint64_t counter)
+{
+    story_open(s);
+    history_observe(&s->w.history, 0, HISTORY_FEED, 0, 1, (struct version){10, 1});
+    s->sim.now_ns += 10;
+    s->listing.begun_ns = s->listing.page_ns = s->w.history.ops[0].ended_ns = s->sim.now_ns;
+    s->w.tracked_count = 0;
+    for (unsigned i = 0; i < times; i++)
+        story_listed(s, "a", counter);
+    s->w.tracked_count = 3;
+}
+
+/* A record is checked like any other if its key becomes known only after its page (seed 21759). */
+static void test_listing_before_append_ends(void **state)
+{
+    (void)state;
+    struct listed_story s;
+    story_open_with_append(&s, 1, 10);
+    story_check(&s, NULL);
+    story_open_with_append(&s, 0, 10);
+    story_listed(&s, "z", 10);
+    story_check(&s, "does not return key 0");
+    story_open_with_append(&s, 2, 10);
+    story_check(&s, "2 times");
+    story_open_with_append(&s, 1, 10);
+    story_listed(&s, "a", 10);
+    story_check(&s, "2 times");
+    story_open_with_append(&s, 1, 9);
+    story_check(&s, "before its page");
+}
+
 /* --- Histories -------------------------------------------------------------------------------- */
 
 /* This history is linearizable, but to find its order the checker must backtrack and must not
@@ -819,6 +852,7 @@ int main(void)
         cmocka_unit_test(test_digests),
         cmocka_unit_test(test_votes),
         cmocka_unit_test(test_listings),
+        cmocka_unit_test(test_listing_before_append_ends),
         cmocka_unit_test(test_order),
         cmocka_unit_test(test_map_changes),
         cmocka_unit_test(test_wrong_lineage),

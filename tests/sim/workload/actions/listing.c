@@ -19,6 +19,50 @@ static struct listed *listed_of(struct listing *listing, uint32_t key)
     return &listing->listed[key];
 }
 
+static void add_tracked(struct listing *listing, const struct tracked_key *tracked,
+                        const struct kho_result *r, uint64_t page_ns)
+{
+    struct workload *w = listing->w;
+    if (tracked->in_events != listing->in_events) {
+        sim_fail(w->sim, "list returns key %u of another collection", tracked->history_key);
+        return;
+    }
+    struct listed *listed = listed_of(listing, tracked->history_key);
+    listed->return_count++;
+    listed->page_ns = page_ns;
+    listed->version = (struct version){.counter = r->version.counter, .writer = r->version.writer};
+    if (r->value != NULL) {
+        listed->value = value_check(w, tracked, r->value, r->value_len);
+        expiry_check(w, tracked, listed->value, r);
+    }
+    w->checked.listed++;
+}
+
+static void defer(struct listing *listing, const struct kho_result *r)
+{
+    size_t value_len = r->value != NULL ? r->value_len : 0;
+    struct deferred_record *copy = malloc(sizeof *copy + r->key_len + value_len);
+    KHO_ASSERT(copy != NULL);
+    *copy = (struct deferred_record){
+        .next = listing->deferred, .page_ns = listing->page_ns, .result = *r};
+    copy->result.key = memcpy(copy->bytes, r->key, r->key_len);
+    if (r->value != NULL)
+        copy->result.value = memcpy(copy->bytes + r->key_len, r->value, value_len);
+    listing->deferred = copy;
+}
+
+/* Adds the deferred records whose keys have become known. The others belong to appends that are
+ * still in flight or whose client has crashed, and the check does not expect them. */
+static void add_deferred(struct listing *listing)
+{
+    for (const struct deferred_record *d = listing->deferred; d != NULL; d = d->next) {
+        const struct tracked_key *tracked =
+            workload_tracked_key(listing->w, d->result.key, d->result.key_len);
+        if (tracked != NULL)
+            add_tracked(listing, tracked, &d->result, d->page_ns);
+    }
+}
+
 void listing_add(struct listing *listing, const struct kho_result *r)
 {
     struct workload *w = listing->w;
@@ -26,26 +70,15 @@ void listing_add(struct listing *listing, const struct kho_result *r)
         listing->damaged++;
         return;
     }
-    const struct tracked_key *tracked = workload_tracked_key(w, r->key, r->key_len);
     if (r->status != 0) {
         sim_fail(w->sim, "list returns a record with status %d", r->status);
         return;
     }
-    if (tracked == NULL)
-        return; /* an append whose client does not know the key yet */
-    if (tracked->in_events != listing->in_events) {
-        sim_fail(w->sim, "list returns key %u of another collection", tracked->history_key);
-        return;
-    }
-    struct listed *listed = listed_of(listing, tracked->history_key);
-    listed->return_count++;
-    listed->page_ns = listing->page_ns;
-    listed->version = (struct version){.counter = r->version.counter, .writer = r->version.writer};
-    if (r->value != NULL) {
-        listed->value = value_check(w, tracked, r->value, r->value_len);
-        expiry_check(w, tracked, listed->value, r);
-    }
-    w->checked.listed++;
+    const struct tracked_key *tracked = workload_tracked_key(w, r->key, r->key_len);
+    if (tracked != NULL)
+        add_tracked(listing, tracked, r, listing->page_ns);
+    else
+        defer(listing, r);
 }
 
 /* --- The check -------------------------------------------------------------------------------- */
@@ -120,6 +153,7 @@ void listing_check(struct listing *listing)
     const struct history *h = &w->history;
     struct expected *expected = calloc(h->keys + 1, sizeof *expected);
     KHO_ASSERT(expected != NULL);
+    add_deferred(listing);
     for (size_t i = 0; i < h->count; i++)
         expect_acknowledged(listing, &expected[h->ops[i].key], &h->ops[i]);
     for (size_t i = 0; i < h->count; i++)
@@ -147,6 +181,11 @@ void listing_fini(struct listing *listing)
 {
     call_result_fini(&listing->result);
     free(listing->listed);
+    while (listing->deferred != NULL) {
+        struct deferred_record *next = listing->deferred->next;
+        free(listing->deferred);
+        listing->deferred = next;
+    }
 }
 
 /* Returns the listing's client, or NULL if the client is down or has lost the scan in a crash. */

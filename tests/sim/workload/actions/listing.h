@@ -21,6 +21,15 @@ struct listed {
     uint64_t value; /* 0 if the listing returned no value */
 };
 
+/* A copy of a returned record whose key the workload did not know yet. The key of an append is
+ * unknown until the append ends, which can be after the page and before the check. */
+struct deferred_record {
+    struct deferred_record *next;
+    uint64_t page_ns;
+    struct kho_result result;
+    uint8_t bytes[]; /* the key and the value */
+};
+
 struct listing {
     struct call_result result;
     struct workload *w;
@@ -35,6 +44,7 @@ struct listing {
     uint32_t failures;     /* pages that failed */
     struct listed *listed;
     size_t capacity;
+    struct deferred_record *deferred;
     uint32_t damaged; /* records that were returned without a key because they are damaged */
 };
 
