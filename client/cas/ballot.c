@@ -26,6 +26,8 @@
 #define BALLOT_CLOCK_RETRIES  3u
 #define BALLOT_AHEAD_MAX_MS   10000u
 #define BALLOT_RECENT_MS      1000u
+/* The age at which a node's reported time is outdated, and so is a ballot. */
+#define BALLOT_AGE_MAX_MS 60000u
 
 /* The replicas of a ballot, by what can still be expected from them. */
 struct ballot_view {
@@ -80,15 +82,29 @@ static void ballot_fail(struct client *client, struct key_op *key_op, struct kho
 /* --- Drawing ---------------------------------------------------------------------------------- */
 
 /* Returns the latest time that the clocks of a read quorum have reached, or 0 if too few replicas
- * have reported their time. A minority of wrong clocks cannot move it in either direction. */
+ * have reported their time recently. A minority of wrong clocks cannot move it in either direction.
+ *
+ * An outdated report may be wrong, because the clock may have been set since. It still takes part,
+ * so that it can outvote a slow clock while its node is down. It cannot move the result outside the
+ * range of the recent reports, because those are a quorum. */
 static uint64_t ballot_node_time(const struct key_op *key_op, struct kho_now now)
 {
+    const struct proposer *proposer = proposer_of(key_op);
+    /* A report must not become outdated while the key op waits for the others. */
+    uint64_t asked_ns =
+        proposer->step == PROPOSER_AWAITING_CLOCKS ? proposer->drawn_ns : now.mono_ns;
     uint64_t times[REPLICA_INDEXES_MAX], latest = 0;
+    replica_mask_t recent = 0;
     for (uint32_t k = 0; k < key_op->replica_count; k++) {
         const struct session *session = key_op->replica_ops[k].session;
         uint64_t age_ns = now.mono_ns - kho_min(session->wall_received_ns, now.mono_ns);
         times[k] = session->wall_ms == 0 ? 0 : session->wall_ms + age_ns / CLIENT_MS_NS;
+        if (times[k] != 0 &&
+            session->wall_received_ns + BALLOT_AGE_MAX_MS * CLIENT_MS_NS >= asked_ns)
+            recent |= replica_bit(k);
     }
+    if (!placements_have_quorum(key_op->placements, recent, key_op->call->read_quorum))
+        return 0;
     for (uint32_t k = 0; k < key_op->replica_count; k++) {
         if (times[k] <= latest)
             continue;
@@ -221,11 +237,25 @@ static bool ballot_has_promises(const struct key_op *key_op)
                             key_op->call->read_quorum);
 }
 
+/* Returns true if the responses show that the ballot was drawn from a time long past. The client's
+ * monotonic clock stops while its host is suspended, so the age of a report does not always reveal
+ * that. The record would look old, and a retention period would end too early. */
+static bool ballot_is_outdated(const struct key_op *key_op, struct kho_now now)
+{
+    uint64_t ballot_ms = proposer_of(key_op)->ballot.counter >> KHO_COUNTER_TIME_BITS;
+    return ballot_ms + BALLOT_AGE_MAX_MS < ballot_node_time(key_op, now);
+}
+
 static void ballot_check_promises(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
     const struct kv_call *call = key_op->call;
     if (ballot_has_promises(key_op)) {
+        if (ballot_is_outdated(key_op, now)) {
+            ballot_note_loss(client, proposer, now);
+            ballot_back_off(client, key_op, now);
+            return;
+        }
         if (!proposer->rewriting) {
             cas_promised(client, key_op, now);
             return;

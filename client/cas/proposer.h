@@ -18,7 +18,7 @@
 enum proposer_step {
     PROPOSER_IDLE,
     PROPOSER_READING,
-    PROPOSER_AWAITING_CLOCKS, /* too few replicas have reported their time to draw a ballot */
+    PROPOSER_AWAITING_CLOCKS, /* too few replicas have reported their time recently */
     PROPOSER_PREPARING,
     PROPOSER_PROPOSING,
     PROPOSER_BACKING_OFF /* the promises of a lost ballot are released meanwhile */

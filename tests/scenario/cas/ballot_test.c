@@ -518,6 +518,50 @@ static void test_clocks_set_back(void **state)
     story_end(s);
 }
 
+/* Lets the client hear clocks that are wrong by `skew_ms`, and then corrects them. */
+static struct story *begin_with_corrected_clocks(int64_t skew_ms)
+{
+    struct story *s = cas_begin(3, 1);
+    for (unsigned n = 0; n < 3; n++)
+        s->nodes[n].skew_ms = skew_ms;
+    for (unsigned down = 0; down < 3; down++) {
+        expect_get(s, 0, ALL_NODES & ~(1u << down), NULL);
+        reach(s, 0, ALL_NODES);
+        story_run_ms(s, 1000);
+    }
+    for (unsigned n = 0; n < 3; n++)
+        s->nodes[n].skew_ms = 0;
+    return s;
+}
+
+/* A client has been idle since the clocks were an hour ahead. It asks for the time again, and does
+ * not push the version and the promises into the future. */
+static void test_old_clock_samples(void **state)
+{
+    (void)state;
+    struct story *s = begin_with_corrected_clocks(3600 * 1000);
+    story_run_ms(s, 120 * 1000);
+    struct kho_result result = write_item(s, 0, item_of("new"));
+    expect_result(result, 0, KHO_APPLIED);
+    assert_true(result.version.counter < counter_in(s, 1000));
+    story_end(s);
+}
+
+/* The clocks are an hour later than the client expects, as they are after it was suspended. Its
+ * record must not look an hour old, because a retention period begins at the record's version. */
+static void test_clocks_later_than_expected(void **state)
+{
+    (void)state;
+    struct story *s = cas_begin(3, 1);
+    for (unsigned n = 0; n < 3; n++)
+        s->nodes[n].skew_ms = 3600 * 1000;
+    uint64_t begun = counter_in(s, 0);
+    struct kho_result result = write_item(s, 0, item_of("new"));
+    expect_result(result, 0, KHO_APPLIED);
+    assert_true(result.version.counter >= begun - version_counter_at(1000));
+    story_end(s);
+}
+
 /* The loser of a race to create a key learns from a refusal that the key exists. It reads at once,
  * and does not queue for the hold with all other losers. */
 static void test_loser_does_not_wait(void **state)
@@ -566,6 +610,8 @@ int main(void)
         cmocka_unit_test(test_ballots_differ),
         cmocka_unit_test(test_version_at_limit),
         cmocka_unit_test(test_clocks_set_back),
+        cmocka_unit_test(test_old_clock_samples),
+        cmocka_unit_test(test_clocks_later_than_expected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
