@@ -337,9 +337,30 @@ static void test_errors_and_corruption(void **state)
     free(bytes);
 }
 
+/* The search decides a long history, although many writes are in doubt. */
+static void many_writes_in_doubt(void **state)
+{
+    (void)state;
+    enum { IN_DOUBT = 40, COUNT = 5000 };
+    static struct history_op ops[COUNT];
+    for (uint64_t i = 0; i < COUNT; i++)
+        ops[i] = (struct history_op){.kind = i < IN_DOUBT ? HISTORY_WRITE : HISTORY_READ,
+                                     .result = i < IN_DOUBT ? HISTORY_IN_DOUBT : HISTORY_OK,
+                                     .begun_ns = 10 * i,
+                                     .ended_ns = i < IN_DOUBT ? UINT64_MAX : 10 * i + 5};
+    /* Each put is followed by a read of absence, so it needs a delete in doubt of its own. */
+    for (uint64_t i = IN_DOUBT; i < 3 * IN_DOUBT; i += 2) {
+        ops[i].kind = HISTORY_WRITE;
+        ops[i].value = i;
+    }
+    assert_int_equal(check_linearizable(ops, 3 * IN_DOUBT), CHECK_OK);
+    assert_int_equal(check_linearizable(ops, COUNT), CHECK_OK);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(many_writes_in_doubt),
         cmocka_unit_test(test_checker),
         cmocka_unit_test(test_checker_at_random),
         cmocka_unit_test(test_versions),

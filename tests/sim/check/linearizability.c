@@ -11,15 +11,23 @@
  * start, because any valid order remains valid without it.
  *
  * With conditions, a wrongly placed write may be noticed only much later. The search then also
- * requires that known versions rise, as kho.h promises, which keeps its dead ends short. */
+ * requires that known versions rise, as kho.h promises, which keeps its dead ends short.
+ *
+ * Writes in doubt never end, so hundreds of them may be candidates at once, and a dead end would be
+ * explored again for every subset of them. A first search therefore treats states as equal if they
+ * differ only in the writes in doubt that they have placed. Any order that it finds is valid. It
+ * may miss one, so only a second, complete search can report a violation. */
 #include "tests/sim/check/history.h"
 
-enum { OPS_MAX = 4096, WORDS = OPS_MAX / 64, TRIES_MAX = 2000000, HALVINGS_MAX = 4 };
+enum { OPS_MAX = 16384, WORDS = OPS_MAX / 64, TRIES_MAX = 2000000, HALVINGS_MAX = 4 };
 
 struct search {
     struct history_op *ops;
     size_t count;
-    uint64_t placed[WORDS + 1]; /* a bit per operation, and a word for the register's value */
+    uint64_t placed[WORDS]; /* a bit per operation */
+    /* The placed operations that distinguish states, and a word for the register's value. */
+    uint64_t state[WORDS + 1];
+    bool complete; /* `state` includes the writes in doubt */
     size_t unplaced_successes;
     uint64_t *seen; /* hash set of visited states; 0 marks a free entry */
     size_t seen_count, seen_capacity;
@@ -38,6 +46,8 @@ static bool placed(const struct search *s, size_t i)
 static void set_placed(struct search *s, size_t i, bool now_placed)
 {
     s->placed[i / 64] ^= 1ull << (i % 64);
+    if (s->complete || s->ops[i].result == HISTORY_OK)
+        s->state[i / 64] ^= 1ull << (i % 64);
     if (s->ops[i].result == HISTORY_OK)
         s->unplaced_successes += now_placed ? (size_t)-1 : 1;
 }
@@ -66,9 +76,8 @@ static bool mark_visited(struct search *s, uint64_t value)
      * short, XXH3 does little more than add the seed to the data, so different states would
      * collide. */
     size_t words = (s->count + 63) / 64;
-    s->placed[words] = value;
-    uint64_t fingerprint = XXH3_64bits(s->placed, (words + 1) * sizeof s->placed[0]) | 1;
-    s->placed[words] = 0;
+    s->state[words] = value;
+    uint64_t fingerprint = XXH3_64bits(s->state, (words + 1) * sizeof s->state[0]) | 1;
     if ((s->seen_count + 1) * 2 > s->seen_capacity) {
         size_t capacity = s->seen_capacity == 0 ? 1024 : s->seen_capacity * 2;
         uint64_t *seen = calloc(capacity, sizeof *seen);
@@ -116,14 +125,26 @@ static uint64_t earliest_unplaced_end(const struct search *s, size_t first)
     return at;
 }
 
-/* Among the unplaced writes that began by `until`, returns the index of the one that comes first in
- * `order`, ignoring the positions below `rank`. Returns s->count if there is none. */
-static size_t next_write(const struct search *s, size_t first, uint64_t until, size_t rank)
+/* Returns true if the history's conditions and versions let `write` follow `last`. */
+static bool may_follow(const struct search *s, const struct history_op *write,
+                       const struct history_op *last, struct version highest)
+{
+    return !s->has_conditions ||
+           (condition_holds(write, last) &&
+            (version_is_zero(write->version) || version_compare(write->version, highest) >= 0));
+}
+
+/* Among the unplaced writes that began by `until` and may follow `last`, returns the index of the
+ * one that comes first in `order`, ignoring the positions below `rank`. Returns s->count if there
+ * is none. */
+static size_t next_write(const struct search *s, size_t first, uint64_t until, size_t rank,
+                         const struct history_op *last, struct version highest)
 {
     size_t next = s->count;
     for (size_t i = first; i < s->count && s->ops[i].begun_ns <= until; i++)
         if (!placed(s, i) && s->ops[i].kind == HISTORY_WRITE && s->rank[i] >= rank &&
-            (next == s->count || s->rank[i] < s->rank[next]))
+            (next == s->count || s->rank[i] < s->rank[next]) &&
+            may_follow(s, &s->ops[i], last, highest))
             next = i;
     return next;
 }
@@ -132,13 +153,9 @@ static size_t next_write(const struct search *s, size_t first, uint64_t until, s
  * order. It must not pass an unplaced success with a lower version. If it is in doubt, it must
  * enable an operation that may come next. */
 static bool worth_trying(const struct search *s, size_t first, uint64_t until,
-                         const struct history_op *write, const struct history_op *last,
-                         struct version highest)
+                         const struct history_op *write, const struct history_op *last)
 {
     bool versioned = !version_is_zero(write->version), needed = write->result == HISTORY_OK;
-    if (!condition_holds(write, last) ||
-        (versioned && version_compare(write->version, highest) < 0))
-        return false;
     for (size_t i = first; i < s->count; i++) {
         const struct history_op *op = &s->ops[i];
         if (placed(s, i) || op == write)
@@ -180,11 +197,11 @@ static enum check_result search(struct search *s, const struct history_op *last,
     if (++s->tries > s->tries_max) {
         result = CHECK_GAVE_UP;
     } else if (mark_visited(s, last != NULL ? last->value : 0)) {
-        for (size_t i = next_write(s, first, until, 0); i < s->count;
-             i = next_write(s, first, until, s->rank[i] + 1)) {
+        for (size_t i = next_write(s, first, until, 0, last, highest); i < s->count;
+             i = next_write(s, first, until, s->rank[i] + 1, last, highest)) {
             const struct history_op *op = &s->ops[i];
             s->tries += s->has_conditions; /* judging a write takes as long as a try */
-            if (s->has_conditions && !worth_trying(s, first, until, op, last, highest))
+            if (s->has_conditions && !worth_trying(s, first, until, op, last))
                 continue;
             set_placed(s, i, true);
             result = search(s, op, version_max(highest, op->version));
@@ -248,9 +265,11 @@ static void order_by_version(struct search *s)
         s->rank[s->order[n]] = n;
 }
 
-static enum check_result check_ops(const struct history_op *ops, size_t count, uint64_t tries_max)
+static enum check_result search_ops(const struct history_op *ops, size_t count, uint64_t tries_max,
+                                    bool complete)
 {
     struct search s = {.tries_max = tries_max,
+                       .complete = complete,
                        .ops = malloc((count + 1) * sizeof *ops),
                        .reads = malloc((count + 1) * sizeof(size_t)),
                        .order = malloc((count + 1) * sizeof(size_t)),
@@ -280,6 +299,13 @@ static enum check_result check_ops(const struct history_op *ops, size_t count, u
     free(s.rank);
     free(s.ops);
     return result;
+}
+
+static enum check_result check_ops(const struct history_op *ops, size_t count, uint64_t tries_max)
+{
+    if (search_ops(ops, count, tries_max, false) == CHECK_OK)
+        return CHECK_OK;
+    return search_ops(ops, count, tries_max, true);
 }
 
 enum check_result check_linearizable(const struct history_op *ops, size_t count)
