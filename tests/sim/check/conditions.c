@@ -16,6 +16,10 @@ static uint64_t value_of_version(const struct history_op *ops, size_t count, str
 
 void conditions_resolve(struct history_op *ops, size_t count)
 {
+    /* The version of a copy is known even if its outcome is not. */
+    for (size_t i = 0; i < count; i++)
+        if (ops[i].condition == KHO_IF_NEWER && version_is_zero(ops[i].version))
+            ops[i].version = ops[i].if_version;
     for (size_t i = 0; i < count; i++) {
         struct history_op *op = &ops[i];
         if (op->condition == KHO_IF_VERSION)
@@ -74,12 +78,36 @@ void check_conditions(struct history *h, const struct history_op *ops, size_t co
     }
 }
 
+/* Returns true if the key may have a tombstone whose version is not below that of the copy. */
+static bool copy_may_be_deleted(const struct history *h, const struct history_op *copy)
+{
+    for (size_t i = 0; i < h->count; i++) {
+        const struct history_op *op = &h->ops[i];
+        if (op->key == copy->key && op->kind == HISTORY_WRITE && op->value == 0 &&
+            op->result != HISTORY_NO_EFFECT &&
+            version_compare(op->if_version, copy->if_version) >= 0)
+            return true;
+    }
+    return false;
+}
+
+/* Returns true if the reported version, which is zero for absence, meets the write's condition. */
+static bool condition_met(const struct history *h, const struct history_op *op,
+                          struct version current)
+{
+    bool absent = version_is_zero(current);
+    if (op->condition == KHO_IF_NEWER)
+        return absent ? !copy_may_be_deleted(h, op) : version_compare(current, op->if_version) < 0;
+    if (op->condition == KHO_IF_VERSION)
+        return version_compare(current, op->if_version) == 0;
+    return op->condition != KHO_IF_ABSENT || absent;
+}
+
 void history_changed(struct history *h, size_t write, struct version current)
 {
     const struct history_op op = h->ops[write];
     bool absent = version_is_zero(current);
-    if (op.condition == KHO_IF_VERSION ? version_compare(current, op.if_version) == 0
-                                       : op.condition != KHO_IF_ABSENT || absent)
+    if (condition_met(h, &op, current))
         sim_fail(h->sim,
                  "key %u: a write fails with KHO_ECHANGED, but version %llu.%u meets its "
                  "condition",

@@ -32,7 +32,7 @@ struct history_op {
     uint64_t value;
     uint64_t begun_ns, ended_ns;
     struct version version; /* zero if unknown */
-    /* For a write: KHO_ALWAYS, KHO_IF_ABSENT, or KHO_IF_VERSION with `if_version`. */
+    /* For a write: KHO_ALWAYS, KHO_IF_ABSENT, or else a condition with `if_version`. */
     enum kho_condition condition;
     struct version if_version;
     uint64_t if_value; /* the value that has `if_version`; set by conditions_resolve() */

@@ -66,6 +66,8 @@ static bool condition_holds(const struct history_op *op, const struct history_op
 {
     if (op->condition == KHO_IF_VERSION)
         return op->if_value != 0 && value_matches(last, op->if_value);
+    if (op->condition == KHO_IF_NEWER)
+        return last == NULL || version_compare(last->if_version, op->if_version) < 0;
     return op->condition == KHO_ALWAYS || value_matches(last, 0);
 }
 

@@ -8,15 +8,29 @@
 
 /* --- Scanning the disks ----------------------------------------------------------------------- */
 
-static uint32_t partition_of(const struct workload *w, uint32_t collection, const void *key,
-                             size_t len)
+uint32_t medium_locate(const struct workload *w, uint32_t collection, const uint8_t *key,
+                       size_t len, struct key_hash *ret_hash)
 {
+    const struct cluster_options *o = &w->cluster->options;
     uint8_t bytes[4 + 1024];
     KHO_ASSERT(len <= 1024);
     kho_store32(bytes, collection);
     memcpy(bytes + 4, key, len);
-    uint64_t low = XXH3_128bits_withSeed(bytes, 4 + len, w->cluster->map_seed).low64;
-    return (uint32_t)(low % w->cluster->options.partitions);
+    XXH128_hash_t hash = XXH3_128bits_withSeed(bytes, 4 + len, w->cluster->map_seed), group = hash;
+    const uint8_t *end =
+        collection == 1 && o->has_separator ? memchr(key, CLUSTER_SEPARATOR, len) : NULL;
+    if (end != NULL)
+        group = XXH3_128bits_withSeed(bytes, 4 + (size_t)(end - key), w->cluster->map_seed);
+    if (end != NULL && o->cas[0])
+        hash.high64 = group.high64 >> 48 << 48 | hash.high64 << 16 >> 16;
+    *ret_hash = (struct key_hash){.low = hash.low64, .high = hash.high64};
+    return (uint32_t)(group.low64 % o->partitions);
+}
+
+static uint32_t partition_of(const struct workload *w, uint32_t collection, const uint8_t *key,
+                             size_t len)
+{
+    return medium_locate(w, collection, key, len, &(struct key_hash){0});
 }
 
 /* Removes from `scan` the records that the node stored before it last became a replica of their

@@ -5,6 +5,7 @@
 
 #include "tests/sim/check/run_state.h"
 #include "tests/sim/disk/medium_scan.h"
+#include <proto/key.h>
 
 /* A snapshot of the records on all disks of a cluster. */
 struct medium_view {
@@ -14,6 +15,10 @@ struct medium_view {
 void medium_view_capture(struct workload *workload, struct medium_view *ret_view);
 void medium_view_fini(struct medium_view *view);
 
+/* Returns the partition of a key and stores its hash. It follows the description in proto/key.h,
+ * and shares no code with the cores. */
+uint32_t medium_locate(const struct workload *workload, uint32_t collection, const uint8_t *key,
+                       size_t len, struct key_hash *ret_hash);
 /* Returns the partition of a key, computed from its bytes. */
 uint32_t medium_partition(const struct workload *workload, const struct tracked_key *tracked);
 /* Checks that each key's acknowledged version, or a newer one, is intact on enough disks. If

@@ -93,14 +93,19 @@ struct table {
     uint64_t tries;
 };
 
+static uint32_t partition_of(const struct workload *w, const struct medium_scan *scan,
+                             const struct medium_record *r)
+{
+    return medium_locate(w, r->collection, scan->keys + r->key_offset, r->key_len,
+                         &(struct key_hash){0});
+}
+
 static XXH128_hash_t key_hash_of(const struct workload *w, const struct medium_scan *scan,
                                  const struct medium_record *r)
 {
-    uint8_t bytes[4 + 1024];
-    KHO_ASSERT(r->key_len <= 1024);
-    kho_store32(bytes, r->collection);
-    memcpy(bytes + 4, scan->keys + r->key_offset, r->key_len);
-    return XXH3_128bits_withSeed(bytes, 4 + r->key_len, w->cluster->map_seed);
+    struct key_hash hash;
+    medium_locate(w, r->collection, scan->keys + r->key_offset, r->key_len, &hash);
+    return (XXH128_hash_t){.low64 = hash.low, .high64 = hash.high};
 }
 
 /* Computes the digests of one shard's disk. `ret` receives one per collection and partition. */
@@ -118,7 +123,7 @@ static void compute_disk_digests(struct workload *w, const char *name,
         if (r->collection > checked_collection_count(w) || !medium_scan_is_newest(scan, i))
             continue;
         XXH128_hash_t key = key_hash_of(w, scan, r);
-        uint32_t partition = (uint32_t)(key.low64 % partitions);
+        uint32_t partition = partition_of(w, scan, r);
         if (!r->tombstone || r->version.counter > watermarks[partition])
             digest_add(&ret[(r->collection - 1) * partitions + partition], w, r, key);
     }
@@ -226,7 +231,7 @@ static bool digest_difference_is_legitimate(struct workload *w, const struct med
     known_init(&known, w);
     for (size_t i = 0; i < scan->count; i++)
         if (scan->records[i].collection == t.collection && medium_scan_is_newest(scan, i) &&
-            key_hash_of(w, scan, &scan->records[i]).low64 % partitions == t.partition)
+            partition_of(w, scan, &scan->records[i]) == t.partition)
             t.key_ends[t.key_count++] = i + 1;
     bool explained = matches_without_some_blocks(w, &t, reported) ||
                      some_versions_match_digest(w, &t, 0, (struct digest){0}, reported);

@@ -66,6 +66,7 @@ struct plan {
     uint32_t list_ppm;
     /* Maximum number of concurrent admin calls. */
     uint32_t admin_calls_max;
+    bool copying;         /* all writes to "records" use KHO_IF_NEWER */
     bool at_memory_limit; /* the nodes reach their memory limit */
     bool churn;           /* large values are overwritten, so segments are reclaimed and reused */
     bool power_cut_on_reuse; /* a node loses power whenever it reuses a segment */
@@ -108,15 +109,19 @@ struct injector {
     X(accepted, "partition losses accepted")                                                       \
     X(votes, "shard votes checked")                                                                \
     X(lists, "listings during writes")                                                             \
+    X(groups, "groups listed")                                                                     \
     X(listed, "records listed")                                                                    \
     X(conditions_met, "conditional writes applied")                                                \
     X(conditions_false, "conditional writes refused")                                              \
+    X(copies, "KHO_IF_NEWER writes applied")                                                       \
     X(verdicts, "verdicts given for tokens")                                                       \
     X(undecidable, "writes permanently in doubt")                                                  \
     X(changes, "changes delivered by feeds")                                                       \
     X(feed_rounds, "feed rounds checked")                                                          \
     X(resumes, "feeds resumed")                                                                    \
     X(cursors_expired, "feed cursors expired")                                                     \
+    X(cursors_lost, "feed cursors refused after a loss")                                           \
+    X(cursors_kept, "feed cursors valid after a loss")                                             \
     X(refused_full, "new keys refused as full")                                                    \
     X(updates_full, "writes at the memory limit")                                                  \
     X(map_losses, "nodes lost while the nodes' maps differed")                                     \

@@ -17,6 +17,8 @@
 /* The workload's two collections are "records" (id 1) and "events" (id 2). */
 enum { CLUSTER_COLLECTIONS = 2, CLUSTER_BALLAST_MAX = 256, NODE_SHARDS_MAX = 3 };
 
+#define CLUSTER_SEPARATOR '/'
+
 struct cluster_options {
     uint32_t nodes, clients;
     /* Number of nodes, taken from the end of the list, that are not in the first map. */
@@ -29,6 +31,8 @@ struct cluster_options {
     uint32_t filler_collections;
     /* Whether "records" and "events" have the mode cas. They then also allow expiry times. */
     bool cas[CLUSTER_COLLECTIONS];
+    bool has_separator;      /* "records" has the separator CLUSTER_SEPARATOR */
+    uint32_t keep_deletes_s; /* of "records", if its mode is cas */
     uint8_t replicas, write_quorum, read_quorum;
     uint32_t alignment;
     uint32_t clients_max; /* per shard, as in shard_options */

@@ -70,10 +70,12 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
         if (i < CLUSTER_COLLECTIONS && o->cas[i]) {
             collections[i].mode = MAP_MODE_CAS;
             collections[i].expiry = 1;
+            collections[i].keep_deletes_s = i == 0 ? o->keep_deletes_s : 0;
         }
         collections[i].id = i + 1;
         collections[i].replicas = o->replicas;
-        collections[i].separator = KHO_NO_SEPARATOR;
+        collections[i].separator =
+            i == 0 && o->has_separator ? CLUSTER_SEPARATOR : KHO_NO_SEPARATOR;
         collections[i].since = cluster_first_epoch(o);
     }
     struct map_parts parts = {.cluster = cluster->id,

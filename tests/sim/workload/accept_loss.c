@@ -11,6 +11,7 @@
 
 #include "tests/sim/check/medium_check.h"
 #include "tests/sim/workload/actions/calls.h"
+#include "tests/sim/workload/actions/consumers.h"
 #include "tests/sim/workload/verdict.h"
 
 enum { TRIES = 10, CALL_MS = 20000 };
@@ -103,6 +104,8 @@ static void read_surviving_records(struct workload *w, struct sim_client *sim_cl
         const struct tracked_key *tracked = &w->tracked_keys[i];
         struct kho_item item = {.key = tracked->bytes, .key_len = tracked->len};
         struct call_result result = {0};
+        size_t op =
+            history_begin(&w->history, tracked->history_key, sim_client->index, HISTORY_READ, 0);
         int rc = submit_records(&result, sim_client, CLIENT_GET,
                                 tracked->in_events ? "events" : "records", &item, 1, CALL_MS);
         if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.count != 1)
@@ -110,9 +113,9 @@ static void read_surviving_records(struct workload *w, struct sim_client *sim_cl
                 w->sim,
                 "after accepting the loss: get of key %u does not complete (submit returned %d)",
                 tracked->history_key, rc);
-        else if (result.results[0].status == 0)
-            value_check(w, tracked, result.results[0].value, result.results[0].value_len);
-        else if (result.results[0].status != KHO_ENOTFOUND)
+        else if (result.results[0].status == 0 || result.results[0].status == KHO_ENOTFOUND)
+            record_read_result(w, tracked, op, &result.results[0], false);
+        else
             sim_fail(w->sim, "after accepting the loss: get of key %u fails: %d",
                      tracked->history_key, result.results[0].status);
         call_result_fini(&result);
@@ -147,6 +150,8 @@ void verdict_accept_loss(struct workload *w, struct sim_client *sim_client)
         medium_check_votes(w);
     if (!w->sim->failed)
         read_surviving_records(w, sim_client);
+    if (!w->sim->failed)
+        consumers_check_after_loss(w, sim_client);
     if (w->sim->failed)
         return;
     reset_history(w);

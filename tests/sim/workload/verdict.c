@@ -45,10 +45,9 @@ static int probe(struct raw *raw, const struct tracked_key *tracked, uint32_t pa
 int verdict_probe(struct workload *w, const struct tracked_key *tracked, uint32_t k,
                   struct wire_probe_response *ret_response)
 {
-    const struct cluster_options *o = &w->cluster->options;
     uint32_t collection = tracked->in_events ? 2 : 1;
-    struct key_hash hash = key_hash(collection, tracked->bytes, tracked->len, w->cluster->map_seed);
-    uint32_t partition = (uint32_t)(hash.low & (o->partitions - 1));
+    struct key_hash hash;
+    uint32_t partition = medium_locate(w, collection, tracked->bytes, tracked->len, &hash);
     struct raw raw;
     struct node *node = workload_replica(w, partition, k);
     memset(ret_response, 0, sizeof *ret_response);
@@ -141,9 +140,8 @@ static void read_on_every_replica(struct workload *w)
         int rc = raw_open_shard(&raw, node, n % o->shards, &w->cluster->id, 0);
         for (size_t i = 0; i < count && rc == 0; i++) {
             const struct medium_key *key = &keys[i];
-            struct key_hash hash =
-                key_hash(key->collection, key->bytes, key->len, w->cluster->map_seed);
-            uint32_t partition = (uint32_t)(hash.low & (o->partitions - 1));
+            struct key_hash hash;
+            uint32_t partition = medium_locate(w, key->collection, key->bytes, key->len, &hash);
             if (partition % o->shards == n % o->shards)
                 rc = read_one(&raw, key->collection, key->bytes, key->len, partition, hash);
         }
@@ -372,11 +370,8 @@ static void probe_all(struct workload *w, bool repaired)
         const struct tracked_key *tracked = &w->tracked_keys[i];
         struct version least = history_highest_acknowledged(&w->history, tracked->history_key);
         uint32_t collection = tracked->in_events ? 2 : 1;
-        struct key_hash hash =
-            key_hash(collection, tracked->bytes, tracked->len, w->cluster->map_seed);
-        uint32_t partition =
-            key_partition(collection, tracked->bytes, tracked->len, w->cluster->map_seed,
-                          KHO_NO_SEPARATOR, o->partitions, hash);
+        struct key_hash hash;
+        uint32_t partition = medium_locate(w, collection, tracked->bytes, tracked->len, &hash);
         for (uint32_t k = 0; k < o->replicas && !w->sim->failed; k++) {
             struct node *node = workload_replica(w, partition, k);
             struct wire_probe_response probed = {0};

@@ -93,6 +93,22 @@ static void mode_plan(const struct sim *sim, enum run_mode mode, struct plan *p,
     }
 }
 
+/* Chooses the settings of "records" in the mode cas, and whether it is a copy. */
+static void records_plan(const struct sim *sim, struct plan *p, struct cluster_options *o)
+{
+    if (!o->cas[0] || p->at_memory_limit)
+        return;
+    o->has_separator = one_in(sim, "separator", 3);
+    if (o->has_separator && p->list_ppm == 0)
+        p->list_ppm = 50000;
+    if (one_in(sim, "keep deletes", 5))
+        o->keep_deletes_s = (uint32_t)one_of(sim, "keep deletes time", 30, 120, 900);
+    p->copying = one_in(sim, "copying", 6);
+    /* Only its tombstone protects a deleted key from an older copy. */
+    if (p->copying)
+        o->keep_deletes_s = 30 * 24 * 3600;
+}
+
 void plan_from_seed(struct sim *sim, enum run_mode mode, struct plan *ret_plan,
                     struct cluster_options *ret_options)
 {
@@ -173,6 +189,7 @@ void plan_from_seed(struct sim *sim, enum run_mode mode, struct plan *ret_plan,
         o->zones = o->replicas;
     authority_plan(sim, p, o);
     mode_plan(sim, mode, p, o);
+    records_plan(sim, p, o);
     o->clients = p->clients;
     o->deadline_ms = p->deadline_ms;
 }

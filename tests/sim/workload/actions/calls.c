@@ -3,7 +3,8 @@
  *
  * In a cas collection, some puts and deletes have conditions. Most of them expect the version that
  * a client has seen last, as in a read-modify-write. In a race, all clients make such a call at
- * once, with the same keys and conditions. */
+ * once, with the same keys and conditions. In a copying run, every write to "records" instead uses
+ * KHO_IF_NEWER with a version of its own. */
 #include "tests/sim/workload/actions/calls.h"
 
 #include <proto/key.h>
@@ -226,6 +227,13 @@ static void record_cas_result(struct job *job, const struct job_item *item,
         sim_fail(w->sim, "without faults, a conditional write of key %u fails with %d",
                  item->history_key, r->status);
     w->checked.conditions_met += r->status == 0 && w->history.ops[item->op].condition != KHO_ALWAYS;
+    const struct history_op *op = &w->history.ops[item->op];
+    if (r->status == 0 && op->condition == KHO_IF_NEWER) {
+        if (version_compare(version_of(r), op->if_version) != 0)
+            sim_fail(w->sim, "key %u: a write with KHO_IF_NEWER does not keep its version",
+                     op->key);
+        w->checked.copies++;
+    }
     w->checked.conditions_false += r->status == KHO_ECHANGED;
     w->checked.verdicts += item->is_retry && r->outcome != KHO_IN_DOUBT;
     w->checked.undecidable += r->status == KHO_EUNDECIDABLE;
@@ -502,6 +510,21 @@ static const struct history_op *recent_success(const struct history *h, uint32_t
     return NULL;
 }
 
+/* Makes a write the copy of a source's write from `age_ms` ago. Its version is unique. */
+static void make_copy(struct workload *w, struct history_op *write, uint64_t age_ms)
+{
+    uint64_t now_ms = w->cluster->wall_ms + w->sim->now_ns / SIM_MS;
+    write->condition = KHO_IF_NEWER;
+    write->if_version = (struct version){.counter = version_counter_at(now_ms - age_ms),
+                                         .writer = (uint32_t)(write - w->history.ops) + 1};
+}
+
+/* Copies arrive out of order, by up to a few pauses between calls. */
+static void make_late_copy(struct workload *w, struct history_op *write)
+{
+    make_copy(w, write, rng_below(&w->condition_rng, 2 * w->plan.think_ns / SIM_MS));
+}
+
 /* Most conditions expect the state that was seen last. The others expect a stale version, which may
  * be that of a deletion, or a version that differs only in its writer, or absence. A few items have
  * no condition, so that batches are mixed. */
@@ -544,6 +567,8 @@ static void rivals_start(const struct job *job)
                 history_begin(&w->history, item->history_key, client, HISTORY_WRITE, item->value);
             w->history.ops[item->op].condition = w->history.ops[job->items[i].op].condition;
             w->history.ops[item->op].if_version = w->history.ops[job->items[i].op].if_version;
+            if (w->plan.copying)
+                make_late_copy(w, &w->history.ops[item->op]);
         }
         job_start(rival);
     }
@@ -551,8 +576,13 @@ static void rivals_start(const struct job *job)
 
 static void job_add_conditions(struct job *job, bool race)
 {
-    for (size_t i = 0; i < job->count; i++)
-        pick_condition(job->w, &job->w->history.ops[job->items[i].op]);
+    for (size_t i = 0; i < job->count; i++) {
+        struct history_op *write = &job->w->history.ops[job->items[i].op];
+        if (job->w->plan.copying)
+            make_late_copy(job->w, write);
+        else
+            pick_condition(job->w, write);
+    }
     if (race)
         rivals_start(job);
 }
@@ -601,7 +631,7 @@ static void client_next_call(void *owner, uint64_t client)
         !overwrites && w->tracked_count > w->plan.keys && rng_below(&w->rng[client], 4) == 0;
     for (size_t i = 0; i < job->count; i++)
         pick_item(w, job, &job->items[i], event);
-    if (overwrites && rng_chance(&w->condition_rng, w->plan.condition_ppm))
+    if (overwrites && (w->plan.copying || rng_chance(&w->condition_rng, w->plan.condition_ppm)))
         job_add_conditions(job, rng_chance(&w->condition_rng, w->plan.race_ppm));
     job_start(job);
 }
@@ -609,8 +639,13 @@ static void client_next_call(void *owner, uint64_t client)
 void workload_create_keys(struct workload *w)
 {
     for (uint32_t i = 0; i < w->plan.keys; i++) {
-        char key[16];
-        int len = snprintf(key, sizeof key, "key-%u", i);
+        /* One group's name is a prefix of the others, and the key "42" is its group's name. */
+        static const char *const groups[] = {"4", "42", "421"};
+        char key[32];
+        int len = !w->cluster->options.has_separator ? snprintf(key, sizeof key, "key-%u", i)
+                  : i == 1                           ? snprintf(key, sizeof key, "%s", groups[1])
+                           : snprintf(key, sizeof key, "%s%ckey%c%u", groups[i % 3],
+                                      CLUSTER_SEPARATOR, CLUSTER_SEPARATOR, i);
         track_key(w, key, (size_t)len, history_key(&w->history), false);
     }
 }
@@ -633,6 +668,12 @@ void workload_put(struct workload *w, struct sim_client *sim_client,
         history_begin(&w->history, tracked->history_key, sim_client->index, HISTORY_WRITE, value);
     uint8_t *bytes = del ? NULL : value_make(w, value, &item.value_len);
     item.value = bytes;
+    if (w->plan.copying && !tracked->in_events) {
+        struct history_op *write = &w->history.ops[op];
+        make_copy(w, write, 0);
+        item.condition = KHO_IF_NEWER;
+        item.version = (struct kho_version){write->if_version.counter, write->if_version.writer};
+    }
     item.expires_s = expiry_of(w, tracked->in_events, value);
     int rc = submit_records(&result, sim_client, del ? CLIENT_DEL : CLIENT_PUT,
                             tracked->in_events ? "events" : "records", &item, 1, 10000);

@@ -8,6 +8,8 @@
 #include "tests/sim/workload/actions/calls.h"
 
 enum { CATCH_UP_PAGES_MAX = 1000, CATCH_UP_DEADLINE_MS = 10000 };
+/* All clocks but one are ahead by less than this. */
+enum { CLOCK_AHEAD_MS = 11000 };
 
 struct consumer_position {
     struct kho_feed_cursor cursor;
@@ -253,6 +255,57 @@ static void catch_up(struct consumer *c, struct sim_client *sim_client,
     feed_close(c);
 }
 
+/* Checks that no purge has come closer to the present than keep_deletes_s. A cursor expires only
+ * below the watermark, so it stays valid for that long. */
+static void check_deletes_are_kept(struct workload *w)
+{
+    const struct map *map = workload_newest_map(w);
+    uint64_t keep_ms = w->cluster->options.keep_deletes_s * UINT64_C(1000);
+    uint64_t now_ms = w->cluster->wall_ms + w->sim->now_ns / SIM_MS;
+    if (map != NULL && keep_ms > 0 &&
+        (map->watermark >> KHO_COUNTER_TIME_BITS) + keep_ms > now_ms + CLOCK_AHEAD_MS)
+        sim_fail(w->sim, "the purge watermark is younger than keep_deletes_s (%u s)",
+                 w->cluster->options.keep_deletes_s);
+}
+
+/* Runs the consumer until it has completed a new round, or checks that its cursor is refused. */
+static void resume_after_loss(struct consumer *c, struct sim_client *sim_client, bool recorded)
+{
+    struct workload *w = c->w;
+    if (!recorded) {
+        catch_up(c, sim_client, CONSUMERS_REPAIRED);
+        w->checked.cursors_kept++;
+        return;
+    }
+    if (c->position.is_first)
+        return;
+    feed_open(c, sim_client);
+    c->result = (struct call_result){0};
+    if (w->sim->failed || !page_submit(c, CATCH_UP_DEADLINE_MS))
+        return;
+    if (!call_result_wait(&c->result, sim_client, 60 * SIM_S) || c->result.status != KHO_ECURSOR)
+        sim_fail(w->sim, "the feed answers a cursor from before an accepted loss with %d",
+                 c->result.status);
+    w->checked.cursors_lost++;
+    call_result_fini(&c->result);
+    feed_close(c);
+}
+
+void consumers_check_after_loss(struct workload *w, struct sim_client *sim_client)
+{
+    for (uint32_t id = 1; id <= CLUSTER_COLLECTIONS && !w->sim->failed; id++) {
+        struct feed_check *check = &w->consumers->checks[id - 1];
+        const struct map *map = workload_newest_map(w);
+        struct map_collection collection;
+        map_collection(map, (uint32_t)map_collection_by_id(map, id), &collection);
+        for (uint32_t i = 0; i < w->consumers->count && !w->sim->failed; i++)
+            if (w->consumers->all[i].check == check)
+                resume_after_loss(&w->consumers->all[i], sim_client, collection.loss_epoch != 0);
+        if (check->part_count > 0 && collection.loss_epoch == 0)
+            feed_check_equal(check);
+    }
+}
+
 void consumers_catch_up(struct workload *w, struct sim_client *sim_client,
                         enum consumers_cluster cluster)
 {
@@ -265,6 +318,7 @@ void consumers_catch_up(struct workload *w, struct sim_client *sim_client,
         else
             catch_up(c, sim_client, cluster);
     }
+    check_deletes_are_kept(w);
     for (uint32_t i = 0; i < CLUSTER_COLLECTIONS && cluster == CONSUMERS_REPAIRED; i++)
         if (w->consumers->checks[i].part_count > 0)
             feed_check_equal(&w->consumers->checks[i]);

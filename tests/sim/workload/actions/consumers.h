@@ -26,6 +26,11 @@ enum consumers_cluster {
 void consumers_catch_up(struct workload *workload, struct sim_client *sim_client,
                         enum consumers_cluster cluster);
 
+/* Runs after an admin has accepted a loss and every key has been read. If the map records a loss in
+ * a collection, its feed must refuse the earlier cursors. Otherwise the feed must keep all its
+ * guarantees, and the copies must equal what the gets have returned. */
+void consumers_check_after_loss(struct workload *workload, struct sim_client *sim_client);
+
 /* Returns true if a feed may refuse a cursor with this time (cursor_time_ms), because
  * deletions after it may have been purged. `is_first` is set if no page has returned the cursor. */
 bool consumers_cursor_may_expire(uint64_t cursor_ms, bool is_first, uint64_t watermark);

@@ -19,6 +19,15 @@ static struct listed *listed_of(struct listing *listing, uint32_t key)
     return &listing->listed[key];
 }
 
+/* Returns true if the key belongs to the listed collection and group. */
+static bool listing_covers(const struct listing *listing, const struct tracked_key *tracked)
+{
+    size_t len = strcspn(listing->group, (const char[]){CLUSTER_SEPARATOR, '\0'});
+    return tracked->in_events == listing->in_events &&
+           (len == 0 || (tracked->len >= len && memcmp(tracked->bytes, listing->group, len) == 0 &&
+                         (tracked->len == len || tracked->bytes[len] == CLUSTER_SEPARATOR)));
+}
+
 static void add_tracked(struct listing *listing, const struct tracked_key *tracked,
                         const struct kho_result *r, uint64_t page_ns)
 {
@@ -27,6 +36,8 @@ static void add_tracked(struct listing *listing, const struct tracked_key *track
         sim_fail(w->sim, "list returns key %u of another collection", tracked->history_key);
         return;
     }
+    if (!listing_covers(listing, tracked))
+        sim_fail(w->sim, "list returns key %u of another group", tracked->history_key);
     struct listed *listed = listed_of(listing, tracked->history_key);
     listed->return_count++;
     listed->page_ns = page_ns;
@@ -161,7 +172,7 @@ void listing_check(struct listing *listing)
     uint32_t missing = 0, first = 0;
     for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
         uint32_t key = w->tracked_keys[i].history_key;
-        if (w->tracked_keys[i].in_events != listing->in_events ||
+        if (!listing_covers(listing, &w->tracked_keys[i]) ||
             !check_key(listing, key, &expected[key]))
             continue;
         first = missing++ == 0 ? key : first;
@@ -173,6 +184,7 @@ void listing_check(struct listing *listing)
                  first, missing, listing->damaged);
     free(expected);
     w->checked.lists++;
+    w->checked.groups += listing->group[0] != '\0';
 }
 
 /* --- The pages -------------------------------------------------------------------------------- */
@@ -251,18 +263,26 @@ static void page_done(struct call_result *result, void *arg)
     listing_finish(listing);
 }
 
+static int page_submit(struct listing *listing, struct sim_client *sim_client)
+{
+    uint32_t deadline_ms = listing->w->plan.deadline_ms;
+    if (listing->scan != NULL)
+        return submit_scan(&listing->result, sim_client, listing->scan, deadline_ms);
+    if (listing->group[0] != '\0')
+        return submit_list_group(&listing->result, sim_client, listing_collection(listing),
+                                 listing->group, &listing->cursor, listing->limit, listing->flags,
+                                 deadline_ms);
+    return submit_list(&listing->result, sim_client, listing_collection(listing), &listing->cursor,
+                       listing->limit, listing->flags, deadline_ms);
+}
+
 static void page_request(struct listing *listing)
 {
     struct workload *w = listing->w;
     struct sim_client *sim_client = listing_client(listing);
     listing->page_ns = listing->scan != NULL ? listing->begun_ns : w->sim->now_ns;
     listing->result = (struct call_result){.on_done = page_done, .arg = listing};
-    if (w->sim->failed || sim_client == NULL ||
-        (listing->scan != NULL
-             ? submit_scan(&listing->result, sim_client, listing->scan, w->plan.deadline_ms)
-             : submit_list(&listing->result, sim_client, listing_collection(listing),
-                           &listing->cursor, listing->limit, listing->flags,
-                           w->plan.deadline_ms)) != 0)
+    if (w->sim->failed || sim_client == NULL || page_submit(listing, sim_client) != 0)
         listing_finish(listing);
 }
 
@@ -281,8 +301,13 @@ void listing_start(struct workload *w, uint32_t client)
     size_t memory =
         rng_below(&w->list_rng, 2) == 0 ? 0 : rng_below(&w->list_rng, SCAN_SMALL_MEMORY_BYTES);
     listing->generation = sim_client->generation;
-    if (rng_below(&w->list_rng, 2) == 0)
+    if (w->cluster->options.has_separator && !listing->in_events &&
+        rng_below(&w->list_rng, 2) == 0) {
+        const struct tracked_key *key = &w->tracked_keys[rng_below(&w->list_rng, w->plan.keys)];
+        memcpy(listing->group, key->bytes, key->len);
+    } else if (rng_below(&w->list_rng, 2) == 0) {
         (void)client_scan_open(sim_client->client, listing_collection(listing), memory,
                                &listing->scan);
+    }
     page_request(listing);
 }

@@ -5,7 +5,9 @@
  * that was acknowledged before its page was requested.
  *
  * Some listings use a scan (kho_scan) instead of a cursor. A scan's versions need only be as new as
- * those acknowledged before the scan began. A scan also continues after a failed page. */
+ * those acknowledged before the scan began. A scan also continues after a failed page.
+ *
+ * If "records" has a separator, some listings cover one group, and must return no other key. */
 #ifndef KHO_TESTS_SIM_WORKLOAD_ACTIONS_LISTING_H
 #define KHO_TESTS_SIM_WORKLOAD_ACTIONS_LISTING_H
 
@@ -35,6 +37,7 @@ struct listing {
     struct workload *w;
     uint32_t client;
     bool in_events; /* lists the collection "events" */
+    char group[33]; /* a key whose group is listed, or "" for the whole collection */
     uint64_t begun_ns, page_ns;
     size_t limit;
     unsigned flags;
