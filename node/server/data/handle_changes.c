@@ -164,7 +164,9 @@ static enum job_result changes_finish(struct request *request)
                  .done = cursor->partition_from >= cursor->partition_to},
         .fence = request->mark - 1};
     if (changes_reserve(request, 0) != NULL) {
-        wire_changes_header_encode(&header, conn_frame_body(request->conn, request));
+        uint8_t *body = conn_frame_body(request->conn, request);
+        KHO_ASSERT(body != NULL);
+        wire_changes_header_encode(&header, body);
         conn_frame_end(request->conn, 0, 0);
     }
     request_end(request);
