@@ -14,6 +14,8 @@
 #define PAGE_FETCH_TIMEOUT_NS (2000 * CLIENT_MS_NS)
 
 enum {
+    PAGE_RECENT_MS = 10 * 60 * 1000, /* a younger record is assumed not to be reclustered yet */
+    PAGE_PERIOD_MS = 32,   /* recent records of one such period are read from the same node */
     PAGE_FETCHES_MAX = 32, /* READ requests in flight */
     PAGE_SETTLE_MAX = 256, /* keys that are settled together */
     PAGE_CHUNK_BYTES = 64 << 10
@@ -139,10 +141,32 @@ const struct kho_result *page_results(struct page *page, uint32_t complete, size
 
 /* --- Reading by fingerprint ------------------------------------------------------------------- */
 
+/* Returns the index in `nodes` of the replica that is preferred among equals. It spreads the load,
+ * but reads the records of one block from one node, so that the other nodes need not load and cache
+ * that block too. A block holds records that were written at the same time, until compaction
+ * reclusters them by partition. For a recent record, the time therefore selects the node, by
+ * rendezvous hashing, because each partition has its own list of nodes. */
+static uint32_t preferred_replica(const struct change *change, const uint16_t *nodes,
+                                  uint32_t count, struct kho_now now)
+{
+    uint64_t written_ms = change->version.counter >> KHO_COUNTER_TIME_BITS, best_hash = 0;
+    uint32_t best = 0;
+    if (written_ms + PAGE_RECENT_MS < now.wall_ms)
+        return change->position.partition % count;
+    for (uint32_t k = 0; k < count; k++) {
+        uint64_t state = (written_ms / PAGE_PERIOD_MS) << 16 | nodes[k];
+        uint64_t hash = kho_splitmix(&state);
+        best = hash > best_hash ? k : best;
+        best_hash = kho_max(hash, best_hash);
+    }
+    return best;
+}
+
 /* Chooses the replica that a change is read from next, or fails the change if none is left. The
  * holders come first, and among them those in the client's zone. Any other replica can still supply
- * the key. The choice rotates with the partition, which spreads the load. */
-static void entry_choose(const struct client *client, const struct page *page, uint32_t index)
+ * the key. */
+static void entry_choose(const struct client *client, const struct page *page, uint32_t index,
+                         struct kho_now now)
 {
     const struct change *change = &page->changes[index];
     struct page_entry *entry = &page->entries[index];
@@ -150,8 +174,9 @@ static void entry_choose(const struct client *client, const struct page *page, u
     uint16_t nodes[REPLICA_INDEXES_MAX];
     struct placements placements;
     uint32_t count = placements_nodes(&client->map, partition, page->replicas, nodes, &placements);
+    uint32_t first = preferred_replica(change, nodes, count, now);
     for (uint32_t i = 0; i < count; i++) {
-        uint32_t k = (partition + i) % count;
+        uint32_t k = (first + i) % count;
         uint32_t rank = (change->holders & replica_bit(k)) != 0 ? 3 : 1;
         rank += !client->endpoints[nodes[k]]->other_zone;
         if ((entry->tried & replica_bit(k)) == 0 && rank > best_rank) {
@@ -244,7 +269,7 @@ static bool page_fetch_all(struct client *client, struct page *page, struct kho_
     bool in_flight = false;
     for (uint32_t i = 0; i < page->count; i++)
         if (page->entries[i].state == ENTRY_UNREAD)
-            entry_choose(client, page, i);
+            entry_choose(client, page, i, now);
     for (uint32_t f = 0, next = 0; f < page->fetch_count; f++) {
         struct fetch *fetch = &page->fetches[f];
         for (; !fetch->active && next < page->count; next++)

@@ -231,6 +231,43 @@ static void test_resume_in_round(void **state)
     end(c);
 }
 
+/* Catches up, and returns the number of nodes that have served reads for it. */
+static unsigned nodes_read_by_catch_up(struct consumer *c, unsigned nodes)
+{
+    uint64_t before[KHO_MAP_NODES_MAX];
+    unsigned count = 0;
+    for (unsigned i = 0; i < nodes; i++)
+        before[i] = node_stat(&c->story->nodes[i], STAT_reads);
+    assert_int_equal(catch_up(c), 0);
+    for (unsigned i = 0; i < nodes; i++)
+        count += node_stat(&c->story->nodes[i], STAT_reads) > before[i];
+    return count;
+}
+
+/* Recent records that were written together share blocks, so one node supplies them all. Old
+ * records are in blocks by partition, so their reads are spread by partition. */
+static void test_choice_of_replica(void **state)
+{
+    (void)state;
+    struct cluster_options options = cas_options();
+    options.nodes = 3;
+    struct story *s = story_begin(&options, 22);
+    put_many(s, 100, 1, "clocks", 6); /* so that the next call draws all its ballots at once */
+    story_run_ms(s, 200);
+    struct consumer *recent = consumer(s);
+    assert_int_equal(catch_up(recent), 0);
+    put_many(s, 0, 100, "one", 3);
+    story_run_ms(s, 1000);
+    assert_int_equal(nodes_read_by_catch_up(recent, options.nodes), 1);
+    expect_all(recent, 0, 100, "one");
+    free(recent);
+    story_run_ms(s, 11 * 60 * 1000);
+    struct consumer *old = consumer(s);
+    assert_int_equal(nodes_read_by_catch_up(old, options.nodes), 3);
+    expect_all(old, 0, 100, "one");
+    end(old);
+}
+
 /* Large values make short pages. */
 static void test_page_bytes(void **state)
 {
@@ -670,6 +707,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_each_change_once),
         cmocka_unit_test(test_resume_in_round),
+        cmocka_unit_test(test_choice_of_replica),
         cmocka_unit_test(test_page_bytes),
         cmocka_unit_test(test_parts),
         cmocka_unit_test(test_from_now),
