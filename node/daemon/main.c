@@ -248,10 +248,13 @@ static int serve_datadir(struct settings *settings, const struct datadir *datadi
 
 /* Disables transparent huge pages. The first access to one zeroes 2 MiB, which blocks the shard for
  * milliseconds. If the system enables them by default, every compaction buffer causes many such
- * pauses. */
+ * pauses. Since Linux 6.18, memory that asks for them can be exempted, which the table of promises
+ * does. Older kernels reject that flag. */
 static void huge_pages_disable(void)
 {
-    if (prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0) != 0)
+    const unsigned long except_advised = 1 << 1; /* PR_THP_DISABLE_EXCEPT_ADVISED */
+    if (prctl(PR_SET_THP_DISABLE, 1, except_advised, 0, 0) != 0 &&
+        prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0) != 0)
         logger_write(EVENT_WARNING,
                      "cannot disable transparent huge pages (%s); latency may be higher",
                      strerror(errno));

@@ -14,6 +14,7 @@
 
 #include <errno.h>
 #include <stdatomic.h>
+#include <sys/mman.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -340,6 +341,11 @@ uint32_t loop_tasks_max(const struct shard_options *shard)
     return NON_CONNECTION_TASKS + 3 * shard->connections_max;
 }
 
+static void advise_huge_pages(void *memory, size_t bytes)
+{
+    (void)madvise(memory, bytes, MADV_HUGEPAGE); /* If this fails, the memory is only slower. */
+}
+
 static enum loop_exit driver_open(struct driver *driver)
 {
     const struct loop_options *options = driver->options;
@@ -351,7 +357,9 @@ static enum loop_exit driver_open(struct driver *driver)
         return refused ? LOOP_NO_URING : LOOP_FAILED;
     }
     uring_set_busy_poll(driver->uring, options->busy_poll_ns);
-    int code = shard_create(&options->shard, &driver->shard);
+    struct shard_options shard_options = options->shard;
+    shard_options.advise_huge_pages = advise_huge_pages;
+    int code = shard_create(&shard_options, &driver->shard);
     if (code == 0) {
         driver->disk = disk_create(driver->uring, options->dir, &driver->done);
         driver->sockets = sockets_create(driver->uring, driver->shard,

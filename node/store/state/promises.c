@@ -13,6 +13,8 @@
 #include <assert.h>
 #include <errno.h>
 
+enum { HUGE_PAGE = 2 << 20 };
+
 static_assert(sizeof(struct promise_bucket) == 64, "a bucket is one CPU cache line");
 
 void promises_init(struct promises *promises, struct shard_env *env, uint64_t seed)
@@ -35,10 +37,15 @@ int promises_grow(struct promises *promises, uint32_t bucket_count)
 {
     KHO_ASSERT(promises->buckets == promises->built_in && bucket_count > PROMISE_BUCKETS_MIN &&
                (bucket_count & (bucket_count - 1)) == 0);
-    struct promise_bucket *buckets =
-        env_allocate(promises->env, bucket_count * sizeof *buckets, sizeof *buckets);
+    struct shard_env *env = promises->env;
+    size_t bytes = bucket_count * sizeof(struct promise_bucket);
+    /* With small pages, almost every access to a large table also misses the TLB. */
+    bool huge = env->advise_huge_pages != NULL && bytes >= HUGE_PAGE;
+    struct promise_bucket *buckets = env_allocate(env, bytes, huge ? HUGE_PAGE : sizeof *buckets);
     if (buckets == NULL)
         return -ENOMEM;
+    if (huge)
+        env->advise_huge_pages(buckets, bytes);
     for (uint32_t i = 0; i < bucket_count; i += PROMISE_BUCKETS_MIN)
         memcpy(buckets + i, promises->built_in, sizeof promises->built_in);
     promises->buckets = buckets;
@@ -66,16 +73,26 @@ static struct version ballot_of(const struct promise_entry *entry)
     return (struct version){entry->counter, entry->writer};
 }
 
+/* Returns the first entry with the key's tag, or NULL. The loop has no early exit, because the CPU
+ * could not predict it. */
+static struct promise_entry *entry_with_tag(struct place place)
+{
+    uint32_t matches = 0;
+    for (uint32_t i = 0; i < PROMISE_WAYS; i++)
+        matches |= (uint32_t)(place.bucket->entries[i].tag == place.tag) << i;
+    return matches != 0 ? &place.bucket->entries[__builtin_ctz(matches)] : NULL;
+}
+
 /* Returns the entry with the key's tag, or else the lowest entry of its bucket. */
 static struct promise_entry *entry_at(struct place place)
 {
+    struct promise_entry *tagged = entry_with_tag(place);
+    if (tagged != NULL)
+        return tagged;
     struct promise_entry *entries = place.bucket->entries, *lowest = entries;
-    for (struct promise_entry *entry = entries; entry < entries + PROMISE_WAYS; entry++) {
-        if (entry->tag == place.tag)
-            return entry;
+    for (struct promise_entry *entry = entries + 1; entry < entries + PROMISE_WAYS; entry++)
         if (version_compare(ballot_of(entry), ballot_of(lowest)) < 0)
             lowest = entry;
-    }
     return lowest;
 }
 
@@ -102,11 +119,11 @@ struct version promises_get(const struct promises *promises, uint32_t collection
 struct version promises_holder(const struct promises *promises, struct key_fingerprint key,
                                uint64_t mono_ns)
 {
-    struct place place = place_of(promises, key);
-    const struct promise_entry *entry = entry_at(place);
+    const struct promise_entry *entry = entry_with_tag(place_of(promises, key));
+    if (entry == NULL)
+        return (struct version){0};
     uint16_t left_ms = (uint16_t)(entry->hold_end_ms - short_ms(mono_ns));
-    bool held = entry->tag == place.tag && entry->hold_end_ms != 0 && left_ms >= 1 &&
-                left_ms <= PROMISE_HOLD_MS;
+    bool held = entry->hold_end_ms != 0 && left_ms >= 1 && left_ms <= PROMISE_HOLD_MS;
     return held ? ballot_of(entry) : (struct version){0};
 }
 
@@ -126,9 +143,8 @@ void promises_give(struct promises *promises, struct key_fingerprint key, struct
 
 void promises_release(struct promises *promises, struct key_fingerprint key, struct version ballot)
 {
-    struct place place = place_of(promises, key);
-    struct promise_entry *entry = entry_at(place);
-    if (entry->tag == place.tag && version_compare(ballot_of(entry), ballot) == 0)
+    struct promise_entry *entry = entry_with_tag(place_of(promises, key));
+    if (entry != NULL && version_compare(ballot_of(entry), ballot) == 0)
         entry->hold_end_ms = 0;
 }
 

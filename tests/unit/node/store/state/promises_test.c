@@ -127,13 +127,35 @@ static void growth_fails(void **state)
     assert_int_equal(promises_get(&promises, 1, key(1)).counter, 9);
 }
 
+static size_t advised_bytes;
+
+static void note_advice(void *memory, size_t bytes)
+{
+    assert_int_equal((uintptr_t)memory % (2 << 20), 0);
+    advised_bytes += bytes;
+}
+
+/* Only a table that fills a huge page asks for huge pages. */
+static void large_table_uses_huge_pages(void **state)
+{
+    (void)state;
+    env.memory_max = 8u << 20;
+    env.advise_huge_pages = note_advice;
+    assert_int_equal(promises_grow(&promises, PROMISE_BUCKETS_MAX / 4), 0);
+    assert_int_equal(advised_bytes, 0);
+    promises_fini(&promises);
+    promises_init(&promises, &env, 7);
+    assert_int_equal(promises_grow(&promises, PROMISE_BUCKETS_MAX), 0);
+    assert_int_equal(advised_bytes, 4u << 20);
+}
+
 int main(void)
 {
 #define PROMISES_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
     const struct CMUnitTest tests[] = {
         PROMISES_TEST(never_falls),  PROMISES_TEST(keys_rarely_collide),
         PROMISES_TEST(hold_expires), PROMISES_TEST(hold_is_per_key),
-        PROMISES_TEST(growth_fails),
+        PROMISES_TEST(growth_fails), PROMISES_TEST(large_table_uses_huge_pages),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
