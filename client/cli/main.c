@@ -4,9 +4,11 @@
  * A command is one or two words, and options may appear anywhere. The exit code is that of the
  * command, EXIT_USAGE if the command line is invalid, or EXIT_OTHER if the output cannot be
  * written. */
+#include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include <base/std_fds.h>
 
@@ -279,10 +281,23 @@ static bool mentions_json(int argc, char **argv)
     return false;
 }
 
+/* Like kho_std_fds_open(), but a closed standard output stays unwritable. A command would otherwise
+ * report success for output that nobody got, and `kho feed` would move its cursor past it. */
+static void std_fds_open(void)
+{
+    bool output_closed = fcntl(STDOUT_FILENO, F_GETFD) < 0;
+    kho_std_fds_open();
+    int fd = output_closed ? open("/dev/null", O_RDONLY) : -1;
+    if (fd >= 0) {
+        dup2(fd, STDOUT_FILENO);
+        close(fd);
+    }
+}
+
 int main(int argc, char **argv)
 {
     struct args args = {.command = NULL};
-    kho_std_fds_open();
+    std_fds_open();
     /* A closed socket or pipe must produce an error that can be handled, not end the process. */
     signal(SIGPIPE, SIG_IGN);
     print_set_json_stream(mentions_json(argc, argv) ? stdout : NULL);

@@ -9,7 +9,7 @@ import subprocess
 import threading
 import time
 
-from harness import KHO, check, cleanups, done, options, path, say, wait_for
+from harness import KHO, check, cleanups, done, options, path, run, say, wait_for
 from members import Member, free_ports, loopback
 
 SECONDS = options(seconds=3).seconds
@@ -134,6 +134,11 @@ for earlier in b'{"code":"OK","ke', b"{}\n":
     with open(path("appended"), "rb") as output:
         check(output.readline() == earlier.rstrip() + b"\n" and changes(output.read()),
               "appended changes start on the line after %s" % earlier)
+for redirection in ">/dev/full", ">&-":
+    result = run("sh", "-c", '"$@" ' + redirection, "sh", KHO, "--cluster", cluster.cluster, "feed", "people",
+                 "--cursor", path("unwritten"), expect=None)
+    check(result.code != 0 and "standard output" in result.text and not os.path.exists(path("unwritten")),
+          "with %s, the feed fails and stores no cursor: %s" % (redirection, result))
 cluster.kho(*FEED, "--part", "1/2", expect=2)
 cluster.kho("feed", "people", "--part", "0/2", expect=2)
 cluster.kho("collection", "create", "other", "--mode", "cas")
