@@ -92,6 +92,14 @@ groups:
           summary: No repair daemon is reporting, or its repairs fail.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khorepairnotrunning
 
+      - alert: KhoExpiryFailing
+        expr: kho_expiry_consecutive_failures >= 3
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Three or more expiry passes in a row have failed.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoexpiryfailing
+
       - alert: KhoScrubOverdue
         expr: kho_cluster_warnings{code="scrub_overdue"} > 0
         for: 6h

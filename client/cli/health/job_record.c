@@ -21,9 +21,9 @@ static json_t *checked_text(const json_t *record, const char *name)
 
 json_t *job_record_json(const json_t *record, uint64_t now_ms)
 {
-    static const char *const counts[] = {"updated_at_ms",  "partitions",     "partitions_done",
-                                         "records_copied", "bytes_copied",   "finished_at_ms",
-                                         "expiry_at_ms",   "records_expired"};
+    static const char *const counts[] = {"updated_at_ms",  "partitions",      "partitions_done",
+                                         "records_copied", "bytes_copied",    "finished_at_ms",
+                                         "expiry_at_ms",   "records_expired", "expiry_failures"};
     if (!member_is(record, "state", "idle") && !member_is(record, "state", "running") &&
         !member_is(record, "state", "failed"))
         return json_null();

@@ -65,6 +65,8 @@ static const struct metric cluster_metrics[] = {
      "When the repair daemon last deleted all expired records."},
     {"jobs.repair.records_expired", "kho_expiry_deleted_records", 1,
      "Records that the last successful expiry pass deleted."},
+    {"jobs.repair.expiry_failures", "kho_expiry_consecutive_failures", 1,
+     "Expiry passes that have failed since the last successful one."},
 };
 
 static const struct metric node_metrics[] = {

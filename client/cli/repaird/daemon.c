@@ -257,8 +257,7 @@ static void on_expiry(struct expiry *expiry)
                  r->status == KHO_ECANCELED ? "was interrupted" : "ended",
                  human_seconds(r->seconds, &time), human_count(r->deleted, &deleted),
                  human_count(r->records, &records), error);
-    if (r->status == 0)
-        job_expiry_ended(&repaird->job, r->deleted, health_now_ms());
+    job_expiry_ended(&repaird->job, r->status, r->deleted, health_now_ms());
 }
 
 /* Starts a pass if one is due. A health check must just have ended, because it supplies the nodes'

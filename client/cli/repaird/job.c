@@ -24,9 +24,14 @@ void job_ended(struct job *job, int status, uint64_t now_at_ms)
     job->status = status;
 }
 
-void job_expiry_ended(struct job *job, uint64_t deleted, uint64_t now_at_ms)
+void job_expiry_ended(struct job *job, int status, uint64_t deleted, uint64_t now_at_ms)
 {
+    if (status == KHO_ECANCELED)
+        return;
     job->written = false;
+    job->expiry_failures = status != 0 ? job->expiry_failures + 1 : 0;
+    if (status != 0)
+        return;
     job->expiry_at_ms = now_at_ms;
     job->records_expired = deleted;
 }
@@ -42,14 +47,15 @@ json_t *job_json(const struct job *job, const char *holder, uint64_t now_at_ms)
 {
     const char *state = schedule_is_failure(job->status) ? "failed" : "idle";
     return exit_if_null(json_pack(
-        "{s:o, s:s, s:I, s:I, s:I, s:I, s:I, s:o, s:o, s:I, s:s}", "holder", message_json(holder),
-        "state", job->running ? "running" : state, "updated_at_ms", (json_int_t)now_at_ms,
-        "partitions", (json_int_t)job->partitions, "partitions_done",
+        "{s:o, s:s, s:I, s:I, s:I, s:I, s:I, s:o, s:o, s:I, s:I, s:s}", "holder",
+        message_json(holder), "state", job->running ? "running" : state, "updated_at_ms",
+        (json_int_t)now_at_ms, "partitions", (json_int_t)job->partitions, "partitions_done",
         (json_int_t)job->partitions_done, "records_copied", (json_int_t)job->records_copied,
         "bytes_copied", (json_int_t)job->bytes_copied, "finished_at_ms",
         job->finished_at_ms != 0 ? json_integer((json_int_t)job->finished_at_ms) : json_null(),
         "expiry_at_ms",
         job->expiry_at_ms != 0 ? json_integer((json_int_t)job->expiry_at_ms) : json_null(),
-        "records_expired", (json_int_t)job->records_expired, "code",
+        "records_expired", (json_int_t)job->records_expired, "expiry_failures",
+        (json_int_t)job->expiry_failures, "code",
         status_code_name(job->running ? 0 : job->status)));
 }

@@ -24,6 +24,7 @@ struct job {
     uint64_t finished_at_ms; /* when that last one ended, in milliseconds since 1970, or 0 */
     /* The last expiry pass that succeeded: when it ended, or 0, and how many records it deleted. */
     uint64_t expiry_at_ms, records_expired;
+    uint32_t expiry_failures; /* the passes that have failed since then */
     /* The two members below are for the caller to set. It sets `written` and `written_ms` after it
      * has written the record, and clears `written` to have it written again. */
     bool written;
@@ -34,8 +35,8 @@ struct job {
 void job_progress(struct job *job, const struct kho_repair_result *result);
 /* Records the end of any repair. */
 void job_ended(struct job *job, int status, uint64_t now_at_ms);
-/* Records the end of an expiry pass that has succeeded. */
-void job_expiry_ended(struct job *job, uint64_t deleted, uint64_t now_at_ms);
+/* Records the end of an expiry pass. One that was cancelled counts neither way. */
+void job_expiry_ended(struct job *job, int status, uint64_t deleted, uint64_t now_at_ms);
 /* Returns true if the record should be written now. `writes_accepted` says whether all responding
  * nodes accept writes. If they do not, the record is only refreshed, and not written after each
  * change. Otherwise each write would cause a repair, and each repair a write. */

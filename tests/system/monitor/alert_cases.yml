@@ -214,6 +214,21 @@ tests:
               summary: Some data has not been checked for corruption in time.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoscruboverdue
 
+  - name: KhoExpiryFailing fires after the third failure in a row, until a pass succeeds
+    interval: 1m
+    input_series:
+      - {series: kho_expiry_consecutive_failures, values: 2+0x59 3+0x59 0+0x10}
+    alert_rule_test:
+      - {alertname: KhoExpiryFailing, eval_time: 59m}
+      - alertname: KhoExpiryFailing
+        eval_time: 80m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Three or more expiry passes in a row have failed.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoexpiryfailing
+      - {alertname: KhoExpiryFailing, eval_time: 125m}
+
   - name: KhoBackupOld fires only for the collection whose backups have stopped
     interval: 1m
     input_series:

@@ -7,7 +7,7 @@ enum { NOW_MS = 1000000 };
 
 #define NO_COUNTS                                                                                  \
     "\"partitions_done\":null,\"records_copied\":null,\"bytes_copied\":null,\"finished_at_ms\":"   \
-    "null,\"expiry_at_ms\":null,\"records_expired\":null"
+    "null,\"expiry_at_ms\":null,\"records_expired\":null,\"expiry_failures\":null"
 
 static void assert_job(const char *record_text, const char *expected_text)
 {

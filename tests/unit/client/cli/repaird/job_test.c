@@ -68,9 +68,35 @@ static void test_refused(void **state)
     assert_true(check(&job, false, 1000 + HEALTH_JOB_REFRESH_MS));
 }
 
+static json_int_t count_of(const struct job *job, const char *name)
+{
+    json_t *json = job_json(job, "host:1", 77);
+    json_int_t count = json_integer_value(json_object_get(json, name));
+    json_decref(json);
+    return count;
+}
+
+/* Expiry passes that fail are counted and written at once, until one succeeds. */
+static void test_expiry_failures(void **state)
+{
+    struct job job = {0};
+    (void)state;
+    job_expiry_ended(&job, 0, 6, 10);
+    assert_true(check(&job, true, 1000));
+    job_expiry_ended(&job, KHO_EDAMAGED, 1, 20);
+    job_expiry_ended(&job, KHO_ECANCELED, 1, 30);
+    job_expiry_ended(&job, KHO_EUNAVAILABLE, 1, 40);
+    assert_true(check(&job, true, 2000));
+    assert_int_equal(count_of(&job, "expiry_failures"), 2);
+    assert_int_equal(count_of(&job, "expiry_at_ms"), 10);
+    job_expiry_ended(&job, 0, 4, 50);
+    assert_int_equal(count_of(&job, "expiry_failures"), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {cmocka_unit_test(test_states),
-                                       cmocka_unit_test(test_refused)};
+                                       cmocka_unit_test(test_refused),
+                                       cmocka_unit_test(test_expiry_failures)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
