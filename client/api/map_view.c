@@ -63,6 +63,7 @@ void kho_map_collection(const struct kho_map *map, uint32_t index,
     struct map_collection collection;
     map_collection(&view, index, &collection);
     *ret_collection = (struct kho_map_collection){
+        .mode = collection.mode == MAP_MODE_CAS ? KHO_MODE_CAS : KHO_MODE_REGISTER,
         .id = collection.id,
         .replicas = collection.replicas,
         .separator = collection.separator == KHO_NO_SEPARATOR ? -1 : (int)collection.separator,

@@ -63,6 +63,7 @@ struct kho_map_node {
 
 struct kho_map_collection {
     char name[65];
+    uint8_t mode; /* enum kho_mode */
     uint32_t id;
     unsigned replicas;
     /* Keys that are equal up to the first occurrence of this byte value share a partition. -1 means

@@ -80,9 +80,15 @@ static void print_nodes(const struct kho_map *map)
     table_fini(&table);
 }
 
+static const char *mode_name(const struct kho_map_collection *collection)
+{
+    return collection->mode == KHO_MODE_CAS ? "cas" : "register";
+}
+
 static void print_collections(const struct kho_map *map)
 {
-    static const char *const titles[] = {"COLLECTION", ">ID", ">REPLICAS", "SEPARATOR", ">SINCE"};
+    static const char *const titles[] = {"COLLECTION", ">ID",  ">REPLICAS",
+                                         "SEPARATOR",  "MODE", ">SINCE"};
     struct table table;
     struct key_text text;
     table_init(&table, titles, sizeof titles / sizeof titles[0]);
@@ -93,6 +99,7 @@ static void print_collections(const struct kho_map *map)
         table_addf(&table, "%u", collection.id);
         table_addf(&table, "%u", collection.replicas);
         table_add(&table, separator_text(collection.separator, &text));
+        table_add(&table, mode_name(&collection));
         table_addf(&table, "%llu", (unsigned long long)collection.since);
     }
     if (table.count > 0) {
@@ -152,10 +159,10 @@ static json_t *collections_json(const struct kho_map *map)
         uint8_t byte = (uint8_t)collection.separator;
         json_array_append_new(
             list, exit_if_null(json_pack(
-                      "{s:s, s:I, s:i, s:o, s:I}", "name", collection.name, "id",
+                      "{s:s, s:I, s:i, s:o, s:s, s:I}", "name", collection.name, "id",
                       (json_int_t)collection.id, "replicas", collection.replicas, "separator",
-                      collection.separator < 0 ? json_null() : text_json(&byte, 1), "since",
-                      (json_int_t)collection.since)));
+                      collection.separator < 0 ? json_null() : text_json(&byte, 1), "mode",
+                      mode_name(&collection), "since", (json_int_t)collection.since)));
     }
     return list;
 }
