@@ -8,6 +8,10 @@
  * An older node cannot read a map that has a cas collection. The first such collection is therefore
  * created only after every node has announced that it can.
  *
+ * The default mode is cas. It is register if the cluster's quorums or an older node rule cas out. A
+ * node that is down fails the call instead, because a passing failure must not decide a mode that
+ * cannot be changed.
+ *
  * A collection is identified by an id that is never reused. If two admins drop the same collection,
  * both calls succeed. If a new collection is created under the same name in the meantime, it is not
  * dropped. */
@@ -24,6 +28,7 @@ struct collection {
     char name[KHO_NAME_MAX + 1];
     struct map_collection settings; /* to create, or to set; it has no name and no id */
     unsigned which;                 /* the settings to set: enum kho_collection_setting */
+    bool register_allowed;          /* the caller has asked for nothing that needs the mode cas */
     map_update_edit_fn edit;
     char new_name[KHO_NAME_MAX + 1]; /* the new name, for a rename */
     bool take_over;
@@ -47,12 +52,14 @@ static void collection_stop(struct client *client, struct admin_call *base)
 
 /* --- Editing the map -------------------------------------------------------------------------- */
 
-/* Returns 0 if all nodes can read a map with the wanted collection, -EOPNOTSUPP if one cannot,
- * KHO_EUNAVAILABLE if one is not connected, or -ENOMEM. */
-static int collection_check_nodes(struct client *client, const struct collection *wanted,
-                                  struct kho_now now)
+/* Returns 0 if the cluster can have a cas collection with this many replicas. Otherwise it returns
+ * KHO_EMAP if a quorum is not a majority, -EOPNOTSUPP if a node is too old, KHO_EUNAVAILABLE if one
+ * is not connected, or -ENOMEM. */
+static int collection_check_cas(struct client *client, uint8_t replicas, struct kho_now now)
 {
-    if (wanted->settings.mode != MAP_MODE_CAS || client->map.has_cas)
+    if (!map_allows_cas(&client->map, replicas))
+        return KHO_EMAP;
+    if (client->map.has_cas)
         return 0;
     int status = 0;
     for (uint32_t i = 0; i < client->map.node_count; i++) {
@@ -70,7 +77,7 @@ static int collection_check_nodes(struct client *client, const struct collection
 static int collection_edit_create(struct client *client, struct map_update *change,
                                   struct map_update_parts *parts)
 {
-    const struct collection *wanted = change->owner;
+    struct collection *wanted = change->owner;
     int index = map_collection_by_name(&client->map, wanted->name);
     if (index >= 0) {
         const struct map_collection *existing = &parts->collections[index];
@@ -90,10 +97,11 @@ static int collection_edit_create(struct client *client, struct map_update *chan
         wanted->settings.replicas != 0 ? wanted->settings.replicas : parts->parts.replicas;
     if (replicas > parts->parts.width)
         return -EINVAL;
-    if (wanted->settings.mode == MAP_MODE_CAS && !map_allows_cas(&client->map, replicas))
-        return KHO_EMAP;
-    int status = collection_check_nodes(client, wanted, change->now);
-    if (status != 0)
+    bool cas = wanted->settings.mode == MAP_MODE_CAS;
+    int status = cas ? collection_check_cas(client, replicas, change->now) : 0;
+    if (wanted->register_allowed && (status == KHO_EMAP || status == -EOPNOTSUPP))
+        wanted->settings.mode = MAP_MODE_REGISTER;
+    else if (status != 0)
         return status;
     if (count == KHO_MAP_COLLECTIONS_MAX)
         return KHO_ETOOLARGE;
@@ -271,7 +279,7 @@ static struct map_collection settings_convert(const struct kho_collection_info *
 {
     return (struct map_collection){
         .replicas = (uint8_t)settings->replicas,
-        .mode = settings->mode == KHO_MODE_CAS ? MAP_MODE_CAS : MAP_MODE_REGISTER,
+        .mode = settings->mode == KHO_MODE_REGISTER ? MAP_MODE_REGISTER : MAP_MODE_CAS,
         .separator = settings->separator >= 0 ? (uint16_t)settings->separator : KHO_NO_SEPARATOR,
         .retention_s = settings->retention_s,
         .keep_deletes_s = settings->keep_deletes_s,
@@ -286,12 +294,14 @@ int client_collection_create_with(struct client *client, const struct kho_collec
     if (status != 0)
         return status;
     struct map_collection wanted = settings_convert(settings);
-    if (wanted.mode != MAP_MODE_CAS &&
-        (wanted.retention_s != 0 || wanted.keep_deletes_s != 0 || wanted.expiry != 0))
+    bool needs_cas = wanted.retention_s != 0 || wanted.keep_deletes_s != 0 || wanted.expiry != 0;
+    if (needs_cas && wanted.mode != MAP_MODE_CAS)
         return KHO_EMODE;
     struct collection *collection = collection_new(client, settings->name, collection_edit_create);
-    if (collection != NULL)
+    if (collection != NULL) {
         collection->settings = wanted;
+        collection->register_allowed = settings->mode == KHO_MODE_DEFAULT && !needs_cas;
+    }
     return collection_begin(client, collection, CLIENT_COLLECTION_CREATE, deadline_ms, context, now,
                             ret_call);
 }

@@ -309,7 +309,7 @@ KHO_API void kho_scan_close(struct kho *client, struct kho_scan *scan);
 
 /* How a collection orders its writes. It is chosen at creation. */
 enum kho_mode {
-    KHO_MODE_DEFAULT = 0,  /* only when creating a collection */
+    KHO_MODE_DEFAULT = 0,  /* only at creation: cas, or register if the cluster cannot have cas */
     KHO_MODE_REGISTER = 1, /* the fastest writes, without conditions, expiry or a feed */
     KHO_MODE_CAS = 2       /* every write takes a ballot (R8) */
 };
@@ -367,9 +367,9 @@ struct kho_peer_error {
 KHO_API size_t kho_peer_errors(struct kho *client, struct kho_peer_error *ret_errors,
                                size_t capacity);
 
-/* Creates a collection. Keys that are equal up to the first occurrence of the byte value
- * `separator` share a partition; -1 selects no separator. `replicas` 0 selects the cluster's
- * default. The call ends when a majority of the nodes has the new map.
+/* Creates a collection of the default mode (see below). Keys that are equal up to the first
+ * occurrence of the byte value `separator` share a partition; -1 selects no separator. `replicas` 0
+ * selects the cluster's default. The call ends when a majority of the nodes has the new map.
  *
  * The call can fail with KHO_ECOLLECTIONNAME, KHO_ECOLLECTIONEXISTS, or KHO_EETCD if etcd is the
  * map authority and the option etcd is not set. After KHO_EUNAVAILABLE, KHO_EDEADLINE,
@@ -382,9 +382,9 @@ KHO_API int kho_collection_create(struct kho *client, const char *name, int sepa
 /* Works like kho_collection_create, with the name and all settings in `settings`, whose `id` is
  * ignored. It returns KHO_EMODE if a setting needs the mode cas and the mode is register.
  *
- * With the mode cas, the call ends with KHO_EMAP if the write quorum or the read quorum is not a
- * majority. The cluster's first such collection needs a response from every node. The call ends
- * with -EOPNOTSUPP if one is too old for the mode, and with KHO_EUNAVAILABLE if one is down. */
+ * The default mode is cas. The cluster's first cas collection fails with KHO_EUNAVAILABLE if any
+ * node is down. KHO_EMAP means that a quorum is not a majority, and -EOPNOTSUPP that a node is too
+ * old. In these two cases, KHO_MODE_DEFAULT selects register instead, if the settings allow it. */
 KHO_API int kho_collection_create_with(struct kho *client,
                                        const struct kho_collection_info *settings,
                                        uint32_t deadline_ms, kho_done_cb cb, void *arg);

@@ -44,7 +44,7 @@ type Mode int
 
 // These are the modes of a collection.
 const (
-	ModeDefault  Mode = C.ABI_MODE_DEFAULT  // Only for creating a collection.
+	ModeDefault  Mode = C.ABI_MODE_DEFAULT  // At creation: ModeCAS, or ModeRegister if the cluster cannot have it.
 	ModeRegister Mode = C.ABI_MODE_REGISTER // It has the fastest writes.
 	ModeCAS      Mode = C.ABI_MODE_CAS      // It has conditions, expiry and a feed.
 )

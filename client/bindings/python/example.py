@@ -12,7 +12,7 @@ def store(cluster: str) -> None:
         try:
             client.put("notes", "greeting", "xin chào", timeout=2)
         except kho.InDoubtError as write:
-            client.resolve(write)  # This applies the write only once.
+            client.resolve(write)  # This raises an error unless the write is applied.
         client.put_batch("notes", {"north": "Hà Nội", "centre": "Huế"})
         for page in client.list("notes"):
             for record in page:

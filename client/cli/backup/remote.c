@@ -202,7 +202,7 @@ int remote_prepare_reports(struct remote *remote)
     if (rc != 0 || health.id != 0)
         return rc;
     admin_client(remote);
-    rc = connection_create_collection(remote->connection, HEALTH_COLLECTION);
+    rc = connection_create_collection(remote->connection, HEALTH_COLLECTION, KHO_MODE_REGISTER);
     return rc == 0 ? remote_find(remote, HEALTH_COLLECTION, &health) : rc;
 }
 

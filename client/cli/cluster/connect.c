@@ -358,11 +358,13 @@ uint32_t connection_collection_id(struct connection *connection, const char *nam
     return 0;
 }
 
-int connection_create_collection(struct connection *connection, const char *collection)
+int connection_create_collection(struct connection *connection, const char *collection,
+                                 enum kho_mode mode)
 {
+    const struct kho_collection_info settings = {.name = collection, .separator = -1, .mode = mode};
     struct waited_status waited = {.done = false};
-    int rc = kho_collection_create(connection->client, collection, -1, 0, connection->deadline_ms,
-                                   waited_status_cb, &waited);
+    int rc = kho_collection_create_with(connection->client, &settings, connection->deadline_ms,
+                                        waited_status_cb, &waited);
     if (rc == 0) {
         connection_wait(connection, &waited.done);
         rc = waited.status;

@@ -74,7 +74,21 @@ static bool parse_layout(const struct args *args, struct kho_collection_info *se
     return true;
 }
 
-static void report_create_error(int rc, const struct kho_collection_info *settings)
+/* Returns true if the client's map has a collection of this mode, and of this name unless that is
+ * NULL. */
+static bool map_has_mode(struct kho *client, const char *name, enum kho_mode mode)
+{
+    struct kho_cluster_info info;
+    if (kho_cluster(client, &info) != 0)
+        return false;
+    for (size_t i = 0; i < info.collection_count; i++)
+        if (info.collections[i].mode == mode &&
+            (name == NULL || strcmp(info.collections[i].name, name) == 0))
+            return true;
+    return false;
+}
+
+static void report_create_error(int rc, const struct kho_collection_info *settings, bool has_cas)
 {
     const char *name = settings->name;
     if (rc == -EINVAL && settings->replicas > 0)
@@ -89,14 +103,16 @@ static void report_create_error(int rc, const struct kho_collection_info *settin
     else if (rc == KHO_EMAP && settings->mode != KHO_MODE_REGISTER)
         report_error(rc,
                      "%s: the mode cas needs a write quorum and a read quorum that are both "
-                     "majorities; 'kho status' shows the cluster's quorums",
+                     "majorities; 'kho status' shows the cluster's quorums, and --mode register "
+                     "works with any",
                      name);
     else if (rc == KHO_EMODE)
         report_error(rc, "%s: --retention, --expiry and --keep-deletes need --mode cas", name);
-    else if (rc == KHO_EUNAVAILABLE && settings->mode == KHO_MODE_CAS)
-        report_error(
-            rc, "%s: too few nodes responded; the cluster's first cas collection needs all of them",
-            name);
+    else if (rc == KHO_EUNAVAILABLE && settings->mode != KHO_MODE_REGISTER && !has_cas)
+        report_error(rc,
+                     "%s: too few nodes responded; the cluster's first cas collection needs all of "
+                     "them, so start them, or add --mode register",
+                     name);
     else
         report_error(rc, "%s: %s", name, kho_strerror(rc));
 }
@@ -119,6 +135,12 @@ static int create_run(const struct args *args)
         connection_wait(connection, &waited.done);
         rc = waited.status;
     }
+    bool has_cas = map_has_mode(connection->client, NULL, KHO_MODE_CAS);
+    if (rc == 0 && settings.mode == KHO_MODE_DEFAULT &&
+        map_has_mode(connection->client, settings.name, KHO_MODE_REGISTER))
+        report_message("%s has the mode register, because the mode cas needs quorums that are "
+                       "majorities, and nodes that are all upgraded",
+                       settings.name);
     if (rc == KHO_ECOLLECTIONEXISTS && args_flag(args, "if-missing") &&
         (connection->refresh_error == 0 || majority_responded(connection->client)))
         rc = 0;
@@ -126,7 +148,7 @@ static int create_run(const struct args *args)
         rc = connection_final_status(connection, rc);
     connection_close(connection);
     if (rc != 0)
-        report_create_error(rc, &settings);
+        report_create_error(rc, &settings, has_cas);
     else if (args_flag(args, "json"))
         print_json_result(json_pack("{s:s}", "collection", settings.name), false);
     return exit_code_for_status(rc);
@@ -440,8 +462,8 @@ static const struct option_spec create_options[] = {
     {"separator", "BYTE",
      "Keys with the same prefix before this character, such as '/', share a partition."},
     {"mode", "MODE",
-     "'register' (the default) has the fastest writes. 'cas' adds conditional writes, the change "
-     "feed and expiry, and is needed for the next three options."},
+     "'cas' (the default) has conditional writes, the change feed and expiry, and is needed for "
+     "the next three options. 'register' has the fastest writes."},
     {"retention", "TIME",
      "Delete records this long after they were written, such as 90d or 5y, or 'off'."},
     {"expiry", "on|off", "Whether a record may have its own expiry time ('kho put --expires')."},
@@ -457,9 +479,14 @@ const struct command command_collection_create = {
     .arguments = "NAME",
     .summary = "Create a collection.",
     .details = "A name has 1 to 64 of the characters a-z, 0-9, '.', '_' and '-'. Names that "
-               "start with 'kho.' are reserved for kho itself.",
+               "start with 'kho.' are reserved for kho itself.\n\n"
+               "The cluster's first collection of mode cas needs a response from every node, and "
+               "clients of older releases cannot use the cluster afterwards. Without --mode, a "
+               "collection gets the mode register if a quorum is not a majority, or if a node is "
+               "too old for the mode cas.",
     .examples = "kho collection create notes\n"
-                "kho collection create permits --mode cas --retention 5y\n"
+                "kho collection create permits --retention 5y\n"
+                "kho collection create readings --mode register\n"
                 "kho collection create orders --separator / --if-missing",
     .options = create_options,
     .words_min = 1,

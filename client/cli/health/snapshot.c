@@ -182,8 +182,11 @@ static int ensure_collection(struct collector *collector)
     if (snapshot_verdict(snapshot) == KHO_UNAVAILABLE ||
         member_find(json_object_get(snapshot, "problems"), "code", "map_conflict") != NULL)
         return KHO_ENOCOLLECTION;
+    const struct kho_collection_info settings = {
+        .name = HEALTH_COLLECTION, .separator = -1, .mode = KHO_MODE_REGISTER};
     /* After the commit, the call waits for a while until every node has the new map. */
-    int rc = kho_collection_create(connection->client, HEALTH_COLLECTION, -1, 0,
+    int rc =
+        kho_collection_create_with(connection->client, &settings,
                                    collector->node_silent ? deadline_of_query(collector) / 2 + 1
                                                           : deadline_of_optional(collector),
                                    waited_status_cb, &waited);

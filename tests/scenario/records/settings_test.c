@@ -108,6 +108,47 @@ static void test_first_needs_all_nodes(void **state)
     story_end(s);
 }
 
+static unsigned mode_of(struct story *s, const char *name)
+{
+    struct map_collection collection;
+    const struct map *map = client_map(s->client->client);
+    int index = map_collection_by_name(map, name);
+    assert_true(index >= 0);
+    map_collection(map, (uint32_t)index, &collection);
+    return collection.mode;
+}
+
+/* The default mode is cas, and a node that is down does not turn it into register. */
+static void test_default_mode(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 5);
+    const struct kho_collection_info plain = {.name = "plain", .separator = -1};
+    node_kill(&s->nodes[2]);
+    assert_int_equal(create(s, plain), KHO_EUNAVAILABLE);
+    story_start(s, 2);
+    assert_int_equal(create(s, plain), 0);
+    assert_int_equal(mode_of(s, "plain"), MAP_MODE_CAS);
+    story_end(s);
+}
+
+/* If a quorum is not a majority, the default mode is register, unless a setting needs cas. */
+static void test_default_mode_without_majorities(void **state)
+{
+    (void)state;
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.write_quorum = 3;
+    options.read_quorum = 1;
+    struct story *s = story_begin(&options, 6);
+    struct kho_collection_info plain = {.name = "plain", .separator = -1, .expiry = 1};
+    assert_int_equal(create(s, plain), KHO_EMAP);
+    plain.expiry = 0;
+    assert_int_equal(create(s, plain), 0);
+    assert_int_equal(mode_of(s, "plain"), MAP_MODE_REGISTER);
+    story_end(s);
+}
+
 /* Queries the nodes, and returns how many days the cluster time is ahead of the true time. */
 static uint64_t days_ahead(struct story *s)
 {
@@ -145,6 +186,8 @@ int main(void)
         cmocka_unit_test(test_settings_are_kept),
         cmocka_unit_test(test_refusals),
         cmocka_unit_test(test_first_needs_all_nodes),
+        cmocka_unit_test(test_default_mode),
+        cmocka_unit_test(test_default_mode_without_majorities),
         cmocka_unit_test(test_cluster_time),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -489,11 +489,9 @@ int submit_lease(struct call_result *result, struct sim_client *sim_client, cons
 int submit_collection_create(struct call_result *result, struct sim_client *sim_client,
                              const char *name, uint32_t deadline_ms)
 {
-    call_result_reset(result, sim_client, CLIENT_COLLECTION_CREATE);
-    return finish_submit(result, sim_client,
-                         client_collection_create(sim_client->client, name, -1, 0, deadline_ms,
-                                                  result, sim_client_now(sim_client),
-                                                  &result->call));
+    const struct kho_collection_info settings = {
+        .name = name, .separator = -1, .mode = KHO_MODE_REGISTER};
+    return submit_collection_create_with(result, sim_client, &settings, deadline_ms);
 }
 
 int submit_collection_create_with(struct call_result *result, struct sim_client *sim_client,

@@ -4,9 +4,10 @@ conversion of a collection to the other mode."""
 import json
 import time
 
-from harness import Cluster, check, done, path, say, wait_for
+from harness import KHO, Cluster, check, done, path, run, say, wait_for
+from members import Member, free_ports
 
-cluster = Cluster(collection="plain")
+cluster = Cluster(collection=None)
 kho = cluster.kho
 
 
@@ -27,6 +28,21 @@ def stat(collection, key):
 def repair_job():
     return kho("status", "--json", expect=None).json()["jobs"]["repair"] or {}
 
+
+say("a collection without --mode is created, or the error names the remedy")
+even = [Member(name, "127.0.0.1:%d" % port).start() for name, port in zip("xy", free_ports(2))]
+EVEN = (KHO, "--cluster", even[0].address, "collection")
+run(KHO, "cluster", "init", "--replicas", "2", "--map", path("map"), *[member.address for member in even])
+check("has the mode register" in run(*EVEN, "create", "pairs").text, "a read quorum of 1 rules out cas")
+check("--mode register" in run(*EVEN, "create", "other", "--mode", "cas", expect=6).text, "the remedy")
+for member in even:
+    member.kill()
+cluster.kill("c")
+for args in ("collection", "create", "plain"), ("import", "plain", __file__, "--format", "lines", "--create"):
+    result = kho(*args, "--deadline", "2s", expect=3)
+    check("--mode register" in result.text, "the first cas collection needs every node: %s" % result)
+cluster.start("c")
+check(not kho("collection", "create", "plain").text, "nothing is printed")
 
 say("settings")
 kho("collection", "create", "permits", "--mode", "cas", "--separator", "/", "--retention", "5y")
@@ -85,6 +101,13 @@ kho("import", "simple", path("permits.kho"), "--no-expiry")
 check(keys("simple") == keys("permits"), "all records are converted")
 check(keys("simple", "--group", "42") == ["42", "42/a", "42/b"], "a group of a register collection")
 
+say("the default mode is cas, and the map shows each collection's mode")
+kho("status")
+modes = {one["name"]: one["mode"] for one in kho("cluster", "map", "--json").json()["collections"]}
+check([modes[name] for name in ("plain", "simple", "kho.health")] == ["cas", "register", "register"], str(modes))
+rows = [line.split() for line in kho("cluster", "map").text.splitlines()]
+check(all(any(row[:1] == [name] and mode in row for row in rows) for name, mode in modes.items()), str(rows))
+
 say("kho expire")
 wait_for("a record has expired",
          lambda: kho("expire", "permits", "--dry-run", "--json").json()["expired"] == 1)
@@ -103,6 +126,7 @@ repair_job()  # The first status creates the collection for the daemon's job rec
 daemon = cluster.kho_background("repair", "--watch", "--json")
 wait_for("the status shows the pass",
          lambda: repair_job().get("records_expired") == 6)
+check(repair_job()["expiry_failures"] == 0, "no pass has failed")
 events = [json.loads(line) for line in daemon.stop().out.splitlines()]
 check([event["deleted"] for event in events if event["event"] == "expiry_ended"] == [6], "the log")
 check(keys("permits") == [] and len(keys("copy")) == 5 and len(keys("simple")) == 6,

@@ -450,6 +450,7 @@ cluster.kho("repair")
 cluster.kho("verify")
 
 say("a write in doubt is resumed with its token")
+cluster.kho("collection", "create", "resumed", "--mode", "register")  # here a token writes again
 token = None
 value = random.randbytes(16 << 20)  # a compressible value would be sent too quickly
 stopped = [cluster.pid("b"), cluster.pid("c")]
@@ -466,7 +467,7 @@ def queued_bytes(port):
 port = cluster.port("b")
 for _ in range(10):  # retry if the nodes receive the whole value before they are paused
     process = subprocess.Popen(
-        [KHO, "--dir", cluster.dir, "put", "notes", "doubt", "-", "--json", "--deadline", "4s"],
+        [KHO, "--dir", cluster.dir, "put", "resumed", "doubt", "-", "--json", "--deadline", "4s"],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     process.stdin.write(value)
     process.stdin.close()
@@ -490,16 +491,16 @@ for _ in range(10):  # retry if the nodes receive the whole value before they ar
         check(token.encode() in err, "the token is printed")
         break
 check(token is not None, "at least one attempt ended in doubt")
-cluster.kho("put", "notes", "doubt", "-", "--token", token, stdin=value)
-check(cluster.kho("get", "notes", "doubt").out == value, "the resumed write is stored")
-cluster.kho("put", "notes", "doubt", "another", "--token", token, expect=2)
+cluster.kho("put", "resumed", "doubt", "-", "--token", token, stdin=value)
+check(cluster.kho("get", "resumed", "doubt").out == value, "the resumed write is stored")
+cluster.kho("put", "resumed", "doubt", "another", "--token", token, expect=2)
 
 say("only ten failed deletes are printed, each with a working command to resume it")
 least, most = 0, 1
 # search for a delay that pauses the nodes between the version query and the writes
 for _ in range(20):
     delay = (least + most) / 2
-    process = subprocess.Popen([KHO, "--dir", cluster.dir, "del", "notes", "--deadline", "1500ms",
+    process = subprocess.Popen([KHO, "--dir", cluster.dir, "del", "resumed", "--deadline", "1500ms",
                                 *["it's %d" % n for n in range(60000)]], stderr=subprocess.PIPE)
     time.sleep(delay)
     for pid in stopped:

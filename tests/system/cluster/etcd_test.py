@@ -84,7 +84,7 @@ x, y, z = etcd.members
 say("clusters that use etcd from the start")
 local_etcd()
 init_with_etcd()
-members = loopback()
+members = loopback(mode="register")
 KEY = "/kho/%s/map" % members.kho(*STATUS, "--json").json()["cluster"]
 
 

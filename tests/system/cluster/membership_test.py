@@ -17,7 +17,7 @@ from members import Member, free_ports, loopback
 
 opts = options(rounds=1, seed=1, rate=2000, shards=2, json="")
 random.seed(opts.seed)
-members = loopback(shards=opts.shards)
+members = loopback(shards=opts.shards, mode="register")
 story = Story("member", members, opts.seed, opts.json)
 story.expect_faults("add", "drain", "remove", "replace_dead", "reweight", "kill_admin",
                     "two_admins")

@@ -88,6 +88,10 @@ for node in nodes:
     node.start()
     wait_for("a repair", lambda: kho("repair", expect=None).code == 0, 300)
     check_versions()
+    if node is nodes[0]:
+        say("the new tool creates a collection that the old programs can use")
+        kho("collection", "create", "mixed")
+        kho("put", "mixed", "key", "value", program=OLD_KHO)
 
 wait_for_load()
 check(daemon.running(), "the old repair daemon keeps running")

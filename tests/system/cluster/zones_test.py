@@ -42,7 +42,7 @@ def node_on(machine, name):
     return member
 
 
-members = Members([node_on(machines[name], name) for name in ZONES], zones=ZONES.values())
+members = Members([node_on(machines[name], name) for name in ZONES], zones=ZONES.values(), mode="register")
 story = Story("zones", members, opts.seed, opts.json)
 story.expect_faults("zone_back", "zone_replaced", "admin_cut", "kill_admin", "kill_repair",
                     "kill_daemon", "two_admins", "sixth")

@@ -21,7 +21,7 @@ from members import loopback
 opts = options(rounds=3, flips=20, seed=1, json="")
 random.seed(opts.seed)
 BLOCK = 4096
-members = loopback(shards=2)
+members = loopback(shards=2, mode="register")
 victim = random.choice(members.members)  # the other two nodes stay intact
 # A write in doubt may have reached only the victim, and its value may be corrupted there. Its key
 # is then unreadable until a repair discards that version. The checker requires such a write for

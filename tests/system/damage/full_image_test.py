@@ -75,7 +75,7 @@ ports = free_ports(3)
 members = Members([
     Member(name, "127.0.0.1:%d" % port, options=("--reserve", "0"),
            data=os.path.join(disk(name, 400 * MIB), "data"))
-    for name, port in zip("abc", ports)])
+    for name, port in zip("abc", ports)], mode="register")
 members.kho("collection", "create", "others")
 members.kho("put", "others", "known", "before")
 # A write to a full disk may fail like any other write, after which the shard is read-only (R4).

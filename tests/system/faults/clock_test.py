@@ -67,7 +67,7 @@ def check_node_clock(member):
 clocks = {name: Clock(name) for name in "abc"}
 members = Members([
     Member(name, "127.0.0.1:%d" % port, environment=clocks[name].environment, shards=2)
-    for name, port in zip("abc", free_ports(3))])
+    for name, port in zip("abc", free_ports(3))], mode="register")
 members.kho("collection", "create", "others")
 client_clock = Clock("client")
 # A node whose clock is more than a day behind the others refuses versions that are based on their

@@ -15,7 +15,7 @@ from members import loopback
 
 opts = options(cycles=12, seed=1, rate=3000, shards=2, json="")
 random.seed(opts.seed)
-members = loopback(shards=opts.shards)
+members = loopback(shards=opts.shards, mode="register")
 story = Story("kill_cycles", members, opts.seed, opts.json)
 story.expect_faults("kill_one", "kill_two", "kill_all", "kill_restarting", "kill_client")
 

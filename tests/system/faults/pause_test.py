@@ -19,7 +19,7 @@ from members import loopback
 
 opts = options(seconds=6, rounds=1, seed=1, json="")
 random.seed(opts.seed)
-members = loopback(shards=2)
+members = loopback(shards=2, mode="register")
 story = Story("pause", members, opts.seed, opts.json)
 story.expect_faults("stop_one", "stop_two", "stop_client", "stop_and_kill")
 loads = [story.load(rate=1000, deadline=3000) for _ in range(2)]

@@ -4,6 +4,9 @@ A test creates a Story, starts loads, injects faults and counts each one with fi
 calls verify(). A new client reads back and lists every key, before and after a repair and with each
 node down in turn. kho-history-check then checks every operation of every client. The counts are
 printed, and are written to the file given with --json.
+
+The collection must have the mode register, because the clients expect a token to send its write
+again. contention_test.py and the simulator check the mode cas.
 """
 
 import json

@@ -86,9 +86,9 @@ class Member(harness.Node):
 
 
 class Members:
-    """A cluster of Member nodes with one collection."""
+    """A cluster of Member nodes with one collection, which has the default mode unless `mode` is given."""
 
-    def __init__(self, members, collection="records", prefix=(), zones=(), partitions=None):
+    def __init__(self, members, collection="records", prefix=(), zones=(), partitions=None, mode=None):
         self.members = members
         self.prefix = list(prefix)
         self.cluster = ",".join(member.address for member in members)
@@ -99,7 +99,7 @@ class Members:
             *(("--zones", ",".join(zones)) if zones else ()),
             *(("--partitions", str(partitions)) if partitions else ()),
             *[member.address for member in members])
-        self.kho("collection", "create", collection)
+        self.kho("collection", "create", collection, *(("--mode", mode) if mode else ()))
 
     def __iter__(self):
         return iter(self.members)
@@ -119,8 +119,8 @@ class Members:
         self.kho(*STATUS, expect=0)
 
 
-def loopback(names="abc", **options):
+def loopback(names="abc", mode=None, **options):
     """Starts a cluster on loopback and returns it."""
     ports = free_ports(len(names))
     return Members([Member(name, "127.0.0.1:%d" % port, **options)
-                    for name, port in zip(names, ports)])
+                    for name, port in zip(names, ports)], mode=mode)

@@ -205,10 +205,12 @@ static void story_cancel(struct kho_blocking *client, struct kho_options *option
         enum kho_outcome outcome = writes.outcomes[number];
         struct kho_item item = item_of(&number, WRITE_VALUE), retry = item;
         retry.token = &writes.tokens[number];
+        int verdict = outcome == KHO_APPLIED ? 0 : KHO_ENOTAPPLIED;
         if (outcome == KHO_IN_DOUBT)
-            CHECK(kho_blocking_put(client, collection, &retry, 0, NULL) == 0);
+            verdict = kho_blocking_put(client, collection, &retry, 0, NULL);
+        CHECK(verdict == 0 || verdict == KHO_ENOTAPPLIED);
         int status = kho_blocking_stat(client, collection, &item, 0, NULL);
-        CHECK(status == (outcome == KHO_NOT_APPLIED ? KHO_ENOTFOUND : 0));
+        CHECK(status == (verdict == 0 ? 0 : KHO_ENOTFOUND));
         applied += outcome == KHO_APPLIED;
         in_doubt += outcome == KHO_IN_DOUBT;
     }

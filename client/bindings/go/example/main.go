@@ -25,7 +25,7 @@ func main() {
 	}
 	_, err = client.Put(ctx, "notes", []byte("greeting"), []byte("xin chào"))
 	var inDoubt *kho.InDoubtError
-	if errors.As(err, &inDoubt) { // The write may be stored. Resolve applies it exactly once.
+	if errors.As(err, &inDoubt) { // The write may be stored. Resolve succeeds only if it is.
 		_, err = client.Resolve(ctx, inDoubt)
 	}
 	if err != nil {

@@ -18,7 +18,7 @@ class Example {
             try {
                 client.put("notes", key, "xin chào".getBytes(UTF_8));
             } catch (InDoubtException e) {
-                // The write may or may not be stored. Resolving it applies it exactly once.
+                // The write may or may not be stored. Resolving it returns only if it is.
                 client.withDeadline(Duration.ofMinutes(1)).resolve(e.write());
             }
             Result note = client.get("notes", key).orElseThrow();

@@ -155,6 +155,22 @@ static void test_old_nodes(void **state)
     fake_destroy(cluster);
 }
 
+/* While a node is too old for the mode cas, the default mode is register. */
+static void test_default_mode_with_old_nodes(void **state)
+{
+    struct fake_cluster *cluster = open_cluster();
+    struct fake_done done = {0};
+    (void)state;
+    assert_int_equal(
+        client_collection_create(cluster->client, "young", -1, 0, 0, &done, cluster->now, NULL), 0);
+    fake_run(cluster, 20000, &done);
+    assert_true(done.completed);
+    assert_int_equal(done.done.status, 0);
+    assert_true(map_collection_by_name(client_map(cluster->client), "young") >= 0);
+    assert_false(client_map(cluster->client)->has_cas);
+    fake_destroy(cluster);
+}
+
 /* Whichever allocation fails, the call ends and nothing leaks. */
 static void test_no_memory(void **state)
 {
@@ -181,8 +197,11 @@ static void test_no_memory(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_causes),        cmocka_unit_test(test_all_move),
-        cmocka_unit_test(test_refused_moves), cmocka_unit_test(test_old_nodes),
+        cmocka_unit_test(test_causes),
+        cmocka_unit_test(test_all_move),
+        cmocka_unit_test(test_refused_moves),
+        cmocka_unit_test(test_old_nodes),
+        cmocka_unit_test(test_default_mode_with_old_nodes),
         cmocka_unit_test(test_no_memory),
     };
     return cmocka_run_group_tests_name("locate", tests, NULL, NULL);

@@ -10,7 +10,7 @@ import java.util.OptionalInt;
 public final class CollectionSettings {
     /** How a collection orders its writes. The order is that of enum kho_mode. */
     public enum Mode {
-        /** Selects the default mode when a collection is created. */
+        /** At creation, selects {@link #CAS}, or {@link #REGISTER} if the cluster cannot have it. */
         DEFAULT,
         /** Has the fastest writes. */
         REGISTER,
