@@ -260,6 +260,8 @@ static void replica_op_failed(struct client *client, struct replica_op *replica_
             reader_advance(client, replica_op->key_op, now);
     } else if (replica_op->kind == REPLICA_OP_PROBE || replica_op->kind == REPLICA_OP_PREPARE) {
         replica_op_note_error(replica_op, status);
+        if (replica_op->kind == REPLICA_OP_PREPARE && status == KHO_ENOSPACE)
+            replica_op->key_op->refusal = status;
         replica_op_query_response(client, replica_op, &no_vote, false, UINT64_MAX, now);
     } else if (replica_op->kind == REPLICA_OP_READ) {
         reader_read_response(client, replica_op, status, false, NULL, NULL, NULL, now);

@@ -91,12 +91,18 @@ static void prepare_confirm(struct server *server, uint8_t *responses, uint32_t 
     }
 }
 
-/* Sends the encoded responses and ends the request. `status` is 0 if the mark covers them. */
+/* Sends the encoded responses and ends the request. `status` is 0 if the mark covers them. If the
+ * disk is too full for the mark, the whole frame fails, so that the client can name that cause. */
 static void prepare_finish(struct request *request, uint8_t *responses, int status)
 {
     uint32_t bytes = (uint32_t)request->count * WIRE_PREPARE_RESPONSE;
-    metrics_note_statuses(&request->tally, &status, 1);
     prepare_confirm(server_of(request->conn), responses, request->count, status == 0);
+    if (status == KHO_ENOSPACE) {
+        request_respond(request, status);
+        request_end(request);
+        return;
+    }
+    metrics_note_statuses(&request->tally, &status, 1);
     uint8_t *to = conn_frame_reserve(request->conn, NULL, WIRE_PREPARE, request->id, 0, bytes);
     if (to != NULL) {
         memcpy(to, responses, bytes);

@@ -108,8 +108,12 @@ static void test_mark_fails(void **state)
         fake->mark_status = waits ? -EAGAIN : KHO_ENOSPACE;
         uint64_t prepare = prepare_send(s, 100), fence = fence_send(s, 50);
         fake->mark_status = KHO_ENOSPACE;
-        assert_int_equal(response_at(expect(s, prepare, 0), 0).refusal, WIRE_REFUSED_UNABLE);
+        expect(s, prepare, KHO_ENOSPACE);
         expect(s, fence, KHO_ENOSPACE);
+        fake->mark_status = waits ? -EAGAIN : KHO_EREADONLY;
+        prepare = prepare_send(s, 100);
+        fake->mark_status = KHO_EREADONLY;
+        assert_int_equal(response_at(expect(s, prepare, 0), 0).refusal, WIRE_REFUSED_UNABLE);
     }
     assert_int_equal(shard_stat(s->shard, STAT_promises_given), 0);
     serving_destroy(s);
