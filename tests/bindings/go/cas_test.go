@@ -4,6 +4,7 @@ package tests
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -81,6 +82,43 @@ func TestUpdateStartsAgainOnlyAfterAConflict(t *testing.T) {
 		return nil, kho.DeleteRecord
 	}))
 	expect(t, errorOf(client.Get(background, collection, key)), kho.ErrNotFound)
+}
+
+// An update that is cancelled while its write is under way reports that write as in doubt, and does
+// not start again. The loop searches for the delay that cancels it at that point.
+func TestUpdateEndsInDoubt(t *testing.T) {
+	client, collection := setUpCAS(t)
+	delay := 100 * time.Microsecond
+	for attempt := 0; attempt < 1000; attempt++ {
+		key, calls := numbered(attempt), 0
+		ctx, cancel := context.WithCancel(background)
+		_, err := client.Update(ctx, collection, key, func([]byte, bool) ([]byte, error) {
+			calls++
+			time.AfterFunc(delay, cancel)
+			return value, nil
+		})
+		cancel()
+		var inDoubt *kho.InDoubtError
+		if err == nil {
+			delay /= 2
+			continue
+		} else if !errors.As(err, &inDoubt) {
+			expect(t, errorOf(client.Get(background, collection, key)), kho.ErrNotFound)
+			delay += delay/2 + 10*time.Microsecond
+			continue
+		}
+		if calls != 1 {
+			t.Fatalf("the function ran %d times", calls)
+		}
+		if _, verdict := client.Resolve(background, inDoubt); verdict == nil {
+			expect(t, errorOf(client.Get(background, collection, key)), nil)
+		} else {
+			expect(t, verdict, kho.ErrNotApplied)
+			expect(t, errorOf(client.Get(background, collection, key)), kho.ErrNotFound)
+		}
+		return
+	}
+	t.Fatal("no update ended in doubt")
 }
 
 func TestUpdateNeedsModeCAS(t *testing.T) {

@@ -15,6 +15,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Random;
 import java.util.Set;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CancellationException;
@@ -77,6 +78,7 @@ final class ClientTest {
         run("listings and scans continue where they stopped", ClientTest::iterators);
         run("concurrent updates are each applied once", ClientTest::concurrentUpdates);
         run("an update starts again only after a conflict", ClientTest::updateAttempts);
+        run("an update can end in doubt", ClientTest::updateInDoubt);
         run("a feed continues after an interrupt", ClientTest::feed);
         run("a full client makes its callers wait", ClientTest::backpressure);
         run("a callback may block and close", ClientTest::callbacks);
@@ -165,6 +167,43 @@ final class ClientTest {
                 .forEach(thread -> values.addAll(thread.join()));
         check(values.size() == 40, "each update has its own result");
         check(client.get(CAS, bytes("counter")).orElseThrow().value()[0] == 40, "the counter is 40");
+    }
+
+    /** Searches for the deadline that ends an update while its write is under way. */
+    private static void updateInDoubt() {
+        byte[] large = new byte[1 << 20];
+        new Random(1).nextBytes(large);
+        long deadlineMs = 10;
+        for (int attempt = 0; attempt < 200; attempt++) {
+            byte[] key = bytes("doubt" + attempt);
+            int[] calls = {0};
+            KhoException failure = null;
+            try {
+                client.withDeadline(Duration.ofMillis(deadlineMs)).update(CAS, key, value -> {
+                    calls[0]++;
+                    return large;
+                });
+            } catch (KhoException e) {
+                failure = e;
+            }
+            if (failure instanceof InDoubtException doubt) {
+                check(calls[0] == 1, "the update does not start again");
+                boolean applied = true;
+                try {
+                    client.resolve(doubt.write());
+                } catch (KhoException e) {
+                    fails("ENOTAPPLIED", () -> {
+                        throw e;
+                    });
+                    applied = false;
+                }
+                check(client.get(CAS, key).isPresent() == applied, "the verdict is true");
+                return;
+            }
+            check(client.get(CAS, key).isPresent() == (failure == null), "the outcome is true");
+            deadlineMs = failure == null ? deadlineMs / 2 : deadlineMs * 3 / 2 + 1;
+        }
+        check(false, "an update ends in doubt");
     }
 
     private static void updateAttempts() {
