@@ -76,7 +76,8 @@ members = Members([
     Member(name, "127.0.0.1:%d" % port, options=("--reserve", "0"),
            data=os.path.join(disk(name, 400 * MIB), "data"))
     for name, port in zip("abc", ports)], mode="register")
-members.kho("collection", "create", "others")
+# A put to "others" shows when the load is refused. A cas put is refused sooner, for the promise mark.
+members.kho("collection", "create", "others", "--mode", "register")
 members.kho("put", "others", "known", "before")
 # A write to a full disk may fail like any other write, after which the shard is read-only (R4).
 story = Story("full_image", members, opts.seed, opts.json, value_max=4000000,
