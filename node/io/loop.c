@@ -14,6 +14,7 @@
 
 #include <errno.h>
 #include <stdatomic.h>
+#include <sys/mman.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -381,6 +382,11 @@ uint32_t loop_tasks_max(const struct shard_options *shard)
     return NON_CONNECTION_TASKS + 3 * shard->connections_max;
 }
 
+static void advise_huge_pages(void *memory, size_t bytes)
+{
+    (void)madvise(memory, bytes, MADV_HUGEPAGE); /* If this fails, the memory is only slower. */
+}
+
 static enum loop_exit driver_open(struct driver *driver)
 {
     const struct loop_options *options = driver->options;
@@ -395,6 +401,7 @@ static enum loop_exit driver_open(struct driver *driver)
     struct shard_options shard = options->shard;
     driver->credentials = mailbox_credentials(options->mailboxes);
     shard.crypto = driver->credentials != NULL ? credentials_crypto(driver->credentials) : NULL;
+    shard.advise_huge_pages = advise_huge_pages;
     int code = shard_create(&shard, &driver->shard);
     if (code == 0) {
         driver->disk = disk_create(driver->uring, options->dir, &driver->done);

@@ -19,6 +19,61 @@ static struct listed *listed_of(struct listing *listing, uint32_t key)
     return &listing->listed[key];
 }
 
+/* Returns true if the key belongs to the listed collection and group. */
+static bool listing_covers(const struct listing *listing, const struct tracked_key *tracked)
+{
+    size_t len = strcspn(listing->group, (const char[]){CLUSTER_SEPARATOR, '\0'});
+    return tracked->in_events == listing->in_events &&
+           (len == 0 || (tracked->len >= len && memcmp(tracked->bytes, listing->group, len) == 0 &&
+                         (tracked->len == len || tracked->bytes[len] == CLUSTER_SEPARATOR)));
+}
+
+static void add_tracked(struct listing *listing, const struct tracked_key *tracked,
+                        const struct kho_result *r, uint64_t page_ns)
+{
+    struct workload *w = listing->w;
+    if (tracked->in_events != listing->in_events) {
+        sim_fail(w->sim, "list returns key %u of another collection", tracked->history_key);
+        return;
+    }
+    if (!listing_covers(listing, tracked))
+        sim_fail(w->sim, "list returns key %u of another group", tracked->history_key);
+    struct listed *listed = listed_of(listing, tracked->history_key);
+    listed->return_count++;
+    listed->page_ns = page_ns;
+    listed->version = (struct version){.counter = r->version.counter, .writer = r->version.writer};
+    if (r->value != NULL) {
+        listed->value = value_check(w, tracked, r->value, r->value_len);
+        expiry_check(w, tracked, listed->value, r);
+    }
+    w->checked.listed++;
+}
+
+static void defer(struct listing *listing, const struct kho_result *r)
+{
+    size_t value_len = r->value != NULL ? r->value_len : 0;
+    struct deferred_record *copy = malloc(sizeof *copy + r->key_len + value_len);
+    KHO_ASSERT(copy != NULL);
+    *copy = (struct deferred_record){
+        .next = listing->deferred, .page_ns = listing->page_ns, .result = *r};
+    copy->result.key = memcpy(copy->bytes, r->key, r->key_len);
+    if (r->value != NULL)
+        copy->result.value = memcpy(copy->bytes + r->key_len, r->value, value_len);
+    listing->deferred = copy;
+}
+
+/* Adds the deferred records whose keys have become known. The others belong to appends that are
+ * still in flight or whose client has crashed, and the check does not expect them. */
+static void add_deferred(struct listing *listing)
+{
+    for (const struct deferred_record *d = listing->deferred; d != NULL; d = d->next) {
+        const struct tracked_key *tracked =
+            workload_tracked_key(listing->w, d->result.key, d->result.key_len);
+        if (tracked != NULL)
+            add_tracked(listing, tracked, &d->result, d->page_ns);
+    }
+}
+
 void listing_add(struct listing *listing, const struct kho_result *r)
 {
     struct workload *w = listing->w;
@@ -26,26 +81,15 @@ void listing_add(struct listing *listing, const struct kho_result *r)
         listing->damaged++;
         return;
     }
-    const struct tracked_key *tracked = workload_tracked_key(w, r->key, r->key_len);
     if (r->status != 0) {
         sim_fail(w->sim, "list returns a record with status %d", r->status);
         return;
     }
-    if (tracked == NULL)
-        return; /* an append whose client does not know the key yet */
-    if (tracked->in_events != listing->in_events) {
-        sim_fail(w->sim, "list returns key %u of another collection", tracked->history_key);
-        return;
-    }
-    struct listed *listed = listed_of(listing, tracked->history_key);
-    listed->return_count++;
-    listed->page_ns = listing->page_ns;
-    listed->version = (struct version){.counter = r->version.counter, .writer = r->version.writer};
-    if (r->value != NULL) {
-        listed->value = value_check(w, tracked, r->value, r->value_len);
-        expiry_check(w, tracked, listed->value, r);
-    }
-    w->checked.listed++;
+    const struct tracked_key *tracked = workload_tracked_key(w, r->key, r->key_len);
+    if (tracked != NULL)
+        add_tracked(listing, tracked, r, listing->page_ns);
+    else
+        defer(listing, r);
 }
 
 /* --- The check -------------------------------------------------------------------------------- */
@@ -120,6 +164,7 @@ void listing_check(struct listing *listing)
     const struct history *h = &w->history;
     struct expected *expected = calloc(h->keys + 1, sizeof *expected);
     KHO_ASSERT(expected != NULL);
+    add_deferred(listing);
     for (size_t i = 0; i < h->count; i++)
         expect_acknowledged(listing, &expected[h->ops[i].key], &h->ops[i]);
     for (size_t i = 0; i < h->count; i++)
@@ -127,7 +172,7 @@ void listing_check(struct listing *listing)
     uint32_t missing = 0, first = 0;
     for (size_t i = 0; i < w->tracked_count && !w->sim->failed; i++) {
         uint32_t key = w->tracked_keys[i].history_key;
-        if (w->tracked_keys[i].in_events != listing->in_events ||
+        if (!listing_covers(listing, &w->tracked_keys[i]) ||
             !check_key(listing, key, &expected[key]))
             continue;
         first = missing++ == 0 ? key : first;
@@ -139,6 +184,7 @@ void listing_check(struct listing *listing)
                  first, missing, listing->damaged);
     free(expected);
     w->checked.lists++;
+    w->checked.groups += listing->group[0] != '\0';
 }
 
 /* --- The pages -------------------------------------------------------------------------------- */
@@ -147,6 +193,11 @@ void listing_fini(struct listing *listing)
 {
     call_result_fini(&listing->result);
     free(listing->listed);
+    while (listing->deferred != NULL) {
+        struct deferred_record *next = listing->deferred->next;
+        free(listing->deferred);
+        listing->deferred = next;
+    }
 }
 
 /* Returns the listing's client, or NULL if the client is down or has lost the scan in a crash. */
@@ -212,18 +263,26 @@ static void page_done(struct call_result *result, void *arg)
     listing_finish(listing);
 }
 
+static int page_submit(struct listing *listing, struct sim_client *sim_client)
+{
+    uint32_t deadline_ms = listing->w->plan.deadline_ms;
+    if (listing->scan != NULL)
+        return submit_scan(&listing->result, sim_client, listing->scan, deadline_ms);
+    if (listing->group[0] != '\0')
+        return submit_list_group(&listing->result, sim_client, listing_collection(listing),
+                                 listing->group, &listing->cursor, listing->limit, listing->flags,
+                                 deadline_ms);
+    return submit_list(&listing->result, sim_client, listing_collection(listing), &listing->cursor,
+                       listing->limit, listing->flags, deadline_ms);
+}
+
 static void page_request(struct listing *listing)
 {
     struct workload *w = listing->w;
     struct sim_client *sim_client = listing_client(listing);
     listing->page_ns = listing->scan != NULL ? listing->begun_ns : w->sim->now_ns;
     listing->result = (struct call_result){.on_done = page_done, .arg = listing};
-    if (w->sim->failed || sim_client == NULL ||
-        (listing->scan != NULL
-             ? submit_scan(&listing->result, sim_client, listing->scan, w->plan.deadline_ms)
-             : submit_list(&listing->result, sim_client, listing_collection(listing),
-                           &listing->cursor, listing->limit, listing->flags,
-                           w->plan.deadline_ms)) != 0)
+    if (w->sim->failed || sim_client == NULL || page_submit(listing, sim_client) != 0)
         listing_finish(listing);
 }
 
@@ -242,8 +301,13 @@ void listing_start(struct workload *w, uint32_t client)
     size_t memory =
         rng_below(&w->list_rng, 2) == 0 ? 0 : rng_below(&w->list_rng, SCAN_SMALL_MEMORY_BYTES);
     listing->generation = sim_client->generation;
-    if (rng_below(&w->list_rng, 2) == 0)
+    if (w->cluster->options.has_separator && !listing->in_events &&
+        rng_below(&w->list_rng, 2) == 0) {
+        const struct tracked_key *key = &w->tracked_keys[rng_below(&w->list_rng, w->plan.keys)];
+        memcpy(listing->group, key->bytes, key->len);
+    } else if (rng_below(&w->list_rng, 2) == 0) {
         (void)client_scan_open(sim_client->client, listing_collection(listing), memory,
                                &listing->scan);
+    }
     page_request(listing);
 }

@@ -5,7 +5,9 @@
  * that was acknowledged before its page was requested.
  *
  * Some listings use a scan (kho_scan) instead of a cursor. A scan's versions need only be as new as
- * those acknowledged before the scan began. A scan also continues after a failed page. */
+ * those acknowledged before the scan began. A scan also continues after a failed page.
+ *
+ * If "records" has a separator, some listings cover one group, and must return no other key. */
 #ifndef KHO_TESTS_SIM_WORKLOAD_ACTIONS_LISTING_H
 #define KHO_TESTS_SIM_WORKLOAD_ACTIONS_LISTING_H
 
@@ -21,11 +23,21 @@ struct listed {
     uint64_t value; /* 0 if the listing returned no value */
 };
 
+/* A copy of a returned record whose key the workload did not know yet. The key of an append is
+ * unknown until the append ends, which can be after the page and before the check. */
+struct deferred_record {
+    struct deferred_record *next;
+    uint64_t page_ns;
+    struct kho_result result;
+    uint8_t bytes[]; /* the key and the value */
+};
+
 struct listing {
     struct call_result result;
     struct workload *w;
     uint32_t client;
     bool in_events; /* lists the collection "events" */
+    char group[33]; /* a key whose group is listed, or "" for the whole collection */
     uint64_t begun_ns, page_ns;
     size_t limit;
     unsigned flags;
@@ -35,6 +47,7 @@ struct listing {
     uint32_t failures;     /* pages that failed */
     struct listed *listed;
     size_t capacity;
+    struct deferred_record *deferred;
     uint32_t damaged; /* records that were returned without a key because they are damaged */
 };
 
