@@ -137,8 +137,11 @@ void tls_sent(struct tls *tls, size_t len)
     first->sent += len;
     tls->output_len -= len;
     tls->response_len -= kho_min(tls->response_len, len);
-    if (first->sent == first->len)
-        free(KHO_CONTAINER_OF(queue_pop(&tls->output), struct chunk, link));
+    if (first->sent < first->len)
+        return;
+    queue_remove(&first->link);
+    KHO_ASSERT(tls->output.next != &first->link);
+    free(first);
 }
 
 /* --- The BIO ---------------------------------------------------------------------------------- */
@@ -304,14 +307,16 @@ bool tls_peer_trusted(const struct tls *tls, const struct credentials *credentia
     if (credentials == tls->credentials)
         return true;
     const STACK_OF(X509) *chain = SSL_get0_verified_chain(tls->ssl);
-    const X509 *root = sk_X509_value(chain, sk_X509_num(chain) - 1);
     X509_STORE *store = NULL;
     SSL_CTX_get0_verify_cert_store(credentials_tls_context(credentials), &store);
     STACK_OF(X509) *roots = X509_STORE_get1_all_certs(store);
     struct principal peer;
     bool trusted = false;
-    for (int i = 0; i < sk_X509_num(roots) && !trusted; i++)
-        trusted = same_ca(root, sk_X509_value(roots, i));
+    /* The new files may trust an intermediate CA instead of its root. */
+    for (int issuer = 1; issuer < sk_X509_num(chain); issuer++) {
+        for (int i = 0; i < sk_X509_num(roots) && !trusted; i++)
+            trusted = same_ca(sk_X509_value(chain, issuer), sk_X509_value(roots, i));
+    }
     sk_X509_pop_free(roots, X509_free);
     trusted = trusted && credentials_principal(credentials, chain, &peer) == 0;
     ERR_clear_error();

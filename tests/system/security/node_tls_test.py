@@ -190,6 +190,19 @@ ca.issue("node", "brief")
 check_logged(brief, "certificate reloaded")
 check(status_of(Client(brief, admin).hello) == 0, "the renewed certificate is in use")
 
+say("a secured node carries large values, and does not start without its certificate")
+secured = Node("secured", "--certs", certs).start()
+address = "127.0.0.1:%d" % secured.port
+run(KHO, "cluster", "init", address, "--partitions", "16", "--certs", admin, "--map", "secured.map")
+connection, value = ("--cluster", address, "--certs", admin), os.urandom(5000000)
+run(KHO, "collection", "create", "records", *connection)
+run(KHO, "put", "records", "large", "-", *connection, stdin=value)
+check(run(KHO, "get", "records", "large", *connection).out == value, "the value is read back")
+secured.signal(signal.SIGTERM)
+check(secured.wait() == 0, "the node stops")
+text = run(NODE, "run", secured.data, "--listen", "127.0.0.1:0", "--insecure", expect=2).text
+check("--certs" in text and "serving on " not in text, "the remedy is named: " + text)
+
 say("a node without a certificate says so")
 peer = connect(Node("plain").start().port)
 peer.sendall(opening)

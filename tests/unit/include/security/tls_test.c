@@ -44,7 +44,8 @@ static void connect_with(struct credentials *of_client, struct credentials *of_n
     client = tls_create(of_client, TLS_CLIENT);
     node = tls_create(of_node, TLS_NODE);
     assert_int_equal(tls_receive(client, &(struct crypto_bytes){0}, received, RECORD), 0);
-    assert_int_equal(tls_output(client).data[0], TLS_FIRST_BYTE);
+    const uint8_t *first = tls_output(client).data;
+    assert_true(first != NULL && *first == TLS_FIRST_BYTE);
     assert_null(tls_peer(client));
     for (int round = 0; round < 2; round++) {
         transfer(client, node);
@@ -80,7 +81,8 @@ static void test_any_division(void **state)
     for (size_t i = 0; i < KHO_COUNT_OF(sizes); i++) {
         assert_int_equal(tls_send(client, message + i, 40000), 0);
         assert_int_equal(tls_output(client).len, 40000 + 3 * RECORD_OVERHEAD);
-        assert_null(memmem(tls_output(client).data, 40000, message + 100, 16));
+        const uint8_t *encrypted = tls_output(client).data;
+        assert_true(encrypted != NULL && memmem(encrypted, 40000, message + 100, 16) == NULL);
         assert_int_equal(transfer_in_pieces(client, node, sizes[i][0], sizes[i][1]), 40000);
         assert_memory_equal(received, message + i, 40000);
     }
@@ -220,6 +222,26 @@ static void test_trust_after_reload(void **state)
     }
 }
 
+/* A peer stays trusted if the reloaded credentials name only its intermediate CA. */
+static void test_trust_in_intermediate(void **state)
+{
+    (void)state;
+    struct test_cert middle =
+        test_cert_make(&(struct test_cert_spec){.issuer = &ca, .is_ca = true});
+    struct test_cert renewed =
+        test_cert_make(&(struct test_cert_spec){.issuer = &other_ca, .uri = "kho://test/node/a"});
+    struct credentials *peer = test_credentials(&middle, "kho://test/service/tax", NULL);
+    struct credentials *reloaded = test_certs_load(&renewed, &middle, NULL);
+    connect_with(peer, node_credentials);
+    assert_true(tls_peer_trusted(node, reloaded));
+    connect_with(client_credentials, node_credentials);
+    assert_false(tls_peer_trusted(node, reloaded));
+    credentials_unref(reloaded);
+    credentials_unref(peer);
+    test_cert_fini(&renewed);
+    test_cert_fini(&middle);
+}
+
 static int set_up(void **state)
 {
     (void)state;
@@ -259,6 +281,7 @@ int main(void)
         cmocka_unit_test(test_plain_response),
         cmocka_unit_test(test_refusals),
         cmocka_unit_test_setup(test_trust_after_reload, connected),
+        cmocka_unit_test(test_trust_in_intermediate),
     };
     return cmocka_run_group_tests(tests, set_up, tear_down);
 }
