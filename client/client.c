@@ -216,6 +216,8 @@ void client_disconnected(struct client *client, int32_t conn, int error, struct 
 
 void client_set_crypto(struct client *client, const struct crypto *crypto)
 {
+    client->certificate_renewed |=
+        client->crypto != NULL && !crypto_bytes_equal(client->crypto->chain, crypto->chain);
     client->crypto = crypto;
 }
 

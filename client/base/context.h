@@ -145,6 +145,7 @@ struct client {
     struct endpoint **endpoints; /* indexed like the nodes of the map */
     uint32_t endpoint_count;
     const struct crypto *crypto; /* NULL if the client has no certificate */
+    bool certificate_renewed;    /* a reload has changed it, and it has signed no map since */
     char purpose[KHO_PURPOSE_MAX + 1];
     bool accept_unsigned_map;
     char *seed_list;         /* a copy of options.cluster */

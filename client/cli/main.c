@@ -16,6 +16,7 @@
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/security/cert.h"
+#include "client/cli/security/policy.h"
 #include "client/cli/util/config.h"
 #include "client/cli/util/help.h"
 #include "client/cli/util/print.h"
@@ -65,6 +66,12 @@ static const struct {
     {&command_cert_ca, "Certificates"},
     {&command_cert_issue, NULL},
     {&command_cert_show, NULL},
+    {&command_cert_revoke, NULL},
+    {&command_cluster_secure, "Access control"},
+    {&command_grant_add, NULL},
+    {&command_grant_rm, NULL},
+    {&command_grant_ls, NULL},
+    {&command_limit, NULL},
     {&command_local_up, "Local test cluster"},
     {&command_local_down, NULL},
     {&command_local_status, NULL},

@@ -40,13 +40,26 @@ static uint64_t signing_time_ms(const struct client *client, struct kho_now now)
     return sorted[(count - 1) / 2];
 }
 
-/* Returns 0 if a node would accept the signature of the current map now, else an error. */
-static int signing_check_current(const struct client *client, struct kho_now now)
+/* Returns 0 if a node would accept the signature of the current map at `time_s`, else an error. */
+static int signing_check_current(const struct client *client, uint64_t time_s,
+                                 struct principal *ret_signer)
 {
-    struct principal signer;
     if (!map_is_signed(&client->map))
         return KHO_EUNSIGNED;
-    return map_signer(client->crypto, &client->map, signing_time_ms(client, now) / 1000, &signer);
+    return map_signer(client->crypto, &client->map, time_s, ret_signer);
+}
+
+bool signing_renewal_due(const struct client *client, struct kho_now now)
+{
+    const struct principal *self = &client->crypto->self;
+    uint64_t time_s = signing_time_ms(client, now) / 1000;
+    struct principal signer;
+    if (signing_check_current(client, time_s, &signer) != 0 || client->certificate_renewed)
+        return true;
+    /* This comes before the last fifth, in which `kho status` warns. */
+    bool ends_soon = signer.not_after_s - time_s <= (signer.not_after_s - signer.not_before_s) / 3;
+    return self->not_after_s > signer.not_after_s &&
+           (ends_soon || strcmp(self->name, signer.name) == 0);
 }
 
 int signing_prepare(struct client *client, uint32_t lost, bool force, struct kho_now now)
@@ -66,7 +79,8 @@ int signing_prepare(struct client *client, uint32_t lost, bool force, struct kho
     if (force || (holders > 0 && 2 * holders + lost > map->node_count) ||
         KHO_MUTATION(map_base_unconfirmed))
         return 0;
-    int status = signing_check_current(client, now);
+    struct principal signer;
+    int status = signing_check_current(client, signing_time_ms(client, now) / 1000, &signer);
     if (status == 0 || status == -ENOMEM)
         return status;
     return connecting > 0 ? -EAGAIN : KHO_EUNSIGNED;

@@ -31,6 +31,8 @@ static inline size_t signing_size_max(const struct map_parts *parts)
  * KHO_ENOTLS. */
 int signing_check_node(const struct wire_hello_node *hello);
 
+/* Returns true if this admin should sign the current map again (KHO_SECURITY_RENEW). */
+bool signing_renewal_due(const struct client *client, struct kho_now now);
 /* Connects to the nodes, and decides whether this client can sign a successor of the current map
  * now. `lost` nodes are known to be lost. With `force`, the nodes need not confirm the current map.
  * Returns 0, -EAGAIN while it waits for nodes, KHO_EUNSIGNED or -ENOMEM. */

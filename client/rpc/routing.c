@@ -196,7 +196,8 @@ void routing_adhoc_close(struct client *client, struct endpoint *adhoc, struct k
 
 static bool map_bytes_equal(const struct map *map, const uint8_t *bytes, size_t len)
 {
-    return map->length == len && memcmp(map->bytes, bytes, len) == 0;
+    return crypto_bytes_equal((struct crypto_bytes){map->bytes, map->length},
+                              (struct crypto_bytes){bytes, len});
 }
 
 int routing_map_verify(const struct client *client, const struct map *map)
@@ -307,6 +308,9 @@ static void routing_map_swap(struct client *client, const struct map *map, uint8
     client->endpoints = endpoints;
     client->endpoint_count = map->node_count;
     client->map_error = 0;
+    struct crypto_bytes signer = {map->security.chain, map->security.chain_len};
+    if (client->crypto != NULL && crypto_bytes_equal(signer, client->crypto->chain))
+        client->certificate_renewed = false;
     /* From now on, seeds must belong to this cluster if they are queried again. */
     client->cluster = map->cluster;
     if (client->newer_map.epoch <= map->epoch)

@@ -461,7 +461,8 @@ static void session_map_end(struct client *client, struct request *request, int 
     session->counted_in_refresh = false;
     if (session->endpoint == NULL)
         return;
-    if (status != 0 && session->endpoint->seed && !client_has_map(client))
+    if (status != 0 && session->endpoint->seed && !client_has_map(client) &&
+        session->error != KHO_EUNSIGNED)
         client->map_error = status;
     /* The connection is no longer needed. Either a seed has sent its map, or the peer has an
      * unexpected incarnation and its map did not resolve that. */

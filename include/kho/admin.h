@@ -577,6 +577,9 @@ struct kho_node_change_result {
      * 1,000 is a perfect balance. */
     uint32_t max_load, max_load_after;
     int unchanged; /* 1: the map already contained the result, so no new map was committed */
+    /* The name in the certificate of the node at the given address, or empty. A signed map can list
+     * the node only under this name; the error is KHO_ENODENAME otherwise. */
+    char certified_name[KHO_PRINCIPAL_NAME_MAX + 1];
 };
 /* `result` is valid during the callback. */
 typedef void (*kho_node_change_cb)(struct kho *client, int status,
@@ -624,7 +627,12 @@ enum kho_security_action {
     KHO_SECURITY_GRANT,        /* adds `grant`, or replaces its rights and its end */
     KHO_SECURITY_REMOVE_GRANT, /* removes `grant`; with an empty purpose, that for every purpose */
     KHO_SECURITY_LIMIT,        /* sets `limit`; with two rates of 0, removes it */
-    KHO_SECURITY_REVOKE        /* adds `revocation` */
+    KHO_SECURITY_REVOKE,       /* adds `revocation` */
+    /* Signs the map again if this client's certificate should take over: the signer is no longer
+     * valid, or is in the last third of its life and expires earlier, or this client's certificate
+     * has been renewed. Otherwise, also if the map is unsigned, the call sends nothing and ends
+     * with -EALREADY. */
+    KHO_SECURITY_RENEW
 };
 struct kho_security_change {
     size_t struct_size;

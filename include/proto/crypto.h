@@ -22,6 +22,11 @@ struct crypto_bytes {
     size_t len;
 };
 
+static inline bool crypto_bytes_equal(struct crypto_bytes a, struct crypto_bytes b)
+{
+    return a.len == b.len && (a.len == 0 || memcmp(a.data, b.data, a.len) == 0);
+}
+
 struct crypto {
     struct principal self;
     /* The party's certificate, followed by its intermediate CAs, each in DER. */

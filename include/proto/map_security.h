@@ -39,6 +39,9 @@
 #define MAP_GRANT           96u
 #define MAP_LIMIT           48u
 #define MAP_REVOCATION      40u
+/* The lengths of the prefixes that identify a grant and a limit. */
+#define MAP_GRANT_KEY 84u
+#define MAP_LIMIT_KEY 32u
 
 /* A view of the section, which borrows the map's bytes. All is zero if the map is not signed. */
 struct map_security {

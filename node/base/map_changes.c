@@ -151,6 +151,80 @@ static void rebalancing_compare(struct changes *changes)
         add(changes, "rebalancing continues with %u partition%s", left, plural(left));
 }
 
+/* Returns the first of `count` encoded entries whose first `key_size` bytes are those of `key`, or
+ * NULL. */
+static const uint8_t *entry_find(const uint8_t *entries, uint32_t count, size_t size,
+                                 const uint8_t *key, size_t key_size)
+{
+    for (uint32_t i = 0; i < count; i++)
+        if (memcmp(entries + i * size, key, key_size) == 0)
+            return entries + i * size;
+    return NULL;
+}
+
+static void grant_describe(struct changes *changes, const struct map *map, uint32_t index,
+                           const char *verb)
+{
+    struct kho_grant grant;
+    struct map_collection collection = {.name = "?"};
+    map_grant(&map->security, index, &grant);
+    int at = map_collection_by_id(map, grant.collection);
+    if (at >= 0)
+        map_collection(map, (uint32_t)at, &collection);
+    add(changes, "grant of %s on '%s' for '%s' %s", grant.service, collection.name, grant.purpose,
+        verb);
+}
+
+static void grants_compare(struct changes *changes)
+{
+    const struct map_security *old = &changes->before->security, *s = &changes->after->security;
+    for (uint32_t i = 0; i < s->grant_count; i++) {
+        const uint8_t *grant = s->grants + (size_t)i * MAP_GRANT;
+        const uint8_t *same =
+            entry_find(old->grants, old->grant_count, MAP_GRANT, grant, MAP_GRANT_KEY);
+        if (same == NULL || memcmp(same, grant, MAP_GRANT) != 0)
+            grant_describe(changes, changes->after, i, same == NULL ? "added" : "changed");
+    }
+    for (uint32_t i = 0; i < old->grant_count; i++)
+        if (entry_find(s->grants, s->grant_count, MAP_GRANT, old->grants + (size_t)i * MAP_GRANT,
+                       MAP_GRANT_KEY) == NULL)
+            grant_describe(changes, changes->before, i, "removed");
+}
+
+/* Reports the limits of `s` whose first `key_size` bytes no limit of `other` has. */
+static void limits_compare(struct changes *changes, const struct map_security *s,
+                           const struct map_security *other, size_t key_size, const char *verb)
+{
+    for (uint32_t i = 0; i < s->limit_count; i++) {
+        struct kho_limit limit;
+        map_limit(s, i, &limit);
+        if (entry_find(other->limits, other->limit_count, MAP_LIMIT,
+                       s->limits + (size_t)i * MAP_LIMIT, key_size) == NULL)
+            add(changes, "limit of %s %s", limit.service, verb);
+    }
+}
+
+static void security_compare(struct changes *changes)
+{
+    const struct map_security *old = &changes->before->security, *s = &changes->after->security;
+    if (s->level != old->level)
+        add(changes, "security is now %s",
+            s->level == KHO_SECURITY_ENFORCED ? "enforced" : "permissive");
+    for (uint32_t i = 0; i < s->revocation_count; i++) {
+        const uint8_t *key = s->revocations + (size_t)i * MAP_REVOCATION;
+        if (entry_find(old->revocations, old->revocation_count, MAP_REVOCATION, key,
+                       KHO_FINGERPRINT_SIZE) == NULL)
+            add(changes, "key %02x%02x%02x%02x%02x%02x%02x%02x revoked", key[0], key[1], key[2],
+                key[3], key[4], key[5], key[6], key[7]);
+    }
+    grants_compare(changes);
+    limits_compare(changes, s, old, MAP_LIMIT, "set");
+    limits_compare(changes, old, s, MAP_LIMIT_KEY, "removed");
+    if (old->chain_len > 0 && !crypto_bytes_equal((struct crypto_bytes){old->chain, old->chain_len},
+                                                  (struct crypto_bytes){s->chain, s->chain_len}))
+        add(changes, "another certificate has signed the map");
+}
+
 void map_changes_describe(const struct map *before, const struct map *after, char *ret_text)
 {
     struct changes changes = {.before = before, .after = after, .text = ret_text};
@@ -164,6 +238,7 @@ void map_changes_describe(const struct map *before, const struct map *after, cha
     authority_compare(&changes);
     rebalancing_compare(&changes);
     collections_compare(&changes);
+    security_compare(&changes);
     if (after->watermark != before->watermark)
         add(&changes, "the purge watermark rose");
     /* A repair raises the epoch without another change before it clears damage markers (R2). */

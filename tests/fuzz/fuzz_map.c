@@ -1,15 +1,18 @@
 /* fuzz_map.c: checks that a cluster map is either rejected or usable by all its consumers: lookups,
- * quorums, a shard's partitions, a new placement, and encoding. Each input is tried unchanged and
- * with its hash recomputed. */
+ * quorums, a shard's partitions, a new placement, grants, the log, and encoding. Each input is
+ * tried unchanged and with its hash recomputed. A signed map is also judged as the successor of a
+ * genuine one, both as it is and after an admin has signed it. */
 #include "tests/fuzz/lib/fuzz.h"
 
-#include <proto/map.h>
+#include <proto/map_signature.h>
 
 #include "client/base/quorum.h"
 #include "client/placement/placement.h"
+#include "node/base/map_changes.h"
 #include "node/store/state/state.h"
+#include "tests/lib/fake_crypto.h"
 
-enum { PLACED_MAX = 1 << 14 };
+enum { PLACED_MAX = 1 << 14, SIGNED_SEED = 3, SEED_MAX = 4096, NOW_S = 1700000000 };
 
 static volatile uint64_t g_sink;
 static struct map_node g_nodes[KHO_MAP_NODES_MAX];
@@ -69,13 +72,19 @@ static void encode_again(const struct map *map)
                               .nodes = g_nodes,
                               .collections = g_collections,
                               .table = g_table,
-                              .since = g_since};
+                              .since = g_since,
+                              .previous = map->previous,
+                              .previous_count = map->previous_count,
+                              .security = map->security};
     struct map again;
     KHO_ASSERT(map_size(&parts) == map->length);
     map_encode(&parts, g_again);
     KHO_ASSERT(map_decode(g_again, map->length, &again) == 0);
     size_t entries = (size_t)map->partitions * map->width;
     KHO_ASSERT(memcmp(again.table, map->table, entries * 6) == 0);
+    size_t unsigned_size = map_security_size(&map->security) - map->security.signature_len;
+    KHO_ASSERT(!map_is_signed(map) || memcmp(again.security.grants, map->security.grants,
+                                             unsigned_size - MAP_SECURITY_HEADER) == 0);
 }
 
 /* Checks that a shard of the first node claims only partitions of which that node is a replica. */
@@ -103,6 +112,62 @@ static void check_placement(const struct map *map)
         KHO_ASSERT(g_table[i] < map->node_count && g_nodes[g_table[i]].weight > 0);
 }
 
+/* Checks that every entry can be found, and that no grant outlasts its end. */
+static void read_security(const struct map_security *s)
+{
+    for (uint32_t i = 0; i < s->grant_count; i++) {
+        struct kho_grant grant;
+        uint64_t until_s;
+        map_grant(s, i, &grant);
+        uint64_t purpose = purpose_id(grant.purpose, strlen(grant.purpose));
+        uint32_t rights = map_granted(s, grant.service, purpose, grant.collection, NOW_S, &until_s);
+        KHO_ASSERT(purpose != 0 && (rights & ~KHO_RIGHTS_ALL) == 0 && until_s > NOW_S);
+        KHO_ASSERT(grant.until_s <= NOW_S || (rights & grant.rights) == grant.rights);
+        KHO_ASSERT(map_granted(s, "", 0, grant.collection, NOW_S, &until_s) == 0);
+    }
+    for (uint32_t i = 0; i < s->limit_count; i++) {
+        struct kho_limit limit;
+        map_limit(s, i, &limit);
+        KHO_ASSERT(limit.service[0] != '\0');
+    }
+    for (uint32_t i = 0; i < s->revocation_count; i++) {
+        struct kho_revocation revocation;
+        map_revocation(s, i, &revocation);
+        KHO_ASSERT(map_revocation_find(s, revocation.fingerprint) >= 0);
+    }
+}
+
+static void check_succession(const struct map *map)
+{
+    static uint8_t held_bytes[SEED_MAX];
+    static struct map held;
+    struct fake_crypto admin;
+    struct map_judgement judgement;
+    struct map next;
+    char text[MAP_CHANGES_TEXT_SIZE];
+    fake_crypto_init(&admin, KHO_ROLE_ADMIN, "admin", 0);
+    if (held.bytes == NULL)
+        KHO_ASSERT(map_decode(held_bytes, fuzz_seed(SIGNED_SEED, held_bytes, SEED_MAX), &held) ==
+                   0);
+    map_changes_describe(&held, map, text);
+    map_changes_describe(map, &held, text);
+    /* Only the genuine map has a valid signature. */
+    int status = map_may_follow(&admin.crypto, &held, map, NOW_S, &judgement);
+    KHO_ASSERT((status == 0) == crypto_bytes_equal((struct crypto_bytes){map->bytes, map->length},
+                                                   (struct crypto_bytes){held.bytes, held.length}));
+    if (map->security.signature_len != FAKE_SIGNATURE_SIZE)
+        return;
+    memcpy(g_again, map->bytes, map->length);
+    KHO_ASSERT(map_sign(&admin.crypto, g_again, map->length) == 0);
+    KHO_ASSERT(map_decode(g_again, map->length, &next) == 0);
+    status = map_may_follow(&admin.crypto, &held, &next, NOW_S, &judgement);
+    KHO_ASSERT((status == 0) == (judgement.reason == NULL));
+    if (status == 0 && next.epoch > held.epoch)
+        KHO_ASSERT(next.security.level == KHO_SECURITY_ENFORCED &&
+                   next.changed_ms >= held.changed_ms &&
+                   map_revocation_find(&next.security, held.security.revocations) >= 0);
+}
+
 static void check_input(const uint8_t *bytes, size_t len)
 {
     struct map map;
@@ -110,6 +175,8 @@ static void check_input(const uint8_t *bytes, size_t len)
         return;
     read_all(&map);
     encode_again(&map);
+    read_security(&map.security);
+    check_succession(&map);
     hold(&map);
     check_placement(&map);
 }
@@ -127,9 +194,36 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     free(fixed);
     return 0;
 }
+
+/* Encodes and signs a map with one grant, one limit and one revocation. */
+static size_t seed_signed(struct map_parts parts, uint8_t *to, size_t max)
+{
+    struct fake_crypto admin;
+    uint8_t grant[MAP_GRANT], limit[MAP_LIMIT], revocation[MAP_REVOCATION];
+    fake_crypto_init(&admin, KHO_ROLE_ADMIN, "admin", 0);
+    map_grant_encode(&(struct kho_grant){"tax", "audit", 1, KHO_RIGHT_LIST, NOW_S + 1}, grant);
+    map_limit_encode(&(struct kho_limit){"tax", 1000, 1 << 20}, limit);
+    map_revocation_encode(&(struct kho_revocation){{7}, NOW_S + 1}, revocation);
+    parts.changed_ms = NOW_S * UINT64_C(1000);
+    parts.security = (struct map_security){.level = KHO_SECURITY_ENFORCED,
+                                           .grant_count = 1,
+                                           .limit_count = 1,
+                                           .revocation_count = 1,
+                                           .grants = grant,
+                                           .limits = limit,
+                                           .revocations = revocation};
+    map_parts_set_signer(&parts, &admin.crypto);
+    size_t length = map_size(&parts);
+    if (length > max)
+        return 0;
+    map_encode(&parts, to);
+    KHO_ASSERT(map_sign(&admin.crypto, to, length) == 0);
+    return length;
+}
+
 size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
-    static const uint8_t replicas[] = {1, 3, 2};
+    static const uint8_t replicas[] = {1, 3, 2, [SIGNED_SEED] = 3};
     if (n >= KHO_COUNT_OF(replicas))
         return 0;
     struct map_node nodes[3] = {0};
@@ -168,6 +262,8 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
                               .table = table,
                               .since = since};
     collections[0].replicas = collections[1].replicas = width;
+    if (n == SIGNED_SEED)
+        return seed_signed(parts, to, max);
     size_t length = map_size(&parts);
     if (length > max)
         return 0;

@@ -58,6 +58,7 @@ static void member_finish(struct client *client, struct admin_call *base, int st
     member->result.epoch = client_has_map(client) ? client->map.epoch : 0;
     member->result.unchanged =
         member->change.already_applied_epoch != 0 && member->change.proposed_epoch == 0;
+    memcpy(member->result.certified_name, member->peer.name, sizeof member->peer.name);
     base->call.done.member = member->result;
 }
 

@@ -66,17 +66,6 @@ static int check_long_host_support(struct client *client, uint32_t index, struct
     return (session->hello.features & KHO_FEATURE_LONG_HOSTS) != 0 ? 0 : -EOPNOTSUPP;
 }
 
-static int check_certificate(const struct client *client, const struct member *member)
-{
-    const char *name = member->verb == KHO_NODE_REPLACE ? member->replacement : member->name;
-    if (!map_is_signed(&client->map) || client->crypto == NULL)
-        return 0;
-    if (strcmp(member->peer.name, name) != 0 ||
-        map_is_revoked(&client->map.security, &member->peer))
-        return KHO_ENODENAME;
-    return signing_check_node(&member->hello);
-}
-
 int member_address_check(struct client *client, const struct member *member, struct kho_now now)
 {
     const struct map *map = &client->map;
@@ -84,9 +73,6 @@ int member_address_check(struct client *client, const struct member *member, str
     bool was_loopback = false;
     if (map->has_cas && (member->hello.features & KHO_FEATURE_CAS) == 0)
         return -EOPNOTSUPP;
-    int result = check_certificate(client, member);
-    if (result != 0)
-        return result;
     int self = map_node_by_incarnation(map, &member->hello.incarnation);
     if (self >= 0) {
         map_node(map, (uint32_t)self, &node);
@@ -98,6 +84,7 @@ int member_address_check(struct client *client, const struct member *member, str
     bool long_host = strlen(member->address) > KHO_MAP_HOST_INLINE && map->host_tails == NULL;
     if (long_host && (member->hello.features & KHO_FEATURE_LONG_HOSTS) == 0)
         return -EOPNOTSUPP;
+    int result = 0;
     for (uint32_t i = 0; i < map->node_count; i++) {
         map_node(map, i, &node);
         bool other = strcmp(node.name, member->name) != 0 && (int)i != self;
@@ -113,4 +100,15 @@ int member_address_check(struct client *client, const struct member *member, str
             result = status; /* The loop continues, so that all connections open in parallel. */
     }
     return result;
+}
+
+int member_certificate_check(const struct client *client, const struct member *member)
+{
+    const char *name = member->verb == KHO_NODE_REPLACE ? member->replacement : member->name;
+    if (!map_is_signed(&client->map) || client->crypto == NULL)
+        return 0;
+    if (strcmp(member->peer.name, name) != 0 ||
+        map_is_revoked(&client->map.security, &member->peer))
+        return KHO_ENODENAME;
+    return signing_check_node(&member->hello);
 }

@@ -573,6 +573,9 @@ int member_edit(struct client *client, struct map_update *change, struct map_upd
     struct member *member = change->owner;
     if (member_already_removed(member, parts))
         return -EALREADY;
+    int uncertified = member->identified ? member_certificate_check(client, member) : 0;
+    if (uncertified != 0)
+        return uncertified;
     /* Clear the result of an attempt on an earlier map. */
     member->result = (struct kho_node_change_result){0};
     bool rebalancing = client->map.previous_count > 0;

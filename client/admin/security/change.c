@@ -13,10 +13,6 @@
 
 #define SECURITY_POLL_NS (20 * CLIENT_MS_NS)
 
-/* The lengths of the prefixes that identify an encoded entry (map_security.h). */
-#define GRANT_KEY_SIZE (KHO_PRINCIPAL_NAME_MAX + KHO_PURPOSE_MAX + 4)
-#define LIMIT_KEY_SIZE KHO_PRINCIPAL_NAME_MAX
-
 struct security {
     struct admin_call base;
     struct kho_security_change wanted;
@@ -82,7 +78,7 @@ static int security_grant(const struct map *map, const struct kho_grant *grant,
         return KHO_ENOCOLLECTION;
     map_grant_encode(grant, entry);
     return entries_put(parts->entries.grants, &parts->parts.security.grant_count, entry,
-                       sizeof entry, GRANT_KEY_SIZE);
+                       sizeof entry, MAP_GRANT_KEY);
 }
 
 static int security_remove_grant(const struct kho_grant *wanted, struct map_update_parts *parts)
@@ -108,9 +104,9 @@ static int security_limit(const struct kho_limit *wanted, struct map_update_part
     map_limit_encode(wanted, entry);
     if (wanted->operations != 0 || wanted->bytes != 0)
         return entries_put(parts->entries.limits, &s->limit_count, entry, sizeof entry,
-                           LIMIT_KEY_SIZE);
+                           MAP_LIMIT_KEY);
     for (uint32_t i = 0; i < s->limit_count; i++)
-        if (memcmp(s->limits + (size_t)i * MAP_LIMIT, entry, LIMIT_KEY_SIZE) == 0) {
+        if (memcmp(s->limits + (size_t)i * MAP_LIMIT, entry, MAP_LIMIT_KEY) == 0) {
             entries_remove(parts->entries.limits, &s->limit_count, i, MAP_LIMIT);
             return 0;
         }
@@ -147,6 +143,8 @@ static int security_edit(struct client *client, struct map_update *change,
     case KHO_SECURITY_SIGN:
         s->level = (uint8_t)kho_max(s->level, wanted->level);
         return security_record_keys(client, parts, change->now);
+    case KHO_SECURITY_RENEW:
+        return 0;
     case KHO_SECURITY_GRANT:
         return security_grant(&client->map, &wanted->grant, parts);
     case KHO_SECURITY_REMOVE_GRANT:
@@ -170,6 +168,12 @@ static void security_update_ended(struct client *client, struct map_update *chan
 static void security_start(struct client *client, struct admin_call *base, struct kho_now now)
 {
     struct security *security = security_of(base);
+    if (security->wanted.action == KHO_SECURITY_RENEW &&
+        (!map_is_signed(&client->map) ||
+         (signing_is_admin(client) && !signing_renewal_due(client, now)))) {
+        admin_call_end(client, base, -EALREADY, now);
+        return;
+    }
     admin_call_prepare_change(base, &security->change, security_edit, security_update_ended);
     security->change.secures = true;
     security->change.unconfirmed = security->wanted.force != 0;
@@ -223,6 +227,8 @@ static bool security_change_valid(const struct kho_security_change *change)
         return service_valid(change->limit.service);
     case KHO_SECURITY_REVOKE:
         return change->revocation.until_s != 0;
+    case KHO_SECURITY_RENEW:
+        return true;
     }
     return false;
 }

@@ -137,7 +137,8 @@ static int init_run(const struct args *args)
 }
 
 static const struct option_spec init_options[] = {
-    {"names", "A,B,C", "Node names, one per address (default: a,b,c,...)."},
+    {"names", "A,B,C",
+     "Node names, one per address (default: those in their certificates, or a,b,c,...)."},
     {"zones", "X,Y,Z",
      "Zones (racks or sites that can fail as a whole), one per address (default: each node is in "
      "its own zone)."},
@@ -161,7 +162,8 @@ const struct command command_cluster_init = {
     .summary = "Create a cluster from running, empty nodes.",
     .details = "The first node becomes the map authority, which commits later changes of the "
                "cluster map. With --etcd, etcd becomes the authority instead; see 'kho help "
-               "cluster set-authority'. A node that already belongs to a cluster is refused.\n\n"
+               "cluster set-authority'. A node that already belongs to a cluster is refused. With "
+               "an admin's certificate, the cluster is secured from the start.\n\n"
                "The default port is 7700. Clients must be able to use the addresses as they are "
                "given, so use loopback addresses for all nodes or for none.",
     .examples = "kho cluster init 10.0.0.1 10.0.0.2 10.0.0.3\n"

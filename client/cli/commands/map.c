@@ -13,6 +13,7 @@
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/create.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/security/policy.h"
 #include "client/cli/util/atomic_file.h"
 #include "client/cli/util/print.h"
 
@@ -123,6 +124,7 @@ static void print_map(const struct kho_map *map)
            map->read_quorum);
     print_nodes(map);
     print_collections(map);
+    policy_print(map);
     if (map->partitions_rebalancing > 0)
         printf("\n%s partitions are rebalancing, and still have their previous replicas too\n",
                human_count(map->partitions_rebalancing, &partitions));
@@ -192,12 +194,13 @@ json_t *map_json(const struct kho_map *map)
     struct kho_map_node authority;
     hex_encode(map->cluster, sizeof map->cluster, cluster);
     return exit_if_null(json_pack(
-        "{s:s, s:I, s:I, s:s, s:b, s:i, s:i, s:i, s:I, s:o, s:o, s:o}", "cluster", cluster, "epoch",
-        (json_int_t)map->epoch, "changed_ms", (json_int_t)map->changed_ms, "authority",
+        "{s:s, s:I, s:I, s:s, s:b, s:i, s:i, s:i, s:I, s:o, s:o, s:o, s:o}", "cluster", cluster,
+        "epoch", (json_int_t)map->epoch, "changed_ms", (json_int_t)map->changed_ms, "authority",
         authority_name(map, &authority), "in_etcd", map->in_etcd, "replicas", map->replicas,
         "write_quorum", map->write_quorum, "read_quorum", map->read_quorum,
         "partitions_rebalancing", (json_int_t)map->partitions_rebalancing, "nodes", nodes_json(map),
-        "collections", collections_json(map), "partitions", partitions_json(map)));
+        "collections", collections_json(map), "security", policy_json(map), "partitions",
+        partitions_json(map)));
 }
 
 /* --- The command ------------------------------------------------------------------------------ */
@@ -281,7 +284,8 @@ const struct command command_cluster_map = {
     .arguments = "[FILE]",
     .summary = "Show the cluster map, or a saved copy of it.",
     .details = "The map lists the nodes, the collections and the map authority, which commits map "
-               "changes. Its epoch is a number that every change raises.\n"
+               "changes. Its epoch is a number that every change raises. In a secured cluster, it "
+               "also has the grants, the limits and the revoked keys.\n"
                "SINCE\tThe epoch in which the node or collection was added.\n"
                "PARTITIONS\tThe number of partitions of which the node is a replica.\n\n"
                "--json adds the replicas of each partition, as indexes into the list of nodes.\n\n"

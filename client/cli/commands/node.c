@@ -623,6 +623,11 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
             wanted->replacement, wanted->name, wanted->name);
         return EXIT_OTHER;
     }
+    if (rc == KHO_ENODENAME && rebalance.change.certified_name[0] != '\0')
+        return report_error(rc,
+                            "the node at %s has a certificate for the name '%s'; a node joins "
+                            "only under its certificate's name, and only if that is not revoked",
+                            wanted->address, rebalance.change.certified_name);
     return report_change_status(wanted, rc);
 }
 

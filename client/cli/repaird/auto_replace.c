@@ -34,6 +34,16 @@ static bool may_try_next(const struct rebalance *rebalance, int rc)
     return rebalance->rounds == 0 && rc != 0 && rc != KHO_ECANCELED && rc != KHO_EREBALANCING;
 }
 
+/* In a secured cluster, a standby can only join under the name in its certificate. Returns true if
+ * that name is free, or if an interrupted replacement has already given it to the standby. */
+static bool certified_name_usable(const struct rebalance *rebalance)
+{
+    const char *name = rebalance->change.certified_name;
+    struct kho_map_node node;
+    return name[0] != '\0' && (!topology_find(rebalance->connection->client, name, &node) ||
+                               node.state == KHO_STATE_JOINING);
+}
+
 static int replace_with_standby(struct rebalance *rebalance, const char *name, const char *standbys,
                                 char ret_new_name[33])
 {
@@ -49,6 +59,11 @@ static int replace_with_standby(struct rebalance *rebalance, const char *name, c
                                                .address = standby};
         next_node_name(name, ret_new_name);
         rc = rebalance_run(rebalance, &wanted);
+        if (rc == KHO_ENODENAME && certified_name_usable(rebalance)) {
+            memcpy(ret_new_name, rebalance->change.certified_name, NAME_MAX_LEN + 1);
+            rc = rebalance_run(rebalance, &wanted);
+            continue;
+        }
         /* Skip names that are already in use. */
         while (rc == -EEXIST && topology_has_node(rebalance->connection->client, ret_new_name)) {
             char taken[NAME_MAX_LEN + 1];

@@ -5,7 +5,8 @@
  * the pause after the previous one is over (schedule.h), or immediately if a node's status has
  * changed or it reports new damage. Repairs throttle themselves so that applications have priority.
  *
- * Beside the repairs, a pass deletes expired records every EXPIRY_INTERVAL_MS (expiry.h).
+ * Beside the repairs, a pass deletes expired records every EXPIRY_INTERVAL_MS (expiry.h). In a
+ * secured cluster, the daemon also signs the map again before its signer expires.
  *
  * If several daemons run, only the lease holder repairs, and another takes over when the lease
  * expires. If no node can grant the lease, all daemons repair. That duplicates some work, but is
@@ -100,6 +101,9 @@ struct repaird {
     /* Expiry. */
     struct expiry expiry;
     uint64_t next_expiry_ms; /* when the next pass starts */
+    /* Renewal of the map's signature. */
+    bool renewing;
+    int renewal_status; /* the last result, so that a failure is logged once */
 };
 
 static uint64_t now_ms(const struct repaird *repaird)
@@ -274,6 +278,32 @@ static void start_expiry(struct repaird *repaird)
         repaird->next_expiry_ms = now_ms(repaird) + EXPIRY_INTERVAL_MS;
 }
 
+/* --- The map's signature ---------------------------------------------------------------------- */
+
+static void on_renewal(struct kho *client, int status, void *arg)
+{
+    struct repaird *repaird = arg;
+    (void)client;
+    if (status == 0)
+        logger_event(LEVEL_INFO, "map_signed", 0, NULL,
+                     "signed the cluster map with this daemon's certificate");
+    else if (status != -EALREADY && status != repaird->renewal_status && !repaird->stopping)
+        logger_event(LEVEL_ERROR, "map_not_signed", status, NULL,
+                     "cannot renew the signature of the cluster map: %s", kho_strerror(status));
+    repaird->renewal_status = status;
+    repaird->renewing = false;
+}
+
+/* The library decides whether a renewal is due, and sends nothing if it is not. */
+static void renew_signature(struct repaird *repaird)
+{
+    const struct kho_security_change renewal = {.struct_size = sizeof renewal,
+                                                .action = KHO_SECURITY_RENEW};
+    if (repaird->role == ROLE_ACTIVE && !repaird->stopping && !repaird->renewing)
+        repaird->renewing = kho_security_change(repaird->connection->client, &renewal,
+                                                REQUEST_TIMEOUT_MS, on_renewal, repaird) == 0;
+}
+
 /* --- Node status ------------------------------------------------------------------------------ */
 
 static void log_node_status(struct kho *client, const struct health_node *node)
@@ -431,6 +461,7 @@ static void process_report(struct repaird *repaird, const struct kho_health_repo
     log_availability(repaird, report);
     publish_job(repaird);
     start_expiry(repaird);
+    renew_signature(repaird);
 }
 
 static void on_health(struct kho *client, int status, const struct kho_health_report *report,

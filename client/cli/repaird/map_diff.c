@@ -8,6 +8,7 @@
 #include <base/address.h>
 
 #include "client/cli/util/print.h"
+#include "client/cli/util/rules.h"
 
 __attribute__((format(printf, 2, 3))) static void add(FILE *line, const char *format, ...)
 {
@@ -107,6 +108,56 @@ static void diff_authority(FILE *line, const struct kho_map *before, const struc
         add(line, "node %s is now the map authority", node.name);
 }
 
+/* Reports the grants of `map` that `other` lacks, and with `changes` those that differ in it. */
+static void diff_grants(FILE *line, const struct kho_map *map, const struct kho_map *other,
+                        const char *verb, bool changes)
+{
+    for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
+        struct kho_grant grant, same;
+        struct kho_map_collection collection;
+        kho_map_grant(map, i, &grant);
+        bool found = rules_find_grant(other, &grant, &same);
+        if (!found || (changes && (same.rights != grant.rights || same.until_s != grant.until_s)))
+            add(line, "grant of %s on '%s' for '%s' %s", grant.service,
+                rules_collection_name(map, grant.collection, &collection), grant.purpose,
+                found ? "changed" : verb);
+    }
+}
+
+static void diff_limits(FILE *line, const struct kho_map *before, const struct kho_map *after)
+{
+    struct kho_limit limit;
+    for (uint32_t i = 0; i < rules_counts(after).limit_count; i++) {
+        kho_map_limit(after, i, &limit);
+        struct kho_limit old = rules_limit_of(before, limit.service);
+        if (old.operations != limit.operations || old.bytes != limit.bytes)
+            add(line, "limit of %s set", limit.service);
+    }
+    for (uint32_t i = 0; i < rules_counts(before).limit_count; i++) {
+        kho_map_limit(before, i, &limit);
+        limit = rules_limit_of(after, limit.service);
+        if (limit.operations == 0 && limit.bytes == 0)
+            add(line, "limit of %s removed", limit.service);
+    }
+}
+
+static void diff_revocations(FILE *line, const struct kho_map *before, const struct kho_map *after)
+{
+    for (uint32_t i = 0; i < rules_counts(after).revocation_count; i++) {
+        struct kho_revocation revocation, old;
+        char prefix[2 * 8 + 1];
+        bool known = false;
+        kho_map_revocation(after, i, &revocation);
+        for (uint32_t k = 0; !known && k < rules_counts(before).revocation_count; k++) {
+            kho_map_revocation(before, k, &old);
+            known = memcmp(old.fingerprint, revocation.fingerprint, KHO_FINGERPRINT_SIZE) == 0;
+        }
+        hex_encode(revocation.fingerprint, 8, prefix);
+        if (!known)
+            add(line, "key %s revoked", prefix);
+    }
+}
+
 char *map_diff(const struct kho_map *before, const struct kho_map *after)
 {
     char *text = NULL;
@@ -116,6 +167,12 @@ char *map_diff(const struct kho_map *before, const struct kho_map *after)
     diff_nodes(line, before, after);
     diff_collections(line, before, after);
     diff_authority(line, before, after);
+    if (rules_counts(after).level != rules_counts(before).level)
+        add(line, "security is now %s", rules_level_name(rules_counts(after).level));
+    diff_revocations(line, before, after);
+    diff_grants(line, after, before, "added", true);
+    diff_grants(line, before, after, "removed", false);
+    diff_limits(line, before, after);
     if (after->partitions_rebalancing == 0 && before->partitions_rebalancing > 0)
         add(line, "the round of rebalancing has ended");
     else if (after->partitions_rebalancing != before->partitions_rebalancing)

@@ -473,6 +473,37 @@ static void test_signer_expires(void **state)
     story_end(s);
 }
 
+static int renew(struct sim_client *client)
+{
+    return story_security_change(client,
+                                 (struct kho_security_change){.action = KHO_SECURITY_RENEW});
+}
+
+/* A renewal signs once when the signer nears its end, and once after the own certificate changes.
+ */
+static void test_renewal(void **state)
+{
+    (void)state;
+    struct story *s = begin_with(enforcing(), 53);
+    struct fake_crypto rotated;
+    fake_crypto_set_period(&other, now_s(s), now_s(s) + 9 * DAY_S);
+    assert_int_equal(sign(second_client(s, &other), KHO_SECURITY_ENFORCED), 0);
+    uint64_t epoch = node_map(s, 0)->epoch;
+    skip_days(s, 5);
+    assert_int_equal(renew(s->client), -EALREADY);
+    skip_days(s, 2);
+    assert_int_equal(renew(second_client(s, &other)), -EALREADY);
+    assert_int_equal(renew(s->client), 0);
+    assert_int_equal(renew(s->client), -EALREADY);
+    fake_crypto_init(&rotated, KHO_ROLE_ADMIN, "admin", 1);
+    client_set_crypto(s->client->client, &rotated.crypto);
+    assert_int_equal(renew(s->client), 0);
+    assert_int_equal(renew(s->client), -EALREADY);
+    assert_int_equal(node_map(s, 0)->epoch, epoch + 2);
+    assert_int_equal(renew(second_client(s, &service)), KHO_EDENIED);
+    story_end(s);
+}
+
 /* etcd would commit a map of any date. An admin whose clock is a year off dates it by the nodes. */
 static void test_wrong_admin_clock(void **state)
 {
@@ -622,6 +653,7 @@ int main(void)
         cmocka_unit_test(test_revocation_expires),
         cmocka_unit_test(test_backdated_map_is_not_signed),
         cmocka_unit_test(test_signer_expires),
+        cmocka_unit_test(test_renewal),
         cmocka_unit_test(test_wrong_admin_clock),
         cmocka_unit_test(test_securing),
         cmocka_unit_test(test_entries),

@@ -126,6 +126,37 @@ static void cluster(void **state)
     expect("rebalancing ended; the purge watermark rose");
 }
 
+/* The level, grants, limits, revocations and a new signer are named. */
+static void security(void **state)
+{
+    uint8_t grants[3][MAP_GRANT], limits[2][MAP_LIMIT], revocation[MAP_REVOCATION] = {0xAB};
+    const struct map_security empty = {
+        .level = KHO_SECURITY_ENFORCED, .chain = grants[0], .chain_len = 1, .signature_len = 1};
+    (void)state;
+    map_grant_encode(&(struct kho_grant){"tax", "audit", 1, KHO_RIGHT_READ, 9}, grants[0]);
+    map_grant_encode(&(struct kho_grant){"tax", "audit", 2, KHO_RIGHT_READ, 9}, grants[1]);
+    map_grant_encode(&(struct kho_grant){"tax", "audit", 1, KHO_RIGHT_LIST, 9}, grants[2]);
+    map_limit_encode(&(struct kho_limit){"tax", 1, 0}, limits[0]);
+    map_limit_encode(&(struct kho_limit){"post", 1, 0}, limits[1]);
+    after.parts.security = empty;
+    after.parts.security.grants = grants[0];
+    after.parts.security.grant_count = 1;
+    expect("security is now enforced; grant of tax on 'notes' for 'audit' added");
+    before.parts.security = after.parts.security = empty;
+    struct map_security *old = &before.parts.security, *next = &after.parts.security;
+    old->grants = grants[0];
+    old->grant_count = 2;
+    old->limits = limits[0];
+    next->grants = grants[2];
+    next->limits = limits[1];
+    next->revocations = revocation;
+    old->limit_count = next->limit_count = next->grant_count = next->revocation_count = 1;
+    next->chain_len = 2;
+    expect("key ab00000000000000 revoked; grant of tax on 'notes' for 'audit' changed; grant of "
+           "tax on 'drafts' for 'audit' removed; limit of post set; limit of tax removed; another "
+           "certificate has signed the map");
+}
+
 /* The changes that do not fit in a line are counted. */
 static void too_many(void **state)
 {
@@ -144,9 +175,8 @@ static void too_many(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup(nodes, reset),
-        cmocka_unit_test_setup(collections, reset),
-        cmocka_unit_test_setup(cluster, reset),
+        cmocka_unit_test_setup(nodes, reset),    cmocka_unit_test_setup(collections, reset),
+        cmocka_unit_test_setup(cluster, reset),  cmocka_unit_test_setup(security, reset),
         cmocka_unit_test_setup(too_many, reset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -17,6 +17,7 @@ struct fixture {
     struct map_collection collections[2];
     uint16_t authority;
     bool rebalancing;
+    struct map_security security;
     uint8_t bytes[4096];
 };
 
@@ -56,6 +57,7 @@ static struct kho_map view(struct fixture *f)
                               .collections = f->collections,
                               .table = table,
                               .since = since,
+                              .security = f->security,
                               .previous = previous,
                               .previous_count = f->rebalancing};
     map_encode(&parts, f->bytes);
@@ -114,10 +116,31 @@ static void test_rebalancing(void **state)
     expect(&after, &before, "node b is now a member; the round of rebalancing has ended");
 }
 
+static void test_security(void **state)
+{
+    struct fixture before, after;
+    uint8_t grant[MAP_GRANT], limit[MAP_LIMIT], revocation[MAP_REVOCATION] = {0xAB};
+    (void)state;
+    make(&before);
+    make(&after);
+    map_grant_encode(&(struct kho_grant){"tax", "audit", 1, KHO_RIGHT_READ, 9}, grant);
+    map_limit_encode(&(struct kho_limit){"tax", 1, 0}, limit);
+    before.security = (struct map_security){
+        .level = KHO_SECURITY_PERMISSIVE, .chain = grant, .chain_len = 1, .signature_len = 1};
+    after.security = (struct map_security){
+        KHO_SECURITY_ENFORCED, 1, 1, 1, 1, 1, grant, limit, revocation, grant};
+    expect(&before, &after,
+           "security is now enforced; key ab00000000000000 revoked; grant of tax on 'x' for "
+           "'audit' added; limit of tax set");
+    before.security.level = KHO_SECURITY_ENFORCED;
+    expect(&after, &before, "grant of tax on 'x' for 'audit' removed; limit of tax removed");
+    expect(&after, &after, "");
+}
+
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_nodes),
-                                       cmocka_unit_test(test_collections),
-                                       cmocka_unit_test(test_rebalancing)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_nodes), cmocka_unit_test(test_collections),
+        cmocka_unit_test(test_rebalancing), cmocka_unit_test(test_security)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
