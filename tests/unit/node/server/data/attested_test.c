@@ -40,7 +40,7 @@ static void signed_promises(void **state)
     uint64_t request = send_prepare(s, 1, 2, 30);
     serving_step(s);
     serving_expect_nothing(s, 1);
-    fake->mark_status = KHO_ENOSPACE;
+    fake->mark_status = KHO_EREADONLY;
     const uint8_t *entry = expect(s, request, 0);
     for (int i = 0; i < 2; i++, entry += WIRE_ATTESTED_PREPARE_RESPONSE) {
         struct wire_prepare_response response;
