@@ -148,6 +148,7 @@ static bool segment_open(struct stream *stream)
         stream->block_iter.position = inside ? stream->position.offset : start;
         stream->position.segment = s->id;
         stream->position.offset = stream->block_iter.position;
+        stream->aligned = !inside;
         stream->slot = i;
         stream->open = true;
         return true;
@@ -244,7 +245,7 @@ static uint32_t stage_wanted(struct stream *stream, const struct block_header *h
 static bool whole_block_wanted(const struct stream *stream, const struct block_header *header)
 {
     const struct segment *segment = manifest_segment(&stream->shared->manifest, stream->slot);
-    return stream->all_partitions && stream->collection != 0 &&
+    return stream->aligned && stream->all_partitions && stream->collection != 0 &&
            header->collection == stream->collection &&
            segment->live_logical_bytes == segment->logical_bytes;
 }
@@ -268,8 +269,9 @@ static bool process_block(struct stream *stream, const struct block_iter_item *b
             return false;
         raw = unpack_buffer(stream);
     }
-    if (stage_wanted(stream, header, raw) < header->records || header->codec != KHO_CODEC_LZ4 ||
-        header->raw_len < FORWARD_MIN)
+    uint32_t wanted = stage_wanted(stream, header, raw);
+    stream->aligned = stream->aligned || wanted > 0;
+    if (wanted < header->records || header->codec != KHO_CODEC_LZ4 || header->raw_len < FORWARD_MIN)
         return false;
     stream->staged_bytes = before;
     return true;

@@ -296,6 +296,41 @@ static void one_collection(void **state)
     }
 }
 
+/* A writer can put the image of a block into a value, and then resume a scan there. If the image
+ * were returned, its hash would tell the writer whether it had guessed the bytes that follow. */
+static void imitated_block(void **state)
+{
+    enum { OFFSET = 16384, STORED = 100 };
+    struct rig *rig = *state;
+    struct rig_key key = rig_key(1, 7);
+    rig_ready(rig);
+    assert_int_equal(rig_put(rig, &key, T0 + 1, 7, 30000, false, NULL), 0);
+    rig_run(rig);
+    uint8_t *image = memory_disk_file(&rig->disk, FILE_SEGMENT, 1)->data + OFFSET;
+    struct block_header header = {.sequence = 1,
+                                  .segment = 1,
+                                  .offset = OFFSET,
+                                  .collection = 1,
+                                  .raw_len = 2 * STORED,
+                                  .stored_len = STORED,
+                                  .records = 1,
+                                  .codec = KHO_CODEC_LZ4,
+                                  .body_hash = hash128(image + BLOCK_HEADER, STORED)};
+    block_header_encode(&header, &rig->store->shared.manifest.identity, image);
+
+    struct wire_stream_request request = {
+        .from = {1, OFFSET, UINT64_MAX}, .limit = PAGE, .collection = 1, .all_partitions = true};
+    struct store_stream_block block;
+    enum store_stream_result next;
+    uint32_t units = 1u << 20;
+    want(0, RIG_PARTITIONS);
+    assert_int_equal(store_stream_begin(rig->store, rig, &request, wanted), 0);
+    while ((next = store_stream_next(rig->store, &units, &block)) == STORE_STREAM_WAIT)
+        rig_run(rig);
+    assert_int_equal(next, STORE_STREAM_END);
+    store_stream_end(rig->store, rig, rig->now);
+}
+
 int main(void)
 {
 #define STREAM_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -303,6 +338,7 @@ int main(void)
         STREAM_TEST(every_record_once), STREAM_TEST(one_collection),
         STREAM_TEST(as_stored),         STREAM_TEST(beside_compaction),
         STREAM_TEST(failing_reads),     STREAM_TEST(arbitrary_position),
+        STREAM_TEST(imitated_block),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
