@@ -31,6 +31,7 @@
 #include "client/admin/membership/readmit.h"
 #include "client/admin/membership/rebalance_status.h"
 #include "client/admin/security/change.h"
+#include "client/admin/security/principals.h"
 #include "client/admin/set_authority.h"
 #include "client/admin/status.h"
 #include "client/admin/verify/verify.h"

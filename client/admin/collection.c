@@ -163,8 +163,10 @@ static int collection_edit_set(struct client *client, struct map_update *change,
     if (index < 0)
         return KHO_ENOCOLLECTION;
     struct map_collection *collection = &parts->collections[index], before = *collection;
-    if (collection->mode != MAP_MODE_CAS)
+    if (collection->mode != MAP_MODE_CAS && wanted->which != KHO_SET_QUOTA)
         return KHO_EMODE;
+    if ((wanted->which & KHO_SET_QUOTA) != 0)
+        collection->quota_bytes = wanted->settings.quota_bytes;
     if ((wanted->which & KHO_SET_RETENTION) != 0)
         collection->retention_s = wanted->settings.retention_s;
     if ((wanted->which & KHO_SET_KEEP_DELETES) != 0)
@@ -173,7 +175,8 @@ static int collection_edit_set(struct client *client, struct map_update *change,
         collection->expiry = wanted->settings.expiry;
     bool changed = collection->retention_s != before.retention_s ||
                    collection->keep_deletes_s != before.keep_deletes_s ||
-                   collection->expiry != before.expiry;
+                   collection->expiry != before.expiry ||
+                   collection->quota_bytes != before.quota_bytes;
     return changed ? 0 : -EALREADY;
 }
 
@@ -286,6 +289,7 @@ static struct map_collection settings_convert(const struct kho_collection_info *
         .replicas = (uint8_t)settings->replicas,
         .mode = settings->mode == KHO_MODE_REGISTER ? MAP_MODE_REGISTER : MAP_MODE_CAS,
         .separator = settings->separator >= 0 ? (uint16_t)settings->separator : KHO_NO_SEPARATOR,
+        .quota_bytes = settings->quota_bytes,
         .retention_s = settings->retention_s,
         .keep_deletes_s = settings->keep_deletes_s,
         .expiry = (uint8_t)settings->expiry};
@@ -327,7 +331,7 @@ int client_collection_set(struct client *client, const struct kho_collection_inf
     int status = client_collection_check(settings);
     if (status != 0)
         return status;
-    if (which > (KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY))
+    if (which > (KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY | KHO_SET_QUOTA))
         return -EINVAL;
     struct collection *collection = collection_new(client, settings->name, collection_edit_set);
     if (collection != NULL) {

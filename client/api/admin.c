@@ -208,6 +208,15 @@ int kho_security_change(struct kho *client, const struct kho_security_change *ch
     return submission_end(client, &s, NULL);
 }
 
+int kho_principals(struct kho *client, uint32_t deadline_ms, kho_principals_cb cb, void *arg)
+{
+    struct submission s =
+        submission_begin(client, true, (struct callback){.principals = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_principals(client->core, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
 int kho_set_authority(struct kho *client, const struct kho_set_authority *request,
                       uint32_t deadline_ms, kho_done_cb cb, void *arg)
 {

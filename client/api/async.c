@@ -201,6 +201,9 @@ static void deliver_admin(struct kho *client, const struct client_done *d, struc
     case CLIENT_REBALANCE_STATUS:
         cb.rebalance(client, d->status, &d->rebalance, cb.arg);
         break;
+    case CLIENT_PRINCIPALS:
+        cb.principals(client, d->status, d->principals.entries, d->principals.count, cb.arg);
+        break;
     case CLIENT_LEASE:
         cb.lease(client, d->status, &d->lease, cb.arg);
         break;

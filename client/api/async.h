@@ -24,6 +24,7 @@ struct callback {
         kho_node_change_cb member;
         kho_rebalance_status_cb rebalance;
         kho_lease_cb lease;
+        kho_principals_cb principals;
         void (*init)(const struct client_done *done, void *arg);
     };
     void *arg;

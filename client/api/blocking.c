@@ -291,6 +291,9 @@ int kho_blocking_collection_create_with(struct kho_blocking *client,
 {
     int error =
         settings != NULL && settings->name != NULL ? client_collection_check(settings) : -EINVAL;
+    /* A request of the queue has no quota, and a quota must not be dropped silently. */
+    if (error == 0 && settings->quota_bytes != 0)
+        error = -EINVAL;
     if (error != 0)
         return call_reject(error, NULL);
     const char byte = (char)settings->separator;

@@ -34,7 +34,8 @@ int cluster_info_update(struct cluster_info_cache *cluster, const struct map *ma
             .mode = c.mode == MAP_MODE_CAS ? KHO_MODE_CAS : KHO_MODE_REGISTER,
             .retention_s = c.retention_s,
             .keep_deletes_s = c.keep_deletes_s,
-            .expiry = c.expiry};
+            .expiry = c.expiry,
+            .quota_bytes = c.quota_bytes};
     }
     struct map_node authority;
     map_node(map, map->authority, &authority);

@@ -33,6 +33,7 @@ enum client_verb {
     CLIENT_COLLECTION_DROP,
     CLIENT_COLLECTION_RENAME,
     CLIENT_SECURITY_CHANGE,
+    CLIENT_PRINCIPALS,
     CLIENT_MAP_PUSH,
     CLIENT_READMIT,
     CLIENT_MEMBER,
@@ -86,6 +87,10 @@ struct client_done {
             const struct kho_verify_result *results;
             size_t count;
         } verify;
+        struct {
+            const struct kho_principal *entries;
+            size_t count;
+        } principals;
         struct kho_health_report health;
         struct kho_verify_deep_result verify_deep;
         struct kho_repair_result repair;

@@ -193,11 +193,24 @@ void key_op_end_read(struct client *client, struct key_op *key_op, int status)
     key_op_ended(client, key_op);
 }
 
+static bool key_op_denied(struct key_op *key_op)
+{
+    if (key_op->phase < KEY_OP_QUERY || key_op->replica_ops == NULL)
+        return false;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (r->error == KHO_EDENIED)
+            return true;
+    return false;
+}
+
 void key_op_abort(struct client *client, struct key_op *key_op, int status, struct kho_now now)
 {
     (void)now;
     if (key_op->phase == KEY_OP_ENDED)
         return;
+    /* A denial is no vote and supplies no record, but it is the cause that the user must hear. */
+    if ((status == KHO_EUNAVAILABLE || status == KHO_EDAMAGED) && key_op_denied(key_op))
+        status = KHO_EDENIED;
     if (key_op->phase >= KEY_OP_QUERY && key_op->replica_ops != NULL)
         key_op->call->mode->withdraw(key_op);
     if (kv_call_is_write(key_op->call))
@@ -251,6 +264,7 @@ static bool key_op_refusal_is_certain(int status)
     case KHO_EMALFORMED:
     case KHO_ECHECKSUM:
     case KHO_EDENIED:
+    case KHO_EQUOTA:
     case KHO_ENOCOLLECTION:
     case KHO_EKEYSIZE:
     case KHO_EVALUESIZE:

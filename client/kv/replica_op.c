@@ -336,12 +336,16 @@ static bool request_frame_query_response(struct client *client, struct request_f
         else
             wire_probe_response_decode(body + i * size, &response.probe);
         uint8_t state = response.probe.state;
-        if (state > WIRE_UNKNOWN || response.probe.version.counter > KHO_COUNTER_MAX ||
+        if (state > WIRE_DENIED || response.probe.version.counter > KHO_COUNTER_MAX ||
             response.refusal >= WIRE_REFUSAL_END)
             return false;
         struct replica_op *replica_op = request_frame_take(frame, frame->responded++);
         if (replica_op == NULL)
             continue;
+        if (state == WIRE_DENIED) {
+            replica_op_failed(client, replica_op, KHO_EDENIED, now);
+            continue;
+        }
         if (state == WIRE_UNKNOWN || state == WIRE_VALUE_UNKNOWN)
             replica_op_note_error(replica_op, state == WIRE_UNKNOWN ? KHO_EUNKNOWN : KHO_EDAMAGED);
         replica_op_query_response(client, replica_op, &response, suspect, header->wall_ms, now);

@@ -125,6 +125,10 @@ static void report_ended(struct client *client, struct request *request, int sta
 void skew_report(struct client *client, struct session *session,
                  const struct wire_health_report *report, struct kho_now now)
 {
+    /* A secured node accepts reports only from admins and monitors. */
+    uint8_t role = client->crypto != NULL ? client->crypto->self.role : KHO_ROLE_NONE;
+    if (role == KHO_ROLE_SERVICE || role == KHO_ROLE_AUDITOR)
+        return;
     if (session == NULL || session->state != SESSION_UP || session->incarnation_mismatch ||
         (session->hello.features & KHO_FEATURE_HEALTH) == 0 ||
         session->report_request.session != NULL)

@@ -483,14 +483,16 @@ KHO_API int kho_collection_rename(struct kho *client, const char *name, const ch
 enum kho_collection_setting {
     KHO_SET_RETENTION = 1,    /* retention_s */
     KHO_SET_KEEP_DELETES = 2, /* keep_deletes_s */
-    KHO_SET_EXPIRY = 4        /* expiry */
+    KHO_SET_EXPIRY = 4,       /* expiry */
+    KHO_SET_QUOTA = 8         /* quota_bytes */
 };
 
 /* Changes settings of the collection settings->name. `which` combines the enum
  * kho_collection_setting of the members to take from `settings`; the others keep their values. The
  * call ends when a majority of the nodes has the new map, and may be repeated.
  *
- * It can fail like kho_collection_rename, and ends with KHO_EMODE if the mode is not cas. */
+ * It can fail like kho_collection_rename, and ends with KHO_EMODE if it changes
+ * more than the quota of a collection whose mode is not cas. */
 KHO_API int kho_collection_set(struct kho *client, const struct kho_collection_info *settings,
                                unsigned which, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 

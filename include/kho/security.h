@@ -44,9 +44,8 @@ enum kho_security {
 #define KHO_RIGHT_READ  1u /* get records by key */
 #define KHO_RIGHT_LIST  2u /* list, scan and follow the change feed; includes KHO_RIGHT_READ */
 #define KHO_RIGHT_WRITE 4u /* put and delete; includes KHO_RIGHT_READ */
-#define KHO_RIGHT_ERASE 8u /* delete, read headers and list one group, all without seeing values   \
-                            */
-#define KHO_RIGHTS_ALL 15u
+#define KHO_RIGHT_ERASE 8u /* delete, and read the header of a key without its content hash */
+#define KHO_RIGHTS_ALL  15u
 
 /* Gives a service rights on a collection. The service, the collection and the purpose identify a
  * grant. */

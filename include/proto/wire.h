@@ -12,7 +12,7 @@
  *
  * All integers are little-endian. Reserved fields are sent as 0. A node rejects a frame with a
  * nonzero reserved field, but ignores the reserved fields of HELLO and of a map. Hashes are
- * unseeded unless a seed is named. ARCHITECTURE.md defines the terms and the rules R1 to R11.
+ * unseeded unless a seed is named. ARCHITECTURE.md defines the terms and the rules R1 to R12.
  *
  * client/doc/protocol-limits.md gives the limit of every number in these messages, and
  * tests/unit/include/proto/wire_vectors.txt has examples of their bytes.
@@ -161,6 +161,8 @@
  *   response  { index 4, status 4, watermark 8, purge_generation 8, state 1, reserved 3,
  *             record_len 4, record } x count, in any order, over one or more frames
  *
+ * A client that may read only headers gets them with a content hash of zero.
+ *
  * `index` identifies the entry of the request. With status 0 and state PRESENT or TOMBSTONE, the
  * record follows; KHO_READ_HEADER omits its value and shortens record_len. With status 0 and state
  * ABSENT, no record follows. Any other status (KHO_EUNKNOWN, KHO_EDAMAGED, -EIO) has no record and
@@ -278,9 +280,10 @@
  * PRINCIPALS (KHO_FEATURE_SECURITY) lists the shard's own certificate, and then the principals that
  * are connected or were denied something recently. Role 0 stands for all plaintext connections. If
  * a principal uses several certificates, the period is that of the one which expires first.
- * `denials` includes the requests that a permissive cluster would have denied. request   empty
+ * `denials` includes refused connections, and what a permissive cluster would have denied.
+ *   request   empty
  *   response  { name 32, role 1, reserved 3, connections 4, not_before_s 8, not_after_s 8,
- *             denials 8, throttled_ms 8 } x count
+ *             denials 8, throttled_ms 8 } x count, over one or more frames
  *
  * MAP has an empty request. The response is the node's map with count 1, or is empty with count 0
  * if the node has no map.
@@ -328,6 +331,7 @@
 
 #include <base/base.h>
 #include <kho/error.h>
+#include <kho/security.h>
 #include <proto/key.h>
 #include <proto/record.h>
 #include <proto/version.h>
@@ -352,7 +356,7 @@
 
 /* HELLO flags of a client. A node ignores the flags that it does not know. */
 #define KHO_CLIENT_NOTICES 1u /* the client accepts NOTICE frames */
-#define KHO_CLIENT_ADMIN   2u /* the client may use a connection that is reserved for admins */
+#define KHO_CLIENT_ADMIN   2u /* asks for an admin's connection; an enforcing node uses the role */
 
 /* HELLO flags of a node. */
 #define KHO_HELLO_SUSPECT  1u /* a damage marker covers the whole shard (R3) */
@@ -431,7 +435,8 @@ enum wire_state {
     WIRE_PRESENT = 1,
     WIRE_TOMBSTONE = 2,
     WIRE_VALUE_UNKNOWN = 3, /* the version is known and is a vote, but the value is damaged (R2) */
-    WIRE_UNKNOWN = 4        /* not a vote: the partition is damaged and may have lost versions */
+    WIRE_UNKNOWN = 4,       /* not a vote: the partition is damaged and may have lost versions */
+    WIRE_DENIED = 5 /* PROBE and PREPARE: the client lacks the right; stands for KHO_EDENIED */
 };
 
 /* Why a PREPARE got no promise. */
@@ -658,6 +663,13 @@ struct wire_tombstones_response {
     uint64_t sum_high;
     uint64_t watermark;
     uint64_t purgeable;
+};
+struct wire_principal {
+    char name[KHO_PRINCIPAL_NAME_MAX + 1];
+    uint8_t role; /* enum kho_role */
+    uint32_t connections;
+    uint64_t not_before_s, not_after_s;
+    uint64_t denials, throttled_ms;
 };
 struct wire_purge_request {
     uint32_t partition;

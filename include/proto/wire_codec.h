@@ -601,4 +601,32 @@ static inline void wire_stream_header_decode(const uint8_t *from, struct wire_st
     ret->done = kho_load32(from + 28) == 1;
 }
 
+static inline void wire_principal_encode(const struct wire_principal *e, uint8_t *to)
+{
+    memset(to, 0, WIRE_PRINCIPAL_ENTRY);
+    memcpy(to, e->name, strlen(e->name));
+    to[32] = e->role;
+    kho_store32(to + 36, e->connections);
+    kho_store64(to + 40, e->not_before_s);
+    kho_store64(to + 48, e->not_after_s);
+    kho_store64(to + 56, e->denials);
+    kho_store64(to + 64, e->throttled_ms);
+}
+/* Returns false if the role is unknown, or if the name is not valid for it. */
+static inline bool wire_principal_decode(const uint8_t *from, struct wire_principal *ret)
+{
+    struct wire_principal e = {.role = from[32],
+                               .connections = kho_load32(from + 36),
+                               .not_before_s = kho_load64(from + 40),
+                               .not_after_s = kho_load64(from + 48),
+                               .denials = kho_load64(from + 56),
+                               .throttled_ms = kho_load64(from + 64)};
+    memcpy(e.name, from, KHO_PRINCIPAL_NAME_MAX);
+    size_t len = strlen(e.name);
+    if (e.role >= KHO_ROLES || (e.role == KHO_ROLE_NONE ? len > 0 : !key_name_valid(e.name, len)))
+        return false;
+    *ret = e;
+    return true;
+}
+
 #endif

@@ -202,6 +202,20 @@ static int request_entry(const struct wire_header *header, const uint8_t *from, 
     }
 }
 
+/* An accepted entry has a name that is safe to print, and survives a round trip. */
+static int principal_entry(const uint8_t *from, size_t len)
+{
+    struct wire_principal entry;
+    if (len < WIRE_PRINCIPAL_ENTRY || !wire_principal_decode(from, &entry))
+        return KHO_EMALFORMED;
+    KHO_ASSERT(entry.role < KHO_ROLES);
+    for (const char *c = entry.name; *c != '\0'; c++)
+        KHO_ASSERT(*c > ' ' && *c <= '~' && *c != '"');
+    wire_principal_encode(&entry, g_again);
+    KHO_ASSERT(memcmp(from + 36, g_again + 36, WIRE_PRINCIPAL_ENTRY - 36) == 0);
+    return WIRE_PRINCIPAL_ENTRY;
+}
+
 /* Decodes an entry of a response that repair receives. */
 static int repair_response(const struct wire_header *header, const uint8_t *from, size_t len)
 {
@@ -243,6 +257,8 @@ static int repair_response(const struct wire_header *header, const uint8_t *from
         KHO_ASSERT(memcmp(from + 4, g_again + 4, WIRE_LEASE_RESPONSE - 4) == 0);
         return WIRE_LEASE_RESPONSE;
     }
+    case WIRE_PRINCIPALS:
+        return principal_entry(from, len);
     case WIRE_STREAM:
         return blocks_entry(from, len);
     default:
@@ -449,7 +465,7 @@ static size_t seed_stream_response(uint8_t *to)
     return WIRE_STREAM_HEADER + seed_blocks(to + WIRE_STREAM_HEADER);
 }
 
-/* Encodes seed number `n` of the messages that repair uses. */
+/* Encodes seed number `n` of the messages that repair and admins use. */
 static size_t seed_repair(unsigned n, uint8_t *to)
 {
     struct wire_lease_response lease = {.held = true, .left_ms = 5000, .name = "repair-1"};
@@ -477,8 +493,11 @@ static size_t seed_repair(unsigned n, uint8_t *to)
         wire_stream_request_encode(&stream, to);
         memset(to + WIRE_STREAM_REQUEST, KHO_STREAM_NOTHING, 16);
         return WIRE_STREAM_REQUEST + 16;
-    default:
+    case 6:
         return seed_stream_response(to);
+    default:
+        wire_principal_encode(&(struct wire_principal){"tax", KHO_ROLE_SERVICE, 2, 1, 9, 3, 4}, to);
+        return WIRE_PRINCIPAL_ENTRY;
     }
 }
 
@@ -490,7 +509,7 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         WIRE_DAMAGE_MARKERS, WIRE_MARKER_CLEAR, WIRE_DISCARD, WIRE_STATUS, WIRE_MAP_PUSH,
         WIRE_WRITE_LARGE,    WIRE_LEASE,        WIRE_PREPARE, WIRE_WRITE,  WIRE_LEASE,
         WIRE_TOMBSTONES,     WIRE_TOMBSTONES,   WIRE_PURGE,   WIRE_STREAM, WIRE_STREAM,
-        WIRE_STREAM};
+        WIRE_STREAM,         WIRE_PRINCIPALS};
     enum { REPAIRS = 19 }; /* index of the first message of repair */
     if (n >= KHO_COUNT_OF(types) || max < 8192)
         return 0;

@@ -32,8 +32,22 @@ static bool majority_responded(struct kho *client)
 
 static const char *const mode_names[] = {[KHO_MODE_REGISTER] = "register", [KHO_MODE_CAS] = "cas"};
 
-/* Each of the parsers returns false after printing an error. This one reads the options that can be
- * changed later, and stores in *ret_which those that are given. */
+/* Each of the parsers returns false after printing an error. */
+static bool parse_quota(const struct args *args, uint64_t *ret_bytes)
+{
+    const char *quota = args_text(args, "quota");
+    if (quota == NULL || strcmp(quota, "off") == 0)
+        return true;
+    if (!args_size(args, "quota", ret_bytes))
+        return false;
+    if (*ret_bytes == 0 || *ret_bytes > INT64_MAX) {
+        report_message("--quota takes a size above 0, such as 20G, or 'off', not '%s'", quota);
+        return false;
+    }
+    return true;
+}
+
+/* Reads the options that can be changed later, and stores in *ret_which those that are given. */
 static bool parse_settings(const struct args *args, struct kho_collection_info *settings,
                            unsigned *ret_which)
 {
@@ -45,10 +59,12 @@ static bool parse_settings(const struct args *args, struct kho_collection_info *
     settings->expiry = expiry != NULL && strcmp(expiry, "on") == 0;
     *ret_which = (retention != NULL ? KHO_SET_RETENTION : 0) |
                  (expiry != NULL ? KHO_SET_EXPIRY : 0) |
-                 (args_flag(args, "keep-deletes") ? KHO_SET_KEEP_DELETES : 0);
+                 (args_flag(args, "keep-deletes") ? KHO_SET_KEEP_DELETES : 0) |
+                 (args_flag(args, "quota") ? KHO_SET_QUOTA : 0);
     bool keeps_records = retention != NULL && strcmp(retention, "off") == 0;
     return (keeps_records || args_period(args, "retention", 1, &settings->retention_s)) &&
-           args_period(args, "keep-deletes", DAY_S, &settings->keep_deletes_s);
+           args_period(args, "keep-deletes", DAY_S, &settings->keep_deletes_s) &&
+           parse_quota(args, &settings->quota_bytes);
 }
 
 /* Reads the options that are fixed at creation. */
@@ -162,7 +178,7 @@ static int set_run(const struct args *args)
     if (refuse_reserved_collection(settings.name) || !parse_settings(args, &settings, &which))
         return EXIT_USAGE;
     if (which == 0) {
-        report_message("nothing to set; give --retention, --expiry or --keep-deletes");
+        report_message("nothing to set; give --quota, --retention, --expiry or --keep-deletes");
         return EXIT_USAGE;
     }
     struct connection *connection = connection_open_admin(args, &code);
@@ -395,6 +411,9 @@ static json_t *collection_json(const struct kho_collection_info *info)
                         info->retention_s == 0 ? json_null() : json_integer(info->retention_s));
     json_object_set_new(json, "expiry", json_boolean(info->expiry));
     json_object_set_new(json, "keep_deletes_s", json_integer(keep_deletes_s(info)));
+    json_object_set_new(json, "quota_bytes",
+                        info->quota_bytes == 0 ? json_null()
+                                               : json_integer((json_int_t)info->quota_bytes));
     return json;
 }
 
@@ -412,8 +431,9 @@ static void table_add_settings(struct table *table, const struct kho_collection_
 
 static void print_collections(const struct kho_cluster_info *info, bool json)
 {
-    static const char *const titles[] = {"COLLECTION", ">ID",       ">REPLICAS", "SEPARATOR",
-                                         "MODE",       "RETENTION", "EXPIRY",    "KEEP-DELETES"};
+    static const char *const titles[] = {"COLLECTION", ">ID",          ">REPLICAS",
+                                         "SEPARATOR",  "MODE",         "RETENTION",
+                                         "EXPIRY",     "KEEP-DELETES", ">QUOTA"};
     json_t *list = json ? exit_if_null(json_array()) : NULL;
     struct table table;
     table_init(&table, titles, sizeof titles / sizeof titles[0]);
@@ -421,6 +441,7 @@ static void print_collections(const struct kho_cluster_info *info, bool json)
         const struct kho_collection_info *one = &info->collections[i];
         uint8_t byte = (uint8_t)one->separator;
         struct key_text separator;
+        struct small_text quota;
         if (collection_is_reserved(one->name))
             continue;
         if (json) {
@@ -433,6 +454,7 @@ static void print_collections(const struct kho_cluster_info *info, bool json)
         table_add(&table, one->separator < 0 ? "-" : key_escape(&byte, 1, &separator));
         table_add(&table, mode_names[one->mode]);
         table_add_settings(&table, one);
+        table_add(&table, one->quota_bytes == 0 ? "off" : human_bytes(one->quota_bytes, &quota));
     }
     if (json)
         print_json_result(json_pack("{s:o}", "collections", list), true);
@@ -470,6 +492,9 @@ static const struct option_spec create_options[] = {
     {"keep-deletes", "TIME",
      "How long deletions are remembered, and so how long a feed cursor stays valid (default and "
      "minimum: 1d)."},
+    {"quota", "SIZE",
+     "Refuse puts once the records take this much, such as 20G, or 'off'. Values count "
+     "uncompressed and once, however many replicas there are."},
     {"if-missing", NULL, "Succeed if the collection already exists."},
     {NULL, NULL, NULL},
 };
@@ -495,6 +520,9 @@ const struct command command_collection_create = {
 };
 
 static const struct option_spec set_options[] = {
+    {"quota", "SIZE",
+     "Refuse puts once the records take this much, such as 20G, or 'off'. Values count "
+     "uncompressed and once, however many replicas there are."},
     {"retention", "TIME",
      "Delete records this long after they were written, such as 90d or 5y, or 'off'."},
     {"expiry", "on|off", "Whether a record may have its own expiry time ('kho put --expires')."},
@@ -507,12 +535,14 @@ static const struct option_spec set_options[] = {
 const struct command command_collection_set = {
     .words = "collection set",
     .arguments = "NAME",
-    .summary = "Change the settings of a cas collection.",
-    .details = "Settings that are not given keep their values; 'kho collection ls' shows them. A "
+    .summary = "Change the settings of a collection.",
+    .details = "Settings that are not given keep their values; 'kho collection ls' shows them. "
+               "All but --quota need the mode cas. A "
                "retention also applies to the records that already exist. The repair daemon "
                "deletes expired records once per hour. A year has 365.25 days.",
     .examples = "kho collection set permits --retention 5y\n"
-                "kho collection set sessions --expiry on --keep-deletes 7d",
+                "kho collection set sessions --expiry on --keep-deletes 7d\n"
+                "kho collection set notes --quota 20G",
     .options = set_options,
     .words_min = 1,
     .words_max = 1,

@@ -56,6 +56,7 @@ void call_result_fini(struct call_result *result)
     free(result->verify);
     free(result->checks);
     free(result->digests);
+    free(result->principals);
     free(result->nodes);
     memset(result, 0, sizeof *result);
 }
@@ -132,6 +133,11 @@ static void copy_completion(struct call_result *result, const struct client_done
                 copy_bytes(done->node_status.nodes[i].stats, STAT_COUNT * sizeof(uint64_t));
             copy_metrics(&done->node_status.nodes[i], &result->nodes[i]);
         }
+        break;
+    case CLIENT_PRINCIPALS:
+        result->count = done->principals.count;
+        result->principals =
+            copy_bytes(done->principals.entries, result->count * sizeof *result->principals);
         break;
     case CLIENT_HEALTH:
         result->health = done->health;
@@ -380,6 +386,15 @@ int submit_status(struct call_result *result, struct sim_client *sim_client, uin
     return finish_submit(result, sim_client,
                          client_status(sim_client->client, deadline_ms, result,
                                        sim_client_now(sim_client), &result->call));
+}
+
+int submit_principals(struct call_result *result, struct sim_client *sim_client,
+                      uint32_t deadline_ms)
+{
+    call_result_reset(result, sim_client, CLIENT_PRINCIPALS);
+    return finish_submit(result, sim_client,
+                         client_principals(sim_client->client, deadline_ms, result,
+                                           sim_client_now(sim_client), &result->call));
 }
 
 int submit_health(struct call_result *result, struct sim_client *sim_client,

@@ -22,6 +22,7 @@ struct call_result {
     int list_done;                    /* for a feed: it has caught up */
     struct kho_verify_result *verify; /* `count` entries; names are copies */
     struct kho_digest *digests;
+    struct kho_principal *principals;
     struct kho_replica_check *checks; /* `count` entries */
     /* Only name, status, epoch, map_conflict, stats, version and the metrics are filled in. */
     struct kho_node_status *nodes;
@@ -60,6 +61,8 @@ int submit_verify(struct call_result *result, struct sim_client *sim_client, enu
 int submit_verify_deep(struct call_result *result, struct sim_client *sim_client,
                        const struct kho_verify_deep_options *options);
 int submit_status(struct call_result *result, struct sim_client *sim_client, uint32_t deadline_ms);
+int submit_principals(struct call_result *result, struct sim_client *sim_client,
+                      uint32_t deadline_ms);
 int submit_health(struct call_result *result, struct sim_client *sim_client,
                   const struct kho_health_options *options, uint32_t deadline_ms);
 int submit_repair(struct call_result *result, struct sim_client *sim_client,

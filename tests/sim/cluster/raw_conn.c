@@ -24,14 +24,10 @@ static const uint8_t *wait_for(struct raw *raw, size_t len)
     }
 }
 
-int raw_open_shard(struct raw *raw, struct node *node, uint32_t shard, const struct kho_id *cluster,
-                   uint64_t epoch)
+int raw_open_with(struct raw *raw, struct node *node, struct wire_hello_client hello)
 {
     uint8_t bytes[KHO_HELLO_CLIENT_SIZE];
-    struct wire_hello_client hello = {
-        .protocol_min = KHO_PROTOCOL, .protocol_max = KHO_PROTOCOL, .shard = shard, .epoch = epoch};
-    if (cluster != NULL)
-        hello.cluster = *cluster;
+    hello.protocol_min = hello.protocol_max = KHO_PROTOCOL;
     *raw = (struct raw){.cluster = node->cluster};
     raw->conn = vnet_raw_connect(node->cluster->net, node->index);
     if (raw->conn == NULL)
@@ -43,6 +39,15 @@ int raw_open_shard(struct raw *raw, struct node *node, uint32_t shard, const str
         return KHO_EUNAVAILABLE;
     raw->bytes_consumed += KHO_HELLO_NODE_SIZE;
     return wire_hello_node_decode(response, &raw->hello);
+}
+
+int raw_open_shard(struct raw *raw, struct node *node, uint32_t shard, const struct kho_id *cluster,
+                   uint64_t epoch)
+{
+    struct wire_hello_client hello = {.shard = shard, .epoch = epoch};
+    if (cluster != NULL)
+        hello.cluster = *cluster;
+    return raw_open_with(raw, node, hello);
 }
 
 int raw_open(struct raw *raw, struct node *node, const struct kho_id *cluster, uint64_t epoch)

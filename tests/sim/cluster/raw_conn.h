@@ -19,6 +19,8 @@ struct raw {
 int raw_open_shard(struct raw *raw, struct node *node, uint32_t shard, const struct kho_id *cluster,
                    uint64_t epoch);
 int raw_open(struct raw *raw, struct node *node, const struct kho_id *cluster, uint64_t epoch);
+/* Does the same with any HELLO, whose protocol versions it fills in. */
+int raw_open_with(struct raw *raw, struct node *node, struct wire_hello_client hello);
 void raw_close(struct raw *raw);
 /* Sends a request with the given header fields and body. */
 void raw_send(struct raw *raw, uint8_t type, uint8_t flags, uint16_t count, uint64_t epoch,
