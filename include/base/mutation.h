@@ -120,6 +120,27 @@
     X(moved_without_fence, "a repair finishes a rebalance without passing on the promises")        \
     X(loss_not_recorded, "a repair accepts a loss without recording that in the map")              \
     X(purge_ignores_keep_deletes, "tombstones are purged earlier than a collection allows")        \
+    X(requests_unchecked, "a node does not check who may send a type of request")                  \
+    X(first_entry_decides, "the rights on the first collection of a frame apply to all of it")     \
+    X(grant_any_role, "a service's grants apply to every role with the same name")                 \
+    X(purpose_ignored, "a grant applies to every purpose")                                         \
+    X(grant_never_ends, "a grant stays valid after its end")                                       \
+    X(rights_outlive_map, "a connection keeps its rights after the map has changed")               \
+    X(job_outlives_grant, "a request that has begun continues after its grant has ended")          \
+    X(read_by_fingerprint, "the right to read is enough to read by fingerprint")                   \
+    X(erase_puts, "the right to erase is enough for a put")                                        \
+    X(erase_sees_hash, "the right to erase reveals content hashes")                                \
+    X(plaintext_served, "an enforcing node admits plaintext connections")                          \
+    X(node_as_client, "a node admits a client with a node's certificate")                          \
+    X(revoked_served, "a node admits a revoked certificate")                                       \
+    X(expired_served, "a node serves an expired certificate")                                      \
+    X(refused_stays_open, "a connection stays open although the new map refuses it")               \
+    X(reserve_by_flag, "any client can claim the admins' connections with a flag")                 \
+    X(connections_unfair, "a principal keeps all connections while others are refused")            \
+    X(memory_unfair, "a principal keeps all buffer memory while others wait")                      \
+    X(limit_ignored, "a node ignores the rate limits of the map")                                  \
+    X(limit_refilled, "a new connection refills the token buckets of its service")                 \
+    X(quota_ignored, "a node ignores the quotas of collections")                                   \
     X(copy_unbounded, "a node accepts a copy with any counter")                                    \
     X(limit_without_step, "a node refuses the successor of a version at the counter limit")        \
     X(far_write_not_copied,                                                                        \

@@ -1,35 +1,338 @@
-/* access.c: access checks and key placement, both based on the current cluster map. */
+/* access.c: owns the tables of who may do what, and applies them with the current map (R12).
+ *
+ * A request has a kind of access, and may name a collection. It is allowed if the client's role is
+ * enough for that kind, or if the client has one of the kind's rights on the collection. An admin
+ * may do everything. Whatever the tables do not mention needs an admin.
+ *
+ * A denial is KHO_EDENIED, and leaves the connection open. A connection is closed once the map or
+ * the time no longer allows its certificate. The client learns why when it connects again. */
 #include "node/rpc/access.h"
+
+#include <stdio.h>
+
+#define ROLE(name) (1u << KHO_ROLE_##name)
+
+/* The collection in which a monitor has every right but `erase`, without a grant. */
+#define HEALTH_COLLECTION "kho.health"
+
+/* The minimum interval between two log lines about the denials of one principal. */
+static const uint64_t LOG_INTERVAL_NS = 10ull * 1000 * 1000 * 1000;
+
+static const struct kind {
+    uint32_t roles;  /* the roles that need no right, besides admin */
+    uint32_t rights; /* each of these rights on the collection is enough */
+    const char *action;
+} KINDS[ACCESS_KINDS] = {
+    [ACCESS_ADMIN] = {0, 0, "send an admin's request"},
+    [ACCESS_CONNECT] = {ROLE(SERVICE) | ROLE(MONITOR) | ROLE(AUDITOR), 0, "use the cluster"},
+    [ACCESS_OBSERVE] = {ROLE(MONITOR) | ROLE(AUDITOR), 0, "get statistics"},
+    [ACCESS_REPORT] = {ROLE(MONITOR), 0, "report on the node's health"},
+    [ACCESS_DIGEST] = {ROLE(MONITOR) | ROLE(AUDITOR), KHO_RIGHT_LIST, "get digests"},
+    [ACCESS_HEADER] = {0, KHO_RIGHTS_ALL, "look up keys"},
+    [ACCESS_READ] = {0, KHO_RIGHT_READ, "read records"},
+    [ACCESS_LIST] = {0, KHO_RIGHT_LIST, "list records"},
+    [ACCESS_WRITE] = {0, KHO_RIGHT_WRITE, "put records"},
+    [ACCESS_DELETE] = {0, KHO_RIGHT_WRITE | KHO_RIGHT_ERASE, "change records"},
+    [ACCESS_COPY] = {0, 0, "copy records without an attestation"},
+};
+
+/* The kind of each request type. request_kind() has the exceptions. */
+static const enum access_kind REQUESTS[WIRE_TYPE_END] = {
+    [WIRE_MAP] = ACCESS_CONNECT,
+    [WIRE_FLUSH] = ACCESS_CONNECT,
+
+    /* Each key of these is checked as well, for the kind in the comment. */
+    [WIRE_PROBE] = ACCESS_CONNECT,        /* HEADER */
+    [WIRE_READ] = ACCESS_CONNECT,         /* HEADER or READ by key, LIST by fingerprint */
+    [WIRE_PREPARE] = ACCESS_CONNECT,      /* DELETE, or READ if it is attested */
+    [WIRE_WRITE] = ACCESS_CONNECT,        /* WRITE, DELETE or COPY, or READ if it is attested */
+    [WIRE_WRITE_BLOCKS] = ACCESS_CONNECT, /* WRITE, DELETE or COPY */
+    [WIRE_WRITE_LARGE] = ACCESS_CONNECT,  /* like a WRITE */
+    [WIRE_DATA] = ACCESS_CONNECT,         /* the last one, like its WRITE_LARGE */
+
+    /* These name one collection, or all. */
+    [WIRE_LIST] = ACCESS_LIST,
+    [WIRE_CHANGES] = ACCESS_LIST,
+    [WIRE_STREAM] = ACCESS_LIST,
+    [WIRE_DIGEST] = ACCESS_DIGEST,
+
+    [WIRE_STATUS] = ACCESS_OBSERVE,
+    [WIRE_DAMAGE_MARKERS] = ACCESS_OBSERVE,
+    [WIRE_PRINCIPALS] = ACCESS_OBSERVE,
+
+    [WIRE_MAP_PUSH] = ACCESS_ADMIN,
+    [WIRE_FENCE] = ACCESS_ADMIN,
+    [WIRE_LEASE] = ACCESS_ADMIN,
+    [WIRE_MARKER_CLEAR] = ACCESS_ADMIN,
+    [WIRE_DISCARD] = ACCESS_ADMIN,
+    [WIRE_TOMBSTONES] = ACCESS_ADMIN,
+    [WIRE_PURGE] = ACCESS_ADMIN,
+};
+
+/* Returns the kind of a request. Its handler rejects a body of the wrong length later. */
+static enum access_kind request_kind(uint8_t type, const uint8_t *body, uint32_t len)
+{
+    if (type == WIRE_STATUS && len > 0)
+        return ACCESS_REPORT;
+    /* A relayed map needs no trust, because the node checks its signature (R10). */
+    if (type == WIRE_MAP_PUSH && len >= WIRE_MAP_PUSH_HEADER && body[16] == KHO_PUSH_RELAY)
+        return ACCESS_CONNECT;
+    /* This mode empties the cache that all collections share. */
+    if (type == WIRE_LIST && len == WIRE_LIST_REQUEST && body[13] == KHO_LIST_FROM_DISK)
+        return ACCESS_ADMIN;
+    return type < WIRE_TYPE_END ? REQUESTS[type] : ACCESS_ADMIN;
+}
+
+/* Returns the collection that a request names as a whole, or KHO_ALL. */
+static uint32_t request_collection(const struct map *map, uint8_t type, const uint8_t *body,
+                                   uint32_t len)
+{
+    uint32_t offset = 0;
+    if (type == WIRE_STREAM)
+        offset = WIRE_STREAM_REQUEST + map->partitions;
+    else if (type != WIRE_LIST && type != WIRE_CHANGES && type != WIRE_DIGEST)
+        return KHO_ALL;
+    return len >= offset + 4 ? kho_load32(body + offset) : KHO_ALL;
+}
+
+/* --- Denials ---------------------------------------------------------------------------------- */
+
+/* Counts a denial. Returns true if it should be logged too. */
+static bool denial_count(struct server *server, struct account *account)
+{
+    uint64_t now_ns = server->shared.now.mono_ns;
+    server->requests_denied++;
+    account->denials++;
+    account->used_ns = account->denied_ns = now_ns;
+    if (now_ns < account->next_log_ns)
+        return false;
+    account->next_log_ns = now_ns + LOG_INTERVAL_NS;
+    return true;
+}
+
+static void denial_log(struct server *server, const struct account *account, const char *what)
+{
+    const struct principal *peer = &account->principal;
+    bool plaintext = peer->role == KHO_ROLE_NONE;
+    env_log(server->env, EVENT_WARNING, "%s %s %s (denial %llu of this client)",
+            plaintext ? "a client without" : kho_role_name(peer->role),
+            plaintext ? "a certificate" : peer->name, what, (unsigned long long)account->denials);
+}
+
+static void denial_record(struct conn *conn, uint32_t collection, enum access_kind kind)
+{
+    struct server *server = server_of(conn);
+    const struct map *map = store_map(server->store);
+    if (!denial_count(server, conn->account))
+        return;
+    struct map_collection named = {0};
+    int index = map != NULL ? map_collection_by_id(map, collection) : -1;
+    if (index >= 0)
+        map_collection(map, (uint32_t)index, &named);
+    bool enforced = access_level(server) == KHO_SECURITY_ENFORCED;
+    char what[224];
+    snprintf(what, sizeof what, "%s %s%s%s; see 'kho grant ls'",
+             enforced ? "may not" : "will no longer be allowed to", KINDS[kind].action,
+             index >= 0 ? " in collection " : "", named.name);
+    denial_log(server, conn->account, what);
+}
+
+/* --- Connections ------------------------------------------------------------------------------ */
+
+enum kho_security access_level(const struct server *server)
+{
+    const struct map *map = store_map(server->store);
+    if (map != NULL)
+        return (enum kho_security)map->security.level;
+    bool secured = server->options->crypto != NULL && !server->options->insecure;
+    return secured ? KHO_SECURITY_ENFORCED : KHO_SECURITY_OFF;
+}
 
 bool access_restricted(const struct conn *conn)
 {
+    return conn->peer.role != KHO_ROLE_ADMIN &&
+           access_level(server_of(conn)) == KHO_SECURITY_ENFORCED;
+}
+
+static bool certificate_current(const struct server *server, const struct principal *peer)
+{
+    uint64_t now_s = server->shared.now.wall_ms / 1000;
+    return peer->role == KHO_ROLE_NONE || now_s <= peer->not_after_s ||
+           KHO_MUTATION(expired_served);
+}
+
+int access_check_peer(const struct server *server, const struct principal *peer)
+{
+    const struct map *map = store_map(server->store);
+    if (peer->role == KHO_ROLE_NONE)
+        return access_level(server) == KHO_SECURITY_ENFORCED && !KHO_MUTATION(plaintext_served)
+                   ? KHO_EPLAINTEXT
+                   : 0;
+    if (peer->role == KHO_ROLE_NODE && !KHO_MUTATION(node_as_client))
+        return KHO_ECERTNAME;
+    if (map != NULL && map_is_revoked(&map->security, peer) && !KHO_MUTATION(revoked_served))
+        return KHO_ECERTREVOKED;
+    return certificate_current(server, peer) ? 0 : KHO_ECERTEXPIRED;
+}
+
+void access_peer_refused(struct server *server, struct account *account, int status)
+{
+    char what[224];
+    if (!denial_count(server, account))
+        return;
+    snprintf(what, sizeof what, "was disconnected: %s", kho_error_sentence(status));
+    denial_log(server, account, what);
+}
+
+static void close_refused(struct conn *conn, int status)
+{
+    if (status == 0 || !conn->admitted || conn->phase == CONN_CLOSING)
+        return;
+    access_peer_refused(server_of(conn), conn->account, status);
+    conn_abort(conn);
+}
+
+void access_close_expired(struct conn *conn)
+{
+    if (!certificate_current(server_of(conn), &conn->peer))
+        close_refused(conn, KHO_ECERTEXPIRED);
+}
+
+void access_apply_map(struct server *server)
+{
+    if (server_epoch(server) == server->access_epoch)
+        return;
+    server->access_epoch = server_epoch(server);
+    accounts_set_limits(&server->shared.accounts, store_map(server->store));
+    if (KHO_MUTATION(refused_stays_open))
+        return;
+    QUEUE_FOREACH (link, &server->shared.lru) {
+        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);
+        close_refused(conn, access_check_peer(server, &conn->peer));
+    }
+}
+
+/* --- Rights ----------------------------------------------------------------------------------- */
+
+static uint32_t rights_look_up(const struct conn *conn, const struct map *map, uint32_t collection,
+                               uint64_t now_s)
+{
+    uint64_t until_s;
+    if (conn->peer.role == KHO_ROLE_SERVICE || KHO_MUTATION(grant_any_role))
+        return map_granted(&map->security, conn->peer.name,
+                           KHO_MUTATION(purpose_ignored) ? 0 : conn->purpose, collection,
+                           KHO_MUTATION(grant_never_ends) ? 0 : now_s, &until_s);
+    int index = map_collection_by_id(map, collection);
+    bool health = conn->peer.role == KHO_ROLE_MONITOR && index >= 0 &&
+                  index == map_collection_by_name(map, HEALTH_COLLECTION);
+    return health ? KHO_RIGHT_READ | KHO_RIGHT_LIST | KHO_RIGHT_WRITE : 0;
+}
+
+/* Returns the client's rights on a collection. They can change only with the map or with the
+ * second, so the connection keeps them that long. */
+static uint32_t rights_on(struct conn *conn, uint32_t collection)
+{
     const struct map *map = store_map(conn->shared->store);
-    return map != NULL && map->security.level == KHO_SECURITY_ENFORCED &&
-           conn->peer.role != KHO_ROLE_ADMIN;
-}
-
-bool access_allowed(const struct conn *conn, uint32_t collection, enum access_kind kind)
-{
-    (void)collection;
-    return kind != ACCESS_COPY || !access_restricted(conn) || KHO_MUTATION(copy_unattested);
-}
-
-int access_policy(const struct conn *conn, struct access_policy *policy, uint32_t collection,
-                  enum access_kind kind)
-{
-    if (policy->collection == collection && collection != 0)
+    uint64_t now_s = conn->shared->now.wall_ms / 1000;
+    struct conn_rights *cache = &conn->rights;
+    if (map == NULL || collection == 0 || collection == KHO_ALL)
         return 0;
-    const struct map *map = store_map(conn->shared->store);
+    if ((cache->epoch != map->epoch && !KHO_MUTATION(rights_outlive_map)) || cache->time_s != now_s)
+        *cache = (struct conn_rights){.epoch = map->epoch, .time_s = now_s};
+    uint32_t slot = collection % CONN_RIGHTS_CACHED;
+    if (cache->collections[slot] != collection) {
+        cache->collections[slot] = collection;
+        cache->rights[slot] = (uint8_t)rights_look_up(conn, map, collection, now_s);
+    }
+    return cache->rights[slot];
+}
+
+/* Returns true if an enforcing cluster would allow the access. */
+static bool entitled(struct conn *conn, uint32_t collection, enum access_kind kind)
+{
+    if (conn->peer.role == KHO_ROLE_ADMIN || (KINDS[kind].roles >> conn->peer.role & 1) != 0)
+        return true;
+    if (kind == ACCESS_COPY && KHO_MUTATION(copy_unattested))
+        return true;
+    return KINDS[kind].rights != 0 && (rights_on(conn, collection) & KINDS[kind].rights) != 0;
+}
+
+bool access_permits(struct conn *conn, uint32_t collection, enum access_kind kind)
+{
+    return !access_restricted(conn) || entitled(conn, collection, kind);
+}
+
+bool access_allowed(struct conn *conn, uint32_t collection, enum access_kind kind)
+{
+    struct server *server = server_of(conn);
+    enum kho_security level = access_level(server);
+    if (level == KHO_SECURITY_OFF || entitled(conn, collection, kind))
+        return true;
+    if (!server->frame_denied)
+        denial_record(conn, collection, kind);
+    server->frame_denied = true;
+    return level == KHO_SECURITY_PERMISSIVE;
+}
+
+/* --- Requests --------------------------------------------------------------------------------- */
+
+int access_check_request(struct conn *conn, const struct wire_header *header, const uint8_t *body,
+                         uint32_t len)
+{
+    struct server *server = server_of(conn);
+    if (access_level(server) == KHO_SECURITY_OFF)
+        return 0;
+    server->frame_denied = false;
+    /* A DATA frame has no response, and is ignored unless it continues an allowed WRITE_LARGE. */
+    if (header->type == WIRE_DATA || KHO_MUTATION(requests_unchecked))
+        return 0;
+    uint32_t collection = request_collection(store_map(server->store), header->type, body, len);
+    return access_allowed(conn, collection, request_kind(header->type, body, len)) ? 0
+                                                                                   : KHO_EDENIED;
+}
+
+bool access_still_allowed(struct conn *conn, uint32_t collection, enum access_kind kind)
+{
+    if (access_permits(conn, collection, kind) || KHO_MUTATION(job_outlives_grant))
+        return true;
+    denial_record(conn, collection, kind);
+    return false;
+}
+
+bool access_job_may_continue(struct conn *conn, uint8_t type, uint32_t collection)
+{
+    return access_still_allowed(conn, collection, REQUESTS[type]);
+}
+
+int access_policy_load(const struct server *server, struct access_policy *policy,
+                       uint32_t collection)
+{
+    const struct map *map = store_map(server->store);
     int index = map_collection_by_id(map, collection);
     if (index < 0)
         return KHO_ENOCOLLECTION;
-    if (!access_allowed(conn, collection, kind))
-        return KHO_EDENIED;
     const uint8_t *at = map->collections + (size_t)index * KHO_MAP_COLLECTION;
-    policy->collection = collection;
-    policy->replicas = at[68] != 0 ? at[68] : map->replicas;
-    policy->cas = at[69] == MAP_MODE_CAS;
-    policy->keys = map_key_scheme(map, collection);
+    *policy =
+        (struct access_policy){.collection = collection,
+                               .allowed = KHO_MUTATION(first_entry_decides) ? policy->allowed : 0,
+                               .replicas = at[68] != 0 ? at[68] : map->replicas,
+                               .cas = at[69] == MAP_MODE_CAS,
+                               .quota_bytes = kho_load64(at + 96),
+                               .keys = map_key_scheme(map, collection)};
+    return 0;
+}
+
+int access_policy_check(struct conn *conn, struct access_policy *policy, uint32_t collection,
+                        enum access_kind kind)
+{
+    if (policy->collection != collection || collection == 0) {
+        int status = access_policy_load(server_of(conn), policy, collection);
+        if (status != 0)
+            return status;
+    }
+    if ((policy->allowed >> kind & 1) == 0 && !access_allowed(conn, collection, kind))
+        return KHO_EDENIED;
+    policy->allowed |= 1u << kind;
     return 0;
 }
 

@@ -1,45 +1,97 @@
-/* access.h: checks whether a caller may access a collection, and whether a key belongs to this
- * shard. */
+/* access.h: decides who may connect and who may send which request (R12), and whether a key belongs
+ * to this shard.
+ *
+ * The dispatcher checks every frame with access_check_request(). A frame of keys may mix
+ * collections, so each of its entries is checked by access_policy(), without which a handler cannot
+ * locate the key. A permissive cluster counts and logs what it would deny, and allows it. */
 #ifndef KHO_NODE_RPC_ACCESS_H
 #define KHO_NODE_RPC_ACCESS_H
 
 #include "node/rpc/context.h"
 
-/* The kind of access that access_allowed() checks. */
+#include <base/mutation.h>
+
+/* What a request does. access.c has the roles and the rights that allow each kind. */
 enum access_kind {
+    ACCESS_ADMIN = 0, /* the default, for which no other role and no right is enough */
+    ACCESS_CONNECT,   /* what every client needs, such as getting the map */
+    ACCESS_OBSERVE,   /* getting statistics */
+    ACCESS_REPORT,    /* telling the node the cluster's time and epoch */
+    ACCESS_DIGEST,
+    ACCESS_HEADER, /* getting a key's version, or its header without the content hash */
     ACCESS_READ,
-    ACCESS_WRITE,
     ACCESS_LIST,
-    ACCESS_COPY, /* storing an existing version without an attestation (R11) */
-    ACCESS_ADMIN
+    ACCESS_WRITE,
+    ACCESS_DELETE, /* writing a tombstone, or asking for the promise that precedes any write */
+    ACCESS_COPY,   /* storing an existing version without an attestation (R11) */
+    ACCESS_KINDS
 };
 
+/* --- Connections ------------------------------------------------------------------------------ */
+
+/* Returns the level that the shard applies: that of its map, if it has one. */
+enum kho_security access_level(const struct server *server);
 /* Returns true if the cluster enforces its grants and the client is not an admin. */
 bool access_restricted(const struct conn *conn);
+/* Returns 0 if the peer may be connected now. Otherwise it returns KHO_EPLAINTEXT, KHO_ECERTNAME,
+ * KHO_ECERTEXPIRED or KHO_ECERTREVOKED. */
+int access_check_peer(const struct server *server, const struct principal *peer);
+/* Counts and logs that a connection was refused or closed with a status of access_check_peer(). */
+void access_peer_refused(struct server *server, struct account *account, int status);
+/* Closes the connection if its certificate has expired. */
+void access_close_expired(struct conn *conn);
+/* If the map has changed since the last call, this applies its limits, and closes the connections
+ * that it no longer allows. Call it before any work is done for a client. */
+void access_apply_map(struct server *server);
 
-/* Returns true if the client may access `collection` (KHO_ALL for requests that concern no single
- * collection). Handlers call this before they reveal or change anything, so it is the only place
- * for authorisation. It currently allows everything; checks of the client's certificate belong
- * here. */
-bool access_allowed(const struct conn *conn, uint32_t collection, enum access_kind kind);
+/* --- Requests --------------------------------------------------------------------------------- */
+
+/* Checks a request against the table of request types. Returns 0 or KHO_EDENIED. */
+int access_check_request(struct conn *conn, const struct wire_header *header, const uint8_t *body,
+                         uint32_t len);
+/* Returns false if the client has lost the right to a running LIST, CHANGES, DIGEST or STREAM. */
+bool access_job_may_continue(struct conn *conn, uint8_t type, uint32_t collection);
+/* Returns true if the shard lets the client do this in `collection`, which is KHO_ALL for the whole
+ * cluster. It counts and logs nothing. */
+bool access_permits(struct conn *conn, uint32_t collection, enum access_kind kind);
+/* Does the same, and records a denial, at most once per frame. */
+bool access_allowed(struct conn *conn, uint32_t collection, enum access_kind kind);
+/* Does the same for a request that was allowed when it began. Its grant may have ended since. */
+bool access_still_allowed(struct conn *conn, uint32_t collection, enum access_kind kind);
 
 /* Caches one collection's settings, so that consecutive entries of a frame need only one lookup in
  * the map. Zero it before the first use. */
 struct access_policy {
     uint32_t collection; /* 0 if nothing is cached */
+    uint32_t allowed;    /* bit i is set if the access_kind i has been checked and is allowed */
     uint32_t replicas;
     bool cas;
+    uint64_t quota_bytes;
     struct key_scheme keys;
 };
+/* Loads the collection's settings for a request that access_check_request() has checked in full.
+ * Returns 0 or KHO_ENOCOLLECTION. */
+int access_policy_load(const struct server *server, struct access_policy *policy,
+                       uint32_t collection);
+/* The part of access_policy() that runs if the result is not cached. */
+int access_policy_check(struct conn *conn, struct access_policy *policy, uint32_t collection,
+                        enum access_kind kind);
 /* Checks the access and loads the collection's settings into `policy`. Returns 0, KHO_ENOCOLLECTION
  * or KHO_EDENIED. */
-int access_policy(const struct conn *conn, struct access_policy *policy, uint32_t collection,
-                  enum access_kind kind);
+static inline int access_policy(struct conn *conn, struct access_policy *policy,
+                                uint32_t collection, enum access_kind kind)
+{
+    if (policy->collection == collection && (policy->allowed >> kind & 1) != 0)
+        return 0;
+    return access_policy_check(conn, policy, collection, kind);
+}
 /* Like access_policy(), for writing a record. It returns KHO_EMALFORMED if a record of a cas
  * collection has no lineage, or if any other record has one. */
-static inline int access_policy_write(const struct conn *conn, struct access_policy *policy,
+static inline int access_policy_write(struct conn *conn, struct access_policy *policy,
                                       const struct record *record, enum access_kind kind)
 {
+    if (kind == ACCESS_WRITE && (record_is_tombstone(record) || KHO_MUTATION(erase_puts)))
+        kind = ACCESS_DELETE;
     int status = access_policy(conn, policy, record->collection, kind);
     return status == 0 && policy->cas != (lineage_size(record->flags) > 0) ? KHO_EMALFORMED
                                                                            : status;

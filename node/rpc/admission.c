@@ -1,4 +1,4 @@
-/* admission.c: decides which clients get one of the shard's connections.
+/* admission.c: decides which clients get the shard's connections and memory if those are short.
  *
  * A shard serves up to `clients_max` connections. The rest of its table is a reserve for admins. At
  * the limit, a new client replaces the least recently used connection that has nothing in flight. A
@@ -6,9 +6,16 @@
  * limit allows, they are served in rotation. An admin is admitted at once, and server_tick() later
  * evicts other connections until the reserve is free again.
  *
+ * In an enforcing cluster, the principal that uses most of a scarce resource yields first. It loses
+ * even a busy connection to a principal that has fewer, and cannot evict one that has fewer. If a
+ * principal lacks memory, another that holds far more loses its largest connections.
+ *
  * If no connection can be evicted, the new client is refused with KHO_ECONNLIMIT and retries until
  * its deadline. */
 #include "node/rpc/admission.h"
+
+#include "node/rpc/access.h"
+#include "node/rpc/request.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 
@@ -18,6 +25,11 @@ static const uint64_t EVICT_MIN_AGE_NS = SECOND_NS;
 static const uint64_t EVICT_ADMIN_IDLE_NS = 5 * SECOND_NS;
 /* The minimum interval between log lines. */
 static const uint64_t LOG_INTERVAL_NS = 10 * SECOND_NS;
+
+/* How long a connection must have waited for memory before another principal yields to it. */
+static const uint64_t RECLAIM_AFTER_NS = SECOND_NS;
+/* A principal yields memory only if half of what it holds exceeds the claimant's by this much. */
+enum { RECLAIM_MIN_BYTES = 1 << 20 };
 
 /* One search for a connection to evict examines at most this many. */
 enum { EVICT_SEARCH_MAX = 64 };
@@ -41,37 +53,74 @@ static void log_limit(struct server *server)
     server->limit_log_ns = server->shared.now.mono_ns + LOG_INTERVAL_NS;
 }
 
-static bool may_evict(const struct conn *conn, uint64_t now_ns)
+static void evict(struct server *server, struct conn *conn)
 {
+    conn_evict(conn);
+    server->evictions++;
+    log_limit(server);
+}
+
+/* `claimant` is the account that needs the connection, or NULL for the admins' reserve. */
+static bool may_evict(const struct conn *conn, const struct account *claimant, uint64_t now_ns)
+{
+    if (claimant != NULL && conn->account != claimant &&
+        conn->account->connections <= claimant->connections)
+        return false;
     return conn_idle(conn) && (conn->admin ? now_ns - conn->last_progress_ns >= EVICT_ADMIN_IDLE_NS
                                            : now_ns - conn->opened_ns >= EVICT_MIN_AGE_NS);
 }
 
 /* Evicts the first idle connection that may be evicted, and returns true if there was one. The
  * examined connections move to the end of the LRU list, so the next search examines others. */
-static bool evict_one(struct server *server)
+static bool evict_idle(struct server *server, const struct account *claimant)
 {
     struct conn_shared *shared = &server->shared;
     KHO_ASSERT(shared->admitted_count <= shared->open_count);
     for (uint32_t i = 0; i < kho_min(shared->open_count, EVICT_SEARCH_MAX); i++) {
         struct conn *conn = KHO_CONTAINER_OF(queue_pop(&shared->lru), struct conn, lru_link);
         queue_push(&shared->lru, &conn->lru_link);
-        if (may_evict(conn, shared->now.mono_ns)) {
-            conn_evict(conn);
-            server->evictions++;
-            log_limit(server);
+        if (may_evict(conn, claimant, shared->now.mono_ns)) {
+            evict(server, conn);
             return true;
         }
     }
     return false;
 }
 
-int admission_check(struct server *server, bool admin)
+/* Evicts a connection of the restricted principal that has the most, if that one keeps more than
+ * `claimed`. It prefers an idle connection. Returns true if it evicted one. */
+static bool evict_from_largest(struct server *server, uint32_t claimed)
+{
+    struct conn *victim = NULL;
+    QUEUE_FOREACH (link, &server->shared.lru) {
+        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);
+        if (!conn->admitted || !access_restricted(conn))
+            continue;
+        if (victim == NULL || conn->account->connections > victim->account->connections ||
+            (conn->account == victim->account && conn_idle(conn) && !conn_idle(victim)))
+            victim = conn;
+    }
+    if (victim == NULL || victim->account->connections - 1 <= claimed)
+        return false;
+    evict(server, victim);
+    return true;
+}
+
+static bool evict_one(struct server *server, const struct account *claimant)
+{
+    if (access_level(server) != KHO_SECURITY_ENFORCED || KHO_MUTATION(connections_unfair))
+        return evict_idle(server, NULL);
+    return evict_from_largest(server, claimant != NULL ? claimant->connections : 0) ||
+           evict_idle(server, claimant);
+}
+
+int admission_check(struct server *server, const struct account *account, bool admin)
 {
     struct conn_shared *shared = &server->shared;
-    if (!buffers_available(&shared->budget, RESPONSE_BUFFER_SMALL, admin))
+    if (!buffers_available(&shared->budget, RESPONSE_BUFFER_SMALL, admin) &&
+        !admission_reclaim_memory(server, account))
         return KHO_ENODEBUSY;
-    if (shared->admitted_count < clients_max(server) || admin || evict_one(server))
+    if (shared->admitted_count < clients_max(server) || admin || evict_one(server, account))
         return 0;
     server->refusals++;
     log_limit(server);
@@ -81,7 +130,86 @@ int admission_check(struct server *server, bool admin)
 bool admission_restore_reserve(struct server *server)
 {
     while (server->shared.admitted_count > clients_max(server))
-        if (!evict_one(server))
+        if (!evict_one(server, NULL))
             return true;
     return false;
+}
+
+/* --- Memory ----------------------------------------------------------------------------------- */
+
+/* Returns about how much memory the shard would regain by closing the connection. */
+static uint64_t memory_of(const struct conn *conn)
+{
+    if (conn->phase == CONN_CLOSING)
+        return 0;
+    return conn->input_size + conn->incoming_value_bytes + conn->request_bytes +
+           conn->requests_in_flight * sizeof(struct request) + conn->expected_bytes +
+           conn->unsent_bytes;
+}
+
+/* Sets `memory_bytes` in all accounts. Returns the restricted one that holds most, or NULL. */
+static const struct account *largest_memory_user(struct conn_shared *shared)
+{
+    const struct account *largest = NULL;
+    for (uint32_t i = 0; i < shared->accounts.count; i++)
+        shared->accounts.table[i].memory_bytes = 0;
+    QUEUE_FOREACH (link, &shared->lru) {
+        const struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);
+        conn->account->memory_bytes += memory_of(conn);
+        if (access_restricted(conn) &&
+            (largest == NULL || conn->account->memory_bytes > largest->memory_bytes))
+            largest = conn->account;
+    }
+    return largest;
+}
+
+bool admission_reclaim_memory(struct server *server, const struct account *claimant)
+{
+    if (access_level(server) != KHO_SECURITY_ENFORCED || KHO_MUTATION(memory_unfair))
+        return false;
+    const struct account *largest = largest_memory_user(&server->shared);
+    if (largest == NULL || largest->memory_bytes / 2 < claimant->memory_bytes + RECLAIM_MIN_BYTES)
+        return false;
+    /* Connections of at least average size are closed until a quarter of the memory is free. */
+    uint64_t freed = 0, average = largest->memory_bytes / largest->references;
+    QUEUE_FOREACH (link, &server->shared.lru) {
+        struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);
+        if (conn->account != largest || memory_of(conn) < average ||
+            freed >= largest->memory_bytes / 4)
+            continue;
+        freed += memory_of(conn);
+        conn_abort(conn);
+    }
+    if (server->shared.now.mono_ns < server->reclaim_log_ns)
+        return true;
+    server->reclaim_log_ns = server->shared.now.mono_ns + LOG_INTERVAL_NS;
+    env_log(server->env, EVENT_WARNING,
+            "closed connections of %s %s, which held %llu KiB while other clients had no memory; "
+            "raise --memory, or slow it down with 'kho limit'",
+            kho_role_name(largest->principal.role), largest->principal.name,
+            (unsigned long long)(largest->memory_bytes >> 10));
+    return true;
+}
+
+static bool lacks_memory(const struct conn *conn)
+{
+    return conn->wait_reason == CONN_WAIT_BUDGET || conn->wait_reason == CONN_WAIT_LARGE ||
+           conn->wait_reason == CONN_WAIT_POOL || (conn->starved && !conn_throttled(conn));
+}
+
+void admission_relieve_waiters(struct server *server)
+{
+    const struct account *smallest = NULL;
+    if (access_level(server) != KHO_SECURITY_ENFORCED)
+        return;
+    largest_memory_user(&server->shared);
+    QUEUE_FOREACH (link, &server->shared.lru) {
+        const struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);
+        if (conn->phase == CONN_OPEN && lacks_memory(conn) &&
+            server->shared.now.mono_ns - conn->last_progress_ns >= RECLAIM_AFTER_NS &&
+            (smallest == NULL || conn->account->memory_bytes < smallest->memory_bytes))
+            smallest = conn->account;
+    }
+    if (smallest != NULL)
+        admission_reclaim_memory(server, smallest);
 }

@@ -1,4 +1,5 @@
-/* admission.h: enforces the limit on a shard's connections. */
+/* admission.h: enforces the limit on a shard's connections, and shares its memory among principals.
+ */
 #ifndef KHO_NODE_RPC_ADMISSION_H
 #define KHO_NODE_RPC_ADMISSION_H
 
@@ -6,9 +7,14 @@
 
 /* Decides whether a new connection is served, and evicts another one if necessary. Returns 0,
  * KHO_ECONNLIMIT, or KHO_ENODEBUSY if the buffer budget is exhausted. */
-int admission_check(struct server *server, bool admin);
+int admission_check(struct server *server, const struct account *account, bool admin);
 /* Evicts idle connections while more than `clients_max` are admitted, so that the connections
  * reserved for admins become free again. Returns true if there are still too many. */
 bool admission_restore_reserve(struct server *server);
+/* Closes connections of the principal that holds most memory, if it holds far more than `claimant`
+ * and the cluster is enforcing. Returns true if it closed any. They are never the claimant's. */
+bool admission_reclaim_memory(struct server *server, const struct account *claimant);
+/* Does so for a principal whose connection has waited for memory too long, if there is one. */
+void admission_relieve_waiters(struct server *server);
 
 #endif

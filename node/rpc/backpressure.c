@@ -4,6 +4,8 @@
  * socket, and checks in each step whether the connection may resume. */
 #include "node/rpc/backpressure.h"
 
+#include "node/rpc/access.h"
+
 /* The store's capacity is how much it can accept for commits that are not yet durable. User writes
  * must leave this much of it free for repairs and write-backs. */
 enum { STORE_CAPACITY_RESERVE_BYTES = 256 << 10, STORE_CAPACITY_RESERVE_RECORDS = 256 };
@@ -37,6 +39,7 @@ static bool store_accepts_now(const struct server *server, uint64_t bytes, uint3
 bool backpressure_check_store(struct conn *conn, uint64_t bytes, uint32_t records, bool is_repair)
 {
     struct server *server = server_of(conn);
+    is_repair = is_repair && !access_restricted(conn);
     bool behind_others = !is_repair && !server->resuming && server->store_waiters > 0;
     if (!behind_others && store_accepts_now(server, bytes, records, is_repair))
         return true;
@@ -93,16 +96,24 @@ bool backpressure_may_resume(struct server *server, const struct conn *conn, boo
         may_resume = !queue_empty(&server->free_requests) ||
                      server->requests_allocated < SERVER_REQUESTS_MAX;
         break;
+    case CONN_WAIT_RATE:
+        may_resume = !conn_throttled(conn);
+        break;
     }
     return may_resume;
 }
 
 /* Write-backs, repairs, listings, streams and admin requests may use the eighth of the buffer
- * budget that user requests must leave free. The check includes the memory for the response. */
+ * budget that user requests must leave free. An enforcing cluster keeps it for admins, because any
+ * client can choose a type and a flag. The check includes the memory for the response. */
 bool backpressure_check(struct server *server, struct conn *conn, const struct wire_header *header)
 {
     if (conn_over_limit(conn, 1)) {
         backpressure_wait(conn, CONN_WAIT_OWN_LIMIT);
+        return false;
+    }
+    if (conn_throttled(conn)) {
+        backpressure_wait(conn, CONN_WAIT_RATE);
         return false;
     }
     uint64_t bytes = RESPONSE_BUFFER_SMALL;
@@ -112,6 +123,7 @@ bool backpressure_check(struct server *server, struct conn *conn, const struct w
         bytes += header->length;
     bool may_use_reserve = (header->type > WIRE_READ && header->type != WIRE_PREPARE) ||
                            (header->flags & KHO_FRAME_COPY) != 0;
+    may_use_reserve = may_use_reserve && !access_restricted(conn);
     if (!buffers_available(&server->shared.budget, bytes, may_use_reserve)) {
         conn->wait_bytes = bytes;
         conn->wait_may_use_reserve = may_use_reserve;

@@ -75,7 +75,7 @@ void conn_want_receive(struct conn *conn, bool want)
 }
 
 void conn_open(struct conn *conn, struct conn_shared *shared, int32_t handle, uint32_t client_flags,
-               const struct wire_hello_node *hello)
+               struct account *account, const struct wire_hello_node *hello)
 {
     KHO_ASSERT(conn->phase == CONN_FREE);
     memset(conn, 0, sizeof *conn);
@@ -86,7 +86,6 @@ void conn_open(struct conn *conn, struct conn_shared *shared, int32_t handle, ui
     KHO_ASSERT(handle >= 0);
     conn->admitted = hello->status == 0;
     conn->accepts_notices = (client_flags & KHO_CLIENT_NOTICES) != 0;
-    conn->admin = (client_flags & KHO_CLIENT_ADMIN) != 0;
     struct queue *queues[] = {&conn->dirty_link,      &conn->closed_link,     &conn->paused_link,
                               &conn->work_link,       &conn->send_queue,      &conn->jobs,
                               &conn->incoming_values, &conn->large_send_queue};
@@ -95,6 +94,10 @@ void conn_open(struct conn *conn, struct conn_shared *shared, int32_t handle, ui
     queue_push(&shared->lru, &conn->lru_link);
     shared->open_count++;
     shared->admitted_count += conn->admitted;
+    conn->peer = account->principal;
+    conn->account = account;
+    account->references++;
+    account->connections += conn->admitted;
     struct response_buffer *buffer = buffers_get(&shared->budget, KHO_HELLO_NODE_SIZE, false);
     if (buffer == NULL) {
         conn_abort(conn);
@@ -217,6 +220,8 @@ static void conn_free(struct conn *conn)
     conn->phase = CONN_FREE;
     conn->shared->open_count--;
     conn->shared->admitted_count -= conn->admitted;
+    conn->account->references--;
+    conn->account->connections -= conn->admitted;
 }
 
 static void conn_send(struct conn *conn, const uint8_t *data, uint32_t len)
@@ -384,6 +389,10 @@ static void conn_frame_seal(struct conn *conn, uint8_t flags, int32_t status)
     if (conn->unsent_bytes == 0)
         conn->last_progress_ns = shared->now.mono_ns;
     conn->unsent_bytes += header.length;
+    /* The entries of other responses were charged with their requests. */
+    bool listing = header.type == WIRE_LIST || header.type == WIRE_CHANGES ||
+                   header.type == WIRE_STREAM || header.type == WIRE_DIGEST;
+    conn_charge(conn, listing ? header.count : 0, header.length);
     memset(&conn->frame, 0, sizeof conn->frame);
     conn_mark_dirty(conn);
 }
@@ -508,9 +517,14 @@ bool conn_idle(const struct conn *conn)
 
 void conn_evict(struct conn *conn)
 {
-    KHO_ASSERT(conn_idle(conn) && conn->admitted);
+    KHO_ASSERT(conn->admitted);
     conn->admitted = false;
     conn->shared->admitted_count--;
+    conn->account->connections--;
+    if (!conn_idle(conn)) {
+        conn_abort(conn);
+        return;
+    }
     conn_notify(conn, KHO_ECONNLIMIT);
     conn_drain(conn);
 }

@@ -15,6 +15,7 @@
 #ifndef KHO_NODE_RPC_CONN_H
 #define KHO_NODE_RPC_CONN_H
 
+#include "node/rpc/account.h"
 #include "node/rpc/buffers.h"
 
 #include <proto/wire_codec.h>
@@ -24,7 +25,8 @@ enum {
     CONN_BYTES_MAX = 8 << 20,  /* the limit on the total size of those requests */
     CONN_UNSENT_MAX = 1 << 20, /* reading pauses at this many unsent response bytes */
     /* The limit on buffered input, which may still arrive after reading pauses. */
-    CONN_INPUT_MAX = 1 << 20
+    CONN_INPUT_MAX = 1 << 20,
+    CONN_RIGHTS_CACHED = 8 /* the collections for which a connection remembers its rights */
 };
 
 enum conn_phase { CONN_FREE = 0, CONN_OPEN, CONN_DRAINING, CONN_CLOSING };
@@ -38,7 +40,8 @@ enum conn_wait {
     CONN_WAIT_BUDGET,     /* the buffer budget is exhausted */
     CONN_WAIT_LARGE,      /* there is no memory for another large value */
     CONN_WAIT_SIGNATURES, /* this step has made or checked enough signatures */
-    CONN_WAIT_POOL        /* the pool of requests is exhausted */
+    CONN_WAIT_POOL,       /* the pool of requests is exhausted */
+    CONN_WAIT_RATE        /* its service has exceeded its rate limit (account.h) */
 };
 
 /* The state that all connections of a shard share. */
@@ -46,6 +49,7 @@ struct conn_shared {
     struct shard_env *env;
     struct store *store;
     struct buffer_budget budget;
+    struct accounts accounts;
     struct kho_now now;  /* the time of the current step */
     struct queue dirty;  /* connections that may have something to send */
     struct queue closed; /* closed connections whose unfinished requests must be ended */
@@ -54,6 +58,13 @@ struct conn_shared {
     uint32_t admitted_count; /* of those, the connections that were neither refused nor evicted */
     uint64_t last_user_request_ns; /* the time of the last user put or get (for KHO_FRAME_QUIET) */
     uint64_t sweep_at_ns; /* when conn_sweep() is due; UINT64_MAX: no connection needs it */
+};
+
+/* The client's rights (KHO_RIGHT_*) on a few collections, in one epoch and one second. */
+struct conn_rights {
+    uint64_t epoch, time_s;
+    uint32_t collections[CONN_RIGHTS_CACHED];
+    uint8_t rights[CONN_RIGHTS_CACHED];
 };
 
 struct request;
@@ -78,8 +89,10 @@ struct conn {
     /* The waiting frame is a repair, write-back or admin request, so it may use the capacity that
      * user requests must leave free. */
     bool wait_may_use_reserve;
-    struct principal peer;    /* its role is KHO_ROLE_NONE without TLS */
-    uint64_t purpose;         /* from the HELLO */
+    struct principal peer; /* its role is KHO_ROLE_NONE without TLS */
+    uint64_t purpose;      /* from the HELLO */
+    struct account *account;
+    struct conn_rights rights;
     struct queue lru_link;    /* in shared->lru */
     struct queue dirty_link;  /* in shared->dirty */
     struct queue closed_link; /* in shared->closed */
@@ -141,9 +154,9 @@ struct conn {
 void conn_shared_init(struct conn_shared *shared, struct shard_env *env, struct store *store);
 
 /* Initialises the connection and responds to its HELLO. If hello->status is not 0, the connection
- * closes after the response. */
+ * closes after the response. `account` is what accounts_get() has just returned for the peer. */
 void conn_open(struct conn *conn, struct conn_shared *shared, int32_t handle, uint32_t client_flags,
-               const struct wire_hello_node *hello);
+               struct account *account, const struct wire_hello_node *hello);
 /* Sends the remaining responses, then closes the connection. */
 void conn_drain(struct conn *conn);
 /* Discards the remaining responses and closes the connection. */
@@ -219,7 +232,21 @@ void conn_arm_sweep(struct conn *conn);
 bool conn_sweep(struct conn *conn, bool large_memory_awaited);
 /* Returns true if the connection is open and has no request, response or partial frame. */
 bool conn_idle(const struct conn *conn);
-/* Closes an idle connection, and notifies the client not to reconnect until it has a request. */
+/* Closes a connection to make room for another. If it is idle, the client is notified not to
+ * reconnect until it has a request. Otherwise its remaining responses are discarded. */
 void conn_evict(struct conn *conn);
+/* Charges work to the rate limit of the connection's principal. */
+static inline void conn_charge(struct conn *conn, uint64_t operations, uint64_t bytes)
+{
+    struct conn_shared *shared = conn->shared;
+    account_charge(&shared->accounts, conn->account, operations, bytes, shared->now.mono_ns);
+}
+/* Returns true if that limit is exceeded, so that the connection's work must pause. */
+static inline bool conn_throttled(const struct conn *conn)
+{
+    struct conn_shared *shared = conn->shared;
+    return conn->account->limited &&
+           account_throttled(&shared->accounts, conn->account, shared->now.mono_ns);
+}
 
 #endif

@@ -29,6 +29,7 @@ struct stream_queue {
         struct request *request;
         struct wire_stream_request query;
         bool begun;
+        uint64_t begun_ns;
     } pages[SERVER_STREAMS_MAX];
     uint32_t count;
 };
@@ -66,6 +67,13 @@ struct health {
     uint64_t cluster_epoch;   /* the epoch that clients use, if it is above this shard's; else 0 */
     uint64_t behind_since_ns; /* when the shard first saw an epoch above `behind_epoch` */
     uint64_t behind_epoch;    /* this shard's own epoch when it noticed that it was behind */
+};
+
+/* By a collection's replica count, the number of partitions that this shard holds (quota.c). A
+ * number is 0 until it is first needed in the epoch. */
+struct quota_shares {
+    uint64_t epoch;
+    uint32_t partitions[KHO_MAP_REPLICAS_MAX + 1];
 };
 
 struct server {
@@ -114,9 +122,15 @@ struct server {
 
     /* Connections evicted and refused since the last log line, and when the next may be written. */
     uint64_t evictions, refusals, limit_log_ns;
+    uint64_t reclaim_log_ns; /* when the next line about reclaimed memory may be written */
 
     uint64_t handshakes_failed; /* this and the next are from shard_report_tls() */
     bool certificate_rejected;
+
+    uint64_t access_epoch; /* the epoch of the map that access_apply_map() has applied */
+    bool frame_denied;     /* a denial has been counted for the current frame */
+    uint64_t requests_denied, writes_over_quota; /* the statistics of these names */
+    struct quota_shares quota_shares;
 
     bool stopping;
     uint64_t refused_count; /* requests and connections refused since the start */

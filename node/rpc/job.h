@@ -26,7 +26,7 @@ struct read_slot {
 enum job_result {
     JOB_DONE,    /* the job has left the connection's list of jobs */
     JOB_BLOCKED, /* it waits for this connection's reads or sends */
-    JOB_STARVED, /* it waits for a read slot or for the buffer budget */
+    JOB_STARVED, /* it waits for a read slot, for the buffer budget or for its rate limit */
     JOB_YIELD    /* this step's work units are used up */
 };
 

@@ -6,16 +6,19 @@
  *
  * A malformed frame is logged and closes the connection, after an error response if it has a
  * request id. A wrong cluster id or epoch gets an error response, which includes the current map if
- * the client is behind. If a resource is short, the frame is buffered and reading from the socket
- * pauses. */
+ * the client is behind. So does a request that the client may not send (access.h). If a resource is
+ * short or a rate limit is exceeded, the frame is buffered and reading from the socket pauses. */
 #include "node/server/dispatch.h"
 
+#include "node/rpc/access.h"
+#include "node/rpc/admission.h"
 #include "node/rpc/backpressure.h"
 #include "node/rpc/job.h"
 #include "node/rpc/request.h"
 #include "node/server/admin/handle_admin.h"
 #include "node/server/admin/handle_digest.h"
 #include "node/server/admin/handle_lease.h"
+#include "node/server/admin/handle_principals.h"
 #include "node/server/admin/handle_purge.h"
 #include "node/server/admin/health.h"
 #include "node/server/data/handle_blocks.h"
@@ -53,11 +56,12 @@ void dispatch_resume(struct server *server)
         store_full = store_full || conn->wait_reason == CONN_WAIT_STORE;
         if (conn->phase == CONN_OPEN && conn->wait_reason == CONN_WAIT_NOTHING && !server->stopping)
             conn_want_receive(conn, true);
-        /* A connection that has used up this step's signatures goes behind those that got none. */
-        if (conn->phase == CONN_OPEN && conn->wait_reason == CONN_WAIT_SIGNATURES) {
+        /* A connection that has used up this step's signatures or its service's tokens goes behind
+         * those that got none. */
+        if (conn->wait_reason == CONN_WAIT_SIGNATURES || conn->wait_reason == CONN_WAIT_RATE) {
             queue_remove(&conn->paused_link);
             queue_push(&served, &conn->paused_link);
-            server->more_work = true;
+            server->more_work |= conn->wait_reason == CONN_WAIT_SIGNATURES;
         }
     }
     queue_append_all(&server->paused, &served);
@@ -191,8 +195,9 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
         return handle_map_push(conn, header, body, len);
     case WIRE_FLUSH:
         return handle_flush(conn, header, body, len);
-    case WIRE_NOTICE:
     case WIRE_PRINCIPALS:
+        return handle_principals(conn, header, body, len);
+    case WIRE_NOTICE:
     case WIRE_TYPE_END:
         break;
     }
@@ -219,19 +224,23 @@ static enum frame_result serve_attested(struct server *server, struct conn *conn
 static enum frame_result serve_frame(struct server *server, struct conn *conn,
                                      const struct wire_header *header, const uint8_t *frame)
 {
+    const uint8_t *body = frame + KHO_FRAME_HEADER;
+    uint32_t len = header->length - KHO_FRAME_HEADER;
+    int status = 0;
     if (header->type != WIRE_DATA) {
         if (!server->stopping && !backpressure_check(server, conn, header))
             return FRAME_WAIT;
-        int status = server->stopping ? KHO_ESTOPPING : check_epoch(server, header);
-        if (status == KHO_EBEHIND)
-            health_epoch_seen(server, header->epoch);
-        if (status < 0) {
-            request_send_status(conn, header->type, header->request, status);
-            return FRAME_DONE;
-        }
+        status = server->stopping ? KHO_ESTOPPING : check_epoch(server, header);
     }
-    const uint8_t *body = frame + KHO_FRAME_HEADER;
-    uint32_t len = header->length - KHO_FRAME_HEADER;
+    if (status == KHO_EBEHIND && access_permits(conn, KHO_ALL, ACCESS_REPORT))
+        health_epoch_seen(server, header->epoch);
+    /* The epoch comes first, so that a client which lacks the map with its grant gets that map. */
+    if (status == 0)
+        status = access_check_request(conn, header, body, len);
+    if (status < 0) {
+        request_send_status(conn, header->type, header->request, status);
+        return FRAME_DONE;
+    }
     if (is_user_request(header, body, len)) {
         server->shared.last_user_request_ns = server->shared.now.mono_ns;
         conn->admin = false;
@@ -239,6 +248,14 @@ static enum frame_result serve_frame(struct server *server, struct conn *conn,
     if ((header->flags & KHO_FRAME_ATTESTED) != 0)
         return serve_attested(server, conn, header, body, len);
     return call_handler(conn, header, body, len);
+}
+
+/* Returns the operations that a frame costs under a rate limit, without its attestations. */
+static uint32_t frame_operations(const struct wire_header *header)
+{
+    if (header->type == WIRE_MAP_PUSH)
+        return ACCOUNT_SIGNATURE_OPERATIONS;
+    return header->count > 0 ? header->count : 1;
 }
 
 static enum frame_result dispatch_frame(struct server *server, struct conn *conn,
@@ -256,6 +273,8 @@ static enum frame_result dispatch_frame(struct server *server, struct conn *conn
     struct metrics *metrics = &server->metrics;
     metrics_frame_begin(metrics, &header, conn->received_ns);
     enum frame_result result = serve_frame(server, conn, &header, frame);
+    if (result != FRAME_WAIT)
+        conn_charge(conn, frame_operations(&header), header.length);
     if (result == FRAME_MALFORMED)
         metrics_note_error(&metrics->frame, KHO_EMALFORMED);
     /* DATA frames are part of a WRITE_LARGE request. */
@@ -295,6 +314,10 @@ static size_t dispatch_frames(struct server *server, struct conn *conn, const ui
 static void buffer_input(struct conn *conn, const uint8_t *bytes, size_t len)
 {
     if (len == 0 || conn->phase != CONN_OPEN || conn_buffer_input(conn, bytes, len))
+        return;
+    if (conn->input_len + len <= CONN_INPUT_MAX &&
+        admission_reclaim_memory(server_of(conn), conn->account) &&
+        conn_buffer_input(conn, bytes, len))
         return;
     env_log(conn->shared->env, EVENT_WARNING,
             "connection %d: closed because there is no memory to buffer %zu bytes of an incomplete "
@@ -341,8 +364,15 @@ static enum job_result job_run(struct request *request)
         job_stop(request, KHO_EEPOCHOLD);
         return JOB_DONE;
     }
-    if (request->type == WIRE_READ)
+    /* A job pauses for a rate limit only while it holds nothing that other clients need. */
+    if (request->slots_held == 0 && request->type != WIRE_STREAM && conn_throttled(request->conn))
+        return JOB_STARVED;
+    if (request->type == WIRE_READ) /* which checks the right to each record as it delivers it */
         return handle_read_run(request);
+    if (!access_job_may_continue(request->conn, request->type, request->query.collection)) {
+        job_stop(request, KHO_EDENIED);
+        return JOB_DONE;
+    }
     if (request->type == WIRE_LIST)
         return handle_list_run(request);
     if (request->type == WIRE_CHANGES)

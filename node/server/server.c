@@ -6,6 +6,7 @@
  * request. */
 #include "node/server/server.h"
 
+#include "node/rpc/access.h"
 #include "node/rpc/admission.h"
 #include "node/rpc/job.h"
 #include "node/rpc/request.h"
@@ -15,6 +16,7 @@
 #include "node/server/data/handle_list.h"
 #include "node/server/data/handle_promise.h"
 #include "node/server/data/handle_read.h"
+#include "node/server/data/handle_stream.h"
 #include "node/server/data/handle_write.h"
 #include "node/server/dispatch.h"
 
@@ -50,6 +52,9 @@ int server_init(struct server *server, const struct shard_options *options, stru
     server->propagated_epoch = options->shard_count > 1 ? 0 : UINT64_MAX;
     conn_shared_init(&server->shared, env, NULL);
     int status = buffers_init(&server->shared.budget, env);
+    if (status == 0)
+        status = accounts_init(&server->shared.accounts, env, options->connections_max,
+                               options->shard_count);
     if (status < 0)
         return status;
     server->conns_bytes = sizeof *server->conns * options->connections_max;
@@ -81,6 +86,7 @@ void server_fini(struct server *server)
     for (uint32_t i = 0; server->conns != NULL && i < server->options->connections_max; i++)
         conn_fini(&server->conns[i]);
     job_slots_fini(server);
+    accounts_fini(&server->shared.accounts, server->env);
     env_release(server->env, server->conns, server->conns_bytes);
     env_release(server->env, server->entries, SERVER_ENTRIES_BYTES);
     env_release(server->env, server->raw_blocks, KHO_FRAME_RAW_MAX);
@@ -133,30 +139,52 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
     *ret_hello = hello;
 }
 
+/* Returns 0 if a client that may connect is served, or the status of its HELLO. */
+static int server_admit(struct server *server, const struct wire_hello_client *hello,
+                        const struct account *account, bool admin)
+{
+    const struct map *map = store_map(server->store);
+    if (hello->shard != server->options->shard)
+        return KHO_ESHARD;
+    if (map != NULL && !kho_id_is_zero(&hello->cluster) &&
+        !kho_id_equal(&hello->cluster, &map->cluster))
+        return KHO_ECLUSTER;
+    int status = admission_check(server, account, admin);
+    if (status == KHO_ECONNLIMIT)
+        health_client_refused(&server->health, server->shared.now);
+    return status;
+}
+
 void server_accepted(struct server *server, int32_t handle, const struct wire_hello_client *hello,
                      const struct principal *peer, int refusal)
 {
-    struct wire_hello_node response;
+    static const struct principal plaintext;
+    struct conn_shared *shared = &server->shared;
     struct conn *conn = server_conn(server, handle);
-    server_hello(server, &response);
-    if (refusal != 0)
-        response.status = refusal;
-    if (response.status == 0 && hello->shard != server->options->shard)
-        response.status = KHO_ESHARD;
-    if (response.status == 0 && !kho_id_is_zero(&hello->cluster) &&
-        !kho_id_is_zero(&response.cluster) && !kho_id_equal(&hello->cluster, &response.cluster))
-        response.status = KHO_ECLUSTER;
+    peer = peer != NULL ? peer : &plaintext;
+    struct account *account =
+        accounts_get(&shared->accounts, peer, store_map(server->store), shared->now.mono_ns);
+    bool admin = access_level(server) == KHO_SECURITY_ENFORCED && !KHO_MUTATION(reserve_by_flag)
+                     ? peer->role == KHO_ROLE_ADMIN
+                     : (hello->flags & KHO_CLIENT_ADMIN) != 0;
+    /* A peer that may not connect learns nothing about the node. */
+    struct wire_hello_node response = {.protocol = KHO_PROTOCOL};
+    int denial = access_check_peer(server, peer);
+    if (denial == 0)
+        server_hello(server, &response);
+    else if (refusal == 0)
+        access_peer_refused(server, account, denial);
+    response.status = refusal != 0 ? refusal : denial;
     if (response.status == 0)
-        response.status = admission_check(server, (hello->flags & KHO_CLIENT_ADMIN) != 0);
-    if (response.status == KHO_ECONNLIMIT)
-        health_client_refused(&server->health, server->shared.now);
-    if (response.status != 0)
-        server->refused_count++;
-    else
-        health_epoch_seen(server, hello->epoch);
-    conn_open(conn, &server->shared, handle, hello->flags, &response);
-    conn->peer = peer != NULL ? *peer : (struct principal){0};
+        response.status = server_admit(server, hello, account, admin);
+    server->refused_count += response.status != 0;
+    conn_open(conn, shared, handle, hello->flags, account, &response);
+    conn->admin = admin;
     conn->purpose = hello->purpose;
+    if (peer->role != KHO_ROLE_NONE)
+        conn_arm_sweep(conn);
+    if (response.status == 0 && access_permits(conn, KHO_ALL, ACCESS_REPORT))
+        health_epoch_seen(server, hello->epoch);
 }
 
 size_t server_receive_max(struct server *server, int32_t handle)
@@ -176,6 +204,7 @@ size_t server_receive_max(struct server *server, int32_t handle)
 void server_received(struct server *server, int32_t handle, const uint8_t *bytes, size_t len)
 {
     struct conn *conn = server_conn(server, handle);
+    access_apply_map(server);
     if (conn->phase != CONN_OPEN)
         return;
     conn_received(conn, len);
@@ -246,6 +275,8 @@ void server_step(struct server *server)
     server->work_units_left = SERVER_WORK_UNITS;
     server->signatures_left = SERVER_SIGNATURES;
     server->more_work = false;
+    server->shared.accounts.resume_ns = UINT64_MAX;
+    access_apply_map(server);
     end_closed_requests(server);
     server_store_done(server);
     handle_write_acknowledge(server);
@@ -299,12 +330,17 @@ void server_tick(struct server *server)
             KHO_CONTAINER_OF(link, struct conn, paused_link)->wait_reason == CONN_WAIT_LARGE;
     QUEUE_FOREACH (link, &server->shared.lru) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);
+        /* Sweeps continue as long as there is a certificate that can expire. */
+        access_close_expired(conn);
+        sweep_again |= conn->peer.role != KHO_ROLE_NONE;
         bool sending_value = conn->phase == CONN_OPEN && !queue_empty(&conn->incoming_values);
         sweep_again |= conn_sweep(conn, large_memory_awaited);
         sender_stalled |= sending_value && conn->phase == CONN_CLOSING;
     }
     if (sender_stalled)
         server_reverse_large_waiters(server);
+    handle_stream_preempt(server);
+    admission_relieve_waiters(server);
     sweep_again |= admission_restore_reserve(server);
     server->shared.sweep_at_ns =
         sweep_again ? server->shared.now.mono_ns + CONN_SWEEP_NS : UINT64_MAX;
@@ -312,7 +348,7 @@ void server_tick(struct server *server)
 
 uint64_t server_deadline(const struct server *server)
 {
-    uint64_t deadline = server->shared.sweep_at_ns;
+    uint64_t deadline = kho_min(server->shared.sweep_at_ns, server->shared.accounts.resume_ns);
     if (server->more_work)
         return server->shared.now.mono_ns;
     if (server->store_waiters > 0)
@@ -325,6 +361,7 @@ uint64_t server_deadline(const struct server *server)
 void server_stop(struct server *server)
 {
     server->stopping = true;
+    access_apply_map(server);
     for (uint32_t i = 0; i < server->options->connections_max; i++) {
         struct conn *conn = &server->conns[i];
         if (conn->phase != CONN_OPEN)

@@ -36,6 +36,10 @@ void handle_status_stats(const struct server *server, uint64_t *stats)
     stats[STAT_promises_refused] = server->promises_refused;
     stats[STAT_writes_outbid] = server->writes_outbid;
     stats[STAT_attestations] = server->attestations;
+    stats[STAT_plaintext_connections] = accounts_plaintext_connections(&server->shared.accounts);
+    stats[STAT_requests_denied] = server->requests_denied;
+    stats[STAT_throttled_ms] = server->shared.accounts.throttled_ns / 1000000u;
+    stats[STAT_writes_over_quota] = server->writes_over_quota;
     stats[STAT_uptime_ms] = (server->shared.now.mono_ns - server->metrics.started_ns) / 1000000u;
     health_stats(server, stats);
 }
@@ -56,11 +60,8 @@ enum frame_result handle_status(struct conn *conn, const struct wire_header *hea
     uint64_t stats[STAT_COUNT] = {0};
     if (len != 0 && len != WIRE_HEALTH_REPORT)
         return FRAME_MALFORMED;
-    if (!access_allowed(conn, KHO_ALL, ACCESS_ADMIN)) {
-        request_send_status(conn, header->type, header->request, KHO_EDENIED);
-        return FRAME_DONE;
-    }
-    health_epoch_seen(server, header->epoch);
+    if (access_permits(conn, KHO_ALL, ACCESS_REPORT))
+        health_epoch_seen(server, header->epoch);
     if (len != 0) {
         struct wire_health_report report;
         wire_health_report_decode(body, &report);
@@ -198,8 +199,6 @@ static int map_push(struct conn *conn, const uint8_t *body, uint32_t len, struct
     const uint8_t *bytes = body + WIRE_MAP_PUSH_HEADER;
     size_t length = len - WIRE_MAP_PUSH_HEADER;
     struct map next;
-    if (!access_allowed(conn, KHO_ALL, ACCESS_ADMIN))
-        return KHO_EDENIED;
     int status = map_decode(bytes, length, &next);
     if (status != 0)
         return status;
@@ -344,10 +343,6 @@ enum frame_result handle_marker_clear(struct conn *conn, const struct wire_heade
     struct server *server = server_of(conn);
     if (!marker_clear_valid(body, len, header->count))
         return FRAME_MALFORMED;
-    if (!access_allowed(conn, KHO_ALL, ACCESS_ADMIN)) {
-        request_send_status(conn, header->type, header->request, KHO_EDENIED);
-        return FRAME_DONE;
-    }
     struct request *request = request_begin(conn, header);
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
@@ -386,10 +381,6 @@ enum frame_result handle_discard(struct conn *conn, const struct wire_header *he
     struct server *server = server_of(conn);
     if (!discard_valid(body, len, header->count))
         return FRAME_MALFORMED;
-    if (!access_allowed(conn, KHO_ALL, ACCESS_ADMIN)) {
-        request_send_status(conn, header->type, header->request, KHO_EDENIED);
-        return FRAME_DONE;
-    }
     uint32_t bytes = (uint32_t)header->count * WIRE_STATUS_RESPONSE;
     uint8_t *to = conn_frame_reserve(conn, NULL, header->type, header->request, 0, bytes);
     if (to == NULL)

@@ -17,9 +17,7 @@ enum frame_result handle_digest(struct conn *conn, const struct wire_header *hea
         return FRAME_MALFORMED;
     uint32_t collection = kho_load32(body), from = kho_load32(body + 4), to = kho_load32(body + 8);
     if (collection != KHO_ALL)
-        status = access_policy(conn, &policy, collection, ACCESS_LIST);
-    else if (!access_allowed(conn, KHO_ALL, ACCESS_LIST))
-        status = KHO_EDENIED;
+        status = access_policy_load(server_of(conn), &policy, collection);
     if (status == 0 && (from > to || to > store_map(conn->shared->store)->partitions))
         status = KHO_EMALFORMED;
     if (status < 0) {
@@ -60,7 +58,7 @@ static uint32_t digest_partition(struct request *request, uint32_t partition)
     count = (uint32_t)kho_min(count, KHO_MAP_COLLECTIONS_MAX);
     for (uint32_t i = 0; i < count; i++) {
         struct access_policy policy = {0};
-        if (access_policy(request->conn, &policy, ids[i], ACCESS_LIST) < 0 ||
+        if (access_policy_load(server, &policy, ids[i]) < 0 ||
             !access_is_replica(server, partition, policy.replicas) ||
             !store_digest(server->store, ids[i], partition, &entry))
             continue;

@@ -6,7 +6,6 @@
  * concurrent holders merely duplicate some work. */
 #include "node/server/admin/handle_lease.h"
 
-#include "node/rpc/access.h"
 #include "node/rpc/request.h"
 
 static uint32_t lease_left_ms(const struct lease *lease, uint64_t now_ns)
@@ -23,10 +22,6 @@ enum frame_result handle_lease(struct conn *conn, const struct wire_header *head
     uint64_t now_ns = server->shared.now.mono_ns;
     if (header->count != 1 || len != WIRE_LEASE_REQUEST || !wire_lease_request_decode(body, &query))
         return FRAME_MALFORMED;
-    if (!access_allowed(conn, KHO_ALL, ACCESS_ADMIN)) {
-        request_send_status(conn, header->type, header->request, KHO_EDENIED);
-        return FRAME_DONE;
-    }
     if (query.ttl_ms > WIRE_LEASE_MS_MAX && !KHO_MUTATION(lease_unbounded))
         query.ttl_ms = WIRE_LEASE_MS_MAX;
     struct wire_lease_response response = {.held = now_ns >= lease->until_ns ||

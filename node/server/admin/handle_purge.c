@@ -6,7 +6,6 @@
  * harmless. */
 #include "node/server/admin/handle_purge.h"
 
-#include "node/rpc/access.h"
 #include "node/rpc/request.h"
 
 enum frame_result handle_tombstones(struct conn *conn, const struct wire_header *header,
@@ -16,10 +15,6 @@ enum frame_result handle_tombstones(struct conn *conn, const struct wire_header 
     if (header->count > KHO_TOMBSTONES_ENTRIES_MAX ||
         len != (uint32_t)header->count * WIRE_TOMBSTONES_REQUEST)
         return FRAME_MALFORMED;
-    if (!access_allowed(conn, KHO_ALL, ACCESS_ADMIN)) {
-        request_send_status(conn, header->type, header->request, KHO_EDENIED);
-        return FRAME_DONE;
-    }
     uint32_t bytes = (uint32_t)header->count * WIRE_TOMBSTONES_RESPONSE;
     uint8_t *to = conn_frame_reserve(conn, NULL, header->type, header->request, 0, bytes);
     if (to == NULL)
@@ -54,10 +49,6 @@ enum frame_result handle_purge(struct conn *conn, const struct wire_header *head
     struct server *server = server_of(conn);
     if (header->count > KHO_TOMBSTONES_ENTRIES_MAX || !purge_valid(body, len, header->count))
         return FRAME_MALFORMED;
-    if (!access_allowed(conn, KHO_ALL, ACCESS_ADMIN)) {
-        request_send_status(conn, header->type, header->request, KHO_EDENIED);
-        return FRAME_DONE;
-    }
     int32_t statuses[KHO_TOMBSTONES_ENTRIES_MAX];
     for (uint32_t i = 0; i < header->count; i++) {
         struct wire_purge_request query;

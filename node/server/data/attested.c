@@ -15,6 +15,7 @@ void attested_charge(struct conn *conn, uint32_t signatures)
 {
     struct server *server = server_of(conn);
     server->signatures_left -= (uint32_t)kho_min(server->signatures_left, signatures);
+    conn_charge(conn, (uint64_t)signatures * ACCOUNT_SIGNATURE_OPERATIONS, 0);
 }
 
 static int subject_of(struct conn *conn, const struct record *record,

@@ -23,7 +23,7 @@ enum { CHANGES_BATCHES_MAX = 1 << 16 };
 static int changes_check(struct conn *conn, const struct wire_list_request *range,
                          struct access_policy *policy)
 {
-    int status = access_policy(conn, policy, range->collection, ACCESS_LIST);
+    int status = access_policy_load(server_of(conn), policy, range->collection);
     if (status != 0)
         return status;
     if (range->partition_from > range->partition_to ||

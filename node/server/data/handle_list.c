@@ -26,7 +26,7 @@ enum frame_result handle_list(struct conn *conn, const struct wire_header *heade
         kho_load32(body + 28) != 0)
         return FRAME_MALFORMED;
     wire_list_request_decode(body, &query);
-    int status = access_policy(conn, &policy, query.collection, ACCESS_LIST);
+    int status = access_policy_load(server_of(conn), &policy, query.collection);
     if (status == 0 && (query.partition_from > query.partition_to ||
                         query.partition_to > store_map(conn->shared->store)->partitions))
         status = KHO_EMALFORMED;

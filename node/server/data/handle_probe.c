@@ -16,8 +16,10 @@ static void probe_check(struct conn *conn, struct access_policy *policy, enum ac
     struct tally *tally = &server_of(conn)->metrics.frame;
     if (status == KHO_ENOCOLLECTION) {
         *response = (struct wire_probe_response){.state = WIRE_ABSENT};
-    } else if (status < 0 ||
-               !access_is_replica(server_of(conn), query->partition, policy->replicas)) {
+    } else if (status != 0) {
+        *response = (struct wire_probe_response){.state = WIRE_DENIED};
+        metrics_note_error(tally, status);
+    } else if (!access_is_replica(server_of(conn), query->partition, policy->replicas)) {
         *response = (struct wire_probe_response){.state = WIRE_UNKNOWN};
         metrics_note_error(tally, KHO_ENOTREPLICA);
     } else if (response->state == WIRE_UNKNOWN) {
@@ -46,7 +48,7 @@ static void probe_group(struct conn *conn, struct access_policy *policy, const u
     KHO_ASSERT(count > 0 && count <= STORE_LOOKUP_BATCH);
     for (uint32_t i = 0; i < count; i++)
         wire_probe_request_decode(body + (size_t)i * WIRE_PROBE_REQUEST, &queries[i]);
-    handle_probe_keys(conn, policy, ACCESS_READ, queries, count, responses);
+    handle_probe_keys(conn, policy, ACCESS_HEADER, queries, count, responses);
     for (uint32_t i = 0; i < count; i++)
         wire_probe_response_encode(&responses[i], to + (size_t)i * WIRE_PROBE_RESPONSE);
 }

@@ -68,11 +68,11 @@ static uint64_t prepare_group(struct conn *conn, struct access_policy *policy, c
         keys[i] = entries[i].key;
         store_prefetch_promise(server->store, &keys[i]);
     }
-    handle_probe_keys(conn, policy, ACCESS_WRITE, keys, count, probes);
+    handle_probe_keys(conn, policy, ACCESS_DELETE, keys, count, probes);
     for (uint32_t i = 0; i < count; i++) {
         struct wire_prepare_response response = {.probe = probes[i],
                                                  .refusal = WIRE_REFUSED_UNABLE};
-        if (access_policy(conn, policy, keys[i].collection, ACCESS_WRITE) == 0 && policy->cas)
+        if (access_policy(conn, policy, keys[i].collection, ACCESS_DELETE) == 0 && policy->cas)
             store_promise(server->store, &entries[i], &proposer, &probes[i], server->shared.now,
                           &response);
         if (response.refusal == WIRE_PROMISED)
@@ -229,9 +229,7 @@ enum frame_result handle_fence(struct conn *conn, const struct wire_header *head
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
     uint64_t below = kho_load64(body);
-    int status = access_allowed(conn, KHO_ALL, ACCESS_ADMIN)
-                     ? store_fence(server->store, below, server->shared.now)
-                     : KHO_EDENIED;
+    int status = store_fence(server->store, below, server->shared.now);
     if (status == 0)
         status = store_mark_status(server->store, below);
     if (status == -EAGAIN)

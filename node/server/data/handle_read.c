@@ -25,8 +25,17 @@
 /* The limit on unsent bytes while a large value is being sent. */
 enum { LARGE_UNSENT_MAX = 512 << 10 };
 enum { READ_DATA_MAX = KHO_FRAME_MAX - KHO_FRAME_HEADER };
+enum { RECORD_HASH_OFFSET = 32 }; /* see record.h */
 
 /* --- Responses -------------------------------------------------------------------------------- */
+
+/* Returns the access that an entry needs. Reading by fingerprint reveals unknown keys. */
+static enum access_kind read_kind(uint32_t key_len, uint32_t mode)
+{
+    if (key_len == 0 && !KHO_MUTATION(read_by_fingerprint))
+        return ACCESS_LIST;
+    return mode == KHO_READ_HEADER ? ACCESS_HEADER : ACCESS_READ;
+}
 
 /* Counts one entry as complete. After the last one, it ends the request and returns true. */
 static bool read_entry_done(struct request *request)
@@ -77,6 +86,10 @@ static void read_emit_entry(struct request *request, const struct wire_read_resp
         size_t value = response->record_len - header;
         if (value > 0)
             memcpy(to + offset + header, record->value, value);
+        /* The content hash would confirm a guessed value. */
+        else if (!access_permits(conn, record->collection, ACCESS_READ) &&
+                 !KHO_MUTATION(erase_sees_hash))
+            memset(to + offset + RECORD_HASH_OFFSET, 0, sizeof record->hash);
     }
     conn_frame_added(conn, bytes, 1);
 }
@@ -149,7 +162,9 @@ static bool read_deliver(struct read_slot *slot)
     struct request *request = slot->request;
     struct conn *conn = request->conn;
     bool open = conn->phase == CONN_OPEN || conn->phase == CONN_DRAINING;
-    if (open && read_is_large(&slot->read, slot->mode)) {
+    bool allowed = open && access_still_allowed(conn, slot->read.collection,
+                                                read_kind(slot->read.key_len, slot->mode));
+    if (allowed && read_is_large(&slot->read, slot->mode)) {
         request->large_slot = slot;
         if (conn->large_slot != NULL)
             queue_push(&conn->large_send_queue, &slot->link);
@@ -157,11 +172,14 @@ static bool read_deliver(struct read_slot *slot)
             read_large_begin(conn, slot);
         return false;
     }
-    if (open) {
+    if (allowed) {
         struct wire_read_response response;
         const struct store_read *read = &slot->read;
         read_make_response(server_of(conn), read, slot->index, slot->mode, &response);
         read_emit_entry(request, &response, read_has_record(read) ? &read->record : NULL);
+    } else if (open) {
+        struct wire_read_request query = {.partition = slot->read.partition};
+        read_emit_refusal(request, slot->index, &query, KHO_EDENIED);
     }
     slot_end(slot);
     return read_entry_done(request);
@@ -272,7 +290,8 @@ static int read_locate(struct conn *conn, struct access_policy *policy,
                        struct wire_read_request *query)
 {
     struct server *server = server_of(conn);
-    int status = access_policy(conn, policy, query->collection, ACCESS_READ);
+    int status =
+        access_policy(conn, policy, query->collection, read_kind(query->key_len, query->mode));
     if (status < 0)
         return status;
     if (query->key_len > 0)

@@ -11,13 +11,15 @@
 #include "node/server/data/handle_stream.h"
 
 #include "node/rpc/access.h"
-#include "node/rpc/request.h"
+#include "node/rpc/job.h"
 
 /* A backfill forwards each frame as one WRITE_BLOCKS, which allows at most this many blocks. */
 enum { STREAM_FRAME_BLOCKS = 64 };
 /* The maximum number of records that a stream examines per step. They take about 0.2 ms, during
  * which all other requests wait. */
 enum { STREAM_UNITS = 1024 };
+/* How long the page of a restricted principal may keep those of others waiting. */
+static const uint64_t STREAM_TURN_NS = 2ull * 1000 * 1000 * 1000;
 
 /* Restricts `wanted` to the data of which this node is a replica, because the node may still have
  * old data of other partitions. wanted[p] selects the collections that have more than that many
@@ -51,12 +53,18 @@ static bool all_zero(const uint8_t *bytes, size_t len)
     return bytes[0] == 0 && memcmp(bytes, bytes + 1, len - 1) == 0;
 }
 
-static int stream_allowed(const struct conn *conn, uint32_t collection)
+/* Returns 0 if the request may join the queue. A restricted principal gets at most half of it. */
+static int stream_admit(const struct conn *conn, uint32_t collection)
 {
+    const struct server *server = server_of(conn);
     struct access_policy policy = {0};
-    if (collection != 0)
-        return access_policy(conn, &policy, collection, ACCESS_LIST);
-    return access_allowed(conn, KHO_ALL, ACCESS_LIST) ? 0 : KHO_EDENIED;
+    uint32_t own = 0;
+    for (uint32_t i = 0; i < server->streams.count; i++)
+        own += server->streams.pages[i].request->conn->account == conn->account;
+    if (server->streams.count == SERVER_STREAMS_MAX ||
+        (own >= SERVER_STREAMS_MAX / 2 && access_restricted(conn)))
+        return KHO_EBUSY;
+    return collection != 0 ? access_policy_load(server, &policy, collection) : 0;
 }
 
 /* Removes an ending request from the queue, whether or not it has run, and schedules the next
@@ -92,8 +100,7 @@ enum frame_result handle_stream(struct conn *conn, const struct wire_header *hea
         return FRAME_MALFORMED;
     if (len > collection_offset)
         query.collection = kho_load32(body + collection_offset);
-    int status = server->streams.count < SERVER_STREAMS_MAX ? stream_allowed(conn, query.collection)
-                                                            : KHO_EBUSY;
+    int status = stream_admit(conn, query.collection);
     if (status != 0) {
         request_send_status(conn, header->type, header->request, status);
         return FRAME_DONE;
@@ -111,6 +118,7 @@ enum frame_result handle_stream(struct conn *conn, const struct wire_header *hea
     memcpy(request->body, body + WIRE_STREAM_REQUEST, map->partitions);
     query.all_partitions = all_zero(request->body, map->partitions);
     stream_restrict(server, request->body);
+    request->query.collection = query.collection;
     request->query.limit = query.frame;
     server->streams.pages[server->streams.count++] =
         (struct stream_page){.request = request, .query = query};
@@ -196,10 +204,26 @@ enum job_result handle_stream_run(struct request *request)
     if (!first->begun &&
         store_stream_begin(server->store, request, &first->query, request->body) != 0)
         return stream_finish(request, KHO_EBUSY);
+    if (!first->begun)
+        first->begun_ns = server->shared.now.mono_ns;
     first->begun = true;
     uint32_t units = (uint32_t)kho_min(server->work_units_left, STREAM_UNITS);
     server->work_units_left -= units;
     enum job_result result = stream_continue(request, &units);
     server->work_units_left += units;
     return result;
+}
+
+void handle_stream_preempt(struct server *server)
+{
+    const struct stream_queue *queue = &server->streams;
+    struct request *running = queue->pages[0].request;
+    if (queue->count < 2 || !queue->pages[0].begun || !access_restricted(running->conn) ||
+        server->shared.now.mono_ns - queue->pages[0].begun_ns < STREAM_TURN_NS)
+        return;
+    for (uint32_t i = 1; i < queue->count; i++)
+        if (queue->pages[i].request->conn->account != running->conn->account) {
+            job_stop(running, KHO_EBUSY);
+            return;
+        }
 }

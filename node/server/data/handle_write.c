@@ -13,6 +13,7 @@
 #include "node/server/data/handle_write.h"
 
 #include "node/server/data/attested.h"
+#include "node/server/data/quota.h"
 
 #include <errno.h>
 #include <proto/value_codec.h>
@@ -69,7 +70,7 @@ static int write_decode(struct server *server, const struct wire_header *header,
 static uint32_t write_admit(struct conn *conn, struct access_policy *policy, enum access_kind kind,
                             struct store_entry *entries, uint32_t count)
 {
-    const struct server *server = server_of(conn);
+    struct server *server = server_of(conn);
     bool limited = kind == ACCESS_WRITE && access_restricted(conn);
     uint32_t refused = 0;
     for (struct store_entry *e = entries; e < entries + count; e++) {
@@ -78,6 +79,9 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy, enu
             continue;
         e->partition = key_locate(&policy->keys, e->record.key, e->record.key_len, &e->hash);
         e->replicas = (uint8_t)policy->replicas;
+        if (policy->quota_bytes != 0 && kind == ACCESS_WRITE &&
+            access_is_replica(server, e->partition, e->replicas))
+            e->status = quota_check(server, policy, e);
         store_prefetch_partition(server->store, e->record.collection, e->partition);
     }
     for (struct store_entry *e = entries; e < entries + count; e++) {

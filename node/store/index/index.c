@@ -42,6 +42,7 @@ struct collection {
      * partitions + its partition. */
     uint32_t ordinal;
     uint32_t table_count;
+    uint64_t bytes; /* see index_collection_bytes() */
     /* 1 << group_bits groups; NULL if none of a group's tables has had an entry. */
     struct table **groups;
 };
@@ -113,10 +114,16 @@ static void digest_entry(const struct index *index, struct index_digest *digest,
     digest_hash(index, digest, entry, bytes, add);
 }
 
+static uint64_t bytes_without_tombstones(const struct index_digest *digest)
+{
+    return digest->bytes - digest->tombstones * KHO_RECORD_HEADER;
+}
+
 /* Applies a change to the table's digest and to the totals. */
-static void table_change(struct index *index, struct table *table,
+static void table_change(struct index *index, struct collection *c, struct table *table,
                          const struct index_digest *change)
 {
+    c->bytes += bytes_without_tombstones(change);
     digest_change(&table->digest, change, true);
     digest_change(&index->totals, change, true);
 }
@@ -482,21 +489,22 @@ static int insert_new_entry(struct index *index, struct collection *c, struct ta
                                  bucket != 0 ? bucket : table->tree.root, entry);
     if (rc == 0) {
         digest_hash(index, &change, entry, hash_input, true);
-        table_change(index, table, &change);
+        table_change(index, c, table, &change);
     }
     table_finish_change(index, c, table);
     return rc;
 }
 
-static void replace_entry(struct index *index, struct table *table, slab_ref bucket, uint32_t i,
-                          const struct index_entry *old, const struct index_entry *entry)
+static void replace_entry(struct index *index, struct collection *c, struct table *table,
+                          slab_ref bucket, uint32_t i, const struct index_entry *old,
+                          const struct index_entry *entry)
 {
     struct index_digest change = {0};
     if (!KHO_MUTATION(digest_not_updated))
         digest_entry(index, &change, old, false);
     bucket_set(slab_object(&index->allocator, bucket), i, entry);
     digest_entry(index, &change, entry, true);
-    table_change(index, table, &change);
+    table_change(index, c, table, &change);
 }
 
 int index_put_if_newer(struct index *index, uint32_t collection, uint32_t partition,
@@ -518,7 +526,7 @@ int index_put_if_newer(struct index *index, uint32_t collection, uint32_t partit
     bucket_get(slab_object(&index->allocator, bucket), i, ret_old);
     if (!index_replaces(entry, ret_old) && !KHO_MUTATION(lower_replaces))
         return 0;
-    replace_entry(index, table, bucket, i, ret_old, entry);
+    replace_entry(index, c, table, bucket, i, ret_old, entry);
     return 1;
 }
 
@@ -653,7 +661,7 @@ int index_put_all(struct index *index, uint32_t collection, uint32_t partition,
         load_prefetch(&load);
         rc = load_bucket(&load);
     }
-    table_change(index, table, &load.digest_delta);
+    table_change(index, c, table, &load.digest_delta);
     table_finish_change(index, c, table);
     *ret_unknown = load.damaged_delta;
     return rc;
@@ -693,12 +701,13 @@ bool index_remove(struct index *index, uint32_t collection, uint32_t partition,
     uint32_t i;
     if (!table_find(index, table, fingerprint, &bucket, &i))
         return false;
+    struct collection *c = collection_find(index, collection);
     struct index_digest change = {0};
     bucket_get(slab_object(&index->allocator, bucket), i, &old);
     digest_entry(index, &change, &old, false);
-    table_change(index, table, &change);
+    table_change(index, c, table, &change);
     bucket_remove(&index->allocator, bucket, i);
-    table_finish_change(index, collection_find(index, collection), table);
+    table_finish_change(index, c, table);
     return true;
 }
 
@@ -721,6 +730,7 @@ void index_drop_partition(struct index *index, uint32_t partition)
         if (table == NULL)
             continue;
         digest_change(&index->totals, &table->digest, false);
+        index->collections[i].bytes -= bytes_without_tombstones(&table->digest);
         table_clear(index, &index->collections[i], table);
     }
     slab_defragment(&index->allocator);
@@ -848,6 +858,12 @@ bool index_newer(const struct index *index, uint32_t collection, uint32_t partit
                       key_fingerprint_compare(entry->fingerprint, *from) >= 0;
     }
     return extendible_hash_after(bucket, *from, from);
+}
+
+uint64_t index_collection_bytes(const struct index *index, uint32_t collection)
+{
+    const struct collection *c = collection_find(index, collection);
+    return c != NULL ? c->bytes : 0;
 }
 
 void index_totals(const struct index *index, struct index_digest *ret_totals)

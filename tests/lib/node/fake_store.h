@@ -554,6 +554,14 @@ bool store_digest(const struct store *store, uint32_t collection, uint32_t parti
     }
     return ret_digest->count > 0;
 }
+uint64_t store_collection_bytes(const struct store *store, uint32_t collection)
+{
+    uint64_t bytes = 0;
+    for (uint32_t i = 0; i < store->count; i++)
+        if (store->records[i].record.collection == collection)
+            bytes += KHO_RECORD_HEADER + store->records[i].record.raw_len;
+    return bytes;
+}
 uint32_t store_collections(const struct store *store, uint32_t partition, uint32_t *ret_ids,
                            uint32_t max)
 {

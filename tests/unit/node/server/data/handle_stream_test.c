@@ -1,7 +1,7 @@
 /* handle_stream_test.c: tests stream requests. The node forwards the store's blocks unchanged, in
  * frames that another node can accept as they are, and serves one stream at a time. The test uses
  * the fake store. */
-#include "tests/lib/node/server_rig.h"
+#include "tests/lib/node/attested_rig.h"
 
 #include "node/rpc/context.h"
 
@@ -152,13 +152,43 @@ static void test_malformed(void **state)
     }
 }
 
+static uint64_t request_scan(struct serving *s, int32_t conn)
+{
+    struct wire_stream_request stream = {.limit = 1u << 20, .frame = RAW};
+    frame_begin(&frame);
+    uint8_t *to = frame_add(&frame, WIRE_STREAM_REQUEST + 1 + WIRE_STREAM_COLLECTION);
+    wire_stream_request_encode(&stream, to);
+    to[WIRE_STREAM_REQUEST] = 0;
+    kho_store32(to + WIRE_STREAM_REQUEST + 1, 1);
+    return serving_send(s, conn, &frame, WIRE_STREAM, 0);
+}
+
+/* A service that does not read its pages cannot fill the queue, or keep an admin waiting. */
+static void test_service_yields(void **state)
+{
+    (void)state;
+    struct serving *s = attested_ready();
+    struct wire_header header;
+    blocks(1000);
+    s->conns[1].hold_sends = true;
+    for (int i = 0; i < SERVER_STREAMS_MAX; i++)
+        request_scan(s, 1);
+    serving_sleep(s, 3000);
+    fake->stream_blocks = 0;
+    uint64_t request = request_scan(s, 0);
+    serving_step(s);
+    serving_expect_nothing(s, 0);
+    serving_sleep(s, 10000);
+    serving_expect(s, 0, request, 0, &header);
+    serving_destroy(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_frames),
-        cmocka_unit_test(test_one_at_a_time),
-        cmocka_unit_test(test_client_gone),
-        cmocka_unit_test(test_malformed),
+        cmocka_unit_test(test_frames),         cmocka_unit_test(test_one_at_a_time),
+        cmocka_unit_test(test_client_gone),    cmocka_unit_test(test_malformed),
+        cmocka_unit_test(test_service_yields),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,71 @@
+/* account.h: what each principal uses of a shard: its connections, its denials and its rate limit.
+ *
+ * All connections with the same role and name share one account, whatever their certificates are.
+ * All plaintext connections share the account with the role KHO_ROLE_NONE. An account outlives its
+ * connections, so a service cannot escape its limit by reconnecting. */
+#ifndef KHO_NODE_RPC_ACCOUNT_H
+#define KHO_NODE_RPC_ACCOUNT_H
+
+#include "node/base/env.h"
+
+#include <proto/map.h>
+
+/* Making or checking a signature is charged as this many operations. */
+enum { ACCOUNT_SIGNATURE_OPERATIONS = 100 };
+
+/* A token bucket, which holds the tokens of one second. Work is charged after it is done, so the
+ * bucket can be in debt. Its level is stored as a time, which needs no refilling. */
+struct token_bucket {
+    uint64_t rate;     /* tokens per second for the whole node, or 0 for no limit */
+    uint64_t empty_ns; /* when it has exactly 0 tokens; before that time, it is in debt */
+};
+
+struct account {
+    /* Its fingerprint and validity are those of one of its certificates. */
+    struct principal principal;
+    uint32_t references;  /* the connections that point to it, including refused ones */
+    uint32_t connections; /* of those, the ones that were neither refused nor evicted */
+    bool limited;         /* one of the buckets has a rate */
+    uint64_t used_ns;     /* when it last connected or was denied something */
+    uint64_t denials, denied_ns;
+    uint64_t next_log_ns; /* when its next denial may be logged */
+    struct token_bucket operations, bytes;
+    uint64_t throttled_ns, throttled_until_ns; /* the sum of its pauses, and the last one's end */
+    uint64_t memory_bytes;                     /* scratch space for admission_reclaim_memory() */
+};
+
+struct accounts {
+    struct account *table;
+    uint32_t count, capacity;
+    uint32_t shard_count; /* the shards among which a limit is divided */
+    uint64_t throttled_ns;
+    /* The earliest end of the pauses that account_throttled() has reported, or UINT64_MAX. The
+     * server resets it in each step, before it retries all that is paused. */
+    uint64_t resume_ns;
+};
+
+/* Returns 0 or -ENOMEM. */
+int accounts_init(struct accounts *accounts, struct shard_env *env, uint32_t connections_max,
+                  uint32_t shard_count);
+void accounts_fini(struct accounts *accounts, struct shard_env *env);
+/* Returns the principal's account, and creates it if necessary. `map` may be NULL. */
+struct account *accounts_get(struct accounts *accounts, const struct principal *principal,
+                             const struct map *map, uint64_t now_ns);
+uint32_t accounts_plaintext_connections(const struct accounts *accounts);
+/* Applies the limits of a new map. */
+void accounts_set_limits(struct accounts *accounts, const struct map *map);
+
+void account_charge_limited(const struct accounts *accounts, struct account *account,
+                            uint64_t operations, uint64_t bytes, uint64_t now_ns);
+/* Takes tokens from the account's buckets, if it has a limit. */
+static inline void account_charge(const struct accounts *accounts, struct account *account,
+                                  uint64_t operations, uint64_t bytes, uint64_t now_ns)
+{
+    if (account->limited)
+        account_charge_limited(accounts, account, operations, bytes, now_ns);
+}
+/* Returns true if the account is in debt, so that its work must pause. The pause is then counted,
+ * and accounts->resume_ns is no later than its end. */
+bool account_throttled(struct accounts *accounts, struct account *account, uint64_t now_ns);
+
+#endif

@@ -1,0 +1,60 @@
+/* handle_principals.c: PRINCIPALS, which lists the node's own certificate and the accounts that are
+ * in use (account.h).
+ *
+ * The response is written at once. If there is no memory for it, the connection closes. */
+#include "node/server/admin/handle_principals.h"
+
+/* A principal without connections is listed for this long after its last denial. */
+static const uint64_t DENIAL_LISTED_NS = 15ull * 60 * 1000 * 1000 * 1000;
+
+static void principal_write(struct conn *conn, uint64_t request, const struct account *account)
+{
+    struct wire_principal entry = {.role = account->principal.role,
+                                   .connections = account->connections,
+                                   .not_before_s = account->principal.not_before_s,
+                                   .not_after_s = account->principal.not_after_s,
+                                   .denials = account->denials,
+                                   .throttled_ms = account->throttled_ns / 1000000u};
+    memcpy(entry.name, account->principal.name, sizeof entry.name);
+    uint8_t *to = conn_frame_reserve(conn, conn, WIRE_PRINCIPALS, request, 0, WIRE_PRINCIPAL_ENTRY);
+    if (to == NULL)
+        return;
+    wire_principal_encode(&entry, to);
+    conn_frame_added(conn, WIRE_PRINCIPAL_ENTRY, 1);
+}
+
+/* Gives each connected account the certificate that expires first among those in use. */
+static void select_certificates(struct conn_shared *shared)
+{
+    for (uint32_t i = 0; i < shared->accounts.count; i++)
+        if (shared->accounts.table[i].connections > 0)
+            shared->accounts.table[i].principal.not_after_s = UINT64_MAX;
+    QUEUE_FOREACH (link, &shared->lru) {
+        const struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);
+        if (conn->admitted && conn->peer.not_after_s <= conn->account->principal.not_after_s)
+            conn->account->principal = conn->peer;
+    }
+}
+
+enum frame_result handle_principals(struct conn *conn, const struct wire_header *header,
+                                    const uint8_t *body, uint32_t len)
+{
+    struct conn_shared *shared = conn->shared;
+    const struct crypto *crypto = server_of(conn)->options->crypto;
+    (void)body;
+    if (len != 0)
+        return FRAME_MALFORMED;
+    if (crypto != NULL)
+        principal_write(conn, header->request, &(struct account){.principal = crypto->self});
+    select_certificates(shared);
+    for (uint32_t i = 0; i < shared->accounts.count; i++) {
+        const struct account *account = &shared->accounts.table[i];
+        bool denied =
+            account->denials > 0 && shared->now.mono_ns - account->denied_ns <= DENIAL_LISTED_NS;
+        /* A refused client with a node's certificate must not be mistaken for that node. */
+        if ((account->connections > 0 || denied) && account->principal.role != KHO_ROLE_NODE)
+            principal_write(conn, header->request, account);
+    }
+    conn_frame_end(conn, 0, 0); /* the sender itself is always listed, so a frame is open */
+    return FRAME_DONE;
+}

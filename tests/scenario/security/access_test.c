@@ -1,0 +1,736 @@
+/* access_test.c: who may connect to a node, and who may send which request (R12). */
+#include "tests/scenario/security/access_rig.h"
+
+#include <lz4.h>
+#include <proto/attestation.h>
+
+/* --- The table of requests -------------------------------------------------------------------- */
+
+/* The senders. Each service has one right on RECORDS and EVENTS, and all rights on OTHER. The
+ * monitor and the auditor have the name of a service, whose grants must not apply to them. */
+static const struct sender {
+    char letter;
+    enum kho_role role;
+    const char *name;
+    uint32_t right;
+} senders[] = {
+    {'A', KHO_ROLE_ADMIN, "admin", 0},
+    {'M', KHO_ROLE_MONITOR, "writer", 0},
+    {'U', KHO_ROLE_AUDITOR, "lister", 0},
+    {'n', KHO_ROLE_SERVICE, "stranger", 0},
+    {'r', KHO_ROLE_SERVICE, "reader", KHO_RIGHT_READ},
+    {'l', KHO_ROLE_SERVICE, "lister", KHO_RIGHT_LIST},
+    {'w', KHO_ROLE_SERVICE, "writer", KHO_RIGHT_WRITE},
+    {'e', KHO_ROLE_SERVICE, "eraser", KHO_RIGHT_ERASE},
+};
+
+enum variant {
+    PLAIN,
+    EMPTY,
+    ATTESTED,
+    HEADER,
+    FINGERPRINT,
+    HEADER_BY_FINGERPRINT,
+    TOMBSTONE,
+    COPY,
+    WITH_RECORDS,
+    FROM_DISK,
+    ALL_COLLECTIONS,
+    REPORT,
+    COMMIT,
+    RELAY
+};
+
+/* The requirement, which is deliberately not derived from the node's table. */
+static const struct row {
+    uint8_t type;
+    enum variant variant;
+    const char *allowed; /* the letters of the senders */
+} rows[] = {
+    {WIRE_MAP, PLAIN, "AMUnrlwe"},
+    {WIRE_FLUSH, PLAIN, "AMUnrlwe"},
+    {WIRE_PROBE, EMPTY, "AMUnrlwe"},
+    {WIRE_MAP_PUSH, RELAY, "AMUnrlwe"},
+    {WIRE_PROBE, PLAIN, "Arlwe"},
+    {WIRE_READ, HEADER, "Arlwe"},
+    {WIRE_READ, PLAIN, "Arlw"},
+    {WIRE_READ, ATTESTED, "Arlw"},
+    {WIRE_PREPARE, ATTESTED, "Arlw"},
+    {WIRE_WRITE, ATTESTED, "Arlw"},
+    {WIRE_READ, FINGERPRINT, "Al"},
+    {WIRE_READ, HEADER_BY_FINGERPRINT, "Al"},
+    {WIRE_LIST, PLAIN, "Al"},
+    {WIRE_LIST, WITH_RECORDS, "Al"},
+    {WIRE_CHANGES, PLAIN, "Al"},
+    {WIRE_STREAM, PLAIN, "Al"},
+    {WIRE_PREPARE, PLAIN, "Awe"},
+    {WIRE_WRITE, TOMBSTONE, "Awe"},
+    {WIRE_WRITE_BLOCKS, TOMBSTONE, "Awe"},
+    {WIRE_WRITE, PLAIN, "Aw"},
+    {WIRE_WRITE_BLOCKS, PLAIN, "Aw"},
+    {WIRE_WRITE_LARGE, PLAIN, "Aw"},
+    {WIRE_DATA, PLAIN, "Aw"}, /* after a WRITE_LARGE, because it is no request by itself */
+    {WIRE_DIGEST, PLAIN, "AMUl"},
+    {WIRE_DIGEST, ALL_COLLECTIONS, "AMU"},
+    {WIRE_STATUS, PLAIN, "AMU"},
+    {WIRE_DAMAGE_MARKERS, PLAIN, "AMU"},
+    {WIRE_PRINCIPALS, PLAIN, "AMU"},
+    {WIRE_STATUS, REPORT, "AM"},
+    {WIRE_WRITE, COPY, "A"},
+    {WIRE_WRITE_BLOCKS, COPY, "A"},
+    {WIRE_WRITE_LARGE, COPY, "A"},
+    {WIRE_LIST, FROM_DISK, "A"},
+    {WIRE_STREAM, ALL_COLLECTIONS, "A"},
+    {WIRE_MAP_PUSH, PLAIN, "A"},
+    {WIRE_MAP_PUSH, COMMIT, "A"},
+    {WIRE_FENCE, PLAIN, "A"},
+    {WIRE_LEASE, PLAIN, "A"},
+    {WIRE_MARKER_CLEAR, PLAIN, "A"},
+    {WIRE_DISCARD, PLAIN, "A"},
+    {WIRE_TOMBSTONES, PLAIN, "A"},
+    {WIRE_PURGE, PLAIN, "A"},
+};
+
+/* Replaces the records of a message by one block that contains them. */
+static void compress_records(struct message *m)
+{
+    char packed[1024];
+    int len = LZ4_compress_default((const char *)m->body, packed, (int)m->len, sizeof packed);
+    struct wire_block_header block = {m->len, (uint32_t)len, m->count};
+    m->len = 0;
+    wire_block_header_encode(&block, add_bytes(m, WIRE_BLOCK_HEADER));
+    memcpy(add_bytes(m, (size_t)len), packed, (size_t)len);
+}
+
+static void build_write(struct message *m, const struct story *s, enum variant variant)
+{
+    static const char value[] = "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa";
+    struct record record = make_record(s, RECORDS, "written", variant == TOMBSTONE ? NULL : value);
+    m->flags = variant == COPY       ? KHO_FRAME_COPY
+               : variant == ATTESTED ? KHO_FRAME_COPY | KHO_FRAME_ATTESTED
+                                     : 0;
+    if (m->flags != 0 && m->type != WIRE_WRITE_BLOCKS)
+        add_bytes(m, WIRE_PURGE_GENERATION);
+    if (variant == ATTESTED)
+        kho_store32(add_bytes(m, 4 + ATTESTATION_SIZE), 1);
+    if (m->type == WIRE_WRITE_LARGE) {
+        record = make_record(s, RECORDS, "written", "large");
+        record_encode_header(&record, add_entry(m, record_prefix_size(&record)));
+        m->flags |= KHO_FRAME_MORE;
+        return;
+    }
+    add_record(m, record);
+    if (m->type == WIRE_WRITE_BLOCKS)
+        compress_records(m);
+}
+
+static void build_prepare(struct message *m, const struct story *s, enum variant variant)
+{
+    struct wire_prepare_request entry = {
+        .key = locate(s, EVENTS, "k"), .ballot = next_version(s), .bound = KHO_COUNTER_MAX};
+    wire_prepare_request_encode(&entry, add_entry(m, WIRE_PREPARE_REQUEST));
+    if (variant != ATTESTED)
+        return;
+    m->flags = KHO_FRAME_ATTESTED;
+    kho_store64(add_bytes(m, 12 + CRYPTO_DIGEST_SIZE + ATTESTATION_SIZE), 1);
+}
+
+static void build_read(struct message *m, const struct story *s, enum variant variant)
+{
+    bool header = variant == HEADER || variant == HEADER_BY_FINGERPRINT;
+    uint16_t mode = header                ? KHO_READ_HEADER
+                    : variant == ATTESTED ? KHO_READ_ATTESTED
+                                          : KHO_READ_RECORD;
+    m->flags = variant == ATTESTED ? KHO_FRAME_ATTESTED : 0;
+    add_read(m, s, RECORDS, "k", mode, variant == FINGERPRINT || variant == HEADER_BY_FINGERPRINT);
+}
+
+/* Returns a well-formed request. The compiler warns if a type is missing. */
+static struct message build(const struct story *s, const struct row *row)
+{
+    const struct map *map = first_map(s->cluster);
+    struct message m = {.type = row->type == WIRE_DATA ? WIRE_WRITE_LARGE : row->type};
+    enum variant variant = row->variant;
+    switch ((enum wire_type)row->type) {
+    case WIRE_PROBE:
+        if (variant != EMPTY)
+            add_probe(&m, s, RECORDS, "k");
+        break;
+    case WIRE_READ:
+        build_read(&m, s, variant);
+        break;
+    case WIRE_PREPARE:
+        build_prepare(&m, s, variant);
+        break;
+    case WIRE_WRITE:
+    case WIRE_WRITE_BLOCKS:
+    case WIRE_WRITE_LARGE:
+    case WIRE_DATA:
+        build_write(&m, s, variant);
+        break;
+    case WIRE_LIST:
+        return list_of(s, RECORDS,
+                       variant == FROM_DISK      ? KHO_LIST_FROM_DISK
+                       : variant == WITH_RECORDS ? KHO_LIST_RECORDS
+                                                 : 0);
+    case WIRE_CHANGES:
+        m = list_of(s, EVENTS, 0);
+        m.type = WIRE_CHANGES;
+        add_bytes(&m, WIRE_CHANGES_REQUEST - WIRE_LIST_REQUEST);
+        break;
+    case WIRE_STREAM:
+        return stream_of(s, variant == PLAIN ? RECORDS : 0, (struct wire_stream_position){0});
+    case WIRE_DIGEST:
+        kho_store32(add_entry(&m, WIRE_DIGEST_REQUEST), variant == PLAIN ? RECORDS : KHO_ALL);
+        break;
+    case WIRE_STATUS:
+        if (variant == REPORT)
+            add_bytes(&m, WIRE_HEALTH_REPORT);
+        break;
+    case WIRE_MAP_PUSH:
+        add_entry(&m, WIRE_MAP_PUSH_HEADER)[16] =
+            variant == RELAY ? KHO_PUSH_RELAY : variant == COMMIT;
+        memcpy(add_bytes(&m, map->length), map->bytes, map->length);
+        break;
+    case WIRE_FENCE:
+        add_entry(&m, WIRE_FENCE_BODY);
+        break;
+    case WIRE_LEASE:
+        add_entry(&m, WIRE_LEASE_REQUEST)[0] = 1;
+        break;
+    case WIRE_MAP:
+    case WIRE_FLUSH:
+    case WIRE_DAMAGE_MARKERS:
+    case WIRE_PRINCIPALS:
+    case WIRE_MARKER_CLEAR: /* these four are sent without entries */
+    case WIRE_DISCARD:
+    case WIRE_TOMBSTONES:
+    case WIRE_PURGE:
+        break;
+    case WIRE_NOTICE:
+    case WIRE_TYPE_END:
+        fail();
+    }
+    return m;
+}
+
+/* Only a node sends NOTICE. Every other type needs a decision about who may send it. */
+static void every_request_type_has_a_row(void **state)
+{
+    (void)state;
+    for (unsigned type = WIRE_PROBE; type < WIRE_TYPE_END; type++) {
+        bool found = type == WIRE_NOTICE;
+        for (size_t i = 0; i < KHO_COUNT_OF(rows); i++)
+            found = found || rows[i].type == type;
+        if (!found)
+            fail_msg("request type %u has no row", type);
+    }
+}
+
+static void check_row(struct story *s, struct raw *raw, const struct row *row, char letter)
+{
+    enum kho_security level = s->cluster->options.level;
+    bool allowed = level == KHO_SECURITY_OFF || strchr(row->allowed, letter) != NULL;
+    uint64_t denials = first_stat(s, STAT_requests_denied);
+    struct message m = build(s, row);
+    post(raw, &m);
+    if (m.type == WIRE_WRITE_LARGE)
+        post_data(raw, "large", 5, false);
+    int status = status_of(next_reply(raw), 0);
+    bool counted = first_stat(s, STAT_requests_denied) > denials;
+    /* The attestations of this test are invalid, which shows only once the right is established. */
+    if (row->variant == ATTESTED && (status == KHO_ESIGNATURE || status == KHO_EUNSIGNED))
+        status = 0;
+    int expected = allowed || level == KHO_SECURITY_PERMISSIVE ? 0 : KHO_EDENIED;
+    if (status != expected || counted == allowed)
+        fail_msg("type %u, variant %u, sender %c: status %d instead of %d, and %s denial counted",
+                 row->type, row->variant, letter, status, expected, counted ? "a" : "no");
+}
+
+static void check_table(enum kho_security level)
+{
+    struct story *s = begin(level, 1);
+    story_put(s, "k", "secret");
+    for (size_t i = 0; i < KHO_COUNT_OF(senders) && level != KHO_SECURITY_OFF; i++) {
+        if (senders[i].role == KHO_ROLE_SERVICE)
+            story_grant(s, senders[i].name, OTHER, KHO_RIGHTS_ALL);
+        for (uint32_t collection = RECORDS; senders[i].right != 0 && collection <= EVENTS;
+             collection++)
+            story_grant(s, senders[i].name, collection, senders[i].right);
+    }
+    story_run_ms(s, 100);
+    for (size_t i = 0; i < KHO_COUNT_OF(senders); i++) {
+        struct fake_crypto certificate;
+        struct raw raw;
+        fake_crypto_init(&certificate, senders[i].role, senders[i].name, 0);
+        open_as(s, &raw, &certificate);
+        for (size_t k = 0; k < KHO_COUNT_OF(rows); k++)
+            check_row(s, &raw, &rows[k], senders[i].letter);
+        raw_close(&raw);
+    }
+    story_end(s);
+}
+
+/* An enforcing node serves each request to exactly the roles and rights of the table. */
+static void an_enforcing_node_follows_the_table(void **state)
+{
+    (void)state;
+    check_table(KHO_SECURITY_ENFORCED);
+}
+
+/* A permissive node serves everything, and counts exactly what the table denies. */
+static void a_permissive_node_counts_and_allows(void **state)
+{
+    (void)state;
+    check_table(KHO_SECURITY_PERMISSIVE);
+}
+
+/* With an unsigned map, a certificate restricts nothing. */
+static void an_unsecured_node_allows_everything(void **state)
+{
+    (void)state;
+    check_table(KHO_SECURITY_OFF);
+}
+
+/* --- Rights ----------------------------------------------------------------------------------- */
+
+static struct fake_crypto tax;
+
+/* Returns an enforcing cluster in which "k" has a value, and "tax" has rights on RECORDS. */
+static struct story *begin_granted(uint32_t rights, uint64_t seed)
+{
+    struct story *s = begin(KHO_SECURITY_ENFORCED, seed);
+    fake_crypto_init(&tax, KHO_ROLE_SERVICE, "tax", 0);
+    story_put(s, "k", "secret");
+    story_grant(s, "tax", RECORDS, rights);
+    story_run_ms(s, 100);
+    return s;
+}
+
+/* Each entry of a frame is judged by its own collection and its own kind. */
+static void a_frame_may_mix_collections(void **state)
+{
+    static const uint32_t collections[] = {RECORDS, OTHER, RECORDS, OTHER};
+    struct story *s = begin_granted(KHO_RIGHT_WRITE, 2);
+    struct message probes = {.type = WIRE_PROBE}, writes = {.type = WIRE_WRITE};
+    struct message reads = {.type = WIRE_READ};
+    struct raw raw;
+    (void)state;
+    story_grant(s, "tax", EVENTS, KHO_RIGHT_READ);
+    open_as(s, &raw, &tax);
+    for (size_t i = 0; i < KHO_COUNT_OF(collections); i++) {
+        add_probe(&probes, s, collections[i], "k");
+        add_record(&writes, make_record(s, collections[i], "mixed", "value"));
+        add_read(&reads, s, collections[i], "absent", KHO_READ_RECORD, false);
+    }
+    struct message blocks = writes;
+    blocks.type = WIRE_WRITE_BLOCKS;
+    compress_records(&blocks);
+    const struct message *messages[] = {&probes, &blocks, &writes};
+    for (size_t k = 0; k < KHO_COUNT_OF(messages); k++) {
+        struct reply reply = ask(&raw, messages[k]);
+        for (uint32_t i = 0; i < KHO_COUNT_OF(collections); i++)
+            assert_int_equal(status_of(reply, i), collections[i] == OTHER ? KHO_EDENIED : 0);
+    }
+    struct reply reply = ask(&raw, &reads);
+    assert_int_equal(reply.header.count, KHO_COUNT_OF(collections));
+    for (size_t i = 0; i < KHO_COUNT_OF(collections); i++) {
+        struct wire_read_response entry;
+        wire_read_response_decode(reply.body + i * WIRE_READ_RESPONSE, &entry);
+        assert_int_equal(entry.status, collections[entry.index] == OTHER ? KHO_EDENIED : 0);
+    }
+    assert_int_equal(first_stat(s, STAT_requests_denied), 4);
+    assert_int_equal(first_stat(s, STAT_records), 2);
+    raw_close(&raw);
+    story_end(s);
+}
+
+/* The hash of another collection's key finds nothing in the collection that the request names. */
+static void a_hash_does_not_reach_another_collection(void **state)
+{
+    struct story *s = begin_granted(KHO_RIGHT_ERASE, 3);
+    struct message m = {.type = WIRE_READ};
+    struct wire_read_response entry;
+    struct raw raw;
+    (void)state;
+    story_grant(s, "tax", OTHER, KHO_RIGHTS_ALL);
+    open_as(s, &raw, &tax);
+    add_read(&m, s, RECORDS, "k", KHO_READ_RECORD, true);
+    kho_store32(m.body, OTHER);
+    wire_read_response_decode(ask(&raw, &m).body, &entry);
+    assert_true(entry.status == 0 && entry.state == WIRE_ABSENT);
+    raw_close(&raw);
+    story_end(s);
+}
+
+static bool header_has_hash(struct raw *raw, const struct story *s)
+{
+    struct message m = {.type = WIRE_READ};
+    struct record record;
+    add_read(&m, s, RECORDS, "k", KHO_READ_HEADER, false);
+    struct reply reply = ask(raw, &m);
+    assert_true(record_decode_header(reply.body + WIRE_READ_RESPONSE, kho_load32(reply.body + 28),
+                                     &record) > 0);
+    return !kho_id_is_zero(&record.hash);
+}
+
+/* The right to erase deletes and sees headers, but cannot confirm a guessed value or put one. */
+static void erase_learns_nothing_about_values(void **state)
+{
+    struct story *s = begin_granted(KHO_RIGHT_ERASE, 4);
+    struct sim_client *client = &s->cluster->clients[1];
+    struct message m = {.type = WIRE_WRITE};
+    struct raw raw;
+    (void)state;
+    open_as(s, &raw, &tax);
+    assert_false(header_has_hash(&raw, s));
+    add_record(&m, make_record(s, RECORDS, "a", NULL));
+    add_record(&m, make_record(s, RECORDS, "b", "value"));
+    struct reply reply = ask(&raw, &m);
+    assert_true(status_of(reply, 0) == 0 && status_of(reply, 1) == KHO_EDENIED);
+
+    story_grant(s, "tax", RECORDS, KHO_RIGHT_READ);
+    assert_true(header_has_hash(&raw, s));
+    story_grant(s, "tax", RECORDS, KHO_RIGHT_ERASE);
+
+    sim_client_restart_as(client, &tax.crypto);
+    assert_int_equal(story_read(s, client, CLIENT_STAT, "k", 0).status, 0);
+    assert_int_equal(story_read(s, client, CLIENT_GET, "k", 0).status, KHO_EDENIED);
+    assert_int_equal(story_write(s, client, CLIENT_DEL, "k", NULL, NULL, 0).status, 0);
+    story_expect(s, "k", NULL);
+    raw_close(&raw);
+    story_end(s);
+}
+
+/* A client reports a denial as such, and a denied write as certainly not applied, in both modes. */
+static void a_client_reports_a_denial(void **state)
+{
+    (void)state;
+    for (int cas = 0; cas <= 1; cas++) {
+        struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
+        options.cas[0] = cas;
+        struct story *s = story_begin(&options, 5);
+        struct sim_client *client = &s->cluster->clients[1];
+        fake_crypto_init(&tax, KHO_ROLE_SERVICE, "tax", 0);
+        sim_client_restart_as(client, &tax.crypto);
+        story_put(s, "k", "secret");
+        for (int granted = 0; granted <= 1; granted++) {
+            assert_int_equal(story_read(s, client, CLIENT_GET, "k", 0).status,
+                             granted ? 0 : KHO_EDENIED);
+            struct outcome put = story_write(s, client, CLIENT_PUT, "k", "forged", NULL, 0);
+            assert_int_equal(put.status, KHO_EDENIED);
+            assert_int_equal(put.outcome, KHO_NOT_APPLIED);
+            story_grant(s, "tax", RECORDS, KHO_RIGHT_READ);
+        }
+        story_expect(s, "k", "secret");
+        story_end(s);
+    }
+}
+
+/* A service is denied nothing in normal operation, even if it notices a node's wrong clock. */
+static void an_honest_service_is_never_denied(void **state)
+{
+    struct story *s = begin_granted(KHO_RIGHT_WRITE | KHO_RIGHT_LIST, 6);
+    struct sim_client *client = &s->cluster->clients[1];
+    struct call_result r = {0};
+    (void)state;
+    s->nodes[0].skew_ms = 10 * KHO_CLOCK_SKEW_MAX_MS;
+    sim_client_restart_as(client, &tax.crypto);
+    assert_int_equal(story_write(s, client, CLIENT_PUT, "a", "1", NULL, 0).status, 0);
+    story_grant(s, "tax", EVENTS, KHO_RIGHT_READ);
+    assert_int_equal(story_read(s, client, CLIENT_GET, "a", 0).status, 0);
+    assert_int_equal(wait_status(client, &r, submit_list(&r, client, "records", NULL, 10, 0, 0)),
+                     0);
+    assert_int_equal(wait_status(client, &r, submit_flush(&r, client, 0)), 0);
+    story_run_ms(s, 1000);
+    for (unsigned i = 0; i < 3; i++)
+        assert_int_equal(node_stat(&s->nodes[i], STAT_requests_denied), 0);
+    story_end(s);
+}
+
+/* A monitor may use kho.health without a grant, and an auditor may not. */
+static void a_monitor_may_use_the_health_collection(void **state)
+{
+    struct story *s = begin_granted(KHO_RIGHT_READ, 7);
+    struct call_result r = {0};
+    (void)state;
+    assert_int_equal(
+        wait_status(s->client, &r, submit_collection_create(&r, s->client, "kho.health", 0)), 0);
+    uint32_t health = (uint32_t)first_map(s->cluster)->epoch;
+    for (enum kho_role role = KHO_ROLE_SERVICE; role <= KHO_ROLE_AUDITOR; role++) {
+        struct message write = {.type = WIRE_WRITE}, list = list_of(s, health, KHO_LIST_RECORDS);
+        int expected = role == KHO_ROLE_MONITOR ? 0 : KHO_EDENIED;
+        struct raw raw;
+        fake_crypto_init(&tax, role, "tax", 0);
+        open_as(s, &raw, &tax);
+        add_record(&write, make_record(s, health, "k", "probe"));
+        assert_int_equal(status_of(ask(&raw, &write), 0), expected);
+        assert_int_equal(read_status(&raw, s, health), expected);
+        assert_int_equal(status_of(ask(&raw, &list), 0), expected);
+        raw_close(&raw);
+    }
+    story_end(s);
+}
+
+/* A connection that states a purpose has only the grants for that purpose. */
+static void a_purpose_selects_grants(void **state)
+{
+    static const char *const purposes[] = {"", "test", "marketing"};
+    struct story *s = begin_granted(KHO_RIGHT_READ, 8);
+    (void)state;
+    for (size_t i = 0; i < KHO_COUNT_OF(purposes); i++) {
+        struct wire_hello_client hello = {.purpose = purpose_id(purposes[i], strlen(purposes[i]))};
+        struct raw raw;
+        assert_int_equal(greet(s, &raw, &tax, hello), 0);
+        assert_int_equal(read_status(&raw, s, RECORDS), i < 2 ? 0 : KHO_EDENIED);
+        raw_close(&raw);
+    }
+    story_end(s);
+}
+
+/* An open connection loses a right as soon as the grant is removed, or has ended. */
+static void a_grant_ends_on_an_open_connection(void **state)
+{
+    struct story *s = begin_granted(KHO_RIGHT_READ, 9);
+    struct raw raw;
+    (void)state;
+    open_as(s, &raw, &tax);
+    story_run_ms(s, 1000 - node_now(&s->nodes[0]).wall_ms % 1000);
+    uint64_t second = now_s(s);
+    assert_int_equal(read_status(&raw, s, RECORDS), 0);
+    change(s, (struct kho_security_change){.action = KHO_SECURITY_REMOVE_GRANT,
+                                           .grant = {.service = "tax", .collection = RECORDS}});
+    assert_int_equal(read_status(&raw, s, RECORDS), KHO_EDENIED);
+    assert_int_equal(now_s(s), second); /* so it was the map that took the right away */
+
+    grant_until(s, KHO_RIGHT_READ, second + 3);
+    story_run_ms(s, 2000);
+    assert_int_equal(read_status(&raw, s, RECORDS), 0);
+    story_run_ms(s, 1000);
+    assert_int_equal(read_status(&raw, s, RECORDS), KHO_EDENIED);
+    raw_close(&raw);
+    story_end(s);
+}
+
+/* A request that is allowed when it arrives reveals and stores nothing after its grant has ended. A
+ * rate limit keeps the listing and the read waiting, and the read must go to the disk. */
+static void a_request_stops_when_its_grant_ends(void **state)
+{
+    (void)state;
+    for (int i = 0; i < 3; i++) {
+        struct story *s = begin_granted(KHO_RIGHT_READ, 10);
+        struct message m = {.type = WIRE_READ};
+        struct raw raw;
+        node_kill(&s->nodes[0]);
+        story_start(s, 0);
+        limit_tax(s, 0, 10);
+        grant_until(s, KHO_RIGHT_LIST | KHO_RIGHT_WRITE, now_s(s) + 3);
+        add_read(&m, s, RECORDS, "k", KHO_READ_RECORD, false);
+        if (i > 0)
+            m = i == 1 ? list_of(s, RECORDS, KHO_LIST_RECORDS)
+                       : large_head(make_record(s, RECORDS, "k", "large"));
+        open_as(s, &raw, &tax);
+        post(&raw, &m);
+        story_run_ms(s, 3000);
+        assert_false(has_reply(&raw));
+        if (m.type == WIRE_WRITE_LARGE)
+            post_data(&raw, "large", 5, false);
+        assert_int_equal(status_of(next_reply(&raw), 0), KHO_EDENIED);
+        raw_close(&raw);
+        story_end(s);
+    }
+}
+
+/* --- Connections ------------------------------------------------------------------------------ */
+
+static void expect_refused(struct story *s, const struct fake_crypto *as, int status)
+{
+    struct raw raw;
+    assert_int_equal(greet(s, &raw, as, (struct wire_hello_client){0}), status);
+    assert_true(kho_id_is_zero(&raw.hello.cluster) && kho_id_is_zero(&raw.hello.incarnation));
+    assert_true(raw.hello.epoch == 0 && raw.hello.durable == 0);
+    story_run_ms(s, 100);
+    assert_true(is_closed(&raw));
+    raw_close(&raw);
+}
+
+/* A node's certificate, which a thief of one machine has, opens no other node. */
+static void a_node_is_no_client(void **state)
+{
+    struct story *s = begin(KHO_SECURITY_PERMISSIVE, 11);
+    (void)state;
+    expect_refused(s, &s->nodes[1].credentials, KHO_ECERTNAME);
+    story_end(s);
+}
+
+/* Plaintext is served and counted until the cluster enforces, which also closes idle connections.
+ */
+static void enforcing_ends_plaintext(void **state)
+{
+    struct story *s = begin(KHO_SECURITY_PERMISSIVE, 12);
+    struct raw raw;
+    (void)state;
+    open_as(s, &raw, NULL);
+    assert_int_equal(read_status(&raw, s, RECORDS), 0);
+    assert_int_equal(first_stat(s, STAT_plaintext_connections), 1);
+    assert_int_equal(first_stat(s, STAT_requests_denied), 1);
+    change(s, (struct kho_security_change){.action = KHO_SECURITY_SIGN,
+                                           .level = KHO_SECURITY_ENFORCED});
+    story_run_ms(s, 100);
+    assert_true(is_closed(&raw));
+    assert_int_equal(first_stat(s, STAT_plaintext_connections), 0);
+    expect_refused(s, NULL, KHO_EPLAINTEXT);
+    raw_close(&raw);
+    story_end(s);
+}
+
+/* A revocation closes the connections with that key, and no others of the same service. */
+static void a_revocation_closes_connections(void **state)
+{
+    struct story *s = begin_granted(KHO_RIGHT_READ, 13);
+    struct kho_security_change revoke = {.action = KHO_SECURITY_REVOKE,
+                                         .revocation.until_s = FAKE_FOREVER_S};
+    struct fake_crypto renewed;
+    struct raw old, new;
+    (void)state;
+    fake_crypto_init(&renewed, KHO_ROLE_SERVICE, "tax", 1);
+    open_as(s, &old, &tax);
+    open_as(s, &new, &renewed);
+    memcpy(revoke.revocation.fingerprint, tax.crypto.self.fingerprint, KHO_FINGERPRINT_SIZE);
+    change(s, revoke);
+    story_run_ms(s, 100);
+    assert_true(is_closed(&old));
+    expect_refused(s, &tax, KHO_ECERTREVOKED);
+    assert_int_equal(read_status(&new, s, RECORDS), 0);
+    raw_close(&old);
+    raw_close(&new);
+    story_end(s);
+}
+
+/* An idle connection is closed within a second of its certificate's end. */
+static void expiry_closes_connections(void **state)
+{
+    struct story *s = begin_granted(KHO_RIGHT_READ, 14);
+    struct raw raw;
+    (void)state;
+    story_run_ms(s, 1000 - node_now(&s->nodes[0]).wall_ms % 1000);
+    fake_crypto_set_period(&tax, 0, now_s(s) + 9);
+    open_as(s, &raw, &tax);
+    story_run_ms(s, 9900);
+    assert_false(is_closed(&raw));
+    story_run_ms(s, 1000);
+    assert_true(is_closed(&raw));
+    expect_refused(s, &tax, KHO_ECERTEXPIRED);
+    raw_close(&raw);
+    story_end(s);
+}
+
+/* A service cannot make a node report that it lags behind the cluster. */
+static void only_trusted_roles_report_an_epoch(void **state)
+{
+    struct story *s = begin_granted(KHO_RIGHT_READ, 15);
+    struct wire_hello_client hello = {.epoch = 1000};
+    (void)state;
+    for (int trusted = 0; trusted <= 1; trusted++) {
+        struct raw raw;
+        assert_int_equal(greet(s, &raw, trusted ? &s->cluster->admin : &tax, hello), 0);
+        raw_send(&raw, WIRE_FLUSH, 0, 0, hello.epoch, 0, NULL, 0);
+        assert_int_equal(next_reply(&raw).header.status, KHO_EBEHIND);
+        story_run_ms(s, 60000);
+        assert_int_equal(first_stat(s, STAT_epochs_behind) > 0, trusted);
+        raw_close(&raw);
+    }
+    story_end(s);
+}
+
+static unsigned denial_lines;
+
+static void count_denial_line(const struct node *node, const struct event *event)
+{
+    (void)node;
+    denial_lines +=
+        strstr(event->text, "service tax may not read records in collection events") != NULL;
+}
+
+/* The log names the principal, the action and the collection, but a client cannot flood it. */
+static void denials_are_logged_sparingly(void **state)
+{
+    struct story *s = begin_granted(KHO_RIGHT_READ, 16);
+    struct raw raw;
+    (void)state;
+    s->cluster->on_event = count_denial_line;
+    open_as(s, &raw, &tax);
+    for (int i = 0; i < 15; i++) {
+        assert_int_equal(read_status(&raw, s, EVENTS), KHO_EDENIED);
+        story_run_ms(s, 1000);
+    }
+    assert_int_equal(denial_lines, 2);
+    raw_close(&raw);
+    story_end(s);
+}
+
+/* The list has the map's signer, the nodes that respond, and the clients that are connected or were
+ * denied, each with the certificate that expires first. */
+static void principals_are_listed(void **state)
+{
+    struct story *s = begin_granted(KHO_RIGHT_READ, 17);
+    struct sim_client *client = &s->cluster->clients[1];
+    struct fake_crypto expiring;
+    struct call_result r = {0};
+    struct raw first, second;
+    char names[128] = "";
+    (void)state;
+    fake_crypto_init(&expiring, KHO_ROLE_SERVICE, "tax", 1);
+    fake_crypto_set_period(&expiring, 5, now_s(s) + 1000);
+    open_as(s, &first, &expiring);
+    open_as(s, &second, &tax);
+    assert_int_equal(read_status(&second, s, EVENTS), KHO_EDENIED);
+    expect_refused(s, NULL, KHO_EPLAINTEXT);
+    node_kill(&s->nodes[2]);
+
+    assert_int_equal(submit_principals(&r, s->client, 0), 0);
+    assert_true(call_result_wait(&r, s->client, 60 * SIM_S));
+    assert_int_equal(r.status, 0);
+    for (size_t i = 0; i < r.count; i++)
+        snprintf(names + strlen(names), sizeof names - strlen(names), "%s%s/%s ",
+                 r.principals[i].signed_map ? "*" : "", kho_role_name(r.principals[i].role),
+                 r.principals[i].name);
+    assert_string_equal(names, "*admin/admin none/ node/n0 node/n1 service/tax admin/admin ");
+    const struct kho_principal *listed = &r.principals[4];
+    assert_true(listed->connections == 2 && listed->denials == 1 && listed->not_before_s == 5);
+    assert_int_equal(listed->not_after_s, expiring.crypto.self.not_after_s);
+    call_result_fini(&r);
+
+    sim_client_restart_as(client, &tax.crypto);
+    assert_int_equal(wait_status(client, &r, submit_principals(&r, client, 0)), KHO_EDENIED);
+    raw_close(&first);
+    raw_close(&second);
+    story_end(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(every_request_type_has_a_row),
+        cmocka_unit_test(an_enforcing_node_follows_the_table),
+        cmocka_unit_test(a_permissive_node_counts_and_allows),
+        cmocka_unit_test(an_unsecured_node_allows_everything),
+        cmocka_unit_test(a_frame_may_mix_collections),
+        cmocka_unit_test(a_hash_does_not_reach_another_collection),
+        cmocka_unit_test(erase_learns_nothing_about_values),
+        cmocka_unit_test(a_client_reports_a_denial),
+        cmocka_unit_test(an_honest_service_is_never_denied),
+        cmocka_unit_test(a_monitor_may_use_the_health_collection),
+        cmocka_unit_test(a_purpose_selects_grants),
+        cmocka_unit_test(a_grant_ends_on_an_open_connection),
+        cmocka_unit_test(a_request_stops_when_its_grant_ends),
+        cmocka_unit_test(a_node_is_no_client),
+        cmocka_unit_test(enforcing_ends_plaintext),
+        cmocka_unit_test(a_revocation_closes_connections),
+        cmocka_unit_test(expiry_closes_connections),
+        cmocka_unit_test(only_trusted_roles_report_an_epoch),
+        cmocka_unit_test(denials_are_logged_sparingly),
+        cmocka_unit_test(principals_are_listed),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

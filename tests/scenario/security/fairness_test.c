@@ -1,0 +1,274 @@
+/* fairness_test.c: one service cannot starve the others of connections, memory, time or space. */
+#include "tests/scenario/security/access_rig.h"
+
+enum { CLIENTS_MAX = 12 };
+
+static struct fake_crypto tax, health;
+
+/* Returns an enforcing cluster in which "tax" and "health" have all rights on RECORDS. */
+static struct story *begin_tenants(struct cluster_options options, uint64_t seed)
+{
+    options.clients = 1;
+    struct story *s = story_begin(&options, seed);
+    fake_crypto_init(&tax, KHO_ROLE_SERVICE, "tax", 0);
+    fake_crypto_init(&health, KHO_ROLE_SERVICE, "health", 0);
+    story_grant(s, "tax", RECORDS, KHO_RIGHTS_ALL);
+    story_grant(s, "health", RECORDS, KHO_RIGHTS_ALL);
+    story_put(s, "k", "value");
+    story_run_ms(s, 100);
+    return s;
+}
+
+/* --- Connections and memory ------------------------------------------------------------------- */
+
+/* Connects until the node refuses, and keeps each connection busy with an incomplete frame. Returns
+ * the number of connections. */
+static unsigned hog_connections(struct story *s, struct raw *raws, unsigned capacity)
+{
+    for (unsigned i = 0; i < capacity; i++) {
+        int status =
+            greet(s, &raws[i], &tax, (struct wire_hello_client){.flags = KHO_CLIENT_ADMIN});
+        if (status != 0) {
+            assert_int_equal(status, KHO_ECONNLIMIT);
+            raw_close(&raws[i]);
+            return i;
+        }
+        vnet_raw_send(s->cluster->net, raws[i].conn, "\x80", 1);
+    }
+    fail_msg("one service got %u connections", capacity);
+    return 0;
+}
+
+/* While one service takes every connection that it can, another gets its share, and so do admins.
+ * The first one cannot take them back. */
+static void the_largest_user_yields_connections(void **state)
+{
+    struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
+    struct raw hogs[CLIENTS_MAX + 1], others[4], more[CLIENTS_MAX], admin;
+    (void)state;
+    options.clients_max = CLIENTS_MAX;
+    struct story *s = begin_tenants(options, 1);
+    unsigned count = hog_connections(s, hogs, KHO_COUNT_OF(hogs));
+    assert_in_range(count, CLIENTS_MAX - 1, CLIENTS_MAX);
+    for (size_t i = 0; i < KHO_COUNT_OF(others); i++)
+        open_as(s, &others[i], &health);
+    open_as(s, &admin, &s->cluster->admin);
+    story_run_ms(s, 3000);
+    assert_int_equal(first_stat(s, STAT_connections), CLIENTS_MAX);
+    assert_int_equal(hog_connections(s, more, KHO_COUNT_OF(more)), 0);
+    for (size_t i = 0; i < KHO_COUNT_OF(others); i++) {
+        assert_int_equal(read_status(&others[i], s, RECORDS), 0);
+        raw_close(&others[i]);
+    }
+    assert_int_equal(read_status(&admin, s, RECORDS), 0);
+    raw_close(&admin);
+    for (unsigned i = 0; i < count; i++)
+        raw_close(&hogs[i]);
+    story_end(s);
+}
+
+/* A service that occupies the memory for large values loses it to one that holds none, before any
+ * timeout for stalled clients has passed. */
+static void the_largest_user_yields_memory(void **state)
+{
+    struct story *s = begin_tenants(secured(KHO_SECURITY_ENFORCED), 2);
+    struct record record = make_record(s, RECORDS, "large", "");
+    struct raw hog, other;
+    (void)state;
+    record.raw_len = record.stored_len = KHO_VALUE_MAX;
+    struct message head = large_head(record);
+    open_as(s, &hog, &tax);
+    open_as(s, &other, &health);
+    post(&hog, &head);
+    story_run_ms(s, 1500);
+    assert_false(is_closed(&hog));
+    post(&other, &head);
+    post(&other, &(struct message){.type = WIRE_FLUSH});
+    story_run_ms(s, 2000);
+    assert_true(is_closed(&hog));
+    assert_true(has_reply(&other));
+    assert_int_equal(next_reply(&other).header.type, WIRE_FLUSH);
+    raw_close(&hog);
+    raw_close(&other);
+    story_end(s);
+}
+
+/* --- Rate limits ------------------------------------------------------------------------------ */
+
+static struct message probes(const struct story *s, unsigned count)
+{
+    struct message m = {.type = WIRE_PROBE};
+    for (unsigned i = 0; i < count; i++)
+        add_probe(&m, s, RECORDS, "k");
+    return m;
+}
+
+/* Sends a request again and again for 10 s, and returns how many were served. With `reconnect`, it
+ * uses a new connection for each. */
+static unsigned served_in_10_s(struct story *s, const struct fake_crypto *as,
+                               const struct message *m, bool reconnect)
+{
+    uint64_t end_ns = s->sim.now_ns + 10 * SIM_S;
+    unsigned served = 0;
+    struct raw raw;
+    open_as(s, &raw, as);
+    for (; s->sim.now_ns < end_ns && served < 200; served++) {
+        assert_int_equal(status_of(ask(&raw, m), 0), 0);
+        if (!reconnect)
+            continue;
+        raw_close(&raw);
+        story_run_ms(s, 5);
+        open_as(s, &raw, as);
+    }
+    raw_close(&raw);
+    story_run_ms(s, 5000);
+    return served;
+}
+
+/* A service gets its rate and the burst of one second, however it connects. Others are not slowed.
+ */
+static void a_limit_bounds_operations(void **state)
+{
+    struct story *s = begin_tenants(secured(KHO_SECURITY_ENFORCED), 3);
+    struct message m = probes(s, 100), attested = {.type = WIRE_READ, .flags = KHO_FRAME_ATTESTED};
+    (void)state;
+    add_read(&attested, s, RECORDS, "k", KHO_READ_ATTESTED, false);
+    limit_tax(s, 500, 0);
+    assert_int_equal(served_in_10_s(s, &health, &m, false), 200);
+    assert_int_equal(first_stat(s, STAT_throttled_ms), 0);
+    assert_in_range(served_in_10_s(s, &tax, &m, false), 54, 57);
+    assert_in_range(first_stat(s, STAT_throttled_ms), 9000, 10500);
+    assert_in_range(served_in_10_s(s, &tax, &m, true), 54, 57);
+    assert_in_range(served_in_10_s(s, &tax, &attested, false), 54, 57);
+    limit_tax(s, 0, 0);
+    assert_int_equal(served_in_10_s(s, &tax, &m, false), 200);
+    story_end(s);
+}
+
+/* The bytes of requests and of responses both count, and each shard allows its share. */
+static void a_limit_bounds_bytes(void **state)
+{
+    struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
+    (void)state;
+    options.shards = 2;
+    struct story *s = begin_tenants(options, 4);
+    struct message m = probes(s, 100);
+    uint64_t bytes = 2 * KHO_FRAME_HEADER + 100 * (WIRE_PROBE_REQUEST + WIRE_PROBE_RESPONSE);
+    limit_tax(s, 0, 2 * 5 * bytes);
+    assert_in_range(served_in_10_s(s, &tax, &m, false), 54, 57);
+    story_end(s);
+}
+
+/* The connections of a limited service take turns, and hear heartbeats while they are paused. */
+static void paused_connections_take_turns(void **state)
+{
+    struct story *s = begin_tenants(secured(KHO_SECURITY_ENFORCED), 5);
+    struct message m = probes(s, 300);
+    struct raw greedy, modest;
+    unsigned heartbeats = 0;
+    (void)state;
+    limit_tax(s, 100, 0);
+    open_as(s, &greedy, &tax);
+    assert_int_equal(
+        greet(s, &modest, &tax, (struct wire_hello_client){.flags = KHO_CLIENT_NOTICES}), 0);
+    for (int i = 0; i < 20; i++)
+        post(&greedy, &m);
+    story_run_ms(s, 10);
+    post(&modest, &m);
+    while (next_frame(&modest).header.type == WIRE_NOTICE)
+        heartbeats++;
+    /* It waits 5 s, for two of the other's requests, and not for all 20. */
+    assert_in_range(heartbeats, 8, 11);
+    raw_close(&greedy);
+    raw_close(&modest);
+    story_end(s);
+}
+
+/* --- Quotas ----------------------------------------------------------------------------------- */
+
+static void set_quota(struct story *s, uint64_t bytes)
+{
+    struct kho_collection_info settings = {.name = "records", .quota_bytes = bytes};
+    struct call_result r = {0};
+    assert_int_equal(wait_status(s->client, &r,
+                                 submit_collection_set(&r, s->client, &settings, KHO_SET_QUOTA, 0)),
+                     0);
+    story_run_ms(s, 100);
+}
+
+static struct outcome put_numbered(struct story *s, unsigned i, enum client_verb verb)
+{
+    /* With its header, each record takes 100 bytes. */
+    static const char value[] = "0123456789012345678901234567890123456789012345678901";
+    char key[16];
+    snprintf(key, sizeof key, "key-%u", i);
+    struct outcome outcome =
+        story_write(s, s->client, verb, key, verb == CLIENT_PUT ? value : NULL, NULL, 0);
+    story_run_ms(s, 100);
+    return outcome;
+}
+
+/* A quota cleanly refuses puts, in both modes and without security. Deletes make room again, the
+ * usage survives a restart, and a replica that lags behind is still repaired. */
+static void a_quota_refuses_only_puts(void **state)
+{
+    (void)state;
+    for (int cas = 0; cas <= 1; cas++) {
+        struct cluster_options options;
+        cluster_options_init(&options);
+        options.cas[0] = cas;
+        struct story *s = story_begin(&options, 6);
+        set_quota(s, 1000);
+        for (unsigned i = 0; i < 10; i++)
+            assert_int_equal(put_numbered(s, i, CLIENT_PUT).status, 0);
+        struct outcome refused = put_numbered(s, 10, CLIENT_PUT);
+        assert_true(refused.status == KHO_EQUOTA && refused.outcome == KHO_NOT_APPLIED);
+        assert_int_equal(first_stat(s, STAT_writes_over_quota), 1);
+        assert_int_equal(put_numbered(s, 0, CLIENT_DEL).status, 0);
+        assert_int_equal(put_numbered(s, 10, CLIENT_PUT).status, 0);
+
+        set_quota(s, 0);
+        node_kill(&s->nodes[0]);
+        story_put(s, "late", "value");
+        sim_client_restart_as(s->client, NULL); /* which forgets the write that node 0 lacks */
+        story_start(s, 0);
+        set_quota(s, 1000);
+        node_kill(&s->nodes[1]);
+        story_expect(s, "late", "value");
+        assert_int_equal(put_numbered(s, 11, CLIENT_PUT).status, KHO_EQUOTA);
+        story_start(s, 1);
+        assert_int_equal(story_repair(s, NULL), 0);
+        story_expect_verified(s);
+        story_end(s);
+    }
+}
+
+/* A quota is that of the whole collection, however its partitions are spread over shards. */
+static void shards_share_a_quota(void **state)
+{
+    struct cluster_options options;
+    unsigned stored = 0;
+    (void)state;
+    cluster_options_init(&options);
+    options.shards = 2;
+    struct story *s = story_begin(&options, 7);
+    set_quota(s, 1000);
+    for (unsigned i = 0; i < 40; i++)
+        stored += put_numbered(s, i, CLIENT_PUT).status == 0;
+    assert_int_equal(stored, 10);
+    story_end(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(the_largest_user_yields_connections),
+        cmocka_unit_test(the_largest_user_yields_memory),
+        cmocka_unit_test(a_limit_bounds_operations),
+        cmocka_unit_test(a_limit_bounds_bytes),
+        cmocka_unit_test(paused_connections_take_turns),
+        cmocka_unit_test(a_quota_refuses_only_puts),
+        cmocka_unit_test(shards_share_a_quota),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
