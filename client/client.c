@@ -16,10 +16,12 @@
 #include "client/map/etcd_watch.h"
 #include "client/map/relay.h"
 #include "client/register/register.h"
+#include "client/rpc/cause.h"
 #include "client/rpc/clock_skew.h"
 #include "client/rpc/epoch.h"
 #include "client/rpc/hooks.h"
 #include "client/rpc/send_buffer.h"
+#include "client/rpc/trust.h"
 #include "client/send.h"
 
 #include <proto/value_codec.h>
@@ -62,6 +64,7 @@ static void client_apply_options(struct client *client, const struct client_opti
     if (options->zone != NULL)
         memcpy(client->zone, options->zone, strlen(options->zone));
     client->crypto = options->crypto;
+    client->trust_due_ns = CLIENT_NEVER;
     client->accept_unsigned_map = options->accept_unsigned_map;
     if (options->purpose != NULL)
         memcpy(client->purpose, options->purpose, strnlen(options->purpose, KHO_PURPOSE_MAX));
@@ -219,6 +222,7 @@ void client_set_crypto(struct client *client, const struct crypto *crypto)
     client->certificate_renewed |=
         client->crypto != NULL && !crypto_bytes_equal(client->crypto->chain, crypto->chain);
     client->crypto = crypto;
+    client->crypto_serial++;
 }
 
 void client_tick(struct client *client, struct kho_now now)
@@ -267,8 +271,27 @@ static void client_close_check(struct client *client, struct kho_now now)
     queue_push(&client->ended, &client->closing_call.link);
 }
 
+/* Makes the calls that wait for the first map time out now, if certificates rule out that it comes.
+ * They then report `map_error`. */
+static void client_refusal_check(struct client *client, struct kho_now now)
+{
+    int refusal = seeds_refusal(client);
+    if (refusal == 0)
+        return;
+    client->map_error = refusal;
+    QUEUE_FOREACH (link, &client->calls) {
+        struct call *call = KHO_CONTAINER_OF(link, struct call, link);
+        call->deadline_ns = kho_min(call->deadline_ns, now.mono_ns);
+        call_timer_set(client, call, call->deadline_ns);
+    }
+}
+
 void client_step_end(struct client *client, struct kho_now now)
 {
+    if (client->crypto != NULL)
+        trust_step(client, now);
+    if (!client_has_map(client))
+        client_refusal_check(client, now);
     if (client->refresh_has_waiters && client->refreshes_pending == 0)
         kv_calls_refreshed(client, now);
     do {
@@ -292,6 +315,7 @@ void client_step_end(struct client *client, struct kho_now now)
 uint64_t client_deadline(const struct client *client)
 {
     uint64_t at = kho_min(call_timers_next(client), etcd_watch_deadline(client));
+    at = kho_min(at, client->trust_due_ns);
     at = kho_min(at, kho_min(epoch_deadline(client), relay_deadline(client)));
     QUEUE_FOREACH (link, &client->sessions) {
         const struct session *session = KHO_CONTAINER_OF(link, struct session, link);
@@ -343,6 +367,24 @@ static void client_release_delivered(struct client *client)
     call->kind->release(client, call);
 }
 
+/* Returns the refusal that is behind a call's general error, or else that error. */
+static int client_precise_status(const struct client *client, int status)
+{
+    int refusal = 0;
+    if (status == KHO_EUNAVAILABLE || status == KHO_EAUTHORITYUNREACHABLE)
+        refusal = client_has_map(client) ? nodes_refusal(client) : seeds_refusal(client);
+    else if (status == KHO_EDEADLINE && !client_has_map(client))
+        refusal = seeds_refusal(client);
+    return refusal != 0 ? refusal : status;
+}
+
+void client_denial(const struct client *client, const struct client_done *done,
+                   char ret_text[CLIENT_DENIAL_SIZE])
+{
+    KHO_ASSERT(done->status == KHO_EDENIED);
+    denial_describe(client, done->verb, done->collection, ret_text);
+}
+
 /* If a callback submits a call that ends immediately, its result waits for the end of the next
  * step. Otherwise a caller that retries at once would starve the network and the timers. */
 bool client_next_done(struct client *client, struct client_done *ret_done)
@@ -353,6 +395,7 @@ bool client_next_done(struct client *client, struct client_done *ret_done)
         return false;
     client->last_delivered = KHO_CONTAINER_OF(link, struct call, link);
     *ret_done = client->last_delivered->done;
+    ret_done->status = client_precise_status(client, ret_done->status);
     return true;
 }
 

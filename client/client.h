@@ -70,7 +70,8 @@ void client_received(struct client *client, int32_t conn, const uint8_t *bytes, 
 /* Reports that the peer closed the connection or that it broke. The core then queues
  * CLIENT_OP_CLOSE. */
 void client_disconnected(struct client *client, int32_t conn, int error, struct kho_now now);
-/* Replaces options.crypto after a reload. The old object is not used after the call. */
+/* Replaces options.crypto after a reload. The old object is not used after the call. From the next
+ * step on, the core renews its connections (rpc/trust.h). */
 void client_set_crypto(struct client *client, const struct crypto *crypto);
 /* Runs the timers that are due. */
 void client_tick(struct client *client, struct kho_now now);
@@ -95,6 +96,10 @@ void client_on_capacity(struct client *client, void *context);
 /* Starts to close the client, which first finishes its calls. The last result is CLIENT_CLOSED. */
 void client_close(struct client *client, void *context, struct kho_now now);
 bool client_closed(const struct client *client);
+
+/* Writes who lacks which right or role, for a result with the status KHO_EDENIED. */
+void client_denial(const struct client *client, const struct client_done *done,
+                   char ret_text[CLIENT_DENIAL_SIZE]);
 
 uint64_t client_inflight_bytes(const struct client *client);
 /* Returns the current map, or NULL if there is none yet. */

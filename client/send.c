@@ -341,11 +341,13 @@ void session_flush(struct client *client, struct session *session, struct kho_no
         return;
     if (session->paused_until_ns != 0 && now.mono_ns >= session->paused_until_ns)
         session->paused_until_ns = 0;
-    bool accepts_key_ops = !session->incarnation_mismatch && session->paused_until_ns == 0;
+    bool draining = session->renewal == SESSION_RENEWAL_DRAINING;
+    bool accepts_key_ops =
+        !session->incarnation_mismatch && session->paused_until_ns == 0 && !draining;
     while (session->sends_in_flight < SESSION_SENDS_MAX) {
         bool has_replica_ops = accepts_key_ops && send_has_replica_ops(session);
         bool key_ops = has_replica_ops || (accepts_key_ops && !queue_empty(&session->large_writes));
-        if (!key_ops && !session->streaming && queue_empty(&session->pending))
+        if (!key_ops && !session->streaming && (draining || queue_empty(&session->pending)))
             return;
         struct send_buffer *block = send_buffer_get(client);
         if (block == NULL) {
@@ -356,7 +358,8 @@ void session_flush(struct client *client, struct session *session, struct kho_no
         if (!stream_after_ops)
             send_stream(client, session, block,
                         has_replica_ops ? SEND_STREAM_BYTES : KHO_FRAME_MAX);
-        send_requests(client, session, block, now);
+        if (!draining)
+            send_requests(client, session, block, now);
         int status = key_ops ? send_key_ops(client, session, block, now) : 0;
         /* If replica ops did not fit after the large value's DATA frame, they go before it in the
          * next buffer. */

@@ -132,6 +132,11 @@ void kho_reload_certs(struct kho *client)
         secure_reload(client->secure, os_now());
 }
 
+const char *kho_denial(struct kho *client)
+{
+    return client->denial[0] != '\0' ? client->denial : NULL;
+}
+
 /* --- Delivery -------------------------------------------------------------------------------- */
 
 void async_destroy(struct kho *client)
@@ -229,6 +234,8 @@ static void deliver_one(struct kho *client, const struct client_done *d)
         if (d->last)
             callback_release(client, d->context);
     }
+    if (d->status == KHO_EDENIED)
+        client_denial(client->core, d, client->denial);
     if (d->verb >= CLIENT_PUT && d->verb <= CLIENT_SCAN)
         deliver_records(client, d, cb);
     else

@@ -34,14 +34,13 @@ struct callback {
 struct kho {
     struct net net;
     struct kho_heap heap;
-    struct client *core;                  /* NULL after the core has closed */
-    unsigned forks;                       /* the value of os_forks() when the client was opened */
-    struct etcd *etcd;                    /* NULL unless the option etcd is set */
-    unsigned closing;                     /* how many of `net` and `etcd` are still closing */
-    struct secure *secure;                /* NULL unless the option certs is set */
-    struct kho_event certs_event;         /* not delivered yet, unless its level is 0 */
-    const struct client_done *delivering; /* the result whose callback is running, or NULL */
-    char denial[CLIENT_DENIAL_SIZE];
+    struct client *core;             /* NULL after the core has closed */
+    unsigned forks;                  /* the value of os_forks() when the client was opened */
+    struct etcd *etcd;               /* NULL unless the option etcd is set */
+    unsigned closing;                /* how many of `net` and `etcd` are still closing */
+    struct secure *secure;           /* NULL unless the option certs is set */
+    struct kho_event certs_event;    /* not delivered yet, unless its level is 0 */
+    char denial[CLIENT_DENIAL_SIZE]; /* see kho_denial() */
     struct callback capacity;
     struct callback closed;
     struct callback delivered; /* if set, runs after the callbacks of each step */

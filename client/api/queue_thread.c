@@ -61,7 +61,11 @@ static void job_end(struct job *job, int status)
     job->call = 0;
     if (status < 0)
         kho_completions_release(&job->completion, 1);
-    if (status < 0 && (kho_error_is_retryable(status) || job->request.operation == KHO_OP_CONNECT))
+    const char *denial = status == KHO_EDENIED ? kho_denial(job->queue->thread.client) : NULL;
+    if (denial != NULL)
+        job->completion.detail = completion_copy_text(&job->completion, &job->queue->heap, denial);
+    else if (status < 0 && (kho_error_is_retryable(status) || cause_is_refusal(status) ||
+                            job->request.operation == KHO_OP_CONNECT))
         job_blame_peers(job);
     queue_push(&job->queue->thread.ended, &job->link);
 }

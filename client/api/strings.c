@@ -46,6 +46,7 @@ int kho_error_is_retryable(int code)
     case KHO_EAUTHORITYUNREACHABLE:
     case KHO_EETCDUNREACHABLE:
     case KHO_ERESOLVER:
+    case KHO_ETLS:
     case -ECONNREFUSED:
     case -ECONNRESET:
     case -ECONNABORTED:

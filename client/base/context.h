@@ -146,6 +146,8 @@ struct client {
     uint32_t endpoint_count;
     const struct crypto *crypto; /* NULL if the client has no certificate */
     bool certificate_renewed;    /* a reload has changed it, and it has signed no map since */
+    uint32_t crypto_serial;      /* counts the replacements of `crypto` */
+    uint64_t trust_due_ns;       /* when trust_step() must run next */
     char purpose[KHO_PURPOSE_MAX + 1];
     bool accept_unsigned_map;
     char *seed_list;         /* a copy of options.cluster */

@@ -59,14 +59,15 @@ static inline bool reserved_is_zero(const uint64_t *reserved, size_t count)
 }
 
 #define CLIENT_INIT_MESSAGE_SIZE 1024u
-#define CLIENT_DENIAL_SIZE       384u
+#define CLIENT_DENIAL_SIZE       448u
 
 struct client_done {
     enum client_verb verb;
     kho_call_id call;
     void *context;
     int status;
-    bool last; /* false only in the progress reports of a repair or a deep verification */
+    uint32_t collection; /* the id of the collection of a listing, a scan or a feed */
+    bool last;           /* false only in the progress reports of a repair or a deep verification */
     union {
         struct {
             const struct kho_result *results;

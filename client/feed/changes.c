@@ -301,7 +301,7 @@ static int replicas_retry(struct client *client, struct changes *changes,
             continue;
         int error = source_final_error(client, source, now);
         if (error != 0) {
-            cause = error;
+            cause = cause == KHO_EDENIED ? cause : error;
             continue;
         }
         possible |= replica_bit(k);

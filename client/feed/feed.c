@@ -217,6 +217,7 @@ static void feed_fail(struct client *client, struct kho_feed *feed, int status)
         feed_abandon(client, feed);
     client->observed.feed.failed_pages += status != KHO_ECANCELED;
     feed->call = NULL;
+    call->done.collection = feed->changes.query.collection;
     call_end(client, call, status);
 }
 

@@ -143,16 +143,29 @@ static const char *detail_intern(struct client *client, struct kv_call *call,
     return detail->text;
 }
 
+/* All nodes have the same grants, so a denial blames none of them. */
+static const char *detail_denial(struct client *client, struct kv_call *call)
+{
+    char *text = call->denial == NULL ? detail_allocate(client, call, CLIENT_DENIAL_SIZE) : NULL;
+    if (text != NULL) {
+        denial_describe(client, call->verb, call->collection, text);
+        call->denial = text;
+    }
+    return call->denial;
+}
+
 const char *key_op_detail(struct client *client, const struct key_op *key_op, int status)
 {
     /* The last two codes replace KHO_EDEADLINE if a node is overloaded. */
     bool waited = status == KHO_EDEADLINE || status == KHO_ECANCELED || status == KHO_ECONNLIMIT ||
                   status == KHO_ENODEBUSY;
     struct culprits culprits = {0};
+    if (status == KHO_EDENIED)
+        return detail_denial(client, key_op->call);
     if (key_op->phase == KEY_OP_QUEUED)
         return waited ? "an earlier write to the same key had not ended" : NULL;
     if (key_op->phase == KEY_OP_UNRESOLVED) {
-        if (waited || status == KHO_EUNAVAILABLE)
+        if (waited || status == KHO_EUNAVAILABLE || cause_is_refusal(status))
             detail_add_map_sources(client, &culprits);
     } else if (key_op->replica_ops != NULL && status != -ENOMEM) {
         for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)

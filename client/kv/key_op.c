@@ -17,6 +17,7 @@
 #include "client/kv/read.h"
 #include "client/kv/replica_op.h"
 #include "client/kv/token.h"
+#include "client/rpc/cause.h"
 
 /* --- Starting --------------------------------------------------------------------------------- */
 
@@ -193,14 +194,29 @@ void key_op_end_read(struct client *client, struct key_op *key_op, int status)
     key_op_ended(client, key_op);
 }
 
-static bool key_op_denied(struct key_op *key_op)
+/* The modes only find that they lack a quorum or an intact copy. This returns the cause if it is a
+ * denial, or if refusals (cause.h) alone prevent the quorum. Otherwise it returns `status`. */
+static int key_op_precise_status(const struct client *client, const struct key_op *key_op,
+                                 int status)
 {
-    if (key_op->phase < KEY_OP_QUERY || key_op->replica_ops == NULL)
-        return false;
-    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+    if (!client_has_map(client) && (status == KHO_EUNAVAILABLE || status == KHO_EDEADLINE))
+        return seeds_refusal(client) != 0 ? seeds_refusal(client) : status;
+    if ((status != KHO_EUNAVAILABLE && status != KHO_EDAMAGED) || key_op->phase < KEY_OP_QUERY ||
+        key_op->replica_ops == NULL)
+        return status;
+    const struct kv_call *call = key_op->call;
+    replica_mask_t accepted = 0;
+    int refusal = status;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
         if (r->error == KHO_EDENIED)
-            return true;
-    return false;
+            return KHO_EDENIED;
+        if (session_refusal(r->session) != 0)
+            refusal = session_refusal(r->session);
+        else
+            accepted |= replica_op_bit(r);
+    }
+    uint32_t quorum = kho_max(call->read_quorum, kv_call_is_write(call) ? call->write_quorum : 0);
+    return placements_have_quorum(key_op->placements, accepted, quorum) ? status : refusal;
 }
 
 void key_op_abort(struct client *client, struct key_op *key_op, int status, struct kho_now now)
@@ -208,9 +224,7 @@ void key_op_abort(struct client *client, struct key_op *key_op, int status, stru
     (void)now;
     if (key_op->phase == KEY_OP_ENDED)
         return;
-    /* A denial is no vote and supplies no record, but it is the cause that the user must hear. */
-    if ((status == KHO_EUNAVAILABLE || status == KHO_EDAMAGED) && key_op_denied(key_op))
-        status = KHO_EDENIED;
+    status = key_op_precise_status(client, key_op, status);
     if (key_op->phase >= KEY_OP_QUERY && key_op->replica_ops != NULL)
         key_op->call->mode->withdraw(key_op);
     if (kv_call_is_write(key_op->call))

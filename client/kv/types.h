@@ -179,6 +179,7 @@ struct kv_call {
     struct replica_op *replica_ops_allocated;
     struct value_arena *arenas;
     struct detail **details; /* a hash table of the results' details (detail.c), or NULL */
+    const char *denial;      /* the detail of the records that were denied, or NULL */
     size_t block_bytes;
     /* Unused bytes at the end of the call's allocation, for values that are read. */
     uint32_t free_bytes;

@@ -210,9 +210,9 @@ static int merge_quorum_error(const struct merge *merge)
             continue;
         if (replica->status == KHO_EEPOCHOLD || replica->status == -ENOMEM)
             return replica->status;
-        status = replica->status;
+        status = status == KHO_EDENIED ? status : replica->status;
     }
-    return damaged ? KHO_EUNKNOWN : status;
+    return damaged && status != KHO_EDENIED ? KHO_EUNKNOWN : status;
 }
 
 bool merge_has_silent_replica(const struct merge *merge)

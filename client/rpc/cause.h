@@ -17,6 +17,23 @@ bool endpoint_connected(const struct endpoint *endpoint);
 /* Returns a static description of an error at one peer. Any remedy follows a semicolon. */
 const char *cause_sentence(int cause);
 
+/* Returns true if a node has refused this client's certificate with this error. */
+bool cause_is_own_certificate(int cause);
+/* Returns true for a refusal: an error about a certificate, about the lack of one, or about the
+ * map's signature. Only an admin can fix it, so one attempt decides that the node is unusable. */
+bool cause_is_refusal(int cause);
+/* Returns the refusal that has made the session unusable, or 0. */
+int session_refusal(const struct session *session);
+/* Returns the refusal of a seed if no seed is usable, or 0. */
+int seeds_refusal(const struct client *client);
+/* Returns the refusal of a node if there are enough of them to prevent a quorum, or 0. */
+int nodes_refusal(const struct client *client);
+
+/* Writes who lacks which right or role, for a call that has ended with KHO_EDENIED. The collection
+ * is ignored for admin calls. */
+void denial_describe(const struct client *client, enum client_verb verb, uint32_t collection_id,
+                     char ret_text[CLIENT_DENIAL_SIZE]);
+
 struct endpoint_text {
     char text[48 + KHO_ADDRESS_SIZE];
 };

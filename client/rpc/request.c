@@ -9,6 +9,7 @@
  * its entry until the response arrives, so that ids are never confused. */
 #include "client/rpc/request.h"
 
+#include "client/rpc/cause.h"
 #include "client/rpc/epoch.h"
 
 static void request_finish(struct client *client, struct request *request, int status,
@@ -123,8 +124,10 @@ void request_end_sent(struct client *client, struct session *session, int status
         /* A node that closes a connection because of its connection limit (an eviction) has
          * executed none of the unanswered requests, so they can be sent again. */
         bool evicted = session->error == KHO_ECONNLIMIT && !key_ops;
-        /* An error without a kho name is an errno value, so the connection itself failed. */
-        bool stale = request->may_resend && kho_error_name(session->error) == NULL;
+        /* An error without a kho name is an errno value, so the connection itself failed. A
+         * certificate that has ended may have been replaced. */
+        bool stale = request->may_resend &&
+                     (kho_error_name(session->error) == NULL || cause_is_refusal(session->error));
         if (session->endpoint != NULL && (evicted || stale)) {
             request->sent = request->may_resend = false;
             queue_push(&session->pending, &request->link);
@@ -393,7 +396,8 @@ void request_on_response(struct client *client, struct session *session, const u
     int status = wire_frame_decode(frame, &header);
     if (status == 0 && header.type == WIRE_NOTICE) {
         if (header.status != 0)
-            session_break(client, session, KHO_ECONNLIMIT, now);
+            session_break(client, session,
+                          cause_is_refusal(header.status) ? header.status : KHO_ECONNLIMIT, now);
         return;
     }
     session->waiting_since_ns = now.mono_ns;

@@ -17,6 +17,7 @@
 #include "client/rpc/epoch.h"
 #include "client/rpc/hooks.h"
 #include "client/rpc/relocation.h"
+#include "client/rpc/trust.h"
 
 /* --- Endpoints -------------------------------------------------------------------------------- */
 
@@ -320,6 +321,7 @@ static void routing_map_swap(struct client *client, const struct map *map, uint8
     }
     routing_retire_all(client, old, old_count, now);
     routing_seeds_close(client, now);
+    trust_map_changed(client, now);
     client_release(client, old_bytes);
 }
 

@@ -8,13 +8,16 @@
  * lack of memory. The owners of requests in flight are notified, queued work stays queued, and the
  * session reconnects after the backoff. The session also breaks if the peer is not the map's node,
  * because it has another incarnation or cluster, or its durable sequence has decreased (R2). It is
- * retried too, because an operator may fix the problem. */
+ * retried too, because an operator may fix the problem. So is a peer with which certificates fail
+ * (trust.h), but only at the longest backoff. */
 #include "client/rpc/session.h"
 
+#include "client/rpc/cause.h"
 #include "client/rpc/clock_skew.h"
 #include "client/rpc/epoch.h"
 #include "client/rpc/hooks.h"
 #include "client/rpc/send_buffer.h"
+#include "client/rpc/trust.h"
 
 static void session_state_set(struct session *session, enum session_state state, struct kho_now now)
 {
@@ -207,7 +210,9 @@ static void session_connect(struct client *client, struct session *session, stru
          * towards declaring it unreachable. */
         reachability_reset(session, now);
     session_state_set(session, SESSION_CONNECTING, now);
+    session->crypto_serial = client->crypto_serial;
     if (session_conn_open(client, session) != 0) {
+        session->renewal = SESSION_RENEWAL_NONE;
         session->error = -ENOMEM;
         reachability_broke(client, session, now);
         session_backoff(client, session, now);
@@ -235,6 +240,14 @@ static void session_shorten_other_backoffs(struct client *client, struct kho_now
     }
 }
 
+/* Makes the node unreachable at once, and the next attempts rare. */
+static void session_give_up(struct session *session)
+{
+    session->backoff_ns = SESSION_BACKOFF_MAX;
+    session->connect_attempts = 2 * SESSION_TRIES;
+    session->unreachable = true;
+}
+
 void session_break(struct client *client, struct session *session, int error, struct kho_now now)
 {
     if (session->state == SESSION_BACKOFF || session->state == SESSION_CLOSING)
@@ -244,7 +257,10 @@ void session_break(struct client *client, struct session *session, int error, st
         error != KHO_ECONNLIMIT)
         session_shorten_other_backoffs(client, now);
     session->error = error;
+    session->renewal = SESSION_RENEWAL_NONE;
     reachability_broke(client, session, now);
+    if (session->state != SESSION_UP && cause_is_refusal(error))
+        session_give_up(session);
     if (seed && error != 0 && !client_has_map(client))
         client->map_error = error;
     session->incarnation_mismatch = false;
@@ -267,6 +283,8 @@ static void session_closed(struct client *client, struct session *session, struc
     KHO_ASSERT(session->sends_in_flight == 0);
     session_conn_free(client, session);
     session_backoff(client, session, now);
+    if (session->renewal == SESSION_RENEWAL_CONNECTING)
+        session->retry_ns = now.mono_ns;
 }
 
 static void session_hello_send(struct client *client, struct session *session, struct kho_now now)
@@ -324,6 +342,8 @@ void session_completed(struct client *client, struct session *session, struct cl
         if (session->state != SESSION_CONNECTING)
             return;
         reachability_discount(client, session, now);
+        if (result >= 0)
+            result = trust_connected(client, session, now);
         if (result < 0)
             session_break(client, session, result, now);
         else
@@ -372,6 +392,7 @@ static void session_up(struct client *client, struct session *session, struct kh
 {
     session_state_set(session, SESSION_UP, now);
     session->waiting_since_ns = now.mono_ns;
+    session->renewal = SESSION_RENEWAL_NONE;
     if (!session->incarnation_mismatch) {
         reachability_reset(session, now);
         session->error = 0;
@@ -434,9 +455,7 @@ void session_distrust(struct client *client, struct session *session, struct kho
 {
     session->epoch = session->map_hash = 0;
     session_break(client, session, KHO_EUNSIGNED, now);
-    session->backoff_ns = SESSION_BACKOFF_MAX;
-    session->connect_attempts = 2 * SESSION_TRIES;
-    session->unreachable = true;
+    session_give_up(session);
 }
 
 static void session_map_frame(struct client *client, struct request *request,

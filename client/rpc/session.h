@@ -36,6 +36,13 @@ enum session_state {
     SESSION_CLOSING
 };
 
+/* How far the renewal of a connection has come (trust.h). */
+enum session_renewal {
+    SESSION_RENEWAL_NONE,
+    SESSION_RENEWAL_DRAINING,  /* the session is up, but starts no request */
+    SESSION_RENEWAL_CONNECTING /* until the next attempt has succeeded or failed */
+};
+
 #define SESSION_INFLIGHT_MAX      128u /* requests in flight */
 #define SESSION_KEY_OP_FRAMES_MAX 64u  /* how many of those may be frames of key ops */
 #define SESSION_BYTES_MAX         (8u << 20)
@@ -120,6 +127,11 @@ struct session {
     uint64_t backoff_ns;
     uint32_t connect_attempts; /* connection attempts since the last successful response, capped */
     uint64_t state_since_ns;   /* when the current state began */
+
+    /* Renewal. `crypto_serial` is the client's when the latest attempt began. */
+    uint8_t renewal; /* enum session_renewal */
+    uint32_t crypto_serial;
+    uint64_t renew_s; /* when to renew because of the node's certificate, in seconds since 1970 */
 
     /* Traffic. */
     struct queue pending;                   /* of struct request */

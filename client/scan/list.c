@@ -279,6 +279,7 @@ static void list_end(struct client *client, struct list *list, int status)
     for (uint32_t i = 0; i < list->complete_count; i++)
         if (list->results[i].status != KHO_ENOTFOUND)
             list->results[kept++] = list->results[i];
+    list->call.done.collection = list->collection;
     list->call.done.records.results = list->results;
     list->call.done.records.count = kept;
     list_cursor_encode(list->cursor, list->collection_tag, &list->call.done.records.next);
@@ -351,6 +352,8 @@ static void list_retry(struct client *client, struct list *list, int status, str
     bool fresh_map = status == KHO_EEPOCHOLD;
     if (status == -ENOMEM) {
         list_end(client, list, status);
+    } else if (status == KHO_EDENIED) {
+        list_give_up(client, list, status);
     } else if (!fresh_map && !list_quorum_reachable(client, list, now)) {
         list_give_up(client, list, KHO_EUNAVAILABLE);
     } else if (status == KHO_EUNKNOWN && list->range_partitions == 1 && !late &&

@@ -102,6 +102,14 @@
     X(epoch_claim_believed, "a node that claims a newer epoch without a map restarts calls")       \
     X(repair_raises_version, "a repair copies a record under a new version")                       \
     X(repair_takes_first, "a repair copies the first version reported instead of the highest")     \
+    X(peer_plaintext, "a client with a certificate uses a connection without TLS")                 \
+    X(peer_any_role, "a client accepts a certificate of any role from a node")                     \
+    X(peer_any_name, "a client accepts the certificate of any node for an endpoint")               \
+    X(peer_revoked, "a client accepts a node's revoked certificate")                               \
+    X(peer_expired, "a client accepts a node's expired certificate")                               \
+    X(peer_checked_once, "a client does not check its peers against a new map")                    \
+    X(located_any_name, "a client relocates a node to a peer with another name")                   \
+    X(session_not_renewed, "a client keeps connections that use old certificates")                 \
     X(repair_skips_deletes, "a repair does not copy tombstones")                                   \
     X(feed_fences, "the feed sets no fence")                                                       \
     X(feed_waits, "a shard lists its changes although an earlier write is in flight")              \

@@ -168,9 +168,9 @@ KHO_API int kho_open(struct uv_loop_s *loop, const struct kho_options *options, 
  * also finds changed files by itself, within a second. It does nothing without the option certs. */
 KHO_API void kho_reload_certs(struct kho *client);
 
-/* Returns a sentence that explains the status KHO_EDENIED, which the running callback has received:
- * who lacks which right or role. It is valid until the callback returns. Returns NULL for any other
- * status, and outside a callback. A result for a record has its own `detail` instead. */
+/* Returns who lacks which right or role, for the latest callback that received the status
+ * KHO_EDENIED, or NULL if there was none. Call it in that callback, because the next denial
+ * replaces the text. The result for a record has such a text in its `detail` instead. */
 KHO_API const char *kho_denial(struct kho *client);
 
 /* Closes the client. New calls fail with KHO_ECLOSED, and calls in flight run to their end. The

@@ -110,9 +110,11 @@ static int attempt_result(const struct client *client, const struct endpoint *ad
         return session_down_cause(session);
     if (!kho_id_is_zero(&hello->cluster) && !kho_id_equal(&hello->cluster, &client->map.cluster))
         return KHO_ECLUSTER;
-    if (kho_id_equal(&hello->incarnation, &node->incarnation))
-        return 0;
-    return hello->status != 0 ? hello->status : KHO_EINCARNATION;
+    if (!kho_id_equal(&hello->incarnation, &node->incarnation))
+        return hello->status != 0 ? hello->status : KHO_EINCARNATION;
+    /* Any node can claim an incarnation, so only the certificate proves who has responded. */
+    bool named = client->crypto == NULL || strcmp(session->connect_op.peer.name, node->name) == 0;
+    return named || KHO_MUTATION(located_any_name) ? 0 : KHO_ENODENAME;
 }
 
 /* Returns true if no pending connection attempt can change the result. */

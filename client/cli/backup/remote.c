@@ -79,9 +79,14 @@ int remote_call(struct remote *remote, struct kho_request request,
         rc = kho_queue_wait(remote->queue, tag, -1, ret_completion);
     if (rc == 0)
         rc = ret_completion->status;
+    const char *detail = ret_completion->detail;
     for (size_t i = 0; rc > 0; i++)
-        if (ret_completion->records[i].status != 0)
+        if (ret_completion->records[i].status != 0) {
             rc = ret_completion->records[i].status;
+            detail = ret_completion->records[i].detail;
+        }
+    if (rc == KHO_EDENIED)
+        print_set_denial(detail);
     return rc;
 }
 

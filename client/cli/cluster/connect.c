@@ -420,6 +420,7 @@ void connection_close(struct connection *connection)
     timer_begin(connection, connection->node_silent ? CLOSE_SILENT_MS : CLOSE_GRACE_MS);
     if (connection->client != NULL) {
         peers_save(connection);
+        print_set_denial(kho_denial(connection->client));
         kho_close(connection->client, closed_cb, connection);
     } else {
         connection->closed = true;

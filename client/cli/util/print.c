@@ -31,6 +31,7 @@ static struct {
     int status;                /* of the most serious report_error(), or 0 */
     char message[MESSAGE_MAX]; /* the text of that error or, if there is none, of the last
                                   report_message() */
+    char denial[MESSAGE_MAX];  /* see print_set_denial() */
 } final_report;
 
 void print_set_error(int status, const char *message)
@@ -158,6 +159,7 @@ int exit_code_for_status(int status)
     case KHO_EAUTHORITYUNREACHABLE:
     case KHO_ERESOLVE:
     case KHO_ERESOLVER:
+    case KHO_ETLS:
     case -ECONNREFUSED:
     case -ECONNRESET:
     case -ETIMEDOUT:
@@ -745,14 +747,25 @@ static int final_status(int code)
     return code != EXIT_OK && final_report.status != 0 ? final_report.status : defaults[code];
 }
 
+void print_set_denial(const char *denial)
+{
+    if (denial != NULL)
+        snprintf(final_report.denial, sizeof final_report.denial, "%s", denial);
+}
+
 void print_finish(int code)
 {
+    bool denied = code == EXIT_DENIED && final_report.denial[0] != '\0';
+    if (denied)
+        fprintf(stderr, "kho: %s\n", final_report.denial);
     bool has_error = code != EXIT_OK && (final_report.status != 0 || !final_report.record_failed);
     if (final_report.stream != NULL && (final_report.result != NULL || has_error)) {
         json_t *json =
             exit_if_null(json_pack("{s:s}", "code", status_code_name(final_status(code))));
         if (code != EXIT_OK)
             json_object_set_new(json, "message", message_json(final_report.message));
+        if (denied)
+            json_object_set_new(json, "detail", message_json(final_report.denial));
         if (final_report.result != NULL)
             json_object_update(json, final_report.result);
         write_json(final_report.stream, json, final_report.pretty);
@@ -800,6 +813,8 @@ json_t *result_json(const struct kho_result *result, bool is_write)
     json_object_set_new(json, "code", json_string(status_code_name(result->status)));
     if (result->status != 0)
         json_object_set_new(json, "message", json_string(cli_strerror(result->status)));
+    if (result->detail != NULL)
+        json_object_set_new(json, "detail", message_json(result->detail));
     json_object_set_new(json, "key", json_string(key_escape(result->key, result->key_len, &key)));
     if (is_write)
         json_object_set_new(json, "outcome", json_string(outcomes[result->outcome]));

@@ -154,6 +154,9 @@ void print_set_json_stream(FILE *file);
  * error as one object with a "code". It prints nothing if a command without a result succeeded, or
  * if the only failures are those of records, whose lines have their own codes. */
 void print_finish(int code);
+/* Records the text of kho_denial(), which print_finish() adds if the exit code is EXIT_DENIED. NULL
+ * is ignored. */
+void print_set_denial(const char *denial);
 /* Returns one record's result: its code, key, version, hash and length. If `is_write` is set, it
  * adds the outcome, and the token of a write in doubt. */
 json_t *result_json(const struct kho_result *result, bool is_write);

@@ -455,6 +455,14 @@ int submit_map_refresh(struct call_result *result, struct sim_client *sim_client
                                             sim_client_now(sim_client), &result->call));
 }
 
+int submit_locate(struct call_result *result, struct sim_client *sim_client, const char *addresses)
+{
+    call_result_reset(result, sim_client, CLIENT_LOCATE);
+    return finish_submit(result, sim_client,
+                         client_locate(sim_client->client, addresses, 0, result,
+                                       sim_client_now(sim_client), &result->call));
+}
+
 int submit_readmit(struct call_result *result, struct sim_client *sim_client, const char *node,
                    uint32_t deadline_ms)
 {

@@ -74,6 +74,7 @@ int submit_map_refresh(struct call_result *result, struct sim_client *sim_client
                        uint32_t deadline_ms);
 int submit_map_push(struct call_result *result, struct sim_client *sim_client,
                     uint32_t deadline_ms);
+int submit_locate(struct call_result *result, struct sim_client *sim_client, const char *addresses);
 int submit_readmit(struct call_result *result, struct sim_client *sim_client, const char *node,
                    uint32_t deadline_ms);
 int submit_node_change(struct call_result *result, struct sim_client *sim_client,
