@@ -16,7 +16,8 @@ endforeach()
 
 # The client's driver runs on a real loop.
 target_sources(unit_net_test PRIVATE ${PROJECT_SOURCE_DIR}/client/io/net.c
-  ${PROJECT_SOURCE_DIR}/client/io/os.c ${PROJECT_SOURCE_DIR}/client/api/options.c)
+  ${PROJECT_SOURCE_DIR}/client/io/os.c ${PROJECT_SOURCE_DIR}/client/io/certs.c
+  ${PROJECT_SOURCE_DIR}/client/api/options.c)
 target_link_libraries(unit_net_test PRIVATE PkgConfig::UV Threads::Threads)
 
 # The node's io_uring wrapper is tested on the real kernel.
@@ -39,7 +40,8 @@ endforeach()
 set_tests_properties(unit.api_test unit.completion_queue_test PROPERTIES LABELS "unit;threads")
 
 # The options and the accessors of the map need no other part of the library.
-target_sources(unit_named_options_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/options.c)
+target_sources(unit_named_options_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/options.c
+  ${PROJECT_SOURCE_DIR}/client/io/certs.c)
 target_sources(unit_map_view_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/map_view.c)
 
 # The node table that the CLI prints.
@@ -84,7 +86,7 @@ target_link_options(unit_startup_memory_test PRIVATE LINKER:--wrap=env_allocate)
 target_link_options(unit_placement_memory_test PRIVATE LINKER:--wrap=malloc LINKER:--wrap=calloc)
 target_link_options(unit_preview_memory_test PRIVATE LINKER:--wrap=malloc LINKER:--wrap=calloc)
 target_sources(unit_preview_memory_test PRIVATE ${PROJECT_SOURCE_DIR}/client/api/preview.c
-  ${PROJECT_SOURCE_DIR}/client/api/options.c)
+  ${PROJECT_SOURCE_DIR}/client/api/options.c ${PROJECT_SOURCE_DIR}/client/io/certs.c)
 
 target_compile_definitions(unit_wire_vectors_test PRIVATE
   KHO_WIRE_VECTORS="${CMAKE_CURRENT_SOURCE_DIR}/include/proto/wire_vectors.txt")
