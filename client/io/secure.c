@@ -15,6 +15,7 @@
 
 #include <errno.h>
 
+#include <security/fork_guard.h>
 #include <security/tls.h>
 
 enum { PLAIN_BYTES = 256 << 10, CHECK_INTERVAL_NS = 1000000000 };
@@ -128,7 +129,9 @@ static void channel_destroy(struct secure *secure, struct channel *channel)
 {
     secure->channels[channel->records.conn] = NULL;
     queue_remove(&channel->ready_link);
+    fork_guard_enter();
     tls_destroy(channel->tls);
+    fork_guard_leave();
     os_release(&secure->net->heap, channel);
 }
 
@@ -181,7 +184,9 @@ static void channel_receive(struct secure *secure, struct channel *channel,
                             struct crypto_bytes input, struct kho_now now)
 {
     for (int len = PLAIN_BYTES; len == PLAIN_BYTES && !channel->ended;) {
+        fork_guard_enter();
         len = tls_receive(channel->tls, &input, secure->plain, PLAIN_BYTES);
+        fork_guard_leave();
         if (len < 0) {
             secure->alert_queued |= channel->connect != NULL;
             channel_fail(secure, channel, len, now);
@@ -225,7 +230,9 @@ static void channel_connected(struct secure *secure, struct channel *channel, st
     /* A node may have closed the previous connection because the old certificate was revoked. */
     check_files(secure, now);
     channel->connect = op;
+    fork_guard_enter();
     channel->tls = tls_create(secure->certs.credentials, TLS_CLIENT);
+    fork_guard_leave();
     if (channel->tls == NULL)
         channel_fail(secure, channel, -ENOMEM, now);
     else
@@ -284,7 +291,9 @@ static struct client_op *channel_next_op(struct secure *secure, struct channel *
         return NULL;
     if (!channel->ended && !channel->first_encrypted && !queue_empty(&channel->sends)) {
         const struct client_op *op = KHO_CONTAINER_OF(channel->sends.next, struct client_op, link);
+        fork_guard_enter();
         int error = tls_send(channel->tls, op->data, op->len);
+        fork_guard_leave();
         channel->first_encrypted = error == 0;
         if (error != 0)
             channel_fail(secure, channel, error, os_now());

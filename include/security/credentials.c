@@ -17,6 +17,7 @@
 #include <openssl/x509v3.h>
 
 #include <kho/error.h>
+#include <security/fork_guard.h>
 #include <security/openssl_error.h>
 #include <security/signature.h>
 
@@ -47,17 +48,24 @@ static const struct credentials *credentials_of(const struct crypto *crypto)
     return KHO_CONTAINER_OF(crypto, const struct credentials, crypto);
 }
 
-/* Removes the errors that OpenSSL has queued since ERR_set_mark(). Returns `status`. */
+static void enter(void)
+{
+    fork_guard_enter();
+    ERR_set_mark();
+}
+
+/* Removes the errors that OpenSSL has queued since enter(). Returns `status`. */
 static int leave(int status)
 {
     ERR_pop_to_mark();
+    fork_guard_leave();
     return status;
 }
 
 static int crypto_digest(const struct crypto_bytes *parts, size_t count,
                          uint8_t ret_digest[CRYPTO_DIGEST_SIZE])
 {
-    ERR_set_mark();
+    enter();
     EVP_MD_CTX *context = EVP_MD_CTX_new();
     bool done = context != NULL && EVP_DigestInit_ex(context, EVP_sha256(), NULL) == 1;
     for (size_t i = 0; done && i < count; i++)
@@ -70,7 +78,7 @@ static int crypto_digest(const struct crypto_bytes *parts, size_t count,
 static int crypto_sign(const struct crypto *crypto, struct crypto_bytes message,
                        uint8_t *ret_signature)
 {
-    ERR_set_mark();
+    enter();
     return leave(signature_make(credentials_of(crypto)->key, message, ret_signature));
 }
 
@@ -82,7 +90,7 @@ static int crypto_verify(const struct crypto *crypto, struct crypto_bytes chain_
     STACK_OF(X509) *chain = NULL;
     struct principal signer;
     const char *cause;
-    ERR_set_mark();
+    enter();
     int status = certificate_chain_decode(chain_der, &chain);
     if (status == 0)
         status = certificate_verify(credentials->cas, chain, credentials->name.domain, time_s,
@@ -103,7 +111,7 @@ static int crypto_node_sign(const struct crypto *crypto, struct crypto_bytes mes
 {
     EVP_PKEY *key = credentials_of(crypto)->node_key;
     KHO_ASSERT(key != NULL);
-    ERR_set_mark();
+    enter();
     return leave(signature_make(key, message, ret_signature));
 }
 
@@ -111,7 +119,7 @@ static int crypto_node_verify(const uint8_t public_key[CRYPTO_NODE_KEY_SIZE],
                               struct crypto_bytes message,
                               const uint8_t signature[CRYPTO_NODE_SIGNATURE_SIZE])
 {
-    ERR_set_mark();
+    enter();
     EVP_PKEY *key =
         EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, public_key, CRYPTO_NODE_KEY_SIZE);
     if (key == NULL)
@@ -289,7 +297,10 @@ int credentials_load(const char *directory, const uint8_t *node_secret, uint64_t
                      struct credentials **ret_credentials, char ret_error[CREDENTIALS_ERROR_SIZE])
 {
     /* By default, exit() makes OpenSSL free its state, although our threads may still use it. */
-    if (OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL) != 1)
+    fork_guard_enter();
+    bool initialised = OPENSSL_init_ssl(OPENSSL_INIT_NO_ATEXIT, NULL) == 1;
+    fork_guard_leave();
+    if (!initialised)
         return pem_error(ret_error, KHO_ECERTFILES, directory,
                          "OpenSSL cannot be initialised; check the system's openssl.cnf");
     struct credentials *credentials = calloc(1, sizeof *credentials);
@@ -301,7 +312,7 @@ int credentials_load(const char *directory, const uint8_t *node_secret, uint64_t
                                           .verify = crypto_verify,
                                           .node_sign = crypto_node_sign,
                                           .node_verify = crypto_node_verify};
-    ERR_set_mark();
+    enter();
     int status = load(credentials, directory, node_secret, time_s, ret_error);
     if (status == 0)
         *ret_credentials = credentials;
@@ -320,11 +331,13 @@ void credentials_unref(struct credentials *credentials)
 {
     if (credentials == NULL || atomic_fetch_sub(&credentials->references, 1) != 1)
         return;
+    fork_guard_enter();
     SSL_CTX_free(credentials->tls_context);
     X509_STORE_free(credentials->cas);
     EVP_PKEY_free(credentials->node_key);
     EVP_PKEY_free(credentials->key);
     certificate_chain_destroy(credentials->chain);
+    fork_guard_leave();
     free(credentials);
 }
 
@@ -368,7 +381,7 @@ SSL_CTX *credentials_tls_context(const struct credentials *credentials)
 int credentials_principal(const struct credentials *credentials, const STACK_OF(X509) * chain,
                           struct principal *ret_principal)
 {
-    ERR_set_mark();
+    enter();
     return leave(certificate_principal(chain, credentials->name.domain, ret_principal));
 }
 
@@ -380,7 +393,7 @@ int credentials_read_principal(const char *path, struct principal *ret_principal
     if (stat(path, &info) == 0 && S_ISDIR(info.st_mode) && paths_init(&paths, path))
         path = paths.certificate;
     STACK_OF(X509) *chain = NULL;
-    ERR_set_mark();
+    enter();
     int status = pem_read_certificates(path, &chain, ret_error);
     if (status != 0)
         return leave(status);
