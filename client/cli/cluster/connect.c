@@ -208,13 +208,27 @@ bool certs_options(const struct args *args, struct kho_options *options)
     return true;
 }
 
+/* Makes the admin's certificate the default for a secured local cluster. Returns false after
+ * printing an error. */
+static bool local_certs_option(const struct args *args, const char *dir,
+                               struct kho_options *options)
+{
+    bool given = args != NULL && args_flag(args, "certs");
+    const char *certs = dir != NULL && !given ? local_certs(dir) : NULL;
+    int rc = certs != NULL ? kho_options_set(options, "certs", certs) : 0;
+    if (rc != 0)
+        report_error(rc, "the local cluster's admin: %s", kho_options_error(options));
+    return rc == 0;
+}
+
 struct kho_options *connection_options(const struct args *args, const char *addresses,
                                        const char *dir, uint32_t deadline_ms)
 {
     struct kho_options *options = exit_if_null(kho_options_create());
     uint8_t cluster_id[LOCAL_CLUSTER_ID];
     char text[2 * LOCAL_CLUSTER_ID + 1];
-    if (!certs_options(args, options) || !etcd_options(args, dir, options)) {
+    if (!certs_options(args, options) || !local_certs_option(args, dir, options) ||
+        !etcd_options(args, dir, options)) {
         kho_options_destroy(options);
         return NULL;
     }

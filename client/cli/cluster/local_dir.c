@@ -113,6 +113,10 @@ static bool parse_line(struct local *local, const char *line)
 {
     if (line[0] == '#' || line[0] == '\0')
         return true;
+    if (strcmp(line, "secure") == 0) {
+        local->secure = true;
+        return true;
+    }
     const char *node = text_after(line, "node");
     if (node != NULL)
         return parse_node(local, node);
@@ -180,6 +184,18 @@ const char *local_etcd(const char *dir)
         return NULL;
     snprintf(url, sizeof url, "http://127.0.0.1:%u", local.etcd.port);
     return url;
+}
+
+const char *local_certs(const char *dir)
+{
+    static char certs[PATH_MAX];
+    struct local local = {.lock = -1};
+    char file[PATH_MAX];
+    if ((size_t)snprintf(file, sizeof file, "%s/cluster", dir) >= sizeof file ||
+        (size_t)snprintf(certs, sizeof certs, "%s/" LOCAL_ADMIN_CERTS, dir) >= sizeof certs ||
+        read_description(file, &local) != 0)
+        return NULL;
+    return local.secure ? certs : NULL;
 }
 
 bool local_cluster_id(const char *dir, uint8_t *ret_id)
@@ -327,6 +343,8 @@ int local_save(const struct local *local)
         fprintf(out, "etcd %u %u\n", local->etcd.port, local->etcd_peer);
     if (local->monitor.port != 0)
         fprintf(out, "monitor %u\n", local->monitor.port);
+    if (local->secure)
+        fputs("secure\n", out);
     bool good = fflush(out) == 0 && fsync(fileno(out)) == 0;
     if (fclose(out) != 0 || !good)
         goto fail;

@@ -8,6 +8,7 @@
  *      DIR/a/pid        its process id, which is checked against /proc before use
  *      DIR/etcd/        the same files for etcd, which is started and stopped like a node
  *      DIR/monitor/     the log and pid of `kho monitor`, if DIR/cluster has a line "monitor PORT"
+ *      DIR/pki/         the CA and all certificates, if DIR/cluster has the line "secure"
  */
 #ifndef KHO_CLIENT_CLI_CLUSTER_LOCAL_DIR_H
 #define KHO_CLIENT_CLI_CLUSTER_LOCAL_DIR_H
@@ -17,6 +18,13 @@
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>
+
+/* The CA of a secured local cluster, and the certificate directories of its own programs. */
+#define LOCAL_CA            "pki"
+#define LOCAL_PRINCIPAL     "local" /* the name of the admin and of the monitor */
+#define LOCAL_ADMIN_CERTS   LOCAL_CA "/admin/" LOCAL_PRINCIPAL
+#define LOCAL_MONITOR_CERTS LOCAL_CA "/monitor/" LOCAL_PRINCIPAL
+#define LOCAL_NODE_CERTS    LOCAL_CA "/node" /* has a subdirectory per node */
 
 enum { LOCAL_NODES_MAX = 9, LOCAL_SHARDS_MAX = 16, LOCAL_PORT_FIRST = 7701 };
 enum { LOCAL_PROCESSES_MAX = LOCAL_NODES_MAX + 2 }; /* with etcd and the monitor */
@@ -34,6 +42,7 @@ struct local {
     uint16_t etcd_peer;        /* etcd's peer port; required although it is the only member */
     struct local_node monitor; /* its port is 0 if the cluster has no monitor */
     unsigned shards;           /* shards per node */
+    bool secure;               /* the cluster enforces TLS and grants */
     char memory[24];
     char segment_size[24];
     int lock; /* file descriptor that locks the directory, or -1 */
@@ -47,6 +56,9 @@ char *local_addresses(const char *dir);
 /* Returns the URL of the cluster's etcd ("http://127.0.0.1:7704") in static memory, or NULL if it
  * has none. */
 const char *local_etcd(const char *dir);
+/* Returns the admin's certificate directory in static memory, or NULL if the cluster is not
+ * secured. */
+const char *local_certs(const char *dir);
 /* Reads the cluster id from DIR/map. A client uses it to reject nodes of another cluster that have
  * taken the same ports. Returns false if the cluster has not been created yet. */
 bool local_cluster_id(const char *dir, uint8_t *ret_id);

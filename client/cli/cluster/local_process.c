@@ -277,8 +277,12 @@ static int spawn_monitor(uv_loop_t *loop, struct start *start, char *program, ch
 {
     char dir[sizeof start->local->dir], word_monitor[] = "monitor", flag_dir[] = "--dir";
     char flag_listen[] = "--listen", flag_interval[] = "--interval", interval[] = "1s";
-    char *run[] = {program, word_monitor,  flag_dir, dir, flag_listen,
-                   address, flag_interval, interval, NULL};
+    char flag_certs[] = "--certs", certs[PATH_MAX];
+    char *run[] = {program,       word_monitor, flag_dir,
+                   dir,           flag_listen,  address,
+                   flag_interval, interval,     start->local->secure ? flag_certs : NULL,
+                   certs,         NULL};
+    local_path(start->local, NULL, LOCAL_MONITOR_CERTS, certs);
     snprintf(dir, sizeof dir, "%s", start->local->dir);
     return spawn(loop, start, run, log, UV_PROCESS_DETACHED);
 }
@@ -292,7 +296,12 @@ static int start_process(uv_loop_t *loop, struct start *start, const char *progr
     char word_init[] = "init", word_run[] = "run", flag_size[] = "--segment-size";
     char flag_listen[] = "--listen", flag_memory[] = "--memory", flag_shards[] = "--shards";
     char *init[] = {name, word_init, data, flag_size, size, flag_shards, shards, NULL};
-    char *run[] = {name, word_run, data, flag_listen, address, flag_memory, memory, NULL};
+    char flag_certs[] = "--certs", certs[PATH_MAX];
+    char *run[] = {name,    word_run,    data,   flag_listen,
+                   address, flag_memory, memory, start->local->secure ? flag_certs : NULL,
+                   certs,   NULL};
+    snprintf(certs, sizeof certs, "%s/" LOCAL_NODE_CERTS "/%s", start->local->dir,
+             start->node->name);
     snprintf(name, sizeof name, "%s", program);
     snprintf(memory, sizeof memory, "%s", start->local->memory);
     snprintf(size, sizeof size, "%s", start->local->segment_size);
@@ -362,6 +371,7 @@ int local_start(const struct local *local, const struct local_node *const *nodes
      * notifications and the journal. */
     unsetenv("NOTIFY_SOCKET");
     unsetenv("JOURNAL_STREAM");
+    unsetenv("KHO_CERTS"); /* it may belong to another cluster */
     int rc = uv_loop_init(&loop);
     if (rc < 0)
         return rc;

@@ -1,8 +1,8 @@
 /* local.c: the commands `local up`, `down`, `status`, `stop`, `kill` and `start`. They manage a
  * cluster of node processes on this machine, for trying kho out.
  *
- * `up` creates only what is missing: the directory, the data directories, the processes and the
- * map. It can therefore be run again at any time, even after a failure. */
+ * `up` creates only what is missing: the directory, the certificates, the data directories, the
+ * processes and the map. It can therefore be run again at any time, even after a failure. */
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
@@ -11,12 +11,16 @@
 #include <string.h>
 #include <unistd.h>
 
+#include <security/credentials.h>
+
 #include "client/cli/cluster/connect.h"
 #include "client/cli/cluster/create.h"
 #include "client/cli/cluster/etcd.h"
 #include "client/cli/cluster/local_dir.h"
 #include "client/cli/cluster/local_process.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/health/health_store.h"
+#include "client/cli/security/ca.h"
 #include "client/cli/util/config.h"
 #include "client/cli/util/print.h"
 
@@ -94,10 +98,13 @@ static void print_local_json(const struct local *local)
     format_addresses(local, addresses, sizeof addresses);
     json_t *url =
         local->monitor.port != 0 ? json_sprintf(MONITOR_URL_FORMAT, local->monitor.port) : NULL;
-    print_json_result(json_pack("{s:o, s:s, s:o, s:o, s:o?}", "dir", path_json(local->dir),
-                                "cluster", addresses, "map",
+    json_t *ca = local->secure ? path_json(local_path(local, NULL, LOCAL_CA, path)) : NULL;
+    json_t *certs =
+        local->secure ? path_json(local_path(local, NULL, LOCAL_ADMIN_CERTS, path)) : NULL;
+    print_json_result(json_pack("{s:o, s:s, s:o, s:o, s:o?, s:o?, s:o?}", "dir",
+                                path_json(local->dir), "cluster", addresses, "map",
                                 path_json(local_path(local, NULL, "map", path)), "nodes", list,
-                                "monitor", url),
+                                "monitor", url, "ca", ca, "certs", certs),
                       true);
 }
 
@@ -171,6 +178,7 @@ static int create_directory(const struct args *args, struct local *local)
     if (rc != 0)
         return EXIT_OTHER;
     local->shards = (unsigned)shards;
+    local->secure = args_flag(args, "secure");
     if (memory != NULL)
         snprintf(local->memory, sizeof local->memory, "%s", memory);
     else
@@ -188,6 +196,12 @@ static int check_directory(const struct args *args, const struct local *local)
     if (!args_number(args, "shards", 1, LOCAL_SHARDS_MAX, &shards) ||
         !args_number(args, "nodes", 1, LOCAL_NODES_MAX, &nodes))
         return EXIT_USAGE;
+    if (args_flag(args, "secure") && !local->secure) {
+        report_message("the cluster in %s was created without --secure; remove it with 'kho local "
+                       "down --destroy', or choose a new directory with --dir",
+                       local_dir_option(args));
+        return EXIT_USAGE;
+    }
     if (nodes != local->count) {
         report_message(
             "the cluster in %s was created with %zu node%s; omit --nodes, or choose a new "
@@ -204,6 +218,39 @@ static int check_directory(const struct args *args, const struct local *local)
     return EXIT_USAGE;
 }
 
+/* Issues a certificate unless it exists. Returns 0, or an error code after printing it. */
+static int issue_once(const struct ca *ca, enum kho_role role, const char *name)
+{
+    const struct ca_request request = {
+        .role = role, .name = name, .lifetime_s = CA_PARTY_LIFETIME_S};
+    struct cert_path of_role, of_party;
+    struct ca_issued issued;
+    cert_path(cert_path(ca->directory, kho_role_name(role), &of_role), name, &of_party);
+    return cert_file_exists(of_party.text, CREDENTIALS_CERTIFICATE)
+               ? 0
+               : ca_issue(ca, &request, &issued);
+}
+
+/* Creates the CA and the certificates that a secured cluster lacks. Returns 0 or an exit code. */
+static int create_certificates(const struct local *local)
+{
+    char directory[PATH_MAX];
+    struct ca ca;
+    local_path(local, NULL, LOCAL_CA, directory);
+    int rc = cert_file_exists(directory, CA_KEY)
+                 ? ca_open(&ca, directory)
+                 : ca_create(&ca, directory, CA_DEFAULT_DOMAIN, CA_ROOT_LIFETIME_S);
+    if (rc != 0)
+        return EXIT_OTHER;
+    rc = issue_once(&ca, KHO_ROLE_ADMIN, LOCAL_PRINCIPAL);
+    if (rc == 0)
+        rc = issue_once(&ca, KHO_ROLE_MONITOR, LOCAL_PRINCIPAL);
+    for (size_t i = 0; rc == 0 && i < local->count; i++)
+        rc = issue_once(&ca, KHO_ROLE_NODE, local->nodes[i].name);
+    ca_close(&ca);
+    return rc == 0 ? 0 : EXIT_OTHER;
+}
+
 /* Gives the nodes their first map, unless that was done before. Returns 0 or an exit code. */
 static int init_cluster_once(const struct local *local)
 {
@@ -211,9 +258,17 @@ static int init_cluster_once(const struct local *local)
     if (access(local_path(local, NULL, "map", map), F_OK) == 0)
         return 0;
     format_addresses(local, addresses, sizeof addresses);
-    struct kho_cluster_plan plan = {.struct_size = sizeof plan, .addresses = addresses};
+    struct kho_options *options = exit_if_null(kho_options_create());
+    struct kho_cluster_plan plan = {
+        .struct_size = sizeof plan, .addresses = addresses, .options = options};
     bool kept;
-    return exit_code_for_status(cluster_init_at(&plan, DEADLINE_MS, map, &kept));
+    int rc = kho_options_set(options, "certs", local_certs(local->dir));
+    if (rc != 0)
+        report_error(rc, "cannot create the cluster: %s", kho_options_error(options));
+    else
+        rc = cluster_init_at(&plan, DEADLINE_MS, map, &kept);
+    kho_options_destroy(options);
+    return exit_code_for_status(rc);
 }
 
 /* Sends the map to nodes that missed a change while they were stopped. An unreachable node is not
@@ -274,6 +329,34 @@ static void report_other_cluster(const struct args *args)
                        args->cluster_file);
 }
 
+/* Creates the collection of the monitor's probe, which only an admin may do. If this fails, the
+ * status page says that the probe is not measured. */
+static void create_health_collection(const struct local *local)
+{
+    char addresses[32 * LOCAL_NODES_MAX];
+    int status = 0;
+    format_addresses(local, addresses, sizeof addresses);
+    struct connection *connection =
+        connection_open_at(NULL, addresses, local->dir, DEADLINE_MS, &status);
+    if (connection != NULL && !connection_has_collection(connection, HEALTH_COLLECTION))
+        (void)connection_create_collection(connection, HEALTH_COLLECTION, KHO_MODE_REGISTER);
+    connection_close(connection);
+}
+
+static void print_secure_hints(const struct args *args)
+{
+    const char *dir = local_dir_option(args);
+    const char *option = args_given(args, "dir") ? " --dir " : "",
+               *value = *option != '\0' ? dir : "";
+    printf("\nThe cluster enforces TLS and grants. Commands use the admin's certificate in\n"
+           "%s/" LOCAL_ADMIN_CERTS " unless you give --certs. To let a service read:\n\n",
+           dir);
+    printf("  kho%s%s collection create people\n", option, value);
+    printf("  kho cert issue service tax --ca %s/" LOCAL_CA "\n", dir);
+    printf("  kho%s%s grant add tax people list --purpose trial --until 30d\n", option, value);
+    printf("  kho%s%s ls people --certs %s/" LOCAL_CA "/service/tax\n", option, value, dir);
+}
+
 /* Starts the monitor if the cluster has one, or is to get one. Returns 0 or an exit code. */
 static int start_monitor(const struct args *args, struct local *local)
 {
@@ -283,6 +366,8 @@ static int start_monitor(const struct args *args, struct local *local)
         if (local_save(local) != 0)
             return EXIT_OTHER;
     }
+    if (monitor->port != 0 && local->secure)
+        create_health_collection(local);
     return monitor->port == 0 || local_start(local, &monitor, 1) == 0 ? 0 : EXIT_OTHER;
 }
 
@@ -302,6 +387,8 @@ static int up_run(const struct args *args)
         local_add_etcd(&local);
         code = local_save(&local) == 0 ? 0 : EXIT_OTHER;
     }
+    if (code == 0 && local.secure)
+        code = create_certificates(&local);
     /* The monitor starts last, so that it does not report the start as an outage. */
     size_t count = list_processes(&local, all) - (local.monitor.port != 0);
     if (code != 0)
@@ -320,6 +407,8 @@ static int up_run(const struct args *args)
         report_other_cluster(args);
     if (code == 0)
         print_processes(args, &local);
+    if (code == 0 && local.secure && !args_flag(args, "json"))
+        print_secure_hints(args);
     local_fini(&local);
     return code;
 }
@@ -395,6 +484,15 @@ static int remove_entry_cb(const char *path, const struct stat *stat, int flag, 
     return remove(path) == 0 || errno == ENOENT ? 0 : -1;
 }
 
+/* Returns false after printing an error. */
+static bool remove_tree(const char *path)
+{
+    if (nftw(path, remove_entry_cb, 16, FTW_DEPTH | FTW_PHYS) == 0 || errno == ENOENT)
+        return true;
+    report_error(-errno, "cannot remove %s: %s", path, strerror(errno));
+    return false;
+}
+
 /* Removes the files of a local cluster, and its directory if nothing else is in it. */
 static int remove_cluster_files(const struct local *local)
 {
@@ -403,12 +501,10 @@ static int remove_cluster_files(const struct local *local)
     const struct local_node *all[LOCAL_PROCESSES_MAX];
     size_t count = list_processes(local, all);
     for (size_t i = 0; i < count; i++)
-        if (nftw(local_path(local, all[i], "", path), remove_entry_cb, 16, FTW_DEPTH | FTW_PHYS) !=
-                0 &&
-            errno != ENOENT) {
-            report_error(-errno, "cannot remove %s: %s", path, strerror(errno));
+        if (!remove_tree(local_path(local, all[i], "", path)))
             return EXIT_OTHER;
-        }
+    if (local->secure && !remove_tree(local_path(local, NULL, LOCAL_CA, path)))
+        return EXIT_OTHER;
     for (size_t i = 0; i < sizeof files / sizeof files[0]; i++)
         unlink(local_path(local, NULL, files[i], path));
     if (rmdir(local->dir) != 0)
@@ -446,12 +542,14 @@ static const struct option_spec up_options[] = {
      "Memory limit per node in a new cluster (default: 256M plus 256M per shard)."},
     {"segment-size", "SIZE",
      "Size of the log segments in a new cluster, 32M to 256M (default: 32M)."},
+    {"secure", NULL,
+     "Make a new cluster enforce TLS and grants, with a CA of its own in DIR/" LOCAL_CA "."},
     {"etcd", NULL, "Also start etcd (Debian package: etcd-server), and make it the map authority."},
     {"monitor", NULL, "Also start 'kho monitor', and print the URL of its status page."},
     {NULL, NULL, NULL},
 };
 static const struct option_spec down_options[] = {
-    {"destroy", NULL, "Also delete the nodes' data."},
+    {"destroy", NULL, "Also delete the nodes' data, and the CA of a secured cluster."},
     {NULL, NULL, NULL},
 };
 
@@ -462,9 +560,12 @@ const struct command command_local_up = {
     .details = "Starts the nodes a, b and c on free ports of 127.0.0.1. The ports start at 7701, "
                "or elsewhere if the directory has a non-default name. Data, logs and process ids "
                "are kept in ./kho-local, or in --dir. All other commands use this cluster if no "
-               "other is given. Nodes that are already running are left alone.",
+               "other is given. Nodes that are already running are left alone.\n\n"
+               "Commands on a secured local cluster use its admin's certificate, unless --certs or "
+               "KHO_CERTS names another one.",
     .examples = "kho local up\n"
                 "kho local up --monitor\n"
+                "kho local up --secure\n"
                 "kho local up --nodes 5 --dir /tmp/five",
     .options = up_options,
     .run = up_run,

@@ -38,6 +38,7 @@ STATUS = ("status", "--no-probe", "--deadline", "10s")
 os.environ["KHO_CONFIG"] = os.devnull
 os.environ.pop("KHO_CLUSTER", None)
 os.environ.pop("KHO_ETCD", None)
+os.environ.pop("KHO_CERTS", None)
 
 TEST_DIR = tempfile.mkdtemp(prefix="kho-test-", dir=os.environ.get("KHO_TEST_DIR", "/var/tmp"))
 _programs = []
@@ -268,14 +269,17 @@ class Node:
 
 
 class Cluster:
-    """A three-node cluster that `kho local up` creates in its own directory."""
+    """A three-node cluster that `kho local up` creates in its own directory. If it is `secure`, it
+    enforces TLS and grants, and kho() acts as its admin unless it is given --certs."""
 
     names = ("a", "b", "c")
 
-    def __init__(self, collection="records", directory="cluster", shards=1):
+    def __init__(self, collection="records", directory="cluster", shards=1, secure=False):
         self.dir = path(directory)
+        self.ca = os.path.join(self.dir, "pki")
+        self.admin = os.path.join(self.ca, "admin", "local")
         _clusters.append(self)
-        self.kho("local", "up", "--shards", str(shards))
+        self.kho("local", "up", "--shards", str(shards), *(["--secure"] if secure else []))
         if collection:
             self.kho("collection", "create", collection)
 
@@ -284,6 +288,14 @@ class Cluster:
 
     def kho_background(self, *args):
         return Program(KHO, "--dir", self.dir, *args)
+
+    def issue(self, role, name, lifetime="1y"):
+        """Issues or renews a certificate of a secured cluster, and returns its directory."""
+        run(KHO, "cert", "issue", role, name, "--ca", self.ca, "--lifetime", lifetime, "--renew")
+        return os.path.join(self.ca, role, name)
+
+    def grant(self, service, collection, rights, until="1y"):
+        self.kho("grant", "add", service, collection, rights, "--purpose", "test", "--until", until)
 
     def data(self, name):
         return os.path.join(self.dir, name, "data")
