@@ -44,6 +44,7 @@
  * - Both: the update waits for the nodes that did not respond. */
 #include "client/map/map_update.h"
 
+#include "client/map/map_draft.h"
 #include "client/map/relay.h"
 
 #define MAP_UPDATE_TRIES 16u
@@ -122,77 +123,6 @@ static void map_update_end(struct client *client, struct map_update *update, int
 
 /* --- The next map ----------------------------------------------------------------------------- */
 
-static void map_update_unpack(const struct map *map, struct map_update_parts *to,
-                              struct kho_now now)
-{
-    uint16_t *table = to->table;
-    uint32_t *since = to->since;
-    to->parts = (struct map_parts){
-        .cluster = map->cluster,
-        .epoch = map->epoch + 1,
-        .seed = map->seed,
-        .changed_ms = now.wall_ms,
-        .partitions = map->partitions,
-        .replicas = map->replicas,
-        .write_quorum = map->write_quorum,
-        .read_quorum = map->read_quorum,
-        .width = map->width,
-        .authority = map->authority,
-        .etcd_id = map->etcd_id,
-        .etcd_since = map->etcd_since,
-        .watermark = map->watermark,
-        .term = kho_max(map->term, 1u),
-        .node_count = map->node_count,
-        .collection_count = map->collection_count,
-        .nodes = to->nodes,
-        .collections = to->collections,
-        .table = table,
-        .since = since,
-        .previous = map->previous,
-        .previous_count = map->previous_count,
-    };
-    for (uint32_t i = 0; i < map->node_count; i++)
-        map_node(map, i, &to->nodes[i]);
-    for (uint32_t i = 0; i < map->collection_count; i++)
-        map_collection(map, i, &to->collections[i]);
-    for (uint32_t p = 0; p < map->partitions; p++)
-        for (uint32_t k = 0; k < map->width; k++) {
-            table[(size_t)p * map->width + k] = map_replica(map, p, k);
-            since[(size_t)p * map->width + k] = map_replica_since(map, p, k);
-        }
-}
-
-/* Encodes the edited map into update->body. */
-static int map_update_pack(struct client *client, struct map_update *update,
-                           struct map_update_parts *parts, struct kho_now now)
-{
-    bool signs = parts->parts.security.level != KHO_SECURITY_OFF;
-    int rc = signs ? signing_complete(client, &parts->parts, &parts->entries, now) : 0;
-    if (rc != 0)
-        return rc;
-    size_t size = map_size(&parts->parts);
-    struct map map;
-    if (size > KHO_MAP_SIZE_MAX)
-        return KHO_ETOOLARGE;
-    client_release(client, update->body);
-    update->body_len = WIRE_MAP_PUSH_HEADER + (uint32_t)size;
-    update->body = client_allocate(client, update->body_len);
-    if (update->body == NULL)
-        return -ENOMEM;
-    memset(update->body, 0, WIRE_MAP_PUSH_HEADER);
-    kho_store64(update->body, client->map.epoch);
-    kho_store64(update->body + 8, client->map.hash);
-    update->body[16] = 1;
-    map_encode(&parts->parts, update->body + WIRE_MAP_PUSH_HEADER);
-    if (signs)
-        rc = signing_sign(client, update->body + WIRE_MAP_PUSH_HEADER, size, now);
-    if (rc == 0)
-        rc = map_decode(update->body + WIRE_MAP_PUSH_HEADER, size, &map);
-    if (rc == 0)
-        update->hash = map.hash;
-    return rc;
-}
-
 int map_update_check_authority(struct client *client, uint32_t node, struct kho_now now)
 {
     const struct session *session = routing_session(client, node, 0, now);
@@ -208,60 +138,11 @@ int map_update_raise_epoch(struct client *client, struct map_update *update,
     return 0;
 }
 
-static void map_update_parts_free(struct client *client, struct map_update_parts *parts)
-{
-    if (parts == NULL)
-        return;
-    client_release(client, parts->table);
-    client_release(client, parts->since);
-    client_release(client, parts->previous);
-    client_release(client, parts->entries.grants);
-    client_release(client, parts);
-}
-
-static struct map_update_parts *map_update_parts_new(struct client *client)
-{
-    const struct map *map = &client->map;
-    size_t cells = (size_t)map->partitions * map->width;
-    struct map_update_parts *parts = client_allocate_zeroed(client, sizeof *parts);
-    if (parts == NULL)
-        return NULL;
-    parts->table = client_allocate(client, cells * sizeof *parts->table);
-    parts->since = client_allocate(client, cells * sizeof *parts->since);
-    parts->previous = client_allocate(client, map->partitions * map_row_size(map->width));
-    if (parts->table != NULL && parts->since != NULL && parts->previous != NULL)
-        return parts;
-    map_update_parts_free(client, parts);
-    return NULL;
-}
-
-/* Runs the edit on a copy of the current map. On success, the caller frees *ret_parts. */
-static int map_update_draft(struct client *client, struct map_update *update,
-                            struct map_update_parts **ret_parts, struct kho_now now)
-{
-    struct map_update_parts *parts = map_update_parts_new(client);
-    int rc = parts == NULL ? -ENOMEM : client->map.epoch >= UINT32_MAX ? KHO_EMAP : 0;
-    if (rc == 0) {
-        map_update_unpack(&client->map, parts, now);
-        parts->parts.change_id = (uint64_t)client->writer << 32 | ++client->update_serial;
-        update->now = now;
-        rc = signing_unpack(client, &parts->parts, &parts->entries);
-    }
-    if (rc == 0)
-        rc = update->edit(client, update, parts);
-    if (rc != 0) {
-        map_update_parts_free(client, parts);
-        parts = NULL;
-    }
-    *ret_parts = parts;
-    return rc;
-}
-
 int map_update_preview(struct client *client, struct map_update *update, struct kho_now now)
 {
     struct map_update_parts *parts;
-    int rc = map_update_draft(client, update, &parts, now);
-    map_update_parts_free(client, parts);
+    int rc = map_draft_create(client, update, &parts, now);
+    map_draft_destroy(client, parts);
     return rc;
 }
 
@@ -278,19 +159,19 @@ static int map_update_propose(struct client *client, struct map_update *update, 
     struct map_update_parts *parts;
     if (map_update_signs(client, update) && !signing_is_admin(client))
         return KHO_EDENIED;
-    int rc = map_update_draft(client, update, &parts, now);
+    int rc = map_draft_create(client, update, &parts, now);
     if (rc != 0)
         return rc;
     if (map_update_needs_force(client, update))
         parts->parts.term = (uint32_t)parts->parts.epoch;
-    rc = map_update_pack(client, update, parts, now);
+    rc = map_draft_encode(client, update, parts, now);
     if (rc == 0) {
         /* The edit still had something to change, so no earlier proposal has taken effect. */
         update->proposed_epoch = client->map.epoch + 1;
         update->in_doubt = false;
         update->already_applied_epoch = 0;
     }
-    map_update_parts_free(client, parts);
+    map_draft_destroy(client, parts);
     return rc;
 }
 
