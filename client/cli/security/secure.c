@@ -14,21 +14,32 @@ struct survey {
     json_t *denials;
 };
 
-static void survey_cb(struct kho *client, int status, const struct kho_node_status *nodes,
+static void survey_cb(struct kho *client, int status, const struct kho_principal *principals,
                       size_t count, void *arg)
 {
     struct survey *survey = arg;
-    for (size_t i = 0; status == 0 && i < count; i++)
-        for (size_t k = 0; nodes[i].status == 0 && k < nodes[i].stat_count; k++)
-            if (strcmp(nodes[i].stat_names[k], "plaintext_connections") == 0)
-                survey->plaintext += nodes[i].stats[k];
+    for (size_t i = 0; status == 0 && i < count; i++) {
+        const struct kho_principal *p = &principals[i];
+        const char *role = kho_role_name(p->role);
+        bool plaintext = p->role == KHO_ROLE_NONE;
+        struct small_text denials;
+        survey->plaintext += plaintext ? p->connections : 0;
+        if (p->denials == 0)
+            continue;
+        report_message("enforcing would have denied %s request%s of %s %s",
+                       human_count(p->denials, &denials), plural(p->denials),
+                       plaintext ? "plaintext" : role, plaintext ? "clients" : p->name);
+        json_array_append_new(survey->denials,
+                              json_pack("{s:s, s:s, s:I}", "role", role, "name", p->name, "denials",
+                                        (json_int_t)p->denials));
+    }
     waited_status_cb(client, status, &survey->waited);
 }
 
 /* Returns an exit code that is not 0 if the cluster should not enforce yet. */
 static int survey_run(struct connection *connection, bool force, struct survey *survey)
 {
-    int rc = kho_status(connection->client, connection->deadline_ms, survey_cb, survey);
+    int rc = kho_principals(connection->client, connection->deadline_ms, survey_cb, survey);
     if (rc == 0) {
         connection_wait(connection, &survey->waited.done);
         rc = survey->waited.status;

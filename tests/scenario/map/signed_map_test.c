@@ -325,7 +325,7 @@ static void test_unproven_epoch(void **state)
     (void)state;
     struct story *s = begin_with(enforcing(), 25);
     struct call_result r = {0};
-    story_put(s, "key", "value");
+    story_run_ms(s, 1000);
     compromise(s, 2, forge(node_map(s, 0), forgery(0)));
     vnet_block(s->cluster->net, 0, 0, false, true);
     assert_int_equal(submit_map_refresh(&r, s->client, 10000), 0);
