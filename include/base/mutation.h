@@ -86,6 +86,7 @@
     X(forced_map_abandoned, "clients do not finish a forced map change that blocks a quorum")      \
     X(map_unsigned_follows, "an unsigned map may follow a signed one")                             \
     X(map_unsigned_first, "a party with a certificate accepts an unsigned first map")              \
+    X(map_first_from_anyone, "any client may give a node without a map an outdated one")           \
     X(map_signature_ignored, "a map with an invalid signature is accepted")                        \
     X(map_signer_any_role, "any certificate may sign a map")                                       \
     X(map_signer_revoked, "an admin that the held map revokes may sign a map")                     \

@@ -119,6 +119,16 @@ static void denial_log(struct server *server, const struct account *account, con
             plaintext ? "a certificate" : peer->name, what, (unsigned long long)account->denials);
 }
 
+void access_map_refused(struct conn *conn, uint64_t epoch, const char *reason)
+{
+    char what[200];
+    if (!denial_count(server_of(conn), conn->account))
+        return;
+    snprintf(what, sizeof what, "sent a cluster map of epoch %llu, which was refused: %s",
+             (unsigned long long)epoch, reason);
+    denial_log(server_of(conn), conn->account, what);
+}
+
 static void denial_record(struct conn *conn, uint32_t collection, enum access_kind kind)
 {
     struct server *server = server_of(conn);

@@ -49,6 +49,8 @@ void access_apply_map(struct server *server);
 /* Checks a request against the table of request types. Returns 0 or KHO_EDENIED. */
 int access_check_request(struct conn *conn, const struct wire_header *header, const uint8_t *body,
                          uint32_t len);
+/* Counts that the client has sent a map which breaks R10, and logs it as often as other denials. */
+void access_map_refused(struct conn *conn, uint64_t epoch, const char *reason);
 /* Returns false if the client has lost the right to a running LIST, CHANGES, DIGEST or STREAM. */
 bool access_job_may_continue(struct conn *conn, uint8_t type, uint32_t collection);
 /* Returns true if the shard lets the client do this in `collection`, which is KHO_ALL for the whole

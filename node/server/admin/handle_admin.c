@@ -160,35 +160,49 @@ static int map_admit(struct server *server, const struct map *next, enum map_tru
     return status;
 }
 
+/* Checks the first map of a node that has a certificate. Such a node may have lost its files. The
+ * old map in which it became a replica would make it vote as if it had lost nothing (R2), and it
+ * cannot tell that a map is old. It therefore trusts only an admin to send the right one. */
+static int map_check_first(const struct conn *conn, const struct map *next, const char **ret_reason)
+{
+    if (!map_is_signed(next)) {
+        if (server_of(conn)->options->insecure || KHO_MUTATION(map_unsigned_first))
+            return 0;
+        *ret_reason = "it is not signed; a node with a certificate joins an unsecured cluster only "
+                      "with --insecure";
+        return KHO_EUNSIGNED;
+    }
+    if (conn->peer.role == KHO_ROLE_ADMIN || KHO_MUTATION(map_first_from_anyone))
+        return 0;
+    *ret_reason = "only an admin may give this node its first map; run 'kho repair'";
+    return KHO_EDENIED;
+}
+
 /* Checks the signature of a pushed map (R10), and logs a refusal. A map that is not newer passes,
  * because store_map_set() never installs it. */
-static int map_authenticate(struct server *server, const struct map *next)
+static int map_authenticate(struct conn *conn, const struct map *next)
 {
-    const struct shard_options *options = server->options;
+    struct server *server = server_of(conn);
+    const struct crypto *crypto = server->options->crypto;
     const struct map *map = store_map(server->store);
-    struct map_judgement judgement;
-    int status;
+    struct map_judgement judgement = {0};
+    int status = 0;
     if (map != NULL && (next->epoch <= map->epoch || !kho_id_equal(&map->cluster, &next->cluster)))
         return 0;
     /* The other shards take over the first shard's map unchecked. If they accepted maps too, one
      * that has yet to learn of a revocation could pass a forged map to the rest. */
-    if (map_is_signed(next) && options->shard != 0 && !KHO_MUTATION(map_any_shard))
+    if (map_is_signed(next) && server->options->shard != 0 && !KHO_MUTATION(map_any_shard))
         return KHO_ESHARD;
-    if (map_is_signed(next) && options->crypto == NULL) {
+    if (map_is_signed(next) && crypto == NULL) {
         judgement.reason = "it is signed, and this node was started without --certs";
         status = KHO_ENOTLS;
-    } else if (!map_is_signed(next) && map == NULL && options->crypto != NULL &&
-               !options->insecure && !KHO_MUTATION(map_unsigned_first)) {
-        judgement.reason = "it is not signed; a node with a certificate joins an unsecured cluster "
-                           "only with --insecure";
-        status = KHO_EUNSIGNED;
-    } else {
-        status = map_may_follow(options->crypto, map, next, server->shared.now.wall_ms / 1000,
-                                &judgement);
+    } else if (map == NULL && crypto != NULL) {
+        status = map_check_first(conn, next, &judgement.reason);
     }
+    if (status == 0)
+        status = map_may_follow(crypto, map, next, server->shared.now.wall_ms / 1000, &judgement);
     if (judgement.reason != NULL)
-        env_log(server->env, EVENT_WARNING, "refused a cluster map of epoch %llu: %s",
-                (unsigned long long)next->epoch, judgement.reason);
+        access_map_refused(conn, next->epoch, judgement.reason);
     return status;
 }
 
@@ -207,7 +221,7 @@ static int map_push(struct conn *conn, const uint8_t *body, uint32_t len, struct
     else if (body[16] == KHO_PUSH_RELAY)
         status = map_check_relayed(server, &next);
     if (status == 0)
-        status = map_authenticate(server, &next);
+        status = map_authenticate(conn, &next);
     if (status == 0)
         status = map_admit(server, &next, (enum map_trust)body[16]);
     if (status < 0)

@@ -251,7 +251,8 @@ static void test_node_checks_succession(void **state)
     story_end(s);
 }
 
-/* A node without a map takes only a signed one, and only if it has a certificate. */
+/* A node without a map takes only a signed one, only from an admin, and only if it has a
+ * certificate. */
 static void test_first_map(void **state)
 {
     (void)state;
@@ -263,6 +264,10 @@ static void test_first_map(void **state)
     assert_int_equal(map_decode(s->cluster->map, s->cluster->map_len, &first), 0);
     assert_true(node_wait_serving(&s->nodes[0], 10 * SIM_S));
     assert_int_equal(push(&s->nodes[0], 0, 0, forge(&first, (struct forgery){0})), KHO_EUNSIGNED);
+    fake_crypto_init(&service, KHO_ROLE_SERVICE, "tax", 0);
+    s->cluster->raw_crypto = &service.crypto;
+    assert_int_equal(push(&s->nodes[0], 0, KHO_PUSH_RELAY, &first), KHO_EDENIED);
+    s->cluster->raw_crypto = &s->cluster->admin.crypto;
     assert_int_equal(push(&s->nodes[0], 0, 0, &first), 0);
     node_kill(&s->nodes[1]);
     s->nodes[1].crypto = s->cluster->raw_crypto = NULL;
