@@ -2,6 +2,7 @@
 #include "client/rpc/cause.h"
 
 #include <base/address.h>
+#include <proto/map_signature.h>
 
 int session_down_cause(const struct session *session)
 {
