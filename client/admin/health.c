@@ -167,7 +167,7 @@ static void damage_frame(struct client *client, struct request *request,
             struct wire_probe_response response;
             uint32_t partition = query->probed[query->probes_answered++];
             wire_probe_response_decode(body, &response);
-            if (response.state != WIRE_UNKNOWN)
+            if (response.state != WIRE_UNKNOWN && response.state != WIRE_DENIED)
                 query->unknown[partition / 8] &= (uint8_t) ~(1u << partition % 8);
         }
     }
@@ -207,8 +207,9 @@ static int damage_send_digest(struct client *client, struct damage_query *query,
     return damage_send(client, query, WIRE_DIGEST, 1, WIRE_DIGEST_REQUEST, now);
 }
 
-/* Encodes the probes of an arbitrary key in the next marked partitions, and returns their number.
- * Without a collection there is nothing to probe, and all marked partitions count as unknown. */
+/* Encodes the probes of the hash zero, which a monitor may send too, in the next marked partitions.
+ * Returns their number. Without a collection there is nothing to probe, and all marked partitions
+ * count as unknown. */
 static uint32_t damage_encode_probes(const struct client *client, struct damage_query *query)
 {
     uint32_t count = 0, collection = query->health->collection;

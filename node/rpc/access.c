@@ -42,7 +42,7 @@ static const enum access_kind REQUESTS[WIRE_TYPE_END] = {
     [WIRE_FLUSH] = ACCESS_CONNECT,
 
     /* Each key of these is checked as well, for the kind in the comment. */
-    [WIRE_PROBE] = ACCESS_CONNECT,        /* HEADER */
+    [WIRE_PROBE] = ACCESS_CONNECT,        /* HEADER, or OBSERVE for the hash zero */
     [WIRE_READ] = ACCESS_CONNECT,         /* HEADER or READ by key, LIST by fingerprint */
     [WIRE_PREPARE] = ACCESS_CONNECT,      /* DELETE, or READ if it is attested */
     [WIRE_WRITE] = ACCESS_CONNECT,        /* WRITE, DELETE or COPY, or READ if it is attested */

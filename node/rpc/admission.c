@@ -15,7 +15,7 @@
 #include "node/rpc/admission.h"
 
 #include "node/rpc/access.h"
-#include "node/rpc/request.h"
+#include "node/rpc/job.h"
 
 #define SECOND_NS UINT64_C(1000000000)
 
@@ -142,7 +142,9 @@ static uint64_t memory_of(const struct conn *conn)
 {
     if (conn->phase == CONN_CLOSING)
         return 0;
-    return conn->input_size + conn->incoming_value_bytes + conn->request_bytes +
+    /* A large value stays in the store's memory until the client has read all of it. */
+    uint64_t pinned = conn->large_slot != NULL ? conn->large_slot->pinned_bytes : 0;
+    return pinned + conn->input_size + conn->incoming_value_bytes + conn->request_bytes +
            conn->requests_in_flight * sizeof(struct request) + conn->expected_bytes +
            conn->unsent_bytes;
 }

@@ -12,6 +12,9 @@ static void probe_check(struct conn *conn, struct access_policy *policy, enum ac
                         const struct wire_probe_request *query,
                         struct wire_probe_response *response)
 {
+    /* No key has the hash zero, so that PROBE only tells whether the partition votes. */
+    if (query->hash.high == 0 && query->hash.low == 0 && kind == ACCESS_HEADER)
+        kind = ACCESS_OBSERVE;
     int status = access_policy(conn, policy, query->collection, kind);
     struct tally *tally = &server_of(conn)->metrics.frame;
     if (status == KHO_ENOCOLLECTION) {

@@ -242,6 +242,11 @@ int cluster_rig_status(struct cluster_rig *t)
     struct call_result a = {0};
     return cluster_rig_wait(t, &a, submit_status(&a, t->client, 20000), "a status call");
 }
+int cluster_rig_principals(struct cluster_rig *t)
+{
+    struct call_result a = {0};
+    return cluster_rig_wait(t, &a, submit_principals(&a, t->client, 20000), "a list of principals");
+}
 int cluster_rig_health(struct cluster_rig *t)
 {
     struct call_result a = {0};

@@ -59,6 +59,7 @@ int cluster_rig_push(struct cluster_rig *t);
 int cluster_rig_create(struct cluster_rig *t, const char *name);
 int cluster_rig_readmit(struct cluster_rig *t, unsigned node);
 int cluster_rig_status(struct cluster_rig *t);
+int cluster_rig_principals(struct cluster_rig *t);
 int cluster_rig_health(struct cluster_rig *t);
 void cluster_rig_opened(struct cluster_rig *t);
 /* Sends the first node a write that it must reject, because the collection is not in the map. */

@@ -92,6 +92,7 @@ void story_cluster_admin(void)
     cluster_rig_flush(t);
     failure_begin();
     cluster_rig_status(t);
+    cluster_rig_principals(t);
     cluster_rig_compare(t, CLIENT_DIGESTS);
     cluster_rig_compare(t, CLIENT_VERIFY);
     cluster_rig_create(t, "more");

@@ -27,6 +27,7 @@ static const struct sender {
 enum variant {
     PLAIN,
     EMPTY,
+    HASH_ZERO,
     ATTESTED,
     HEADER,
     FINGERPRINT,
@@ -72,6 +73,7 @@ static const struct row {
     {WIRE_DATA, PLAIN, "Aw"}, /* after a WRITE_LARGE, because it is no request by itself */
     {WIRE_DIGEST, PLAIN, "AMUl"},
     {WIRE_DIGEST, ALL_COLLECTIONS, "AMU"},
+    {WIRE_PROBE, HASH_ZERO, "AMU"},
     {WIRE_STATUS, PLAIN, "AMU"},
     {WIRE_DAMAGE_MARKERS, PLAIN, "AMU"},
     {WIRE_PRINCIPALS, PLAIN, "AMU"},
@@ -153,7 +155,9 @@ static struct message build(const struct story *s, const struct row *row)
     enum variant variant = row->variant;
     switch ((enum wire_type)row->type) {
     case WIRE_PROBE:
-        if (variant != EMPTY)
+        if (variant == HASH_ZERO)
+            kho_store32(add_entry(&m, WIRE_PROBE_REQUEST), RECORDS);
+        else if (variant != EMPTY)
             add_probe(&m, s, RECORDS, "k");
         break;
     case WIRE_READ:
@@ -472,6 +476,28 @@ static void a_monitor_may_use_the_health_collection(void **state)
     story_end(s);
 }
 
+/* A monitor, which may look up no key, finds the same damaged partitions as an admin. */
+static void a_monitor_sees_damage(void **state)
+{
+    struct story *s = begin_granted(KHO_RIGHT_READ, 18);
+    struct call_result r = {0};
+    (void)state;
+    node_kill(&s->nodes[0]);
+    node_wipe(&s->nodes[0]);
+    story_start(s, 0);
+    story_run_ms(s, 5000);
+    assert_int_equal(wait_status(s->client, &r, submit_readmit(&r, s->client, "n0", 10000)), 0);
+    fake_crypto_init(&tax, KHO_ROLE_MONITOR, "monitor", 0);
+    sim_client_restart_as(s->client, &tax.crypto);
+    assert_int_equal(submit_health(&r, s->client, &(struct kho_health_options){0}, 0), 0);
+    assert_true(call_result_wait(&r, s->client, 60 * SIM_S));
+    assert_int_equal(r.status, 0);
+    assert_true(!r.node_health[0].can_read && r.node_health[1].can_read);
+    assert_int_equal(first_stat(s, STAT_requests_denied), 0);
+    call_result_fini(&r);
+    story_end(s);
+}
+
 /* A connection that states a purpose has only the grants for that purpose. */
 static void a_purpose_selects_grants(void **state)
 {
@@ -721,6 +747,7 @@ int main(void)
         cmocka_unit_test(a_client_reports_a_denial),
         cmocka_unit_test(an_honest_service_is_never_denied),
         cmocka_unit_test(a_monitor_may_use_the_health_collection),
+        cmocka_unit_test(a_monitor_sees_damage),
         cmocka_unit_test(a_purpose_selects_grants),
         cmocka_unit_test(a_grant_ends_on_an_open_connection),
         cmocka_unit_test(a_request_stops_when_its_grant_ends),

@@ -44,6 +44,17 @@ for args in ("collection", "create", "plain"), ("import", "plain", __file__, "--
 cluster.start("c")
 check(not kho("collection", "create", "plain").text, "nothing is printed")
 
+say("a quota refuses puts in either mode, until it is removed")
+kho("collection", "create", "capped", "--mode", "register", "--quota", "1")
+check(kho("put", "capped", "k", "v", "--json", expect=None).json()["code"] == "EQUOTA", "the put is refused")
+kho("collection", "set", "capped", "--quota", "0", expect=2)
+for size, expected in ("2G", 2 << 30), ("off", None):
+    kho("collection", "set", "capped", "--quota", size)
+    rows = kho("collection", "ls", "--json").json()["collections"]
+    check([row["quota_bytes"] for row in rows if row["name"] == "capped"] == [expected], "--quota " + size)
+    kho("put", "capped", "k", "v")
+kho("collection", "drop", "capped", "--yes")
+
 say("settings")
 kho("collection", "create", "permits", "--mode", "cas", "--separator", "/", "--retention", "5y")
 check(settings("permits") == ["cas", 157788000, False, 86400], "the settings of the creation")
