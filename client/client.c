@@ -6,8 +6,8 @@
  * work into sends. Only creating a client and submitting a call can fail. */
 #include "client/client.h"
 
+#include "client/base/flush.h"
 #include "client/cas/cas.h"
-#include "client/kv/flush.h"
 #include "client/kv/hedge.h"
 #include "client/kv/key_op.h"
 #include "client/kv/kv_call.h"

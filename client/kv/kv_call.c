@@ -13,8 +13,8 @@
  * them. */
 #include "client/kv/kv_call.h"
 
+#include "client/base/flush.h"
 #include "client/base/quorum.h"
-#include "client/kv/flush.h"
 #include "client/kv/key_op.h"
 #include "client/kv/key_queue.h"
 #include "client/kv/mode.h"

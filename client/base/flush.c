@@ -6,7 +6,7 @@
  *
  * It ends with KHO_EUNAVAILABLE if the client abandoned a write that no earlier flush has
  * reported, and with KHO_EDEADLINE if writes are still unsettled at its deadline. */
-#include "client/kv/flush.h"
+#include "client/base/flush.h"
 
 #include "client/base/context.h"
 
