@@ -12,6 +12,7 @@
 
 #include "client/cas/cas.h"
 #include "client/kv/hedge.h"
+#include "client/kv/proof.h"
 #include "client/kv/replica_op.h"
 #include "client/kv/types.h"
 #include "client/kv/write_block.h"
@@ -139,14 +140,18 @@ static uint32_t send_entry_size(const struct replica_op *replica_op)
     case REPLICA_OP_PROBE:
         return WIRE_PROBE_REQUEST;
     case REPLICA_OP_PREPARE:
-        return WIRE_PREPARE_REQUEST;
+        return replica_op->attested ? WIRE_ATTESTED_PREPARE_REQUEST : WIRE_PREPARE_REQUEST;
     case REPLICA_OP_READ:
         return (uint32_t)WIRE_READ_REQUEST + key_op->key_len;
-    case REPLICA_OP_WRITE_BACK:
-        return WIRE_PURGE_GENERATION + key_op_record_size(key_op);
     default:
-        return key_op_record_size(key_op);
+        return replica_op_preamble_size(replica_op) + key_op_record_size(key_op);
     }
+}
+
+/* Returns how much of ATTESTATIONS_PER_FRAME_MAX an attested entry uses. */
+static uint32_t send_entry_attestations(const struct replica_op *replica_op)
+{
+    return replica_op->kind == REPLICA_OP_WRITE ? proof_of_write(replica_op).count : 1;
 }
 
 static void send_entry(const struct replica_op *replica_op, uint8_t *to)
@@ -167,14 +172,12 @@ static void send_entry(const struct replica_op *replica_op, uint8_t *to)
             .hash = key_op->hash,
             .key = key_op->key,
         };
+        if (replica_op->attested)
+            query.mode = KHO_READ_ATTESTED;
         wire_read_request_encode(&query, to);
     } else {
         struct record record = key_op_record(key_op);
-        if (replica_op->kind == REPLICA_OP_WRITE_BACK) {
-            kho_store64(to, replica_op->purge_generation);
-            to += WIRE_PURGE_GENERATION;
-        }
-        record_encode(&record, to);
+        record_encode(&record, to + replica_op_preamble_encode(replica_op, to));
     }
 }
 
@@ -192,12 +195,15 @@ static uint32_t send_entries(struct client *client, struct session *session,
                              uint8_t *to, uint32_t capacity)
 {
     bool write = frame->kind == REPLICA_OP_WRITE || frame->kind == REPLICA_OP_WRITE_BACK;
-    uint32_t used = 0, values = 0;
+    uint32_t used = 0, values = 0, attestations = 0;
     while (frame->count < max && !queue_empty(&session->waiting[frame->kind])) {
         struct replica_op *replica_op =
             KHO_CONTAINER_OF(session->waiting[frame->kind].next, struct replica_op, link);
         uint32_t size = send_entry_size(replica_op);
-        if (size > capacity - used)
+        if (size > capacity - used || replica_op->attested != frame->attested)
+            break;
+        attestations += frame->attested ? send_entry_attestations(replica_op) : 0;
+        if (attestations > ATTESTATIONS_PER_FRAME_MAX)
             break;
         if (write && replica_op->key_op->value_len > KHO_FRAME_VALUES_MAX - values)
             break;
@@ -261,6 +267,8 @@ static int send_key_op_frame(struct client *client, struct session *session,
     queue_init(&frame->request.link);
     frame->session = session;
     frame->kind = (uint8_t)kind;
+    frame->attested = first->attested;
+    frame->request.flags = replica_op_frame_flags(first);
     hedge_frame_packed(session, frame, now);
     frame->request.type = blocks_ready ? WIRE_WRITE_BLOCKS : send_types[kind];
     frame->request.carries_key_ops = true;
@@ -275,8 +283,7 @@ static int send_key_op_frame(struct client *client, struct session *session,
     struct inflight *inflight =
         request_inflight_assign(session, &frame->request, KHO_FRAME_HEADER + used, true, now);
     KHO_ASSERT(inflight != NULL);
-    send_seal(client, block, frame->request.type,
-              kind == REPLICA_OP_WRITE_BACK ? KHO_FRAME_COPY : 0, (uint16_t)frame->count,
+    send_seal(client, block, frame->request.type, frame->request.flags, (uint16_t)frame->count,
               inflight->id, used);
     return 1;
 }

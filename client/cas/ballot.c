@@ -12,11 +12,15 @@
  * refused, the key op no longer waits for a slow replica, because the other replicas may accept a
  * new ballot.
  *
+ * In an attested rewrite, the replicas sign their promises, and the proposal carries them
+ * (proof.h). Such a promise has no hold, so it is never released.
+ *
  * The key op ends with an error if no ballot could succeed, because too many replicas are
  * unavailable, damaged or full. */
 #include "client/cas/cas.h"
 #include "client/cas/proposer.h"
 #include "client/kv/key_op.h"
+#include "client/kv/proof.h"
 #include "client/kv/read.h"
 #include "client/kv/replica_op.h"
 #include "client/kv/write_block.h"
@@ -152,6 +156,10 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
 {
     struct proposer *proposer = proposer_of(key_op);
     uint64_t wall_ms = ballot_node_time(key_op, now);
+    if (key_op->attested && proof_begin_ballot(client, key_op) != 0) {
+        key_op_abort(client, key_op, -ENOMEM, now);
+        return;
+    }
     if (proposer->step != PROPOSER_IDLE)
         key_op_reset_replicas(client, key_op);
     key_op->phase = KEY_OP_QUERY;
@@ -187,11 +195,11 @@ static void ballot_check_clocks(struct client *client, struct key_op *key_op, st
 void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
-    bool preparing = proposer->step == PROPOSER_PREPARING;
+    bool may_hold = proposer->step == PROPOSER_PREPARING && !key_op->attested;
     key_op->phase = KEY_OP_QUERY;
     proposer->step = PROPOSER_BACKING_OFF;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
-        if (preparing && (r->replied || r->stage == REPLICA_OP_SENT))
+        if (may_hold && (r->replied || r->stage == REPLICA_OP_SENT))
             replica_op_submit(client, r, REPLICA_OP_PREPARE, now);
         else
             replica_op_detach(client, r);
@@ -215,9 +223,13 @@ static void ballot_note_loss(struct client *client, struct proposer *proposer, s
 
 /* --- Promises --------------------------------------------------------------------------------- */
 
-void cas_prepare_encode(const struct key_op *key_op, uint8_t to[WIRE_PREPARE_REQUEST])
+void cas_prepare_encode(const struct key_op *key_op, uint8_t *to)
 {
     const struct proposer *proposer = proposer_of(key_op);
+    if (key_op->attested) {
+        proof_prepare_encode(key_op, proposer->ballot, to);
+        return;
+    }
     struct wire_prepare_request request = {
         .key = {key_op->call->collection, key_op->partition, key_op->hash},
         .ballot = proposer->ballot,
@@ -391,6 +403,7 @@ void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now
 {
     struct proposer *proposer = proposer_of(key_op);
     write_block_leave(client, key_op);
+    key_op->standalone = key_op->attested; /* a write block has no room for attestations */
     key_op->phase = KEY_OP_WRITE;
     key_op->version = proposer->ballot;
     key_op->acks = 0;
@@ -439,6 +452,8 @@ static void ballot_check_acks(struct client *client, struct key_op *key_op, stru
  * key with the same hash, nor with the limit of one day ahead. */
 void ballot_copy_to(struct client *client, struct replica_op *replica_op, struct kho_now now)
 {
+    if (client_is_restricted(client))
+        return;
     bool writing = replica_op->kind == REPLICA_OP_WRITE;
     bool refuses_copy =
         replica_op->refused &&

@@ -13,6 +13,7 @@
 
 #include "client/cas/proposer.h"
 #include "client/kv/key_op.h"
+#include "client/kv/proof.h"
 #include "client/kv/read.h"
 #include "client/kv/replica_op.h"
 
@@ -146,7 +147,7 @@ static void cas_prepare(struct client *client, struct key_op *key_op, struct kho
         proposer->bound = condition.kind == KHO_IF_VERSION || condition.kind == KHO_IF_NEWER
                               ? condition.version
                               : cas_unbounded;
-    proposer->rewriting = false;
+    proposer->rewriting = key_op->attested = false;
     ballot_begin(client, key_op, now);
 }
 
@@ -161,7 +162,7 @@ void cas_attempt(struct client *client, struct key_op *key_op, struct kho_now no
         if (in_doubt && !KHO_MUTATION(verdict_above))
             proposer->at_least = proposer->own.version;
         /* If the write turns out to be applied, lagging replicas get the record that shows it. */
-        key_op->want_value = in_doubt;
+        key_op->want_value = in_doubt && !client_is_restricted(client);
         proposer->has_base = false;
         chosen_read(client, key_op, now);
     } else {

@@ -7,6 +7,6 @@
 extern const struct kv_mode cas_mode;
 
 /* Encodes the entry of a PREPARE request for one of the key op's replicas. */
-void cas_prepare_encode(const struct key_op *key_op, uint8_t to[WIRE_PREPARE_REQUEST]);
+void cas_prepare_encode(const struct key_op *key_op, uint8_t *to);
 
 #endif

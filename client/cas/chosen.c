@@ -8,11 +8,13 @@
  * replicas still disagree after 20 ms, the writer has probably failed. The read then rewrites the
  * highest record under a ballot of its own. It must not copy that record, because a later ballot
  * may have overruled it. Only during a rebalance does it copy, and only a version that is chosen in
- * the old placement.
+ * the old placement. A restricted client never copies, and rewrites with attestations unless it may
+ * write (R11).
  *
  * The read fails like any other, and also if its rewrite does. */
 #include "client/cas/proposer.h"
 #include "client/kv/key_op.h"
+#include "client/kv/proof.h"
 #include "client/kv/read.h"
 
 #define CHOSEN_PAUSE_MIN_NS  UINT64_C(250000)
@@ -98,6 +100,29 @@ static bool chosen_obtain(struct client *client, struct key_op *key_op,
 
 /* --- Deciding --------------------------------------------------------------------------------- */
 
+/* Makes the read fetch what the client needs to rewrite the view's highest version. Returns false
+ * if the rewrite cannot go on, in which case the key op waits for a response or has ended. */
+static bool chosen_want_record(struct client *client, struct key_op *key_op,
+                               const struct reader_view *view, struct kho_now now)
+{
+    uint32_t collection = key_op->call->collection;
+    if (!version_is_zero(view->highest)) {
+        if (!client_has_right(client, collection, KHO_RIGHT_WRITE, now))
+            return reader_want_attestation(client, key_op, now);
+        reader_want_value(client, key_op, now);
+        return true;
+    }
+    /* No node attests the absence of a record, so only a client that may delete can rewrite it. */
+    if (kv_call_is_write(key_op->call) ||
+        client_has_right(client, collection, KHO_RIGHT_WRITE | KHO_RIGHT_ERASE, now)) {
+        key_op->attested = false;
+        return true;
+    }
+    if (view->pending == 0)
+        key_op_abort(client, key_op, KHO_EUNAVAILABLE, now);
+    return false;
+}
+
 /* Rewrites the highest record. If its value is lost, a lower one will do, provided that the
  * replicas without a higher version are a quorum. The bound makes sure that only they give
  * promises. */
@@ -110,8 +135,8 @@ static void chosen_rewrite(struct client *client, struct key_op *key_op,
     while (is_quorum && !chosen_obtainable(key_op, &lower))
         is_quorum = chosen_look_below(key_op, &lower);
     const struct reader_view *target = is_quorum ? &lower : view;
-    reader_want_value(client, key_op, now);
-    if (!chosen_obtain(client, key_op, target, now))
+    if (!chosen_want_record(client, key_op, target, now) ||
+        !chosen_obtain(client, key_op, target, now))
         return;
     key_op->highest_version = version_max(key_op->highest_version, target->highest);
     proposer->bound = target->highest;
@@ -131,7 +156,7 @@ void chosen_decide(struct client *client, struct key_op *key_op, struct reader_v
         return;
     }
     reader_probe_all(client, key_op, now);
-    if (chosen_may_copy(key_op, view)) {
+    if (!client_is_restricted(client) && chosen_may_copy(key_op, view)) {
         proposer->wake_ns = 0;
         reader_want_value(client, key_op, now);
         if (chosen_obtain(client, key_op, view, now))

@@ -86,7 +86,7 @@ void ballot_propose(struct client *client, struct key_op *key_op, struct kho_now
 /* Releases the ballot's promises, if it has any, and calls cas_attempt() after a random pause. */
 void ballot_back_off(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Sends the key op's record, which must be chosen, as a copy if the replica lacks it and would not
- * refuse a copy. */
+ * refuse a copy. A restricted client sends nothing (R11). */
 void ballot_copy_to(struct client *client, struct replica_op *replica_op, struct kho_now now);
 /* These are the members check_quorum, query_response and write_response of the mode. */
 void ballot_advance(struct client *client, struct key_op *key_op, struct kho_now now);

@@ -1,5 +1,5 @@
 /* settle.c: a settle (settle.h), which is an internal call of kv/ that reads each key with its
- * value as it is stored. chosen.c does the work, and the errors are those of a get. */
+ * value as it is stored. The collection's mode does the work, and the errors are those of a get. */
 #include "client/cas/settle.h"
 
 #include "client/cas/proposer.h"
@@ -41,7 +41,8 @@ int settle_start(struct client *client, struct settle *settle, struct kho_now no
         return status;
     for (uint32_t i = 0; i < settle->count; i++) {
         call->key_ops[i].want_value = true;
-        proposer_of(&call->key_ops[i])->at_least = settle->keys[i].at_least;
+        if (call->mode == client->modes[MAP_MODE_CAS])
+            proposer_of(&call->key_ops[i])->at_least = settle->keys[i].at_least;
     }
     call->call.done.context = settle;
     settle->call = &call->call;

@@ -3,7 +3,10 @@
  *
  * Listing, repair and the feed find keys by fingerprint. If too few replicas have a key's highest
  * version, they must not copy or return it. They read the key from one of its records, and settle
- * it. That is a get which rewrites the highest record under a new ballot if necessary. */
+ * it. That is a get which rewrites the highest record under a new ballot if necessary.
+ *
+ * The listing of a restricted client also settles the keys that it would otherwise copy, in either
+ * mode, because only a get collects attestations (R11). */
 #ifndef KHO_CLIENT_CAS_SETTLE_H
 #define KHO_CLIENT_CAS_SETTLE_H
 
@@ -15,7 +18,7 @@ struct settle_key {
     /* The owner sets these members. The key is copied. */
     const uint8_t *key;
     uint16_t key_len;
-    struct version at_least; /* the result's ballot must not be lower; may be zero */
+    struct version at_least; /* the result's ballot must not be lower; zero in the mode register */
 
     /* The result: 0, or an error of a get other than KHO_ENOTFOUND. */
     int status;
@@ -30,7 +33,7 @@ typedef void (*settle_end_fn)(struct client *client, struct settle *settle, stru
 
 struct settle {
     /* The owner zeroes the struct and sets these members. */
-    uint32_t collection;     /* the id of a cas collection in the current map */
+    uint32_t collection;     /* the id of a collection in the current map */
     struct settle_key *keys; /* borrowed until the settle ends; any partitions */
     uint32_t count;
     uint64_t deadline_ns;

@@ -93,7 +93,7 @@ void hedge_frame_ended(struct client *client, struct request_frame *frame, bool 
     enum replica_op_kind kind = (enum replica_op_kind)frame->kind;
     struct session *session = frame->session;
     queue_remove(&frame->unhedged);
-    if (!responded || !hedge_is_kind(kind) || frame->had_large_value)
+    if (!responded || !hedge_is_kind(kind) || frame->had_large_value || frame->attested)
         return;
     if (kind == REPLICA_OP_READ && session->endpoint != NULL)
         latency_window_add(&session->endpoint->observed.read_latency, now.mono_ns - frame->sent_ns,

@@ -15,7 +15,7 @@ void hedge_frame_packed(struct session *session, struct request_frame *frame, st
  * measured from now. */
 void hedge_sent(struct session *session, uint64_t send_serial, struct kho_now now);
 /* Notes that the request in a frame has ended. If the node responded to a READ or PROBE, its
- * latency is recorded, unless the response had a large value. */
+ * latency is recorded, unless the response had a large value or attestations. */
 void hedge_frame_ended(struct client *client, struct request_frame *frame, bool responded,
                        struct kho_now now);
 /* Moves the reads that wait on a broken connection to other replicas. */

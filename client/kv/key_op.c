@@ -14,6 +14,7 @@
 #include "client/kv/key_queue.h"
 #include "client/kv/kv_call.h"
 #include "client/kv/mode.h"
+#include "client/kv/proof.h"
 #include "client/kv/read.h"
 #include "client/kv/replica_op.h"
 #include "client/kv/token.h"
@@ -36,6 +37,7 @@ static bool key_op_init_replicas(struct client *client, struct key_op *key_op, s
 {
     struct kv_call *call = key_op->call;
     uint16_t nodes[REPLICA_INDEXES_MAX];
+    key_op->attested = false; /* attestations are valid for one epoch */
     key_op->replica_ops = call->replica_ops + (size_t)key_op->index * call->replica_ops_per_key;
     key_op->replica_count = (uint8_t)placements_nodes(&client->map, key_op->partition,
                                                       call->replicas, nodes, &key_op->placements);
@@ -249,13 +251,15 @@ void key_op_retained_end(struct client *client, struct key_op *key_op)
 void key_op_retained_restart(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     KHO_ASSERT(key_op->retained && key_op->phase == KEY_OP_ENDED);
-    if (!key_op_init_replicas(client, key_op, now)) {
+    enum replica_op_kind kind = key_op->call->mode->retained_kind;
+    bool forbidden = kind == REPLICA_OP_WRITE_BACK && client_is_restricted(client);
+    if (forbidden || !key_op_init_replicas(client, key_op, now)) {
         key_op->replica_ops = NULL;
         key_op_retained_end(client, key_op);
         return;
     }
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        replica_op_submit(client, r, key_op->call->mode->retained_kind, now);
+        replica_op_submit(client, r, kind, now);
     if (key_op_pending_replicas(key_op) == 0)
         key_op_retained_end(client, key_op);
 }

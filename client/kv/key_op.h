@@ -26,7 +26,7 @@ void key_op_abort(struct client *client, struct key_op *key_op, int status, stru
 void key_op_retained_end(struct client *client, struct key_op *key_op);
 /* Sends a retained write again after the map has changed. A retained write is applied, but some
  * replicas have not acknowledged it. It goes to all replicas, including those that already have
- * it. */
+ * it. If it would have to be a copy, a restricted client leaves it to repair (R11). */
 void key_op_retained_restart(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Returns the number of replica ops that are waiting or in flight. */
 uint32_t key_op_pending_replicas(const struct key_op *key_op);

@@ -15,7 +15,8 @@
  * client therefore probes the source again after the target has responded, to confirm the version.
  * A version names one value (R6), so that is as good as reading the record again. A READ that is
  * sent after the targets have responded needs no confirmation. A key that is constantly overwritten
- * therefore takes no longer to read.
+ * therefore takes no longer to read. A restricted client must read the record again anyway, to get
+ * its attestation (proof.h), and that READ takes the place of the confirmation.
  *
  * If a replica cannot supply the value (it is corrupt, truncated or of another key), another source
  * is tried. If none is left, the read ends with KHO_EDAMAGED. A slow source is hedged (hedge.c). If
@@ -26,6 +27,7 @@
 #include "client/kv/hedge.h"
 #include "client/kv/key_op.h"
 #include "client/kv/mode.h"
+#include "client/kv/proof.h"
 #include "client/kv/replica_op.h"
 
 static bool reader_replica_pending(const struct replica_op *replica_op)
@@ -143,9 +145,10 @@ static bool reader_can_supply(const struct replica_op *replica_op, const struct 
         return false;
     if (highest != NULL && !reader_replica_has(replica_op, *highest))
         return false;
-    /* A tombstone is worth reading only for its lineage. */
+    /* A tombstone is worth reading only for its lineage or its attestation. */
+    const struct key_op *key_op = replica_op->key_op;
     return !replica_op->replied || replica_op->state == WIRE_PRESENT ||
-           (replica_op->state == WIRE_TOMBSTONE && replica_op->key_op->lineage != NULL);
+           (replica_op->state == WIRE_TOMBSTONE && (key_op->lineage != NULL || key_op->attested));
 }
 
 /* Returns true if the replica has neither responded nor a request outstanding. */
@@ -290,6 +293,7 @@ void reader_start(struct client *client, struct key_op *key_op, struct kho_now n
     key_op->phase = KEY_OP_READ;
     key_op->want_value = key_op->want_value || key_op->call->verb == CLIENT_GET;
     key_op->have_record = false;
+    key_op->attested = false;
     key_op->tombstone = false;
     key_op->version = (struct version){0};
     reader_ask(client, key_op, now);
@@ -340,15 +344,33 @@ void reader_set_tombstone(struct client *client, struct key_op *key_op, struct v
     key_op->raw = NULL;
 }
 
-bool reader_want_value(struct client *client, struct key_op *key_op, struct kho_now now)
+/* Drops the record, and repeats the outstanding READs, because they ask for too little. */
+static void reader_read_again(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    if (key_op->want_value)
-        return false;
     key_op->want_value = true;
     key_op->have_record = false;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
         if (r->kind == REPLICA_OP_READ && r->stage != REPLICA_OP_IDLE)
             reader_request(client, r, REPLICA_OP_READ, now);
+}
+
+bool reader_want_value(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (key_op->want_value)
+        return false;
+    reader_read_again(client, key_op, now);
+    return true;
+}
+
+bool reader_want_attestation(struct client *client, struct key_op *key_op, struct kho_now now)
+{
+    if (key_op->attested)
+        return true;
+    if (proof_begin(client, key_op) != 0) {
+        key_op_abort(client, key_op, -ENOMEM, now);
+        return false;
+    }
+    reader_read_again(client, key_op, now);
     return true;
 }
 
@@ -505,20 +527,23 @@ bool reader_needs_version(const struct key_op *key_op, struct version version)
 }
 
 static void reader_accept_record(struct client *client, struct key_op *key_op,
-                                 const struct record *record, const uint8_t *raw)
+                                 const struct reader_record *read)
 {
+    const struct record *record = &read->record;
     bool tombstone = record_is_tombstone(record);
     bool usable = tombstone || !key_op->want_value || record->value != NULL;
     if (!usable || !reader_needs_version(key_op, record->version))
         return;
     reader_set_version(client, key_op, record->version);
     key_op_set_record(key_op, record);
-    key_op->raw = raw;
+    key_op->raw = read->raw;
+    if (read->attestation != NULL)
+        proof_set_record(key_op, read->attestation);
 }
 
 void reader_read_response(struct client *client, struct replica_op *replica_op, int status,
                           bool suspect, const struct wire_read_response *response,
-                          const struct record *record, const uint8_t *raw, struct kho_now now)
+                          const struct reader_record *read, struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
     if (key_op->phase != KEY_OP_READ)
@@ -544,9 +569,9 @@ void reader_read_response(struct client *client, struct replica_op *replica_op, 
         replica_op->suspect = suspect;
         replica_op->state = response->state;
         reader_note_purge_generation(replica_op, response->purge_generation);
-        replica_op->version = record != NULL ? record->version : (struct version){0};
-        if (record != NULL)
-            reader_accept_record(client, key_op, record, raw);
+        replica_op->version = read != NULL ? read->record.version : (struct version){0};
+        if (read != NULL)
+            reader_accept_record(client, key_op, read);
     }
     reader_advance(client, key_op, now);
 }

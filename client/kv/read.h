@@ -15,6 +15,14 @@ struct reader_view {
     bool tombstone; /* the highest version is a tombstone */
 };
 
+/* A record that a replica has returned. If the read needs the value, it is in the call's memory,
+ * and its content hash has been checked. */
+struct reader_record {
+    struct record record;
+    const uint8_t *raw;         /* for a get, the uncompressed value */
+    const uint8_t *attestation; /* borrowed; NULL unless the READ was attested */
+};
+
 static inline bool reader_replica_has(const struct replica_op *replica_op, struct version version)
 {
     return replica_op->replied && version_compare(replica_op->version, version) == 0;
@@ -29,12 +37,10 @@ void reader_probe_response(struct client *client, struct replica_op *replica_op,
                            const struct wire_probe_response *response, bool suspect,
                            struct kho_now now);
 /* Handles the response to a READ. A nonzero `status` means that the replica cannot supply the
- * record. `record` is NULL if the response has none. If the read needs the value, the caller has
- * copied it into the call's memory and checked its content hash. For a get, `raw` is the
- * uncompressed value. */
+ * record. `read` is NULL if the response has none. */
 void reader_read_response(struct client *client, struct replica_op *replica_op, int status,
                           bool suspect, const struct wire_read_response *response,
-                          const struct record *record, const uint8_t *raw, struct kho_now now);
+                          const struct reader_record *read, struct kho_now now);
 void reader_write_back_response(struct client *client, struct replica_op *replica_op, int status,
                                 struct kho_now now);
 /* Notes that the replica chosen to supply the record cannot do so now, for example because its
@@ -69,6 +75,9 @@ void reader_set_tombstone(struct client *client, struct key_op *key_op, struct v
 /* Makes a read of the header, as in a stat, read the value too. Returns true if it did not already,
  * and has therefore dropped its record. */
 bool reader_want_value(struct client *client, struct key_op *key_op, struct kho_now now);
+/* Makes the read drop its record and read the value with an attestation, unless it already does.
+ * Returns false if it has ended the key op for lack of memory. */
+bool reader_want_attestation(struct client *client, struct key_op *key_op, struct kho_now now);
 /* Requests the record from a replica that has the view's highest version. */
 void reader_fetch(struct client *client, struct key_op *key_op, const struct reader_view *view,
                   struct kho_now now);

@@ -15,6 +15,7 @@
 #include "client/kv/key_op.h"
 #include "client/kv/kv_call.h"
 #include "client/kv/mode.h"
+#include "client/kv/proof.h"
 #include "client/kv/read.h"
 
 #include <proto/value_codec.h>
@@ -59,6 +60,24 @@ void key_op_set_record(struct key_op *key_op, const struct record *record)
 static bool replica_op_writes(const struct replica_op *replica_op)
 {
     return replica_op->kind == REPLICA_OP_WRITE || replica_op->kind == REPLICA_OP_WRITE_BACK;
+}
+
+uint32_t replica_op_preamble_size(const struct replica_op *replica_op)
+{
+    return (replica_op->kind == REPLICA_OP_WRITE_BACK ? WIRE_PURGE_GENERATION : 0) +
+           (replica_op->attested ? attestations_size(proof_of_write(replica_op)) : 0);
+}
+
+uint32_t replica_op_preamble_encode(const struct replica_op *replica_op, uint8_t *to)
+{
+    uint32_t used = 0;
+    if (replica_op->kind == REPLICA_OP_WRITE_BACK) {
+        kho_store64(to, replica_op->purge_generation);
+        used = WIRE_PURGE_GENERATION;
+    }
+    if (replica_op->attested)
+        used += attestations_encode(proof_of_write(replica_op), to + used);
+    return used;
 }
 
 void replica_op_note_error(struct replica_op *replica_op, int status)
@@ -151,19 +170,16 @@ static bool replica_op_submit_large(struct client *client, struct replica_op *re
                                     struct kho_now now)
 {
     const struct key_op *key_op = replica_op->key_op;
-    struct large_write *large = (struct large_write *)client_allocate_zeroed(client, sizeof *large);
+    struct large_write *large = (struct large_write *)client_allocate_zeroed(
+        client, sizeof *large + replica_op_preamble_size(replica_op) + KHO_RECORD_PREFIX_MAX);
     if (large == NULL)
         return false;
     struct record record = key_op_record(key_op);
-    uint8_t *to = large->body;
-    if (replica_op->kind == REPLICA_OP_WRITE_BACK) {
-        kho_store64(to, replica_op->purge_generation);
-        to += WIRE_PURGE_GENERATION;
-        large->request.flags = KHO_FRAME_COPY;
-    }
+    uint8_t *to = large->body + replica_op_preamble_encode(replica_op, large->body);
     to += record_encode_header(&record, to);
     large->replica_op = replica_op;
     large->request.type = WIRE_WRITE_LARGE;
+    large->request.flags = replica_op_frame_flags(replica_op);
     large->request.count = 1;
     large->request.body = large->body;
     large->request.body_len = (uint32_t)(to - large->body);
@@ -200,8 +216,7 @@ void replica_op_detach(struct client *client, struct replica_op *replica_op)
 
 static size_t replica_op_record_size(const struct replica_op *replica_op)
 {
-    return (replica_op->kind == REPLICA_OP_WRITE_BACK ? WIRE_PURGE_GENERATION : 0) +
-           (size_t)key_op_record_size(replica_op->key_op);
+    return replica_op_preamble_size(replica_op) + (size_t)key_op_record_size(replica_op->key_op);
 }
 
 void replica_op_submit(struct client *client, struct replica_op *replica_op,
@@ -209,6 +224,7 @@ void replica_op_submit(struct client *client, struct replica_op *replica_op,
 {
     replica_op_detach(client, replica_op);
     replica_op->kind = (uint8_t)kind;
+    replica_op->attested = replica_op->key_op->attested && kind != REPLICA_OP_PROBE;
     if (replica_op_writes(replica_op) &&
         replica_op_record_size(replica_op) > REPLICA_OP_VALUE_FRAME_MAX) {
         replica_op->stage = REPLICA_OP_WAITING;
@@ -264,7 +280,7 @@ static void replica_op_failed(struct client *client, struct replica_op *replica_
             replica_op->key_op->refusal = status;
         replica_op_query_response(client, replica_op, &no_vote, false, UINT64_MAX, now);
     } else if (replica_op->kind == REPLICA_OP_READ) {
-        reader_read_response(client, replica_op, status, false, NULL, NULL, NULL, now);
+        reader_read_response(client, replica_op, status, false, NULL, NULL, now);
     } else {
         replica_op_write_response(client, replica_op, status, now);
     }
@@ -326,6 +342,8 @@ static bool request_frame_query_response(struct client *client, struct request_f
 {
     bool prepare = frame->kind == REPLICA_OP_PREPARE;
     size_t size = prepare ? WIRE_PREPARE_RESPONSE : WIRE_PROBE_RESPONSE;
+    if (frame->attested)
+        size = WIRE_ATTESTED_PREPARE_RESPONSE;
     if (len != header->count * size || header->count > frame->count - frame->responded)
         return false;
     bool suspect = (header->flags & KHO_FRAME_SUSPECT) != 0;
@@ -348,6 +366,8 @@ static bool request_frame_query_response(struct client *client, struct request_f
         }
         if (state == WIRE_UNKNOWN || state == WIRE_VALUE_UNKNOWN)
             replica_op_note_error(replica_op, state == WIRE_UNKNOWN ? KHO_EUNKNOWN : KHO_EDAMAGED);
+        if (frame->attested && response.refusal == WIRE_PROMISED)
+            proof_add_promise(replica_op->key_op, body + i * size + WIRE_PREPARE_RESPONSE);
         replica_op_query_response(client, replica_op, &response, suspect, header->wall_ms, now);
     }
     return true;
@@ -404,29 +424,35 @@ static int request_frame_check_value(struct client *client, const struct key_op 
 
 /* Handles a record that is complete within the frame, or its header if only that was requested. */
 static void request_frame_record(struct client *client, struct replica_op *replica_op, bool suspect,
-                                 const struct wire_read_response *response, struct record *record,
-                                 struct kho_now now)
+                                 const struct wire_read_response *response,
+                                 struct reader_record *read, struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
-    const uint8_t *raw = NULL;
+    struct record *record = &read->record;
     bool wanted = key_op->want_value && record->value != NULL && !record_is_tombstone(record) &&
                   reader_needs_version(key_op, record->version);
     int status = request_frame_record_matches(key_op, record) ? 0 : KHO_ECOLLISION;
     if (status == 0 && record->value != NULL)
-        status = request_frame_check_value(client, key_op, record, wanted, &raw);
+        status = request_frame_check_value(client, key_op, record, wanted, &read->raw);
     if (wanted && status == 0) {
         uint8_t *value = kv_call_allocate_value(client, key_op->call, record->stored_len);
         if (value != NULL && record->stored_len > 0)
             memcpy(value, record->value, record->stored_len);
         if (value == NULL)
             status = -ENOMEM;
-        raw = raw == record->value ? value : raw;
+        read->raw = read->raw == record->value ? value : read->raw;
         record->value = value;
     } else {
         record->value = NULL;
     }
-    reader_read_response(client, replica_op, status, suspect, response, status == 0 ? record : NULL,
-                         raw, now);
+    reader_read_response(client, replica_op, status, suspect, response, status == 0 ? read : NULL,
+                         now);
+}
+
+/* Returns where the record begins in an entry of the frame's response. */
+static uint32_t request_frame_record_offset(const struct request_frame *frame)
+{
+    return WIRE_READ_RESPONSE + (frame->attested ? ATTESTATION_SIZE : 0);
 }
 
 /* Handles one entry of a READ response. Returns its length in bytes, or KHO_EMALFORMED. */
@@ -435,32 +461,33 @@ static int request_frame_read_entry(struct client *client, struct request_frame 
                                     struct kho_now now)
 {
     struct wire_read_response response;
-    struct record record = {0};
+    struct reader_record read = {0};
     if (len < WIRE_READ_RESPONSE)
         return KHO_EMALFORMED;
     wire_read_response_decode(from, &response);
     bool has_record = response.status == 0 &&
                       (response.state == WIRE_PRESENT || response.state == WIRE_TOMBSTONE);
-    if (response.index >= frame->count || response.record_len > len - WIRE_READ_RESPONSE ||
+    uint32_t offset = has_record ? request_frame_record_offset(frame) : WIRE_READ_RESPONSE;
+    if (response.index >= frame->count || len < offset || response.record_len > len - offset ||
         (response.status == 0 && !has_record && response.state != WIRE_ABSENT) ||
         (has_record ? response.record_len == 0 : response.record_len != 0))
         return KHO_EMALFORMED;
-    const uint8_t *bytes = from + WIRE_READ_RESPONSE;
+    const uint8_t *bytes = from + offset;
     if (has_record) {
-        int used = record_decode(bytes, response.record_len, &record);
+        read.attestation = frame->attested ? from + WIRE_READ_RESPONSE : NULL;
+        int used = record_decode(bytes, response.record_len, &read.record);
         if (used < 0)
-            used = record_decode_header(bytes, response.record_len, &record);
+            used = record_decode_header(bytes, response.record_len, &read.record);
         if (used < 0 || (uint32_t)used != response.record_len ||
-            record_is_tombstone(&record) != (response.state == WIRE_TOMBSTONE))
+            record_is_tombstone(&read.record) != (response.state == WIRE_TOMBSTONE))
             return KHO_EMALFORMED;
     }
     struct replica_op *replica_op = request_frame_take(frame, response.index);
     if (replica_op != NULL && has_record)
-        request_frame_record(client, replica_op, suspect, &response, &record, now);
+        request_frame_record(client, replica_op, suspect, &response, &read, now);
     else if (replica_op != NULL)
-        reader_read_response(client, replica_op, response.status, suspect, &response, NULL, NULL,
-                             now);
-    return WIRE_READ_RESPONSE + (int)response.record_len;
+        reader_read_response(client, replica_op, response.status, suspect, &response, NULL, now);
+    return (int)(offset + response.record_len);
 }
 
 static void request_frame_large_allocate(struct client *client, struct request_frame *frame)
@@ -478,13 +505,15 @@ static bool request_frame_large_begin(struct client *client, struct request_fram
 {
     struct wire_read_response *response = &frame->large_response;
     struct record *record = &frame->large;
-    if (len < WIRE_READ_RESPONSE)
+    uint32_t offset = request_frame_record_offset(frame);
+    if (len < offset)
         return false;
     wire_read_response_decode(body, response);
     if (response->index >= frame->count || response->status != 0 ||
         response->state != WIRE_PRESENT ||
-        record_decode_header(body + WIRE_READ_RESPONSE, len - WIRE_READ_RESPONSE, record) < 0)
+        record_decode_header(body + offset, len - offset, record) < 0)
         return false;
+    memcpy(frame->large_attestation, body + WIRE_READ_RESPONSE, offset - WIRE_READ_RESPONSE);
     frame->large_in_progress = true;
     frame->had_large_value = true;
     frame->large_suspect = suspect;
@@ -519,12 +548,13 @@ static void request_frame_large_done(struct client *client, struct request_frame
     frame->large_replica_op = NULL;
     record->value = frame->large_bytes;
     int status = frame->large_status;
-    const uint8_t *raw = NULL;
+    struct reader_record read = {.record = *record,
+                                 .attestation = frame->attested ? frame->large_attestation : NULL};
     bool wanted = reader_needs_version(replica_op->key_op, record->version);
     if (status == 0 && record->value != NULL)
-        status = request_frame_check_value(client, replica_op->key_op, record, wanted, &raw);
+        status = request_frame_check_value(client, replica_op->key_op, record, wanted, &read.raw);
     reader_read_response(client, replica_op, status, frame->large_suspect, &frame->large_response,
-                         status == 0 ? record : NULL, raw, now);
+                         status == 0 ? &read : NULL, now);
 }
 
 static bool request_frame_large_data(struct client *client, struct request_frame *frame,

@@ -16,6 +16,8 @@
 #ifndef KHO_CLIENT_KV_TYPES_H
 #define KHO_CLIENT_KV_TYPES_H
 
+#include <proto/attestation.h>
+
 #include "client/base/context.h"
 #include "client/base/quorum.h"
 #include "client/kv/kv_call.h"
@@ -23,6 +25,7 @@
 
 struct kv_call;
 struct kv_mode;
+struct proof;
 struct request_frame;
 struct write_block;
 struct large_write;
@@ -55,6 +58,7 @@ struct replica_op {
     bool stale : 1;        /* refused as KHO_ESTALE */
     bool maybe_stored : 1; /* the write was sent and not definitely refused */
     bool sent_twice : 1;   /* an earlier send of the write may have been stored */
+    bool attested : 1;     /* the request needs a frame with KHO_FRAME_ATTESTED */
     /* For reads. A write-back must carry a purge generation that its target reported before the
      * record was read (R7). `known_at_request` has the replicas whose purge generation was known
      * when the latest request to this replica was sent. When the response arrives, it is copied to
@@ -88,9 +92,10 @@ struct key_op {
     const uint8_t *key;
     /* The value to write, or the value that was read, in the encoding given by `codec`. */
     const uint8_t *value;
-    const uint8_t *raw; /* get: the uncompressed value for the caller */
-    uint8_t *lineage;   /* the record's lineage, in the call's `mode_state`, or NULL */
-    uint32_t value_len; /* uncompressed length */
+    const uint8_t *raw;  /* get: the uncompressed value for the caller */
+    uint8_t *lineage;    /* the record's lineage, in the call's `mode_state`, or NULL */
+    struct proof *proof; /* in the call's memory; NULL until `attested` is first set */
+    uint32_t value_len;  /* uncompressed length */
     uint32_t stored_len;
     uint32_t expires_s;
     uint32_t ballot_epoch; /* write: the epoch in which its ballot was proposed (R8), or 0 */
@@ -116,6 +121,7 @@ struct key_op {
     bool queried_all : 1;    /* read: every replica has been queried, or is about to be */
     bool retained : 1;       /* an applied write that is still being sent to lagging replicas */
     bool standalone : 1;     /* write: the record is not sent in a write block */
+    bool attested : 1;       /* it reads and writes its record with attestations (proof.h) */
     uint8_t confirm_replica; /* read: index of the replica that is probed to confirm */
     /* The error of the latest refusal by a replica; in a write, KHO_ECONFLICT is never
      * overwritten. */
@@ -191,6 +197,7 @@ struct request_frame {
     struct request request; /* must be the first member */
     struct session *session;
     uint8_t kind;
+    bool attested;         /* the frame has KHO_FRAME_ATTESTED */
     bool had_large_value;  /* the response had a large value, so its latency is not recorded */
     struct queue unhedged; /* in session->unhedged[kind], or in no list */
     uint64_t send_serial;  /* serial number of the send that carries the frame */
@@ -208,6 +215,7 @@ struct request_frame {
      * arrival. */
     struct record large;
     uint8_t large_lineage[KHO_LINEAGE_SIZE];
+    uint8_t large_attestation[ATTESTATION_SIZE];
     uint8_t *large_bytes; /* in the call's memory; NULL if the read does not need the value */
     uint32_t large_received;
     struct replica_op *replica_ops[]; /* an entry is NULL once it is detached */
@@ -217,7 +225,7 @@ struct request_frame {
 struct large_write {
     struct request request; /* must be the first member */
     struct replica_op *replica_op;
-    uint8_t body[WIRE_PURGE_GENERATION + KHO_RECORD_PREFIX_MAX];
+    uint8_t body[]; /* the preamble and the record's header */
 };
 
 _Static_assert(offsetof(struct request_frame, request) == 0 &&

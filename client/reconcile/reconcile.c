@@ -8,7 +8,7 @@
  *   READ   The newest records are read by fingerprint, up to the memory limit. If a replica
  *          cannot supply the value, the next one is tried.
  *   SETTLE In a cas collection, keys whose newest version is not chosen get a chosen one
- *          (reconcile_cas.c).
+ *          (reconcile_cas.c). A restricted client also settles the keys that need a copy.
  *   WRITE  Each record is sent as a COPY to every replica that lacks it. READ then continues.
  *
  * If the purge generation of a key changes in the meantime (KHO_EPURGED), the key is probed and
@@ -26,6 +26,7 @@
  *
  * A replica whose request fails is excluded from then on (`failed`). A newer map ends the
  * reconciliation with KHO_EEPOCHOLD, because responses from an older epoch do not count (R5). */
+#include "client/kv/proof.h"
 #include "client/reconcile/reconcile_cas.h"
 #include "client/reconcile/reconcile_copy.h"
 #include "client/reconcile/reconcile_internal.h"
@@ -204,6 +205,7 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     int votes_status = reconcile_check_votes(reconcile, slot, reconcile->read_quorum);
     reconcile_use_listed(reconcile, slot);
+    slot->must_settle = false;
     entry->version = (struct version){0};
     entry->state = WIRE_ABSENT;
     for (uint32_t k = 0; k < reconcile->replicas; k++) {
@@ -239,6 +241,7 @@ static void reconcile_decide(struct client *client, struct reconcile *reconcile,
         reconcile_finish(client, reconcile, slot, 0);
     else if (enough)
         slot->targets = 0; /* the record must be read, but not copied */
+    reconcile_restrict(reconcile, slot);
 }
 
 /* --- Probe ------------------------------------------------------------------------------------ */
@@ -543,6 +546,7 @@ int reconcile_start(struct client *client, struct reconcile *reconcile, struct k
     KHO_ASSERT(reconcile->phase == RECONCILE_IDLE && reconcile->count > 0 &&
                reconcile->skip != reconcile_all(reconcile));
     reconcile_cas_set_quorums(client, reconcile);
+    reconcile->restricted = reconcile->votes_needed > 0 && client_is_restricted(client);
     reconcile->failed = 0;
     reconcile->settle_error = 0;
     reconcile->copied = reconcile->copied_bytes = 0;

@@ -4,7 +4,8 @@
  * A reconciliation queries the versions, reads the newest record, and copies it to the replicas
  * that lack it. A listing uses it for read repair, because a majority must have every record that
  * is returned. A repair uses it to make all replicas equal. In a cas collection, it delivers and
- * copies only chosen versions (R8). */
+ * copies only chosen versions (R8). The listing of a restricted client copies nothing itself, and
+ * settles such keys instead (R11). */
 #ifndef KHO_CLIENT_RECONCILE_RECONCILE_H
 #define KHO_CLIENT_RECONCILE_RECONCILE_H
 
@@ -123,6 +124,7 @@ struct reconcile {
      * in a cas collection, and otherwise 0. */
     uint8_t chosen_quorum;
     uint8_t read_quorum;
+    bool restricted; /* a key that needs a copy is settled instead */
     struct settle settle;
     uint64_t settle_epoch; /* the epoch in which the settle began */
     struct reconcile_replica per_replica[REPLICA_INDEXES_MAX];

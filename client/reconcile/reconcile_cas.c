@@ -10,6 +10,9 @@
  * still disagree, so a repair does not compete with writers. A listing returns the chosen record,
  * and a repair copies it to the replicas that lack it.
  *
+ * The listing of a restricted client uses the same steps, in either mode, for a key that needs a
+ * copy (R11).
+ *
  * A key fails if too few replicas can vote, or with the error of its settle. If the map changes
  * during a settle, the reconciliation ends with KHO_EEPOCHOLD. */
 #include "client/reconcile/reconcile_cas.h"
@@ -76,7 +79,6 @@ bool reconcile_cas_decide(struct client *client, struct reconcile *reconcile,
         slot->at_least = slot->listed != 0 ? slot->listed_version : entry->version;
     struct holders newest = holders_of(reconcile, slot, entry->version);
     struct holders listed = holders_of(reconcile, slot, slot->at_least);
-    slot->unchosen = false;
     if (version_is_zero(entry->version)) {
         /* Without a record the key is unknown, so it cannot be settled. */
         bool absent =
@@ -99,7 +101,7 @@ bool reconcile_cas_decide(struct client *client, struct reconcile *reconcile,
     else if (votes_status != 0 && slot->sources != 0)
         reconcile_finish(client, reconcile, slot, votes_status);
     else
-        slot->unchosen = true; /* without a source, the key fails as in a register collection */
+        slot->must_settle = true; /* without a source, the key fails as in a register collection */
     return true;
 }
 
@@ -136,7 +138,7 @@ static bool settled_key_use(struct client *client, struct reconcile *reconcile,
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     const struct record *record = &settled->record;
     reconcile_release_record(client, reconcile, slot);
-    slot->unchosen = false;
+    slot->must_settle = false;
     if (settled->status != 0) {
         if (reconcile->settle_error == 0)
             reconcile->settle_error = settled->status;

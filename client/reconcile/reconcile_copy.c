@@ -32,13 +32,14 @@ static void reconcile_adopt_newer(const struct reconcile *reconcile, struct reco
     struct reconcile_entry *entry = reconcile_entry_of(reconcile, slot);
     entry->version = record->version;
     entry->have = slot->sources = replica_bit(k);
-    slot->unchosen |= !reconcile_is_chosen(reconcile, entry->have);
+    slot->must_settle |= !reconcile_is_chosen(reconcile, entry->have);
     slot->targets = reconcile_active(reconcile) & slot->probed & (replica_mask_t)~replica_bit(k);
     if (record_is_tombstone(record))
         reconcile_skip_purged(reconcile, slot);
     if (reconcile->votes_needed > 0 &&
         placements_have_quorum(reconcile->placements, entry->have, reconcile->acks_needed))
         slot->targets = 0;
+    reconcile_restrict(reconcile, slot);
 }
 
 /* Buffers a record until it has been copied. Returns false if memory runs out. */
@@ -104,8 +105,8 @@ static void reconcile_fetched(struct client *client, struct fetch *fetch, uint32
     if (version_compare(record->version, entry->version) > 0)
         reconcile_adopt_newer(reconcile, slot, k, record);
     entry->state = state;
-    if (!(slot->unchosen ? reconcile_cas_buffer_key(client, reconcile, slot, record)
-                         : reconcile_use_record(client, reconcile, slot, record, now))) {
+    if (!(slot->must_settle ? reconcile_cas_buffer_key(client, reconcile, slot, record)
+                            : reconcile_use_record(client, reconcile, slot, record, now))) {
         reconcile_end(client, reconcile, -ENOMEM, now);
     } else if (slot->len > 0 && reconcile->buffered_bytes > reconcile_bytes_max(reconcile)) {
         /* The remaining keys are read after these records have been copied. */
@@ -141,7 +142,7 @@ static uint32_t reconcile_read_keys(const struct reconcile *reconcile, uint32_t 
         keys[count++] = (struct fetch_key){
             .partition = position.partition,
             .fingerprint = position.fingerprint,
-            .header_only = slot->unchosen || (reconcile->headers_only && slot->targets == 0),
+            .header_only = slot->must_settle || (reconcile->headers_only && slot->targets == 0),
             .tag = i};
     }
     return count;

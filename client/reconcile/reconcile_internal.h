@@ -20,7 +20,7 @@ struct reconcile_slot {
     uint8_t *owned_bytes;
     /* The version may be neither delivered nor copied. The record is read only for its key, with
      * which the key is then settled. */
-    bool unchosen;
+    bool must_settle;
     /* In a repair of a cas collection, the version that a replica must reach to be complete. */
     struct version at_least;
     uint8_t *key; /* owned; NULL unless the key waits to be settled */
@@ -53,6 +53,15 @@ static inline bool reconcile_is_chosen(const struct reconcile *reconcile, replic
 {
     return replica_mask_has_at_least(holders & reconcile->placements.previous,
                                      reconcile->chosen_quorum);
+}
+/* Has the key settled if it needs a copy that the client may not send (R11). */
+static inline void reconcile_restrict(const struct reconcile *reconcile,
+                                      struct reconcile_slot *slot)
+{
+    if (!reconcile->restricted || slot->targets == 0)
+        return;
+    slot->must_settle = true;
+    slot->targets = 0;
 }
 /* Returns true if replica `k` has responded to the probe with a version of the key. */
 static inline bool reconcile_reported_version(const struct reconcile_slot *slot, uint32_t k)

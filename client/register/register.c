@@ -11,7 +11,7 @@
  * A replica refuses a new version that is far ahead of its clock, unless it holds the preceding
  * version. If only another replica holds that preceding version, the client sends the write again
  * as a write-back, which is exempt from this check (R6). Otherwise a single far-future version on
- * one replica would make the key unwritable.
+ * one replica would make the key unwritable. A restricted client may not do this (R11).
  *
  * The response of a suspect replica raises the highest version but is not a vote. Responses from
  * all R replicas count as a quorum even if some are suspect (R3). A replica that answers unknown
@@ -19,10 +19,12 @@
  *
  * A read returns the highest version that a quorum reports. If the replicas disagree, that version
  * is first written back (read repair). R - Q + 1 replicas must have it, so that every later quorum
- * includes one of them. Otherwise reads would not be monotonic. */
+ * includes one of them. Otherwise reads would not be monotonic. A restricted client writes back
+ * only a record that it has read with an attestation, even if it is a tombstone. */
 #include "client/register/register.h"
 
 #include "client/kv/key_op.h"
+#include "client/kv/proof.h"
 #include "client/kv/read.h"
 #include "client/kv/replica_op.h"
 #include "client/kv/write_block.h"
@@ -193,10 +195,12 @@ static void register_check_query(struct client *client, struct key_op *key_op, s
  * case if the version did not come from a clock: it directly follows an existing version, or it
  * came with a token. Sending a write-back does not bypass R7's check for stale writes, because
  * KHO_ETOOFAR shows that the version is above the purge watermark. */
-static bool register_resend_as_write_back(const struct replica_op *replica_op)
+static bool register_resend_as_write_back(const struct client *client,
+                                          const struct replica_op *replica_op)
 {
     const struct key_op *key_op = replica_op->key_op;
-    return replica_op->kind == REPLICA_OP_WRITE && !KHO_MUTATION(far_write_not_copied) &&
+    return replica_op->kind == REPLICA_OP_WRITE && !client_is_restricted(client) &&
+           !KHO_MUTATION(far_write_not_copied) &&
            (key_op->has_token || key_op->version.counter == key_op->highest_version.counter + 1);
 }
 
@@ -204,7 +208,7 @@ static void register_write_response(struct client *client, struct replica_op *re
                                     int status, struct kho_now now)
 {
     struct key_op *key_op = replica_op->key_op;
-    if (status == KHO_ETOOFAR && register_resend_as_write_back(replica_op)) {
+    if (status == KHO_ETOOFAR && register_resend_as_write_back(client, replica_op)) {
         replica_op->maybe_stored = replica_op->sent_twice;
         replica_op_submit(client, replica_op, REPLICA_OP_WRITE_BACK, now);
     } else if (!key_op_note_write(client, replica_op, status, now)) {
@@ -291,14 +295,16 @@ static void register_read_decide(struct client *client, struct key_op *key_op,
      * discard it. */
     if (key_op->have_record && version_compare(key_op->version, view->highest) > 0)
         key_op->have_record = false;
+    bool agreed = placements_have_quorum(key_op->placements, view->holders, need);
+    if (!agreed && client_is_restricted(client) && !reader_want_attestation(client, key_op, now))
+        return;
     bool have = key_op->have_record && (version_compare(key_op->version, view->highest) == 0 ||
                                         KHO_MUTATION(older_record_returned));
-    if (view->tombstone && !have) {
+    if (view->tombstone && !have && (agreed || !key_op->attested)) {
         reader_set_tombstone(client, key_op, view->highest);
         have = true;
         *view = reader_summarise(key_op, NULL);
     }
-    bool agreed = placements_have_quorum(key_op->placements, view->holders, need);
     /* A stat that must write the record back needs its value too. */
     if (!agreed && !view->tombstone && reader_want_value(client, key_op, now))
         have = false;

@@ -34,7 +34,7 @@ typedef void (*request_end_fn)(struct client *client, struct request *request, i
  * the bytes that it points to must stay valid until the request ends or is dropped. */
 struct request {
     uint8_t type;   /* enum wire_type, except WIRE_DATA */
-    uint8_t flags;  /* KHO_FRAME_COPY or 0; the session adds KHO_FRAME_MORE if data follows */
+    uint8_t flags;  /* KHO_FRAME_COPY, KHO_FRAME_ATTESTED; the session adds KHO_FRAME_MORE */
     uint16_t count; /* number of entries */
     /* True if the request carries key ops. It is then the first member of a block from
      * client_allocate(), which session_destroy() frees, and it keeps waiting if the node is
