@@ -20,7 +20,8 @@ import threading
 import time
 import tomllib
 
-from harness import BIN, Cluster, Program, check, fail, say, wait_for
+from certs import CA
+from harness import BIN, KHO, Cluster, Node, Program, check, fail, path, run, say, wait_for
 
 C_DRIVER = os.path.join(BIN, "conformance_driver")
 STEP_SECONDS = 120
@@ -141,7 +142,8 @@ class Step:
 
     def command(self):
         if self.call == "open":
-            return ["open", self.step["cluster"], *self.argument]
+            return ["open", self.step["cluster"],
+                    *(option.replace("{pki}", path("pki")) for option in self.argument)]
         if self.call in ("close", "flush", "collections", "counters"):
             return [self.call]
         if self.call == "create":
@@ -346,6 +348,22 @@ class Nodes:
         resource.prlimit(self.pids[name], resource.RLIMIT_FSIZE, (SMALL_FILE_MAX, SMALL_FILE_MAX))
 
 
+def secured_cluster():
+    """Starts a cluster of one node. The service `tax` may read the collection `people` for the
+    purpose `assessment`. Returns the node's address."""
+    ca = CA("pki")
+    admin = ca.issue("admin", "lan")
+    ca.issue("service", "tax")
+    node = Node("secured", "--certs", ca.issue("node", "a"))
+    node.start()
+    address = f"127.0.0.1:{node.port}"
+    run(KHO, "cluster", "init", address, "--partitions", "4", "--certs", admin)
+    for command in ("collection create people --mode cas", "put people an Hanoi",
+                    "grant add tax people read --purpose assessment --until 1d"):
+        run(KHO, "--cluster", address, "--certs", admin, *command.split())
+    return address
+
+
 def run_together(steps):
     """Runs steps of different drivers at once. Returns each step that failed, with its Mismatch."""
     errors = {}
@@ -383,7 +401,8 @@ def run_suite(drivers, large=True):
         if case.get("large") and not large:
             continue
         started = time.monotonic()
-        defaults = {"in": case.get("in", "records.{me}"), "cluster": nodes.seeds}
+        seeds = secured_cluster() if case.get("secured") else nodes.seeds
+        defaults = {"in": case.get("in", "records.{me}"), "cluster": seeds}
         distances = range(len(drivers)) if case.get("every_peer") else [1]
         for distance, step in itertools.product(distances, case["steps"]):
             if step.keys() <= Nodes.FAULTS:

@@ -22,6 +22,7 @@ import java.util.concurrent.CompletionException;
 import kho.BatchException;
 import kho.Call;
 import kho.ChangedException;
+import kho.DeniedException;
 import kho.Client;
 import kho.CollectionSettings;
 import kho.Feed;
@@ -68,6 +69,9 @@ final class Driver {
         } catch (IllegalArgumentException e) {
             out.println("error EINVAL 0 " + e.getMessage());
         } catch (KhoException e) {
+            if (e.name().equals("EDENIED") != e instanceof DeniedException) {
+                throw new AssertionError("exactly a denial is a DeniedException", e);
+            }
             if (e instanceof InDoubtException doubt) {
                 printFailure(doubt.write().key(), e);
             } else if (e instanceof ChangedException) {

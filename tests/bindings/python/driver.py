@@ -223,6 +223,7 @@ async def main():
                 print_record(error)
             elif not isinstance(error, kho.Error):
                 error = kho.Error(-errno.EINVAL, str(error))
+            assert isinstance(error, kho.DeniedError) == (error.name == "EDENIED")
             print("error", error.name, int(error.retryable), error, flush=True)
     await driver.close()
 

@@ -31,6 +31,7 @@ from ._async import AsyncClient, AsyncFeed, AsyncPages, connect_async
 from ._errors import (
     BatchError,
     ChangedError,
+    DeniedError,
     Error,
     InDoubtError,
     interrupted_results,
@@ -47,6 +48,7 @@ __all__ = [
     "Client",
     "Collection",
     "Data",
+    "DeniedError",
     "Error",
     "Feed",
     "FeedPage",
@@ -64,3 +66,4 @@ __all__ = [
 # Tracebacks and pickles show the public names of the exceptions.
 Error.__module__ = InDoubtError.__module__ = __name__
 BatchError.__module__ = ChangedError.__module__ = __name__
+DeniedError.__module__ = __name__

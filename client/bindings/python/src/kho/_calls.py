@@ -25,6 +25,7 @@ from ._errors import (
     OPERATION_CODES,
     BatchError,
     ChangedError,
+    DeniedError,
     Error,
     InDoubtError,
     attach_results,
@@ -209,7 +210,8 @@ def _change(result: CData) -> Record:
 
 def _error(source: CData) -> Error:
     """Copy the failure of a struct kho_result or kho_completion."""
-    return Error(source.status, from_c_string(source.detail))
+    kind = DeniedError if source.status == native.EDENIED else Error
+    return kind(source.status, from_c_string(source.detail))
 
 
 def _read_failure(result: CData) -> Error | None:

@@ -64,6 +64,13 @@ class ChangedError(Error):
         return type(self), (self.version,), vars(self)
 
 
+class DeniedError(Error):
+    """The client lacks a right or a role, so nothing was written.
+
+    `detail` names the principal, the collection and the missing right.
+    """
+
+
 class InDoubtError(Error):
     """A write may be stored, now or later. Pass this error to resolve().
 

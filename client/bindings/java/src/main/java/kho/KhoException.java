@@ -4,12 +4,13 @@ package kho;
  * The failure of a call or of one record. The message names the call, the cause, the remedy and the
  * nodes to blame. Programs should read {@link #name} instead.
  *
- * <p>A write that fails with exactly this class or with {@link ChangedException} is not stored, and
- * never will be. {@link InDoubtException} and {@link BatchException} report the other cases. {@link
+ * <p>A write that fails with exactly this class, {@link ChangedException} or {@link
+ * DeniedException} is not stored, and never will be.
+ * {@link InDoubtException} and {@link BatchException} report the other cases. {@link
  * Client#resolve} differs: there, only {@code ENOTAPPLIED} means that the write is not stored.
  */
 public sealed class KhoException extends RuntimeException
-        permits ChangedException, InDoubtException, BatchException {
+        permits ChangedException, DeniedException, InDoubtException, BatchException {
     private static final long serialVersionUID = 1;
 
     /** The error code. */

@@ -17,6 +17,7 @@ final class Libkho {
     static final int EBUSY = -1030;
     static final int ECANCELED = -1031;
     static final int ECLOSED = -1032;
+    static final int EDENIED = -1039;
     static final int ECHANGED = -1071;
     static final int ENOTAPPLIED = -1077;
     static final int ETIMEDOUT = -110;

@@ -172,7 +172,9 @@ final class Request {
 
     /** Returns the error for a failure of this request. The detail may be null. */
     KhoException error(int code, String detail) {
-        return new KhoException(code, toString(), detail);
+        return code == Libkho.EDENIED
+                ? new DeniedException(toString(), detail)
+                : new KhoException(code, toString(), detail);
     }
 
     @Override
