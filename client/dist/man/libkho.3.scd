@@ -53,6 +53,14 @@ three kinds of client.
 
 Each kind of client offers counters and log events; see _<kho/observe.h>_.
 
+## Secured clusters
+
+The option _certs_ names a directory with _cert.pem_, _key.pem_ and _ca.pem_. The
+client then uses only TLS, and reloads the files when they change. The option
+_purpose_ selects the grants that apply. A call without the necessary grant fails
+with *KHO_EDENIED*, and the result's _detail_ or *kho_denial*() says what is
+missing.
+
 ## Records
 
 *kho_put*(), *kho_del*()
