@@ -166,7 +166,8 @@ void denial_describe(const struct client *client, enum client_verb verb, uint32_
         bool observes = verb == CLIENT_STATUS || verb == CLIENT_HEALTH || verb == CLIENT_DIGESTS ||
                         verb == CLIENT_VERIFY || verb == CLIENT_REBALANCE_STATUS;
         bool is_service = self != NULL && self->role == KHO_ROLE_SERVICE;
-        if (!map_is_signed(&client->map) || (self != NULL && self->role == KHO_ROLE_ADMIN))
+        if (client->map.security.level == KHO_SECURITY_OFF ||
+            (self != NULL && self->role == KHO_ROLE_ADMIN))
             snprintf(ret_text, CLIENT_DENIAL_SIZE, "%s was denied by the map authority", who);
         else
             snprintf(ret_text, CLIENT_DENIAL_SIZE, "%s lacks the role %s", who,

@@ -13,12 +13,14 @@
 #include <unistd.h>
 
 #include <base/address.h>
+#include <kho/observe.h>
 
 #include "client/cli/cluster/etcd.h"
 #include "client/cli/cluster/local_dir.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/config.h"
+#include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
 
 enum { CLOSE_GRACE_MS = 300, CLOSE_SILENT_MS = 20, REPORT_WAITING_MS = 2000 };
@@ -246,6 +248,16 @@ struct kho_options *connection_options(const struct args *args, const char *addr
     return options;
 }
 
+/* Logs the client's events about its certificate. The daemons report the others in their own way.
+ */
+static void event_cb(struct kho *client, const struct kho_event *event, void *arg)
+{
+    (void)client, (void)arg;
+    if (logger_started() && strncmp(event->code, "certificate_", strlen("certificate_")) == 0)
+        logger_event(event->error != 0 ? LEVEL_ERROR : LEVEL_INFO, event->code, event->error, NULL,
+                     "%s", event->message);
+}
+
 struct connection *connection_open_at(const struct args *args, const char *addresses,
                                       const char *dir, uint32_t deadline_ms, int *ret_status)
 {
@@ -272,6 +284,7 @@ struct connection *connection_open_at(const struct args *args, const char *addre
     rc = kho_open(&connection->loop, options, waited_status_cb, &opened, &connection->client);
     kho_options_destroy(options);
     if (rc == 0) {
+        kho_on_event(connection->client, event_cb, NULL);
         report_waiting(connection);
         connection_wait(connection, &opened.done);
         uv_timer_stop(&connection->timer);

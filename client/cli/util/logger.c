@@ -21,7 +21,7 @@ enum { MESSAGE_MAX = 800 };
 static const char *const levels[] = {
     [LEVEL_INFO] = "info", [LEVEL_WARNING] = "warning", [LEVEL_ERROR] = "error"};
 
-static bool in_json, in_journal;
+static bool started, in_json, in_journal;
 static enum log_level lowest_level;
 
 static bool stderr_is_journal(void)
@@ -44,11 +44,17 @@ bool logger_start(const struct args *args)
             in_json = args_flag(args, "json");
             in_journal = stderr_is_journal();
             lowest_level = level;
+            started = true;
             return true;
         }
     }
     report_message("invalid --log-level '%s': use info, warning or error", name);
     return false;
+}
+
+bool logger_started(void)
+{
+    return started;
 }
 
 static void time_text(char *to, size_t size)

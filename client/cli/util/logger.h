@@ -20,6 +20,8 @@ enum log_level { LEVEL_INFO, LEVEL_WARNING, LEVEL_ERROR };
 /* Selects the format (--json) and the lowest level (--log-level) of all later events. Returns false
  * after printing an error. */
 bool logger_start(const struct args *args);
+/* Returns true if logger_start() has succeeded, so the command has a log. */
+bool logger_started(void);
 /* Logs an event. `event` is its stable name for programs. `status` is the error that the event
  * reports, or 0, and becomes the "code" of the JSON object. `facts` holds further members of that
  * object, and this function takes ownership of it; NULL is allowed. */
