@@ -1,6 +1,8 @@
 /* admin_call.c: owns the timer, the cancellation and the release of admin calls (admin_call.h). */
 #include "client/admin/admin_call.h"
 
+#include "client/rpc/cause.h"
+
 static struct admin_call *admin_call_of(struct call *call)
 {
     return KHO_CONTAINER_OF(call, struct admin_call, call);
@@ -74,7 +76,10 @@ static void admin_call_timer(struct client *client, struct call *call, struct kh
     admin_call_set_timer(client, admin);
     if (admin->waiting && client_has_map(client)) {
         admin->waiting = false;
-        admin->kind->start(client, admin, now);
+        if (denial_certain(client, call->done.verb))
+            admin_call_end(client, admin, KHO_EDENIED, now);
+        else
+            admin->kind->start(client, admin, now);
     }
 }
 

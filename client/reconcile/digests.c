@@ -102,6 +102,7 @@ static void digest_set_finish(struct client *client, struct digest_set *digest_s
                               struct kho_now now)
 {
     int status = 0;
+    bool denied = false, served = false;
     KHO_ASSERT(digest_set->waiting == 0);
     for (uint32_t i = 0; i < digest_set->node_count; i++) {
         struct digest_set_node *node = &digest_set->nodes[i];
@@ -110,7 +111,11 @@ static void digest_set_finish(struct client *client, struct digest_set *digest_s
         digest_set_index(digest_set, node);
         if (node->requested && (node->status == KHO_EEPOCHOLD || node->status == -ENOMEM))
             status = node->status;
+        denied |= node->requested && node->status == KHO_EDENIED;
+        served |= node->status == 0;
     }
+    if (status == 0 && denied && !served)
+        status = KHO_EDENIED;
     digest_set->end(client, digest_set, status, now);
 }
 

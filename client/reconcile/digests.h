@@ -30,7 +30,8 @@ struct digest_set_node {
 };
 
 /* Called once when all requests have ended, unless the digest set was stopped. `status` is 0 (each
- * node then has its own status), KHO_EEPOCHOLD or -ENOMEM. */
+ * node then has its own status), KHO_EEPOCHOLD, -ENOMEM, or KHO_EDENIED if no node has served it.
+ */
 typedef void (*digest_set_end_fn)(struct client *client, struct digest_set *digest_set, int status,
                                   struct kho_now now);
 

@@ -39,6 +39,7 @@
 #include "client/repair/repair_loss.h"
 #include "client/repair/repair_partition.h"
 #include "client/repair/repair_throttle.h"
+#include "client/rpc/cause.h"
 
 #define REPAIR_PASSES_MAX   3u
 #define REPAIR_RATE_DEFAULT (64ull << 20)
@@ -242,7 +243,7 @@ void repair_note_error(struct repair *repair, int status)
 bool repair_handle_interruption(struct client *client, struct repair *repair, int status,
                                 struct kho_now now)
 {
-    if (status == -ENOMEM)
+    if (status == -ENOMEM || status == KHO_EDENIED)
         repair_end(client, repair, status);
     else if (status == KHO_EEPOCHOLD)
         repair_restart(client, repair, now);
@@ -542,7 +543,9 @@ static void repair_timer(struct client *client, struct call *call, struct kho_no
     struct repair *repair = repair_of(call);
     if (repair_is_updating_map(repair))
         map_update_tick(client, &repair->change, now);
-    if (repair->phase == REPAIR_WAIT && client_has_map(client))
+    if (repair->phase == REPAIR_WAIT && denial_certain(client, CLIENT_REPAIR))
+        repair_end(client, repair, KHO_EDENIED);
+    else if (repair->phase == REPAIR_WAIT && client_has_map(client))
         repair_start_pass(client, repair, now);
     else if (repair->phase == REPAIR_WAIT && now.mono_ns >= repair->map_deadline_ns)
         repair_end(client, repair, client->map_error != 0 ? client->map_error : KHO_EUNAVAILABLE);

@@ -108,6 +108,16 @@ int nodes_refusal(const struct client *client)
 
 /* --- Denials ---------------------------------------------------------------------------------- */
 
+bool denial_certain(const struct client *client, enum client_verb verb)
+{
+    if (client->crypto == NULL || client->map.security.level != KHO_SECURITY_ENFORCED)
+        return false;
+    uint8_t role = client->crypto->self.role;
+    if (verb == CLIENT_REPAIR || verb == CLIENT_VERIFY_DEEP)
+        return role != KHO_ROLE_ADMIN;
+    return role == KHO_ROLE_SERVICE && (verb == CLIENT_STATUS || verb == CLIENT_HEALTH);
+}
+
 /* Returns the latest time that a node has reported, because nodes decide when a grant ends. */
 static uint64_t latest_node_time_s(const struct client *client)
 {

@@ -57,6 +57,13 @@ static int show_once(struct observer *observer)
     json_t *snapshot = observe(observer);
     if (snapshot == NULL)
         return EXIT_USAGE;
+    /* A client that may not see the nodes knows nothing about their health. */
+    if (observer->connection != NULL && kho_denial(observer->connection->client) != NULL &&
+        json_array_size(json_object_get(snapshot, "nodes")) == 0) {
+        json_decref(snapshot);
+        return report_error(KHO_EDENIED, "cannot query the nodes: access denied; name another "
+                                         "certificate with --certs");
+    }
     int status = verdict_status(snapshot);
     const json_t *problem = json_array_get(json_object_get(snapshot, "problems"), 0);
     if (status != 0 && observer->connection != NULL)
@@ -71,7 +78,9 @@ static int show_once(struct observer *observer)
     else
         report_open_failure(observer->addresses, observer->dir != NULL, observer->deadline_ms,
                             observer->open_status);
-    return exit_code_for_status(status);
+    bool refused =
+        observer->connection == NULL && exit_code_for_status(observer->open_status) == EXIT_DENIED;
+    return refused ? EXIT_DENIED : exit_code_for_status(status);
 }
 
 /* On a terminal, the last line has no newline, which would scroll the verdict off the screen. */

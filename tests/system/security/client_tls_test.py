@@ -61,6 +61,7 @@ for command, missing in (("get records small", "right 'read' on the collection '
                          ("ls records", "right 'list' on the collection 'records'"),
                          ("collection drop plain --yes", "role admin"),
                          ("verify", "role admin, monitor or auditor"),
+                         ("status", "role admin, monitor or auditor"),
                          ("repair", "role admin")):
     result = kho(tax, *command.split(), "--json", "--deadline", "1h", expect=10, within=20)
     check(result.json()["code"] == "EDENIED" and
