@@ -117,6 +117,7 @@ MEMBER(collection_info, retention_s);
 MEMBER(collection_info, keep_deletes_s);
 MEMBER(collection_info, expiry);
 MEMBER(collection_info, reserved_32);
+MEMBER(collection_info, quota_bytes);
 MEMBER(collection_info, reserved);
 
 SIZE(counter);
