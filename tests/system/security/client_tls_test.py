@@ -40,11 +40,11 @@ trusting = stranger.issue("admin", "minh")
 trust(trusting, ca)
 plain = Node("plain")
 plain.start()
-revoked = ca.issue("service", "revoked")
+revoked = ca.issue("service", "revoked", out="revoked")
 kho(admin, "cert", "revoke", revoked)
 for certs, cluster, code in ((foreign, addresses[0], "ENODEISSUER"),
                              (trusting, addresses[0], "ECERTISSUER"),
-                             (ca.issue("node", "d"), addresses[0], "ECERTNAME"),
+                             (ca.issue("node", "d", out="d"), addresses[0], "ECERTNAME"),
                              (revoked, ",".join(addresses), "ECERTREVOKED"),
                              (None, addresses[0], "EPLAINTEXT"),
                              (admin, "127.0.0.1:%d" % plain.port, "ENOTLS")):
@@ -53,13 +53,13 @@ for certs, cluster, code in ((foreign, addresses[0], "ENODEISSUER"),
     check(error["code"] == code, "%s is reported, not %s" % (code, error))
 
 say("a denial names the principal, the collection and what is missing")
-tax = ca.issue("service", "tax")
+tax = ca.issue("service", "tax", out="tax")
 kho(admin, "collection", "create", "plain", "--mode", "register")
 for command, missing in (("get records small", "right 'read' on the collection 'records'"),
                          ("put records k v", "right 'write' on the collection 'records'"),
                          ("put plain k v", "right 'write' on the collection 'plain'"),
                          ("ls records", "right 'list' on the collection 'records'"),
-                         ("collection drop plain --yes", "role admin"),
+                         ("collection create mine", "role admin"),
                          ("verify", "role admin, monitor or auditor"),
                          ("status", "role admin, monitor or auditor"),
                          ("repair", "role admin")):
