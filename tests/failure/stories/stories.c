@@ -19,6 +19,7 @@ static const struct story story[] = {
     {"members", story_cluster_members, NODE_HEAP | CLIENT_HEAP | NODE_NET | CLIENT_NET, false,
      true},
     {"feed", story_cluster_feed, NODE_HEAP | CLIENT_HEAP | NODE_NET | CLIENT_NET, false, true},
+    {"security", story_cluster_security, NODE_HEAP | CLIENT_HEAP | CLIENT_NET, false, true},
     {"starts", story_store_starts, NODE_HEAP | DISK | LATENESS, false, true},
     {"compacts", story_store_compacts, NODE_HEAP | DISK | LATENESS, false, true},
     {"corruption", story_store_corruption, NODE_HEAP | DISK | LATENESS, false, true},

@@ -596,13 +596,9 @@ static void test_entries(void **state)
     story_end(s);
 }
 
-/* Grants stop at 64 KiB, and a key can still be revoked then. */
-static void test_grants_are_bounded(void **state)
+/* Adds grants until the map has no room for another. */
+static void fill_with_grants(struct story *s)
 {
-    (void)state;
-    struct cluster_options options = enforcing();
-    options.nodes = options.replicas = options.write_quorum = options.read_quorum = 1;
-    struct story *s = begin_with(options, 62);
     struct kho_security_change change = {.action = KHO_SECURITY_GRANT,
                                          .grant = {"tax", "", 1, KHO_RIGHT_READ, FAKE_FOREVER_S}};
     int status = 0;
@@ -611,8 +607,40 @@ static void test_grants_are_bounded(void **state)
         status = story_security_change(s->client, change);
     }
     assert_int_equal(status, KHO_ETOOLARGE);
+}
+
+/* Grants stop at 64 KiB, and a key can still be revoked then. */
+static void test_grants_are_bounded(void **state)
+{
+    (void)state;
+    struct cluster_options options = enforcing();
+    options.nodes = options.replicas = options.write_quorum = options.read_quorum = 1;
+    struct story *s = begin_with(options, 62);
+    fill_with_grants(s);
     assert_int_equal(node_map(s, 0)->security.grant_count, 65536 / MAP_GRANT);
     assert_int_equal(revoke_key(s->client, &other), 0);
+    story_end(s);
+}
+
+/* Only revocations may use the last 4 KiB of a map. */
+static void test_reserve_for_revocations(void **state)
+{
+    (void)state;
+    struct cluster_options options = enforcing();
+    options.nodes = options.replicas = 5;
+    options.write_quorum = options.read_quorum = 3;
+    options.partitions = 8192;
+    options.filler_collections = 80;
+    struct story *s = begin_with(options, 64);
+    fill_with_grants(s);
+    assert_true(node_map(s, 0)->length <= KHO_MAP_SIZE_MAX - 4096);
+    for (uint64_t key = 0; key < 3; key++) {
+        fake_crypto_init(&other, KHO_ROLE_ADMIN, "other", key);
+        assert_int_equal(revoke_key(s->client, &other), 0);
+    }
+    assert_true(node_map(s, 0)->length > KHO_MAP_SIZE_MAX - 4096);
+    assert_int_equal(create(s->client, "new"), KHO_ETOOLARGE);
+    assert_int_equal(sign(s->client, KHO_SECURITY_ENFORCED), 0);
     story_end(s);
 }
 
@@ -663,6 +691,7 @@ int main(void)
         cmocka_unit_test(test_securing),
         cmocka_unit_test(test_entries),
         cmocka_unit_test(test_grants_are_bounded),
+        cmocka_unit_test(test_reserve_for_revocations),
         cmocka_unit_test(test_membership),
     };
     return cmocka_run_group_tests_name("signed_map", tests, NULL, NULL);
