@@ -193,12 +193,14 @@ static int map_authenticate(struct conn *conn, const struct map *next)
      * that has yet to learn of a revocation could pass a forged map to the rest. */
     if (map_is_signed(next) && server->options->shard != 0 && !KHO_MUTATION(map_any_shard))
         return KHO_ESHARD;
-    if (map_is_signed(next) && crypto == NULL) {
-        judgement.reason = "it is signed, and this node was started without --certs";
-        status = KHO_ENOTLS;
-    } else if (map == NULL && crypto != NULL) {
-        status = map_check_first(conn, next, &judgement.reason);
+    if (crypto == NULL) {
+        if (!map_is_signed(next) && (map == NULL || !map_is_signed(map)))
+            return 0;
+        access_map_refused(conn, next->epoch, "a signed map needs a node that runs with --certs");
+        return KHO_ENOTLS;
     }
+    if (map == NULL)
+        status = map_check_first(conn, next, &judgement.reason);
     if (status == 0)
         status = map_may_follow(crypto, map, next, server->shared.now.wall_ms / 1000, &judgement);
     if (judgement.reason != NULL)
