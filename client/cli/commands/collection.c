@@ -436,7 +436,10 @@ static void print_collections(const struct kho_cluster_info *info, bool json)
                                          "EXPIRY",     "KEEP-DELETES", ">QUOTA"};
     json_t *list = json ? exit_if_null(json_array()) : NULL;
     struct table table;
-    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    bool quotas = false; /* without the last column, the table fits into 80 characters */
+    for (size_t i = 0; i < info->collection_count; i++)
+        quotas = quotas || info->collections[i].quota_bytes != 0;
+    table_init(&table, titles, sizeof titles / sizeof titles[0] - !quotas);
     for (size_t i = 0; i < info->collection_count; i++) {
         const struct kho_collection_info *one = &info->collections[i];
         uint8_t byte = (uint8_t)one->separator;
@@ -454,7 +457,9 @@ static void print_collections(const struct kho_cluster_info *info, bool json)
         table_add(&table, one->separator < 0 ? "-" : key_escape(&byte, 1, &separator));
         table_add(&table, mode_names[one->mode]);
         table_add_settings(&table, one);
-        table_add(&table, one->quota_bytes == 0 ? "off" : human_bytes(one->quota_bytes, &quota));
+        if (quotas)
+            table_add(&table,
+                      one->quota_bytes == 0 ? "off" : human_bytes(one->quota_bytes, &quota));
     }
     if (json)
         print_json_result(json_pack("{s:o}", "collections", list), true);

@@ -46,7 +46,9 @@ check(not kho("collection", "create", "plain").text, "nothing is printed")
 
 say("a quota refuses puts in either mode, until it is removed")
 kho("collection", "create", "capped", "--mode", "register", "--quota", "1")
-check(kho("put", "capped", "k", "v", "--json", expect=None).json()["code"] == "EQUOTA", "the put is refused")
+kho("put", "capped", "k", "v")
+kho("repair")  # so that every replica has the record
+check(kho("put", "capped", "k", "v", "--json", expect=6).json()["code"] == "EQUOTA", "the put is refused")
 kho("collection", "set", "capped", "--quota", "0", expect=2)
 for size, expected in ("2G", 2 << 30), ("off", None):
     kho("collection", "set", "capped", "--quota", size)

@@ -175,7 +175,7 @@ static bool probe_one_more(struct wire_header *header, uint8_t *body)
 static bool probe_state(struct wire_header *header, uint8_t *body)
 {
     (void)header;
-    body[12] = WIRE_UNKNOWN + 1;
+    body[12] = WIRE_DENIED + 1;
     return true;
 }
 static bool probe_counter(struct wire_header *header, uint8_t *body)

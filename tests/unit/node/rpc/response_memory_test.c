@@ -2,7 +2,7 @@
  * fails. The shard must close the connection and must not touch the request's bytes, which are
  * freed with it. The test uses the fake store, and injects the failure with the linker's --wrap
  * option. */
-#include "tests/lib/node/server_rig.h"
+#include "tests/lib/node/attested_rig.h"
 
 #include "node/rpc/buffers.h"
 
@@ -81,10 +81,45 @@ static void test_no_buffer(void **state)
     }
 }
 
+/* A service that does not read a large value keeps that value in the store's memory. It loses its
+ * connection once another principal has waited a second for that memory. */
+static void test_unread_value_yields(void **state)
+{
+    static struct serving_frame read;
+    (void)state;
+    struct serving *s = attested_ready();
+    uint8_t *value = calloc(1, KHO_VALUE_MAX);
+    assert_non_null(value);
+    struct record record = serving_record(1, "k", 10, value, KHO_VALUE_MAX);
+    uint32_t partition;
+    uint64_t sequence;
+    struct key_hash hash = serving_hash(s, 1, "k", &partition);
+    assert_int_equal(store_write(fake, partition, hash, &record, false, 0, s->now, &sequence), 0);
+    serving_step(s);
+    frame_begin(&read);
+    frame_add_read(&read, s, 1, "k", KHO_READ_RECORD, false);
+    s->conns[1].hold_sends = true;
+    serving_send(s, 1, &read, WIRE_READ, 0);
+    serving_sleep(s, 5000);
+    assert_false(s->conns[1].closed);
+
+    serving_send(s, 0, &read, WIRE_READ, 0);
+    serving_step(s);
+    serving_expect_nothing(s, 0);
+    serving_sleep(s, 2000);
+    assert_true(s->conns[1].closed);
+    assert_true(s->conns[0].sent_len > KHO_VALUE_MAX);
+    free(value);
+    serving_destroy(s);
+}
+
 int main(void)
 {
     /* Overwrite freed memory, so that a use after free shows even without a sanitizer. */
     mallopt(M_PERTURB, 0xA5);
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_no_buffer)};
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_no_buffer),
+        cmocka_unit_test(test_unread_value_yields),
+    };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
