@@ -6,13 +6,19 @@
 #include <math.h>
 #include <stdio.h>
 #include <string.h>
+#include <time.h>
 
 #include <base/base.h>
 
 #include "bench/cluster/connection.h"
 #include "bench/util/mode.h"
 
-enum { INDEX_BYTES_PER_RECORD = 32, BUFFER_BYTES = 72 << 20, DROP_DEADLINE_MS = 10000 };
+enum {
+    INDEX_BYTES_PER_RECORD = 32,
+    BUFFER_BYTES = 72 << 20,
+    DROP_DEADLINE_MS = 10000,
+    GRANT_S = 7 * 86400
+};
 
 struct status_call {
     struct connection *connection;
@@ -27,6 +33,10 @@ struct count_call {
 static int report_error(const char *what, int status)
 {
     fprintf(stderr, "kho-bench: %s: %s\n", what, kho_strerror(status));
+    if (status == KHO_EDENIED || status == KHO_EPLAINTEXT)
+        fputs("kho-bench: a benchmark creates collections and reads statistics, so it needs an "
+              "admin's certificate; give one with --certs\n",
+              stderr);
     return -1;
 }
 
@@ -137,7 +147,7 @@ int collections_check_usage(const struct collections *collections)
 {
     struct connection connection;
     struct capacity now;
-    int error = connection_open(&connection, collections->seeds, false);
+    int error = connection_open(&connection, collections->seeds, collections->certs, false);
     if (error == 0)
         error = capacity_read(&connection, &now);
     connection_close(&connection);
@@ -175,15 +185,36 @@ static int check_loaded(const struct collections *collections, struct connection
     return -1;
 }
 
+static int grant(struct connection *connection, const char *service, const char *name)
+{
+    struct kho_cluster_info cluster;
+    int error = kho_cluster(connection->client, &cluster);
+    const struct kho_collection_info *found = error == 0 ? collection_find(&cluster, name) : NULL;
+    if (found == NULL)
+        return KHO_ENOCOLLECTION;
+    struct kho_security_change change = {.struct_size = sizeof change,
+                                         .action = KHO_SECURITY_GRANT,
+                                         .grant = {.purpose = "benchmark",
+                                                   .collection = found->id,
+                                                   .rights = KHO_RIGHTS_ALL,
+                                                   .until_s = (uint64_t)time(NULL) + GRANT_S}};
+    snprintf(change.grant.service, sizeof change.grant.service, "%s", service);
+    return connection_wait(connection,
+                           kho_security_change(connection->client, &change, CONNECTION_DEADLINE_MS,
+                                               connection_done, connection));
+}
+
 static int create_all(struct collections *collections, struct connection *connection)
 {
     while (!collections->existing && collections->created < collections->count) {
         const char *name = collections->names[collections->created];
         int error = connection_create_collection(connection, name, collections->mode);
-        /* Unless the name was already in use, the collection may exist even if the call failed.
+        /* Unless the call was refused, the collection may exist even if the call failed.
          * Count it as created, so that the cleanup drops it. */
-        if (error != KHO_ECOLLECTIONEXISTS)
+        if (error != KHO_ECOLLECTIONEXISTS && error != KHO_EDENIED)
             collections->created++;
+        if (error == 0 && collections->service != NULL)
+            error = grant(connection, collections->service, name);
         if (error != 0)
             return report_error(name, error);
     }
@@ -194,7 +225,7 @@ int collections_prepare(struct collections *collections)
 {
     struct connection connection;
     struct kho_cluster_info cluster;
-    int error = connection_open(&connection, collections->seeds, false);
+    int error = connection_open(&connection, collections->seeds, collections->certs, false);
     if (error == 0)
         error = kho_cluster(connection.client, &cluster);
     if (error != 0)
@@ -211,10 +242,10 @@ int collections_prepare(struct collections *collections)
     return error;
 }
 
-static int drop_collection(const char *seeds, const char *name)
+static int drop_collection(const struct collections *collections, const char *name)
 {
     struct connection connection;
-    int error = connection_open(&connection, seeds, false);
+    int error = connection_open(&connection, collections->seeds, collections->certs, false);
     if (error == 0)
         error = connection_wait(&connection,
                                 kho_collection_drop(connection.client, name, DROP_DEADLINE_MS,
@@ -235,7 +266,7 @@ int collections_cleanup(struct collections *collections, bool keep)
     for (size_t i = 0; i < collections->created; i++) {
         if (keep)
             fprintf(stderr, "kho-bench: kept the collection '%s'\n", collections->names[i]);
-        else if (drop_collection(collections->seeds, collections->names[i]) != 0)
+        else if (drop_collection(collections, collections->names[i]) != 0)
             result = -1;
     }
     collections->created = 0;

@@ -23,6 +23,8 @@ struct capacity {
 
 struct collections {
     const char *seeds;        /* the cluster's addresses; borrowed */
+    const char *certs;        /* an admin's certificate directory, or NULL; borrowed */
+    const char *service;      /* gets every right on the new collections, or NULL; borrowed */
     const char *const *names; /* borrowed; each starts with COLLECTIONS_PREFIX */
     size_t count;
     enum kho_mode mode;

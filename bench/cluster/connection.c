@@ -36,19 +36,40 @@ static void print_peer_errors(struct kho *client)
                 kho_strerror(errors[i].cause));
 }
 
-int connection_open(struct connection *connection, const char *seeds, bool no_compression)
+int connection_options(const char *seeds, const char *certs, struct kho_options **ret_options)
 {
-    *connection = (struct connection){.client = NULL};
     char message[ADDRESS_MESSAGE_SIZE];
     if (!address_list_check(seeds, message, sizeof message)) {
         fprintf(stderr, "kho-bench: --cluster: %s\n", message);
         return -EINVAL;
     }
-    int error = uv_loop_init(&connection->loop);
+    struct kho_options *options = kho_options_create();
+    if (options == NULL)
+        return -ENOMEM;
+    kho_options_set(options, "cluster", seeds);
+    int error = kho_options_set(options, "certs", certs);
+    if (error == 0) {
+        *ret_options = options;
+        return 0;
+    }
+    fprintf(stderr, "kho-bench: --certs: %s\n", kho_options_error(options));
+    kho_options_destroy(options);
+    return error;
+}
+
+int connection_open(struct connection *connection, const char *seeds, const char *certs,
+                    bool no_compression)
+{
+    struct kho_options *options;
+    *connection = (struct connection){.client = NULL};
+    int error = connection_options(seeds, certs, &options);
     if (error != 0)
         return error;
-    struct kho_options *options = kho_options_create();
-    kho_options_set(options, "cluster", seeds);
+    error = uv_loop_init(&connection->loop);
+    if (error != 0) {
+        kho_options_destroy(options);
+        return error;
+    }
     if (no_compression)
         kho_options_set(options, "compress_min", "off");
     error = kho_open(&connection->loop, options, connection_done, connection, &connection->client);

@@ -17,9 +17,13 @@ struct connection {
     int status;
 };
 
-/* Opens a client of the cluster at `seeds`. With `no_compression`, it does not compress values.
- * Returns 0 or a negative error code. */
-int connection_open(struct connection *connection, const char *seeds, bool no_compression);
+/* Creates the options for the cluster at `seeds`, which the caller destroys. `certs` is a
+ * certificate directory, or NULL for plaintext. Returns 0 or a negative error code. */
+int connection_options(const char *seeds, const char *certs, struct kho_options **ret_options);
+/* Opens a client with those options. With `no_compression`, it does not compress values. Returns 0
+ * or a negative error code. */
+int connection_open(struct connection *connection, const char *seeds, const char *certs,
+                    bool no_compression);
 /* Waits until each write has reached all replicas or has timed out, then closes the client. A
  * zeroed struct is allowed. */
 void connection_close(struct connection *connection);

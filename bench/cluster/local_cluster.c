@@ -17,7 +17,7 @@
 /* A node's memory limit covers its buffers, its cache and its index, with a margin for growth. The
  * cache takes an eighth of the limit. */
 enum { MEMORY_MB = 384, MEMORY_PER_RECORD = 64, MEMORY_MAX_MB = 4096, CACHE_PART = 8 };
-enum { LOCAL_OPTIONS_MAX = 6 };
+enum { LOCAL_OPTIONS_MAX = 7 };
 
 /* Looks for kho in this program's directory, and falls back to PATH. */
 static void kho_find(char *path, size_t size)
@@ -147,10 +147,22 @@ char *local_cluster_memory(char *to, uint64_t records, uint64_t cached_bytes)
     return to;
 }
 
-int local_cluster_up(struct local_cluster *local, const char *parent, unsigned nodes,
-                     unsigned shards, const char *memory)
+/* Issues the certificate of LOCAL_SERVICE from the CA that 'kho local up --secure' has created. */
+static int service_issue(struct local_cluster *local)
 {
-    char verb[] = "up", words[6][16] = {"--memory", "", "--nodes", "", "--shards", ""};
+    char ca[sizeof local->dir + 8],
+        words[5][8] = {"cert", "issue", "service", LOCAL_SERVICE, "--ca"};
+    snprintf(ca, sizeof ca, "%s/pki", local->dir);
+    snprintf(local->admin_certs, sizeof local->admin_certs, "%s/admin/local", ca);
+    snprintf(local->service_certs, sizeof local->service_certs, "%s/service/" LOCAL_SERVICE, ca);
+    return run_program(
+        (char *[]){local->kho, words[0], words[1], words[2], words[3], words[4], ca, NULL}, -1);
+}
+
+int local_cluster_up(struct local_cluster *local, const char *parent, unsigned nodes,
+                     unsigned shards, const char *memory, bool secure)
+{
+    char verb[] = "up", words[7][16] = {"--memory", "", "--nodes", "", "--shards", "", "--secure"};
     *local = (struct local_cluster){.node_count = 0};
     kho_find(local->kho, sizeof local->kho);
     if (temp_dir_create(local, parent) != 0)
@@ -159,9 +171,10 @@ int local_cluster_up(struct local_cluster *local, const char *parent, unsigned n
     snprintf(words[1], sizeof words[1], "%s", memory);
     snprintf(words[3], sizeof words[3], "%u", nodes);
     snprintf(words[5], sizeof words[5], "%u", shards);
-    int rc =
-        local_run(local, verb,
-                  (char *[]){words[0], words[1], words[2], words[3], words[4], words[5], NULL}, -1);
+    int rc = local_run(local, verb,
+                       (char *[]){words[0], words[1], words[2], words[3], words[4], words[5],
+                                  secure ? words[6] : NULL, NULL},
+                       -1);
     if (rc != 0)
         fprintf(
             stderr,
@@ -169,6 +182,8 @@ int local_cluster_up(struct local_cluster *local, const char *parent, unsigned n
             local->kho, local->dir, rc);
     if (rc == 0)
         rc = local_read_status(local);
+    if (rc == 0 && secure)
+        rc = service_issue(local);
     if (rc != 0)
         local_cluster_down(local, false);
     return rc == 0 ? 0 : -1;

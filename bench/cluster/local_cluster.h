@@ -11,12 +11,15 @@
 #include "bench/util/proc_stats.h"
 
 enum { LOCAL_NODES_MAX = 16 };
+#define LOCAL_SERVICE "bench" /* the service that runs the load on a secured cluster */
 
 struct local_cluster {
     char kho[4096]; /* path of the kho program */
     char dir[4096]; /* parent of the nodes' data directories */
     bool up;
     char cluster[2048]; /* the nodes' addresses, as HOST:PORT,… */
+    /* The certificate directories of a secured cluster's admin and of LOCAL_SERVICE. */
+    char admin_certs[4200], service_certs[4200];
     size_t node_count;
     struct {
         char name[64];
@@ -26,10 +29,10 @@ struct local_cluster {
 
 /* Starts 1 to 9 nodes, each with the limit `memory` (such as "2G"). Their data goes into a new
  * directory inside `parent`, so an existing cluster is never touched. If `parent` is NULL, it is
- * $TMPDIR or /var/tmp. Returns 0, or -1 after a message on stderr. After a failure, no node is left
- * running. */
+ * $TMPDIR or /var/tmp. A `secure` cluster enforces TLS and grants. Returns 0, or -1 after a message
+ * on stderr. After a failure, no node is left running. */
 int local_cluster_up(struct local_cluster *local, const char *parent, unsigned nodes,
-                     unsigned shards, const char *memory);
+                     unsigned shards, const char *memory, bool secure);
 /* Computes a node's memory limit that fits the index of `records` records and a cache of
  * `cached_bytes`, up to a maximum. Formats it for local_cluster_up() into `to`, which has at least
  * 32 bytes, and returns `to`. */

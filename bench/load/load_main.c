@@ -31,6 +31,8 @@ struct bench {
     struct values values;
     struct local_cluster local;
     const char *seeds;
+    const char *admin_certs, *load_certs; /* NULL without security */
+    struct crowd_figures crowd;
     struct collections collection;
     struct workers workers;
     struct report report;
@@ -117,14 +119,32 @@ static int client_work(struct client *c, struct workers *workers)
     return error == 0 ? phase_run(c, PHASE_READBACK) : error;
 }
 
+static int crowd_main(struct bench *b, struct workers *workers, struct worker_result *result)
+{
+    if (workers_await_start(workers) != 0)
+        return 1;
+    const struct crowd_plan plan = {.seeds = b->seeds,
+                                    .certs = b->load_certs,
+                                    .collection = b->options->collection,
+                                    .clients = b->options->connect,
+                                    .window = *workers->window};
+    int error = crowd_run(&plan, &result->crowd);
+    if (error != 0)
+        report_error(b, "cannot create the clients of --connect", error);
+    return error == 0 ? 0 : 1;
+}
+
+/* With --connect, the last worker is the crowd. */
 static int client_main(struct workers *workers, size_t index, void *arg)
 {
     struct bench *b = arg;
     struct worker_result *result = &workers->results[index];
+    if (index == b->options->clients)
+        return crowd_main(b, workers, result);
     struct client c = {.options = b->options, .figures = &result->figures};
-    int error = connection_open(&c.connection, b->seeds, b->options->no_compression);
+    int error = connection_open(&c.connection, b->seeds, b->load_certs, b->options->no_compression);
     if (error == 0) {
-        error = workload_init(&c.workload, b->options, &b->values, index, workers->count);
+        error = workload_init(&c.workload, b->options, &b->values, index, b->options->clients);
         if (error == 0)
             error = client_prepare(&c, result);
         if (error == 0)
@@ -169,7 +189,7 @@ static void wait_checking_capacity(struct bench *b, uint64_t at_ns)
 static double cpu_of_clients(const struct bench *b)
 {
     double sum = 0;
-    for (size_t i = 0; i < b->workers.count; i++) {
+    for (size_t i = 0; i < b->options->clients; i++) {
         struct process_usage usage;
         if (process_usage(b->workers.pids[i], &usage) == 0)
             sum += usage.cpu_seconds;
@@ -204,6 +224,8 @@ static void results_collect(struct bench *b)
         if (result->preload_seconds > seconds)
             seconds = result->preload_seconds;
     }
+    if (b->options->connect > 0)
+        b->crowd = b->workers.results[b->options->clients].crowd;
     if (preloaded > 0)
         b->costs.preload_rate = preloaded / seconds;
 }
@@ -211,7 +233,7 @@ static void results_collect(struct bench *b)
 static void clients_measure(struct bench *b)
 {
     const struct load_options *o = b->options;
-    int error = workers_start(&b->workers, o->clients, client_main, b);
+    int error = workers_start(&b->workers, o->clients + (o->connect > 0), client_main, b);
     if (error != 0) {
         report_error(b, "cannot start the client processes", error);
         return;
@@ -279,7 +301,7 @@ static void on_status(struct kho *client, int status, const struct kho_node_stat
 static void report_nodes(struct bench *b)
 {
     struct status_call s = {.bench = b};
-    int error = connection_open(&s.connection, b->seeds, false);
+    int error = connection_open(&s.connection, b->seeds, b->admin_certs, false);
     if (error == 0)
         error = connection_wait(
             &s.connection, kho_status(s.connection.client, CONNECTION_DEADLINE_MS, on_status, &s));
@@ -311,6 +333,11 @@ static void report_all(struct bench *b)
 {
     const struct load_options *o = b->options;
     load_report_figures(&b->report, o, b->sum, &b->costs);
+    if (o->connect > 0) {
+        report_row(&b->report, "connect.rate", (double)b->crowd.served / b->crowd.seconds,
+                   "clients/s");
+        report_row(&b->report, "connect.failed", (double)b->crowd.failed, "clients");
+    }
     report_nodes(b);
     report_print(&b->report);
     if (o->histogram != NULL && load_report_histogram(o, b->sum) != 0)
@@ -325,14 +352,19 @@ static int nodes_start(struct bench *b)
     char memory[32];
     if (o->cluster != NULL) {
         b->seeds = o->cluster;
+        b->admin_certs = b->load_certs = o->security.certs;
         return 0;
     }
     local_cluster_memory(memory, o->command != LOAD_GET ? NEW_RECORDS : o->records,
                          o->records * (VALUE_KEY + o->value_max));
     if (local_cluster_up(&b->local, o->dir, (unsigned)o->local, (unsigned)o->shards,
-                         o->memory != NULL ? o->memory : memory) != 0)
+                         o->memory != NULL ? o->memory : memory, o->security.secure) != 0)
         return -1;
     b->seeds = b->local.cluster;
+    if (o->security.secure) {
+        b->admin_certs = b->local.admin_certs;
+        b->load_certs = b->local.service_certs;
+    }
     return 0;
 }
 
@@ -340,6 +372,8 @@ static int collection_prepare(struct bench *b)
 {
     const struct load_options *o = b->options;
     b->collection = (struct collections){.seeds = b->seeds,
+                                         .certs = b->admin_certs,
+                                         .service = o->security.secure ? LOCAL_SERVICE : NULL,
                                          .names = &o->collection,
                                          .count = 1,
                                          .mode = o->mode,
@@ -380,6 +414,7 @@ int load_main(const struct load_options *options)
     report_init(&b.report, load_command_name(options->command));
     report_reserve_stdout(&b.report, options->json);
     mode_report(&b.report, options->mode);
+    security_report(&b.report, &options->security);
     load_report_settings(&b.report, options);
     signals_catch(on_signal);
     run(&b);

@@ -66,6 +66,8 @@ static const struct arg option_table[] = {
      .help = "Collection to create or, with --loaded, to reuse. The name must start with "
              "'" COLLECTIONS_PREFIX "'."},
     MODE_OPTION(AT(mode)),
+    SECURE_OPTION(AT(security)),
+    CERTS_OPTION(AT(security)),
     {"dir", "DIR", ARG_TEXT, AT(dir), 1,
      .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},
     {"keep", NULL, ARG_FLAG, AT(keep),
@@ -92,6 +94,9 @@ static const struct arg option_table[] = {
      .help = "With --rate, start calls at equal intervals instead of random (Poisson) intervals."},
     {"clients", "N", ARG_COUNT, AT(clients), 1, 64, .default_text = "1",
      .help = "Client processes that share the work."},
+    {"connect", "N", ARG_COUNT, AT(connect), 0, 10000,
+     .help = "Throughout the measurement, let bursts of N further clients connect at once, get one "
+             "key and close. They use only idle CPU time, and their latency is not measured."},
     {"records", "N", ARG_COUNT, AT(records), 0, 1e10, .variants = FOR_KEYED,
      .help =
          "For put, the number of keys to overwrite repeatedly (0 by default, which always writes "
@@ -248,7 +253,8 @@ int load_options_parse(enum load_command command, int count, char *const *words,
                                    .records = (FOR_READING & 1u << command) != 0 ? 100000 : 0,
                                    .distribution = KEY_CHOICE_KINDS};
     if (args_parse(&load_commands[command], count, words, &options, why, why_size) != 0 ||
-        options_check(&options, why, why_size) != 0)
+        options_check(&options, why, why_size) != 0 ||
+        security_check(&options.security, options.cluster, why, why_size) != 0)
         return -1;
     options_fill_defaults(&options);
     if (options.conditional && conditional_check(&options, why, why_size) != 0)

@@ -10,6 +10,7 @@
 
 #include "bench/data/ycsb.h"
 #include "bench/util/args.h"
+#include "bench/util/security.h"
 
 /* The load generator measures itself with up to this many records chosen ahead, or one batch. */
 enum { LOAD_GROUP_RECORDS = 256 };
@@ -27,6 +28,8 @@ struct load_options {
     const char *dir;        /* the parent of the local nodes' directory, or NULL */
     const char *memory;     /* limit per local node; NULL derives it from the record count */
     uint64_t clients;       /* number of client processes */
+    uint64_t connect;       /* new clients that connect at once during the measurement, or 0 */
+    struct security_options security;
     /* Records per call, and calls in flight per client. */
     uint64_t batch, inflight;
     double rate;          /* total records per second in an open loop; 0 selects a closed loop */

@@ -17,6 +17,8 @@ void load_report_settings(struct report *report, const struct load_options *o)
         "records", (json_int_t)o->records, "distribution", key_choice_names[o->distribution],
         "value_min", (json_int_t)o->value_min, "value_max", (json_int_t)o->value_max,
         "incompressible", (int)o->incompressible, "seed", (json_int_t)o->seed);
+    if (o->connect > 0)
+        json_object_set_new(settings, "connect", json_integer((json_int_t)o->connect));
     if (o->command == LOAD_PUT)
         json_object_set_new(settings, "conditional", json_boolean(o->conditional));
     if (o->command == LOAD_MIXED)

@@ -6,14 +6,16 @@
 #include <stddef.h>
 #include <sys/types.h>
 
+#include "bench/load/crowd.h"
 #include "bench/load/load.h"
 
-enum { WORKERS_MAX = 64 };
+enum { WORKERS_MAX = 64 + 1 }; /* the clients, and the crowd */
 
 struct worker_result {
     uint64_t preloaded; /* number of records preloaded */
     double preload_seconds;
     struct load_figures figures;
+    struct crowd_figures crowd;
 };
 
 struct workers {

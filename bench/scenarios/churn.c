@@ -496,13 +496,13 @@ static int prepare(struct churn *c)
     const struct options *o = c->options;
     char memory[32];
     local_cluster_memory(memory, 4 * o->records, o->records * o->value);
-    if (local_cluster_up(&c->local, o->dir, NODES, (unsigned)o->shards, memory) != 0)
+    if (local_cluster_up(&c->local, o->dir, NODES, (unsigned)o->shards, memory, false) != 0)
         return -1;
     for (size_t i = 0; i < 2; i++)
         if (extra_node_start(&c->standbys[i], c->local.dir, i == 0 ? "standby-1" : "standby-2",
                              (unsigned)o->shards, memory) != 0)
             return -1;
-    int error = connection_open(&c->connection, c->local.cluster, false);
+    int error = connection_open(&c->connection, c->local.cluster, NULL, false);
     if (error == 0)
         error = connection_create_collection(&c->connection, CHURN_COLLECTION, o->mode);
     connection_close(&c->connection);
@@ -518,7 +518,7 @@ static int prepare(struct churn *c)
     announce("loading the records");
     if (churn_load_start(&c->load) != 0)
         return -1;
-    error = connection_open(&c->connection, c->local.cluster, false);
+    error = connection_open(&c->connection, c->local.cluster, NULL, false);
     return error == 0 ? 0 : report_error(c, c->local.cluster, error);
 }
 

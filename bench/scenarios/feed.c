@@ -269,7 +269,7 @@ static double rate_since(uint64_t records, uint64_t began_ns)
 static int load(struct bench *b)
 {
     double rate;
-    int error = connection_open(&b->writer.connection, b->local.cluster, false);
+    int error = connection_open(&b->writer.connection, b->local.cluster, NULL, false);
     if (error == 0)
         error = connection_create_collection(&b->writer.connection, COLLECTION, KHO_MODE_CAS);
     if (error == 0)
@@ -284,7 +284,7 @@ static int measure_catch_up(struct bench *b)
     double get_rate = 0;
     int error = run_batches(b, kho_get, &get_rate);
     if (error == 0)
-        error = connection_open(&consumer->connection, b->local.cluster, false);
+        error = connection_open(&consumer->connection, b->local.cluster, NULL, false);
     if (error == 0)
         error = kho_feed_open(consumer->connection.client, COLLECTION, NULL, &consumer->feed);
     uint64_t began_ns = uv_hrtime();
@@ -356,7 +356,7 @@ static bool run(struct bench *b)
     if (!succeeds(allocate(b), "generate the test values"))
         return false;
     local_cluster_memory(memory, b->total, b->total * (VALUE_KEY + b->options->value));
-    return local_cluster_up(&b->local, b->options->dir, NODES, 1, memory) == 0 &&
+    return local_cluster_up(&b->local, b->options->dir, NODES, 1, memory, false) == 0 &&
            succeeds(load(b), "load the records") &&
            succeeds(measure_catch_up(b), "catch up with the loaded records") &&
            succeeds(measure_delivery(b), "follow the new records");

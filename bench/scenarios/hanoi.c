@@ -26,6 +26,7 @@
 #include "bench/util/mode.h"
 #include "bench/util/proc_stats.h"
 #include "bench/util/report.h"
+#include "bench/util/security.h"
 #include "bench/util/signals.h"
 
 #define POPULATION COLLECTIONS_PREFIX "population"
@@ -47,6 +48,7 @@ enum {
 struct hanoi_options {
     double scale; /* 1 means 6,018,769 citizens and their related records */
     enum kho_mode mode;
+    struct security_options security;
     uint64_t seed;
     uint64_t batch, inflight;
     const char *dir;     /* the parent of the local nodes' directory, or NULL */
@@ -62,6 +64,8 @@ static const struct arg option_table[] = {
      .help = "Size of the population. 1 means 6,018,769 citizens, 4,026,354 identity files and "
              "543,906 activation events."},
     MODE_OPTION(AT(mode)),
+    SECURE_OPTION(AT(security)),
+    CERTS_OPTION(AT(security)),
     {"seed", "N", ARG_COUNT, AT(seed), 0, (double)UINT64_MAX, .default_text = "1",
      .help = "Seed of the generated records."},
     {"batch", "N", ARG_COUNT, AT(batch), 1, 65536, .default_text = "256",
@@ -587,10 +591,14 @@ static void print_rows(const struct hanoi *h)
 
 static void run_scenario(struct hanoi *h)
 {
-    h->collections = (struct collections){.seeds = h->local.cluster,
-                                          .names = collection_names,
-                                          .count = COLLECTIONS,
-                                          .mode = h->options->mode};
+    const struct security_options *security = &h->options->security;
+    h->collections =
+        (struct collections){.seeds = h->local.cluster,
+                             .certs = security->secure ? h->local.admin_certs : security->certs,
+                             .service = security->secure ? LOCAL_SERVICE : NULL,
+                             .names = collection_names,
+                             .count = COLLECTIONS,
+                             .mode = h->options->mode};
     if (h->options->cluster != NULL) {
         h->collections.seeds = h->options->cluster;
         h->collections.records = record_count(h);
@@ -600,7 +608,8 @@ static void run_scenario(struct hanoi *h)
         h->failures++;
         return;
     }
-    int error = connection_open(&h->connection, h->collections.seeds, false);
+    int error = connection_open(&h->connection, h->collections.seeds,
+                                security->secure ? h->local.service_certs : security->certs, false);
     if (error != 0) {
         report_error(h, h->collections.seeds, error);
         return;
@@ -614,6 +623,14 @@ static void run_scenario(struct hanoi *h)
     }
     report_phases(h);
     flush(h);
+    if (security->secure) { /* A service may not read the nodes' statistics. */
+        connection_close(&h->connection);
+        error = connection_open(&h->connection, h->collections.seeds, h->collections.certs, false);
+    }
+    if (error != 0) {
+        report_error(h, h->collections.seeds, error);
+        return;
+    }
     verify(h);
     measure_space(h);
 }
@@ -642,11 +659,12 @@ static int hanoi_run(const struct hanoi_options *options)
     report_init(&h.report, "hanoi");
     report_reserve_stdout(&h.report, options->json);
     mode_report(&h.report, options->mode);
+    security_report(&h.report, &options->security);
     report_row(&h.report, "scale", options->scale, "");
     signals_catch(on_signal);
     local_cluster_memory(memory, record_count(&h), 0);
-    if (options->cluster == NULL &&
-        local_cluster_up(&h.local, options->dir, LOCAL_NODES, 1, memory) != 0)
+    if (options->cluster == NULL && local_cluster_up(&h.local, options->dir, LOCAL_NODES, 1, memory,
+                                                     options->security.secure) != 0)
         h.failures++;
     else
         run_scenario(&h);
@@ -676,7 +694,8 @@ int hanoi_main(int argc, char **argv)
 {
     char error[ARGS_ERROR_MAX];
     struct hanoi_options options = {.dir = NULL};
-    if (args_parse(&hanoi_command, argc - 1, argv + 1, &options, error, sizeof error) != 0)
+    if (args_parse(&hanoi_command, argc - 1, argv + 1, &options, error, sizeof error) != 0 ||
+        security_check(&options.security, options.cluster, error, sizeof error) != 0)
         return args_usage_error(&hanoi_command, error);
     return hanoi_run(&options);
 }

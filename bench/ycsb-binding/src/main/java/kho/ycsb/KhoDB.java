@@ -24,7 +24,8 @@ import site.ycsb.Status;
 
 /**
  * Connects YCSB to kho. A table is a collection, which must exist. The property {@code kho.cluster}
- * lists the nodes, and any other property {@code kho.NAME} sets the client's option NAME.
+ * lists the nodes, and any other property {@code kho.NAME} sets the client's option NAME. A secured
+ * cluster needs {@code kho.certs}, and a grant of {@code write} on the collection.
  *
  * <p>One value holds all fields of a record. It is a sequence of strings that alternate between a
  * field's name and its contents. Each string is prefixed with its length (32 bits, big-endian).
