@@ -124,6 +124,58 @@ groups:
           summary: The mirror of {{ $labels.collection }} is over 5 minutes behind.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khomirrorbehind
 
+      - alert: KhoCertificateExpiring
+        expr: >-
+          5 * (kho_certificate_expiry_timestamp_seconds - time())
+          < kho_certificate_expiry_timestamp_seconds - kho_certificate_start_timestamp_seconds
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The certificate of {{ $labels.role }} {{ $labels.name }} is in the last fifth of its life.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khocertificateexpiring
+
+      - alert: KhoCertificateRejected
+        expr: kho_node_certificate_rejected > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.node }} has rejected its new certificate files.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khocertificaterejected
+
+      - alert: KhoGrantEnding
+        expr: kho_grant_end_timestamp_seconds - time() < 14 * 86400
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: The grant of {{ $labels.service }} on {{ $labels.collection }} ends within 14 days.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khograntending
+
+      - alert: KhoQuotaFilling
+        expr: kho_collection_size_bytes / kho_collection_quota_bytes >= 0.9
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Collection {{ $labels.collection }} has used 90 % of its quota.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoquotafilling
+
+      - alert: KhoRequestsDenied
+        expr: >-
+          sum without (node, zone) (rate(kho_node_requests_denied_total[5m])) > 0
+          and ignoring (state) kho_cluster_security{state="enforced"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The nodes keep denying requests.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khorequestsdenied
+
+      - alert: KhoSecurityPermissive
+        expr: kho_cluster_security{state="permissive"} == 1
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: Security has been permissive for a day, so it protects nothing yet.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khosecuritypermissive
+
       - alert: KhoMonitorDown
         expr: up{job=~"kho.*"} == 0 or kho_monitor_stale == 1
         for: 2m

@@ -180,7 +180,10 @@ static void publish(struct backup *backup, const struct point *point)
         rc = remote_report(&backup->remote, HEALTH_PREFIX_BACKUP, point->collection, report, true);
     if (rc != 0)
         report_message("%s was backed up, but 'kho status' will not show that: %s: %s",
-                       point->collection, HEALTH_COLLECTION, kho_strerror(rc));
+                       point->collection, HEALTH_COLLECTION,
+                       rc == KHO_EDENIED
+                           ? "ask an admin to run 'kho status' once, and to grant write on it"
+                           : kho_strerror(rc));
     json_array_append_new(backup->points, report);
 }
 

@@ -543,6 +543,9 @@ int follow_run(const struct args *args, const char *name)
         return report_error(CLI_EUSAGE, "--to: %s", message);
     if (!args_duration(args, "deadline", &mirror.deadline_ms) || !logger_start(args))
         return EXIT_USAGE;
+    /* The mirror creates and renames collections in the target. */
+    if (!certs_role_check(args, args_flag(args, "to-certs") ? "to-certs" : "certs", ROLES_ADMIN))
+        return EXIT_DENIED;
     char *addresses = cluster_addresses(args, &mirror.source.dir);
     if (addresses == NULL)
         return EXIT_USAGE;

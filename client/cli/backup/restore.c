@@ -256,6 +256,8 @@ static int restore_run(const struct args *args)
         return EXIT_USAGE;
     if (!collection_name_valid(name, strlen(name)))
         return report_error(KHO_ECOLLECTIONNAME, "%s: %s", name, kho_strerror(KHO_ECOLLECTIONNAME));
+    if (!certs_role_check(args, "certs", ROLES_ADMIN))
+        return EXIT_DENIED;
     struct restore *restore = exit_if_null(calloc(1, sizeof *restore));
     restore->name = name;
     restore->take_over = args_flag(args, "take-over");

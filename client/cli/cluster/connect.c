@@ -14,6 +14,7 @@
 
 #include <base/address.h>
 #include <kho/observe.h>
+#include <security/credentials.h>
 
 #include "client/cli/cluster/etcd.h"
 #include "client/cli/cluster/local_dir.h"
@@ -208,6 +209,23 @@ bool certs_options(const struct args *args, struct kho_options *options)
         }
     }
     return true;
+}
+
+bool certs_role_check(const struct args *args, const char *option, unsigned roles)
+{
+    const char *certs = args_text(args, option);
+    char error[CREDENTIALS_ERROR_SIZE];
+    struct principal own;
+    if (certs == NULL || credentials_read_principal(certs, &own, error) != 0 ||
+        (roles & 1u << own.role) != 0)
+        return true;
+    report_error(KHO_EDENIED,
+                 "%s: 'kho %s' needs the certificate of %s, but %s belongs to the %s %s; see 'kho "
+                 "help cert issue'",
+                 args_source(args, option), args->command->words,
+                 roles == ROLES_ADMIN ? "an admin" : "a monitor, an auditor or an admin", certs,
+                 kho_role_name(own.role), own.name);
+    return false;
 }
 
 /* Makes the admin's certificate the default for a secured local cluster. Returns false after

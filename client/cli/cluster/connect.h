@@ -53,6 +53,12 @@ struct connection *connection_open_briefly(const struct args *args, const char *
 /* Sets the options for --certs and --purpose; `args` may be NULL. A command that must accept an
  * unsigned map adds the default "unsigned-map" to `args`. Returns false after printing an error. */
 bool certs_options(const struct args *args, struct kho_options *options);
+/* The roles that may read the nodes' statistics, and the one that may change the map. */
+#define ROLES_OBSERVING (1u << KHO_ROLE_MONITOR | 1u << KHO_ROLE_AUDITOR | 1u << KHO_ROLE_ADMIN)
+#define ROLES_ADMIN     (1u << KHO_ROLE_ADMIN)
+/* Returns false after printing an error if `option` names a certificate whose role is not among
+ * `roles`. It only explains early what the nodes would deny, so it accepts unreadable files. */
+bool certs_role_check(const struct args *args, const char *option, unsigned roles);
 /* Returns the client options that connection_open_at() uses, which the caller destroys, or NULL
  * after printing an error. */
 struct kho_options *connection_options(const struct args *args, const char *addresses,

@@ -6,7 +6,10 @@
 
 static const struct option_spec monitor_options[] = {
     {"listen", "HOST:PORT", "Address of the HTTP server (default: " HTTP_LISTEN_DEFAULT ")."},
-    {"insecure", NULL, "Allow a --listen address that other machines can reach."},
+    {"https-cert", "FILE", "Serve HTTPS with this PEM certificate, followed by its intermediates."},
+    {"https-key", "FILE",
+     "The private key of --https-cert. Both files are reloaded if they change."},
+    {"insecure", NULL, "Allow plain HTTP at a --listen address that other machines can reach."},
     {"interval", "TIME", "Time between checks of the cluster (default: 5s)."},
     {"no-probe", NULL, "Write nothing to the cluster, not even the probe's records."},
     {"config", "FILE", "Read KHO_CLUSTER, KHO_ETCD and KHO_MONITOR (further options) from FILE."},
@@ -28,10 +31,11 @@ const struct command command_monitor = {
                "The monitor also runs while no node responds. It logs every change of the cluster; "
                "with --json each line is an object. Its default --deadline is 3s. SIGHUP reloads "
                "the configuration files.\n\n"
-               "The server has neither TLS nor passwords. It shows the names and addresses of "
-               "nodes and the names of collections, but no keys or values.",
+               "In a secured cluster, --certs names a monitor's certificate. The server has no "
+               "passwords. It shows the names and addresses of nodes, the names of collections and "
+               "principals, and the grants, but no keys or values.",
     .examples = "kho monitor\n"
-                "kho monitor --listen 10.0.0.5:7780 --insecure --interval 10s",
+                "kho monitor --listen 10.0.0.5:7780 --https-cert web.pem --https-key web.key",
     .options = monitor_options,
     .run = monitor_run,
 };

@@ -268,6 +268,8 @@ static int check_nodes(const struct args *args, struct connection *connection,
 static int ok_to_stop_run(const struct args *args)
 {
     int code;
+    if (!certs_role_check(args, "certs", ROLES_OBSERVING))
+        return EXIT_DENIED;
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;

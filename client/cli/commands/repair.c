@@ -49,6 +49,8 @@ static int repair_command(const struct args *args)
         return repaird_run(args);
     if (!parse_max_rate(args, &options.bytes_per_second))
         return EXIT_USAGE;
+    if (!certs_role_check(args, "certs", ROLES_ADMIN))
+        return EXIT_DENIED;
     if (args_flag(args, "accept-loss"))
         return accept_loss_run(args, &options);
     struct connection *connection = connection_open(args, &code);
@@ -171,6 +173,8 @@ static int expire_command(const struct args *args)
     int code;
     if (!parse_max_rate(args, &expiry.bytes_per_second))
         return EXIT_USAGE;
+    if (!certs_role_check(args, "certs", ROLES_ADMIN))
+        return EXIT_DENIED;
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;

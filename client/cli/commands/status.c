@@ -133,6 +133,8 @@ static int status_run(const struct args *args)
                     .sample_ms = watching ? 0 : SAMPLE_MS}};
     if (!args_duration(args, "deadline", &observer.deadline_ms))
         return EXIT_USAGE;
+    if (!certs_role_check(args, "certs", ROLES_OBSERVING))
+        return EXIT_DENIED;
     observer.addresses = cluster_addresses(args, &observer.dir);
     if (observer.addresses == NULL)
         return EXIT_USAGE;
@@ -147,7 +149,9 @@ static int status_run(const struct args *args)
 }
 
 static const struct option_spec status_options[] = {
-    {"details", NULL, "Also show each node's address, records, log, compaction and scrub."},
+    {"details", NULL,
+     "Also show each node's address, records, log, compaction and scrub, and the principals and "
+     "quotas."},
     {"why", NULL, "Explain what blocks a rebalancing: the partition, node, record or error."},
     {"watch", NULL, "Refresh every 2 s. With --json, print one line per refresh."},
     {"no-probe", NULL, "Do not write and read test records."},
@@ -165,7 +169,9 @@ const struct command command_status = {
         "UNAVAILABLE\tSome records cannot be read or cannot be written (3).\n\n"
         "If the other nodes can serve all records, a node that is silent for 0.4 s counts as down. "
         "With --deadline, the command waits up to that long instead. The test records are in the "
-        "reserved collection kho.health, which the first run creates.\n\n"
+        "reserved collection kho.health, which the first run creates. A secured cluster needs the "
+        "certificate of a monitor, an auditor or an admin, and only an admin can create that "
+        "collection.\n\n"
         "STATE\tThe node's most serious condition.\n"
         "COMMIT P99\tThe time within which 99 % of the recent commits reached the disk.\n"
         "SAFE TO STOP\tWhether all records stay available without this one node.\n\n"

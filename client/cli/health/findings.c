@@ -10,6 +10,10 @@
 enum {
     /* Twice the default of --scrub-days. Nodes do not report their setting. */
     SCRUB_OVERDUE_SECONDS = 28 * 86400,
+    /* When the warnings about certificates, grants and quotas begin. */
+    CERTIFICATE_LIFE_PARTS = 5,
+    GRANT_NOTICE_MS = 14 * 86400 * 1000,
+    QUOTA_PERCENT = 90,
     COPY_BYTES_PER_SECOND = 64 << 20 /* the default of --max-rate */
 };
 
@@ -200,6 +204,134 @@ static void warn_scrub_overdue(json_t *snapshot)
     }
 }
 
+/* --- Warnings about security ------------------------------------------------------------------ */
+
+static const json_t *security_of(const json_t *snapshot, const char *name)
+{
+    return json_object_get(json_object_get(snapshot, "security"), name);
+}
+
+/* Adds its subject, and the number of similar cases, to the latest warning. */
+static void describe_warning(json_t *snapshot, json_t *subject, size_t others)
+{
+    const json_t *warnings = json_object_get(snapshot, "warnings");
+    json_t *warning = json_array_get(warnings, json_array_size(warnings) - 1);
+    json_object_set(warning, "subject", subject);
+    member_set_count(warning, "others", others);
+    if (others > 0)
+        json_object_set_new(
+            warning, "message",
+            json_sprintf("%s %zu more will follow soon.", member_text(warning, "message"), others));
+}
+
+/* Returns the milliseconds until a certificate or a grant ends, which are negative afterwards. */
+static double left_ms(const json_t *snapshot, const json_t *subject)
+{
+    return member_number(subject, "ends_at_ms") - member_number(snapshot, "taken_at_ms");
+}
+
+static bool certificate_is_old(const json_t *snapshot, const json_t *principal)
+{
+    double life_ms =
+        member_number(principal, "ends_at_ms") - member_number(principal, "begins_at_ms");
+    return member_known(principal, "ends_at_ms") &&
+           left_ms(snapshot, principal) * CERTIFICATE_LIFE_PARTS <= life_ms;
+}
+
+static bool party_is_due(const json_t *snapshot, const json_t *principal)
+{
+    return !member_flag(principal, "signed_map") && certificate_is_old(snapshot, principal);
+}
+
+static bool signer_is_due(const json_t *snapshot, const json_t *principal)
+{
+    return member_flag(principal, "signed_map") && certificate_is_old(snapshot, principal);
+}
+
+static bool grant_is_due(const json_t *snapshot, const json_t *grant)
+{
+    return left_ms(snapshot, grant) <= GRANT_NOTICE_MS;
+}
+
+/* Returns the element of a list in "security" that ends first among those that are due, or NULL.
+ * Certificates that were issued together also expire together, so they share one warning. */
+static json_t *first_due(const json_t *snapshot, const char *list,
+                         bool (*is_due)(const json_t *snapshot, const json_t *element),
+                         size_t *ret_others)
+{
+    json_t *first = NULL, *element;
+    size_t i;
+    *ret_others = 0;
+    json_array_foreach (security_of(snapshot, list), i, element) {
+        if (!is_due(snapshot, element))
+            continue;
+        *ret_others += first != NULL;
+        if (first == NULL || left_ms(snapshot, element) < left_ms(snapshot, first))
+            first = element;
+    }
+    return first;
+}
+
+static const char *end_text(const json_t *subject, struct small_text *text)
+{
+    return clock_time(member_count(subject, "ends_at_ms"), true, text);
+}
+
+static void warn_endings(json_t *snapshot)
+{
+    struct small_text end;
+    size_t others;
+    json_t *due = first_due(snapshot, "principals", party_is_due, &others);
+    if (due != NULL) {
+        const char *name = member_text(due, "name");
+        warn(snapshot, "certificate_expiring", member_is(due, "role", "node") ? name : NULL,
+             "The certificate of %s %s expires at %s.", member_text(due, "role"), name,
+             end_text(due, &end));
+        describe_warning(snapshot, due, others);
+    }
+    due = first_due(snapshot, "principals", signer_is_due, &others);
+    if (due != NULL) {
+        warn(snapshot, "signer_expiring", NULL,
+             "The certificate with which admin %s signed the map %s at %s.",
+             member_text(due, "name"), left_ms(snapshot, due) > 0 ? "expires" : "expired",
+             end_text(due, &end));
+        describe_warning(snapshot, due, others);
+    }
+    due = first_due(snapshot, "grants", grant_is_due, &others);
+    if (due != NULL) {
+        warn(snapshot, "grant_ending", NULL, "The grant of %s on %s ends at %s.",
+             member_text(due, "service"), member_text(due, "collection"), end_text(due, &end));
+        describe_warning(snapshot, due, others);
+    }
+}
+
+static void warn_security(json_t *snapshot)
+{
+    const json_t *security = json_object_get(snapshot, "security");
+    json_t *element;
+    size_t i;
+    json_array_foreach (json_object_get(snapshot, "nodes"), i, element)
+        if (member_count(json_object_get(element, "stats"), "certificate_rejected") > 0)
+            warn(snapshot, "certificate_rejected", member_text(element, "name"),
+                 "Node %s has rejected its new certificate files, and still uses the old ones.",
+                 member_text(element, "name"));
+    warn_endings(snapshot);
+    json_array_foreach (security_of(snapshot, "quotas"), i, element) {
+        double percent =
+            100 * member_number(element, "used_bytes") / member_number(element, "quota_bytes");
+        if (percent < QUOTA_PERCENT)
+            continue;
+        warn(snapshot, "quota_filling", NULL, "Collection %s uses %.0f %% of its quota.",
+             member_text(element, "collection"), percent);
+        describe_warning(snapshot, element, 0);
+    }
+    if (member_is(security, "level", "permissive"))
+        warn(snapshot, "security_permissive", NULL,
+             "Security is permissive, so the nodes still allow plaintext and ignore grants.");
+    if (member_is(quality_of(snapshot, "live"), "code", "EDENIED"))
+        warn(snapshot, "probe_denied", NULL, "The test write was not allowed.");
+}
+
 static void add_warnings(json_t *snapshot)
 {
     json_object_set_new(snapshot, "warnings", json_array());
@@ -207,6 +339,7 @@ static void add_warnings(json_t *snapshot)
     warn_zones_shared(snapshot);
     warn_versions_mixed(snapshot);
     warn_scrub_overdue(snapshot);
+    warn_security(snapshot);
 }
 
 /* --- The next step ---------------------------------------------------------------------------- */
@@ -255,6 +388,16 @@ static const struct {
     {"grow_zone", "Add a node to the zone of node {node}."},
     {"finish_upgrade", "Finish the upgrade, one node at a time."},
     {"check_scrub", "Check the option --scrub-days of node {node}."},
+    {"check_certificate",
+     "The nodes refuse this client. Check its certificate, which --certs names."},
+    {"check_node_certificate", "Check the certificate files and the log of node {node}."},
+    {"renew_certificate", "Renew the certificate, and install it. No restart is needed."},
+    {"sign_map", "Sign the map with an admin's certificate that lasts longer."},
+    {"extend_grant", "If the service still needs the grant, add it again with a later end."},
+    {"raise_quota", "Raise the quota, or delete records."},
+    {"enforce", "When all clients have certificates and grants, enforce security."},
+    {"allow_probe", "Run 'kho status' once as an admin, which creates kho.health. An auditor may "
+                    "not write it, and should give --no-probe."},
 };
 
 static json_t *advice_message(const char *advice, const char *node)
@@ -359,9 +502,32 @@ bool findings_no_node_responds(const json_t *snapshot)
     return true;
 }
 
+/* Returns the step for a problem that certificates explain, or NULL. */
+static json_t *step_for_refusal(const json_t *snapshot, const json_t *problem)
+{
+    const json_t *problems = json_object_get(snapshot, "problems"), *other;
+    bool of_all = member_is(problem, "code", "no_response");
+    size_t i;
+    json_array_foreach (problems, i, other) {
+        const char *cause = member_text(other, "cause");
+        if (other != problem && !of_all)
+            continue;
+        if (strncmp(cause, "ECERT", strlen("ECERT")) == 0 || strcmp(cause, "EPLAINTEXT") == 0)
+            return step(problem, "check_certificate", json_string("kho cert show DIR"));
+        if (member_known(other, "node") &&
+            (strcmp(cause, "ENODEEXPIRED") == 0 || strcmp(cause, "ENODEISSUER") == 0 ||
+             strcmp(cause, "ENODENAME") == 0 || strcmp(cause, "ENOTLS") == 0))
+            return step(other, "check_node_certificate", NULL);
+    }
+    return NULL;
+}
+
 static json_t *step_for_problem(const json_t *snapshot, const json_t *problem)
 {
     const char *name = member_text(problem, "node");
+    json_t *for_refusal = step_for_refusal(snapshot, problem);
+    if (for_refusal != NULL)
+        return for_refusal;
     if (findings_no_node_responds(snapshot) &&
         member_find(json_object_get(snapshot, "problems"), "cause", "ECLUSTER") != NULL &&
         member_known(snapshot, "authority"))
@@ -422,6 +588,34 @@ static json_t *step_for_rebalance(const json_t *snapshot)
     return next;
 }
 
+/* Returns NULL if the warning is not about security. */
+static json_t *step_for_security(const json_t *snapshot, const json_t *warning)
+{
+    const json_t *subject = json_object_get(warning, "subject");
+    bool permissive = member_is(json_object_get(snapshot, "security"), "level", "permissive");
+    if (member_is(warning, "code", "certificate_rejected"))
+        return step(warning, "check_node_certificate", NULL);
+    if (member_is(warning, "code", "certificate_expiring"))
+        return step(warning, "renew_certificate",
+                    json_sprintf("kho cert issue %s %s --ca DIR --renew",
+                                 member_text(subject, "role"), member_text(subject, "name")));
+    if (member_is(warning, "code", "signer_expiring"))
+        return step(warning, "sign_map",
+                    json_sprintf("kho cluster secure%s", permissive ? " --permissive" : ""));
+    if (member_is(warning, "code", "grant_ending"))
+        return step(warning, "extend_grant",
+                    json_sprintf("kho grant ls %s", member_text(subject, "service")));
+    if (member_is(warning, "code", "quota_filling"))
+        return step(
+            warning, "raise_quota",
+            json_sprintf("kho collection set %s --quota SIZE", member_text(subject, "collection")));
+    if (member_is(warning, "code", "security_permissive"))
+        return step(warning, "enforce", json_string("kho cluster secure"));
+    if (member_is(warning, "code", "probe_denied"))
+        return step(warning, "allow_probe", NULL);
+    return NULL;
+}
+
 /* Returns NULL if the warning has no step. */
 static json_t *step_for_warning(const json_t *snapshot, const json_t *warning)
 {
@@ -440,7 +634,7 @@ static json_t *step_for_warning(const json_t *snapshot, const json_t *warning)
         return step(warning, "finish_upgrade", NULL);
     if (member_is(warning, "code", "scrub_overdue"))
         return step(warning, "check_scrub", NULL);
-    return NULL;
+    return step_for_security(snapshot, warning);
 }
 
 void findings_add_next(json_t *snapshot)

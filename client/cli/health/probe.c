@@ -84,7 +84,7 @@ static int probe_step(struct connection *connection, struct probe *probe, uint32
 static bool is_inconclusive(int status)
 {
     return status == KHO_ENOCOLLECTION || status == KHO_ECOLLECTIONGONE || status == KHO_EBUSY ||
-           status == KHO_ECLOSED || status == -ENOMEM;
+           status == KHO_ECLOSED || status == KHO_EDENIED || status == -ENOMEM;
 }
 
 json_t *probe_not_run(int status)

@@ -5,11 +5,12 @@
  * 3. The reserved records are read, and the nodes that are down are recorded (downtime.c).
  * 4. The probe writes and reads its keys (probe.c).
  * 5. The digests and the progress of a rebalance are fetched concurrently.
- * 6. findings.c draws the conclusions.
+ * 6. In a secured cluster, the principals are listed (security_report.c).
+ * 7. findings.c draws the conclusions.
  *
  * Only a failure of step 1 leaves no snapshot. After any other, the affected figures are null.
  *
- * The calls of steps 2 and 5 query every node, so they would wait again for one that step 1 has
+ * The calls of steps 2, 5 and 6 query every node, so they would wait again for one that step 1 has
  * given up on. In that case they get a short deadline, and the digests are requested early. A
  * timeout of these calls does not change the verdict. A timeout of the probe does, so the probe
  * keeps the full deadline. It needs only quorums, so it does not wait for the silent node. */
@@ -29,6 +30,7 @@
 #include "client/cli/health/health_store.h"
 #include "client/cli/health/job_record.h"
 #include "client/cli/health/probe.h"
+#include "client/cli/health/security_report.h"
 #include "client/cli/util/member.h"
 
 /* A node whose map is behind may be in the middle of a map change. It is therefore queried again
@@ -397,6 +399,7 @@ json_t *snapshot_take(struct connection *connection, const struct snapshot_optio
                     state->collections != NULL ? state->collections : json_null());
     json_object_set_new(collector.snapshot, "quality", quality_json(collector.snapshot, live));
     json_object_set_new(collector.snapshot, "local_dir", json_pack("s?", connection->local_dir));
+    security_report_add(connection, collector.snapshot, deadline_of_query(&collector));
     findings_add(collector.snapshot, topology_warnings(connection->client, NULL));
     connection->node_silent = collector.node_silent;
     return collector.snapshot;

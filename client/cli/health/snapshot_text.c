@@ -468,11 +468,89 @@ static void print_quality(const json_t *snapshot)
     print_live(json_object_get(quality, "live"));
 }
 
+/* --- Security --------------------------------------------------------------------------------- */
+
+/* Prints nothing for an unsecured cluster. */
+static void print_security(const json_t *security)
+{
+    uint64_t plaintext = member_count(security, "plaintext_connections");
+    uint64_t denied = member_count(security, "requests_denied");
+    struct small_text connections, requests;
+    if (security == NULL || member_is(security, "level", "off"))
+        return;
+    printf("%-*s", LABEL_WIDTH, "Security");
+    print_wrapped(stdout, LABEL_WIDTH, LABEL_WIDTH,
+                  "%s; %s plaintext connection%s; %s request%s %s", member_text(security, "level"),
+                  human_count(plaintext, &connections), plural(plaintext),
+                  human_count(denied, &requests), plural(denied),
+                  member_is(security, "level", "enforced") ? "denied" : "would have been denied");
+}
+
+/* Prints the fullest quota, or all of them. */
+static void print_quotas(const json_t *quotas, bool all)
+{
+    const json_t *quota, *fullest = NULL;
+    double highest = -1;
+    size_t i;
+    json_array_foreach (quotas, i, quota) {
+        double share = member_number(quota, "used_bytes") / member_number(quota, "quota_bytes");
+        if (share > highest) {
+            highest = share;
+            fullest = quota;
+        }
+    }
+    json_array_foreach (quotas, i, quota) {
+        struct small_text used, limit;
+        if (!all && quota != fullest)
+            continue;
+        printf("%-*s", LABEL_WIDTH, all && i > 0 ? "" : "Quota");
+        print_wrapped(stdout, LABEL_WIDTH, LABEL_WIDTH, "%s uses %s of %s%s",
+                      member_text(quota, "collection"),
+                      member_known(quota, "used_bytes")
+                          ? human_bytes(member_count(quota, "used_bytes"), &used)
+                          : "an unknown part",
+                      human_bytes(member_count(quota, "quota_bytes"), &limit),
+                      !all && json_array_size(quotas) > 1 ? "; no other quota is fuller" : "");
+    }
+}
+
+static void print_principals(const json_t *principals)
+{
+    static const char *const titles[] = {"PRINCIPAL", "CERTIFICATE EXPIRES", ">CONNECTIONS",
+                                         ">DENIALS"};
+    const json_t *one;
+    struct small_text text;
+    struct table table;
+    size_t i;
+    if (json_array_size(principals) == 0)
+        return;
+    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    json_array_foreach (principals, i, one) {
+        if (member_is(one, "role", "none"))
+            table_add(&table, "plaintext");
+        else
+            table_addf(&table, "%s %s%s", member_text(one, "role"), member_text(one, "name"),
+                       member_flag(one, "signed_map") ? " (signed the map)" : "");
+        table_add(&table, member_known(one, "ends_at_ms")
+                              ? clock_time(member_count(one, "ends_at_ms"), true, &text)
+                              : "-");
+        table_add(&table, human_count(member_count(one, "connections"), &text));
+        table_add(&table, human_count(member_count(one, "denials"), &text));
+    }
+    putchar('\n');
+    table_print(&table);
+    table_fini(&table);
+}
+
+/* --- The whole text --------------------------------------------------------------------------- */
+
 static void print_settings(const json_t *snapshot)
 {
     struct small_text partitions;
-    printf("\ncluster %s  map authority %s\n", member_text(snapshot, "cluster"),
-           member_text(snapshot, "authority"));
+    printf("\ncluster %s  map authority %s%s\n", member_text(snapshot, "cluster"),
+           member_text(snapshot, "authority"),
+           member_is(json_object_get(snapshot, "security"), "level", "off") ? "  security off"
+                                                                            : "");
     printf("epoch %llu  partitions %s  replicas %u (write %u, read %u)  collections %u\n",
            (unsigned long long)member_count(snapshot, "epoch"),
            human_count(member_count(snapshot, "partitions"), &partitions),
@@ -484,6 +562,7 @@ static void print_settings(const json_t *snapshot)
 
 void snapshot_print(const json_t *snapshot, bool details, bool why)
 {
+    const json_t *security = json_object_get(snapshot, "security");
     print_summary(snapshot, details);
     if (!member_known(snapshot, "cluster"))
         return;
@@ -493,7 +572,11 @@ void snapshot_print(const json_t *snapshot, bool details, bool why)
     print_repair_job(snapshot);
     print_backups(snapshot);
     print_mirrors(snapshot, details);
+    print_security(security);
+    print_quotas(json_object_get(security, "quotas"), details);
     print_settings(snapshot);
-    if (details)
+    if (details) {
         print_details(snapshot);
+        print_principals(json_object_get(security, "principals"));
+    }
 }

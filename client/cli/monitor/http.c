@@ -37,12 +37,13 @@ static const char *const headers[][2] = {
 
 /* A web site can make its own name resolve to 127.0.0.1, and its scripts could then read the
  * monitor's responses (DNS rebinding). Such a request has the site's name as its Host. Browsers
- * always send that header, so a request without it is allowed. */
+ * always send that header, so a request without it is allowed. With HTTPS, the browser
+ * refuses the certificate for that name. */
 static bool host_is_allowed(const struct http *http, struct MHD_Connection *connection)
 {
     const char *host = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Host");
     struct address address;
-    return !http->on_loopback || host == NULL ||
+    return !http->on_loopback || http->https != NULL || host == NULL ||
            (address_parse(host, strlen(host), &address) == NULL &&
             address_scope(address.host) == ADDRESS_LOOPBACK);
 }
@@ -166,15 +167,15 @@ static int listen_at(struct http *http, const char *text, bool insecure, int *re
         return report_error(CLI_EFAILED, "--listen %s: the host name cannot be resolved: %s", text,
                             gai_strerror(rc));
     http->on_loopback = address_scope_socket(found->ai_addr) == ADDRESS_LOOPBACK;
-    bool allowed = http->on_loopback || insecure;
+    bool allowed = http->on_loopback || http->https != NULL || insecure;
     int fd = allowed ? open_socket(http, found) : -1;
     freeaddrinfo(found);
     if (!allowed)
-        return report_error(CLI_EUSAGE,
-                            "--listen %s is reachable from other machines, and the monitor has "
-                            "neither TLS nor passwords: listen on 127.0.0.1, or pass --insecure to "
-                            "let anyone on the network see the cluster's state",
-                            text);
+        return report_error(
+            CLI_EUSAGE,
+            "--listen %s is reachable from other machines: give --https-cert and --https-key, "
+            "listen on 127.0.0.1, or pass --insecure to serve plain HTTP",
+            text);
     if (fd < 0) {
         report_error(fd, "--listen %s: %s%s", text, strerror(-fd),
                      fd == -EADDRINUSE ? "; stop the process that uses the port, or choose another"
@@ -186,36 +187,59 @@ static int listen_at(struct http *http, const char *text, bool insecure, int *re
     return 0;
 }
 
-int http_start(struct http *http, struct site *site, const char *listen, bool insecure)
+/* Takes over the listening socket. Returns false if a thread cannot be started. */
+static bool start_threads(struct http *http, int fd)
+{
+    unsigned flags = MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC;
+    struct MHD_OptionItem of_socket[] = {{MHD_OPTION_LISTEN_SOCKET, fd, NULL},
+                                         {MHD_OPTION_END, 0, NULL}};
+    if (http->https != NULL) {
+        flags |= MHD_USE_NO_LISTEN_SOCKET;
+        of_socket[0].option = MHD_OPTION_END;
+    }
+    http->daemon = MHD_start_daemon(
+        flags, 0, NULL, NULL, on_request, http, MHD_OPTION_NOTIFY_CONNECTION, on_connection, http,
+        MHD_OPTION_ARRAY, of_socket, MHD_OPTION_CONNECTION_LIMIT, (unsigned)HTTP_CONNECTIONS_MAX,
+        MHD_OPTION_PER_IP_CONNECTION_LIMIT,
+        http->on_loopback ? 0u : (unsigned)CONNECTIONS_PER_HOST_MAX,
+        MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_BYTES_MAX,
+        MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_TIMEOUT_S, MHD_OPTION_END);
+    return http->daemon != NULL &&
+           (http->https == NULL || https_start(http->https, fd, http->daemon) == 0);
+}
+
+int http_start(struct http *http, struct site *site, const struct http_options *options)
 {
     int fd = -1;
     *http = (struct http){.site = site};
-    int code = listen_at(http, listen, insecure, &fd);
-    if (code != 0)
-        return code;
-    /* The thread inherits the mask, so that only the main thread handles asynchronous signals. */
+    if ((options->https_cert != NULL) != (options->https_key != NULL))
+        return report_error(CLI_EUSAGE, "HTTPS needs both --https-cert and --https-key");
+    if (options->https_cert != NULL) {
+        http->https = https_create(options->https_cert, options->https_key);
+        if (http->https == NULL)
+            return EXIT_USAGE;
+    }
+    int code = listen_at(http, options->listen, options->insecure, &fd);
+    /* The threads inherit the mask, so that only the main thread handles asynchronous signals. */
     sigset_t blocked, before;
     sigfillset(&blocked);
     sigdelset(&blocked, SIGSEGV);
     sigdelset(&blocked, SIGBUS);
     pthread_sigmask(SIG_BLOCK, &blocked, &before);
-    http->daemon =
-        MHD_start_daemon(MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC, 0, NULL, NULL, on_request,
-                         http, MHD_OPTION_NOTIFY_CONNECTION, on_connection, http,
-                         MHD_OPTION_LISTEN_SOCKET, fd, MHD_OPTION_CONNECTION_LIMIT,
-                         (unsigned)HTTP_CONNECTIONS_MAX, MHD_OPTION_PER_IP_CONNECTION_LIMIT,
-                         http->on_loopback ? 0u : (unsigned)CONNECTIONS_PER_HOST_MAX,
-                         MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_BYTES_MAX,
-                         MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_TIMEOUT_S, MHD_OPTION_END);
-    pthread_sigmask(SIG_SETMASK, &before, NULL);
-    if (http->daemon == NULL)
-        return report_error(CLI_EFAILED, "cannot start the HTTP server; check this process's "
+    if (code == 0 && !start_threads(http, fd))
+        code = report_error(CLI_EFAILED, "cannot start the HTTP server; check this process's "
                                          "limits on threads and open files");
-    return 0;
+    pthread_sigmask(SIG_SETMASK, &before, NULL);
+    if (code != 0)
+        http_stop(http);
+    return code;
 }
 
 void http_stop(struct http *http)
 {
-    MHD_stop_daemon(http->daemon);
+    https_destroy(http->https);
+    if (http->daemon != NULL)
+        MHD_stop_daemon(http->daemon);
+    http->https = NULL;
     http->daemon = NULL;
 }

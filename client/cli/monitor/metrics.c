@@ -95,6 +95,28 @@ static const struct metric mirror_metrics[] = {
     {"filling", "kho_mirror_filling", 1, "1 while the mirror copies all records."},
 };
 
+static const struct metric certificate_metrics[] = {
+    {"begins_at_ms", "kho_certificate_start_timestamp_seconds", MILLI,
+     "When a certificate that is in use became valid."},
+    {"ends_at_ms", "kho_certificate_expiry_timestamp_seconds", MILLI,
+     "When a certificate that is in use expires."},
+};
+
+/* Nodes forget a principal some time after it has left, so its sums are gauges. */
+static const struct metric principal_metrics[] = {
+    {"connections", "kho_principal_connections", 1, "The principal's open connections."},
+    {"denials", "kho_principal_recent_denials", 1,
+     "The principal's denials that the nodes remember."},
+    {"throttled_ms", "kho_principal_recent_throttled_seconds", MILLI,
+     "The time for which the nodes remember that its limit has paused the principal."},
+};
+
+static const struct metric grant_metric = {"ends_at_ms", "kho_grant_end_timestamp_seconds", MILLI,
+                                           "When a grant that is in effect ends."};
+
+static const struct metric quota_metric = {"quota_bytes", "kho_collection_quota_bytes", 1,
+                                           "The quota of a collection that has one."};
+
 /* The statistic NAME becomes the gauge kho_node_NAME with the library's description, unless this
  * table gives it another name or help. */
 static const struct metric stat_metrics[] = {
@@ -115,6 +137,10 @@ static const struct metric stat_metrics[] = {
     {"promises_given", "promises_given_total", 1, NULL},
     {"promises_refused", "promises_refused_total", 1, NULL},
     {"writes_outbid", "writes_outbid_total", 1, NULL},
+    {"requests_denied", "requests_denied_total", 1, NULL},
+    {"handshakes_failed", "handshakes_failed_total", 1, NULL},
+    {"writes_over_quota", "writes_over_quota_total", 1, NULL},
+    {"throttled_ms", "throttled_seconds_total", MILLI, NULL},
     {"memory_max", "memory_limit_bytes", 1, NULL},
     {"disk_free", "disk_free_bytes", 1, NULL},
     {"disk_total", "disk_size_bytes", 1, NULL},
@@ -317,14 +343,14 @@ static struct labels collection_labels(const json_t *collection)
     return labels_of("collection", member_text(collection, "name"));
 }
 
-static struct labels backup_labels(const json_t *backup)
+static struct labels of_collection_labels(const json_t *element)
 {
-    return labels_of("collection", member_text(backup, "collection"));
+    return labels_of("collection", member_text(element, "collection"));
 }
 
 static struct labels mirror_labels(const json_t *mirror)
 {
-    return labels_with(backup_labels(mirror), "role", member_text(mirror, "role"));
+    return labels_with(of_collection_labels(mirror), "role", member_text(mirror, "role"));
 }
 
 /* Writes a metric with one sample per element of `list`. */
@@ -445,6 +471,37 @@ static void write_composite(FILE *out, const struct composite_metric *metric, co
     }
 }
 
+/* --- Security --------------------------------------------------------------------------------- */
+
+/* The map's signer has the role "signer", because that admin may also be connected. */
+static struct labels principal_labels(const json_t *principal)
+{
+    const char *role =
+        member_flag(principal, "signed_map") ? "signer" : member_text(principal, "role");
+    return labels_with(labels_of("role", role), "name", member_text(principal, "name"));
+}
+
+static struct labels grant_labels(const json_t *grant)
+{
+    struct labels labels = labels_of("service", member_text(grant, "service"));
+    labels = labels_with(labels, "collection", member_text(grant, "collection"));
+    return labels_with(labels, "purpose", member_text(grant, "purpose"));
+}
+
+static void write_security(FILE *out, const json_t *security)
+{
+    static const char *const levels[] = {"off", "permissive", "enforced", NULL};
+    const json_t *principals = json_object_get(security, "principals");
+    write_states(family_of(out, "kho_cluster_security", "1 for the cluster's security level."),
+                 levels, member_text(security, "level"));
+    for (size_t i = 0; i < KHO_COUNT_OF(certificate_metrics); i++)
+        write_each(out, &certificate_metrics[i], principals, principal_labels);
+    for (size_t i = 0; i < KHO_COUNT_OF(principal_metrics); i++)
+        write_each(out, &principal_metrics[i], principals, principal_labels);
+    write_each(out, &grant_metric, json_object_get(security, "grants"), grant_labels);
+    write_each(out, &quota_metric, json_object_get(security, "quotas"), of_collection_labels);
+}
+
 void metrics_write_snapshot(FILE *out, const json_t *snapshot)
 {
     const json_t *nodes = json_object_get(snapshot, "nodes");
@@ -457,9 +514,10 @@ void metrics_write_snapshot(FILE *out, const json_t *snapshot)
     for (size_t i = 0; i < KHO_COUNT_OF(collection_metrics); i++)
         write_each(out, &collection_metrics[i], json_object_get(snapshot, "collection_stats"),
                    collection_labels);
-    write_each(out, &backup_metric, follow_path(snapshot, "jobs.backups"), backup_labels);
+    write_each(out, &backup_metric, follow_path(snapshot, "jobs.backups"), of_collection_labels);
     for (size_t i = 0; i < KHO_COUNT_OF(mirror_metrics); i++)
         write_each(out, &mirror_metrics[i], follow_path(snapshot, "jobs.mirrors"), mirror_labels);
+    write_security(out, json_object_get(snapshot, "security"));
 }
 
 void metrics_write_monitor(FILE *out, uint64_t age_ms, bool stale)

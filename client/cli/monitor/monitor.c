@@ -147,12 +147,15 @@ static void signals_catch(void)
  * nodes, whereas a new connection depends on a seed being up. */
 static void reload(struct monitor *monitor)
 {
-    static const char *const need_restart[] = {"listen", "insecure", NULL};
-    static const char *const not_of_connection[] = {"listen",    "insecure", "interval", "no-probe",
-                                                    "log-level", "json",     NULL};
+    static const char *const need_restart[] = {"listen", "insecure", "https-cert", "https-key",
+                                               NULL};
+    static const char *const not_of_connection[] = {"listen",     "insecure",  "interval",
+                                                    "no-probe",   "log-level", "json",
+                                                    "https-cert", "https-key", NULL};
     struct settings settings;
     const struct args *before = &monitor->settings.config.args, *after = &settings.config.args;
-    if (!settings_read(monitor->command_line, &settings) || !logger_start(after)) {
+    if (!settings_read(monitor->command_line, &settings) ||
+        !certs_role_check(after, "certs", ROLES_OBSERVING) || !logger_start(after)) {
         logger_event(LEVEL_ERROR, "reload_failed", CLI_EUSAGE, NULL,
                      "the configuration was not reloaded, and the old settings stay in effect; the "
                      "preceding line on standard error gives the cause");
@@ -240,6 +243,8 @@ static json_t *take_snapshot(struct monitor *monitor)
 static void refresh(struct monitor *monitor)
 {
     uint64_t begun_ms = now_ms();
+    if (monitor->http.https != NULL)
+        https_reload(monitor->http.https);
     json_t *snapshot = take_snapshot(monitor);
     struct snapshot_traffic own = snapshot_traffic(monitor->snapshot);
     const struct history_interval interval = {
@@ -269,8 +274,9 @@ static void refresh(struct monitor *monitor)
 
 static void serve(struct monitor *monitor)
 {
-    char url[sizeof monitor->http.address + 8];
-    snprintf(url, sizeof url, "http://%s/", monitor->http.address.text);
+    char url[sizeof monitor->http.address + sizeof "https:///"];
+    snprintf(url, sizeof url, "%s://%s/", monitor->http.https != NULL ? "https" : "http",
+             monitor->http.address.text);
     logger_event(LEVEL_INFO, "serving", 0, json_pack("{s:s}", "url", url), "serving on %s", url);
     kho_notify("READY=1");
     monitor->events = exit_if_null(json_array());
@@ -293,14 +299,21 @@ int monitor_run(const struct args *command_line)
     const struct args *args = &monitor->settings.config.args;
     int code = EXIT_USAGE;
     monitor->command_line = command_line;
-    if (settings_read(command_line, &monitor->settings) && logger_start(args)) {
-        const char *listen =
-            args_flag(args, "listen") ? args_text(args, "listen") : HTTP_LISTEN_DEFAULT;
+    bool valid = settings_read(command_line, &monitor->settings) && logger_start(args);
+    if (valid && !certs_role_check(args, "certs", ROLES_OBSERVING)) {
+        code = EXIT_DENIED;
+    } else if (valid) {
+        const struct http_options options = {
+            .listen = args_flag(args, "listen") ? args_text(args, "listen") : HTTP_LISTEN_DEFAULT,
+            .https_cert = args_text(args, "https-cert"),
+            .https_key = args_text(args, "https-key"),
+            .insecure = args_flag(args, "insecure"),
+        };
         signals_catch();
         site_init(&monitor->site, now_ms());
         site_set_timing(&monitor->site, monitor->settings.interval_ms,
                         stale_after_ms(&monitor->settings));
-        code = http_start(&monitor->http, &monitor->site, listen, args_flag(args, "insecure"));
+        code = http_start(&monitor->http, &monitor->site, &options);
         if (code == EXIT_OK) {
             serve(monitor);
             http_stop(&monitor->http);

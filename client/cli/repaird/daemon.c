@@ -783,6 +783,8 @@ int repaird_run(const struct args *command_line)
     const struct args *args = repaird.args = &repaird.started.args;
     if (!daemon_config_read(command_line, &repaird.started) || !options_apply(&repaird, args))
         return EXIT_USAGE;
+    if (!certs_role_check(args, "certs", ROLES_ADMIN))
+        return EXIT_DENIED;
     repaird.options.collection = args->words[0];
     signals_ignore();
     kho_notify("READY=1");

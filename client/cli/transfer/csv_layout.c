@@ -109,6 +109,13 @@ static int load(struct connection *connection, const char *collection,
     return rc == KHO_ENOTFOUND ? 0 : rc;
 }
 
+static const char *cause_text(int status)
+{
+    return status == KHO_EDENIED ? "access is denied; an admin must create that collection, and "
+                                   "grant read on it for an export or write for an import"
+                                 : kho_strerror(status);
+}
+
 int csv_layout_load(struct connection *connection, const char *collection,
                     struct csv_layout *ret_layout)
 {
@@ -116,7 +123,7 @@ int csv_layout_load(struct connection *connection, const char *collection,
     if (rc != 0)
         report_error(
             rc, "cannot read the CSV header of %s from the collection " LAYOUT_COLLECTION ": %s",
-            collection, kho_strerror(rc));
+            collection, cause_text(rc));
     return exit_code_for_status(rc);
 }
 
@@ -165,7 +172,7 @@ void csv_layout_save(struct connection *connection, const char *collection,
             "warning: the records were imported, but the CSV header of %s could not be saved in "
             "the collection " LAYOUT_COLLECTION
             ": %s; run the import again later, or export with --header",
-            collection, kho_strerror(rc));
+            collection, cause_text(rc));
     free(old.header);
 }
 

@@ -259,6 +259,97 @@ tests:
               summary: The mirror of people is over 5 minutes behind.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khomirrorbehind
 
+  - name: KhoCertificateExpiring
+    interval: 1m
+    input_series:
+      - {series: 'kho_certificate_start_timestamp_seconds{role="node", name="a"}', values: 0+0x100}
+      - {series: 'kho_certificate_expiry_timestamp_seconds{role="node", name="a"}', values: 6000+0x100}
+      - {series: 'kho_certificate_start_timestamp_seconds{role="signer", name="lan"}', values: 0+0x100}
+      - {series: 'kho_certificate_expiry_timestamp_seconds{role="signer", name="lan"}', values: 60000+0x100}
+    alert_rule_test:
+      - {alertname: KhoCertificateExpiring, eval_time: 79m}
+      - alertname: KhoCertificateExpiring
+        eval_time: 87m
+        exp_alerts:
+          - exp_labels: {severity: warning, role: node, name: a}
+            exp_annotations:
+              summary: The certificate of node a is in the last fifth of its life.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khocertificateexpiring
+
+  - name: KhoCertificateRejected
+    interval: 1m
+    input_series:
+      - {series: 'kho_node_certificate_rejected{node="a"}', values: 0+0x9 1+0x20}
+    alert_rule_test:
+      - {alertname: KhoCertificateRejected, eval_time: 19m}
+      - alertname: KhoCertificateRejected
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {severity: warning, node: a}
+            exp_annotations:
+              summary: Node a has rejected its new certificate files.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khocertificaterejected
+
+  - name: KhoGrantEnding
+    interval: 1m
+    input_series:
+      - {series: 'kho_grant_end_timestamp_seconds{service="tax", collection="people"}', values: 1210200+0x80}
+    alert_rule_test:
+      - {alertname: KhoGrantEnding, eval_time: 69m}
+      - alertname: KhoGrantEnding
+        eval_time: 72m
+        exp_alerts:
+          - exp_labels: {severity: warning, service: tax, collection: people}
+            exp_annotations:
+              summary: The grant of tax on people ends within 14 days.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khograntending
+
+  - name: KhoQuotaFilling
+    interval: 1m
+    input_series:
+      - {series: 'kho_collection_size_bytes{collection="people"}', values: 89+0x19 90+0x20}
+      - {series: 'kho_collection_quota_bytes{collection="people"}', values: 100+0x40}
+    alert_rule_test:
+      - {alertname: KhoQuotaFilling, eval_time: 34m}
+      - alertname: KhoQuotaFilling
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: {severity: warning, collection: people}
+            exp_annotations:
+              summary: Collection people has used 90 % of its quota.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoquotafilling
+
+  - name: KhoRequestsDenied
+    interval: 1m
+    input_series:
+      - {series: 'kho_node_requests_denied_total{node="a", instance="m"}', values: 0+0x9 1+0x19 2+5x20}
+      - {series: 'kho_cluster_security{state="enforced", instance="m"}', values: 1+0x50}
+      - {series: 'kho_node_requests_denied_total{node="a", instance="p"}', values: 0+5x50}
+      - {series: 'kho_cluster_security{state="enforced", instance="p"}', values: 0+0x50}
+    alert_rule_test:
+      - {alertname: KhoRequestsDenied, eval_time: 29m}
+      - alertname: KhoRequestsDenied
+        eval_time: 47m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: m}
+            exp_annotations:
+              summary: The nodes keep denying requests.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khorequestsdenied
+
+  - name: KhoSecurityPermissive
+    interval: 1m
+    input_series:
+      - {series: 'kho_cluster_security{state="permissive"}', values: 1+0x1500}
+    alert_rule_test:
+      - {alertname: KhoSecurityPermissive, eval_time: 23h}
+      - alertname: KhoSecurityPermissive
+        eval_time: 1441m
+        exp_alerts:
+          - exp_labels: {severity: warning, state: permissive}
+            exp_annotations:
+              summary: Security has been permissive for a day, so it protects nothing yet.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khosecuritypermissive
+
   - name: KhoMonitorDown fires if the scrape fails
     interval: 1m
     input_series:

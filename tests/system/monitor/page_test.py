@@ -76,7 +76,7 @@ def healthy(zones=None):
         "snapshot": {
             "health": "healthy", "taken_at_ms": NOW, "cluster": "5f3a9c1e" * 4, "epoch": 12,
             "partitions": 4096, "replicas": 3, "nodes": nodes, "problems": [], "warnings": [],
-            "next": None,
+            "next": None, "security": {"level": "off", "quotas": []},
             "availability": {"partitions_unreadable": 0, "partitions_unwritable": 0,
                              "partitions_unavailable": 0, "partitions_short": 0, "copies_min": 3,
                              "copies_wanted": 3, "node_failures_tolerated": 1,
@@ -128,6 +128,22 @@ def busy():
                      "records_left": 630, "bytes_left": 140 * GIB, "seconds_left": 1500},
         jobs={"repair": {"state": "running", "partitions": 2048, "partitions_done": 512,
                          "records_copied": 1234567}})
+    return status
+
+
+def secured(level="enforced"):
+    status, day = healthy(), 86400000
+    node = {"role": "node", "name": "hn2", "ends_at_ms": NOW + 40 * day}
+    grant = {"service": "tax", "collection": "people", "ends_at_ms": NOW + 9 * day}
+    quota = {"collection": "people", "used_bytes": 93 * GIB, "quota_bytes": 100 * GIB}
+    status["snapshot"].update(
+        security={"level": level, "plaintext_connections": 7, "requests_denied": 1520,
+                  "principals": [{"role": "none"}, node], "grants": [grant],
+                  "quotas": [dict(quota, collection="small", used_bytes=None), quota]},
+        warnings=[{"code": "certificate_expiring", "subject": node, "others": 2},
+                  {"code": "grant_ending", "subject": grant},
+                  {"code": "quota_filling", "subject": quota}],
+        next={"advice": "renew_certificate", "command": "kho cert issue node hn2 --ca DIR --renew"})
     return status
 
 
@@ -199,6 +215,11 @@ for name, status, query, phrases in (
         ("corruption", troubled("damaged", command="kho repair"), "?lang=en&theme=dark",
          ("3 corrupt blocks", "hn2 has damaged data")),
         ("rebalance", busy(), "?lang=vi", ("Tái cân bằng 37 %", "Sửa chữa 25 %", "đang gia nhập")),
+        ("secured", secured(), "?lang=en",
+         ("enforced", "certificate of node hn2 expires", "2 more will", "grant of tax on people",
+          "people uses 93 % of its quota", "Requests denied 1,520", "Quota of people")),
+        ("permissive", secured("permissive"), "?lang=vi&theme=dark",
+         ("Chứng thư số của nút hn2", "Kết nối không mã hóa 7")),
         ("no-response", silent_cluster(), "?lang=en", ("No node responds", "Not measured")),
         ("zone-down", troubled("node_down", range(0, 48, 3), zones=MANY), "?lang=en",
          ("13 more are listed", "0 of 16 respond")),

@@ -82,6 +82,12 @@ const TEXT = {
   "cause.EINDOUBT": ["too few replicas confirmed the write", "không đủ bản sao xác nhận đã ghi"],
   "cause.ENOSPACE": ["no disk space", "hết dung lượng đĩa"],
   "cause.EHOSTUNREACH": ["no route to the host", "không tới được máy chủ"],
+  "cause.EPLAINTEXT": ["a certificate is required", "cần có chứng thư số"],
+  "cause.ECERTEXPIRED": ["the monitor's certificate has expired",
+    "chứng thư số của trình giám sát đã hết hạn"],
+  "cause.ECERTREVOKED": ["the monitor's certificate is revoked",
+    "chứng thư số của trình giám sát đã bị thu hồi"],
+  "cause.ENODEEXPIRED": ["its certificate has expired", "chứng thư số của nút đã hết hạn"],
   "cause.ENETUNREACH": ["network unreachable", "không tới được mạng"],
 
   "problem.node_down": ["{node} is down", "Nút {node} mất liên lạc"],
@@ -122,6 +128,20 @@ const TEXT = {
     "Một số bản sao lệch nhau và dịch vụ sửa chữa không hoạt động."],
   "warning.scrub_overdue": ["The scrub of {node} is overdue.",
     "Nút {node} đã quá hạn rà soát dữ liệu."],
+  "warning.certificate_rejected": ["{node} has rejected its new certificate files.",
+    "Nút {node} không chấp nhận các tệp chứng thư số mới."],
+  "warning.certificate_expiring": ["The certificate of {principal} expires on {date}.",
+    "Chứng thư số của {principal} hết hạn ngày {date}."],
+  "warning.signer_expiring": ["The cluster map was signed with a certificate valid until {date}.",
+    "Sơ đồ cụm được ký bằng chứng thư số có hạn đến ngày {date}."],
+  "warning.grant_ending": ["The grant of {service} on {collection} ends on {date}.",
+    "Quyền của {service} trên {collection} hết hạn ngày {date}."],
+  "warning.quota_filling": ["{collection} uses {share} of its quota.",
+    "{collection} đã dùng {share} hạn mức."],
+  "warning.security_permissive": ["Security is not yet enforced.",
+    "Bảo mật chưa được áp dụng bắt buộc."],
+  "warning.probe_denied": ["The test write was not allowed.", "Phép ghi thử bị từ chối quyền."],
+  "warning.others": ["{n} more will follow soon.", "Còn {n} trường hợp khác sắp hết hạn."],
 
   "next": ["Next:", "Việc cần làm:"],
   "next.estimate": ["(about {duration})", "(khoảng {duration})"],
@@ -229,6 +249,28 @@ const TEXT = {
   "next.check_scrub": [
     "Check the option --scrub-days of node {node}.",
     "Kiểm tra tùy chọn --scrub-days của nút {node}."],
+  "next.check_certificate": [
+    "The nodes refuse this client. Check its certificate, which --certs names.",
+    "Các nút từ chối máy khách này. Kiểm tra chứng thư số trong tùy chọn --certs."],
+  "next.check_node_certificate": [
+    "Check the certificate files and the log of node {node}.",
+    "Kiểm tra các tệp chứng thư số và nhật ký của nút {node}."],
+  "next.renew_certificate": [
+    "Renew the certificate, and install it. No restart is needed.",
+    "Gia hạn rồi cài đặt chứng thư số. Không cần khởi động lại."],
+  "next.sign_map": [
+    "Sign the map with an admin's certificate that lasts longer.",
+    "Ký lại sơ đồ cụm bằng chứng thư số quản trị có hạn dài hơn."],
+  "next.extend_grant": [
+    "If the service still needs the grant, add it again with a later end.",
+    "Nếu dịch vụ vẫn cần quyền này, hãy cấp lại với thời hạn dài hơn."],
+  "next.raise_quota": ["Raise the quota, or delete records.", "Tăng hạn mức hoặc xóa bớt bản ghi."],
+  "next.enforce": [
+    "When all clients have certificates and grants, enforce security.",
+    "Khi mọi máy khách đã có chứng thư số và quyền, hãy áp dụng bảo mật bắt buộc."],
+  "next.allow_probe": [
+    "Run 'kho status' once as an admin, which creates kho.health. An auditor may not write it, and should give --no-probe.",
+    "Chạy 'kho status' một lần với quyền quản trị để tạo kho.health. Kiểm toán viên không được ghi vào đó nên cần dùng --no-probe."],
   "next.disk_stalled": ["Check the disk and the kernel log of {node}.",
     "Kiểm tra ổ đĩa và nhật ký kernel của nút {node}."],
   "next.read_only": ["Check the disk of {node}, then restart or replace the node.",
@@ -343,6 +385,21 @@ const TEXT = {
   "backup.age": ["{duration} old", "cách đây {duration}"],
   "mirror": ["Mirror", "Bản sao từ xa"],
   "mirror.lag": ["{duration} behind", "chậm {duration}"],
+
+  "security": ["Security", "Bảo mật"],
+  "security.off": ["off", "đang tắt"],
+  "security.permissive": ["permissive", "chỉ ghi nhận"],
+  "security.enforced": ["enforced", "bắt buộc"],
+  "security.plaintext": ["Connections without TLS", "Kết nối không mã hóa"],
+  "security.denied": ["Requests denied", "Yêu cầu bị từ chối"],
+  "security.would_deny": ["Would have been denied", "Yêu cầu lẽ ra bị từ chối"],
+  "security.certificate": ["Next certificate expires", "Chứng thư số hết hạn sớm nhất"],
+  "security.quota": ["Quota of {collection}", "Hạn mức {collection}"],
+  "role.node": ["node {name}", "nút {name}"],
+  "role.service": ["service {name}", "dịch vụ {name}"],
+  "role.monitor": ["monitor {name}", "trình giám sát {name}"],
+  "role.auditor": ["auditor {name}", "kiểm toán viên {name}"],
+  "role.admin": ["admin {name}", "quản trị viên {name}"],
 
   "events": ["Recent events", "Sự kiện gần đây"],
   "event.monitor_started": ["The monitor started.", "Trình giám sát đã khởi động."],
@@ -570,6 +627,23 @@ function listed(sentences, classes, tone) {
   );
 }
 
+const date = atMs => new Date(atMs).toLocaleDateString(language, {dateStyle: "medium"});
+const quotaShare = quota => ratio(quota.used_bytes, quota.quota_bytes);
+
+function warningText(warning) {
+  const {subject = {}, others} = warning;
+  const values = {
+    ...warning,
+    ...subject,
+    principal: text("role." + subject.role, subject, null),
+    date: subject.ends_at_ms && date(subject.ends_at_ms),
+    share: percent(quotaShare(subject)),
+  };
+  const sentence = text("warning." + warning.code, values, null);
+  if (sentence === null) return warning.message;
+  return others ? sentence + " " + text("warning.others", {n: others}) : sentence;
+}
+
 const nextText = next => text("next." + next.advice, next, next.message);
 
 /* Each word is an element of its own, so that a line does not break after an option's hyphens. */
@@ -617,11 +691,7 @@ function renderVerdict(snapshot, stale) {
       ...listed(problems.map(problemText), "problem"),
       snapshot.rebalancing && html("li", "problem", text("rebalancing")),
       ...listed(redundancy(snapshot), ""),
-      ...listed(
-        warnings.map(one => text("warning." + one.code, one, one.message)),
-        "warning",
-        "info",
-      ),
+      ...listed(warnings.map(warningText), "warning", "info"),
     ]),
   ]);
   fill("next", next ? nextStep(nextText(next), next.command, next.seconds) : []);
@@ -1098,6 +1168,44 @@ function renderJobs(snapshot) {
   );
 }
 
+const SECURITY_TONES = {off: "none", permissive: "warn", enforced: "good"};
+
+function securityRows({level, plaintext_connections, requests_denied, principals}, warnings) {
+  const figure = value => html("small", "", value);
+  const ends = (principals ?? []).map(one => one.ends_at_ms).filter(Boolean);
+  const end = ends.length > 0 ? date(ends.reduce((a, b) => Math.min(a, b))) : DASH;
+  const due = warnings.some(one => one.code.endsWith("_expiring"));
+  const enforced = level === "enforced";
+  return [
+    !enforced && jobRow("security.plaintext", figure(number(plaintext_connections))),
+    jobRow(enforced ? "security.denied" : "security.would_deny", figure(number(requests_denied))),
+    jobRow("security.certificate", due ? stateLabel("warn", end) : figure(end)),
+  ];
+}
+
+function quotaElement(quota) {
+  const figures = {used: bytes(quota.used_bytes), total: bytes(quota.quota_bytes)};
+  return html("div", "", [
+    row(
+      html("span", "", text("security.quota", quota)),
+      html("small", "", text("capacity.used", figures)),
+    ),
+    usageMeter(quotaShare(quota)),
+  ]);
+}
+
+/* Of the quotas, only the fullest is shown. */
+function renderSecurity({security, warnings = []}, stale) {
+  const level = security?.level;
+  const tone = (!stale && SECURITY_TONES[level]) || "none";
+  const [fullest] = [...(security?.quotas ?? [])].sort((a, b) => quotaShare(b) - quotaShare(a));
+  fill("security-level", [stateLabel(tone, text("security." + level, {}, text("state.unknown")))]);
+  fill("security", [
+    ...(level && level !== "off" ? securityRows(security, warnings) : []),
+    fullest && quotaElement(fullest),
+  ]);
+}
+
 function eventElement(event) {
   const tone = {warning: "warn", error: "bad"}[event.level];
   const detail =
@@ -1168,6 +1276,7 @@ function render() {
   renderNodes(snapshot, stale);
   renderCapacity(latest.capacity, snapshot);
   renderJobs(snapshot);
+  renderSecurity(snapshot, stale);
   fill("events", latest.events.map(eventElement));
   renderCharts(latest); // last, because the charts take the space that remains
 }

@@ -227,6 +227,54 @@ static void test_downtime(void **state)
     expect_since(observation(5000, 0), observation(1000, NOW_MS - 1500), NOW_MS - 1500);
 }
 
+/* Returns a healthy snapshot whose list `name` in "security" has one element. Takes ownership of
+ * the element, which has begun `age_ms` ago and ends in `left_ms`. */
+static json_t *secured(const char *name, json_t *element, json_int_t age_ms, json_int_t left_ms)
+{
+    json_t *snapshot = healthy();
+    json_object_update_new(element, json_pack("{s:I, s:I}", "begins_at_ms", NOW_MS - age_ms,
+                                              "ends_at_ms", NOW_MS + left_ms));
+    json_object_set_new(snapshot, "security",
+                        json_pack("{s:s, s:[o]}", "level", "enforced", name, element));
+    return snapshot;
+}
+
+static json_t *principal(const char *role, bool signed_map)
+{
+    return json_pack("{s:s, s:s, s:b}", "role", role, "name", "lan", "signed_map", signed_map);
+}
+
+/* A certificate is due in the last fifth of its life, and a grant in its last 14 days. */
+static void test_endings(void **state)
+{
+    const json_int_t notice_ms = INT64_C(14) * 86400 * 1000;
+    (void)state;
+    expect(secured("principals", principal("service", false), 4000, 1001), "healthy", "", "");
+    expect(secured("principals", principal("service", false), 4000, 1000), "healthy",
+           "certificate_expiring", "kho cert issue service lan --ca DIR --renew");
+    expect(secured("principals", principal("admin", true), 4000, 1001), "healthy", "", "");
+    expect(secured("principals", principal("admin", true), 4000, -1), "healthy", "signer_expiring",
+           "kho cluster secure");
+    expect(secured("grants", json_pack("{s:s}", "service", "tax"), 0, notice_ms + 1), "healthy", "",
+           "");
+    expect(secured("grants", json_pack("{s:s}", "service", "tax"), 0, notice_ms), "healthy",
+           "grant_ending", "kho grant ls tax");
+
+    /* The advice to sign again must not start enforcing. */
+    json_t *snapshot = secured("principals", principal("admin", true), 4000, 1);
+    json_object_set_new(json_object_get(snapshot, "security"), "level", json_string("permissive"));
+    expect(snapshot, "healthy", "signer_expiring", "kho cluster secure --permissive");
+}
+
+/* A node that is refused for its certificate is not one to replace. */
+static void test_expired_node(void **state)
+{
+    (void)state;
+    json_t *snapshot = healthy();
+    fail_node(snapshot, "b", "unreachable", "ENODEEXPIRED");
+    expect(snapshot, "degraded", "node_down", "");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -234,6 +282,7 @@ int main(void)
         cmocka_unit_test(test_authority_first), cmocka_unit_test(test_warnings),
         cmocka_unit_test(test_downtime),        cmocka_unit_test(test_advice_for_down),
         cmocka_unit_test(test_other_cluster),   cmocka_unit_test(test_advice_details),
+        cmocka_unit_test(test_endings),         cmocka_unit_test(test_expired_node),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
