@@ -30,6 +30,9 @@
 #define BALLOT_CLOCK_RETRIES  3u
 #define BALLOT_AHEAD_MAX_MS   10000u
 #define BALLOT_RECENT_MS      1000u
+/* How far ahead of its clock a node lets a restricted client go (R11.7). */
+#define BALLOT_READER_LEAD_MS 15000u
+#define BALLOT_WRITER_LEAD_MS 30000u
 /* The age at which a node's reported time is outdated, and so is a ballot. */
 #define BALLOT_AGE_MAX_MS 60000u
 
@@ -134,7 +137,43 @@ static uint64_t ballot_floor(const struct client *client, const struct key_op *k
     if (condition.kind == KHO_IF_NEWER ||
         condition.version.counter < version_counter_at(wall_ms + BALLOT_RECENT_MS))
         floor = kho_max(floor, condition.version.counter);
-    return floor;
+    if (proposer->ahead_ms == 0 || key_op->attested || !map_is_signed(&client->map))
+        return floor;
+    /* A hostile reader can keep the promise ahead of the clock, so a slow write needs its lead over
+     * the promise too. */
+    uint64_t limit = version_counter_at(wall_ms + BALLOT_READER_LEAD_MS + BALLOT_AHEAD_MAX_MS);
+    return kho_max(floor, kho_min(floor + version_counter_at(proposer->ahead_ms), limit));
+}
+
+/* Notes a counter that a replica has reported, so that the next ballot exceeds it. A counter that
+ * the other replicas would refuse from a restricted client is set aside instead. */
+static void ballot_note_counter(const struct client *client, const struct replica_op *replica_op,
+                                uint64_t counter, struct kho_now now)
+{
+    struct key_op *key_op = replica_op->key_op;
+    struct proposer *proposer = proposer_of(key_op);
+    uint64_t lead_ms = key_op->attested ? BALLOT_READER_LEAD_MS : BALLOT_WRITER_LEAD_MS;
+    if (counter > proposer->ballot.counter && client_is_restricted(client) &&
+        counter >= version_counter_at(ballot_node_time(key_op, now) + lead_ms)) {
+        proposer->far_replicas |= replica_op_bit(replica_op);
+        proposer->far_counter = kho_max(proposer->far_counter, counter);
+    } else {
+        key_op->highest_version.counter = kho_max(key_op->highest_version.counter, counter);
+    }
+}
+
+/* Makes the next ballot exceed the counters that were set aside, if it needs their replicas. */
+static void ballot_consider_far(const struct client *client, struct key_op *key_op,
+                                struct kho_now now)
+{
+    const struct proposer *proposer = proposer_of(key_op);
+    if (proposer->far_replicas == 0)
+        return;
+    replica_mask_t others =
+        ballot_summarise(client, key_op, now).available & (replica_mask_t)~proposer->far_replicas;
+    if (!placements_have_quorum(key_op->placements, others, key_op->call->agreement))
+        key_op->highest_version.counter =
+            kho_max(key_op->highest_version.counter, proposer->far_counter);
 }
 
 /* Draws a ballot that this client has never used. Several of its key ops may work on one key, so a
@@ -171,6 +210,7 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
     proposer->promised_version = (struct version){0};
     proposer->promised_state = WIRE_ABSENT;
     proposer->drawn_ns = now.mono_ns;
+    ballot_consider_far(client, key_op, now);
     if (wall_ms != 0)
         proposer->ballot = ballot_draw(client, ballot_floor(client, key_op, wall_ms),
                                        wall_ms + proposer->ahead_ms);
@@ -387,7 +427,7 @@ void ballot_query_response(struct client *client, struct replica_op *replica_op,
             replica_op_note_error(replica_op, KHO_EMALFORMED);
             refusal = WIRE_REFUSED_UNABLE;
         } else if (refusal != WIRE_REFUSED_UNABLE) {
-            key_op->highest_version.counter = kho_max(key_op->highest_version.counter, heard);
+            ballot_note_counter(client, replica_op, heard, now);
         }
         if (refusal == WIRE_PROMISED)
             ballot_note_promise(replica_op, &response->probe);

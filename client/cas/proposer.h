@@ -46,6 +46,10 @@ struct proposer {
     uint8_t asks;     /* how often the read has asked again */
 
     uint16_t ahead_ms; /* how far ahead of the nodes' time the ballot is drawn */
+    /* For a restricted client: the replicas that have reported a counter beyond what it may use at
+     * the others (R11.7), and the highest such counter. */
+    replica_mask_t far_replicas;
+    uint64_t far_counter;
     uint64_t drawn_ns;
     struct version ballot;
     struct version bound;            /* a promise counts only if it reports at most this version */

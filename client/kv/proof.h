@@ -2,13 +2,15 @@
 #ifndef KHO_CLIENT_KV_PROOF_H
 #define KHO_CLIENT_KV_PROOF_H
 
+#include <proto/map_signature.h>
+
 #include "client/kv/types.h"
 
 /* Returns true if the map is signed and the client's certificate is not an admin's. Such a client
  * must not send a copy without an attestation. */
 static inline bool client_is_restricted(const struct client *client)
 {
-    return client->map.security.level != KHO_SECURITY_OFF && client->crypto != NULL &&
+    return map_is_signed(&client->map) && client->crypto != NULL &&
            client->crypto->self.role != KHO_ROLE_ADMIN;
 }
 

@@ -5,6 +5,8 @@
 
 #include <proto/attestation.h>
 
+#include "client/cas/proposer.h"
+
 enum { LARGE_VALUE = 300000, DATA_MAX = 200000, PROOF_MAX = 4 };
 static const uint64_t SECOND = UINT64_C(1000) << KHO_COUNTER_TIME_BITS;
 static const uint64_t DAY = KHO_COUNTER_AHEAD_MS << KHO_COUNTER_TIME_BITS;
@@ -561,15 +563,26 @@ static void test_readers_give_way(void **state)
     story_end(s);
 }
 
-/* A put succeeds with one replica down, while a reader asks the other two for its highest allowed
- * ballot again and again. */
-static void test_flood_of_prepares(void **state)
+/* Returns true if the first client's oldest call is sending a proposal. */
+static bool is_proposing(void)
 {
-    (void)state;
+    const struct queue *calls = &s->client->client->calls;
+    if (queue_empty(calls))
+        return false;
+    const struct kv_call *call = KHO_CONTAINER_OF(calls->next, struct kv_call, call.link);
+    return proposer_of(call->key_ops)->step == PROPOSER_PROPOSING;
+}
+
+/* A service's put succeeds with one replica down, while a reader asks the other two for its highest
+ * allowed ballot again and again. Each proposal takes `delay_ms` to arrive. */
+static void flood_of_prepares(uint32_t delay_ms)
+{
     struct call_result result = {0};
     struct kho_item item = {.key = "k", .key_len = 1, .value = "new", .value_len = 3};
     struct raw raws[2];
     begin(true);
+    sim_client_restart_as(s->client, &writer.crypto);
+    story_expect(s, "k", "old");
     fetch(replicas[0], &older);
     node_kill(replicas[2]);
     struct wire_attested_prepare entry = {.attestation = older.proof.bytes[0]};
@@ -578,7 +591,11 @@ static void test_flood_of_prepares(void **state)
     for (int k = 0; k < 2; k++)
         assert_int_equal(raw_open(&raws[k], replicas[k], NULL, 0), 0);
     uint64_t promised = node_stat(replicas[0], STAT_promises_given);
-    for (uint32_t i = 0; !result.done; i++) {
+    for (uint32_t i = 0, proposing = 0; !result.done; i++) {
+        proposing = is_proposing() ? proposing + 1 : 0;
+        for (int k = 0; k < 2; k++)
+            vnet_block(s->cluster->net, s->client->index, replicas[k]->index, true,
+                       proposing > 0 && proposing < 20 * delay_ms);
         entry.ballot = (struct version){clock_now() + 14 * SECOND + i, 0};
         wire_attested_prepare_encode(&entry, body);
         for (int k = 0; k < 2; k++)
@@ -586,8 +603,9 @@ static void test_flood_of_prepares(void **state)
                      raws[k].hello.map_hash, body, WIRE_ATTESTED_PREPARE_REQUEST);
         if (i == 1000) {
             assert_true(node_stat(replicas[0], STAT_promises_given) > promised + 100);
-            assert_int_equal(
-                submit_records(&result, s->client, CLIENT_PUT, "records", &item, 1, 1000), 0);
+            assert_int_equal(submit_records(&result, s->client, CLIENT_PUT, "records", &item, 1,
+                                            1000 + 8 * delay_ms),
+                             0);
         }
         cluster_run(s->cluster, SIM_MS / 20);
     }
@@ -596,6 +614,13 @@ static void test_flood_of_prepares(void **state)
     for (int k = 0; k < 2; k++)
         raw_close(&raws[k]);
     end("new");
+}
+
+static void test_flood_of_prepares(void **state)
+{
+    (void)state;
+    flood_of_prepares(0);
+    flood_of_prepares(200); /* longer than a reader gives way */
 }
 
 /* Another tenant names the same key hash, but neither raises the key's promise nor takes its hold.

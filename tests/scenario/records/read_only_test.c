@@ -390,12 +390,42 @@ static void test_epoch_change(void **state)
     }
 }
 
+/* Makes a node refuse all ballots below `counter`. */
+static void fence(struct node *node, uint64_t counter)
+{
+    struct wire_header header;
+    const uint8_t *response;
+    struct raw raw;
+    uint8_t below[WIRE_FENCE_BODY];
+    kho_store64(below, counter);
+    assert_int_equal(raw_open(&raw, node, NULL, 0), 0);
+    raw_send(&raw, WIRE_FENCE, 0, 1, raw.hello.epoch, raw.hello.map_hash, below, sizeof below);
+    assert_int_equal(raw_receive(&raw, &header, &response), 0);
+    assert_int_equal(header.status, 0);
+    raw_close(&raw);
+}
+
+/* One replica's promise is further ahead than the others let a service go. The service does not
+ * follow it, even after it has lost a ballot. It does follow a promise that a majority has. */
+static void test_far_promise(void **state)
+{
+    (void)state;
+    begin(true, KHO_RIGHT_WRITE);
+    uint64_t now_ms = node_now(down).wall_ms, far = version_counter_at(now_ms + 3600000);
+    fence(down, far);
+    fence(lagging, version_counter_at(now_ms + 5000));
+    assert_int_equal(story_write(s, reader, CLIENT_PUT, keys[0], "near", NULL, 0).status, 0);
+    fence(lagging, far);
+    assert_int_equal(story_write(s, reader, CLIENT_PUT, keys[0], "far", NULL, 0).status, 0);
+    end();
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_gets),         cmocka_unit_test(test_listings),
         cmocka_unit_test(test_rebalance),    cmocka_unit_test(test_agreement_is_free),
-        cmocka_unit_test(test_epoch_change),
+        cmocka_unit_test(test_epoch_change), cmocka_unit_test(test_far_promise),
     };
     return cmocka_run_group_tests_name("read_only", tests, NULL, NULL);
 }
