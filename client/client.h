@@ -36,6 +36,7 @@
 #include "client/admin/status.h"
 #include "client/admin/verify/verify.h"
 #include "client/admin/verify/verify_deep.h"
+#include "client/admin/verify/verify_values.h"
 #include "client/base/etcd_op.h"
 #include "client/base/flush.h"
 #include "client/base/op.h"

@@ -46,6 +46,7 @@ enum client_verb {
     CLIENT_HEALTH,
     CLIENT_CLOSED,
     CLIENT_CAPACITY,
+    CLIENT_VERIFY_VALUES,
     CLIENT_VERIFY_DEEP
 };
 
@@ -67,7 +68,7 @@ struct client_done {
     void *context;
     int status;
     uint32_t collection; /* the id of the collection of a listing, a scan or a feed */
-    bool last;           /* false only in the progress reports of a repair or a deep verification */
+    bool last;           /* false only in the progress reports of a repair or a verification */
     union {
         struct {
             const struct kho_result *results;
@@ -94,6 +95,7 @@ struct client_done {
         } principals;
         struct kho_health_report health;
         struct kho_verify_deep_result verify_deep;
+        struct kho_verify_values_result verify_values;
         struct kho_repair_result repair;
         struct kho_node_change_result member;
         struct kho_rebalance_status rebalance;

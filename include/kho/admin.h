@@ -342,6 +342,41 @@ struct kho_verify_deep_options {
 KHO_API int kho_verify_deep(struct kho *client, const struct kho_verify_deep_options *options,
                             kho_verify_deep_cb cb, void *arg, kho_call_id *ret_call);
 
+#define KHO_VALUE_CONFLICTS_MAX 100 /* the most that one result describes */
+
+/* A key for which two replicas have different records under one version. */
+struct kho_value_conflict {
+    char collection[65];
+    uint8_t key[1024];
+    size_t key_len;
+    struct kho_version version; /* as a get from the first node would report it */
+    char nodes[2][33];
+};
+struct kho_verify_values_result {
+    uint64_t records; /* compared so far, including tombstones */
+    uint64_t bytes;   /* read so far, uncompressed and counted once per replica */
+    /* Partitions in which a replica was unreachable or could not supply a record. They are counted
+     * once per collection. */
+    uint64_t partitions_incomplete;
+    uint64_t conflicts_found;
+    /* Set in the final result: the first conflicts, valid during the callback. */
+    const struct kho_value_conflict *conflicts;
+    size_t conflict_count;
+};
+typedef void (*kho_verify_values_cb)(struct kho *client, int status,
+                                     const struct kho_verify_values_result *result, int done,
+                                     void *arg);
+/* Reads each record from all replicas that have its newest version, and compares the bytes. It
+ * finds what only a faulty or malicious writer can store: different values, expiry times or
+ * lineages under one version. Gets of such a key return either record, and neither kho_verify nor
+ * kho_repair notices it. A put or a delete of the key heals it. A record that is written meanwhile
+ * may be missed.
+ *
+ * The options, the deadline and the callback are as for kho_verify_deep. The final status may also
+ * be KHO_EDENIED, if the client may not list a collection. Conflicts are results, not errors. */
+KHO_API int kho_verify_values(struct kho *client, const struct kho_verify_deep_options *options,
+                              kho_verify_values_cb cb, void *arg, kho_call_id *ret_call);
+
 /* A partition of a collection that may have lost acknowledged writes, because too many of its
  * replicas are damaged or were reinitialised. */
 struct kho_loss {

@@ -1,5 +1,6 @@
 /* verify.c: `kho verify` compares the digests of all replicas, partition by partition, and says
- * what to do if they differ. With --deep it first reads all records (cluster/verify_deep.c). */
+ * what to do if they differ. With --deep it first reads all records (cluster/verify_deep.c).
+ * With --values it first compares their values (security/conflicts.c). */
 #include <signal.h>
 #include <stdlib.h>
 
@@ -8,11 +9,13 @@
 #include "client/cli/cluster/verify_deep.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/health/health_store.h"
+#include "client/cli/security/conflicts.h"
 #include "client/cli/util/print.h"
 
 struct verifying {
     const struct args *args;
-    const struct deep_run *deep; /* NULL without --deep */
+    const struct deep_run *deep;          /* NULL without --deep */
+    const struct conflict_search *values; /* NULL without --values */
     bool done;
     int exit;
 };
@@ -60,10 +63,30 @@ static void print_results(const struct kho_verify_result *results, size_t count)
     table_fini(&table);
 }
 
+/* Adds the results of --deep and --values to the command's JSON object, and returns it. */
+static json_t *add_reads_json(const struct verifying *verifying, json_t *json)
+{
+    if (verifying->deep != NULL)
+        json_object_set_new(json, "replicas", deep_run_json(verifying->deep));
+    if (verifying->values != NULL)
+        json_object_set_new(json, "values", conflict_search_json(verifying->values));
+    return json;
+}
+
+/* Reports the problems that --deep and --values have found, and returns their exit code. */
+static int report_reads(const struct verifying *verifying)
+{
+    int code = verifying->deep != NULL ? deep_run_report(verifying->deep) : EXIT_OK;
+    if (verifying->values != NULL)
+        code = more_serious_exit_code(code, conflict_search_report(verifying->values));
+    return code;
+}
+
 static void report_results(struct kho *client, struct verifying *verifying, int status,
                            const struct kho_verify_result *results, size_t count)
 {
     const struct deep_run *deep = verifying->deep;
+    const struct conflict_search *values = verifying->values;
     int code = exit_code_for_status(status);
     for (size_t i = 0; i < count; i++)
         code = more_serious_exit_code(code, exit_of_result(&results[i]));
@@ -78,11 +101,9 @@ static void report_results(struct kho *client, struct verifying *verifying, int 
         json_t *list = exit_if_null(json_array());
         for (size_t i = 0; i < count; i++)
             json_array_append_new(list, verify_json(&results[i]));
-        json_t *json =
-            exit_if_null(json_pack("{s:b, s:o}", "equal", code == EXIT_OK, "collections", list));
-        if (deep != NULL)
-            json_object_set_new(json, "replicas", deep_run_json(deep));
-        print_json_result(json, true);
+        bool equal = code == EXIT_OK && (values == NULL || values->result.conflicts_found == 0);
+        json_t *json = exit_if_null(json_pack("{s:b, s:o}", "equal", equal, "collections", list));
+        print_json_result(add_reads_json(verifying, json), true);
     } else {
         if (count > 0)
             print_results(results, count);
@@ -90,9 +111,12 @@ static void report_results(struct kho *client, struct verifying *verifying, int 
             putchar('\n');
             deep_run_print(deep);
         }
+        if (values != NULL) {
+            putchar('\n');
+            conflict_search_print(values);
+        }
     }
-    if (deep != NULL)
-        verifying->exit = more_serious_exit_code(code, deep_run_report(deep));
+    verifying->exit = more_serious_exit_code(code, report_reads(verifying));
     struct remedy_text remedy;
     if (count > 0 && code == EXIT_DAMAGE)
         report_error(KHO_EDAMAGED, "replicas differ or are damaged; %s",
@@ -102,14 +126,14 @@ static void report_results(struct kho *client, struct verifying *verifying, int 
                      peers_remedy(client, "'kho status' shows which node and why", &remedy));
 }
 
-/* Prints what an interrupted deep verification has found so far, and ends the process. */
-static void end_interrupted(const struct args *args, const struct deep_run *deep)
+/* Prints what an interrupted verification has found so far, and ends the process. */
+static void end_interrupted(const struct verifying *verifying)
 {
-    if (args_flag(args, "json"))
-        print_json_result(json_pack("{s:o}", "replicas", deep_run_json(deep)), true);
-    else
-        deep_run_print(deep);
-    int code = deep_run_report(deep);
+    if (args_flag(verifying->args, "json"))
+        print_json_result(add_reads_json(verifying, exit_if_null(json_object())), true);
+    else if (verifying->deep != NULL)
+        deep_run_print(verifying->deep);
+    int code = report_reads(verifying);
     report_error(KHO_ECANCELED, "interrupted: the remaining records were not checked");
     print_finish(more_serious_exit_code(code, EXIT_OTHER));
     print_flush();
@@ -139,9 +163,11 @@ static int verify_run(const struct args *args)
     struct kho_verify_deep_options options = {.struct_size = sizeof options,
                                               .collection = collection};
     struct deep_run deep = {.status = 0};
+    struct conflict_search values = {.status = 0};
     int code;
-    if (args_text(args, "max-rate") != NULL && !args_flag(args, "deep")) {
-        report_message("--max-rate requires --deep");
+    if (args_text(args, "max-rate") != NULL && !args_flag(args, "deep") &&
+        !args_flag(args, "values")) {
+        report_message("--max-rate requires --deep or --values");
         return EXIT_USAGE;
     }
     if (!parse_max_rate(args, &options.bytes_per_second))
@@ -155,8 +181,12 @@ static int verify_run(const struct args *args)
         deep_run_wait(connection, &options, &deep);
         verifying.deep = &deep;
     }
-    if (deep.status == KHO_ECANCELED)
-        end_interrupted(args, &deep);
+    if (args_flag(args, "values") && deep.status == 0) {
+        conflict_search_run(connection, &options, &values);
+        verifying.values = &values;
+    }
+    if (deep.status == KHO_ECANCELED || values.status == KHO_ECANCELED)
+        end_interrupted(&verifying);
     int rc = deep.status;
     if (rc == 0)
         rc = kho_verify(connection->client, collection, connection->deadline_ms, verify_cb,
@@ -169,12 +199,15 @@ static int verify_run(const struct args *args)
         verifying.exit = report_error(rc, "%s", kho_strerror(rc));
     connection_close(connection);
     free(deep.checks);
+    free(values.conflicts);
     return verifying.exit;
 }
 
 static const struct option_spec verify_options[] = {
     {"deep", NULL, "Also read every record from every replica's disk, and check its hashes."},
-    {"max-rate", "SIZE", "With --deep: bytes read per second, or 'unlimited' (default: 64M)."},
+    {"values", NULL, "Also compare the bytes of each record between its replicas."},
+    {"max-rate", "SIZE",
+     "With --deep or --values: bytes read per second, or 'unlimited' (default: 64M)."},
     {NULL, NULL, NULL},
 };
 
@@ -188,10 +221,14 @@ const struct command command_verify = {
                "The digests come from the nodes' memory, so they do not show corruption on a disk. "
                "--deep finds it, and names the node and the collection. Ctrl-C prints what it has "
                "found so far.\n\n"
+               "Nor do they show different values under one version, which a faulty or malicious "
+               "writer can store. --values names each such key, its version and two of its nodes. "
+               "A put of the key heals it.\n\n"
                "The exit code is 5 if replicas differ or are damaged, and 3 if one is unreachable.",
     .examples = "kho verify\n"
                 "kho verify notes --json\n"
-                "kho verify --deep --max-rate 200M",
+                "kho verify --deep --max-rate 200M\n"
+                "kho verify notes --values",
     .options = verify_options,
     .words_min = 0,
     .words_max = 1,

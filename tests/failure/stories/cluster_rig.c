@@ -231,6 +231,20 @@ int cluster_rig_create(struct cluster_rig *t, const char *name)
     return cluster_rig_wait(t, &a, submit_collection_create(&a, t->client, name, 20000),
                             "a collection create");
 }
+int cluster_rig_grant(struct cluster_rig *t, const char *service, uint32_t collection,
+                      uint32_t rights)
+{
+    struct call_result a = {0};
+    struct kho_security_change change = {.struct_size = sizeof change,
+                                         .action = KHO_SECURITY_GRANT,
+                                         .grant = {.purpose = "test",
+                                                   .collection = collection,
+                                                   .rights = rights,
+                                                   .until_s = FAKE_FOREVER_S}};
+    snprintf(change.grant.service, sizeof change.grant.service, "%s", service);
+    return cluster_rig_wait(t, &a, submit_security_change(&a, t->client, &change, 20000),
+                            "a grant");
+}
 int cluster_rig_readmit(struct cluster_rig *t, unsigned node)
 {
     struct call_result a = {0};

@@ -57,6 +57,8 @@ int cluster_rig_compare(struct cluster_rig *t, enum client_verb verb);
 int cluster_rig_repair(struct cluster_rig *t);
 int cluster_rig_push(struct cluster_rig *t);
 int cluster_rig_create(struct cluster_rig *t, const char *name);
+int cluster_rig_grant(struct cluster_rig *t, const char *service, uint32_t collection,
+                      uint32_t rights);
 int cluster_rig_readmit(struct cluster_rig *t, unsigned node);
 int cluster_rig_status(struct cluster_rig *t);
 int cluster_rig_principals(struct cluster_rig *t);

@@ -14,6 +14,8 @@ enum {
 static const struct story story[] = {
     {"records", story_cluster_records, ALL, false, true},
     {"ballots", story_cluster_ballots, CLIENT_HEAP | CLIENT_NET, false, true},
+    {"attested", story_cluster_attested, CLIENT_HEAP | CLIENT_NET, false, true},
+    {"values", story_cluster_values, CLIENT_HEAP, false, true},
     {"admin", story_cluster_admin, ALL, false, true},
     {"damage", story_cluster_damage, NODE_HEAP | CLIENT_HEAP | NODE_NET | CLIENT_NET, false, true},
     {"members", story_cluster_members, NODE_HEAP | CLIENT_HEAP | NODE_NET | CLIENT_NET, false,

@@ -18,6 +18,8 @@ uint32_t stories_all(const struct story **ret_stories);
 
 void story_cluster_records(void);
 void story_cluster_ballots(void);
+void story_cluster_attested(void);
+void story_cluster_values(void);
 void story_cluster_admin(void);
 void story_cluster_damage(void);
 void story_cluster_feed(void);

@@ -77,6 +77,67 @@ void story_cluster_ballots(void)
     cluster_rig_end(t);
 }
 
+/* A service that may only read and list finishes the writes that one node has missed, while another
+ * node is down. "records" needs write-backs, and "events" needs a rewrite. */
+void story_cluster_attested(void)
+{
+    static struct fake_crypto service;
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.cas[1] = options.certificates = true;
+    options.level = KHO_SECURITY_ENFORCED;
+    struct cluster_rig *t = cluster_rig_begin(&options);
+    for (uint32_t collection = 1; collection <= CLUSTER_COLLECTIONS; collection++)
+        cluster_rig_grant(t, "service", collection, KHO_RIGHT_LIST);
+    uint32_t deleted = cluster_rig_put(t, "deleted", 100);
+    cluster_rig_flush(t);
+    node_kill(&t->cluster->nodes[1]);
+    cluster_rig_write_many(t, CLIENT_DEL, deleted, 1, 0);
+    uint32_t large = cluster_rig_put(t, "large", 700000);
+    uint32_t event = cluster_rig_key_new(t, NULL, true);
+    cluster_rig_write_many(t, CLIENT_APPEND, event, 1, 600000);
+    cluster_rig_put(t, "listed", 100);
+    cluster_rig_close_client(t);
+    cluster_rig_restart_node(t, 1, true, true);
+    node_kill(&t->cluster->nodes[2]);
+    fake_crypto_init(&service, KHO_ROLE_SERVICE, "service", 0);
+    t->client->crypto = &service.crypto;
+    cluster_rig_ensure_client(t, true);
+    failure_begin();
+    cluster_rig_read_one(t, deleted, false);
+    cluster_rig_read_one(t, large, false);
+    cluster_rig_read_one(t, event, false);
+    cluster_rig_list(t, false);
+    failure_end();
+    cluster_rig_close_client(t);
+    t->client->crypto = &t->cluster->admin.crypto;
+    cluster_rig_end(t);
+}
+
+/* Compares the values of the replicas, two of which differ for one key. */
+void story_cluster_values(void)
+{
+    const struct kho_verify_deep_options options = {.collection = "records"};
+    struct call_result a = {0};
+    struct cluster_rig *t = cluster_rig_begin(NULL);
+    cluster_rig_put(t, "large", 300000);
+    cluster_rig_flush(t);
+    raw_write(&t->cluster->nodes[0], "planted", "one", 1000, false);
+    raw_write(&t->cluster->nodes[1], "planted", "two", 1000, false);
+    failure_begin();
+    int rc = submit_verify_values(&a, t->client, &options);
+    if (rc == 0 && !call_result_wait(&a, t->client, 700 * SIM_S))
+        failure_violation("a comparison of values did not end");
+    failure_check_status(rc != 0 ? rc : a.status, "a comparison of values");
+    if (rc == 0 && a.status == 0 && a.values.partitions_incomplete == 0 && a.count != 1)
+        failure_violation("a complete comparison of values has found %zu conflicts", a.count);
+    call_result_fini(&a);
+    failure_end();
+    for (unsigned i = 0; i < 3; i++)
+        raw_write(&t->cluster->nodes[i], "planted", NULL, 1001, false);
+    cluster_rig_end(t);
+}
+
 /* Runs admin calls: status, comparisons, creating a collection, readmitting a node, and repairs. */
 void story_cluster_admin(void)
 {
