@@ -11,6 +11,9 @@
 #include <lz4.h>
 
 #include "client/client.h"
+#include "tests/lib/fake_crypto.h"
+#include <proto/attestation.h>
+#include <proto/map_signature.h>
 #include <proto/wire_codec.h>
 #include <proto/wire_metrics.h>
 
@@ -20,6 +23,9 @@ enum { DEADLINE_MS = 400, RESPONSES_MAX = 200 };
 enum { SECOND_VERIFY = 10 };
 /* If the second byte is this, a feed of the cas collection follows the calls. */
 enum { SECOND_FEED = 246, CAS_COLLECTION = 3 };
+/* If the second byte is this, the client is a service without `write`, and the replicas disagree.
+ */
+enum { SECOND_SERVICE = 243 };
 /* A call on records with at least this salt goes to the cas collection. */
 enum { SALT_CAS = 8 };
 
@@ -57,10 +63,11 @@ static struct fuzz_input *g_in;
 static uint8_t *g_map;
 static size_t g_map_len;
 static uint64_t g_live;
-static uint32_t g_responses;
+static uint32_t g_responses, g_probes;
 static uint8_t g_frame[KHO_FRAME_MAX];
 static struct ended g_ended;
-static bool g_scans;
+static bool g_scans, g_secured;
+static struct fake_crypto g_admin, g_service;
 static bool g_omits_records; /* listings omit the records, so that the client must read them */
 
 /* --- Environment ------------------------------------------------------------------------------ */
@@ -143,10 +150,13 @@ static uint8_t *map_make(uint64_t epoch, size_t *ret_len)
                               .collections = collections,
                               .table = table,
                               .since = since};
+    parts.security.level = g_secured ? KHO_SECURITY_ENFORCED : KHO_SECURITY_OFF;
+    map_parts_set_signer(&parts, &g_admin.crypto);
     uint8_t *bytes = malloc(map_size(&parts));
     KHO_ASSERT(bytes != NULL);
     map_encode(&parts, bytes);
     *ret_len = map_size(&parts);
+    KHO_ASSERT(!g_secured || map_sign(&g_admin.crypto, bytes, *ret_len) == 0);
     return bytes;
 }
 
@@ -206,11 +216,12 @@ static size_t read_response(const struct wire_header *header, const uint8_t *bod
         KHO_ASSERT(n > 0);
         at += (size_t)n;
         struct wire_read_response response = {.index = i, .state = WIRE_PRESENT};
-        size_t bytes =
-            record_put(to + used + WIRE_READ_RESPONSE, &request, request.mode == KHO_READ_HEADER);
+        size_t offset =
+            WIRE_READ_RESPONSE + (request.mode == KHO_READ_ATTESTED ? ATTESTATION_SIZE : 0);
+        size_t bytes = record_put(to + used + offset, &request, request.mode == KHO_READ_HEADER);
         response.record_len = (uint32_t)bytes;
         wire_read_response_encode(&response, to + used);
-        used += WIRE_READ_RESPONSE + bytes;
+        used += offset + bytes;
         ++*ret_count;
     }
     return used;
@@ -280,6 +291,20 @@ static size_t stream_response(uint8_t *to)
     return WIRE_STREAM_HEADER + WIRE_BLOCK_HEADER + block.stored_len;
 }
 
+/* To a service, every probe reports another old version, and every promise the record's. */
+static size_t query_response(bool prepare, uint16_t count, uint8_t *to)
+{
+    size_t size = !prepare    ? WIRE_PROBE_RESPONSE
+                  : g_secured ? WIRE_ATTESTED_PREPARE_RESPONSE
+                              : WIRE_PREPARE_RESPONSE;
+    struct wire_probe_response probe = {.state = WIRE_PRESENT, .version = {1000 << 20, 5}};
+    probe.version.counter -= prepare ? 0 : ++g_probes;
+    memset(to, 0, count * size);
+    for (size_t i = 0; g_secured && i < count; i++)
+        wire_probe_response_encode(&probe, to + i * size);
+    return count * size;
+}
+
 /* Encodes the body of a correct response, and returns its length. */
 static size_t correct_response(struct wire_header *header, const uint8_t *body, size_t len,
                                uint8_t *to)
@@ -293,13 +318,9 @@ static size_t correct_response(struct wire_header *header, const uint8_t *body, 
         memcpy(to, g_map, g_map_len);
         return g_map_len;
     case WIRE_PROBE:
-        header->count = requested;
-        memset(to, 0, (size_t)requested * WIRE_PROBE_RESPONSE);
-        return (size_t)requested * WIRE_PROBE_RESPONSE;
     case WIRE_PREPARE:
         header->count = requested;
-        memset(to, 0, (size_t)requested * WIRE_PREPARE_RESPONSE);
-        return (size_t)requested * WIRE_PREPARE_RESPONSE;
+        return query_response(header->type == WIRE_PREPARE, requested, to);
     case WIRE_READ:
         header->count = requested;
         used = read_response(header, body, len, to, &count);
@@ -529,6 +550,8 @@ static void op_run(struct client_op *op)
         c->node = op->port - 7000;
         c->open = c->node >= 0 && c->node < NODES;
         op->result = c->open ? 0 : -ECONNREFUSED;
+        op->peer = (struct principal){
+            .role = KHO_ROLE_NODE, .name = {(char)('a' + c->node)}, .not_after_s = FAKE_FOREVER_S};
     } else if (op->kind == CLIENT_OP_SEND && !c->open) {
         op->result = -EPIPE;
     } else if (op->kind == CLIENT_OP_SEND) {
@@ -760,13 +783,17 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
                                      .heap = {.allocate = allocate, .release = release}};
     uint32_t count = 0;
     g_in = &in;
-    g_responses = 0;
+    g_responses = g_probes = 0;
     g_ended = (struct ended){0};
     g_now = (struct kho_now){.mono_ns = 1000000000, .wall_ms = 1700000000000};
-    if (g_map == NULL)
-        g_map = map_make(1, &g_map_len);
-    KHO_ASSERT(client_create(&options, 42, g_now, &g_client) == 0);
     uint8_t first = (uint8_t)fuzz_take(&in, 1), second = (uint8_t)fuzz_take(&in, 1);
+    g_secured = second == SECOND_SERVICE;
+    fake_crypto_init(&g_admin, KHO_ROLE_ADMIN, "admin", 0);
+    fake_crypto_init(&g_service, KHO_ROLE_SERVICE, "service", 0);
+    options.crypto = g_secured ? &g_service.crypto : NULL;
+    free(g_map);
+    g_map = map_make(1, &g_map_len);
+    KHO_ASSERT(client_create(&options, 42, g_now, &g_client) == 0);
     g_scans = second % 16 == 7;
     g_omits_records = second == SECOND_VERIFY + 16;
     if (call_make(first, &g_ended.calls[count]) == 0)
@@ -820,14 +847,15 @@ static size_t seed_feed(unsigned n, uint8_t *to)
     return len;
 }
 
-/* The seeds of the cas collection differ in the call, and in which response is changed. */
-enum { CAS_SEEDS = 48 };
+/* The seeds of the cas collection differ in the call, and in which response is changed. In the
+ * last ones, a service also reads a register collection. */
+enum { CAS_SEEDS = 72 };
 
 static size_t seed_cas(unsigned n, uint8_t *to)
 {
     size_t len = seed_verify_deep(n % 24, to);
-    to[0] = (uint8_t)((SALT_CAS + n % 8) * 16 + n / 8);
-    to[1] = SALT_CAS * 16 + 3; /* a get */
+    to[0] = n < 48 ? (uint8_t)((SALT_CAS + n % 8) * 16 + n / 8) : 3;
+    to[1] = n < 48 ? SALT_CAS * 16 + 3 : SECOND_SERVICE; /* a get */
     return len;
 }
 
