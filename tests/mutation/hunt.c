@@ -64,7 +64,7 @@ static bool scenario_run(const struct hunt *hunt)
     return hunt->state->found;
 }
 
-static bool seed_run(struct hunt_state *state, uint64_t seed, enum run_mode mode)
+static bool seed_run(struct hunt_state *state, uint64_t seed, const struct limits *limits)
 {
     struct sim sim;
     struct plan plan;
@@ -75,9 +75,11 @@ static bool seed_run(struct hunt_state *state, uint64_t seed, enum run_mode mode
     state->tried++;
     clock_start();
     sim_init(&sim, seed, false);
-    plan_from_seed(&sim, mode, &plan, &options);
+    plan_from_seed(&sim, limits->mode, &plan, &options);
     state->mode = plan.mode;
-    workload_run_limited(workload, &sim, &(struct limits){.mode = mode});
+    state->security =
+        limits->security != RUN_SECURITY_OF_SEED ? limits->security : security_of_seed(&sim);
+    workload_run_limited(workload, &sim, limits);
     if (sim.failed) {
         snprintf(state->message, sizeof state->message, "%s", sim.failure);
         state->found = true;
@@ -96,10 +98,10 @@ static _Noreturn void child(const struct hunt *hunt)
 {
     kho_mutation = (enum kho_mutation)hunt->bug;
     if ((hunt->scenario != NULL && scenario_run(hunt)) ||
-        (hunt->known != 0 && seed_run(hunt->state, hunt->known, hunt->known_mode)))
+        (hunt->known != 0 && seed_run(hunt->state, hunt->known, &hunt->known_limits)))
         _exit(0);
     for (uint64_t seed = hunt->from; seed <= hunt->to; seed++)
-        if (seed_run(hunt->state, seed, hunt->mode))
+        if (seed_run(hunt->state, seed, &hunt->limits))
             break;
     _exit(0);
 }

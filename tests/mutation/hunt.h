@@ -15,8 +15,9 @@ enum { HUNT_SEED_SECONDS = 20 }; /* CPU time limit per seed */
 /* State shared with the child process. */
 struct hunt_state {
     uint64_t seed; /* the running seed, or the one that detected the mutation; 0 for a scenario */
-    enum run_mode mode; /* of that seed's run */
-    uint64_t tried;     /* seeds tried, including the running one */
+    enum run_mode mode;         /* of that seed's run */
+    enum run_security security; /* likewise */
+    uint64_t tried;             /* seeds tried, including the running one */
     uint64_t cpu_ns;
     bool found;
     char message[512];
@@ -26,16 +27,16 @@ struct hunt {
     int bug;              /* enum kho_mutation */
     const char *scenario; /* the program to try first (scenarios.h), or NULL */
     uint64_t known;       /* the seed to try next, or 0 */
-    enum run_mode known_mode;
+    struct limits known_limits;
     uint64_t from, to; /* the range of seeds to try last */
-    enum run_mode mode;
+    struct limits limits;
     pid_t child; /* 0 if no child is running */
     bool ended;
     struct hunt_state *state;
 };
 
 /* Prepares a hunt through the seeds from `from` to `to`. The caller may then set `scenario`,
- * `known` and the modes. */
+ * `known` and the limits. */
 void hunt_init(struct hunt *hunt, int bug, uint64_t from, uint64_t to);
 void hunt_fini(struct hunt *hunt);
 void hunt_start(struct hunt *hunt);

@@ -70,7 +70,11 @@ static bool seed_fits(struct sim *sim)
 /* Makes a short run without faults, and takes a final snapshot of the disks. */
 static struct run *run_begin_in(enum run_mode mode)
 {
-    struct limits limits = {.calls_max = 60, .rounds_max = 1, .mode = mode, .keep_running = true};
+    struct limits limits = {.calls_max = 60,
+                            .rounds_max = 1,
+                            .mode = mode,
+                            .security = RUN_SECURITY_OFF,
+                            .keep_running = true};
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
         limits.fault_disabled[i] = true;
     for (uint64_t seed = 1; seed < 200; seed++) {

@@ -12,7 +12,8 @@
  * advances `*seed` to the first seed whose random plan asks for full nodes. */
 static void run_begin(struct sim *sim, struct workload *w, uint64_t *seed)
 {
-    struct limits limits = {.calls_max = 60, .rounds_max = 1, .keep_running = true};
+    struct limits limits = {
+        .calls_max = 60, .rounds_max = 1, .security = RUN_SECURITY_OFF, .keep_running = true};
     for (int i = 0; i < SIM_FAULT_COUNT; i++)
         limits.fault_disabled[i] = true;
     for (;; ++*seed) {

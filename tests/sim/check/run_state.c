@@ -17,6 +17,20 @@ enum run_mode run_mode_by_name(const char *name)
     return RUN_MODE_OF_SEED;
 }
 
+const char *run_security_name(enum run_security security)
+{
+    static const char *const names[RUN_SECURITY_COUNT] = {"any", "off", "on", "mixed"};
+    return names[security];
+}
+
+enum run_security run_security_by_name(const char *name)
+{
+    for (enum run_security s = RUN_SECURITY_OFF; s < RUN_SECURITY_COUNT; s++)
+        if (strcmp(name, run_security_name(s)) == 0)
+            return s;
+    return RUN_SECURITY_OF_SEED;
+}
+
 bool workload_is_cas(const struct workload *w, const struct tracked_key *tracked)
 {
     return w->cluster->options.cas[tracked->in_events];

@@ -22,6 +22,15 @@ enum run_mode {
     RUN_MODE_COUNT
 };
 
+/* Whether the cluster of a run is secured. */
+enum run_security {
+    RUN_SECURITY_OF_SEED, /* only in `limits` */
+    RUN_SECURITY_OFF,
+    RUN_SECURITY_ON,
+    RUN_SECURITY_MIXED, /* an admin secures it during the first round */
+    RUN_SECURITY_COUNT
+};
+
 /* Restrictions on a run, used to find the shortest run that still fails. A zeroed struct restricts
  * nothing. */
 struct limits {
@@ -29,6 +38,7 @@ struct limits {
     uint32_t calls_max; /* per round; 0 keeps the planned number */
     uint32_t rounds_max;
     enum run_mode mode;
+    enum run_security security;
     /* Skips the final check (map_loss.h), which kills a node and all clients. Set by tests that use
      * the cluster after the run. */
     bool keep_running;
@@ -38,14 +48,18 @@ static inline bool limits_same(const struct limits *a, const struct limits *b)
 {
     return memcmp(a->fault_disabled, b->fault_disabled, sizeof a->fault_disabled) == 0 &&
            a->calls_max == b->calls_max && a->rounds_max == b->rounds_max && a->mode == b->mode &&
-           a->keep_running == b->keep_running;
+           a->security == b->security && a->keep_running == b->keep_running;
 }
 
 /* The parameters of a run, which are derived from its seed. */
 struct plan {
     enum run_mode mode;
+    enum run_security security;
     uint32_t rounds;
     uint32_t clients, keys;
+    uint32_t writers; /* the first clients; the others may only read */
+    /* The clients that make admin calls. In a secured run, they follow the other clients. */
+    uint32_t first_admin, admins;
     uint32_t calls;            /* per round */
     uint32_t calls_per_client; /* concurrent calls per client */
     uint32_t batch_max;        /* keys per call */
@@ -126,6 +140,24 @@ struct injector {
     X(updates_full, "writes at the memory limit")                                                  \
     X(map_losses, "nodes lost while the nodes' maps differed")                                     \
     X(uncommitted, "uncommitted maps not relayed")                                                 \
+    X(secured, "secured runs")                                                                     \
+    X(signed_maps, "signed maps checked")                                                          \
+    X(access_changes, "grants, limits and revocations changed")                                    \
+    X(reader_records, "records read by read-only clients")                                         \
+    X(denials, "justified denials of honest clients")                                              \
+    X(attacks, "hostile requests sent")                                                            \
+    X(attacks_mutated, "hostile requests mutated")                                                 \
+    X(attacks_served, "hostile reads served under a grant")                                        \
+    X(attacks_denied, "hostile reads and admin requests refused")                                  \
+    X(peers_refused, "hostile connections refused")                                                \
+    X(bytes_searched, "bytes searched for secrets")                                                \
+    X(promises_signed, "hostile PREPAREs signed")                                                  \
+    X(copies_valid, "valid hostile copies stored")                                                 \
+    X(rewrites_valid, "valid hostile rewrites stored")                                             \
+    X(forged_records, "forged writes refused")                                                     \
+    X(forged_maps, "forged maps refused")                                                          \
+    X(replayed_maps, "maps replayed")                                                              \
+    X(far_promises, "progress checks skipped after a wrong clock")                                 \
     X(window_hits, "losses excused after a crash")                                                 \
     X(excused, "operations excused")                                                               \
     X(memory, "memory limit checks")
@@ -153,6 +185,10 @@ struct workload {
     struct kho_random rng[WORKLOAD_CLIENTS_MAX]; /* chooses each client's calls */
     struct kho_random admin_rng, list_rng, condition_rng;
     struct consumers *consumers; /* consumers.h */
+    /* These are NULL if the plan has no security. */
+    struct access_check *access; /* access_check.h */
+    struct grants *grants;       /* grants.h */
+    struct hostile *hostile;     /* hostile.h */
     struct tracked_key *tracked_keys;
     size_t tracked_count, tracked_capacity;
     struct kho_id *value_hashes; /* indexed by value id */
@@ -200,6 +236,9 @@ struct workload {
 const char *run_mode_name(enum run_mode mode);
 /* Returns the mode with this name, or RUN_MODE_OF_SEED if there is none. */
 enum run_mode run_mode_by_name(const char *name);
+/* These do the same for the option --security. */
+const char *run_security_name(enum run_security security);
+enum run_security run_security_by_name(const char *name);
 /* Returns true if the key's collection has the mode cas. */
 bool workload_is_cas(const struct workload *workload, const struct tracked_key *tracked);
 /* Returns the tracked key with these bytes, or NULL. */

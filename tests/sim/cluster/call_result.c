@@ -271,6 +271,8 @@ static void call_result_reset(struct call_result *result, struct sim_client *sim
     result->arg = arg;
     result->verb = verb;
     result->begun_ns = sim_client->cluster->sim->now_ns;
+    const struct map *map = client_map(sim_client->client);
+    result->begun_epoch = map != NULL ? map->epoch : 0;
 }
 
 static int finish_submit(struct call_result *result, struct sim_client *sim_client, int rc)

@@ -14,6 +14,7 @@ struct call_result {
     enum client_verb verb;
     kho_call_id call;
     uint64_t begun_ns, ended_ns;
+    uint64_t begun_epoch; /* of the client's map when the call began, or 0 */
     int status;
     size_t count;
     struct kho_result *results; /* keys and values are copies */

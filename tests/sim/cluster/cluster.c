@@ -165,6 +165,15 @@ static void node_tear_down(struct node *node, bool silent)
 
 /* --- Map propagation between shards ----------------------------------------------------------- */
 
+void cluster_report_map(struct cluster *cluster, const struct map *map, uint64_t *last_hash,
+                        const struct node *node)
+{
+    if (cluster->on_map == NULL || map == NULL || map->hash == *last_hash)
+        return;
+    *last_hash = map->hash;
+    cluster->on_map(cluster->owner, map, node);
+}
+
 static void node_epochs(const struct node *node, uint64_t *ret_lowest, uint64_t *ret_newest)
 {
     *ret_lowest = UINT64_MAX;
@@ -351,6 +360,7 @@ static void run_shard_step(struct node_shard *s, struct kho_now now)
     submit_queued_ops(s);
     drain_log_events(s);
     check_memory(s);
+    cluster_report_map(s->node->cluster, shard_map(s->shard), &s->map_hash, s->node);
     enum shard_phase phase = shard_phase(s->shard);
     if (phase == SHARD_SERVING && !vdisk_ledger(s->disk)->serving)
         recovery_check(s);
@@ -463,7 +473,8 @@ static int net_node_listening(void *owner, uint32_t index)
         return -1;
     return node_serving(node);
 }
-static void net_node_accepted(void *owner, uint32_t index, uint32_t client, int32_t conn,
+static void net_node_accepted(void *owner, uint32_t index, uint32_t client,
+                              const struct principal *peer, int32_t conn,
                               const struct wire_hello_client *hello)
 {
     struct node *node = node_of(owner, index);
@@ -471,9 +482,12 @@ static void net_node_accepted(void *owner, uint32_t index, uint32_t client, int3
     node->shard_of[conn] = (uint8_t)(hello->shard < node->shard_count ? hello->shard : 0);
     struct node_shard *s = shard_of(node, conn);
     deliver_completions(s);
-    const struct crypto *peer =
+    const struct crypto *crypto =
         client == UINT32_MAX ? node->cluster->raw_crypto : node->cluster->clients[client].crypto;
-    shard_accepted(s->shard, conn, hello, peer != NULL ? &peer->self : NULL, node_now(node));
+    if (peer == NULL && crypto != NULL)
+        peer = &crypto->self;
+    shard_accepted(s->shard, conn, hello, peer != NULL && peer->role != KHO_ROLE_NONE ? peer : NULL,
+                   node_now(node));
     node_step_soon(node);
 }
 static void net_node_refused(void *owner, uint32_t index, int status,
@@ -551,7 +565,7 @@ void node_start(struct node *node)
     options.shard_count = node->shard_count;
     options.incarnation = node->incarnation;
     options.crypto = node->crypto;
-    options.insecure = cluster->options.level == KHO_SECURITY_OFF;
+    options.insecure = node->insecure = cluster->options.level == KHO_SECURITY_OFF;
     options.boot = kho_random_id(&rng);
     options.segment_bytes = cluster->options.segment_bytes;
     options.compact_rate = cluster->options.compact_rate;

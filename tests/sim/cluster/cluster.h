@@ -68,6 +68,7 @@ struct node_shard {
     struct shard *shard;        /* NULL while the node is down */
     struct queue completed_ops; /* completed operations to deliver */
     uint64_t steps;
+    uint64_t map_hash;    /* of the map that cluster.on_map received last */
     int32_t zeroing_file; /* 1 + the handle of a file that is zeroed but not synced, or 0 */
     /* FILE_MANIFEST or FILE_MAP if that file is damaged, so that the shard must refuse to start.
      * Otherwise 0. */
@@ -82,6 +83,7 @@ struct node {
     struct kho_id incarnation;
     struct fake_crypto credentials;
     const struct crypto *crypto; /* used from the next start on; NULL for no certificate */
+    bool insecure;               /* as configured at the last start */
     struct node_shard shards[NODE_SHARDS_MAX];
     uint32_t shard_count;
     struct vdisk *disk;               /* the first shard's disk */
@@ -125,6 +127,7 @@ struct sim_client {
     const struct crypto *crypto;
     const char *purpose;
     bool accept_unsigned_map;
+    uint64_t map_hash; /* of the map that cluster.on_map received last */
     uint64_t generation;
     int64_t skew_ms;
     bool step_scheduled;
@@ -154,6 +157,9 @@ struct cluster {
     bool (*may_crash)(void *owner, struct node *node);
     /* Receives every log line of every node; NULL is allowed. */
     void (*on_event)(const struct node *node, const struct event *event);
+    /* Receives each map that a shard of `node` adopts, or a client if `node` is NULL. NULL is
+     * allowed. */
+    void (*on_map)(void *owner, const struct map *map, const struct node *node);
     /* Reports a loss that kho permits: commits of this shard turned to zeros within the window of
      * undetected loss after a crash (ledger.h). The shard may have forgotten whatever it
      * acknowledged from `since_ns` to `until_ns`. NULL is allowed. */

@@ -18,5 +18,8 @@ void sim_client_completed(void *owner, uint32_t index, struct client_op *op);
 /* The callback through which etcd reports to a client. */
 void sim_client_etcd_reported(void *owner, uint32_t index, struct etcd_op *op,
                               const struct etcd_op_report *report);
+/* Calls cluster->on_map if the hash of `map` differs from `*last_hash`, which it then updates. */
+void cluster_report_map(struct cluster *cluster, const struct map *map, uint64_t *last_hash,
+                        const struct node *node);
 
 #endif

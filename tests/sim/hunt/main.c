@@ -16,6 +16,8 @@ static const char help[] =
     "  --only FAULT,...         disables all other faults\n"
     "  --rounds N, --calls N    limits the rounds, or the calls per round\n"
     "  --mode register|cas|mixed  sets the collections' mode, instead of the seed\n"
+    "  --security off|on|mixed  sets whether the cluster is secured; mixed secures\n"
+    "                           it during the run\n"
     "with SEED:\n"
     "  --trace                  prints the whole trace\n"
     "with --seeds:\n"
@@ -222,6 +224,7 @@ enum {
     REPLAY,
     REUSE,
     ROUNDS,
+    SECURITY,
     SEEDS,
     STATE,
     TRACE,
@@ -239,6 +242,7 @@ static const struct option long_options[] = {{"all-classes", no_argument, NULL, 
                                              {"only", required_argument, NULL, ONLY},
                                              {"replay", no_argument, NULL, REPLAY},
                                              {"rounds", required_argument, NULL, ROUNDS},
+                                             {"security", required_argument, NULL, SECURITY},
                                              {"seeds", required_argument, NULL, SEEDS},
                                              {"state", required_argument, NULL, STATE},
                                              {"trace", no_argument, NULL, TRACE},
@@ -272,6 +276,9 @@ static bool parse_option(int option, const char *value, struct options *o)
         return h->reuse = true;
     case ROUNDS:
         return parse_count(value, &h->limits.rounds_max);
+    case SECURITY:
+        h->limits.security = run_security_by_name(value);
+        return h->limits.security != RUN_SECURITY_OF_SEED;
     case SEEDS:
         return o->range = range(value, h);
     case STATE:
@@ -313,9 +320,9 @@ static int options_parse(int argc, char **argv, struct options *o)
                : o->print_trace ? usage_error("--seeds cannot be combined with", "--trace")
                : o->replay      ? usage_error("--seeds cannot be combined with", "--replay")
                : o->hunt.state != NULL && has_limits(&o->hunt.limits)
-                   ? usage_error(
-                         "limits on faults, rounds, calls or the mode cannot be combined with",
-                         "--state")
+                   ? usage_error("limits on faults, rounds, calls, mode or security cannot be "
+                                 "combined with",
+                                 "--state")
                    : 0;
     if (optind + 1 != argc)
         return usage_error("expected exactly one seed, but got",

@@ -94,6 +94,9 @@ void run_command(uint64_t seed, const struct limits *limits, char *ret_text, siz
     at += faults_print(limits, ret_text + at, size - (size_t)at);
     if (limits->mode != RUN_MODE_OF_SEED && (size_t)at < size)
         at += snprintf(ret_text + at, size - (size_t)at, " --mode %s", run_mode_name(limits->mode));
+    if (limits->security != RUN_SECURITY_OF_SEED && (size_t)at < size)
+        at += snprintf(ret_text + at, size - (size_t)at, " --security %s",
+                       run_security_name(limits->security));
     if (limits->rounds_max > 0 && (size_t)at < size)
         at += snprintf(ret_text + at, size - (size_t)at, " --rounds %u", limits->rounds_max);
     if (limits->calls_max > 0 && (size_t)at < size)

@@ -210,7 +210,7 @@ static void on_hello(struct vconn *c)
         return;
     }
     c->flow[CLIENT].receiving = false; /* until the core starts receiving */
-    net->callbacks.node_accepted(net->owner, c->node, c->raw ? UINT32_MAX : c->client,
+    net->callbacks.node_accepted(net->owner, c->node, c->raw ? UINT32_MAX : c->client, c->peer,
                                  c->handle[NODE], &hello);
 }
 

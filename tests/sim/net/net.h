@@ -16,6 +16,7 @@
 #include "client/base/op.h"
 #include "node/base/op.h"
 #include "tests/sim/sim.h"
+#include <proto/principal.h>
 #include <proto/wire_codec.h>
 
 enum { VNET_NODES_MAX = 8, VNET_CLIENTS_MAX = 64, VNET_CONNS_MAX = 256, VNET_PORT = 7000 };
@@ -30,9 +31,10 @@ struct vnet_callbacks {
     /* Returns 1 if the node accepts connections, 0 if it refuses them, and -1 if it does not
      * respond. */
     int (*node_listening)(void *owner, uint32_t node);
-    /* `client` is UINT32_MAX for a raw connection. */
-    void (*node_accepted)(void *owner, uint32_t node, uint32_t client, int32_t conn,
-                          const struct wire_hello_client *hello);
+    /* For a raw connection, `client` is UINT32_MAX, and `peer` is from vnet_raw_set_peer() or NULL.
+     */
+    void (*node_accepted)(void *owner, uint32_t node, uint32_t client, const struct principal *peer,
+                          int32_t conn, const struct wire_hello_client *hello);
     void (*node_refused)(void *owner, uint32_t node, int status, struct wire_hello_node *ret_hello);
     /* Returns the maximum bytes of the next delivery, as shard_receive_max() does. NULL is
      * allowed. */
@@ -95,9 +97,13 @@ void vnet_heal(struct vnet *net);
 /* Connects to a node, or returns NULL if it is not listening. The pointer is valid until
  * vnet_destroy(). */
 struct vconn *vnet_raw_connect(struct vnet *net, uint32_t node);
+/* Sets the certificate that the connection presents. Call it before sending the HELLO. */
+void vnet_raw_set_peer(struct vconn *conn, const struct principal *peer);
 void vnet_raw_send(struct vnet *net, struct vconn *conn, const void *bytes, size_t len);
 /* Returns all bytes received so far. Sets `*ret_closed` if no more will arrive. */
 size_t vnet_raw_received(const struct vconn *conn, const uint8_t **ret_bytes, bool *ret_closed);
+/* Forgets the first `len` bytes that were received. */
+void vnet_raw_consume(struct vconn *conn, size_t len);
 void vnet_raw_close(struct vnet *net, struct vconn *conn);
 
 #endif

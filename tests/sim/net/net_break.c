@@ -190,6 +190,11 @@ struct vconn *vnet_raw_connect(struct vnet *net, uint32_t node)
     return c;
 }
 
+void vnet_raw_set_peer(struct vconn *conn, const struct principal *peer)
+{
+    conn->peer = peer;
+}
+
 void vnet_raw_send(struct vnet *net, struct vconn *conn, const void *bytes, size_t len)
 {
     if (conn->dead || !conn->open[NODE])
@@ -203,6 +208,13 @@ size_t vnet_raw_received(const struct vconn *conn, const uint8_t **ret_bytes, bo
     *ret_bytes = conn->inbox;
     *ret_closed = conn->dead || conn->notified[CLIENT];
     return conn->inbox_len;
+}
+
+void vnet_raw_consume(struct vconn *conn, size_t len)
+{
+    KHO_ASSERT(len > 0 && len <= conn->inbox_len);
+    conn->inbox_len -= len;
+    memmove(conn->inbox, conn->inbox + len, conn->inbox_len);
 }
 
 void vnet_raw_close(struct vnet *net, struct vconn *conn)

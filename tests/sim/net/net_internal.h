@@ -50,7 +50,8 @@ struct vconn {
     size_t hello_len;
     struct client_op *connect, *close_client;
     struct op *close_node;
-    uint8_t *inbox; /* bytes received by a raw connection */
+    const struct principal *peer; /* of a raw connection; NULL for the default */
+    uint8_t *inbox;               /* bytes received by a raw connection */
     size_t inbox_len, inbox_capacity;
 };
 

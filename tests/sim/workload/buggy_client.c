@@ -5,7 +5,7 @@
  * permanent damage. */
 #include "tests/sim/workload/buggy_client.h"
 
-#include <proto/map.h>
+#include <proto/map_signature.h>
 
 #include "tests/sim/cluster/raw_conn.h"
 #include "tests/sim/workload/verdict.h"
@@ -258,7 +258,11 @@ static void map_attack(const struct buggy_client *buggy_client, uint64_t epoch_i
     struct map map;
     uint8_t *bytes =
         raw_map_forge(newest, kho_min(newest->epoch + epoch_increase, UINT32_MAX), watermark);
-    int rc = map_decode(bytes, newest->length, &map);
+    int rc = map_is_signed(newest)
+                 ? map_sign(&buggy_client->w->cluster->admin.crypto, bytes, newest->length)
+                 : 0;
+    KHO_ASSERT(rc == 0);
+    rc = map_decode(bytes, newest->length, &map);
     KHO_ASSERT(rc == 0);
     for (uint32_t i = 0; i < map.node_count; i++)
         if ((int)i != skipped_node)

@@ -190,7 +190,8 @@ static void client_start_later(void *owner, uint64_t arg)
 
 static void inject_client_crash(struct workload *w, struct kho_random *rng)
 {
-    struct sim_client *sim_client = &w->cluster->clients[rng_below(rng, w->plan.clients)];
+    struct sim_client *sim_client =
+        &w->cluster->clients[rng_below(rng, w->cluster->options.clients)];
     if (sim_client->client == NULL)
         return;
     sim_trace(w->sim, "fault: client %u crashes", sim_client->index);
@@ -224,7 +225,7 @@ static void inject_clock_fault(struct injector *injector)
     sim_fault(w->sim, injector->fault);
     if (rng_below(&injector->rng, 4) == 0) {
         struct sim_client *sim_client =
-            &w->cluster->clients[rng_below(&injector->rng, w->plan.clients)];
+            &w->cluster->clients[rng_below(&injector->rng, w->cluster->options.clients)];
         sim_trace(w->sim, "fault: the clock of client %u is off by %lld ms", sim_client->index,
                   (long long)skew);
         sim_client->skew_ms = skew;

@@ -55,7 +55,7 @@ static bool fill_collection(struct workload *w, struct sim_client *sim_client, u
 
 void memory_fill(struct workload *w)
 {
-    struct sim_client *sim_client = &w->cluster->clients[0];
+    struct sim_client *sim_client = &w->cluster->clients[w->plan.first_admin];
     bool full = false;
     /* Write every second key of the workload before the memory is full. Later writes of these keys
      * are updates, whereas writes of the others need a new index entry. */

@@ -5,6 +5,7 @@
 
 #include <proto/map.h>
 
+#include "tests/sim/check/access_check.h"
 #include "tests/sim/check/medium_check.h"
 #include "tests/sim/cluster/raw_conn.h"
 #include "tests/sim/workload/accept_loss.h"
@@ -14,6 +15,7 @@
 #include "tests/sim/workload/actions/consumers.h"
 #include "tests/sim/workload/actions/faults_disk.h"
 #include "tests/sim/workload/actions/faults_node.h"
+#include "tests/sim/workload/actions/grants.h"
 #include "tests/sim/workload/actions/membership.h"
 #include "tests/sim/workload/memory.h"
 
@@ -458,6 +460,8 @@ static void check_disks(struct workload *w, bool repaired)
     medium_view_capture(w, &view);
     if (!w->sim->failed)
         medium_check_records(w, &view, repaired);
+    if (!w->sim->failed && w->access != NULL)
+        access_check_disks(w, &view);
     if (!w->sim->failed && repaired)
         medium_check_digests(w, &view);
     medium_view_fini(&view);
@@ -498,6 +502,9 @@ void verdict(struct workload *w)
     authority_check_can_commit(w, sim_client);
     push_map(w, sim_client);
     authority_check(w);
+    if (grants_restore(w, sim_client))
+        push_map(w, sim_client);
+    struct sim_client *reader = grants_pick_reader(w, sim_client);
     if (w->plan.at_memory_limit && w->round == 1 && !w->sim->failed)
         memory_check(w, sim_client);
     if (w->plan.at_memory_limit && w->round == 1 && !w->sim->failed)
@@ -505,9 +512,9 @@ void verdict(struct workload *w)
     if (!w->sim->failed)
         probe_all(w, false);
     /* The feeds come before the gets, which would settle the writes in doubt for them. */
-    consumers_catch_up(w, sim_client, CONSUMERS_HEALED);
+    consumers_catch_up(w, reader, CONSUMERS_HEALED);
     if (!w->sim->failed)
-        verdict_read_all(w, sim_client, false);
+        verdict_read_all(w, reader, false);
     /* Flush the writes that clients retain for lagging replicas, so that none arrives after the
      * repair. */
     for (uint32_t i = 0; i < w->cluster->client_count; i++)
@@ -553,7 +560,7 @@ void verdict(struct workload *w)
     if (!w->sim->failed)
         medium_check_votes(w);
     if (!w->sim->failed)
-        check_listings(w, sim_client);
+        check_listings(w, reader);
     consumers_catch_up(w, sim_client, CONSUMERS_REPAIRED);
     if (!w->sim->failed)
         wait_for_all_calls(w);
@@ -621,6 +628,9 @@ static void unsurvivable_heal(struct workload *w)
         node_pause(node, 0);
         disk_heal(node);
         node->crash_after_ops = 0;
+        /* A node whose clock is a day behind refuses signed maps, so the admin corrects it. */
+        if (w->plan.security != RUN_SECURITY_OFF)
+            node->skew_ms = 0;
         for (int ms = 0; node->stopping && ms < 60000 && !w->sim->failed; ms++)
             cluster_run(w->cluster, SIM_MS);
         /* A node that is read-only after a failed write needs a restart, because a get may have to

@@ -1,12 +1,15 @@
 /* workload.c: derives a plan from the seed and runs its rounds. */
 #include "tests/sim/workload/workload.h"
 
+#include "tests/sim/check/access_check.h"
 #include "tests/sim/workload/actions/authority.h"
 #include "tests/sim/workload/actions/calls.h"
 #include "tests/sim/workload/actions/consumers.h"
+#include "tests/sim/workload/actions/grants.h"
 #include "tests/sim/workload/actions/membership.h"
 #include "tests/sim/workload/buggy_client.h"
 #include "tests/sim/workload/faults.h"
+#include "tests/sim/workload/hostile/hostile.h"
 #include "tests/sim/workload/map_loss.h"
 #include "tests/sim/workload/memory.h"
 #include "tests/sim/workload/verdict.h"
@@ -190,8 +193,33 @@ void plan_from_seed(struct sim *sim, enum run_mode mode, struct plan *ret_plan,
     authority_plan(sim, p, o);
     mode_plan(sim, mode, p, o);
     records_plan(sim, p, o);
-    o->clients = p->clients;
+    o->clients = p->writers = p->admins = p->clients;
     o->deadline_ms = p->deadline_ms;
+}
+
+enum run_security security_of_seed(const struct sim *sim)
+{
+    return one_in(sim, "unsecured", 2)       ? RUN_SECURITY_OFF
+           : one_in(sim, "secured later", 4) ? RUN_SECURITY_MIXED
+                                             : RUN_SECURITY_ON;
+}
+
+/* A secured run has read-only clients and separate admins. */
+static void security_plan(const struct sim *sim, enum run_security security, struct plan *p,
+                          struct cluster_options *o)
+{
+    p->security = security != RUN_SECURITY_OF_SEED ? security : security_of_seed(sim);
+    if (p->security == RUN_SECURITY_OFF)
+        return;
+    p->clients = (uint32_t)kho_min(p->clients + 1, WORKLOAD_CLIENTS_MAX);
+    p->writers = p->clients - (p->clients > 2 && one_in(sim, "two readers", 3) ? 2 : 1);
+    p->first_admin = p->clients;
+    p->admins = (uint32_t)kho_min(p->admin_calls_max, 2);
+    p->append_ppm = (uint32_t)kho_max(p->append_ppm, 30000); /* appends write the secrets */
+    p->list_ppm = (uint32_t)kho_max(p->list_ppm, 20000);
+    o->clients = p->clients + p->admins;
+    o->certificates = true;
+    o->level = p->security == RUN_SECURITY_ON ? KHO_SECURITY_ENFORCED : KHO_SECURITY_OFF;
 }
 
 /* Returns true if another node may become the weak node, which requires that no disk has ever been
@@ -231,13 +259,14 @@ static void round_begin(struct workload *w)
             vdisk_clear_recent_damage(w->cluster->nodes[i].shards[k].disk);
     workload_start_calls(w);
     consumers_start(w);
+    grants_start_changes(w);
     faults_begin(w);
 }
 
 static void round_run(struct workload *w)
 {
     round_begin(w);
-    sim_run(w->sim, w->sim->now_ns + 3600 * SIM_S, &w->calls_completed);
+    hostile_run(w, HOSTILE_ALL_ATTACKS, w->sim->now_ns + 3600 * SIM_S);
     if (w->paused_until > w->sim->now_ns && !w->sim->failed)
         sim_run(w->sim, w->paused_until, NULL);
     if (w->plan.unsurvivable && !w->sim->failed) {
@@ -248,7 +277,7 @@ static void round_run(struct workload *w)
         faults_heal(w);
     if (!w->sim->failed)
         verdict(w);
-    if (!w->sim->failed && w->cluster->options.cas[0])
+    if (!w->sim->failed && w->cluster->options.cas[0] && !grants_services_may_stall(w))
         workload_race_without_faults(w);
     if (!w->sim->failed)
         workload_put_all(w, &w->cluster->clients[w->cluster->client_count - 1]);
@@ -280,6 +309,7 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
     history_init(&w->history, sim);
     map_changes_init(&w->map_changes, sim);
     plan_from_seed(sim, w->limits.mode, &w->plan, &options);
+    security_plan(sim, w->limits.security, &w->plan, &options);
     faults_choose(w);
     for (uint32_t i = 0; i < WORKLOAD_CLIENTS_MAX; i++)
         sim_rng(sim, "calls", i, &w->rng[i]);
@@ -290,11 +320,18 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
         w->plan.calls = (uint32_t)kho_min(w->plan.calls, w->limits.calls_max);
     if (w->limits.rounds_max > 0)
         w->plan.rounds = (uint32_t)kho_min(w->plan.rounds, w->limits.rounds_max);
-    sim_trace(sim, "plan%s: %s, %u rounds, %u nodes of %u shards, %u clients, %u keys, %u calls",
-              w->plan.unsurvivable ? " (unsurvivable)" : "", run_mode_name(w->plan.mode),
-              w->plan.rounds, options.nodes, options.shards, options.clients, w->plan.keys,
-              w->plan.calls);
+    sim_trace(
+        sim,
+        "plan%s: %s, security %s, %u rounds, %u nodes of %u shards, %u clients, %u keys, %u calls",
+        w->plan.unsurvivable ? " (unsurvivable)" : "", run_mode_name(w->plan.mode),
+        run_security_name(w->plan.security), w->plan.rounds, options.nodes, options.shards,
+        options.clients, w->plan.keys, w->plan.calls);
     w->cluster = cluster_create(sim, &options);
+    if (!sim->failed && w->plan.security != RUN_SECURITY_OFF) {
+        access_check_create(w);
+        grants_create(w);
+        hostile_create(w);
+    }
     if (!sim->failed)
         authority_begin(w);
     if (!sim->failed)
@@ -327,6 +364,9 @@ void workload_fini(struct workload *w)
     w->sim->failed = true;
     cluster_destroy(w->cluster);
     consumers_destroy(w);
+    hostile_destroy(w->hostile);
+    grants_destroy(w->grants);
+    access_check_destroy(w->access);
     history_fini(&w->history);
     map_changes_fini(&w->map_changes);
     free(w->tracked_keys);

@@ -22,7 +22,8 @@ static void readmit_soon(struct workload *w);
 
 struct sim_client *admin_pick_client(struct workload *w)
 {
-    struct sim_client *sim_client = &w->cluster->clients[rng_below(&w->admin_rng, w->plan.clients)];
+    struct sim_client *sim_client =
+        &w->cluster->clients[w->plan.first_admin + rng_below(&w->admin_rng, w->plan.admins)];
     return sim_client->client != NULL ? sim_client : NULL;
 }
 

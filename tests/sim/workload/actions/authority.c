@@ -85,7 +85,7 @@ static void fault_force(struct workload *w, enum sim_fault fault, uint64_t ns)
 
 static void switch_to_etcd(struct workload *w)
 {
-    struct sim_client *sim_client = &w->cluster->clients[0];
+    struct sim_client *sim_client = &w->cluster->clients[w->plan.first_admin];
     struct call_result result = {0};
     int rc = submit_set_authority(&result, sim_client, NULL, 20000);
     if (rc != 0 || !call_result_wait(&result, sim_client, 60 * SIM_S) || result.status != 0)
@@ -142,7 +142,8 @@ static void inject_etcd_outage(struct injector *injector)
 {
     struct workload *w = injector->workload;
     bool all = rng_below(&injector->rng, 2) == 0, long_outage = rng_below(&injector->rng, 4) == 0;
-    uint32_t client = all ? UINT32_MAX : (uint32_t)rng_below(&injector->rng, w->plan.clients);
+    uint32_t client =
+        all ? UINT32_MAX : (uint32_t)rng_below(&injector->rng, w->cluster->options.clients);
     uint64_t ns = rng_between(&injector->rng, SIM_MS, long_outage ? 10 * SIM_S : 500 * SIM_MS);
     vetcd_outage(w->cluster->etcd, &injector->rng, client, ns);
 }

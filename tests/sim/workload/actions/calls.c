@@ -9,7 +9,9 @@
 
 #include <proto/key.h>
 
+#include "tests/sim/check/access_check.h"
 #include "tests/sim/workload/actions/listing.h"
+#include "tests/sim/workload/hostile/hostile.h"
 
 enum { CALM_RACES = 4, CALM_DEADLINE_MS = 20000, STALE_DEPTH_MAX = 20 };
 
@@ -296,17 +298,26 @@ static void job_finish(struct job *job)
     free(job);
 }
 
+static struct access_need job_need(const struct job *job)
+{
+    bool read = job->verb == CLIENT_GET || job->verb == CLIENT_STAT;
+    bool in_events = job->verb == CLIENT_APPEND || job->items[0].tracked >= job->w->plan.keys;
+    return (struct access_need){in_events ? 2 : 1, read ? KHO_RIGHT_READ : KHO_RIGHT_WRITE};
+}
+
 /* Removes all items from the job except the writes in doubt that will be retried. Returns false if
  * none remain.
  *
  * In a run at the memory limit, retries stop when the faults end. A write of a new key to a full
  * replica stays in doubt until the limit is raised, and that happens only after all calls have
- * ended, so the retries would go on forever. */
+ * ended, so the retries would go on forever. The same applies to a client that has lost its grant.
+ */
 static bool job_keep_retries(struct job *job)
 {
     const struct call_result *result = &job->result;
     size_t kept = 0;
-    if (job->w->faults_stopped && job->w->plan.at_memory_limit)
+    if (job->w->faults_stopped && (job->w->plan.at_memory_limit ||
+                                   access_may_deny(job->w, job->client, result, job_need(job))))
         return false;
     for (size_t i = 0; i < job->count; i++) {
         if (result->results[i].outcome != KHO_IN_DOUBT || job->items[i].tracked == SIZE_MAX ||
@@ -373,6 +384,8 @@ static void job_done(struct call_result *result, void *arg)
                   job->client, (int)job->verb, item->history_key, (unsigned long long)item->value,
                   r->status, read ? 0 : (int)r->outcome, (unsigned long long)r->version.counter,
                   r->version.writer);
+        access_check_status(w, job->client, result, job_need(job), r->status);
+        w->checked.reader_records += job->client >= w->plan.writers && r->status == 0;
         if (read)
             record_read_result(w, &w->tracked_keys[item->tracked], item->op, r,
                                job->verb == CLIENT_STAT);
@@ -550,7 +563,7 @@ static void pick_condition(struct workload *w, struct history_op *write)
 static void rivals_start(const struct job *job)
 {
     struct workload *w = job->w;
-    for (uint32_t client = 0; client < w->plan.clients; client++) {
+    for (uint32_t client = 0; client < w->plan.writers; client++) {
         if (client == job->client)
             continue;
         struct job *rival =
@@ -599,7 +612,7 @@ void workload_race_without_faults(struct workload *w)
         w->calls_completed = false;
         job_add_conditions(job, true);
         job_start(job);
-        if (!sim_run(w->sim, w->sim->now_ns + 60 * SIM_S, &w->calls_completed))
+        if (!hostile_run(w, HOSTILE_BALLOTS, w->sim->now_ns + 60 * SIM_S))
             sim_fail(w->sim, "without faults, a race of conditional writes does not end");
     }
     if (!w->sim->failed)
@@ -624,7 +637,10 @@ static void client_next_call(void *owner, uint64_t client)
         listing_start(w, (uint32_t)client);
         return;
     }
-    struct job *job = job_create(w, (uint32_t)client, pick_verb(w, &w->rng[client]));
+    enum client_verb verb = pick_verb(w, &w->rng[client]);
+    if (client >= w->plan.writers && verb != CLIENT_STAT)
+        verb = CLIENT_GET;
+    struct job *job = job_create(w, (uint32_t)client, verb);
     job->count = 1 + rng_below(&w->rng[client], w->plan.batch_max);
     bool overwrites = job->verb == CLIENT_PUT || job->verb == CLIENT_DEL;
     bool event =

@@ -4,6 +4,7 @@
 #include "client/feed/cursor.h"
 #include <kho/feed.h>
 
+#include "tests/sim/check/access_check.h"
 #include "tests/sim/check/feed_check.h"
 #include "tests/sim/workload/actions/calls.h"
 
@@ -137,6 +138,9 @@ static void change_apply(struct consumer *c, const struct kho_result *r)
 static void page_apply(struct consumer *c)
 {
     const struct call_result *page = &c->result;
+    access_check_status(c->w, c->sim_client->index, page,
+                        (struct access_need){c->check->in_events ? 2 : 1, KHO_RIGHT_LIST},
+                        page->status);
     if (page->status == KHO_ECURSOR)
         cursor_refused(c);
     if (page->status != 0)

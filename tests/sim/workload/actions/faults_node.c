@@ -253,7 +253,7 @@ static void inject_network_partition(struct injector *injector, struct node *nod
     bool one_way = injector->fault == SIM_FAULT_one_way, to_node = one_in(&injector->rng, 2);
     uint32_t client = one_in(&injector->rng, 2)
                           ? UINT32_MAX
-                          : (uint32_t)rng_below(&injector->rng, w->plan.clients);
+                          : (uint32_t)rng_below(&injector->rng, w->cluster->options.clients);
     sim_trace(w->sim, "fault: %s is cut off from client %d%s", node->name, (int)client,
               !one_way  ? ""
               : to_node ? ", only towards the node"

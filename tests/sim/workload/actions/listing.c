@@ -2,6 +2,7 @@
  * history. */
 #include "tests/sim/workload/actions/listing.h"
 
+#include "tests/sim/check/access_check.h"
 #include "tests/sim/workload/actions/calls.h"
 
 enum { PAGE_MAX = 24, SCAN_FAILURES_MAX = 3, SCAN_SMALL_MEMORY_BYTES = 1000 };
@@ -240,6 +241,9 @@ static void page_done(struct call_result *result, void *arg)
     struct listing *listing = arg;
     struct workload *w = listing->w;
     listing->failures += result->status != 0;
+    access_check_status(w, listing->client, result,
+                        (struct access_need){listing->in_events ? 2 : 1, KHO_RIGHT_LIST},
+                        result->status);
     if (result->crashed || w->sim->failed ||
         listing->failures > (listing->scan != NULL ? SCAN_FAILURES_MAX : 0)) {
         /* An incomplete listing guarantees nothing, so its results are not checked. */

@@ -1,0 +1,150 @@
+/* hostile.c: chooses the attacks, their times, their targets and the certificates for them. */
+#include "tests/sim/workload/hostile/hostile.h"
+
+#include "tests/sim/workload/actions/grants.h"
+#include "tests/sim/workload/hostile/hostile_internal.h"
+
+/* These keep a secured run about as cheap as an unsecured one. */
+enum { ATTACKS_PER_ROUND = 80, ATTACKS_PER_RACE = 4, BYTES_PER_ROUND = 3 << 20 };
+
+/* --- Targets ---------------------------------------------------------------------------------- */
+
+struct tracked_key hostile_pick_key(struct hostile *h, uint32_t collection)
+{
+    const struct workload *w = h->w;
+    size_t secret_count = w->tracked_count - w->plan.keys;
+    if (collection == OPEN_COLLECTION)
+        return w->tracked_keys[rng_below(&h->rng, kho_min(w->plan.keys, 8))];
+    if (secret_count == 0 || hostile_one_in(h, 4))
+        return (struct tracked_key){.bytes = "a guess", .len = 7, .in_events = true};
+    return w->tracked_keys[w->plan.keys + rng_below(&h->rng, secret_count)];
+}
+
+struct node_shard *hostile_pick_shard(struct hostile *h)
+{
+    struct node *node = &h->w->cluster->nodes[rng_below(&h->rng, h->w->cluster->options.nodes)];
+    return &node->shards[rng_below(&h->rng, node->shard_count)];
+}
+
+void hostile_locate(struct hostile *h, struct tracked_key key, struct target *ret)
+{
+    const struct map *map = workload_newest_map(h->w);
+    *ret = (struct target){.key = key,
+                           .place.collection = key.in_events ? SECRET_COLLECTION : OPEN_COLLECTION};
+    uint32_t partition =
+        medium_locate(h->w, ret->place.collection, key.bytes, key.len, &ret->place.hash);
+    ret->place.partition = partition;
+    for (uint32_t i = 0; map != NULL && i < map->node_count; i++) {
+        if (!map_is_replica_in_any_placement(map, partition, map->replicas, i))
+            continue;
+        struct node *node = workload_node_at(h->w, map, i);
+        uint64_t at = rng_below(&h->rng, ret->shard_count + 1);
+        ret->shards[ret->shard_count++] = ret->shards[at];
+        ret->shards[at] = &node->shards[partition % node->shard_count];
+    }
+    if (ret->shard_count == 0)
+        ret->shards[ret->shard_count++] = hostile_pick_shard(h);
+}
+
+uint64_t hostile_counter(const struct hostile *h, uint64_t ahead_ms)
+{
+    return version_counter_at(h->w->cluster->wall_ms + h->w->sim->now_ns / SIM_MS + ahead_ms);
+}
+
+/* --- Attacks ---------------------------------------------------------------------------------- */
+
+static struct identity pick_disguise(struct hostile *h)
+{
+    static const struct principal plaintext;
+    const struct identity disguises[] = {
+        {&plaintext, NULL},
+        {&h->expired.crypto.self, NULL},
+        {&h->monitor.crypto.self, NULL},
+        {&h->false_node.crypto.self, NULL},
+        {&grants_spy(h->w, true)->self, NULL},
+        {&grants_spy(h->w, false)->self, "assessment"}, /* the purpose of another service */
+    };
+    return disguises[rng_below(&h->rng, KHO_COUNT_OF(disguises))];
+}
+
+static void attack_at_random(struct hostile *h)
+{
+    uint64_t kind = rng_below(&h->rng, 16);
+    if (hostile_one_in(h, 8))
+        h->disguise = pick_disguise(h);
+    if (kind < 8)
+        attack_with_request(h);
+    else if (kind < 14)
+        attack_with_record(h, hostile_pick_key(h, OPEN_COLLECTION));
+    else
+        attack_with_map(h);
+    link_close(h, &h->disguised);
+    h->disguise = (struct identity){0};
+}
+
+static struct tracked_key key_written_last(struct hostile *h)
+{
+    const struct history *history = &h->w->history;
+    uint32_t key = history->ops[history->count - 1].key;
+    return key < h->w->plan.keys ? h->w->tracked_keys[key] : hostile_pick_key(h, OPEN_COLLECTION);
+}
+
+static void attack_during_calls(struct hostile *h, enum hostile_attacks attacks, uint64_t until_ns)
+{
+    struct workload *w = h->w;
+    bool ballots = attacks == HOSTILE_BALLOTS;
+    uint32_t left = ballots ? ATTACKS_PER_RACE : ATTACKS_PER_ROUND;
+    uint64_t round_ns =
+        w->plan.think_ns * w->plan.calls / ((uint64_t)w->plan.clients * w->plan.calls_per_client);
+    h->bytes_left = ballots ? BYTES_PER_ROUND / 16 : BYTES_PER_ROUND;
+    while (left > 0 && h->bytes_left > 0 && !w->calls_completed && !w->sim->failed &&
+           w->sim->now_ns < until_ns) {
+        uint64_t requests = h->requests;
+        if (ballots)
+            attack_with_record(h, key_written_last(h));
+        else
+            attack_at_random(h);
+        left -= ballots || h->requests > requests;
+        uint64_t pause_ns =
+            ballots ? 0 : SIM_MS + rng_below(&h->rng, 2 * round_ns / ATTACKS_PER_ROUND + 1);
+        sim_run(w->sim, w->sim->now_ns + pause_ns, &w->calls_completed);
+    }
+    for (uint32_t n = 0; n < VNET_NODES_MAX * NODE_SHARDS_MAX; n++)
+        link_close(h, &h->links[n / NODE_SHARDS_MAX][n % NODE_SHARDS_MAX]);
+}
+
+bool hostile_run(struct workload *w, enum hostile_attacks attacks, uint64_t until_ns)
+{
+    if (w->hostile != NULL)
+        attack_during_calls(w->hostile, attacks, until_ns);
+    return sim_run(w->sim, until_ns, &w->calls_completed);
+}
+
+void hostile_create(struct workload *w)
+{
+    struct hostile *h = w->hostile = calloc(1, sizeof *h);
+    uint64_t start_s = w->cluster->wall_ms / 1000;
+    KHO_ASSERT(h != NULL);
+    h->w = w;
+    h->secrets = secrets_create();
+    sim_rng(w->sim, "hostile client", 0, &h->rng);
+    fake_crypto_init(&h->expired, KHO_ROLE_SERVICE, SPY_SERVICE, 0);
+    fake_crypto_set_period(&h->expired, 0, start_s + rng_below(&h->rng, 4));
+    fake_crypto_init(&h->monitor, KHO_ROLE_MONITOR, SPY_SERVICE, UINT64_MAX);
+    fake_crypto_init(&h->false_node, KHO_ROLE_NODE, SPY_SERVICE, UINT64_MAX - 1);
+    fake_crypto_init(&h->foreign_admin, KHO_ROLE_ADMIN, "admin", 1);
+    h->foreign_admin.certificate.ca = 1;
+    fake_crypto_init(&h->expired_admin, KHO_ROLE_ADMIN, "admin", 2);
+    fake_crypto_set_period(&h->expired_admin, 0, start_s - 1);
+}
+
+void hostile_destroy(struct hostile *h)
+{
+    if (h == NULL)
+        return;
+    for (size_t i = 0; i < LOOT_MAX; i++)
+        loot_destroy(h->loot[i]);
+    secrets_destroy(h->secrets);
+    free(h->entries);
+    free(h);
+}
