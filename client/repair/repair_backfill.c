@@ -19,6 +19,9 @@
  * replicas had it. A restart after corruption could make an older record live again, so the stream
  * also ends if the connection to the source is renewed.
  *
+ * The target trusts whatever an admin sends. In a secured cluster, the client therefore checks that
+ * the source is a replica of each record, and ends the stream otherwise.
+ *
  * A backfill is worthwhile only if the target needs enough of what the source reads
  * (BACKFILL_WANTED_DIVISOR). The partitions are grouped by their number of complete copies, and the
  * backfill covers the group with the fewest copies for which it is worthwhile. If it is worthwhile
@@ -26,6 +29,10 @@
  * repair is repaired before the backfill if it has no more copies than the backfill's partitions,
  * and otherwise after it (repair_next_partition()). */
 #include "client/repair/repair_backfill.h"
+
+#include <lz4.h>
+
+#include <proto/value_codec.h>
 
 #include "client/repair/repair_clear.h"
 
@@ -477,6 +484,38 @@ static void write_ended(struct client *client, struct request *request, int stat
     backfill_continue(client, repair, now);
 }
 
+static bool node_holds_record(const struct map *map, uint32_t node, const struct record *record)
+{
+    struct map_collection collection;
+    struct key_hash hash;
+    int index = map_collection_by_id(map, record->collection);
+    if (index < 0)
+        return false;
+    map_collection(map, (uint32_t)index, &collection);
+    struct key_scheme scheme = map_key_scheme(map, record->collection);
+    uint32_t partition = key_locate(&scheme, record->key, record->key_len, &hash);
+    return map_is_replica_in_any_placement(map, partition, collection.replicas, node);
+}
+
+/* Returns true if the block at `stored` consists only of records of which `node` is a replica. */
+static bool node_holds_block(const struct client *client, uint32_t node,
+                             const struct wire_block_header *header, const uint8_t *stored)
+{
+    _Static_assert(KHO_BLOCK_RAW_MAX <= KHO_CHUNK_MAX, "a block must fit in the scratch buffer");
+    uint8_t *raw = client->chunk_scratch;
+    if (LZ4_decompress_safe((const char *)stored, (char *)raw, (int)header->stored_len,
+                            (int)header->raw_len) != (int)header->raw_len)
+        return false;
+    for (uint32_t at = 0; at < header->raw_len;) {
+        struct record record;
+        int used = record_decode(raw + at, header->raw_len - at, &record);
+        if (used < 0 || !node_holds_record(&client->map, node, &record))
+            return false;
+        at += (uint32_t)used;
+    }
+    return true;
+}
+
 /* Forwards blocks unchanged to the target. */
 static int stream_write(struct client *client, struct backfill_stream *stream, uint32_t records,
                         const uint8_t *blocks, uint32_t len, struct kho_now now)
@@ -496,10 +535,13 @@ static int stream_write(struct client *client, struct backfill_stream *stream, u
                                       .frame = write_frame,
                                       .end = write_ended,
                                       .owner = write};
+    bool trusted =
+        client->map.security.level == KHO_SECURITY_OFF || KHO_MUTATION(backfill_any_partition);
     for (uint32_t at = 0; at < len;) {
         struct wire_block_header header;
         int used = wire_block_header_decode(blocks + at, len - at, &header);
-        if (used < 0) {
+        if (used < 0 || (!trusted && !node_holds_block(client, stream->source, &header,
+                                                       blocks + at + WIRE_BLOCK_HEADER))) {
             client_release(client, write);
             return KHO_EMALFORMED;
         }

@@ -124,6 +124,7 @@
     X(repair_copies_unchosen, "listings and repairs copy a version that is not chosen")            \
     X(repair_below_listed, "a replica counts as repaired below the highest version listed")        \
     X(backfill_copies_unchosen, "a backfill copies versions that only its source has")             \
+    X(backfill_any_partition, "a backfill forwards records that its source does not hold")         \
     X(backfill_after_digests, "a backfill copies what its source stored after the digests")        \
     X(marker_cleared_without_fence, "a repair clears a marker without passing on the promises")    \
     X(moved_without_fence, "a repair finishes a rebalance without passing on the promises")        \

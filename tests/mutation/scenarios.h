@@ -68,6 +68,7 @@ static const struct known_scenario {
     {MUTATION_repair_copies_unchosen, "cas_repair_test"},
     {MUTATION_repair_below_listed, "cas_repair_test"},
     {MUTATION_backfill_copies_unchosen, "cas_repair_test"},
+    {MUTATION_backfill_any_partition, "hostile_node_test"},
     {MUTATION_backfill_after_digests, "cas_repair_test"},
     {MUTATION_marker_cleared_without_fence, "cas_repair_test"},
     {MUTATION_moved_without_fence, "cas_repair_test"},
