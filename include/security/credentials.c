@@ -385,8 +385,28 @@ int credentials_principal(const struct credentials *credentials, const STACK_OF(
     return leave(certificate_principal(chain, credentials->name.domain, ret_principal));
 }
 
-int credentials_read_principal(const char *path, struct principal *ret_principal,
-                               char ret_error[CREDENTIALS_ERROR_SIZE])
+/* Checks that a trusted CA has issued the first certificate of `chain`, for whatever period. The
+ * chain may lack its intermediate CAs if they are those of `credentials`. */
+static int check_issued(const struct credentials *credentials, STACK_OF(X509) * chain,
+                        const char *path, char *ret_error)
+{
+    struct principal principal;
+    const char *cause = "it names no principal of this domain";
+    int status = -ENOMEM;
+    if (X509_add_certs(chain, credentials->chain, X509_ADD_FLAG_UP_REF) == 1)
+        status = certificate_verify(credentials->cas, chain, credentials->name.domain,
+                                    credentials->crypto.self.not_before_s, &principal, &cause);
+    if (status == 0 || status == KHO_ECERTEXPIRED)
+        return 0;
+    return pem_error(ret_error, status, path,
+                     "no CA of this cluster has issued the certificate (%s), so its name and its "
+                     "key may be false; use the CA's own copy",
+                     cause);
+}
+
+/* `verifier` is NULL if the certificate is not to be verified. */
+static int read_principal(const struct credentials *verifier, const char *path,
+                          struct principal *ret_principal, char *ret_error)
 {
     struct paths paths;
     struct stat info;
@@ -395,8 +415,12 @@ int credentials_read_principal(const char *path, struct principal *ret_principal
     STACK_OF(X509) *chain = NULL;
     enter();
     int status = pem_read_certificates(path, &chain, ret_error);
-    if (status != 0)
+    if (status == 0 && verifier != NULL)
+        status = check_issued(verifier, chain, path, ret_error);
+    if (status != 0) {
+        certificate_chain_destroy(chain);
         return leave(status);
+    }
     /* A CA can be renewed with the same key, so only the certificate's own expiry is final. */
     while (sk_X509_num(chain) > 1)
         X509_free(sk_X509_pop(chain));
@@ -410,4 +434,16 @@ int credentials_read_principal(const char *path, struct principal *ret_principal
                   "client, not that of a CA");
     certificate_chain_destroy(chain);
     return leave(status);
+}
+
+int credentials_read_principal(const char *path, struct principal *ret_principal,
+                               char ret_error[CREDENTIALS_ERROR_SIZE])
+{
+    return read_principal(NULL, path, ret_principal, ret_error);
+}
+
+int credentials_read_issued(const struct credentials *credentials, const char *path,
+                            struct principal *ret_principal, char ret_error[CREDENTIALS_ERROR_SIZE])
+{
+    return read_principal(credentials, path, ret_principal, ret_error);
 }

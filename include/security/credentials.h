@@ -53,5 +53,10 @@ int credentials_principal(const struct credentials *credentials, const STACK_OF(
  * KHO_ECERTFILES or KHO_ECERTNAME, and describes an error as credentials_load() does. */
 int credentials_read_principal(const char *path, struct principal *ret_principal,
                                char ret_error[CREDENTIALS_ERROR_SIZE]);
+/* Like credentials_read_principal(), but also checks that a CA which `credentials` trust has issued
+ * the certificate (else KHO_ECERTISSUER). The certificate may have expired. */
+int credentials_read_issued(const struct credentials *credentials, const char *path,
+                            struct principal *ret_principal,
+                            char ret_error[CREDENTIALS_ERROR_SIZE]);
 
 #endif

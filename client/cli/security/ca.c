@@ -8,6 +8,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <sys/file.h>
 #include <time.h>
 #include <unistd.h>
@@ -29,6 +30,15 @@ static int openssl_failed(void)
 {
     return FAIL(CLI_EFAILED, "OpenSSL cannot make an Ed25519 key or a certificate; check that its "
                              "configuration allows Ed25519, or use an external CA");
+}
+
+/* Handles a failed scandir(). A missing directory counts as empty. */
+static int list_failed(const char *directory)
+{
+    int status = -errno;
+    if (status == -ENOENT)
+        return 0;
+    return FAIL(status, "cannot list %s: %s; check its permissions", directory, strerror(-status));
 }
 
 static int check_length(const char *directory)
@@ -226,6 +236,44 @@ static int check_same_key(const char *directory, const EVP_PKEY *public_key)
     return status;
 }
 
+static int check_copy(const char *file, const struct ca_request *request)
+{
+    char error[PEM_ERROR_SIZE];
+    struct certificate_name name;
+    STACK_OF(X509) *chain = NULL;
+    int status = pem_read_certificates(file, &chain, error);
+    if (status != 0)
+        return FAIL(status, "%s; or remove it, and run the command again", error);
+    X509 *copy = sk_X509_value(chain, 0);
+    if (EVP_PKEY_eq(X509_get0_pubkey(copy), request->public_key) == 1 &&
+        certificate_name(copy, &name) == 0 &&
+        (name.role != request->role || strcmp(name.name, request->name) != 0))
+        status = FAIL(-EEXIST,
+                      "the key of the request belongs to %s %s; ask for a request with a new key",
+                      kho_role_name(name.role), name.name);
+    certificate_chain_destroy(chain);
+    return status;
+}
+
+/* Checks that no other party has a certificate for the requested key. Anyone can send in a copy of
+ * an admin's request, and revoking the resulting certificate would then revoke that admin. */
+static int check_key_unused(const struct ca *ca, const struct ca_request *request)
+{
+    struct cert_path directory, file;
+    struct dirent **entries;
+    int count = scandir(cert_path(ca->directory, CA_ISSUED, &directory), &entries, NULL, NULL);
+    if (count < 0)
+        return list_failed(directory.text);
+    int status = 0;
+    for (int i = 0; i < count; i++) {
+        if (status == 0 && fnmatch("*.pem", entries[i]->d_name, 0) == 0)
+            status = check_copy(cert_path(directory.text, entries[i]->d_name, &file), request);
+        free(entries[i]);
+    }
+    free(entries);
+    return status;
+}
+
 int ca_check(const struct ca *ca, const struct ca_request *request)
 {
     struct cert_path path;
@@ -252,6 +300,8 @@ int ca_check(const struct ca *ca, const struct ca_request *request)
         status = check_same_party(directory, request);
     if (status == 0 && has_key && request->public_key != NULL)
         status = check_same_key(directory, request->public_key);
+    if (status == 0 && request->public_key != NULL)
+        status = check_key_unused(ca, request);
     return status;
 }
 
@@ -347,13 +397,8 @@ static int visit_role(const struct ca *ca, const char *directory, party_visitor 
 {
     struct dirent **entries;
     int count = scandir(directory, &entries, NULL, alphasort);
-    if (count < 0) {
-        int status = -errno;
-        if (status == -ENOENT)
-            return 0;
-        return FAIL(status, "cannot list %s: %s; check its permissions", directory,
-                    strerror(-status));
-    }
+    if (count < 0)
+        return list_failed(directory);
     int status = 0;
     for (int i = 0; i < count; i++) {
         struct cert_path party;
@@ -419,10 +464,15 @@ int ca_drop_old(struct ca *ca)
     if (status != 0)
         return status;
     X509 *current = sk_X509_delete(ca->roots, issuer_position(ca));
+    /* If the map's signer is from an old root, not even an admin can connect without that root. */
+    const struct cert_file old = {.name = CA_OLD_ROOTS, .bundle = ca->roots};
+    if (sk_X509_num(ca->roots) > 0)
+        status = cert_files_write(ca->directory, &old, 1);
     certificate_chain_destroy(ca->roots);
     ca->roots = exit_if_null(sk_X509_new_reserve(NULL, 1));
     sk_X509_push(ca->roots, current);
-    status = write_roots(ca, ca->directory);
+    if (status == 0)
+        status = write_roots(ca, ca->directory);
     if (status == 0)
         status = visit_parties(ca, write_roots);
     if (status == 0 && unlinkat(ca->lock_fd, CA_OLD_KEY, 0) != 0 && errno != ENOENT) {

@@ -3,6 +3,7 @@
  *   ca-key.pem      the private key that issues certificates, followed by its root certificate
  *   ca-key.old.pem  the previous ca-key.pem, during a rotation
  *   ca.pem          the roots that the parties trust; during a rotation, the old and the new one
+ *   ca.old.pem      the root that the last rotation has removed
  *   issued/         a copy of each certificate, so that one can be revoked after it is lost
  *   ROLE/NAME/      a party's certificate directory, unless it was written elsewhere
  *
@@ -14,9 +15,10 @@
 #include "client/cli/security/issue.h"
 #include "client/cli/util/args.h"
 
-#define CA_KEY     "ca-key.pem"
-#define CA_OLD_KEY "ca-key.old.pem"
-#define CA_ISSUED  "issued"
+#define CA_KEY       "ca-key.pem"
+#define CA_OLD_KEY   "ca-key.old.pem"
+#define CA_OLD_ROOTS "ca.old.pem"
+#define CA_ISSUED    "issued"
 
 #define CA_DEFAULT_DOMAIN "kho"
 enum { CA_ROOT_LIFETIME_S = 10 * YEAR_S, CA_PARTY_LIFETIME_S = YEAR_S };

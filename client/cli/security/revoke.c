@@ -1,8 +1,13 @@
 /* revoke.c: `kho cert revoke`, which adds the key of a certificate to the map's revocations.
  *
- * The certificate is not verified, because revoking a key that nobody trusts does no harm. */
+ * The file may come from anyone, so it must be from one of the admin's CAs. A forged certificate
+ * could combine a harmless name with the key of another admin or of a node, or with an early expiry
+ * that would end the revocation. */
+#include <time.h>
+
 #include <security/credentials.h>
 
+#include "client/cli/cluster/local_dir.h"
 #include "client/cli/security/policy.h"
 #include "client/cli/util/print.h"
 
@@ -36,15 +41,34 @@ static int revoke_commit(const struct args *args, struct connection *connection,
     return EXIT_OK;
 }
 
-static int revoke_run(const struct args *args)
+/* Reads the certificate to revoke. Returns an exit code. */
+static int revoke_read(const struct args *args, const struct connection *connection,
+                       struct principal *ret_principal)
 {
     char error[CREDENTIALS_ERROR_SIZE];
-    struct principal principal;
-    int code, rc = credentials_read_principal(args->words[0], &principal, error);
-    if (rc != 0)
-        return report_error(rc, "%s", error);
+    struct credentials *own = NULL;
+    const char *certs = args_text(args, "certs");
+    if (certs == NULL && connection->local_dir != NULL)
+        certs = local_certs(connection->local_dir);
+    if (certs == NULL)
+        return report_error(KHO_EDENIED, "only an admin may revoke a certificate; name an admin's "
+                                         "certificate directory with --certs");
+    int rc = credentials_load(certs, NULL, (uint64_t)time(NULL), &own, error);
+    if (rc == 0)
+        rc = credentials_read_issued(own, args->words[0], ret_principal, error);
+    credentials_unref(own);
+    return rc == 0 ? EXIT_OK : report_error(rc, "%s", error);
+}
+
+static int revoke_run(const struct args *args)
+{
+    struct principal principal = {0};
+    int code;
     struct connection *connection = connection_open_admin(args, &code);
-    if (connection != NULL)
+    if (connection == NULL)
+        return code;
+    code = revoke_read(args, connection, &principal);
+    if (code == EXIT_OK)
         code = revoke_commit(args, connection, &principal);
     connection_close(connection);
     return code;
@@ -54,9 +78,10 @@ const struct command command_cert_revoke = {
     .words = "cert revoke",
     .arguments = "FILE|DIR",
     .summary = "Make the cluster refuse a certificate's key.",
-    .details = "The argument is a certificate, or a certificate directory. The CA's directory has "
-               "a copy of every certificate in issued/. Open connections with the key are closed. "
-               "A revocation cannot be undone, so issue a certificate with a new key instead.\n\n"
+    .details = "The argument is a certificate from one of the cluster's CAs, or a certificate "
+               "directory. The CA's directory has a copy of every certificate in issued/. Open "
+               "connections with the key are closed. A revocation cannot be undone, so issue a "
+               "certificate with a new key instead.\n\n"
                "The revocation lasts until this certificate expires. If several certificates "
                "have the same key, revoke the one that expires last. An admin cannot revoke its "
                "own key. Clients stop using a node whose key is revoked, so move the map authority "

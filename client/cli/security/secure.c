@@ -97,8 +97,9 @@ static int secure_run(const struct args *args)
     struct args opening = permissive ? args_with_default(args, "unsigned-map", accept) : *args;
     struct connection *connection = connection_open_admin(&opening, &code);
     if (connection == NULL && !permissive && code == exit_code_for_status(KHO_EUNSIGNED))
-        report_message(
-            "if the map has never been signed, run this command with --permissive first");
+        report_message("if the map has never been signed, run this command with --permissive "
+                       "first; if a rotation has removed the root of its signer, append the CA's "
+                       "ca.old.pem to this admin's ca.pem for one run");
     if (connection == NULL)
         return code;
     struct survey survey = {.denials = exit_if_null(json_array())};

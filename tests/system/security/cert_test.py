@@ -120,6 +120,8 @@ cert(*issue, "service", "tax", "--csr", "tax.csr", "--out", "tax")
 check(read("tax/key.pem") == key and shown("tax")[0]["role"] == "service", "the CA sets the role")
 refused("ECERTFILES", "not supported", *issue, "service", "weak", "--csr", "weak.csr")
 refused("EEXIST", "not the key of the request", *issue, "node", "a", "--csr", "tax.csr", "--renew")
+refused("EEXIST", "belongs to service tax", *issue, "service", "x", "--csr", "tax.csr")
+cert(*issue, "service", "tax", "--csr", "tax.csr", "--out", "tax", "--renew")
 forged = bytearray(run("openssl", "req", "-in", "tax.csr", "-outform", "DER").out)
 forged[-1] ^= 1
 with open(path("forged.csr"), "wb") as file:
@@ -136,7 +138,10 @@ check(len(shown("pki/node/b")) == 3 and read("pki/ca-key.old.pem") == old_key,
 cert(*issue, "node", "a", "b", "c", "--renew")
 refused("EBUSY", "pki/admin/lan is from the old root", "ca", "pki", "--drop-old")
 cert(*issue, "admin", "lan", "--renew")
-cert("ca", "pki", "--drop-old")
+for _ in range(2):
+    cert("ca", "pki", "--drop-old")
+    check([old["subject"] for old in shown("pki/ca.old.pem")] == [root["subject"]],
+          "the old root is kept, because an admin may need it to sign the map again")
 node, new_root = shown("pki/node/b")
 check(node["issuer"] == new_root["subject"] != root["subject"] and node["domain"] == "dc.example"
       and not os.path.exists(path("pki/ca-key.old.pem")), "only the new root is left")

@@ -68,6 +68,11 @@ check(error["code"] == "ENODENAME" and "'dalat'" in error["message"], "the name:
 say("a key is revoked while a node is down, but not by its own admin")
 nodes[2].end()
 check(kho("cert", "revoke", lan, expect=6)["code"] == "EPERM", "an admin keeps its own key")
+run("openssl", "x509", "-in", ca.dir + "/node/hue/cert.pem", "-pubkey", "-noout", "-out", "hue.pem")
+run("openssl", "x509", "-in", tax + "/cert.pem", "-key", tax + "/key.pem", "-force_pubkey",
+    "hue.pem", "-out", "forged.pem")
+check(kho("cert", "revoke", "forged.pem", expect=10)["code"] == "ECERTISSUER",
+      "a service cannot have a node's key revoked under its own name")
 revoked = kho("cert", "revoke", tax)
 check([entry["fingerprint"] for entry in security()["revocations"]] == [revoked["fingerprint"]] ==
       [run(KHO, "cert", "show", tax, "--json").json()["certificates"][0]["fingerprint"]], "revoked")
