@@ -152,7 +152,8 @@ static int check_claim(struct mirror *mirror, int status)
     struct key_text escaped;
     mirror->calling = &mirror->target;
     if (status == KHO_EMALFORMED)
-        return refuse(mirror, status, "its state in kho.mirror has an unknown format; upgrade kho");
+        return refuse(mirror, status,
+                      "its state in kho.mirror was written by a newer kho, or is forged");
     if (status != -EBUSY)
         return status;
     mirror->holding = false;
@@ -254,7 +255,7 @@ static int plan_staging(struct mirror *mirror)
     int rc = state->staging[0] != '\0' ? remote_drop(target, state->staging) : 0;
     if (rc != 0 && rc != KHO_ENOCOLLECTION)
         return rc;
-    remote_staging_name(mirror->name, "mirroring", state->staging);
+    remote_staging_name(mirror->name, MIRROR_STAGING, state->staging);
     state->staging_id = 0;
     state->staging_since_ms = health_now_ms();
     state->cursor = (struct kho_feed_cursor){{0}};

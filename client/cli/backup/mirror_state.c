@@ -45,7 +45,10 @@ static char *state_encode(const struct mirror_state *state, const char *holder)
     return text;
 }
 
-static int state_decode(const struct kho_result *record, struct mirror_state *ret_state)
+/* A node that holds the record can forge it. The mirror drops and fills the staging collection with
+ * an admin's rights, so it accepts only a name that it could have made up itself. */
+static int state_decode(const struct kho_result *record, const char *name,
+                        struct mirror_state *ret_state)
 {
     json_t *json = json_loadb(record->value, record->value_len, 0, NULL);
     const char *staging = member_text(json, "staging");
@@ -62,7 +65,7 @@ static int state_decode(const struct kho_result *record, struct mirror_state *re
     snprintf(state.holder, sizeof state.holder, "%s", member_text(json, "holder"));
     snprintf(state.staging, sizeof state.staging, "%s", staging);
     bool valid = member_count(json, "format") == STATE_FORMAT &&
-                 (staging[0] == '\0' || collection_name_valid(staging, strlen(staging))) &&
+                 (staging[0] == '\0' || remote_is_staging_name(staging, name, MIRROR_STAGING)) &&
                  hex_decode(member_text(json, "source"), state.source, sizeof state.source) &&
                  hex_decode(member_text(json, "cursor"), state.cursor.bytes, sizeof state.cursor);
     json_decref(json);
@@ -87,7 +90,7 @@ static int state_read(struct mirror_claim *claim, struct mirror_state *ret_state
 {
     struct kho_completion read;
     int rc = call_on_record(claim, KHO_OP_GET, (struct kho_item){0}, &read);
-    if (rc == 0 && (rc = state_decode(&read.records[0], ret_state)) == 0)
+    if (rc == 0 && (rc = state_decode(&read.records[0], claim->name, ret_state)) == 0)
         *ret_version = read.records[0].version;
     kho_completions_release(&read, 1);
     if (rc != KHO_ENOTFOUND && rc != KHO_ENOCOLLECTION)

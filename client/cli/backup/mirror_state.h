@@ -10,6 +10,8 @@
 
 #include "client/cli/backup/remote.h"
 
+#define MIRROR_STAGING "mirroring" /* the purpose in the name of a staging collection */
+
 enum { MIRROR_HEARTBEAT_MS = 1000, MIRROR_HOLDER_SIZE = 96 };
 
 struct mirror_state {

@@ -129,6 +129,15 @@ void remote_staging_name(const char *name, const char *purpose, char ret[COLLECT
     snprintf(ret, COLLECTION_NAME_SIZE, "%.40s.%s-%08x", name, purpose, arc4random());
 }
 
+bool remote_is_staging_name(const char *text, const char *name, const char *purpose)
+{
+    char example[COLLECTION_NAME_SIZE];
+    remote_staging_name(name, purpose, example);
+    size_t prefix_len = (size_t)(strrchr(example, '-') + 1 - example);
+    return strlen(text) == strlen(example) && memcmp(text, example, prefix_len) == 0 &&
+           text[prefix_len + strspn(text + prefix_len, "0123456789abcdef")] == '\0';
+}
+
 /* Returns the outcome of a change whose submission has returned `rc`. */
 static int admin_wait(struct remote *remote, int rc, struct waited_status *waited)
 {

@@ -42,6 +42,8 @@ int remote_epoch(struct remote *remote, uint64_t *ret_epoch);
 
 /* Makes up the name of a collection that will become `name` once it is complete. */
 void remote_staging_name(const char *name, const char *purpose, char ret[COLLECTION_NAME_SIZE]);
+/* Returns true if remote_staging_name() could have returned `text`. */
+bool remote_is_staging_name(const char *text, const char *name, const char *purpose);
 /* Creates a collection for a copy, with at most as many replicas as the cluster has.
  *
  * Expiry and retention stay off until remote_enable_expiry(). If the copy deleted an expired record

@@ -484,6 +484,8 @@ static void set_role(struct repaird *repaird, enum role role, const char *holder
     if (role == before)
         return;
     if (role == ROLE_PASSIVE) {
+        struct key_text escaped; /* the name comes from a node */
+        holder = bytes_escape(holder, strlen(holder), &escaped);
         logger_event(LEVEL_INFO, "standing_by", 0, json_pack("{s:s}", "holder", holder),
                      "standing by: %s holds the repair lease", holder);
         cancel_work(repaird);

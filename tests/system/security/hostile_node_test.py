@@ -1,0 +1,119 @@
+"""A compromised node lies to the admin's programs. Its text and numbers do them no harm, and a
+forged state does not make a mirror drop a collection."""
+
+import ctypes
+import json
+import os
+import select
+import socket
+import ssl
+import struct
+import threading
+
+from certs import CA, tls_context
+from harness import BIN, KHO, STATUS, Node, Program, check, connect, done, receive, run, say
+
+STATUS_TYPE, LEASE, PRINCIPALS = 11, 16, 24
+HOSTILE_TEXT = b"\x1b[2J\nforged line \xff"
+
+xxh64 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits_withSeed
+xxh64.restype, xxh64.argtypes = ctypes.c_uint64, [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64]
+
+
+class Liar:
+    """A proxy with a node's certificate. `lies` maps a type of response to a function that alters
+    its body."""
+
+    def __init__(self, node, certs):
+        self.node, self.lies = node, {}
+        self.context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        self.context.load_cert_chain(certs + "/cert.pem", certs + "/key.pem")
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.port = self.listener.getsockname()[1]
+        threading.Thread(target=self.accept, daemon=True).start()
+
+    def accept(self):
+        while True:
+            accepted, _ = self.listener.accept()
+            threading.Thread(target=self.serve, args=(accepted,), daemon=True).start()
+
+    def alter(self, frame):
+        if frame[4] not in self.lies or len(frame) == 64:
+            return frame
+        body = self.lies[frame[4]](frame[64:])
+        checksum = xxh64(body, len(body), xxh64(frame[:8] + frame[16:64], 56, 0))
+        return frame[:8] + struct.pack("<Q", checksum) + frame[16:64] + body
+
+    def serve(self, accepted):
+        try:
+            with self.context.wrap_socket(accepted, server_side=True) as client, \
+                 tls_context(admin).wrap_socket(connect(self.node.port)) as node:
+                node.sendall(receive(client, 64) or b"")
+                client.sendall(receive(node, 128) or b"")
+                while True:
+                    ready = [side for side in (client, node) if side.pending()]
+                    source = (ready or select.select([client, node], [], [])[0])[0]
+                    frame = receive(source, 64)
+                    if not frame:
+                        return
+                    frame += receive(source, struct.unpack_from("<I", frame)[0] - 64) or b""
+                    if source is client:
+                        node.sendall(frame)
+                    else:
+                        client.sendall(self.alter(frame))
+        except OSError:
+            pass  # one side has closed its connection
+
+
+def start(name):
+    return Node(name, "--certs", ca.issue("node", name), "--memory", "256M").start()
+
+
+def cluster_of(node):
+    address = "127.0.0.1:%d" % node.port
+    run(KHO, "cluster", "init", address, "--partitions", "16", "--certs", admin)
+    return KHO, "--cluster", address, "--certs", admin
+
+
+def is_plain(output):
+    return b"\x1b" not in output and b"\nforged" not in output
+
+
+ca = CA()
+admin = ca.issue("admin", "lan")
+liar = Liar(start("a"), ca.dir + "/node/a")
+hostile, honest = cluster_of(liar), cluster_of(start("b"))
+
+say("the name of the lease holder cannot write to the repair daemon's log")
+liar.lies = {LEASE: lambda body: struct.pack("<B3xI40s", 0, 15000, HOSTILE_TEXT)}
+daemon = Program(*hostile, "repair", "--watch")
+line = next(line for line in daemon.process.stderr if b"standing by" in line)
+check(is_plain(line) and b"holds the repair lease" in line, "the name is escaped: %r" % line)
+daemon.stop()
+
+say("extreme statistics and hostile principals leave the status readable")
+for number in (2**63 - 1, 2**63, 2**64 - 1):
+    numbers = struct.pack("<Q", number) * 1000
+    for name in (b"x", HOSTILE_TEXT):
+        principal = struct.pack("<32sB3xI", name, 2, 2**32 - 1) + numbers[:32]
+        liar.lies = {STATUS_TYPE: lambda body: numbers[:512] + body[512:],
+                     PRINCIPALS: lambda body: principal * (len(body) // len(principal))}
+        text = run(*hostile, *STATUS, expect=None)
+        check(text.code >= 0 and is_plain(text.out + text.err), "the status is plain: %s" % text)
+        check("health" in run(*hostile, *STATUS, "--json", expect=None).json(), "the JSON is valid")
+liar.lies = {}
+
+say("a mirror drops no collection that a forged state names")
+run(*honest, "collection", "create", "people")
+run(*hostile, "collection", "create", "taxes")
+mirror = (*honest, "mirror", "people", "--to", hostile[2], "--once", "--json")
+run(*mirror)
+state = json.loads(run(*hostile, "get", "kho.mirror", "people").out)
+state.update(staging="taxes", source="00" * 16, named_id=0)
+record = (b"kho.mirror", b"people", json.dumps(state).encode())
+run(os.path.join(BIN, "conformance_driver"), stdin=b"open %s certs=%s\nput %s\n" % (
+    hostile[2].encode(), admin.encode(), " ".join(part.hex() for part in record).encode()))
+refusal = run(*mirror, "--take-over", expect=None)
+check("taxes" in run(*hostile, "collection", "ls").text, "the collection still exists")
+check(refusal.code != 0 and "is forged" in refusal.text, "the mirror refuses: %s" % refusal)
+done()
