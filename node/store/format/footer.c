@@ -2,9 +2,9 @@
  * describes the format.
  *
  * Entries are added in log order. A stable radix sort orders them by fingerprint, then collection,
- * then partition. The radix sort uses only some of the bits, and one pass of insertion sort
- * resolves the ties. Each column is then written relative to its smallest value, in as few bytes as
- * its largest value needs.
+ * then partition. The radix sort uses only some of the bits, and a Shell sort resolves the ties.
+ * Each column is then written relative to its smallest value, in as few bytes as its largest value
+ * needs.
  *
  * When a footer is read, the header is verified before any of its lengths is used, and the body's
  * hash before the body. All entries are validated before the first is returned, so iteration cannot
@@ -200,6 +200,31 @@ static int entry_compare(const struct footer_entry *a, const struct footer_entry
     return key_fingerprint_compare(a->fingerprint, b->fingerprint);
 }
 
+/* Returns true if `a` comes first in the footer. Equal entries keep their order in the log. */
+static bool key_precedes(const struct footer_builder *builder, uint64_t a, uint64_t b)
+{
+    int order = entry_compare(entry_of_sort_key(builder, a), entry_of_sort_key(builder, b));
+    return order != 0 ? order < 0 : a < b;
+}
+
+/* Sorts keys that the radix sort has not told apart. Two entries of a table rarely share 23
+ * fingerprint bits by chance. However, the keys of one group (key.h) differ in only 7 of them, so a
+ * client can make all entries tie. A Shell sort bounds the work for any order. */
+static void ties_sort(const struct footer_builder *builder, uint64_t *keys, uint32_t count)
+{
+    uint32_t gap = 1;
+    while (gap < count / 3)
+        gap = 3 * gap + 1;
+    for (; gap > 0; gap /= 3)
+        for (uint32_t i = gap; i < count; i++) {
+            uint64_t moved = keys[i];
+            uint32_t to = i;
+            for (; to >= gap && key_precedes(builder, moved, keys[to - gap]); to -= gap)
+                keys[to] = keys[to - gap];
+            keys[to] = moved;
+        }
+}
+
 /* Sorts the keys into footer order. The result is in keys[0]. */
 static void entries_sort(struct footer_builder *builder)
 {
@@ -214,22 +239,16 @@ static void entries_sort(struct footer_builder *builder)
     if (differing != 0)
         sort_pass(builder, KEY_COLLECTION);
     sort_pass(builder, KEY_PARTITION);
-    /* The keys are now almost sorted, because two entries of a table rarely share 23 fingerprint
-     * bits. An insertion sort finishes the job. The keys of one group (key.h) differ in only 7 of
-     * those bits, so a footer that holds nothing but one group has runs of 256 entries to sort. */
-    /* If two keys differ at or above this bit, they are already in the right order. The collection
+    /* If two keys differ at or above this bit, they are now in the right order. The collection
      * bits count only if they are enough to tell all collections apart. */
     uint32_t exact_shift = differing < DIGITS ? KEY_FINGERPRINT : KEY_PARTITION;
     uint64_t *keys = builder->keys[0];
-    for (uint32_t i = 1; i < builder->count; i++) {
-        uint64_t moved = keys[i];
-        uint32_t to = i;
-        for (; to > 0 && (keys[to - 1] ^ moved) >> exact_shift == 0 &&
-               entry_compare(entry_of_sort_key(builder, keys[to - 1]),
-                             entry_of_sort_key(builder, moved)) > 0;
-             to--)
-            keys[to] = keys[to - 1];
-        keys[to] = moved;
+    for (uint32_t first = 0, end = 1; end <= builder->count; end++) {
+        if (end < builder->count && (keys[first] ^ keys[end]) >> exact_shift == 0)
+            continue;
+        if (end - first > 1)
+            ties_sort(builder, keys + first, end - first);
+        first = end;
     }
 }
 

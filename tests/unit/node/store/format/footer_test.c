@@ -460,6 +460,23 @@ static void bytes_per_record(void **state)
     assert_true(b->header.length <= 23u * FOOTER_ENTRIES);
 }
 
+/* A client can give all keys of a footer the same leading bits, and write them in descending order.
+ * Each key is written twice here, and its two entries keep their order. */
+static void all_keys_tie(void **state)
+{
+    static const struct shape shape = {FOOTER_ENTRIES_MAX, 1, 1, 1000, 0, 1ull << 30, 300};
+    struct fixture *b = *state;
+    footer_builder_add_commit(&b->builder, FROM, 40, 6);
+    for (uint32_t i = 0; i < shape.count; i++) {
+        b->noted[i] = entry_draw(b, &shape);
+        b->noted[i].fingerprint = (struct key_fingerprint){.high = (shape.count - i) / 2};
+        footer_builder_add(&b->builder, &b->noted[i]);
+    }
+    b->header = (struct footer_header){.segment = 9, .offset = AT, .last = 50};
+    footer_encode(&b->builder, &OURS, ALIGNMENT, &b->header, b->bytes);
+    footer_same(b, shape.count);
+}
+
 int main(void)
 {
 #define FOOTER_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -473,6 +490,7 @@ int main(void)
         FOOTER_TEST(hostile),
         FOOTER_TEST(bytes_per_record),
         FOOTER_TEST(similar_keys),
+        FOOTER_TEST(all_keys_tie),
         FOOTER_TEST(most_footers),
         FOOTER_TEST(hostile_refs),
         FOOTER_TEST(hostile_headers),
