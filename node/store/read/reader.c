@@ -13,6 +13,8 @@
 #include "node/store/read/block_fetch.h"
 #include "node/store/read/block_lookup.h"
 
+enum { COLLISIONS_LOGGED_MAX = 16 }; /* per start of the shard */
+
 /* --- Setup and teardown ----------------------------------------------------------------------- */
 
 int reader_init(struct reader *reader, struct store_state *shared, struct queue *done)
@@ -73,12 +75,13 @@ static void fail_missing_record(struct reader *reader, struct store_read *read, 
     struct store_state *shared = reader->shared;
     unsigned long long id = manifest_segment(&shared->manifest, location_slot(read->location))->id;
     unsigned long long offset = location_offset(read->location);
-    if (collides)
+    /* A client can construct a collision, and can repeat the read as often as it likes. */
+    if (collides && reader->collisions++ < COLLISIONS_LOGGED_MAX)
         env_log(shared->env, EVENT_ERROR,
                 "segment-%016llx offset %llu: two keys of collection %u share the hash "
                 "%016llx, so the value of one of them is unknown; please report this",
                 id, offset, read->collection, (unsigned long long)read->hash.high);
-    else
+    else if (!collides)
         env_log(shared->env, EVENT_ERROR,
                 "segment-%016llx offset %llu: the block is intact but lacks a record that the "
                 "index points to; its value is reported as unknown; please report this",

@@ -74,6 +74,7 @@ struct reader {
     struct damage_list damaged;   /* damage found by the fetches of this step */
     uint32_t pending;             /* reads that have started but not completed */
     uint64_t reads, disk_reads, cache_hits;
+    uint64_t collisions; /* reads that found another key with the same fingerprint */
 };
 
 int reader_init(struct reader *reader, struct store_state *shared, struct queue *done);

@@ -386,6 +386,27 @@ static void behind_a_large_one(void **state)
     store_read_end(s->rig.store, &large[1]);
 }
 
+/* A read for another key with the same hash never gets the stored record. A client can repeat such
+ * a read, so only the first few are logged. */
+static void collisions(void **state)
+{
+    struct fixture *s = *state;
+    uint32_t logged = 0;
+    read_all(s);
+    end_all(s);
+    for (uint32_t i = 0; i < 100; i++) {
+        struct store_read *read = read_prepare(s, 10);
+        read->key = s->keys[11].key;
+        assert_true(store_read(s->rig.store, read, s->rig.now));
+        assert_int_equal(read->status, KHO_ECOLLISION);
+        store_read_end(s->rig.store, read);
+        s->rig.last_event[0] = '\0';
+        rig_run(&s->rig);
+        logged += strstr(s->rig.last_event, "share the hash") != NULL;
+    }
+    assert_int_equal(logged, 16);
+}
+
 int main(void)
 {
 #define READ_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -394,7 +415,7 @@ int main(void)
         READ_TEST(damaged_together),   READ_TEST(unreadable_among_neighbours),
         READ_TEST(cached_only),        READ_TEST(written_meanwhile),
         READ_TEST(behind_a_large_one), READ_TEST(sweeps_never_wait),
-        READ_TEST(memory_comes_back),
+        READ_TEST(memory_comes_back),  READ_TEST(collisions),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
