@@ -151,6 +151,10 @@
     X(limit_ignored, "a node ignores the rate limits of the map")                                  \
     X(limit_refilled, "a new connection refills the token buckets of its service")                 \
     X(quota_ignored, "a node ignores the quotas of collections")                                   \
+    X(tombstones_unbounded, "a collection with a quota may have any number of tombstones")         \
+    X(data_unlimited, "a rate limit does not pause DATA frames that belong to no request")         \
+    X(relays_unbounded, "a node checks any number of relayed maps in one step")                    \
+    X(footer_searched, "compaction and streams look for blocks inside footers")                    \
     X(copy_unbounded, "a node accepts a copy with any counter")                                    \
     X(limit_without_step, "a node refuses the successor of a version at the counter limit")        \
     X(far_write_not_copied,                                                                        \

@@ -166,6 +166,7 @@ bool store_digest(const struct store *store, uint32_t collection, uint32_t parti
                   struct wire_digest_entry *ret_digest);
 /* Returns the size of a collection's records; see index_collection_bytes(). */
 uint64_t store_collection_bytes(const struct store *store, uint32_t collection);
+uint64_t store_collection_tombstones(const struct store *store, uint32_t collection);
 /* Lists the collections that have records; see index_collections(). */
 uint32_t store_collections(const struct store *store, uint32_t partition, uint32_t *ret_ids,
                            uint32_t max);

@@ -172,6 +172,12 @@ uint64_t store_collection_bytes(const struct store *store, uint32_t collection)
     return index != NULL ? index_collection_bytes(index, collection) : 0;
 }
 
+uint64_t store_collection_tombstones(const struct store *store, uint32_t collection)
+{
+    const struct index *index = store->shared.index;
+    return index != NULL ? index_collection_tombstones(index, collection) : 0;
+}
+
 uint32_t store_collections(const struct store *store, uint32_t partition, uint32_t *ret_ids,
                            uint32_t max)
 {

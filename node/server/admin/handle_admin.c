@@ -259,9 +259,15 @@ enum frame_result handle_map_push(struct conn *conn, const struct wire_header *h
     if (len < WIRE_MAP_PUSH_HEADER || body[16] > KHO_PUSH_RELAY ||
         memcmp(body + 17, reserved, 7) != 0)
         return FRAME_MALFORMED;
+    /* Every client may relay a map, and checking its certificates can take milliseconds. */
+    bool takes_turn = access_restricted(conn) && !KHO_MUTATION(relays_unbounded);
+    if (takes_turn && !backpressure_check_signatures(conn))
+        return FRAME_WAIT;
     struct request *request = request_begin(conn, header);
     if (request == NULL)
         return backpressure_wait(conn, CONN_WAIT_POOL);
+    if (takes_turn)
+        server_of(conn)->signatures_left = 0;
     int status = map_push(conn, body, len, request, &done);
     if (status < 0 || done)
         map_push_end(request, status);

@@ -192,7 +192,10 @@ enum frame_result handle_data(struct conn *conn, const struct wire_header *heade
                               const uint8_t *body, uint32_t len)
 {
     struct request *request = large_find(conn, header->request);
-    /* If no such request is in progress, its WRITE_LARGE was refused, so ignore the frame. */
+    /* If no such request is in progress, its WRITE_LARGE was refused, so ignore the frame. A rate
+     * limit pauses only such frames, because the others complete a value that holds memory. */
+    if (request == NULL && !KHO_MUTATION(data_unlimited) && conn_throttled(conn))
+        return backpressure_wait(conn, CONN_WAIT_RATE);
     if (request == NULL)
         return FRAME_DONE;
     uint32_t remaining = request->body_len - request->body_offset;

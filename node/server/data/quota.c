@@ -5,11 +5,17 @@
  * are not yet durable are not counted, so the quota can be exceeded by their size.
  *
  * Only new values are refused. Deletes must continue, because they free the space, and so must the
- * writes with which reads and repairs replicate an existing value. */
+ * writes with which reads and repairs replicate an existing value.
+ *
+ * Tombstones take index memory too, and a client can delete any number of keys that it invents.
+ * They therefore have a second share of the same size. While that is used up, no write may add a
+ * key to the index. */
 #include "node/server/data/quota.h"
 
 /* Rewrites continue up to twice the shard's share, or twice this size if that is more. */
 enum { QUOTA_REWRITE_MIN_BYTES = KHO_VALUE_MAX };
+/* The share of tombstones is at least this size. */
+enum { QUOTA_TOMBSTONES_MIN_BYTES = 1 << 20 };
 
 /* Returns the number of partitions for which this shard holds a collection with `replicas`. */
 static uint32_t partitions_held(struct server *server, uint32_t replicas)
@@ -32,30 +38,55 @@ static bool claims_rewrite(const struct record *record)
            version_compare(lineage_decode(record->lineage).origin, record->version) != 0;
 }
 
-/* Returns true if the write would store nothing, like the retry of a write that has succeeded. */
-static bool already_stored(const struct server *server, const struct store_entry *entry)
+static struct wire_probe_response stored_state(const struct server *server,
+                                               const struct store_entry *entry)
 {
     struct wire_probe_request key = {entry->record.collection, entry->partition, entry->hash};
     struct wire_probe_response stored;
     store_probe(server->store, &key, 1, &stored);
+    return stored;
+}
+
+/* Returns true if `used` bytes are too many for this record. The node cannot verify that a record
+ * is a rewrite, so it bounds what a writer can gain by lying. */
+static bool exceeds(uint64_t used, uint64_t share, const struct record *record)
+{
+    return used >= share &&
+           (!claims_rewrite(record) || used / 2 >= kho_max(share, QUOTA_REWRITE_MIN_BYTES));
+}
+
+static bool values_allow(const struct server *server, const struct store_entry *entry,
+                         uint64_t share)
+{
+    const struct record *record = &entry->record;
+    if (record_is_tombstone(record) ||
+        !exceeds(store_collection_bytes(server->store, record->collection), share, record))
+        return true;
+    /* A write that stores nothing, like the retry of one that has succeeded, is not refused. */
+    struct wire_probe_response stored = stored_state(server, entry);
     return (stored.state == WIRE_PRESENT || stored.state == WIRE_TOMBSTONE) &&
-           version_compare(stored.version, entry->record.version) >= 0;
+           version_compare(stored.version, record->version) >= 0;
+}
+
+static bool tombstones_allow(const struct server *server, const struct store_entry *entry,
+                             uint64_t share)
+{
+    const struct record *record = &entry->record;
+    uint64_t count = store_collection_tombstones(server->store, record->collection);
+    return !exceeds(count * KHO_RECORD_HEADER, kho_max(share, QUOTA_TOMBSTONES_MIN_BYTES),
+                    record) ||
+           !version_is_zero(stored_state(server, entry).version) ||
+           KHO_MUTATION(tombstones_unbounded);
 }
 
 int quota_check(struct server *server, const struct access_policy *policy,
                 const struct store_entry *entry)
 {
-    const struct record *record = &entry->record;
     uint64_t share = (uint64_t)((unsigned __int128)policy->quota_bytes *
                                 partitions_held(server, policy->replicas) /
                                 store_map(server->store)->partitions);
-    uint64_t used = store_collection_bytes(server->store, record->collection);
-    if (used < share || record_is_tombstone(record) || KHO_MUTATION(quota_ignored))
-        return 0;
-    /* The node cannot verify that claim, so it bounds what a writer can gain by lying. */
-    if (claims_rewrite(record) && used / 2 < kho_max(share, QUOTA_REWRITE_MIN_BYTES))
-        return 0;
-    if (already_stored(server, entry))
+    if ((values_allow(server, entry, share) && tombstones_allow(server, entry, share)) ||
+        KHO_MUTATION(quota_ignored))
         return 0;
     server->writes_over_quota++;
     return KHO_EQUOTA;

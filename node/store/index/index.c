@@ -43,6 +43,7 @@ struct collection {
     uint32_t ordinal;
     uint32_t table_count;
     uint64_t bytes; /* see index_collection_bytes() */
+    uint64_t tombstones;
     /* 1 << group_bits groups; NULL if none of a group's tables has had an entry. */
     struct table **groups;
 };
@@ -124,6 +125,7 @@ static void table_change(struct index *index, struct collection *c, struct table
                          const struct index_digest *change)
 {
     c->bytes += bytes_without_tombstones(change);
+    c->tombstones += change->tombstones;
     digest_change(&table->digest, change, true);
     digest_change(&index->totals, change, true);
 }
@@ -731,6 +733,7 @@ void index_drop_partition(struct index *index, uint32_t partition)
             continue;
         digest_change(&index->totals, &table->digest, false);
         index->collections[i].bytes -= bytes_without_tombstones(&table->digest);
+        index->collections[i].tombstones -= table->digest.tombstones;
         table_clear(index, &index->collections[i], table);
     }
     slab_defragment(&index->allocator);
@@ -864,6 +867,12 @@ uint64_t index_collection_bytes(const struct index *index, uint32_t collection)
 {
     const struct collection *c = collection_find(index, collection);
     return c != NULL ? c->bytes : 0;
+}
+
+uint64_t index_collection_tombstones(const struct index *index, uint32_t collection)
+{
+    const struct collection *c = collection_find(index, collection);
+    return c != NULL ? c->tombstones : 0;
 }
 
 void index_totals(const struct index *index, struct index_digest *ret_totals)

@@ -158,6 +158,7 @@ bool index_newer(const struct index *index, uint32_t collection, uint32_t partit
                  uint32_t *ret_count);
 /* Returns the bytes in the digests of a collection's tables, without those of tombstones. */
 uint64_t index_collection_bytes(const struct index *index, uint32_t collection);
+uint64_t index_collection_tombstones(const struct index *index, uint32_t collection);
 /* Returns the sum of the digests of all tables. */
 void index_totals(const struct index *index, struct index_digest *ret_totals);
 uint64_t index_memory(const struct index *index);

@@ -1,6 +1,12 @@
 /* block_iter.c: finds the blocks of a segment by their headers (see block_iter.h). */
 #include "node/store/read/block_iter.h"
 
+#include "node/store/format/footer.h"
+
+#include <assert.h>
+
+static_assert((int)FOOTER_HEADER <= (int)BLOCK_HEADER, "one request covers either header");
+
 void block_iter_init(struct block_iter *iter, struct store_state *shared)
 {
     *iter = (struct block_iter){.shared = shared};
@@ -63,6 +69,19 @@ static bool header_at(const struct block_iter *iter, const uint8_t *bytes,
            iter->position + BLOCK_HEADER + ret_header->stored_len <= iter->end;
 }
 
+/* Returns how far to advance from `bytes`, which is not a block. A footer is skipped as a whole,
+ * because clients choose the versions in it, and could make them look like the header of a block.
+ */
+static uint64_t distance_to_next(const struct block_iter *iter, const uint8_t *bytes)
+{
+    struct footer_header footer;
+    if (footer_header_decode(bytes, &iter->shared->manifest.identity, &footer) != 0 ||
+        footer.segment != iter->segment || footer.offset != iter->position ||
+        KHO_MUTATION(footer_searched))
+        return BLOCK_ALIGN;
+    return kho_min(footer.length, iter->end - iter->position);
+}
+
 enum block_iter_status block_iter_peek(struct block_iter *iter, uint64_t *budget,
                                        struct block_iter_item *ret_block)
 {
@@ -72,14 +91,16 @@ enum block_iter_status block_iter_peek(struct block_iter *iter, uint64_t *budget
         return BLOCK_ITER_WAITING;
     if (iter->failed)
         return BLOCK_ITER_FAILED;
-    for (; iter->position + BLOCK_HEADER < iter->end; skip_bytes(iter, BLOCK_ALIGN, budget)) {
+    while (iter->position + BLOCK_HEADER < iter->end) {
         if (*budget == 0)
             return BLOCK_ITER_PAUSED;
         found = request_bytes(iter, BLOCK_HEADER, &bytes);
         if (found != BLOCK_ITER_FOUND)
             return found;
-        if (!header_at(iter, bytes, &ret_block->header))
+        if (!header_at(iter, bytes, &ret_block->header)) {
+            skip_bytes(iter, distance_to_next(iter, bytes), budget);
             continue;
+        }
         found = request_bytes(iter, BLOCK_HEADER + (size_t)ret_block->header.stored_len, &bytes);
         if (found != BLOCK_ITER_FOUND)
             return found;

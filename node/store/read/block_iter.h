@@ -2,8 +2,10 @@
  * covers the blocks that had been applied when the iterator was opened.
  *
  * A block header names its own segment and offset, so the iterator needs neither commit headers nor
- * footers. It skips everything else, including corrupt bytes, in steps of 64 bytes. One read of
- * bounded size is in flight at a time. Unreadable bytes are treated as corrupt (read_window.h).
+ * footers. It skips a footer as a whole, and everything else, including corrupt bytes, in steps of
+ * 64 bytes. In an intact segment, it therefore never looks for a header among bytes that a client
+ * has chosen. One read of bounded size is in flight at a time. Unreadable bytes are treated as
+ * corrupt (read_window.h).
  *
  *      block_iter_open(&iter, slot);
  *      while (block_iter_peek(&iter, &budget, &block) == BLOCK_ITER_FOUND) {

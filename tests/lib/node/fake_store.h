@@ -562,6 +562,14 @@ uint64_t store_collection_bytes(const struct store *store, uint32_t collection)
             bytes += KHO_RECORD_HEADER + store->records[i].record.raw_len;
     return bytes;
 }
+uint64_t store_collection_tombstones(const struct store *store, uint32_t collection)
+{
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < store->count; i++)
+        count += store->records[i].record.collection == collection &&
+                 record_is_tombstone(&store->records[i].record);
+    return count;
+}
 uint32_t store_collections(const struct store *store, uint32_t partition, uint32_t *ret_ids,
                            uint32_t max)
 {

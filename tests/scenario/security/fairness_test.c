@@ -184,6 +184,74 @@ static void paused_connections_take_turns(void **state)
     story_end(s);
 }
 
+/* A service cannot evade its limit with DATA frames that belong to no request. */
+static void a_limit_pauses_stray_data(void **state)
+{
+    static const uint8_t bytes[8192];
+    struct story *s = begin_tenants(secured(KHO_SECURITY_ENFORCED), 8);
+    struct raw raw;
+    (void)state;
+    limit_tax(s, 0, sizeof bytes);
+    open_as(s, &raw, &tax);
+    for (int i = 0; i < 6; i++)
+        raw_send(&raw, WIRE_DATA, 0, 0, 0, 0, bytes, sizeof bytes);
+    story_run_ms(s, 10000);
+    assert_in_range(first_stat(s, STAT_throttled_ms), 3900, 4200);
+    assert_int_equal(read_status(&raw, s, RECORDS), 0);
+    raw_close(&raw);
+    story_end(s);
+}
+
+/* --- Relayed maps ----------------------------------------------------------------------------- */
+
+static struct {
+    const struct node_shard *shard;
+    uint64_t step;
+    unsigned in_step, most;
+} checks;
+
+static int counting_verify(const struct crypto *crypto, struct crypto_bytes chain, uint64_t time_s,
+                           struct crypto_bytes message, struct crypto_bytes signature,
+                           struct principal *ret_signer)
+{
+    checks.in_step = checks.step == checks.shard->steps ? checks.in_step + 1 : 1;
+    checks.step = checks.shard->steps;
+    checks.most = (unsigned)kho_max(checks.most, checks.in_step);
+    return fake_verify(crypto, chain, time_s, message, signature, ret_signer);
+}
+
+/* A service sends many forged maps at once. The node checks one when they arrive and one per step,
+ * so that it serves other clients in between. */
+static void relayed_maps_take_turns(void **state)
+{
+    enum { RELAYS = 20 };
+    static uint8_t frames[KHO_FRAME_MAX];
+    struct story *s = begin_tenants(secured(KHO_SECURITY_ENFORCED), 9);
+    const struct map *map = first_map(s->cluster);
+    uint32_t length = KHO_FRAME_HEADER + WIRE_MAP_PUSH_HEADER + map->length;
+    struct raw raw;
+    (void)state;
+    assert_true(RELAYS * length <= sizeof frames);
+    for (size_t i = 0; i < RELAYS; i++) {
+        struct wire_header header = {.length = length, .type = WIRE_MAP_PUSH, .request = i + 1};
+        uint8_t *frame = frames + i * length, *body = frame + KHO_FRAME_HEADER;
+        uint8_t *forged = memcpy(body + WIRE_MAP_PUSH_HEADER, map->bytes, map->length);
+        body[16] = KHO_PUSH_RELAY;
+        kho_store64(forged + 24, map->epoch + 1);
+        memcpy(forged + 32, map_hash(forged, map->length).bytes, 16);
+        wire_frame_seal(frame, &header, false);
+    }
+    checks.shard = &s->nodes[0].shards[0];
+    s->nodes[0].credentials.crypto.verify = counting_verify;
+    open_as(s, &raw, &tax);
+    vnet_raw_send(s->cluster->net, raw.conn, frames, (size_t)RELAYS * length);
+    for (int i = 0; i < RELAYS; i++)
+        assert_int_equal(next_reply(&raw).header.status, KHO_EUNSIGNED);
+    assert_in_range(checks.most, 1, 2);
+    raw_close(&raw);
+    story_end(s);
+}
+
 /* --- Quotas ----------------------------------------------------------------------------------- */
 
 static void set_quota(struct story *s, uint64_t bytes)
@@ -259,6 +327,36 @@ static void shards_share_a_quota(void **state)
     story_end(s);
 }
 
+/* Deleting invented keys cannot fill the index. Existing keys can still be written and deleted. */
+static void a_quota_bounds_tombstones(void **state)
+{
+    enum { BATCH = 128, ALLOWED = (1 << 20) / KHO_RECORD_HEADER + 1 };
+    struct story *s = begin_tenants(secured(KHO_SECURITY_ENFORCED), 10);
+    struct raw raw;
+    (void)state;
+    set_quota(s, 1000);
+    open_as(s, &raw, &tax);
+    for (unsigned i = 0; i < ALLOWED + 4 * BATCH;) {
+        struct message m = {.type = WIRE_WRITE};
+        for (char key[16]; m.count < BATCH; i++) {
+            snprintf(key, sizeof key, "%u", i);
+            add_record(&m, make_record(s, RECORDS, key, NULL));
+        }
+        ask(&raw, &m);
+    }
+    assert_in_range(first_stat(s, STAT_tombstones), ALLOWED, ALLOWED + BATCH);
+    struct message m = {.type = WIRE_WRITE};
+    add_record(&m, make_record(s, RECORDS, "new", "value"));
+    add_record(&m, make_record(s, RECORDS, "0", "value"));
+    add_record(&m, make_record(s, RECORDS, "k", NULL));
+    struct reply reply = ask(&raw, &m);
+    assert_int_equal(status_of(reply, 0), KHO_EQUOTA);
+    assert_int_equal(status_of(reply, 1), 0);
+    assert_int_equal(status_of(reply, 2), 0);
+    raw_close(&raw);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -267,8 +365,11 @@ int main(void)
         cmocka_unit_test(a_limit_bounds_operations),
         cmocka_unit_test(a_limit_bounds_bytes),
         cmocka_unit_test(paused_connections_take_turns),
+        cmocka_unit_test(a_limit_pauses_stray_data),
+        cmocka_unit_test(relayed_maps_take_turns),
         cmocka_unit_test(a_quota_refuses_only_puts),
         cmocka_unit_test(shards_share_a_quota),
+        cmocka_unit_test(a_quota_bounds_tombstones),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
