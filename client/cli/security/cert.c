@@ -139,6 +139,7 @@ static void print_rotation_steps(const struct ca *ca, bool begun)
                "  1. Copy it into the certificate directory of every node and client.\n"
                "  2. Renew each certificate with 'kho cert issue --renew', and install it.\n"
                "  3. Sign the map with a renewed admin certificate: 'kho cluster secure'.\n"
+               "     Add --permissive if the cluster is not to enforce security yet.\n"
                "  4. Run 'kho cert ca %s --drop-old'.\n",
                roots, ca->directory);
     else
@@ -265,7 +266,8 @@ const struct command command_cert_ca = {
         "the cluster, so keep it off the nodes, and keep a backup.\n\n"
         "To replace the CA without downtime, run --rotate, and copy the new ca.pem into every "
         "certificate directory. Only then renew and install the certificates. Sign the map with a "
-        "renewed admin certificate by running 'kho cluster secure'. Finally run --drop-old, and "
+        "renewed admin certificate by running 'kho cluster secure', with --permissive if the "
+        "cluster is not to enforce security yet. Finally run --drop-old, and "
         "copy ca.pem again. Both options update the certificate directories within DIR.",
     .examples = "kho cert ca pki --admin lan --nodes a,b,c\n"
                 "kho cert ca pki --rotate\n"
@@ -298,7 +300,7 @@ const struct command command_cert_issue = {
         "Each party gets a directory with its certificate in cert.pem, a new private key in "
         "key.pem, and the CA's roots in ca.pem. Running nodes and clients notice when these files "
         "change. Renewing does not revoke the old certificate. The CA keeps a copy of every "
-        "certificate in its directory issued, so that a lost one can be revoked.",
+        "certificate in its subdirectory issued/, so that a lost one can be revoked.",
     .examples = "kho cert issue service tax-office --ca pki\n"
                 "kho cert issue node a b c --ca pki --renew --lifetime 90d\n"
                 "kho cert issue admin minh --ca pki --csr minh.csr --out for-minh",
