@@ -271,8 +271,8 @@ static void client_close_check(struct client *client, struct kho_now now)
     queue_push(&client->ended, &client->closing_call.link);
 }
 
-/* Makes the calls that wait for the first map time out now, if certificates rule out that it comes.
- * They then report `map_error`. */
+/* Makes the calls that wait for the first map time out now, if no seed is usable because of
+ * certificates. They then report `map_error`. */
 static void client_refusal_check(struct client *client, struct kho_now now)
 {
     int refusal = seeds_refusal(client);

@@ -226,7 +226,7 @@ static void collection_start(struct client *client, struct admin_call *base, str
     collection->change.discards_records = base->call.done.verb == CLIENT_COLLECTION_DROP;
     admin_call_prepare_change(base, &collection->change, collection->edit, collection_update_ended);
     int rc = map_update_start(client, &collection->change, now);
-    /* A service that makes sure of its collection at each start keeps working once the cluster is
+    /* A service that tries to create its collection at each start keeps working once the cluster is
      * secured. */
     if (rc == KHO_EDENIED && base->call.done.verb == CLIENT_COLLECTION_CREATE &&
         map_collection_by_name(&client->map, collection->name) >= 0)

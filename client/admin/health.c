@@ -207,9 +207,9 @@ static int damage_send_digest(struct client *client, struct damage_query *query,
     return damage_send(client, query, WIRE_DIGEST, 1, WIRE_DIGEST_REQUEST, now);
 }
 
-/* Encodes the probes of the hash zero, which a monitor may send too, in the next marked partitions.
- * Returns their number. Without a collection there is nothing to probe, and all marked partitions
- * count as unknown. */
+/* Encodes probes for the next marked partitions. Their key hash is zero, so that a monitor may send
+ * them too. Returns their number. Without a collection there is nothing to probe, and all marked
+ * partitions count as unknown. */
 static uint32_t damage_encode_probes(const struct client *client, struct damage_query *query)
 {
     uint32_t count = 0, collection = query->health->collection;

@@ -139,8 +139,8 @@ static uint64_t ballot_floor(const struct client *client, const struct key_op *k
         floor = kho_max(floor, condition.version.counter);
     if (proposer->ahead_ms == 0 || key_op->attested || !map_is_signed(&client->map))
         return floor;
-    /* A hostile reader can keep the promise ahead of the clock, so a slow write needs its lead over
-     * the promise too. */
+    /* A hostile reader can keep the promise ahead of the clock, so a slow write must draw its
+     * ballot `ahead_ms` above the promise too. */
     uint64_t limit = version_counter_at(wall_ms + BALLOT_READER_LEAD_MS + BALLOT_AHEAD_MAX_MS);
     return kho_max(floor, kho_min(floor + version_counter_at(proposer->ahead_ms), limit));
 }

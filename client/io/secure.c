@@ -326,7 +326,7 @@ static bool filter_submit(struct secure *secure, struct client_op *op)
 }
 
 /* Returns the next op for net.c. If our handshake has failed, the alert that tells the node why
- * gets one step to leave, because a CLOSE op in the same step would cancel it. */
+ * is sent one step before further ops, because a CLOSE op in the same step would cancel it. */
 static struct client_op *filter_next_op(void *filter)
 {
     struct secure *secure = filter;

@@ -801,7 +801,7 @@ static int map_update_prepare(struct client *client, const struct map_update *up
         map_node(&client->map, i, &node);
         lost += name_list_contains(update->lost_names, node.name);
     }
-    /* Other nodes can be declared lost only together with the authority. */
+    /* `lost_names` omits the authority, which is lost too if that list is not empty. */
     return signing_prepare(client, lost + (lost > 0), update->unconfirmed, now);
 }
 

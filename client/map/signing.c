@@ -1,13 +1,14 @@
 /* signing.c: owns what an admin does to sign the successor of a map (signing.h).
  *
- * The admin first hears from the nodes. It then copies the security section, lets the edit change
+ * The admin first connects to the nodes. It then copies the security section, lets the edit change
  * it, dates the map, signs it, and applies the nodes' own rule to the result. That last step
  * matters because etcd commits whatever it is given, and a committed map cannot be taken back.
  *
- * Two precautions need the nodes. The time of a signed map never decreases, so a wrong clock on the
- * admin's machine must not decide it. And a client accepts a map whose signer has expired since,
- * which the holder of an expired key can forge by backdating it. A new signature would make such a
- * map valid, so the admin builds on it only if a majority of the nodes holds it. */
+ * The admin needs the nodes for two reasons. First, the time of a signed map never decreases, so a
+ * wrong clock on the admin's machine must not decide it. Second, a client accepts a map whose
+ * signer has expired since, so the holder of an expired key can forge a map by backdating it. A new
+ * signature would make such a map valid, so the admin builds on it only if a majority of the nodes
+ * holds it. */
 #include "client/map/signing.h"
 
 #include "client/rpc/epoch.h"
@@ -56,7 +57,7 @@ bool signing_renewal_due(const struct client *client, struct kho_now now)
     struct principal signer;
     if (signing_check_current(client, time_s, &signer) != 0 || client->certificate_renewed)
         return true;
-    /* This comes before the last fifth, in which `kho status` warns. */
+    /* The last third begins before the last fifth, in which `kho status` warns. */
     bool ends_soon = signer.not_after_s - time_s <= (signer.not_after_s - signer.not_before_s) / 3;
     return self->not_after_s > signer.not_after_s &&
            (ends_soon || strcmp(self->name, signer.name) == 0);

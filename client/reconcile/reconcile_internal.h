@@ -54,7 +54,7 @@ static inline bool reconcile_is_chosen(const struct reconcile *reconcile, replic
     return replica_mask_has_at_least(holders & reconcile->placements.previous,
                                      reconcile->chosen_quorum);
 }
-/* Has the key settled if it needs a copy that the client may not send (R11). */
+/* Marks the key to be settled if it needs a copy that the client may not send (R11). */
 static inline void reconcile_restrict(const struct reconcile *reconcile,
                                       struct reconcile_slot *slot)
 {

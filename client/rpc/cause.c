@@ -128,8 +128,8 @@ static uint64_t latest_node_time_s(const struct client *client)
     return wall_ms / 1000;
 }
 
-/* Writes why the service's grants do not give it one of `rights`, or nothing if it has no grant
- * that comes close. */
+/* Writes why the service's grants do not give it one of `rights`, if a grant has expired or has
+ * another purpose. Otherwise it writes nothing. */
 static void grants_explain(const struct client *client, uint32_t collection, uint32_t rights,
                            char *to, size_t size)
 {

@@ -29,8 +29,8 @@ int seeds_refusal(const struct client *client);
 /* Returns the refusal of a node if there are enough of them to prevent a quorum, or 0. */
 int nodes_refusal(const struct client *client);
 
-/* Returns true if every node would deny this client's role a part of such a call. The call then
- * fails as a whole, because it would otherwise report the nodes as unreachable. */
+/* Returns true if such a call needs a request that every node denies to this client's role. The
+ * call then fails as a whole, because it would otherwise report the nodes as unreachable. */
 bool denial_certain(const struct client *client, enum client_verb verb);
 /* Writes who lacks which right or role, for a call that has ended with KHO_EDENIED. The collection
  * is ignored for admin calls. */

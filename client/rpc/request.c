@@ -124,8 +124,8 @@ void request_end_sent(struct client *client, struct session *session, int status
         /* A node that closes a connection because of its connection limit (an eviction) has
          * executed none of the unanswered requests, so they can be sent again. */
         bool evicted = session->error == KHO_ECONNLIMIT && !key_ops;
-        /* An error without a kho name is an errno value, so the connection itself failed. A
-         * certificate that has ended may have been replaced. */
+        /* An error without a kho name is an errno value, so the connection itself failed. An
+         * expired or revoked certificate may have been replaced by now. */
         bool stale = request->may_resend &&
                      (kho_error_name(session->error) == NULL || cause_is_refusal(session->error));
         if (session->endpoint != NULL && (evicted || stale)) {
@@ -311,7 +311,7 @@ static bool request_refusal_unproven(const struct client *client, const struct r
     if (client->map.security.level == KHO_SECURITY_OFF || request == NULL ||
         request->carries_key_ops || KHO_MUTATION(epoch_claim_believed))
         return false;
-    /* A new map would have ended any other request. */
+    /* If the node had sent a newer map, every request but a MAP_PUSH would have ended by now. */
     return request->type != WIRE_MAP_PUSH || header->epoch > client->map.epoch;
 }
 

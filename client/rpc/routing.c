@@ -207,7 +207,7 @@ int routing_map_verify(const struct client *client, const struct map *map)
     const struct map *held = client_has_map(client) ? &client->map : NULL;
     struct map_judgement judgement;
     struct map newer;
-    /* The hash would not do for these comparisons, because it can be forged. */
+    /* The bytes are compared, because a map's hash can be forged. */
     if (client->crypto == NULL || map_bytes_equal(map, client->map.bytes, client->map.length) ||
         map_bytes_equal(map, saved->bytes, saved->len))
         return 0;

@@ -8,8 +8,8 @@
  * lack of memory. The owners of requests in flight are notified, queued work stays queued, and the
  * session reconnects after the backoff. The session also breaks if the peer is not the map's node,
  * because it has another incarnation or cluster, or its durable sequence has decreased (R2). It is
- * retried too, because an operator may fix the problem. So is a peer with which certificates fail
- * (trust.h), but only at the longest backoff. */
+ * retried too, because an operator may fix the problem. If either side refuses the other's
+ * certificate (trust.h), the session retries only at the longest backoff. */
 #include "client/rpc/session.h"
 
 #include "client/rpc/cause.h"
@@ -240,7 +240,7 @@ static void session_shorten_other_backoffs(struct client *client, struct kho_now
     }
 }
 
-/* Makes the node unreachable at once, and the next attempts rare. */
+/* Marks the node as unreachable at once, and selects the longest backoff. */
 static void session_give_up(struct session *session)
 {
     session->backoff_ns = SESSION_BACKOFF_MAX;

@@ -128,7 +128,7 @@ struct session {
     uint32_t connect_attempts; /* connection attempts since the last successful response, capped */
     uint64_t state_since_ns;   /* when the current state began */
 
-    /* Renewal. `crypto_serial` is the client's when the latest attempt began. */
+    /* Renewal. `crypto_serial` is the value that the client had when the latest attempt began. */
     uint8_t renewal; /* enum session_renewal */
     uint32_t crypto_serial;
     uint64_t renew_s; /* when to renew because of the node's certificate, in seconds since 1970 */
@@ -190,8 +190,8 @@ void session_query_epoch(struct client *client, struct session *session, struct 
 /* Requests the node's map, unless such a request is outstanding. */
 void session_fetch_map(struct client *client, struct session *session, struct kho_now now);
 /* Closes the connection to a node that has sent a map without a valid signature, and forgets the
- * epoch that it has claimed. The node counts as unreachable until the next attempt, which is late.
- */
+ * epoch that it has claimed. The node counts as unreachable, and is retried after the longest
+ * backoff. */
 void session_distrust(struct client *client, struct session *session, struct kho_now now);
 /* Closes the connection, if there is one, because of `error`, and reconnects after the backoff.
  * Requests in flight end with KHO_EUNAVAILABLE, unless they can safely be sent again

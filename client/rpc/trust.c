@@ -1,8 +1,8 @@
 /* trust.c: owns the checks of a node's certificate, and the renewal of connections (trust.h).
  *
- * A refused peer gets no HELLO, so it learns nothing. If an established session loses its trust, it
- * only reconnects, because the node may have a new certificate by now. The next handshake decides
- * whether the node is unusable. */
+ * A refused peer gets no HELLO, so it learns nothing. If the certificate of an established session
+ * is no longer accepted, the session only reconnects, because the node may have a new certificate
+ * by now. The next handshake decides whether the node is unusable. */
 #include "client/rpc/trust.h"
 
 #include "client/rpc/cause.h"

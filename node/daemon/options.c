@@ -337,7 +337,8 @@ static uint64_t shard_memory(const struct options *options, uint32_t shards)
 
 /* Returns --connections, or its default. The connection table is part of a shard's memory, of which
  * the shard needs 64 MiB for other things. The default is one client per 8 KiB of the remainder,
- * but at least 256 and at most 4,096. With TLS, the clients get an eighth of the remainder. */
+ * but at least 256 and at most 4,096. With TLS, it is as many clients as fit into an eighth of the
+ * remainder. */
 static uint32_t clients_wanted(const struct options *options, uint32_t shards)
 {
     if (options->connections != 0)

@@ -7,8 +7,8 @@
  *
  * The cost of hostile clients is bounded. At most HANDSHAKES_MAX sockets wait for a HELLO, each for
  * ten seconds. At that limit a new socket replaces the oldest, so that silent clients cannot lock
- * others out. A source with many waiting sockets replaces only its own. An invalid HELLO gets a
- * response with the reason, unless it lacks the magic number. */
+ * others out. A source address with many waiting sockets replaces only its own. An invalid HELLO
+ * gets a response with the reason, unless it lacks the magic number. */
 #include "node/io/handshake.h"
 
 #include <errno.h>

@@ -1,5 +1,5 @@
-/* listen.h: the node's listening socket, from "HOST:PORT" to a bound descriptor, and what all
- * code needs that handles a socket before it becomes a connection. */
+/* listen.h: the node's listening socket, from "HOST:PORT" to a bound descriptor, and the functions
+ * that handle an accepted socket before it becomes a connection. */
 #ifndef KHO_NODE_IO_LISTEN_H
 #define KHO_NODE_IO_LISTEN_H
 

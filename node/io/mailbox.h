@@ -76,8 +76,8 @@ uint8_t *mailbox_map_copy(struct mailboxes *mailboxes, size_t *ret_length);
 
 /* --- TLS -------------------------------------------------------------------------------------- */
 
-/* Replaces the node's credentials, ends a rejection, and wakes all shards. It takes its own
- * reference. */
+/* Replaces the node's credentials, clears certificate_rejected, and wakes all shards. It takes its
+ * own reference. */
 void mailbox_publish_credentials(struct mailboxes *mailboxes, struct credentials *credentials);
 /* Returns a new reference to the node's credentials, or NULL if it has none. */
 struct credentials *mailbox_credentials(struct mailboxes *mailboxes);

@@ -10,7 +10,7 @@
  * cannot see bytes that wait inside OpenSSL. A response is encrypted in slices, each after the
  * previous one has been sent, so a client that does not read causes the same backpressure as
  * without TLS. A connection ends if a reload removes its CA, or if the certificate that the node
- * showed to it expires. The core watches the client's certificate.
+ * presented to it expires. The core watches the client's certificate.
  *
  * OP_CLOSE shuts the socket down, which ends its requests in flight, and completes last. The handle
  * is reused only after the shard has received that completion.
@@ -153,13 +153,13 @@ static void socket_failed(struct sock *sock)
 
 /* --- Trust in TLS connections ----------------------------------------------------------------- */
 
-/* Returns the last second in which the certificate that the node showed to the client is valid. */
+/* Returns the last second in which the certificate that the node presented is valid. */
 static uint64_t tls_expiry_s(const struct tls *tls)
 {
     return credentials_crypto(tls_credentials(tls))->self.not_after_s;
 }
 
-/* Returns why a TLS connection must end, or NULL after noting when it will expire. */
+/* Returns why a TLS connection must end. Otherwise it updates `expiry_s`, and returns NULL. */
 static const char *trust_check(struct sockets *sockets, const struct tls *tls)
 {
     if (sockets->now.wall_ms / 1000 > tls_expiry_s(tls))
@@ -226,7 +226,7 @@ static void arrival_refuse(struct sockets *sockets, const struct arrival *arriva
 {
     struct wire_hello_node hello = {.shard_count = 1};
     uint8_t bytes[KHO_HELLO_NODE_SIZE];
-    /* A stranger learns nothing about the node and its cluster. */
+    /* A refused plaintext client learns nothing about the node and its cluster. */
     if (status != KHO_EPLAINTEXT)
         shard_hello(sockets->shard, sockets->now, &hello);
     hello.protocol = KHO_PROTOCOL;

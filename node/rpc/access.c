@@ -42,7 +42,7 @@ static const enum access_kind REQUESTS[WIRE_TYPE_END] = {
     [WIRE_FLUSH] = ACCESS_CONNECT,
 
     /* Each key of these is checked as well, for the kind in the comment. */
-    [WIRE_PROBE] = ACCESS_CONNECT,        /* HEADER, or OBSERVE for the hash zero */
+    [WIRE_PROBE] = ACCESS_CONNECT,        /* HEADER, or OBSERVE for a key hash of zero */
     [WIRE_READ] = ACCESS_CONNECT,         /* HEADER or READ by key, LIST by fingerprint */
     [WIRE_PREPARE] = ACCESS_CONNECT,      /* DELETE, or READ if it is attested */
     [WIRE_WRITE] = ACCESS_CONNECT,        /* WRITE, DELETE or COPY, or READ if it is attested */
@@ -238,8 +238,8 @@ static uint32_t rights_look_up(const struct conn *conn, const struct map *map, u
     return health ? KHO_RIGHT_READ | KHO_RIGHT_LIST | KHO_RIGHT_WRITE : 0;
 }
 
-/* Returns the client's rights on a collection. They can change only with the map or with the
- * second, so the connection keeps them that long. */
+/* Returns the client's rights on a collection. Grants end at whole seconds, so the connection
+ * caches the rights until the map or the second changes. */
 static uint32_t rights_on(struct conn *conn, uint32_t collection)
 {
     const struct map *map = store_map(conn->shared->store);

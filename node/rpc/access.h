@@ -31,7 +31,8 @@ enum access_kind {
 
 /* Returns the level that the shard applies: that of its map, if it has one. */
 enum kho_security access_level(const struct server *server);
-/* Returns true if the cluster enforces its grants and the client is not an admin. */
+/* Returns true if the cluster enforces its grants and the client is not an admin. A client counts
+ * itself as restricted earlier, as soon as the map is signed. */
 bool access_restricted(const struct conn *conn);
 /* Returns 0 if the peer may be connected now. Otherwise it returns KHO_EPLAINTEXT, KHO_ECERTNAME,
  * KHO_ECERTEXPIRED or KHO_ECERTREVOKED. */
@@ -49,16 +50,18 @@ void access_apply_map(struct server *server);
 /* Checks a request against the table of request types. Returns 0 or KHO_EDENIED. */
 int access_check_request(struct conn *conn, const struct wire_header *header, const uint8_t *body,
                          uint32_t len);
-/* Counts that the client has sent a map which breaks R10, and logs it as often as other denials. */
+/* Counts and logs a map that breaks R10 as a denial of the client that has sent it. */
 void access_map_refused(struct conn *conn, uint64_t epoch, const char *reason);
 /* Returns false if the client has lost the right to a running LIST, CHANGES, DIGEST or STREAM. */
 bool access_job_may_continue(struct conn *conn, uint8_t type, uint32_t collection);
 /* Returns true if the shard lets the client do this in `collection`, which is KHO_ALL for the whole
  * cluster. It counts and logs nothing. */
 bool access_permits(struct conn *conn, uint32_t collection, enum access_kind kind);
-/* Does the same, and records a denial, at most once per frame. */
+/* Like access_permits(), but it also records a denial, at most once per frame. A permissive shard
+ * records it and returns true. */
 bool access_allowed(struct conn *conn, uint32_t collection, enum access_kind kind);
-/* Does the same for a request that was allowed when it began. Its grant may have ended since. */
+/* Checks again a request that was allowed when it began, because its grant may have ended since. It
+ * records a denial if it returns false. */
 bool access_still_allowed(struct conn *conn, uint32_t collection, enum access_kind kind);
 
 /* Caches one collection's settings, so that consecutive entries of a frame need only one lookup in

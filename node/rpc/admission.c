@@ -6,9 +6,10 @@
  * limit allows, they are served in rotation. An admin is admitted at once, and server_tick() later
  * evicts other connections until the reserve is free again.
  *
- * In an enforcing cluster, the principal that uses most of a scarce resource yields first. It loses
- * even a busy connection to a principal that has fewer, and cannot evict one that has fewer. If a
- * principal lacks memory, another that holds far more loses its largest connections.
+ * In an enforcing cluster, the principal that uses most of a scarce resource loses it first. Even a
+ * busy connection of it is evicted for a principal that has fewer. No principal evicts a connection
+ * of one that has fewer. If a principal lacks memory, another that holds far more loses its largest
+ * connections.
  *
  * If no connection can be evicted, the new client is refused with KHO_ECONNLIMIT and retries until
  * its deadline. */
@@ -26,9 +27,9 @@ static const uint64_t EVICT_ADMIN_IDLE_NS = 5 * SECOND_NS;
 /* The minimum interval between log lines. */
 static const uint64_t LOG_INTERVAL_NS = 10 * SECOND_NS;
 
-/* How long a connection must have waited for memory before another principal yields to it. */
+/* How long a connection must have waited for memory before others are closed for it. */
 static const uint64_t RECLAIM_AFTER_NS = SECOND_NS;
-/* A principal yields memory only if half of what it holds exceeds the claimant's by this much. */
+/* A principal loses memory only if half of what it holds exceeds the claimant's by this much. */
 enum { RECLAIM_MIN_BYTES = 1 << 20 };
 
 /* One search for a connection to evict examines at most this many. */
@@ -172,7 +173,7 @@ bool admission_reclaim_memory(struct server *server, const struct account *claim
     const struct account *largest = largest_memory_user(&server->shared);
     if (largest == NULL || largest->memory_bytes / 2 < claimant->memory_bytes + RECLAIM_MIN_BYTES)
         return false;
-    /* Connections of at least average size are closed until a quarter of the memory is free. */
+    /* Connections of at least average size are closed until a quarter of its memory is free. */
     uint64_t freed = 0, average = largest->memory_bytes / largest->references;
     QUEUE_FOREACH (link, &server->shared.lru) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);

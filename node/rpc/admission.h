@@ -14,7 +14,8 @@ bool admission_restore_reserve(struct server *server);
 /* Closes connections of the principal that holds most memory, if it holds far more than `claimant`
  * and the cluster is enforcing. Returns true if it closed any. They are never the claimant's. */
 bool admission_reclaim_memory(struct server *server, const struct account *claimant);
-/* Does so for a principal whose connection has waited for memory too long, if there is one. */
+/* Calls admission_reclaim_memory() for a principal whose connection has waited for memory too long,
+ * if there is one. */
 void admission_relieve_waiters(struct server *server);
 
 #endif

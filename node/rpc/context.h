@@ -17,7 +17,7 @@ enum {
     /* The budget of work per step, which limits how long jobs (job.h) can delay other requests.
      * Processing one entry of a request costs about one unit. */
     SERVER_WORK_UNITS = 4096,
-    /* A step begins no further attested request once it has paid for this many signatures. */
+    /* A step begins no further attested request once it has handled this many signatures. */
     SERVER_SIGNATURES = 32,
     SERVER_MALFORMED_LOGS_PER_SECOND = 4 /* log lines about malformed frames per second */
 };
@@ -112,7 +112,7 @@ struct server {
     uint64_t
         slot_reserved_bytes;  /* the bytes of the buffer budget that all read slots have reserved */
     uint32_t work_units_left; /* work units left in this step */
-    uint32_t signatures_left; /* of SERVER_SIGNATURES */
+    uint32_t signatures_left; /* signatures left in this step */
     bool more_work;           /* jobs need another step immediately */
     bool slot_freed;          /* a slot was freed since the starved connections last ran */
 

@@ -96,14 +96,14 @@ void store_promises_allocate(struct store *store, struct kho_now now)
 
 /* --- The limits of restricted clients (R11) --------------------------------------------------- */
 
-/* How far a ballot may be ahead of the clock. Both leads exceed MARK_AHEAD_MS, so that a replica
+/* How far a ballot may be ahead of the clock. Both limits exceed MARK_AHEAD_MS, so that a replica
  * accepts a ballot above the floor of another one that has restarted. A writer may always go
  * further than a reader, so a reader cannot use up the ballots that a writer needs. */
 enum { READER_AHEAD_MS = 15000, WRITER_AHEAD_MS = 30000 };
-/* How far it may be above a counter that is already beyond that. The steps are so small that no
- * series of requests can outrun the clock. */
+/* How far a ballot may be above a counter that is already beyond those limits. The steps are so
+ * small that no series of requests can outrun the clock. */
 enum { READER_STEP = KHO_COUNTER_STEP, WRITER_STEP = 2 * KHO_COUNTER_STEP, PROMISE_STEP = 16 };
-/* A ballot that the limit will reach within this time is told to wait instead of giving up. */
+/* A ballot that the limit will reach within this time is refused with WAIT instead of TOO_FAR. */
 enum { LIMIT_WAIT_MS = 60000 };
 
 /* Returns the highest counter that the key has from a record, a purge or the floor. */

@@ -4,7 +4,7 @@
  * it, as it does for every other change. The call can fail like any map update (map_update.c), and
  * admin.h lists its own errors.
  *
- * An unsigned map can only become a permissive one. Any node can make up an unsigned map, so an
+ * An unsigned map can only become a permissive one. Any node can forge an unsigned map, so an
  * admin can be deceived into signing one. The nodes of an enforcing cluster refuse the result,
  * because the level never decreases. */
 #include "client/admin/security/change.h"

@@ -1,8 +1,8 @@
 /* verify_values.c: implements CLIENT_VERIFY_VALUES, which finds different values under one version.
  *
  * An honest writer uses a version for one value only (R6), but a malicious one can send each
- * replica another. The digests do not show that, and the content hashes can be forged, so this call
- * compares the bytes.
+ * replica a different one. The digests do not show that, and the content hashes can be forged, so
+ * this call compares the bytes.
  *
  * It lists one partition after the other on all replicas, in pages. The holders of a key are the
  * replicas that have its newest version. For a batch of keys, the call reads and keeps the records
@@ -103,7 +103,7 @@ static int records_differ(struct client *client, const struct record *a, const s
     return !equal;
 }
 
-/* Reports that replica `k` has another record than the reference. */
+/* Reports that replica `k` has a record that differs from the reference. */
 static void values_add_conflict(const struct client *client, struct values *values,
                                 const struct record *record, uint32_t k)
 {

@@ -46,7 +46,7 @@ static char *state_encode(const struct mirror_state *state, const char *holder)
 }
 
 /* A node that holds the record can forge it. The mirror drops and fills the staging collection with
- * an admin's rights, so it accepts only a name that it could have made up itself. */
+ * an admin's rights, so it accepts only a name that it could have generated itself. */
 static int state_decode(const struct kho_result *record, const char *name,
                         struct mirror_state *ret_state)
 {

@@ -46,8 +46,8 @@ struct connection *connection_open(const struct args *args, int *ret_exit);
  * invalid, and only then has an error been printed. */
 struct connection *connection_open_at(const struct args *args, const char *addresses,
                                       const char *dir, uint32_t deadline_ms, int *ret_status);
-/* Like connection_open_at(), for a look at some nodes. It takes only the certificate and the
- * purpose from `args`. */
+/* Like connection_open_at(), for a short connection that only queries some nodes. It takes only the
+ * certificate and the purpose from `args`. */
 struct connection *connection_open_briefly(const struct args *args, const char *addresses,
                                            const char *dir, uint32_t deadline_ms, int *ret_status);
 /* Sets the options for --certs and --purpose; `args` may be NULL. A command that must accept an

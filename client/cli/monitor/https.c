@@ -1,4 +1,4 @@
-/* https.c: owns the monitor's TLS. That of libmicrohttpd is not used, because it needs GnuTLS.
+/* https.c: owns the monitor's TLS. The TLS of libmicrohttpd is not used, because it needs GnuTLS.
  *
  * For each accepted connection, the thread creates a socket pair and gives one end to the HTTP
  * server, together with the client's address. It then decrypts into the other end, and encrypts
@@ -28,7 +28,8 @@
 #include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
 
-/* There are fewer relays than the HTTP server has places, so that a new one finds a place there. */
+/* A relay forwards one connection. There are fewer relays than the HTTP server allows connections,
+ * so that it accepts each new one. */
 enum { RELAYS_MAX = 112, RECORD_BYTES = 16 << 10, ACCEPT_PAUSE_MS = 100 };
 
 struct buffer {
@@ -258,7 +259,8 @@ static void accept_one(struct https *https)
         poll(NULL, 0, ACCEPT_PAUSE_MS); /* The process has run out of descriptors or memory. */
 }
 
-/* poll() would report a hangup even for a descriptor without events, so it gets no such one. */
+/* poll() would report a hangup even for a descriptor without events, so such a descriptor is
+ * omitted. */
 static struct pollfd poll_entry(int fd, short events)
 {
     return (struct pollfd){.fd = events != 0 ? fd : -1, .events = events};

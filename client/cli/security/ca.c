@@ -255,7 +255,7 @@ static int check_copy(const char *file, const struct ca_request *request)
     return status;
 }
 
-/* Checks that no other party has a certificate for the requested key. Anyone can send in a copy of
+/* Checks that no other party has a certificate for the requested key. Anyone can submit a copy of
  * an admin's request, and revoking the resulting certificate would then revoke that admin. */
 static int check_key_unused(const struct ca *ca, const struct ca_request *request)
 {

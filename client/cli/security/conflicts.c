@@ -1,5 +1,5 @@
-/* conflicts.c: see conflicts.h. A search that ends early still reports what it has found. The keys
- * may come from an attacker, so they are always escaped. */
+/* conflicts.c: runs `kho verify --values`, and reports its conflicts. A search that ends early
+ * still reports what it has found. The keys may come from an attacker, so they are escaped. */
 #include "client/cli/security/conflicts.h"
 
 #include <stdlib.h>

@@ -8,59 +8,60 @@
 #include "client/cli/security/policy.h"
 #include "client/cli/util/print.h"
 
-struct survey {
+/* What the nodes report before enforcing begins. */
+struct preflight {
     struct waited_status waited;
     uint64_t plaintext; /* open connections without TLS */
     json_t *denials;
 };
 
-static void survey_cb(struct kho *client, int status, const struct kho_principal *principals,
-                      size_t count, void *arg)
+static void preflight_cb(struct kho *client, int status, const struct kho_principal *principals,
+                         size_t count, void *arg)
 {
-    struct survey *survey = arg;
+    struct preflight *preflight = arg;
     for (size_t i = 0; status == 0 && i < count; i++) {
         const struct kho_principal *p = &principals[i];
         const char *role = kho_role_name(p->role);
         bool plaintext = p->role == KHO_ROLE_NONE;
         struct small_text denials;
-        survey->plaintext += plaintext ? p->connections : 0;
+        preflight->plaintext += plaintext ? p->connections : 0;
         if (p->denials == 0)
             continue;
         report_message("enforcing would have denied %s request%s of %s %s",
                        human_count(p->denials, &denials), plural(p->denials),
                        plaintext ? "plaintext" : role, plaintext ? "clients" : p->name);
-        json_array_append_new(survey->denials,
+        json_array_append_new(preflight->denials,
                               json_pack("{s:s, s:s, s:I}", "role", role, "name", p->name, "denials",
                                         (json_int_t)p->denials));
     }
-    waited_status_cb(client, status, &survey->waited);
+    waited_status_cb(client, status, &preflight->waited);
 }
 
 /* Returns an exit code that is not 0 if the cluster should not enforce yet. */
-static int survey_run(struct connection *connection, bool force, struct survey *survey)
+static int preflight_run(struct connection *connection, bool force, struct preflight *preflight)
 {
-    int rc = kho_principals(connection->client, connection->deadline_ms, survey_cb, survey);
+    int rc = kho_principals(connection->client, connection->deadline_ms, preflight_cb, preflight);
     if (rc == 0) {
-        connection_wait(connection, &survey->waited.done);
-        rc = survey->waited.status;
+        connection_wait(connection, &preflight->waited.done);
+        rc = preflight->waited.status;
     }
-    if (force || (rc == 0 && survey->plaintext == 0))
+    if (force || (rc == 0 && preflight->plaintext == 0))
         return EXIT_OK;
     if (rc != 0)
         return report_error(rc, "cannot list the clients that are connected: %s", kho_strerror(rc));
     return report_error(-EBUSY,
                         "the nodes have %llu open connection%s without TLS; give all clients "
                         "certificates first, or add --force to cut them off",
-                        (unsigned long long)survey->plaintext, plural(survey->plaintext));
+                        (unsigned long long)preflight->plaintext, plural(preflight->plaintext));
 }
 
 static int secure_commit(const struct args *args, struct connection *connection,
-                         struct survey *survey)
+                         struct preflight *preflight)
 {
     bool permissive = args_flag(args, "permissive"), force = args_flag(args, "force"), changed;
     struct kho_map map = policy_map(connection);
     bool begins_enforcing = !permissive && rules_counts(&map).level == KHO_SECURITY_PERMISSIVE;
-    int code = begins_enforcing ? survey_run(connection, force, survey) : EXIT_OK;
+    int code = begins_enforcing ? preflight_run(connection, force, preflight) : EXIT_OK;
     if (code != EXIT_OK)
         return code;
     /* An admin who only means to cut off plaintext must not also waive the check of the map. */
@@ -74,10 +75,10 @@ static int secure_commit(const struct args *args, struct connection *connection,
     map = policy_map(connection);
     enum kho_security level = rules_counts(&map).level;
     if (args_flag(args, "json"))
-        policy_json_result(
-            connection,
-            json_pack("{s:s, s:O}", "level", rules_level_name(level), "denials", survey->denials),
-            changed);
+        policy_json_result(connection,
+                           json_pack("{s:s, s:O}", "level", rules_level_name(level), "denials",
+                                     preflight->denials),
+                           changed);
     else
         printf("signed the map of epoch %llu with %u node%s; security is %s\n%s",
                (unsigned long long)map.epoch, map.node_count, plural(map.node_count),
@@ -102,9 +103,9 @@ static int secure_run(const struct args *args)
                        "ca.old.pem to this admin's ca.pem for one run");
     if (connection == NULL)
         return code;
-    struct survey survey = {.denials = exit_if_null(json_array())};
-    code = secure_commit(args, connection, &survey);
-    json_decref(survey.denials);
+    struct preflight preflight = {.denials = exit_if_null(json_array())};
+    code = secure_commit(args, connection, &preflight);
+    json_decref(preflight.denials);
     connection_close(connection);
     return code;
 }

@@ -189,8 +189,8 @@ static int map_authenticate(struct conn *conn, const struct map *next)
     int status = 0;
     if (map != NULL && (next->epoch <= map->epoch || !kho_id_equal(&map->cluster, &next->cluster)))
         return 0;
-    /* The other shards take over the first shard's map unchecked. If they accepted maps too, one
-     * that has yet to learn of a revocation could pass a forged map to the rest. */
+    /* The other shards copy the first shard's map without checking it. If they accepted maps too,
+     * one that has yet to learn of a revocation could pass a forged map to the rest. */
     if (map_is_signed(next) && server->options->shard != 0 && !KHO_MUTATION(map_any_shard))
         return KHO_ESHARD;
     if (crypto == NULL) {

@@ -6,8 +6,8 @@
 
 #include <proto/attestation.h>
 
-/* Accounts for `signatures` that a request is going to make or check. Call it once the frame can no
- * longer wait. */
+/* Accounts for `signatures` that a request is going to make or check. Call it only after the last
+ * check that can return FRAME_WAIT, so that a frame is charged once. */
 void attested_charge(struct conn *conn, uint32_t signatures);
 
 /* These write an attestation by this node, which must have a signed map. They return 0 or -ENOMEM.

@@ -12,7 +12,7 @@ static void probe_check(struct conn *conn, struct access_policy *policy, enum ac
                         const struct wire_probe_request *query,
                         struct wire_probe_response *response)
 {
-    /* No key has the hash zero, so that PROBE only tells whether the partition votes. */
+    /* No key has a hash of zero, so such a PROBE only tells whether this replica can vote. */
     if (query->hash.high == 0 && query->hash.low == 0 && kind == ACCESS_HEADER)
         kind = ACCESS_OBSERVE;
     int status = access_policy(conn, policy, query->collection, kind);

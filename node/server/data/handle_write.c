@@ -71,7 +71,7 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy, enu
                             struct store_entry *entries, uint32_t count)
 {
     struct server *server = server_of(conn);
-    bool limited = kind == ACCESS_WRITE && access_restricted(conn);
+    bool restricted = kind == ACCESS_WRITE && access_restricted(conn);
     uint32_t refused = 0;
     for (struct store_entry *e = entries; e < entries + count; e++) {
         e->status = access_policy_write(conn, policy, &e->record, kind);
@@ -87,7 +87,7 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy, enu
     for (struct store_entry *e = entries; e < entries + count; e++) {
         if (e->status == 0 && !access_is_replica(server, e->partition, e->replicas))
             e->status = KHO_ENOTREPLICA;
-        if (limited && e->status == 0 &&
+        if (restricted && e->status == 0 &&
             !store_counter_allowed(server->store, e, server->shared.now))
             e->status = KHO_ETOOFAR;
         refused += e->status != 0;

@@ -12,7 +12,7 @@
  * key to the index. */
 #include "node/server/data/quota.h"
 
-/* Rewrites continue up to twice the shard's share, or twice this size if that is more. */
+/* Rewrites are accepted up to twice the shard's share, or twice this size if that is more. */
 enum { QUOTA_REWRITE_MIN_BYTES = KHO_VALUE_MAX };
 /* The share of tombstones is at least this size. */
 enum { QUOTA_TOMBSTONES_MIN_BYTES = 1 << 20 };

@@ -36,7 +36,7 @@ void promises_fini(struct promises *promises)
 }
 
 /* The low bits of a hash select the bucket, so each new bucket starts as a copy of the one that its
- * keys had before. With regions, the keys move instead. */
+ * keys had before. With regions, the keys move to other buckets instead, so the floor must rise. */
 int promises_grow(struct promises *promises, uint32_t bucket_count)
 {
     KHO_ASSERT(promises->buckets == promises->built_in && bucket_count > PROMISE_BUCKETS_MIN &&
@@ -118,7 +118,7 @@ static struct version ballot_of(const struct promise_entry *entry)
     return (struct version){entry->counter & ~READER_BIT, entry->writer};
 }
 
-static bool is_readers(const struct promise_entry *entry)
+static bool given_to_reader(const struct promise_entry *entry)
 {
     return (entry->counter & READER_BIT) != 0;
 }
@@ -198,7 +198,7 @@ struct version promises_holder(const struct promises *promises, uint32_t collect
                                struct key_fingerprint key, uint64_t mono_ns)
 {
     const struct promise_entry *entry = entry_with_tag(place_of(promises, collection, key));
-    bool held = entry != NULL && !is_readers(entry) && hold_running(entry, 0, mono_ns);
+    bool held = entry != NULL && !given_to_reader(entry) && hold_running(entry, 0, mono_ns);
     return held ? ballot_of(entry) : (struct version){0};
 }
 
@@ -224,13 +224,13 @@ void promises_give_reader(struct promises *promises, uint32_t collection,
     entry_raise(promises, collection, key, ballot)->counter |= READER_BIT;
 }
 
-/* The hold of a reader's entry binds only readers. It begins at most once, so that writers who are
- * refused again and again do not stop readers for ever. */
+/* A hold on a reader's promise delays only other readers. It begins at most once, so that writers
+ * who are refused again and again do not stop readers for ever. */
 void promises_note_refused_writer(struct promises *promises, uint32_t collection,
                                   struct key_fingerprint key, uint64_t mono_ns)
 {
     struct promise_entry *entry = entry_at(place_of(promises, collection, key));
-    if (is_readers(entry) && entry->hold_end_ms == 0)
+    if (given_to_reader(entry) && entry->hold_end_ms == 0)
         hold_begin(entry, mono_ns);
 }
 
@@ -239,7 +239,7 @@ bool promises_reader_waits(const struct promises *promises, uint32_t collection,
 {
     struct place place = place_of(promises, collection, key);
     const struct promise_entry *entry = entry_at(place);
-    bool writer_finished = entry->tag == place.tag && !is_readers(entry) &&
+    bool writer_finished = entry->tag == place.tag && !given_to_reader(entry) &&
                            version_compare(version, ballot_of(entry)) >= 0;
     return !writer_finished && hold_running(entry, PROMISE_READER_WAIT_MS, mono_ns);
 }

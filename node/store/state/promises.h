@@ -50,8 +50,8 @@ struct promises {
     uint64_t fences[PROMISE_FENCES]; /* indexed by the collection's id, modulo their number */
     struct promise_bucket built_in[PROMISE_BUCKETS_MIN];
     uint32_t region_count; /* 0 if all collections share the whole table */
-    uint32_t
-        regions[KHO_MAP_COLLECTIONS_MAX]; /* the ids of their collections, in ascending order */
+    /* The id of each region's collection, in ascending order. */
+    uint32_t regions[KHO_MAP_COLLECTIONS_MAX];
 };
 
 /* Starts with the small built-in table. Nodes need different seeds, so that keys that share a
@@ -90,9 +90,9 @@ void promises_give_reader(struct promises *promises, uint32_t collection,
  * a hold and PROMISE_READER_WAIT_MS, so that the writer's next ballot succeeds. */
 void promises_note_refused_writer(struct promises *promises, uint32_t collection,
                                   struct key_fingerprint key, uint64_t mono_ns);
-/* Returns true if a reader must wait for that reason, or because its promise would replace that of
- * a writer whose hold has ended less than PROMISE_READER_WAIT_MS ago. `version` is the key's, which
- * shows whether its own writer has finished. */
+/* Returns true if a reader must wait because a writer was refused, or because its promise would
+ * replace that of a writer whose hold has ended less than PROMISE_READER_WAIT_MS ago. `version` is
+ * the key's, which shows whether its own writer has finished. */
 bool promises_reader_waits(const struct promises *promises, uint32_t collection,
                            struct key_fingerprint key, struct version version, uint64_t mono_ns);
 
