@@ -342,7 +342,7 @@ struct kho_verify_deep_options {
 KHO_API int kho_verify_deep(struct kho *client, const struct kho_verify_deep_options *options,
                             kho_verify_deep_cb cb, void *arg, kho_call_id *ret_call);
 
-#define KHO_VALUE_CONFLICTS_MAX 100 /* the most that one result describes */
+#define KHO_VALUE_CONFLICTS_MAX 100 /* the most conflicts that one result describes */
 
 /* A key for which two replicas have different records under one version. */
 struct kho_value_conflict {
@@ -662,13 +662,13 @@ enum kho_security_action {
      * signs the map with this client's certificate. */
     KHO_SECURITY_SIGN = 1,
     KHO_SECURITY_GRANT,        /* adds `grant`, or replaces its rights and its end */
-    KHO_SECURITY_REMOVE_GRANT, /* removes `grant`; with an empty purpose, that for every purpose */
+    KHO_SECURITY_REMOVE_GRANT, /* removes `grant`; an empty purpose matches every purpose */
     KHO_SECURITY_LIMIT,        /* sets `limit`; with two rates of 0, removes it */
     KHO_SECURITY_REVOKE,       /* adds `revocation` */
     /* Signs the map again if this client's certificate should take over: the signer is no longer
      * valid, or is in the last third of its life and expires earlier, or this client's certificate
-     * has been renewed. Otherwise, also if the map is unsigned, the call sends nothing and ends
-     * with -EALREADY. */
+     * has been renewed. If none of that applies, or if the map is unsigned, the call sends nothing
+     * and ends with -EALREADY. */
     KHO_SECURITY_RENEW
 };
 struct kho_security_change {
@@ -679,7 +679,8 @@ struct kho_security_change {
     struct kho_limit limit;
     struct kho_revocation revocation;
     /* If the current map is unsigned or its signer has expired, a majority of the nodes must hold
-     * it, because it could be forged. With 1, KHO_SECURITY_SIGN does not require that. */
+     * it, because it could be forged. With 1, KHO_SECURITY_SIGN does not require that. It must be 0
+     * for the other actions. */
     int force;
 };
 /* Commits one change of the map; `change` is copied. It ends with 0 when a majority of the nodes
@@ -693,6 +694,7 @@ struct kho_security_change {
  * - KHO_EUNSIGNED: the map is not signed, and the change is not KHO_SECURITY_SIGN with the level
  *   KHO_SECURITY_PERMISSIVE. It also means that too few nodes hold the map (see `force`).
  * - -EOPNOTSUPP, KHO_ENOTLS: a node is too old for a signed map, or has no node key.
+ * - KHO_ENODENAME: for the first signature, a node's certificate is not for its name in the map.
  * - KHO_ENOCOLLECTION: the grant's collection does not exist.
  * - KHO_ETOOLARGE: grants and limits would exceed 64 KiB, or the map is full.
  * - -EPERM: the revocation names this client's own key.
@@ -716,7 +718,7 @@ struct kho_principal {
 typedef void (*kho_principals_cb)(struct kho *client, int status,
                                   const struct kho_principal *principals, size_t count, void *arg);
 /* Lists the signer of the map, the nodes, and the clients that are connected or were recently
- * denied something. Unreachable nodes are skipped. It needs the role of an admin, a monitor or an
+ * denied something. Unreachable nodes are skipped. The client must be an admin, a monitor or an
  * auditor. The entries are valid during the callback. */
 KHO_API int kho_principals(struct kho *client, uint32_t deadline_ms, kho_principals_cb cb,
                            void *arg);

@@ -7,7 +7,7 @@
  *
  * The guarantee: a write that ends with KHO_APPLIED is on stable storage on W of the record's R
  * replicas (2 of 3 by default). Every read that begins later returns that write or a newer one. No
- * option weakens this. ARCHITECTURE.md defines the terms and the rules R1 to R9.
+ * option weakens this. ARCHITECTURE.md defines the terms and the rules R1 to R12.
  *
  * A client (struct kho) is asynchronous and runs on the caller's libuv loop. All calls must be made
  * on the loop's thread, and all callbacks run there. No call blocks.
@@ -168,9 +168,10 @@ KHO_API int kho_open(struct uv_loop_s *loop, const struct kho_options *options, 
  * also finds changed files by itself, within a second. It does nothing without the option certs. */
 KHO_API void kho_reload_certs(struct kho *client);
 
-/* Returns who lacks which right or role, for the latest callback that received the status
- * KHO_EDENIED, or NULL if there was none. Call it in that callback, because the next denial
- * replaces the text. The result for a record has such a text in its `detail` instead. */
+/* Returns a sentence that names the client and the right or role that it lacks, for the latest
+ * callback that received the status KHO_EDENIED, or NULL if there was none. Call it in that
+ * callback, because the next denial replaces the text. The result for a record has such a text in
+ * its `detail` instead. */
 KHO_API const char *kho_denial(struct kho *client);
 
 /* Closes the client. New calls fail with KHO_ECLOSED, and calls in flight run to their end. The
@@ -338,8 +339,9 @@ struct kho_collection_info {
     uint32_t keep_deletes_s; /* how long a feed cursor stays valid; 0 for the minimum, one day */
     int expiry;              /* 1 if items may set expires_s */
     uint32_t reserved_32;
-    /* Puts fail with KHO_EQUOTA if the uncompressed records of one replica exceed this size. It
-     * applies in both modes; 0 means no quota. */
+    /* Puts fail with KHO_EQUOTA once the records take about this size. Each record counts
+     * uncompressed and once, however many replicas it has. Tombstones have a second allowance
+     * (client/doc/access.md). It applies in both modes; 0 means no quota. */
     uint64_t quota_bytes;
     uint64_t reserved[2];
 };

@@ -1,8 +1,8 @@
 /* security.h: the terms of access control: roles, rights, grants, limits and revocations.
  *
- * In a secured cluster, every party has a certificate that names its role and its name. The cluster
- * map, which an admin signs, says what each service may do. A service needs none of this header: it
- * only sets the options `certs` and `purpose`. node/doc/security.md is the guide. */
+ * In a secured cluster, every node and client has a certificate that names its role and its name.
+ * The cluster map, which an admin signs, says what each service may do. A service needs none of
+ * this header: it only sets the options `certs` and `purpose`. See node/doc/security.md. */
 #ifndef KHO_SECURITY_H
 #define KHO_SECURITY_H
 
@@ -64,7 +64,7 @@ struct kho_limit {
     uint64_t bytes;      /* bytes received and sent per second */
 };
 
-/* Makes nodes and clients refuse every certificate with one key. */
+/* Makes nodes and clients refuse every certificate that has this public key. */
 struct kho_revocation {
     uint8_t fingerprint[KHO_FINGERPRINT_SIZE]; /* the SHA-256 of the DER SubjectPublicKeyInfo */
     uint64_t until_s; /* when the certificate expires, in seconds since 1970 */

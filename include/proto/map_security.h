@@ -25,7 +25,7 @@
  *
  * Revocations (revocation_count entries of 40 bytes)
  *     0  32 fingerprint  of the revoked key (principal.h)
- *    32   8 until_s      when the key's certificate expires; the entry may then be removed
+ *    32   8 until_s      when the key's certificate expires; the entry stays a day longer (R10)
  *
  * The signer's certificate chain (crypto.h) and the signature end the map. map_signature.h says
  * what is signed, and which signed maps are accepted. */

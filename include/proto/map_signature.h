@@ -169,13 +169,13 @@ struct map_judgement {
  * is signed, so the caller decides whether a first map may be unsigned.
  *
  * Returns 0, -ENOMEM, KHO_EUNSIGNED (no valid admin has signed `next`) or KHO_EMAPLIMIT (`next`
- * takes back something in `held`, or its time is too far ahead). */
+ * lowers the level or the time, drops a revocation, or is dated too far ahead). */
 static inline int map_may_follow(const struct crypto *crypto, const struct map *held,
                                  const struct map *next, uint64_t now_s, struct map_judgement *ret)
 {
     *ret = (struct map_judgement){0};
     if (held != NULL && !map_is_signed(held))
-        held = NULL; /* anybody could have written it, so it binds nobody */
+        held = NULL; /* anybody could have written it, so it restricts no successor */
     if (!map_is_signed(next)) {
         if (held == NULL || KHO_MUTATION(map_unsigned_follows))
             return 0;

@@ -15,7 +15,7 @@ struct principal {
     /* The SHA-256 of the certificate's public key (its DER SubjectPublicKeyInfo). */
     uint8_t fingerprint[KHO_FINGERPRINT_SIZE];
     /* The period in which the certificate and all of its issuers are valid, in seconds since 1970.
-     * Both ends belong to it. */
+     * Both bounds are inclusive. */
     uint64_t not_before_s, not_after_s;
 };
 

@@ -137,8 +137,8 @@
  * An attested WRITE or WRITE_LARGE proves that the client may store records which it has no right
  * to write. A COPY is for register collections, and has one attestation per record. Any other such
  * write is a rewrite in a cas collection, and has the signed promises of a quorum. The status of a
- * record is KHO_EDENIED in the other mode, and KHO_ESIGNATURE if an attestation is invalid or
- * missing.
+ * record is KHO_EDENIED if its collection has the other mode, and KHO_ESIGNATURE if an attestation
+ * is invalid or missing.
  *   request   { purge_generation 8 (COPY only), attestations 4, { attestation 100 } x attestations,
  *             record } x count
  *
@@ -356,7 +356,7 @@
 
 /* HELLO flags of a client. A node ignores the flags that it does not know. */
 #define KHO_CLIENT_NOTICES 1u /* the client accepts NOTICE frames */
-#define KHO_CLIENT_ADMIN   2u /* asks for an admin's connection; an enforcing node uses the role */
+#define KHO_CLIENT_ADMIN   2u /* asks for a reserved connection; an enforcing node ignores it */
 
 /* HELLO flags of a node. */
 #define KHO_HELLO_SUSPECT  1u /* a damage marker covers the whole shard (R3) */

@@ -95,7 +95,7 @@ static int crypto_verify(const struct crypto *crypto, struct crypto_bytes chain_
     if (status == 0)
         status = certificate_verify(credentials->cas, chain, credentials->name.domain, time_s,
                                     &signer, &cause);
-    /* A forgery must not pass for the work of an admin whose certificate has merely expired. */
+    /* A forged signature must not be reported as merely expired. */
     if (status == 0 || status == KHO_ECERTEXPIRED) {
         int error = signature_check(X509_get0_pubkey(sk_X509_value(chain, 0)), message, signature);
         status = error != 0 ? error : status;
@@ -385,8 +385,8 @@ int credentials_principal(const struct credentials *credentials, const STACK_OF(
     return leave(certificate_principal(chain, credentials->name.domain, ret_principal));
 }
 
-/* Checks that a trusted CA has issued the first certificate of `chain`, for whatever period. The
- * chain may lack its intermediate CAs if they are those of `credentials`. */
+/* Checks that a trusted CA has issued the first certificate of `chain`, whether or not it is valid
+ * now. The chain may lack its intermediate CAs if they are those of `credentials`. */
 static int check_issued(const struct credentials *credentials, STACK_OF(X509) * chain,
                         const char *path, char *ret_error)
 {

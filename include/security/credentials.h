@@ -5,8 +5,8 @@
  *   key.pem   its private key, without a passphrase; only its owner and its group may have access
  *   ca.pem    one or more trusted CAs, usually roots
  *
- * Credentials never change, count their references, and may be used from any thread. To reload a
- * directory is to load it again, so an invalid set of files leaves the old credentials in use. */
+ * Credentials never change, count their references, and may be used from any thread. A reload
+ * creates new credentials, so an invalid set of files leaves the old credentials in use. */
 #ifndef KHO_SECURITY_CREDENTIALS_H
 #define KHO_SECURITY_CREDENTIALS_H
 

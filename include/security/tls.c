@@ -26,8 +26,7 @@ enum {
      * of tls_send() therefore need few chunks, and few system calls. */
     CHUNK_MIN = 960,
     CHUNK_GROWTH_MAX = 64 << 10,
-    /* The most that tls_receive() may add, after the handshake, to output that is not being sent.
-     */
+    /* The limit on unsent responses to the peer's TLS messages after the handshake. */
     RESPONSE_BYTES_MAX = 1024,
     /* A peer may update its key this often, and once more per KEY_UPDATE_BYTES that it has sent. */
     KEY_UPDATES_FREE = 16,
@@ -79,7 +78,7 @@ static const struct refusal {
 };
 enum refusal_kind { REFUSAL_EXPIRED, REFUSAL_ISSUER, REFUSAL_NAME };
 
-/* Records an error unless there is an earlier one, and returns the one that counts. */
+/* Records an error unless there is an earlier one, and returns the first error. */
 static int fail(struct tls *tls, int error, const char *detail)
 {
     if (tls->error == 0) {
