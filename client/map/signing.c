@@ -4,11 +4,11 @@
  * it, dates the map, signs it, and applies the nodes' own rule to the result. That last step
  * matters because etcd commits whatever it is given, and a committed map cannot be taken back.
  *
- * The admin needs the nodes for two reasons. First, the time of a signed map never decreases, so a
- * wrong clock on the admin's machine must not decide it. Second, a client accepts a map whose
- * signer has expired since, so the holder of an expired key can forge a map by backdating it. A new
- * signature would make such a map valid, so the admin builds on it only if a majority of the nodes
- * holds it. */
+ * The admin needs the nodes for two reasons. First, the time of a signed map never decreases, so
+ * wrong clocks on the admin's machine and on a minority of the nodes must not decide it. Second, a
+ * client accepts a map whose signer has expired since, so the holder of an expired key can forge a
+ * map by backdating it. A new signature would make such a map valid, so the admin builds on it only
+ * if a majority of the nodes holds it. */
 #include "client/map/signing.h"
 
 #include "client/rpc/epoch.h"
@@ -22,12 +22,12 @@ int signing_check_node(const struct wire_hello_node *hello)
 
 /* --- What the nodes report -------------------------------------------------------------------- */
 
-/* Returns the lower median of this client's clock and the clocks of the connected nodes. */
-static uint64_t signing_time_ms(const struct client *client, struct kho_now now)
+/* Inserts the times of the connected nodes among `count` sorted times, and returns the new count.
+ */
+static uint32_t signing_add_node_times(const struct client *client, uint64_t *sorted,
+                                       uint32_t count, struct kho_now now)
 {
-    uint64_t sorted[KHO_MAP_NODES_MAX + 1] = {now.wall_ms};
-    uint32_t count = 1;
-    for (uint32_t i = 0; i < client->endpoint_count && !KHO_MUTATION(map_own_clock); i++) {
+    for (uint32_t i = 0; i < client->endpoint_count; i++) {
         const struct session *session = epoch_view(client, i, now).session;
         if (session == NULL || session->wall_ms == 0)
             continue;
@@ -38,7 +38,26 @@ static uint64_t signing_time_ms(const struct client *client, struct kho_now now)
             sorted[at] = sorted[at - 1];
         sorted[at] = time_ms;
     }
-    return sorted[(count - 1) / 2];
+    return count;
+}
+
+/* Returns the lower median of this client's clock and the clocks of the connected nodes. */
+static uint64_t signing_time_ms(const struct client *client, struct kho_now now)
+{
+    uint64_t sorted[KHO_MAP_NODES_MAX + 1] = {now.wall_ms};
+    return sorted[(signing_add_node_times(client, sorted, 1, now) - 1) / 2];
+}
+
+/* Returns the latest time that the clocks of a majority of the nodes have reached, or 0 if too few
+ * are connected. A map that is dated too early does no harm, so this errs on that side. */
+static uint64_t signing_date_ms(const struct client *client, struct kho_now now)
+{
+    uint64_t sorted[KHO_MAP_NODES_MAX];
+    uint32_t count = signing_add_node_times(client, sorted, 0, now);
+    uint32_t majority = client->map.node_count / 2u + 1;
+    if (KHO_MUTATION(map_own_clock))
+        return signing_time_ms(client, now);
+    return count >= majority ? sorted[count - majority] : 0;
 }
 
 /* Returns 0 if a node would accept the signature of the current map at `time_s`, else an error. */
@@ -166,8 +185,11 @@ int signing_complete(const struct client *client, struct map_parts *parts,
     const struct map *current = &client->map;
     const struct principal *self = &client->crypto->self;
     uint64_t time_ms = signing_time_ms(client, now);
-    parts->changed_ms = kho_max(time_ms, map_is_signed(current) ? current->changed_ms : 0);
-    if (time_ms / 1000 < self->not_before_s || parts->changed_ms / 1000 > self->not_after_s)
+    uint64_t earliest_ms =
+        kho_max(self->not_before_s * 1000, map_is_signed(current) ? current->changed_ms : 0);
+    parts->changed_ms = kho_max(signing_date_ms(client, now), earliest_ms);
+    if (time_ms / 1000 < self->not_before_s ||
+        kho_max(time_ms, parts->changed_ms) / 1000 > self->not_after_s)
         return KHO_ECERTEXPIRED;
     if (map_is_revoked(&current->security, self))
         return KHO_ECERTREVOKED;

@@ -99,7 +99,7 @@
     X(map_revocation_dropped, "a map may drop the revocation of a valid certificate")              \
     X(map_any_shard, "every shard accepts signed maps, although it may lack a revocation")         \
     X(map_base_unconfirmed, "an admin signs a successor of a backdated map from one node")         \
-    X(map_own_clock, "an admin dates a map by its own clock alone")                                \
+    X(map_own_clock, "an admin dates a map by its own clock and one node's")                       \
     X(epoch_claim_believed, "a node that claims a newer epoch without a map restarts calls")       \
     X(repair_raises_version, "a repair copies a record under a new version")                       \
     X(repair_takes_first, "a repair copies the first version reported instead of the highest")     \

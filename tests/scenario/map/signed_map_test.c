@@ -522,6 +522,19 @@ static void test_wrong_admin_clock(void **state)
     }
 }
 
+/* The admin and one of the two running nodes are a year ahead. A map of that date would be refused
+ * by the other nodes, and so would all its successors. */
+static void test_two_wrong_clocks(void **state)
+{
+    (void)state;
+    struct story *s = begin_in_etcd(53);
+    node_kill(&s->nodes[2]);
+    s->cluster->clients[1].skew_ms = s->nodes[1].skew_ms = 365 * DAY_MS;
+    assert_int_equal(create(second_client(s, &other), "new"), 0);
+    assert_in_range(node_map(s, 0)->changed_ms / 1000, now_s(s) - 60, now_s(s));
+    story_end(s);
+}
+
 static void expect_key_recorded(const struct story *s, unsigned index)
 {
     const struct crypto *crypto = s->nodes[index].crypto;
@@ -688,6 +701,7 @@ int main(void)
         cmocka_unit_test(test_signer_expires),
         cmocka_unit_test(test_renewal),
         cmocka_unit_test(test_wrong_admin_clock),
+        cmocka_unit_test(test_two_wrong_clocks),
         cmocka_unit_test(test_securing),
         cmocka_unit_test(test_entries),
         cmocka_unit_test(test_grants_are_bounded),
