@@ -31,6 +31,12 @@ enum run_security run_security_by_name(const char *name)
     return RUN_SECURITY_OF_SEED;
 }
 
+uint64_t workload_round_ns(const struct workload *w)
+{
+    return w->plan.think_ns * w->plan.calls /
+           ((uint64_t)w->plan.clients * w->plan.calls_per_client);
+}
+
 bool workload_is_cas(const struct workload *w, const struct tracked_key *tracked)
 {
     return w->cluster->options.cas[tracked->in_events];

@@ -239,6 +239,8 @@ enum run_mode run_mode_by_name(const char *name);
 /* These do the same for the option --security. */
 const char *run_security_name(enum run_security security);
 enum run_security run_security_by_name(const char *name);
+/* Returns roughly how long the calls of a round take if they are fast. */
+uint64_t workload_round_ns(const struct workload *workload);
 /* Returns true if the key's collection has the mode cas. */
 bool workload_is_cas(const struct workload *workload, const struct tracked_key *tracked);
 /* Returns the tracked key with these bytes, or NULL. */

@@ -266,7 +266,9 @@ static void round_begin(struct workload *w)
 static void round_run(struct workload *w)
 {
     round_begin(w);
-    hostile_run(w, HOSTILE_ALL_ATTACKS, w->sim->now_ns + 3600 * SIM_S);
+    uint64_t until_ns = w->sim->now_ns + 3600 * SIM_S;
+    hostile_attack(w, until_ns);
+    sim_run(w->sim, until_ns, &w->calls_completed);
     if (w->paused_until > w->sim->now_ns && !w->sim->failed)
         sim_run(w->sim, w->paused_until, NULL);
     if (w->plan.unsurvivable && !w->sim->failed) {
@@ -277,8 +279,8 @@ static void round_run(struct workload *w)
         faults_heal(w);
     if (!w->sim->failed)
         verdict(w);
-    if (!w->sim->failed && w->cluster->options.cas[0] && !grants_services_may_stall(w))
-        workload_race_without_faults(w);
+    if (!w->sim->failed && w->cluster->options.cas[0] && !grants_services_may_stall(w, true))
+        workload_race_without_faults(w, hostile_disturb_race);
     if (!w->sim->failed)
         workload_put_all(w, &w->cluster->clients[w->cluster->client_count - 1]);
 }

@@ -11,7 +11,6 @@
 
 #include "tests/sim/check/access_check.h"
 #include "tests/sim/workload/actions/listing.h"
-#include "tests/sim/workload/hostile/hostile.h"
 
 enum { CALM_RACES = 4, CALM_DEADLINE_MS = 20000, STALE_DEPTH_MAX = 20 };
 
@@ -600,7 +599,7 @@ static void job_add_conditions(struct job *job, bool race)
         rivals_start(job);
 }
 
-void workload_race_without_faults(struct workload *w)
+void workload_race_without_faults(struct workload *w, void (*disturb)(struct workload *w))
 {
     for (int race = 0; race < CALM_RACES && !w->sim->failed; race++) {
         struct job *job = job_create(w, 0, CLIENT_PUT);
@@ -612,7 +611,8 @@ void workload_race_without_faults(struct workload *w)
         w->calls_completed = false;
         job_add_conditions(job, true);
         job_start(job);
-        if (!hostile_run(w, HOSTILE_BALLOTS, w->sim->now_ns + 60 * SIM_S))
+        disturb(w);
+        if (!sim_run(w->sim, w->sim->now_ns + 60 * SIM_S, &w->calls_completed))
             sim_fail(w->sim, "without faults, a race of conditional writes does not end");
     }
     if (!w->sim->failed)

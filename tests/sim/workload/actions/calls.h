@@ -18,8 +18,10 @@ void workload_maybe_cancel(struct workload *workload, struct sim_client *sim_cli
 void workload_check_deadline(struct workload *workload, uint32_t client,
                              const struct call_result *result, uint32_t deadline_ms);
 /* Lets all clients race for some keys of a cas collection, after a repair. Every write must be
- * decided or hidden by later writes, and the history must stay linearizable. */
-void workload_race_without_faults(struct workload *workload);
+ * decided or hidden by later writes, and the history must stay linearizable. `disturb` is called
+ * when a race has begun. */
+void workload_race_without_faults(struct workload *workload,
+                                  void (*disturb)(struct workload *workload));
 /* Generates the `*ret_len` bytes of the value with this id. The caller frees them. */
 uint8_t *value_make(const struct workload *workload, uint64_t id, size_t *ret_len);
 /* Checks a value that was read against the value that was written with the id in its first bytes,

@@ -208,10 +208,6 @@ static void change_next(void *owner, uint64_t round)
     if (w->faults_stopped || w->sim->failed || w->round != round ||
         (g->pending == 0 && g->disturbances_left == 0))
         return;
-    /* The pauses spread the disturbances over the round, and leave the grants intact for most of
-     * it. */
-    uint64_t round_ns =
-        w->plan.think_ns * w->plan.calls / ((uint64_t)w->plan.clients * w->plan.calls_per_client);
     struct sim_client *admin = admin_pick_client(w);
     if (admin != NULL && !g->in_flight && w->admin_calls <= w->plan.admin_calls_max) {
         g->result = (struct call_result){.on_done = change_done, .arg = g};
@@ -221,7 +217,8 @@ static void change_next(void *owner, uint64_t round)
         w->admin_calls += g->in_flight;
     }
     bool securing = (g->pending >> STEP_ENFORCE & 1) != 0;
-    uint64_t pause_ns = round_ns / (securing ? 16 : g->step == STEP_NONE ? 6 : 2);
+    /* The pauses spread the disturbances over the round, and mostly leave the grants intact. */
+    uint64_t pause_ns = workload_round_ns(w) / (securing ? 16 : g->step == STEP_NONE ? 6 : 2);
     sim_after(w->sim, 10 * SIM_MS + rng_below(&g->rng, pause_ns + 1), change_next, g, round);
 }
 
@@ -282,23 +279,26 @@ static uint64_t highest_promise(struct node *node, uint32_t shard)
     return highest;
 }
 
-bool grants_services_may_stall(struct workload *w)
+bool grants_services_may_stall(struct workload *w, bool repaired)
 {
     const struct cluster_options *o = &w->cluster->options;
     uint64_t far = version_counter_at(w->cluster->wall_ms + w->sim->now_ns / SIM_MS + FAR_AHEAD_MS);
     if (w->grants == NULL || !o->cas[0] || !w->buggy_fence || w->skew_max_ms < FAR_AHEAD_MS)
         return false;
+    uint32_t nodes = 0; /* a bit per node */
     for (uint32_t n = 0; n < o->nodes * o->shards; n++)
-        if (highest_promise(&w->cluster->nodes[n / o->shards], n % o->shards) > far) {
-            w->checked.far_promises++;
-            return true;
-        }
-    return false;
+        if (highest_promise(&w->cluster->nodes[n / o->shards], n % o->shards) > far)
+            nodes |= 1u << n / o->shards;
+    /* Before the repair, a damaged replica may be needed in place of the one with the promise. */
+    bool may_stall = __builtin_popcount(nodes) > (repaired ? 1 : 0);
+    w->checked.far_promises += may_stall;
+    return may_stall;
 }
 
 struct sim_client *grants_pick_reader(struct workload *w, struct sim_client *admin)
 {
-    if (w->grants == NULL || rng_below(&w->grants->rng, 3) == 0 || grants_services_may_stall(w))
+    if (w->grants == NULL || rng_below(&w->grants->rng, 3) == 0 ||
+        grants_services_may_stall(w, false))
         return admin;
     return &w->cluster->clients[w->plan.clients - 1];
 }

@@ -5,7 +5,12 @@
 #include "tests/sim/workload/hostile/hostile_internal.h"
 
 /* These keep a secured run about as cheap as an unsecured one. */
-enum { ATTACKS_PER_ROUND = 80, ATTACKS_PER_RACE = 4, BYTES_PER_ROUND = 3 << 20 };
+enum {
+    ATTACKS_PER_ROUND = 80,
+    ATTACKS_PER_RACE = 4,
+    BYTES_PER_ROUND = 3 << 20,
+    BYTES_PER_RACE = 200 << 10
+};
 
 /* --- Targets ---------------------------------------------------------------------------------- */
 
@@ -89,35 +94,43 @@ static struct tracked_key key_written_last(struct hostile *h)
     return key < h->w->plan.keys ? h->w->tracked_keys[key] : hostile_pick_key(h, OPEN_COLLECTION);
 }
 
-static void attack_during_calls(struct hostile *h, enum hostile_attacks attacks, uint64_t until_ns)
+static bool may_attack(const struct hostile *h)
 {
-    struct workload *w = h->w;
-    bool ballots = attacks == HOSTILE_BALLOTS;
-    uint32_t left = ballots ? ATTACKS_PER_RACE : ATTACKS_PER_ROUND;
-    uint64_t round_ns =
-        w->plan.think_ns * w->plan.calls / ((uint64_t)w->plan.clients * w->plan.calls_per_client);
-    h->bytes_left = ballots ? BYTES_PER_ROUND / 16 : BYTES_PER_ROUND;
-    while (left > 0 && h->bytes_left > 0 && !w->calls_completed && !w->sim->failed &&
-           w->sim->now_ns < until_ns) {
-        uint64_t requests = h->requests;
-        if (ballots)
-            attack_with_record(h, key_written_last(h));
-        else
-            attack_at_random(h);
-        left -= ballots || h->requests > requests;
-        uint64_t pause_ns =
-            ballots ? 0 : SIM_MS + rng_below(&h->rng, 2 * round_ns / ATTACKS_PER_ROUND + 1);
-        sim_run(w->sim, w->sim->now_ns + pause_ns, &w->calls_completed);
-    }
+    return h->bytes_left > 0 && !h->w->calls_completed && !h->w->sim->failed;
+}
+
+static void links_close(struct hostile *h)
+{
     for (uint32_t n = 0; n < VNET_NODES_MAX * NODE_SHARDS_MAX; n++)
         link_close(h, &h->links[n / NODE_SHARDS_MAX][n % NODE_SHARDS_MAX]);
 }
 
-bool hostile_run(struct workload *w, enum hostile_attacks attacks, uint64_t until_ns)
+void hostile_attack(struct workload *w, uint64_t until_ns)
 {
-    if (w->hostile != NULL)
-        attack_during_calls(w->hostile, attacks, until_ns);
-    return sim_run(w->sim, until_ns, &w->calls_completed);
+    struct hostile *h = w->hostile;
+    if (h == NULL)
+        return;
+    h->bytes_left = BYTES_PER_ROUND;
+    for (uint32_t left = ATTACKS_PER_ROUND;
+         left > 0 && may_attack(h) && w->sim->now_ns < until_ns;) {
+        uint64_t requests = h->requests;
+        attack_at_random(h);
+        left -= h->requests > requests; /* it may have found no node that it could attack */
+        uint64_t pause_ns = rng_below(&h->rng, 2 * workload_round_ns(w) / ATTACKS_PER_ROUND + 1);
+        sim_run(w->sim, w->sim->now_ns + SIM_MS + pause_ns, &w->calls_completed);
+    }
+    links_close(h);
+}
+
+void hostile_disturb_race(struct workload *w)
+{
+    struct hostile *h = w->hostile;
+    if (h == NULL)
+        return;
+    h->bytes_left = BYTES_PER_RACE;
+    for (int i = 0; i < ATTACKS_PER_RACE && may_attack(h); i++)
+        attack_with_record(h, key_written_last(h));
+    links_close(h);
 }
 
 void hostile_create(struct workload *w)

@@ -7,15 +7,13 @@
 
 #include "tests/sim/check/run_state.h"
 
-enum hostile_attacks {
-    HOSTILE_ALL_ATTACKS,
-    HOSTILE_BALLOTS /* rewrites in quick succession, on the key that was written last */
-};
-
 void hostile_create(struct workload *workload);
 void hostile_destroy(struct hostile *hostile);
-/* Runs the simulation until the workload's calls have completed or until `until_ns`, and attacks
- * meanwhile if the run is secured. Returns true if the calls have completed. */
-bool hostile_run(struct workload *workload, enum hostile_attacks attacks, uint64_t until_ns);
+
+/* These run the simulation and attack, until the workload's calls have completed or the attacks of
+ * a round are used up. They return at once in an unsecured run. hostile_disturb_race() only
+ * rewrites the key that was written last, in quick succession. */
+void hostile_attack(struct workload *workload, uint64_t until_ns);
+void hostile_disturb_race(struct workload *workload);
 
 #endif
