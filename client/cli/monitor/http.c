@@ -6,6 +6,7 @@
 #include "client/cli/monitor/http.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <netdb.h>
 #include <signal.h>
 #include <stdlib.h>
@@ -191,19 +192,23 @@ static int listen_at(struct http *http, const char *text, bool insecure, int *re
 static bool start_threads(struct http *http, int fd)
 {
     unsigned flags = MHD_USE_POLL_INTERNAL_THREAD | MHD_USE_ITC;
+    unsigned limit = HTTP_CONNECTIONS_MAX;
     struct MHD_OptionItem of_socket[] = {{MHD_OPTION_LISTEN_SOCKET, fd, NULL},
                                          {MHD_OPTION_END, 0, NULL}};
     if (http->https != NULL) {
         flags |= MHD_USE_NO_LISTEN_SOCKET;
         of_socket[0].option = MHD_OPTION_END;
+        /* libmicrohttpd 0.9.75 deadlocks if a burst of added connections reaches its limit. The
+         * relay and on_connection() bound their number instead. */
+        limit = INT_MAX;
     }
-    http->daemon = MHD_start_daemon(
-        flags, 0, NULL, NULL, on_request, http, MHD_OPTION_NOTIFY_CONNECTION, on_connection, http,
-        MHD_OPTION_ARRAY, of_socket, MHD_OPTION_CONNECTION_LIMIT, (unsigned)HTTP_CONNECTIONS_MAX,
-        MHD_OPTION_PER_IP_CONNECTION_LIMIT,
-        http->on_loopback ? 0u : (unsigned)CONNECTIONS_PER_HOST_MAX,
-        MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_BYTES_MAX,
-        MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_TIMEOUT_S, MHD_OPTION_END);
+    http->daemon =
+        MHD_start_daemon(flags, 0, NULL, NULL, on_request, http, MHD_OPTION_NOTIFY_CONNECTION,
+                         on_connection, http, MHD_OPTION_ARRAY, of_socket,
+                         MHD_OPTION_CONNECTION_LIMIT, limit, MHD_OPTION_PER_IP_CONNECTION_LIMIT,
+                         http->on_loopback ? 0u : (unsigned)CONNECTIONS_PER_HOST_MAX,
+                         MHD_OPTION_CONNECTION_MEMORY_LIMIT, (size_t)CONNECTION_BYTES_MAX,
+                         MHD_OPTION_CONNECTION_TIMEOUT, (unsigned)IDLE_TIMEOUT_S, MHD_OPTION_END);
     return http->daemon != NULL &&
            (http->https == NULL || https_start(http->https, fd, http->daemon) == 0);
 }
