@@ -26,8 +26,8 @@ static void client_ended(struct burst *burst, int status)
     burst->waiting--;
     if (status == 0 || status == KHO_ENOTFOUND)
         burst->figures->served++;
-    else
-        burst->figures->failed++;
+    else if (burst->figures->failed++ == 0)
+        burst->figures->first_error = status;
 }
 
 static void on_get(struct kho *client, const struct kho_result *results, size_t count, void *burst)

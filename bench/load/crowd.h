@@ -16,6 +16,7 @@ struct crowd_plan {
 
 struct crowd_figures {
     uint64_t served, failed; /* clients */
+    int first_error;
     double seconds;
 };
 

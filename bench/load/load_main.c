@@ -129,6 +129,9 @@ static int crowd_main(struct bench *b, struct workers *workers, struct worker_re
                                     .clients = b->options->connect,
                                     .window = *workers->window};
     int error = crowd_run(&plan, &result->crowd);
+    if (result->crowd.failed > 0)
+        fprintf(stderr, "kho-bench: a client of --connect failed: %s\n",
+                kho_strerror(result->crowd.first_error));
     if (error != 0)
         report_error(b, "cannot create the clients of --connect", error);
     return error == 0 ? 0 : 1;
