@@ -100,6 +100,8 @@ static int run_with(const struct args *args, const char *name)
         return report_error(CLI_EUSAGE, "--take-over requires --once");
     if (args_flag(args, "to"))
         return follow_run(args, name);
+    if (promoting && !certs_role_check(args, "certs", ROLES_ADMIN))
+        return EXIT_DENIED;
     int code = remote_open(&remote, args);
     if (code == EXIT_OK)
         code = promoting ? run_promote(&remote, name, json) : run_forget(&remote, name, json);
