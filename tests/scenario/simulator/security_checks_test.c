@@ -1,0 +1,123 @@
+/* security_checks_test.c: each check of a secured run fails when it should. The tests share one run
+ * without faults, which passes all checks, and show the checks what they must report. */
+#include "tests/sim/workload/hostile/hostile_internal.h"
+#include "tests/sim/workload/workload.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+
+#include <cmocka.h>
+
+static struct sim sim;
+static struct workload workload, *const w = &workload;
+
+static int run_end(void **state)
+{
+    (void)state;
+    workload_fini(w);
+    sim_fini(&sim);
+    return 0;
+}
+
+/* Takes the first survivable seed whose clients write to the secret collection. */
+static int run_begin(void **state)
+{
+    struct limits limits = {.calls_max = 100,
+                            .rounds_max = 1,
+                            .mode = RUN_MODE_CAS,
+                            .security = RUN_SECURITY_ON,
+                            .keep_running = true};
+    for (int i = 0; i < SIM_FAULT_COUNT; i++)
+        limits.fault_disabled[i] = true;
+    for (uint64_t seed = 1; seed < 50; seed++) {
+        sim_init(&sim, seed, false);
+        workload_run_limited(w, &sim, &limits);
+        assert_string_equal(sim.failure, "");
+        if (!w->plan.unsurvivable && w->tracked_count > w->plan.keys)
+            return 0;
+        (void)run_end(state);
+    }
+    return -1;
+}
+
+/* Checks that the simulation has failed with a message that contains `part`, and clears the
+ * failure. */
+static void expect_failed(const char *part)
+{
+    if (!sim.failed || strstr(sim.failure, part) == NULL)
+        fail_msg("expected '%s', got '%s'", part, sim.failure);
+    sim.failed = false;
+    sim.failure[0] = '\0';
+}
+
+/* The hostile client has attacked, and was served where its grant allows that. */
+static void test_attacks_ran(void **state)
+{
+    (void)state;
+    assert_true(w->checked.attacks_served > 0 && w->checked.attacks_denied > 0);
+    assert_true(w->checked.promises_signed > 0 && w->checked.forged_records > 0);
+}
+
+/* A version has one record, and a writer must have written it to that key. */
+static void test_records(void **state)
+{
+    (void)state;
+    const struct tracked_key *key = &w->tracked_keys[w->plan.keys - 1];
+    const struct history_op *put = &w->history.ops[w->history.count - 1];
+    assert_true(put->kind == HISTORY_WRITE && put->key == key->history_key);
+    struct sighting seen = {.collection = 1,
+                            .key = key->bytes,
+                            .key_len = key->len,
+                            .version = {1, 1},
+                            .origin = {1, 1},
+                            .hash = w->value_hashes[put->value]};
+    access_check_record(w, &seen, "here");
+    assert_string_equal(sim.failure, "");
+    seen.hash.bytes[0]++;
+    access_check_record(w, &seen, "here");
+    expect_failed("differs from another one with that version");
+    seen.version.counter++;
+    access_check_record(w, &seen, "here");
+    expect_failed("no writer has written");
+}
+
+/* The search finds secrets at any offset. */
+static void test_secrets(void **state)
+{
+    (void)state;
+    uint8_t frame[64] = {0};
+    struct key_hash hash;
+    const struct tracked_key *secret = &w->tracked_keys[w->plan.keys];
+    secrets_search(w->hostile, frame, sizeof frame);
+    assert_string_equal(sim.failure, "");
+    memcpy(frame + 3, secret->bytes, secret->len);
+    secrets_search(w->hostile, frame, 3 + secret->len);
+    expect_failed("receives a key");
+    (void)medium_locate(w, SECRET_COLLECTION, secret->bytes, secret->len, &hash);
+    kho_store64(frame + 5, hash.high);
+    secrets_search(w->hostile, frame, sizeof frame);
+    expect_failed("receives a fingerprint");
+}
+
+/* The last client may read but not write, so only the denial of a write is justified. */
+static void test_denials(void **state)
+{
+    (void)state;
+    const struct call_result call = {.begun_epoch = workload_newest_map(w)->epoch};
+    uint32_t reader = w->plan.clients - 1;
+    access_check_status(w, reader, &call, (struct access_need){1, KHO_RIGHT_WRITE}, KHO_EDENIED);
+    assert_string_equal(sim.failure, "");
+    access_check_status(w, reader, &call, (struct access_need){1, KHO_RIGHT_READ}, KHO_EDENIED);
+    expect_failed("has had the right");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_attacks_ran),
+        cmocka_unit_test(test_records),
+        cmocka_unit_test(test_secrets),
+        cmocka_unit_test(test_denials),
+    };
+    return cmocka_run_group_tests(tests, run_begin, run_end);
+}
