@@ -24,3 +24,4 @@ _/var/lib/kho/data/node-key_
 
 The Debian package installs the guides for admins in
 _/usr/share/doc/kho-node/node/doc_. Start with _install.md_.
+_security.md_ explains certificates and grants.

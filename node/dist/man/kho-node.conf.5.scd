@@ -30,7 +30,7 @@ with *kho node ok-to-stop* that the cluster can spare the node.
 [node]
 data = /var/lib/kho/data
 listen = 10.0.0.1:7700
-certs = /etc/kho/node-certs
+certs = /etc/kho/certs/node
 memory = 4G
 ```
 
