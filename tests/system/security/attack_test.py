@@ -1,0 +1,119 @@
+"""Two attacks from the network succeed against an unsecured cluster, and fail against a secured one:
+reading the traffic, and sending one node a forged map that `kho repair` would then spread."""
+
+import ctypes
+import os
+import socket
+import struct
+
+from certs import tls_context
+from harness import OWN_NETWORK, Cluster, check, connect, done, hello, path, receive, say, wait_for
+
+MAP_PUSH, COMMITTED, COMMIT, RELAYED = 13, 0, 1, 2
+EDENIED, EPLAINTEXT, EUNSIGNED = -1039, -1086, -1090
+KEY, VALUE = os.urandom(12).hex().encode(), os.urandom(200)  # Random bytes are not compressed.
+
+
+class Hash128(ctypes.Structure):
+    _fields_ = [("low", ctypes.c_uint64), ("high", ctypes.c_uint64)]
+
+
+xxhash = ctypes.CDLL("libxxhash.so.0")
+xxh64, xxh128 = xxhash.XXH3_64bits_withSeed, xxhash.XXH3_128bits_withSeed
+xxh64.restype, xxh128.restype = ctypes.c_uint64, Hash128
+xxh64.argtypes = xxh128.argtypes = [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64]
+
+
+def capture_session(cluster):
+    """Returns all packets on this test's own loopback interface while a record is used."""
+    every_protocol, so_rcvbufforce, sol_packet, packet_statistics = 3, 33, 263, 6
+    with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(every_protocol)) as tap:
+        tap.setsockopt(socket.SOL_SOCKET, so_rcvbufforce, 64 << 20)
+        tap.bind(("lo", every_protocol))
+        cluster.kho("put", "records", KEY.decode(), "-", stdin=VALUE)
+        check(cluster.kho("get", "records", KEY.decode()).out == VALUE, "the value is read")
+        check(KEY in cluster.kho("ls", "records").out, "the key is listed")
+        count, dropped = struct.unpack("II", tap.getsockopt(sol_packet, packet_statistics, 8))
+        check(count > 0 and dropped == 0, "the capture is complete")
+        return b"".join(tap.recv(1 << 17) for _ in range(count))
+
+
+def forge_map(cluster, keep_signature):
+    """Returns the current map, and a successor without collections (include/proto/map.h)."""
+    cluster.kho("cluster", "map", "--export", path("current.map"))
+    with open(path("current.map"), "rb") as file:
+        current = file.read()
+    os.remove(path("current.map"))
+    partitions, width, nodes, collections = struct.unpack_from("<I3xBHH", current, 56)
+    start = 128 + 192 * nodes
+    table = start + 128 * collections
+    end = len(current) if keep_signature else table + partitions * width * 6
+    forged = bytearray(current[:start] + current[table:end])
+    flags = struct.unpack_from("<H", current, 70)[0] & (32 if keep_signature else 0)
+    struct.pack_into("<HH", forged, 4, *((7, 7) if flags else (4, 1)))
+    struct.pack_into("<Q", forged, 24, struct.unpack_from("<Q", current, 24)[0] + 1)
+    struct.pack_into("<H", forged, 66, 0)
+    struct.pack_into("<H", forged, 70, flags)
+    struct.pack_into("<I", forged, 76, len(forged))
+    digest = xxh128(bytes(forged[48:]), len(forged) - 48, xxh64(bytes(forged[:32]), 32, 0))
+    struct.pack_into(">QQ", forged, 32, digest.high, digest.low)
+    return current, bytes(forged)
+
+
+def push(port, certs, commit, current, forged):
+    """Sends a map to one node, and returns the status (include/proto/wire.h)."""
+    connection = tls_context(certs).wrap_socket(connect(port)) if certs else connect(port)
+    with connection:
+        connection.sendall(hello())
+        status = struct.unpack_from("<i", receive(connection, 128), 8)[0]
+        if status != 0:
+            return status
+        body = current[24:40] + struct.pack("<B7x", commit) + forged
+        start = struct.pack("<IBBH", 64 + len(body), MAP_PUSH, 0, 1)
+        rest = struct.pack("<Q16x16s8x", 1, current[8:24])
+        checksum = xxh64(body, len(body), xxh64(start + rest, 56, 0))
+        connection.sendall(start + struct.pack("<Q", checksum) + rest + body)
+        return struct.unpack_from("<i", receive(connection, 64), 56)[0]
+
+
+def records(cluster):
+    return [node["stats"]["records"] for node in cluster.status().values()]
+
+
+plain, secured = Cluster(directory="plain"), Cluster(directory="secured", secure=True)
+
+if OWN_NETWORK:
+    say("only the packets of an unsecured cluster contain keys and values")
+    packets = capture_session(plain)
+    check(KEY in packets and VALUE in packets and b"records" in packets, "plaintext is readable")
+    packets = capture_session(secured)
+    for secret in KEY, VALUE[:16], VALUE[-16:], b"records", b"khoH", b"kho://":
+        check(secret not in packets, "the packets do not contain %r" % secret)
+else:
+    say("the packet capture is left out, because it needs root")
+
+for cluster in plain, secured:
+    cluster.kho("put", "records", KEY.decode(), "-", stdin=VALUE)
+    cluster.kho("repair")
+    check(records(cluster) == [1, 1, 1], "each node has the record")
+
+say("a forged map and a repair empty an unsecured cluster")
+check(push(plain.port("a"), None, COMMITTED, *forge_map(plain, False)) == 0, "the node accepts")
+plain.kho("repair")
+wait_for("no records on any node", lambda: records(plain) == [0, 0, 0])
+
+say("a secured cluster refuses that map from everybody, and loses nothing")
+senders = [secured.issue(role, "mallory") for role in ("service", "monitor", "auditor")]
+port = secured.port("a")
+for keep_signature in False, True:
+    maps = forge_map(secured, keep_signature)
+    for commit in COMMITTED, COMMIT, RELAYED:
+        expected = {None: EPLAINTEXT, secured.admin: EUNSIGNED,
+                    **dict.fromkeys(senders, EUNSIGNED if commit == RELAYED else EDENIED)}
+        statuses = {certs: push(port, certs, commit, *maps) for certs in expected}
+        check(statuses == expected, "each push of kind %d is refused: %s" % (commit, statuses))
+secured.kho("repair")
+check(forge_map(secured, False)[0] == maps[0], "the map is unchanged")
+check(records(secured) == [1, 1, 1], "each node still has the record")
+check(secured.kho("get", "records", KEY.decode()).out == VALUE, "the record is intact")
+done()
