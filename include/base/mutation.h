@@ -155,6 +155,8 @@
     X(data_unlimited, "a rate limit does not pause DATA frames that belong to no request")         \
     X(relays_unbounded, "a node checks any number of relayed maps in one step")                    \
     X(footer_searched, "compaction and streams look for blocks inside footers")                    \
+    X(headers_without_secret, "a node with a certificate writes headers that clients can imitate") \
+    X(unprotected_continued, "a node that gets a certificate appends to an unprotected segment")   \
     X(copy_unbounded, "a node accepts a copy with any counter")                                    \
     X(limit_without_step, "a node refuses the successor of a version at the counter limit")        \
     X(far_write_not_copied,                                                                        \

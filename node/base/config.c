@@ -37,6 +37,8 @@ bool shard_options_valid(const struct shard_options *o)
         return false;
     if (o->compact_dead_percent < 10 || o->compact_dead_percent > 90)
         return false;
+    if (o->crypto != NULL && kho_id_is_zero(&o->secret))
+        return false;
     return o->memory_max >= 64 * mib && o->connections_max >= 1 &&
            o->connections_max <= (1u << 16) && o->clients_max <= o->connections_max &&
            o->footer_entries >= 1 && o->footer_entries <= FOOTER_ENTRIES && o->commits_max >= 1 &&

@@ -14,6 +14,9 @@ struct shard_options {
     struct kho_id incarnation;
     struct kho_id boot;
     uint64_t seed;
+    /* Unpredictable bytes, which become the shard's secret if it has a certificate and no secret
+     * yet (manifest.h). They must not be zero if `crypto` is set. */
+    struct kho_id secret;
     /* 32 MiB to 256 MiB, a multiple of 1 MiB. Tests may use as little as 1 MiB if each of their
      * records fits. */
     uint64_t segment_bytes;

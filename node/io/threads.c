@@ -103,7 +103,8 @@ static bool worker_start(struct node *node, uint32_t number)
     shard->shard_count = node->shard_count;
     shard->alignment = dir->alignment;
     int code = 0;
-    if (getrandom(&shard->seed, sizeof shard->seed, 0) != (ssize_t)sizeof shard->seed)
+    if (getrandom(&shard->seed, sizeof shard->seed, 0) != (ssize_t)sizeof shard->seed ||
+        getrandom(&shard->secret, sizeof shard->secret, 0) != (ssize_t)sizeof shard->secret)
         code = EIO;
     if (code == 0)
         code = pthread_create(&worker->thread, NULL, worker_run, worker);

@@ -5,7 +5,7 @@
 #include "node/io/loop.h"
 
 struct threads_options {
-    /* A template: the index, count, alignment and seed are set per shard. */
+    /* A template: the index, count, alignment, seed and secret are set per shard. */
     struct shard_options shard;
     const struct datadir *datadir;   /* opened and locked; borrowed */
     uint64_t busy_poll_ns;           /* see uring_set_busy_poll() */

@@ -135,10 +135,19 @@ void store_progress(const struct store *store, uint64_t *ret_done, uint64_t *ret
 
 /* --- The end of recovery ---------------------------------------------------------------------- */
 
+/* Returns true if the segment has the alignment and the protection that a new one would have. */
+static bool segment_up_to_date(const struct store_state *shared, const struct segment *s)
+{
+    const struct manifest *manifest = &shared->manifest;
+    return s->alignment == shared->options.alignment &&
+           (manifest->protected_from == 0 || manifest_is_protected(manifest, s->id) ||
+            KHO_MUTATION(unprotected_continued));
+}
+
 /* Seals the segments that the log cannot use, and returns the slot of the segment in which it
  * continues, or LOG_NO_SEGMENT. The log can continue only in the last segment that was written to,
  * because sequences must increase from one segment to the next. Earlier segments are sealed, and so
- * are those with a different alignment. The log holds only a current and a next segment, so if more
+ * are those that are not up to date. The log holds only a current and a next segment, so if more
  * than two usable ones remain, the oldest are sealed too. There can be three if writes failed while
  * the log was switching segments. */
 static uint32_t segments_seal_unusable(struct store *store)
@@ -152,12 +161,12 @@ static uint32_t segments_seal_unusable(struct store *store)
             last_written = i;
             usable_count = 0;
         }
-        usable_count += !s->sealed && s->alignment == store->shared.options.alignment;
+        usable_count += !s->sealed && segment_up_to_date(&store->shared, s);
     }
     for (uint32_t i = 0; i < manifest->segments.count; i++) {
         struct segment *s = manifest_segment(manifest, i);
         bool before = last_written != LOG_NO_SEGMENT && i < last_written;
-        bool fits = !before && s->alignment == store->shared.options.alignment;
+        bool fits = !before && segment_up_to_date(&store->shared, s);
         if (s->sealed || (fits && usable_count <= 2))
             continue;
         usable_count -= fits;
@@ -287,6 +296,8 @@ static void handle_recovery_result(struct store *store, int state, struct kho_no
     }
     store->recovered = true;
     store_promises_restore(store);
+    if (shared->options.crypto != NULL && !KHO_MUTATION(headers_without_secret))
+        manifest_protect(&shared->manifest, shared->options.secret);
     if (shared->map.bytes != NULL) {
         store_purge_after_recovery(store);
         usage_recount(shared);

@@ -1,5 +1,5 @@
 /* stories.c: the workloads during which the power is cut. They are named "create", "append",
- * "seal", "checkpoint", "compact" and "recycle".
+ * "seal", "checkpoint", "compact", "recycle" and "protect".
  *
  * Each story prepares the store with power cuts disabled, enables them, and finally asserts that
  * the operation under test did happen. */
@@ -211,8 +211,33 @@ static void recycle(struct hunt *hunt, struct runner *runner, struct kho_random 
     runner_run(runner);
 }
 
+/* --- The first start with a certificate ------------------------------------------------------- */
+
+static void protect(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
+{
+    static const struct crypto certificate; /* the store calls none of its functions */
+    begin(runner);
+    for (uint32_t i = 0; i < 4; i++)
+        burst(hunt, runner, rng);
+    runner_run(runner);
+    /* Recovery is offered another secret, and must prefer one that is already on the disk. */
+    runner->options.crypto = hunt->options.crypto = &certificate;
+    runner->options.secret = kho_random_id(rng);
+    hunt->options.secret = kho_random_id(rng);
+    hunt->open = true;
+    runner_restart(runner);
+    for (uint32_t i = 0; i < 6 && !runner->over; i++)
+        burst(hunt, runner, rng);
+    runner_run(runner);
+    if (runner->over)
+        return;
+    const struct manifest *manifest = &runner->store->shared.manifest;
+    uint64_t current = manifest_segment(manifest, runner->store->log.current)->id;
+    KHO_ASSERT(manifest_is_protected(manifest, current));
+}
+
 const struct story stories[] = {
-    {"create", create},         {"append", append},   {"seal", seal},
-    {"checkpoint", checkpoint}, {"compact", compact}, {"recycle", recycle},
+    {"create", create},   {"append", append},   {"seal", seal},       {"checkpoint", checkpoint},
+    {"compact", compact}, {"recycle", recycle}, {"protect", protect},
 };
 static_assert(KHO_COUNT_OF(stories) == STORIES, "STORIES must match the table");

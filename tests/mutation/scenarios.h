@@ -99,6 +99,8 @@ static const struct known_scenario {
     {MUTATION_data_unlimited, "fairness_test"},
     {MUTATION_relays_unbounded, "fairness_test"},
     {MUTATION_footer_searched, "hostile_writer_test"},
+    {MUTATION_headers_without_secret, "hostile_writer_test"},
+    {MUTATION_unprotected_continued, "hostile_writer_test"},
     {MUTATION_peer_plaintext, "client_trust_test"},
     {MUTATION_peer_any_role, "client_trust_test"},
     {MUTATION_peer_any_name, "client_trust_test"},

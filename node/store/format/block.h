@@ -13,7 +13,7 @@
  *      6   2 least_reader the oldest format version whose readers can use this block: 1
  *      8   8 sequence     of the commit that contains the block
  *     16  16 cluster
- *     32  16 incarnation
+ *     32  16 incarnation  or the shard's secret, in a protected segment (manifest.h)
  *     48   4 shard
  *     52   4 collection   of all its records, or 0 if they belong to several collections
  *     56   8 segment      id
@@ -54,7 +54,7 @@ enum {
 /* Identifies the shard that wrote some bytes. Every header on disk contains it. */
 struct identity {
     struct kho_id cluster;
-    struct kho_id incarnation;
+    struct kho_id incarnation; /* in a protected segment, the shard's secret (manifest.h) */
     uint32_t shard;
 };
 

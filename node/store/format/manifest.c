@@ -16,7 +16,8 @@ enum {
     AT_CHECKSUMMED = 32,
     AT_BASE_CHECKSUM = 144,
     AT_PROMISE_MARK = 160,
-    AT_RESERVED = 168,
+    AT_SECRET = 168,
+    AT_PROTECTED_FROM = 184,
     AT_CHECKPOINT_SUM = 40
 };
 
@@ -107,6 +108,15 @@ void manifest_unset_partitions(struct manifest *manifest)
 }
 
 /* --- Segments --------------------------------------------------------------------------------- */
+
+void manifest_protect(struct manifest *manifest, struct kho_id secret)
+{
+    KHO_ASSERT(!kho_id_is_zero(&secret));
+    if (manifest->protected_from != 0)
+        return;
+    manifest->secret = secret;
+    manifest->protected_from = manifest->next_segment;
+}
 
 int manifest_reserve_slot(struct manifest *manifest, uint32_t *ret_slot)
 {
@@ -530,10 +540,11 @@ static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
 void manifest_encode(const struct manifest *m, uint8_t *to)
 {
     size_t length = manifest_length(m);
+    uint16_t format = m->protected_from != 0 ? 4 : m->promise_mark != 0 ? 3 : 2;
     memset(to, 0, length);
     kho_store32(to, MANIFEST_MAGIC);
-    kho_store16(to + 4, m->promise_mark != 0 ? 3 : 2);
-    kho_store16(to + 6, m->promise_mark != 0 ? 3 : 1);
+    kho_store16(to + 4, format);
+    kho_store16(to + 6, format >= 3 ? format : 1);
     kho_store64(to + 8, length);
     memcpy(to + 32, m->identity.cluster.bytes, 16);
     memcpy(to + 48, m->identity.incarnation.bytes, 16);
@@ -553,6 +564,8 @@ void manifest_encode(const struct manifest *m, uint8_t *to)
     kho_store64(to + 136, m->base);
     memcpy(to + AT_BASE_CHECKSUM, m->base_checksum.bytes, 16);
     kho_store64(to + AT_PROMISE_MARK, m->promise_mark);
+    memcpy(to + AT_SECRET, m->secret.bytes, 16);
+    kho_store64(to + AT_PROTECTED_FROM, m->protected_from);
     uint8_t *end = encode_lists(m, to + MANIFEST_HEADER);
     KHO_ASSERT((size_t)(end - to) == length);
     struct kho_id checksum = manifest_checksum(to, length);
@@ -730,13 +743,16 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
     m->base = kho_load64(from + 136);
     memcpy(m->base_checksum.bytes, from + AT_BASE_CHECKSUM, 16);
     m->promise_mark = kho_load64(from + AT_PROMISE_MARK);
+    memcpy(m->secret.bytes, from + AT_SECRET, 16);
+    m->protected_from = kho_load64(from + AT_PROTECTED_FROM);
     uint64_t expected_length =
         MANIFEST_HEADER + (uint64_t)segments * MANIFEST_SEGMENT +
         (uint64_t)markers * marker_bytes(partitions) + (uint64_t)damages * MANIFEST_DAMAGE +
         (uint64_t)watermarks * MANIFEST_WATERMARK + (uint64_t)reclaimed * MANIFEST_RECLAIMED;
     if (partitions > KHO_PARTITIONS_MAX || expected_length != length || m->shard_count == 0 ||
         markers > MANIFEST_MARKERS_MAX || damages > MANIFEST_DAMAGES_MAX ||
-        !all_zero(from + AT_RESERVED, MANIFEST_HEADER - AT_RESERVED) ||
+        (m->protected_from == 0) != kho_id_is_zero(&m->secret) ||
+        m->protected_from > m->next_segment || m->next_segment == 0 ||
         m->generation > MONOTONIC_MAX || m->durable > MONOTONIC_MAX || m->base > MONOTONIC_MAX ||
         m->next_segment > MONOTONIC_MAX || m->next_marker > MONOTONIC_MAX ||
         m->readmitted > MONOTONIC_MAX || m->promise_mark > KHO_COUNTER_MAX ||

@@ -9,9 +9,11 @@
  * Header (192 bytes)
  *    off len field
  *      0   4 magic "khoN"
- *      4   2 format       3 if there is a promise mark, else 2; format 1 has no checkpoint
- *      6   2 least_reader 3 if there is a promise mark, else 1. An older reader would forget the
- *                         promises, and would take records with a lineage for corruption
+ *      4   2 format       4 if there is a secret, else 3 if there is a promise mark, else 2;
+ *                         format 1 has no checkpoint
+ *      6   2 least_reader the format if that is 3 or 4, else 1. An older reader would forget the
+ *                         promises, and would take records with a lineage, or protected segments,
+ *                         for corruption
  *      8   8 length       of the header and the five lists
  *     16  16 checksum     XXH3-128, canonical byte order, of the bytes from 32 to `length`,
  *                         seeded with the XXH3-64 of the first 16 bytes
@@ -36,7 +38,18 @@
  *                         predecessor of the first listed commit
  *    160   8 promise_mark a counter above every ballot that the shard has promised (R8). It is 0
  *                         until a map has a cas collection, and never again afterwards
- *    168  24 reserved, 0
+ *    168  16 secret       random; zero until the shard has run with a certificate, and then never
+ *                         changed
+ *    184   8 protected_from  the id of the first protected segment, at most `next_segment`; 0 if
+ *                         there is no secret
+ *
+ * The headers in a protected segment hold the secret in place of the incarnation. Readers search
+ * for headers after damage, and a stream starts at an offset that the client chooses. They then
+ * look at bytes that clients wrote, and a client knows every other field of a header. Without the
+ * secret, it could imitate a commit with records of any collection. Neither the secret nor a header
+ * may therefore be sent or logged. The secret is durable before a segment uses it, because the log
+ * writes only to segments that a durable manifest lists. It cannot be lost or damaged unnoticed,
+ * because a shard does not start without an intact manifest.
  *
  * Segment (88 bytes), sorted by id
  *      0   8 id
@@ -112,7 +125,7 @@ struct shard_env;
 
 enum {
     MANIFEST_HEADER = 192,
-    MANIFEST_FORMAT = 3,
+    MANIFEST_FORMAT = 4,
     MANIFEST_MARK_MIN = 1, /* a promise mark that refuses no ballot */
     MANIFEST_CHECKPOINT = 4096,
     MANIFEST_SEGMENT = 88,
@@ -245,6 +258,8 @@ struct manifest {
     uint32_t shard_count;
     uint64_t generation, durable, next_segment, next_marker, readmitted;
     uint64_t promise_mark;
+    struct kho_id secret;
+    uint64_t protected_from;
     uint32_t partitions;
     struct list segments; /* struct segment, indexed by slot */
     /* Slots of the oldest and newest listed segment, and the number listed. */
@@ -273,6 +288,22 @@ void manifest_fini(struct manifest *manifest);
 int manifest_set_partitions(struct manifest *manifest, uint32_t partitions);
 /* Undoes manifest_set_partitions(), and removes all watermarks and markers. */
 void manifest_unset_partitions(struct manifest *manifest);
+
+/* Protects all future segments with `secret`, unless the manifest already has a secret. */
+void manifest_protect(struct manifest *manifest, struct kho_id secret);
+static inline bool manifest_is_protected(const struct manifest *manifest, uint64_t segment)
+{
+    return manifest->protected_from != 0 && segment >= manifest->protected_from;
+}
+/* Returns the identity in the headers of the segment with this id. */
+static inline struct identity manifest_segment_identity(const struct manifest *manifest,
+                                                        uint64_t segment)
+{
+    struct identity identity = manifest->identity;
+    if (manifest_is_protected(manifest, segment))
+        identity.incarnation = manifest->secret;
+    return identity;
+}
 
 size_t manifest_length(const struct manifest *manifest);
 /* Writes manifest_length() bytes. */

@@ -405,8 +405,8 @@ static bool footer_start(struct log *log)
                                    .offset = log->position,
                                    .last = segment->last_sequence,
                                    .predecessor = log->predecessor};
-    footer_encode(&shared->pending_footer, &shared->manifest.identity, segment->alignment, &header,
-                  f->buffer);
+    struct identity identity = manifest_segment_identity(&shared->manifest, segment->id);
+    footer_encode(&shared->pending_footer, &identity, segment->alignment, &header, f->buffer);
     f->in_flight = true;
     f->segment = log->current;
     f->after_sequence = header.last;
@@ -474,7 +474,8 @@ static bool choose_location(struct log *log, struct commit *c)
     return true;
 }
 
-static struct kho_id encode_blocks(struct log *log, struct commit *c, uint64_t segment)
+static struct kho_id encode_blocks(struct commit *c, const struct identity *identity,
+                                   uint64_t segment)
 {
     struct kho_id headers_hash = {{0}};
     for (uint32_t i = 0; i < c->block_count; i++) {
@@ -488,7 +489,7 @@ static struct kho_id encode_blocks(struct log *log, struct commit *c, uint64_t s
                                       .records = b->records,
                                       .codec = b->codec,
                                       .body_hash = b->hash};
-        block_header_encode(&header, &log->shared->manifest.identity, c->buffer + b->offset);
+        block_header_encode(&header, identity, c->buffer + b->offset);
         commit_hash_block_header(&headers_hash, c->buffer + b->offset);
     }
     return headers_hash;
@@ -511,10 +512,11 @@ static bool commit_start(struct log *log, struct commit *c, struct kho_now now)
                                    .length = c->length,
                                    .records = c->entry_count,
                                    .predecessor = log->predecessor};
-    header.headers_hash = encode_blocks(log, c, segment->id);
+    struct identity identity = manifest_segment_identity(&log->shared->manifest, segment->id);
+    header.headers_hash = encode_blocks(c, &identity, segment->id);
     /* The first sector holds the header, so it is never zero. */
     header.zero_sectors = zero_sectors(c->buffer + SECTOR, c->length - SECTOR);
-    commit_header_encode(&header, &log->shared->manifest.identity, c->buffer, &log->predecessor);
+    commit_header_encode(&header, &identity, c->buffer, &log->predecessor);
     c->state = COMMIT_IN_FLIGHT;
     c->started_ns = now.mono_ns;
     queue_push(&log->in_flight, &c->link);

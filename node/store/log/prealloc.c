@@ -191,8 +191,9 @@ static void header_write(struct prealloc *prealloc, struct kho_now now)
                                     .size = shared->options.segment_bytes,
                                     .created_ms = now.wall_ms,
                                     .alignment = shared->options.alignment};
+    struct identity identity = manifest_segment_identity(&shared->manifest, prealloc->id);
     prealloc->zeroed = 0;
-    segment_header_encode(&header, &shared->manifest.identity, prealloc->buffer);
+    segment_header_encode(&header, &identity, prealloc->buffer);
     start_step(prealloc, STEP_HEADER, OP_WRITE);
 }
 

@@ -29,6 +29,7 @@ void purge_check_commit(struct store_state *shared, uint32_t slot, const uint8_t
                         const struct commit_header *header, struct kho_now now)
 {
     struct segment *segment = manifest_segment(&shared->manifest, slot);
+    struct identity identity = manifest_segment_identity(&shared->manifest, segment->id);
     struct index_digest totals;
     struct block_header block;
     struct record record;
@@ -38,8 +39,7 @@ void purge_check_commit(struct store_state *shared, uint32_t slot, const uint8_t
     index_totals(shared->index, &totals);
     if (totals.tombstones == 0)
         return; /* tombstones that arrive later are excluded from this pass */
-    for (; commit_next_block(bytes, header, &shared->manifest.identity, &at, &block) == 1;
-         block_start = at) {
+    for (; commit_next_block(bytes, header, &identity, &at, &block) == 1; block_start = at) {
         const uint8_t *raw = bytes + block_start + BLOCK_HEADER;
         uint32_t offset = 0;
         if (!block_body_matches(&block, raw))

@@ -104,16 +104,17 @@ static bool verify_commit(struct scrub *scrub, const uint8_t *bytes,
                           const struct commit_header *header, struct kho_now now)
 {
     struct store_state *shared = scrub->shared;
+    struct identity identity = manifest_segment_identity(&shared->manifest, scrub->segment);
     struct damage_list damaged = {.count = 0};
     struct commit_check check;
     struct block_header block;
     uint32_t at = COMMIT_HEADER;
-    commit_check(bytes, header, &shared->manifest.identity, &check);
+    commit_check(bytes, header, &identity, &check);
     if (check.intact)
         return true;
     for (uint32_t i = 0; i < header->blocks; i++) {
         uint32_t block_start = at;
-        if (commit_next_block(bytes, header, &shared->manifest.identity, &at, &block) != 1)
+        if (commit_next_block(bytes, header, &identity, &at, &block) != 1)
             break;
         if (block_body_matches(&block, bytes + block_start + BLOCK_HEADER) ||
             manifest_damage_known(&shared->manifest, scrub->segment, block.offset, BLOCK_HEADER))
@@ -129,7 +130,7 @@ static bool verify_commit(struct scrub *scrub, const uint8_t *bytes,
  * advancing, 0 if a read is in flight, or -ENOMEM. */
 static int verify_next(struct scrub *scrub, const struct segment *s, struct kho_now now)
 {
-    const struct identity *identity = &scrub->shared->manifest.identity;
+    struct identity identity = manifest_segment_identity(&scrub->shared->manifest, s->id);
     struct commit_header commit;
     struct footer_header footer_header;
     struct footer footer;
@@ -139,10 +140,10 @@ static int verify_next(struct scrub *scrub, const struct segment *s, struct kho_
     int available = read_window_need(&scrub->read_window, scrub->position, length, &bytes);
     if (available != 1)
         return available;
-    bool is_commit = commit_header_decode(bytes, identity, &commit, &checksum) == 0 &&
+    bool is_commit = commit_header_decode(bytes, &identity, &commit, &checksum) == 0 &&
                      commit.segment == s->id && commit.offset == scrub->position &&
                      commit.length % s->alignment == 0 && commit.length <= left;
-    bool is_footer = !is_commit && footer_header_decode(bytes, identity, &footer_header) == 0 &&
+    bool is_footer = !is_commit && footer_header_decode(bytes, &identity, &footer_header) == 0 &&
                      footer_header.segment == s->id && footer_header.offset == scrub->position &&
                      footer_header.length % s->alignment == 0 && footer_header.length <= left;
     if (is_commit || is_footer) {

@@ -372,7 +372,8 @@ static int verify_fetched_header(const struct reader *reader, const struct fetch
     const uint8_t *block = f->op.data + skip;
     if (bytes_read < skip + BLOCK_HEADER)
         return KHO_EMALFORMED;
-    int error = block_header_decode(block, &shared->manifest.identity, ret_header);
+    struct identity identity = manifest_segment_identity(&shared->manifest, segment->id);
+    int error = block_header_decode(block, &identity, ret_header);
     if (error != 0)
         return error;
     bool location_matches =

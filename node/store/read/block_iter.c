@@ -27,6 +27,7 @@ void block_iter_open(struct block_iter *iter, uint32_t slot)
     read_window_open(&iter->read_window, segment->file, segment->size);
     iter->slot = slot;
     iter->segment = segment->id;
+    iter->identity = manifest_segment_identity(&iter->shared->manifest, segment->id);
     iter->position = segment_start(segment->alignment);
     iter->end = segment->sealed ? segment->end : segment->written_end;
     iter->bytes_traversed = 0;
@@ -64,7 +65,7 @@ static enum block_iter_status request_bytes(struct block_iter *iter, size_t leng
 static bool header_at(const struct block_iter *iter, const uint8_t *bytes,
                       struct block_header *ret_header)
 {
-    return block_header_decode(bytes, &iter->shared->manifest.identity, ret_header) == 0 &&
+    return block_header_decode(bytes, &iter->identity, ret_header) == 0 &&
            ret_header->segment == iter->segment && ret_header->offset == iter->position &&
            iter->position + BLOCK_HEADER + ret_header->stored_len <= iter->end;
 }
@@ -75,7 +76,7 @@ static bool header_at(const struct block_iter *iter, const uint8_t *bytes,
 static uint64_t distance_to_next(const struct block_iter *iter, const uint8_t *bytes)
 {
     struct footer_header footer;
-    if (footer_header_decode(bytes, &iter->shared->manifest.identity, &footer) != 0 ||
+    if (footer_header_decode(bytes, &iter->identity, &footer) != 0 ||
         footer.segment != iter->segment || footer.offset != iter->position ||
         KHO_MUTATION(footer_searched))
         return BLOCK_ALIGN;

@@ -31,7 +31,8 @@ struct block_iter {
     struct store_state *shared;
     struct read_window read_window;
     uint32_t slot;
-    uint64_t segment; /* segment id */
+    uint64_t segment;         /* segment id */
+    struct identity identity; /* of the segment's headers */
     uint64_t position, end;
     uint64_t bytes_traversed; /* bytes advanced since block_iter_open() */
     bool read_in_flight, failed;

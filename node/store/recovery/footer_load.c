@@ -143,12 +143,13 @@ static bool load_open(const struct footer_load *loader, struct footer_read *load
     const struct store_state *shared = loader->shared;
     const struct footer_range *range = &loader->ranges[load->range];
     const uint8_t *bytes = load->buffer + (range->offset - load->op.offset);
+    struct identity identity = manifest_segment_identity(&shared->manifest, segment_of(loader)->id);
     struct footer_header header;
     /* The range was already validated by the manifest, the prescan or the last footer. */
     KHO_ASSERT(range->end - range->offset >= FOOTER_HEADER && range->end <= loader->limit);
     if (load->op.result < 0 || (uint32_t)load->op.result < load->bytes)
         return false;
-    if (footer_header_decode(bytes, &shared->manifest.identity, &header) != 0 ||
+    if (footer_header_decode(bytes, &identity, &header) != 0 ||
         header.segment != segment_of(loader)->id || header.offset != range->offset ||
         header.length != range->end - range->offset ||
         footer_open(bytes, &header, &load->footer) != 0 || !partitions_valid(shared, &load->footer))

@@ -4,7 +4,8 @@
  * advance one alignment unit at a time until the next valid header of this segment. The replay
  * remembers that gap, and whether it held only zeros. All blocks of an accepted commit are
  * verified. The intact blocks of a damaged commit are still used: after a corrupt block header, the
- * next one is searched for in steps of 64 bytes.
+ * next one is searched for in steps of 64 bytes. Both searches pass over values, in which clients
+ * cannot imitate the headers of a protected segment (manifest.h).
  *
  * Failure: recovery stops instead of guessing if there is no memory for the index or for a damage
  * marker. */
@@ -88,7 +89,9 @@ static void gap_close(struct replay *replay)
 /* Starts reading the range [position, limit) of the current segment. */
 static void range_begin(struct replay *replay, uint64_t position, uint64_t limit)
 {
-    readahead_open(&replay->readahead, slot_segment(replay, replay->slot)->file, position, limit);
+    const struct segment *s = slot_segment(replay, replay->slot);
+    readahead_open(&replay->readahead, s->file, position, limit);
+    replay->identity = manifest_segment_identity(&replay->shared->manifest, s->id);
     replay->position = position;
     replay->limit = limit;
     gap_close(replay);
@@ -106,8 +109,7 @@ static bool header_at(const struct replay *replay, const uint8_t *bytes,
                       struct commit_header *ret_header, struct kho_id *ret_checksum)
 {
     const struct segment *s = slot_segment(replay, replay->slot);
-    if (commit_header_decode(bytes, &replay->shared->manifest.identity, ret_header, ret_checksum) !=
-        0)
+    if (commit_header_decode(bytes, &replay->identity, ret_header, ret_checksum) != 0)
         return false;
     return ret_header->segment == s->id && ret_header->offset == replay->position &&
            ret_header->length % s->alignment == 0 &&
@@ -119,7 +121,7 @@ static bool footer_at(const struct replay *replay, const uint8_t *bytes,
                       struct footer_header *ret_header)
 {
     const struct segment *s = slot_segment(replay, replay->slot);
-    if (footer_header_decode(bytes, &replay->shared->manifest.identity, ret_header) != 0)
+    if (footer_header_decode(bytes, &replay->identity, ret_header) != 0)
         return false;
     return ret_header->segment == s->id && ret_header->offset == replay->position &&
            ret_header->length % s->alignment == 0 &&
@@ -473,8 +475,7 @@ static bool block_search(const struct replay *replay, const uint8_t *bytes,
          at += BLOCK_ALIGN) {
         struct block_header block;
         uint32_t next = at;
-        if (commit_next_block(bytes, commit, &replay->shared->manifest.identity, &next, &block) ==
-            1) {
+        if (commit_next_block(bytes, commit, &replay->identity, &next, &block) == 1) {
             *offset = at;
             return true;
         }
@@ -490,8 +491,7 @@ static bool each_gap_is_one_block(const struct replay *replay, const uint8_t *by
     uint32_t offset = COMMIT_HEADER, good = 0, gaps = 0;
     struct block_header block;
     for (;;) {
-        if (commit_next_block(bytes, commit, &replay->shared->manifest.identity, &offset, &block) ==
-            1)
+        if (commit_next_block(bytes, commit, &replay->identity, &offset, &block) == 1)
             good++;
         else if (block_search(replay, bytes, commit, &offset))
             gaps++;
@@ -512,8 +512,7 @@ static int commit_load(struct replay *replay, const uint8_t *bytes,
     while (error == 0 && found < commit->blocks) {
         struct block_header block;
         at = offset;
-        if (commit_next_block(bytes, commit, &replay->shared->manifest.identity, &offset, &block) !=
-            1) {
+        if (commit_next_block(bytes, commit, &replay->identity, &offset, &block) != 1) {
             bool single = each_gap_is_one_block(replay, bytes, commit);
             bool more = block_search(replay, bytes, commit, &offset);
             uint32_t end = more ? offset : commit->length;
@@ -602,7 +601,7 @@ static int commit_scan(struct replay *replay, const struct commit_header *header
     int continues = check_log_continues(replay, header);
     if (continues != 1)
         return continues;
-    commit_check(bytes, header, &replay->shared->manifest.identity, &check);
+    commit_check(bytes, header, &replay->identity, &check);
     if (!check.intact &&
         (header->sequence > replay->durable || KHO_MUTATION(corruption_truncated)) &&
         !KHO_MUTATION(torn_tail_accepted))
@@ -763,7 +762,7 @@ static int segment_begin(struct replay *replay)
     int available = readahead_need(&replay->readahead, 0, SEGMENT_HEADER, &bytes);
     if (available != 1)
         return step_result_of_read(available);
-    int error = segment_header_decode(bytes, &shared->manifest.identity, &header);
+    int error = segment_header_decode(bytes, &replay->identity, &header);
     if (error == KHO_ECLUSTER || error == KHO_EINCARNATION || error == KHO_ESHARD ||
         (error == 0 && header.segment != s->id)) {
         env_log(shared->env, EVENT_ERROR,

@@ -28,7 +28,8 @@ struct replay {
     struct footer_load footer_load;
     bool prescanning, finished;
     uint32_t slot;
-    uint8_t step; /* progress within the current segment (SLOT_*) */
+    struct identity identity; /* of the headers in the current segment */
+    uint8_t step;             /* progress within the current segment (SLOT_*) */
     /* Index in footer_load.ranges of the next range that a valid footer covers. The blocks are read
      * up to its start. */
     uint32_t range;

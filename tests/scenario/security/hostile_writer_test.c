@@ -4,6 +4,13 @@
 
 #include "node/store/format/footer.h"
 
+static struct vdisk *first_disk(const struct story *s)
+{
+    return s->nodes[0].shards[0].disk;
+}
+
+/* --- Images in a footer ----------------------------------------------------------------------- */
+
 /* A footer has a column with the 4-byte writer ids of its entries, which can spell block headers.
  */
 enum { IMAGES = 64, ENTRIES = (IMAGES + 1) * BLOCK_HEADER / 4, BATCH = 130 };
@@ -26,8 +33,10 @@ static int by_footer_order(const void *a, const void *b)
  * another one. The image that is right claims the next 256 KiB of the segment as its body. */
 static void column_fill(const struct story *s, const struct raw *raw, uint8_t *column)
 {
-    struct identity identity = {.cluster = raw->hello.cluster,
-                                .incarnation = raw->hello.incarnation};
+    /* The test reads the shard's secret from the disk, because older segments have none. */
+    struct identity identity = {.cluster = raw->hello.cluster};
+    struct file_name first = {.kind = FILE_SEGMENT, .id = 1};
+    assert_int_equal(vdisk_peek(first_disk(s), first, 32, identity.incarnation.bytes, 16), 16);
     /* Before it come the runs, the fingerprints, and the counters, which have the width 0. */
     uint32_t start = FOOTER_HEADER + s->cluster->options.partitions * FOOTER_RUN + 9 * ENTRIES +
                      3 * FOOTER_COLUMN_PADDING;
@@ -78,6 +87,7 @@ static void a_footer_cannot_hide_blocks(void **state)
     struct story *s = story_begin(&options, 1);
     fake_crypto_init(&tax, KHO_ROLE_SERVICE, "tax", 0);
     story_grant(s, "tax", OTHER, KHO_RIGHT_ERASE);
+    story_run_ms(s, 1000);
     open_as(s, &raw, &tax);
     imitate_blocks(s, &raw);
     story_put(s, "k", "value");
@@ -94,10 +104,135 @@ static void a_footer_cannot_hide_blocks(void **state)
     story_end(s);
 }
 
+/* --- Images in a value ------------------------------------------------------------------------ */
+
+/* Encodes a commit of one sector that overwrites the key "k" of RECORDS. It uses only what a client
+ * can learn or guess. */
+static void commit_image(const struct story *s, const struct raw *raw, uint64_t segment,
+                         uint64_t offset, uint8_t *to)
+{
+    struct identity identity = {.cluster = raw->hello.cluster,
+                                .incarnation = raw->hello.incarnation};
+    struct record record = make_record(s, RECORDS, "k", "forged");
+    uint32_t size = (uint32_t)record_size(&record);
+    uint8_t *body = to + COMMIT_HEADER + BLOCK_HEADER;
+    struct kho_id checksum;
+    memset(to, 0, SECTOR);
+    record_encode(&record, body);
+    struct commit_header commit = {.sequence = raw->hello.durable + 1,
+                                   .segment = segment,
+                                   .offset = offset,
+                                   .epoch = first_map(s->cluster)->epoch,
+                                   .blocks = 1,
+                                   .length = SECTOR,
+                                   .records = 1};
+    struct block_header block = {.sequence = commit.sequence,
+                                 .segment = segment,
+                                 .offset = offset + COMMIT_HEADER,
+                                 .collection = RECORDS,
+                                 .raw_len = size,
+                                 .stored_len = size,
+                                 .records = 1,
+                                 .body_hash = hash128(body, size)};
+    block_header_encode(&block, &identity, to + COMMIT_HEADER);
+    commit_hash_block_header(&commit.headers_hash, to + COMMIT_HEADER);
+    commit_header_encode(&commit, &identity, to, &checksum);
+}
+
+/* Writes an incompressible value to OTHER, so that the second sector of the commit at `offset` is
+ * the image of another commit. */
+static void imitate_commit(const struct story *s, struct raw *raw, struct file_name segment,
+                           uint64_t offset)
+{
+    uint8_t value[4096], stored[SECTOR];
+    struct kho_random rng;
+    struct message m = {.type = WIRE_WRITE};
+    struct record record = make_record(s, OTHER, "bait", "");
+    uint8_t *image = value + SECTOR - COMMIT_HEADER - BLOCK_HEADER - record_prefix_size(&record);
+    kho_random_init(&rng, 1);
+    for (size_t i = 0; i < sizeof value; i += 16)
+        memcpy(value + i, kho_random_id(&rng).bytes, 16);
+    commit_image(s, raw, segment.id, offset + SECTOR, image);
+    record.value = value;
+    record.raw_len = record.stored_len = sizeof value;
+    record.hash = content_hash(value, sizeof value);
+    add_record(&m, record);
+    assert_int_equal(status_of(ask(raw, &m), 0), 0);
+    assert_int_equal(vdisk_peek(first_disk(s), segment, offset + SECTOR, stored, SECTOR), SECTOR);
+    assert_memory_equal(stored, image, SECTOR);
+}
+
+/* A client hides a commit in a value, and the disk then loses the header of the real commit.
+ * Recovery searches for the next header, and must not accept the image. */
+static void expect_image_ignored(struct story *s, const struct fake_crypto *writer)
+{
+    static const uint8_t zeros[SECTOR];
+    struct file_name segment;
+    struct raw raw;
+    uint64_t end;
+    story_put(s, "k", "value");
+    story_run_ms(s, 5000);
+    assert_true(damage_find_log_end(first_disk(s), &segment, &end));
+    end = kho_round_up(end, SECTOR);
+    open_as(s, &raw, writer);
+    imitate_commit(s, &raw, segment, end);
+    raw_close(&raw);
+    story_run_ms(s, 5000);
+    node_kill(&s->nodes[0]);
+    assert_true(vdisk_poke(first_disk(s), segment, end, zeros, sizeof zeros));
+    story_start(s, 0);
+    story_run_ms(s, 5000);
+    assert_int_equal(story_repair(s, NULL), 0);
+    story_expect(s, "k", "value");
+}
+
+static void a_value_cannot_hide_a_commit(void **state)
+{
+    struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
+    struct fake_crypto tax;
+    (void)state;
+    options.alignment = SECTOR;
+    struct story *s = story_begin(&options, 1);
+    fake_crypto_init(&tax, KHO_ROLE_SERVICE, "tax", 0);
+    story_grant(s, "tax", OTHER, KHO_RIGHT_WRITE);
+    expect_image_ignored(s, &tax);
+    story_end(s);
+}
+
+/* Restarts the first node with a certificate or without one. It must find no damage. */
+static void restart_with(struct story *s, const struct crypto *crypto)
+{
+    story_flush(s);
+    node_kill(&s->nodes[0]);
+    s->nodes[0].crypto = crypto;
+    story_start(s, 0);
+    story_run_ms(s, 5000);
+    story_expect_verified(s);
+}
+
+/* A directory is protected from its first start with a certificate, and stays so without one. */
+static void an_existing_directory_becomes_protected(void **state)
+{
+    struct cluster_options options = secured(KHO_SECURITY_OFF);
+    (void)state;
+    options.certificates = false;
+    options.alignment = SECTOR;
+    struct story *s = story_begin(&options, 1);
+    story_fill(s, "old", 50);
+    restart_with(s, &s->nodes[0].credentials.crypto);
+    story_fill(s, "new", 50);
+    restart_with(s, &s->nodes[0].credentials.crypto);
+    restart_with(s, NULL);
+    expect_image_ignored(s, NULL);
+    story_end(s);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_footer_cannot_hide_blocks),
+        cmocka_unit_test(a_value_cannot_hide_a_commit),
+        cmocka_unit_test(an_existing_directory_becomes_protected),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -558,13 +558,15 @@ void node_start(struct node *node)
 {
     struct cluster *cluster = node->cluster;
     struct shard_options options;
-    struct kho_random rng;
+    struct kho_random rng, secret_rng;
     KHO_ASSERT(!node->up);
     sim_rng(cluster->sim, "boot", (uint64_t)node->index << 32 | node->generation, &rng);
+    sim_rng(cluster->sim, "secret", (uint64_t)node->index << 32 | node->generation, &secret_rng);
     shard_options_init(&options);
     options.shard_count = node->shard_count;
     options.incarnation = node->incarnation;
     options.crypto = node->crypto;
+    options.secret = kho_random_id(&secret_rng);
     options.insecure = node->insecure = cluster->options.level == KHO_SECURITY_OFF;
     options.boot = kho_random_id(&rng);
     options.segment_bytes = cluster->options.segment_bytes;

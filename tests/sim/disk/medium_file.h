@@ -15,6 +15,8 @@ enum {
     M_INCARNATION = 48,
     M_SHARD = 64,
     M_SEGMENTS = 116,
+    M_SECRET = 168,
+    M_PROTECTED_FROM = 184,
     M_HEADER = 192,
     M_SEGMENT_SIZE = 88,
     M_CHECKPOINT_SIZE = 4096,

@@ -362,8 +362,14 @@ bool medium_scan_disk(struct medium_scan *ret_scan, const struct vdisk *disk,
     uint8_t *manifest = medium_read_manifest(disk, owner);
     memset(ret_scan, 0, sizeof *ret_scan);
     bool valid = manifest != NULL && memcmp(manifest + M_CLUSTER, owner->cluster.bytes, 16) == 0;
-    for (uint32_t i = 0; valid && i < kho_load32(manifest + M_SEGMENTS); i++)
-        segment_scan(ret_scan, disk, owner, manifest + M_HEADER + (size_t)i * M_SEGMENT_SIZE);
+    for (uint32_t i = 0; valid && i < kho_load32(manifest + M_SEGMENTS); i++) {
+        const uint8_t *segment = manifest + M_HEADER + (size_t)i * M_SEGMENT_SIZE;
+        uint64_t protected_from = kho_load64(manifest + M_PROTECTED_FROM);
+        struct medium_owner in_headers = *owner;
+        if (protected_from != 0 && kho_load64(segment + S_ID) >= protected_from)
+            memcpy(in_headers.incarnation.bytes, manifest + M_SECRET, 16);
+        segment_scan(ret_scan, disk, &in_headers, segment);
+    }
     free(manifest);
     records_sort(ret_scan);
     for (size_t i = 0; i < ret_scan->count; i++)

@@ -136,18 +136,49 @@ static void promise_mark_needs_format_3(void **state)
         assert_int_equal(kho_load64(encoded.bytes + 160), mark);
     }
     assert_int_equal(decode(&encoded), 0);
-    kho_store16(encoded.bytes + 6, 4);
+    kho_store16(encoded.bytes + 6, MANIFEST_FORMAT + 1);
     reseal(&encoded);
     assert_int_equal(decode(&encoded), KHO_EVERSION);
+}
+
+/* A secret needs a newer reader, applies only to later segments, and is never replaced. */
+static void secret_needs_format_4(void **state)
+{
+    static struct encoded encoded;
+    (void)state;
+    make(&encoded, 0, (const uint64_t[]){10, 20, 20, 30});
+    for (uint8_t offered = 7; offered <= 8; offered++) {
+        struct manifest manifest;
+        manifest_init(&manifest, &encoded.env);
+        assert_int_equal(manifest_decode(&manifest, encoded.bytes, encoded.length), 0);
+        manifest_protect(&manifest, (struct kho_id){{offered}});
+        assert_int_equal(manifest_segment_identity(&manifest, SEGMENTS).incarnation.bytes[0], 0);
+        assert_int_equal(manifest_segment_identity(&manifest, SEGMENTS + 1).incarnation.bytes[0],
+                         7);
+        manifest.next_segment++;
+        manifest_encode(&manifest, encoded.bytes);
+        manifest_fini(&manifest);
+        assert_int_equal(kho_load16(encoded.bytes + 4), 4);
+        assert_int_equal(kho_load16(encoded.bytes + 6), 4);
+        assert_int_equal(encoded.bytes[168], 7);
+        assert_int_equal(kho_load64(encoded.bytes + 184), SEGMENTS + 1);
+    }
+    encoded.bytes[168] = 0;
+    assert_int_equal(decode(&encoded), KHO_ECHECKSUM);
+    reseal(&encoded);
+    assert_int_equal(decode(&encoded), KHO_EMALFORMED);
+    encoded.bytes[168] = 7;
+    kho_store64(encoded.bytes + 184, SEGMENTS + 4);
+    reseal(&encoded);
+    assert_int_equal(decode(&encoded), KHO_EMALFORMED);
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(sequences_never_decrease),
-        cmocka_unit_test(nothing_overflows),
-        cmocka_unit_test(copied_percent_is_stable),
-        cmocka_unit_test(promise_mark_needs_format_3),
+        cmocka_unit_test(sequences_never_decrease), cmocka_unit_test(nothing_overflows),
+        cmocka_unit_test(copied_percent_is_stable), cmocka_unit_test(promise_mark_needs_format_3),
+        cmocka_unit_test(secret_needs_format_4),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
