@@ -22,14 +22,18 @@ int signing_check_node(const struct wire_hello_node *hello)
 
 /* --- What the nodes report -------------------------------------------------------------------- */
 
-/* Inserts the times of the connected nodes among `count` sorted times, and returns the new count.
- */
+/* A node's clock may have been corrected since an older report. */
+#define SIGNING_REPORT_AGE_MAX_NS (60000 * CLIENT_MS_NS)
+
+/* Inserts the times that the connected nodes have reported within `age_max_ns` among `count` sorted
+ * times, and returns the new count. */
 static uint32_t signing_add_node_times(const struct client *client, uint64_t *sorted,
-                                       uint32_t count, struct kho_now now)
+                                       uint32_t count, uint64_t age_max_ns, struct kho_now now)
 {
     for (uint32_t i = 0; i < client->endpoint_count; i++) {
         const struct session *session = epoch_view(client, i, now).session;
-        if (session == NULL || session->wall_ms == 0)
+        if (session == NULL || session->wall_ms == 0 ||
+            now.mono_ns - session->wall_received_ns > age_max_ns)
             continue;
         uint64_t time_ms =
             session->wall_ms + (now.mono_ns - session->wall_received_ns) / CLIENT_MS_NS;
@@ -45,15 +49,15 @@ static uint32_t signing_add_node_times(const struct client *client, uint64_t *so
 static uint64_t signing_time_ms(const struct client *client, struct kho_now now)
 {
     uint64_t sorted[KHO_MAP_NODES_MAX + 1] = {now.wall_ms};
-    return sorted[(signing_add_node_times(client, sorted, 1, now) - 1) / 2];
+    return sorted[(signing_add_node_times(client, sorted, 1, UINT64_MAX, now) - 1) / 2];
 }
 
 /* Returns the latest time that the clocks of a majority of the nodes have reached, or 0 if too few
- * are connected. A map that is dated too early does no harm, so this errs on that side. */
+ * have reported recently. A map that is dated too early does no harm, so this errs on that side. */
 static uint64_t signing_date_ms(const struct client *client, struct kho_now now)
 {
     uint64_t sorted[KHO_MAP_NODES_MAX];
-    uint32_t count = signing_add_node_times(client, sorted, 0, now);
+    uint32_t count = signing_add_node_times(client, sorted, 0, SIGNING_REPORT_AGE_MAX_NS, now);
     uint32_t majority = client->map.node_count / 2u + 1;
     if (KHO_MUTATION(map_own_clock))
         return signing_time_ms(client, now);

@@ -535,6 +535,23 @@ static void test_two_wrong_clocks(void **state)
     story_end(s);
 }
 
+/* An idle admin must not date a map by the reports of clocks that have been corrected since. */
+static void test_outdated_clock_report(void **state)
+{
+    (void)state;
+    struct call_result r = {0};
+    struct story *s = begin_with(enforcing(), 54);
+    struct sim_client *admin = second_client(s, &other);
+    s->nodes[1].skew_ms = s->nodes[2].skew_ms = 365 * DAY_MS;
+    assert_int_equal(wait_status(admin, &r, submit_verify(&r, admin, CLIENT_VERIFY, NULL, 10000)),
+                     0);
+    s->nodes[1].skew_ms = s->nodes[2].skew_ms = 0;
+    story_run_ms(s, 600000);
+    assert_int_equal(create(admin, "new"), 0);
+    assert_true(node_map(s, 0)->changed_ms / 1000 < now_s(s) + 60);
+    story_end(s);
+}
+
 static void expect_key_recorded(const struct story *s, unsigned index)
 {
     const struct crypto *crypto = s->nodes[index].crypto;
@@ -702,6 +719,7 @@ int main(void)
         cmocka_unit_test(test_renewal),
         cmocka_unit_test(test_wrong_admin_clock),
         cmocka_unit_test(test_two_wrong_clocks),
+        cmocka_unit_test(test_outdated_clock_report),
         cmocka_unit_test(test_securing),
         cmocka_unit_test(test_entries),
         cmocka_unit_test(test_grants_are_bounded),
