@@ -61,10 +61,7 @@ static const char *parse_zone(struct setting *s)
 
 static const char *parse_purpose(struct setting *s)
 {
-    size_t len = 0;
-    while (s->text[len] > ' ' && s->text[len] <= '~')
-        len++;
-    if (len == 0 || len > KHO_PURPOSE_MAX || s->text[len] != '\0')
+    if (!kho_purpose_valid(s->text))
         return "a purpose has 1 to 48 printable ASCII characters, and no spaces";
     return parse_text(s);
 }

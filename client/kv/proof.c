@@ -29,11 +29,10 @@ bool client_has_right(const struct client *client, uint32_t collection, uint32_t
     if (!client_is_restricted(client))
         return true;
     const struct principal *self = &client->crypto->self;
-    uint64_t purpose = purpose_id(client->purpose, strlen(client->purpose)), until_s;
-    return self->role == KHO_ROLE_SERVICE &&
-           (map_granted(&client->map.security, self->name, purpose, collection, now.wall_ms / 1000,
-                        &until_s) &
-            rights) != 0;
+    uint64_t purpose = purpose_id(client->purpose, strlen(client->purpose));
+    return self->role == KHO_ROLE_SERVICE && (map_granted(&client->map.security, self->name,
+                                                          purpose, collection, now.wall_ms / 1000) &
+                                              rights) != 0;
 }
 
 int proof_begin(struct client *client, struct key_op *key_op)

@@ -172,9 +172,15 @@ void denial_describe(const struct client *client, enum client_verb verb, uint32_
     char who[64] = "a client without a certificate", purpose[80] = "", reason[128] = "";
     if (self != NULL)
         snprintf(who, sizeof who, "%s '%s'", kho_role_name(self->role), self->name);
+    if (verb == CLIENT_VERIFY_VALUES) {
+        snprintf(ret_text, CLIENT_DENIAL_SIZE,
+                 "%s lacks the right 'list' on a collection to verify", who);
+        return;
+    }
     if (verb > CLIENT_SCAN) {
         bool observes = verb == CLIENT_STATUS || verb == CLIENT_HEALTH || verb == CLIENT_DIGESTS ||
-                        verb == CLIENT_VERIFY || verb == CLIENT_REBALANCE_STATUS;
+                        verb == CLIENT_VERIFY || verb == CLIENT_REBALANCE_STATUS ||
+                        verb == CLIENT_PRINCIPALS;
         bool is_service = self != NULL && self->role == KHO_ROLE_SERVICE;
         if (client->map.security.level == KHO_SECURITY_OFF ||
             (self != NULL && self->role == KHO_ROLE_ADMIN))

@@ -707,7 +707,7 @@ KHO_API int kho_security_change(struct kho *client, const struct kho_security_ch
 struct kho_principal {
     enum kho_role role; /* KHO_ROLE_NONE stands for all plaintext connections */
     char name[KHO_PRINCIPAL_NAME_MAX + 1];
-    int signed_map; /* 1 if this entry describes the certificate that signed the client's map */
+    int is_signer; /* 1 if this entry describes the certificate that signed the client's map */
     /* The validity of its certificate, in seconds since 1970. If it uses several, this is the one
      * that expires first. A CA that expires earlier shortens the period. */
     uint64_t not_before_s, not_after_s;

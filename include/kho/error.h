@@ -151,8 +151,8 @@
       "the cluster map is not signed by a valid admin certificate; an admin must run 'kho "        \
       "cluster secure'")                                                                           \
     X(EQUOTA, -1091,                                                                               \
-      "the collection's quota is used up; delete records, or raise it with 'kho collection set "   \
-      "--quota'")                                                                                  \
+      "the collection's quota is used up; raise it with 'kho collection set "                      \
+      "--quota', or delete existing records to make room for puts")                                \
     X(EINTERNAL, -1042, "internal error: this is a bug in kho")                                    \
     X(ETOOLARGE, -1043, "the cluster map or message would exceed the largest frame (256 KiB)")     \
     X(EREBALANCING, -1044, "the cluster is still rebalancing; run 'kho repair' to finish")         \

@@ -14,6 +14,25 @@
 #define KHO_PURPOSE_MAX        48
 #define KHO_FINGERPRINT_SIZE   32
 
+/* Each of these returns 1 if the text is valid, and 0 otherwise. Neither reads more than one byte
+ * beyond the longest valid text. */
+static inline int kho_principal_name_valid(const char *text)
+{
+    int len = 0;
+    while (len < KHO_PRINCIPAL_NAME_MAX &&
+           ((text[len] >= 'a' && text[len] <= 'z') || (text[len] >= '0' && text[len] <= '9') ||
+            text[len] == '-'))
+        len++;
+    return len > 0 && text[len] == '\0';
+}
+static inline int kho_purpose_valid(const char *text)
+{
+    int len = 0;
+    while (len < KHO_PURPOSE_MAX && text[len] >= '!' && text[len] <= '~')
+        len++;
+    return len > 0 && text[len] == '\0';
+}
+
 enum kho_role {
     KHO_ROLE_NONE = 0, /* a connection without TLS */
     KHO_ROLE_NODE,     /* serves records, and may not connect as a client */

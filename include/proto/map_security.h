@@ -121,13 +121,18 @@ static inline void map_revocation_encode(const struct kho_revocation *revocation
     memcpy(to, revocation->fingerprint, KHO_FINGERPRINT_SIZE);
     kho_store64(to + 32, revocation->until_s);
 }
-static inline bool map_is_revoked(const struct map_security *s, const struct principal *principal)
+/* Returns the index of the revocation of a key, or -1. */
+static inline int map_revocation_find(const struct map_security *s, const uint8_t *fingerprint)
 {
     for (uint32_t i = 0; i < s->revocation_count; i++)
-        if (memcmp(s->revocations + (size_t)i * MAP_REVOCATION, principal->fingerprint,
+        if (memcmp(s->revocations + (size_t)i * MAP_REVOCATION, fingerprint,
                    KHO_FINGERPRINT_SIZE) == 0)
-            return true;
-    return false;
+            return (int)i;
+    return -1;
+}
+static inline bool map_is_revoked(const struct map_security *s, const struct principal *principal)
+{
+    return map_revocation_find(s, principal->fingerprint) >= 0;
 }
 
 /* Returns the size of the encoded section, which is 0 if the map is not signed. */
@@ -210,14 +215,11 @@ static inline void map_security_encode(const struct map_security *s, uint8_t *to
 
 /* Returns the rights (KHO_RIGHT_*) that the grants give a service on a collection at `time_s`,
  * including the implied right to read. If `purpose` is not 0, only the grants with that
- * purpose_id() count. `ret_until_s` receives the time at which the first of those grants ends, or
- * UINT64_MAX, so that the caller knows how long it may keep the result. */
+ * purpose_id() count. */
 static inline uint32_t map_granted(const struct map_security *s, const char *service,
-                                   uint64_t purpose, uint32_t collection, uint64_t time_s,
-                                   uint64_t *ret_until_s)
+                                   uint64_t purpose, uint32_t collection, uint64_t time_s)
 {
     uint32_t rights = 0;
-    *ret_until_s = UINT64_MAX;
     for (uint32_t i = 0; i < s->grant_count; i++) {
         if (kho_load32(s->grants + (size_t)i * MAP_GRANT + 80) != collection)
             continue;
@@ -227,7 +229,6 @@ static inline uint32_t map_granted(const struct map_security *s, const char *ser
             (purpose != 0 && purpose != purpose_id(grant.purpose, strlen(grant.purpose))))
             continue;
         rights |= grant.rights;
-        *ret_until_s = kho_min(*ret_until_s, grant.until_s);
     }
     return (rights & (KHO_RIGHT_LIST | KHO_RIGHT_WRITE)) != 0 ? rights | KHO_RIGHT_READ : rights;
 }

@@ -81,16 +81,6 @@ static inline bool map_time_outlives(uint64_t changed_ms, uint64_t until_s)
     return time_s > MAP_TIME_AHEAD_S && until_s < time_s - MAP_TIME_AHEAD_S;
 }
 
-/* Returns the index of the revocation of a key, or -1. */
-static inline int map_revocation_find(const struct map_security *s, const uint8_t *fingerprint)
-{
-    for (uint32_t i = 0; i < s->revocation_count; i++)
-        if (memcmp(s->revocations + (size_t)i * MAP_REVOCATION, fingerprint,
-                   KHO_FINGERPRINT_SIZE) == 0)
-            return (int)i;
-    return -1;
-}
-
 static inline bool map_keeps_revocations(const struct map *held, const struct map *next)
 {
     for (uint32_t i = 0; i < held->security.revocation_count; i++) {

@@ -227,11 +227,10 @@ void access_apply_map(struct server *server)
 static uint32_t rights_look_up(const struct conn *conn, const struct map *map, uint32_t collection,
                                uint64_t now_s)
 {
-    uint64_t until_s;
     if (conn->peer.role == KHO_ROLE_SERVICE || KHO_MUTATION(grant_any_role))
         return map_granted(&map->security, conn->peer.name,
                            KHO_MUTATION(purpose_ignored) ? 0 : conn->purpose, collection,
-                           KHO_MUTATION(grant_never_ends) ? 0 : now_s, &until_s);
+                           KHO_MUTATION(grant_never_ends) ? 0 : now_s);
     int index = map_collection_by_id(map, collection);
     bool health = conn->peer.role == KHO_ROLE_MONITOR && index >= 0 &&
                   index == map_collection_by_name(map, HEALTH_COLLECTION);

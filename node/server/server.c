@@ -118,9 +118,6 @@ void server_hello(const struct server *server, struct wire_hello_node *ret_hello
         .wall_ms = server->shared.now.wall_ms,
         .features = KHO_FEATURES,
     };
-    /* If memory runs out, the id stays zero, and no admin records it. */
-    if (options->crypto != NULL)
-        (void)crypto_node_key_id(options->crypto, options->crypto->node_key, &hello.key_id);
     if (map != NULL) {
         hello.cluster = map->cluster;
         hello.epoch = map->epoch;
@@ -174,7 +171,8 @@ void server_accepted(struct server *server, int32_t handle, const struct wire_he
         server_hello(server, &response);
     else if (refusal == 0)
         access_peer_refused(server, account, denial);
-    response.status = refusal != 0 ? refusal : denial;
+    if (refusal != 0 || denial != 0)
+        response.status = refusal != 0 ? refusal : denial;
     if (response.status == 0)
         response.status = server_admit(server, hello, account, admin);
     server->refused_count += response.status != 0;

@@ -117,13 +117,12 @@ static void read_security(const struct map_security *s)
 {
     for (uint32_t i = 0; i < s->grant_count; i++) {
         struct kho_grant grant;
-        uint64_t until_s;
         map_grant(s, i, &grant);
         uint64_t purpose = purpose_id(grant.purpose, strlen(grant.purpose));
-        uint32_t rights = map_granted(s, grant.service, purpose, grant.collection, NOW_S, &until_s);
-        KHO_ASSERT(purpose != 0 && (rights & ~KHO_RIGHTS_ALL) == 0 && until_s > NOW_S);
+        uint32_t rights = map_granted(s, grant.service, purpose, grant.collection, NOW_S);
+        KHO_ASSERT(purpose != 0 && (rights & ~KHO_RIGHTS_ALL) == 0);
         KHO_ASSERT(grant.until_s <= NOW_S || (rights & grant.rights) == grant.rights);
-        KHO_ASSERT(map_granted(s, "", 0, grant.collection, NOW_S, &until_s) == 0);
+        KHO_ASSERT(map_granted(s, "", 0, grant.collection, NOW_S) == 0);
     }
     for (uint32_t i = 0; i < s->limit_count; i++) {
         struct kho_limit limit;

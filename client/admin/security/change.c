@@ -195,20 +195,6 @@ static const struct admin_kind security_kind = {
     .stop = security_stop,
 };
 
-static bool service_valid(const char name[KHO_PRINCIPAL_NAME_MAX + 1])
-{
-    size_t len = strnlen(name, KHO_PRINCIPAL_NAME_MAX + 1);
-    return len >= 1 && len <= KHO_PRINCIPAL_NAME_MAX &&
-           strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789-") == len;
-}
-
-/* Accepts the empty purpose too. */
-static bool purpose_valid(const char purpose[KHO_PURPOSE_MAX + 1])
-{
-    size_t len = strnlen(purpose, KHO_PURPOSE_MAX + 1);
-    return len <= KHO_PURPOSE_MAX && map_padded_text_valid((const uint8_t *)purpose, len);
-}
-
 static bool security_change_valid(const struct kho_security_change *change)
 {
     const struct kho_grant *grant = &change->grant;
@@ -218,13 +204,13 @@ static bool security_change_valid(const struct kho_security_change *change)
     case KHO_SECURITY_SIGN:
         return change->level == KHO_SECURITY_PERMISSIVE || change->level == KHO_SECURITY_ENFORCED;
     case KHO_SECURITY_GRANT:
-        return service_valid(grant->service) && purpose_valid(grant->purpose) &&
-               grant->purpose[0] != '\0' && grant->rights != 0 &&
-               (grant->rights & ~KHO_RIGHTS_ALL) == 0 && grant->until_s != 0;
+        return kho_principal_name_valid(grant->service) && kho_purpose_valid(grant->purpose) &&
+               grant->rights != 0 && (grant->rights & ~KHO_RIGHTS_ALL) == 0 && grant->until_s != 0;
     case KHO_SECURITY_REMOVE_GRANT:
-        return service_valid(grant->service) && purpose_valid(grant->purpose);
+        return kho_principal_name_valid(grant->service) &&
+               (grant->purpose[0] == '\0' || kho_purpose_valid(grant->purpose));
     case KHO_SECURITY_LIMIT:
-        return service_valid(change->limit.service);
+        return kho_principal_name_valid(change->limit.service);
     case KHO_SECURITY_REVOKE:
         return change->revocation.until_s != 0;
     case KHO_SECURITY_RENEW:

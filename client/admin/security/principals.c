@@ -39,8 +39,8 @@ static struct principals *principals_of(struct admin_call *base)
 
 static int entry_compare(const struct kho_principal *a, const struct kho_principal *b)
 {
-    if (a->signed_map != b->signed_map)
-        return b->signed_map - a->signed_map;
+    if (a->is_signer != b->is_signer)
+        return b->is_signer - a->is_signer;
     return a->role != b->role ? (int)a->role - (int)b->role : strcmp(a->name, b->name);
 }
 
@@ -115,7 +115,7 @@ static void signer_add(struct client *client, struct principals *call)
     if (status != 0)
         return;
     struct kho_principal entry = {.role = (enum kho_role)signer.role,
-                                  .signed_map = 1,
+                                  .is_signer = 1,
                                   .not_before_s = signer.not_before_s,
                                   .not_after_s = signer.not_after_s};
     memcpy(entry.name, signer.name, sizeof entry.name);

@@ -240,12 +240,12 @@ static bool certificate_is_old(const json_t *snapshot, const json_t *principal)
 
 static bool party_is_due(const json_t *snapshot, const json_t *principal)
 {
-    return !member_flag(principal, "signed_map") && certificate_is_old(snapshot, principal);
+    return !member_flag(principal, "is_signer") && certificate_is_old(snapshot, principal);
 }
 
 static bool signer_is_due(const json_t *snapshot, const json_t *principal)
 {
-    return member_flag(principal, "signed_map") && certificate_is_old(snapshot, principal);
+    return member_flag(principal, "is_signer") && certificate_is_old(snapshot, principal);
 }
 
 static bool grant_is_due(const json_t *snapshot, const json_t *grant)

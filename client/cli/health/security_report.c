@@ -32,13 +32,13 @@ static void principals_cb(struct kho *client, int status, const struct kho_princ
     listing->principals = exit_if_null(json_array());
     for (const struct kho_principal *one = principals; one < principals + count; one++) {
         json_t *json = exit_if_null(json_pack("{s:s, s:s, s:b}", "role", kho_role_name(one->role),
-                                              "name", one->name, "signed_map", one->signed_map));
+                                              "name", one->name, "is_signer", one->is_signer));
         member_set_count(json, "connections", one->connections);
         member_set_count(json, "denials", one->denials);
         member_set_count(json, "throttled_ms", one->throttled_ms);
         /* A client that was only refused is listed too, and may have a new certificate by now. */
         if (one->role != KHO_ROLE_NONE &&
-            (one->connections > 0 || one->signed_map || one->role == KHO_ROLE_NODE)) {
+            (one->connections > 0 || one->is_signer || one->role == KHO_ROLE_NODE)) {
             set_time(json, "begins_at_ms", one->not_before_s);
             set_time(json, "ends_at_ms", one->not_after_s);
         }

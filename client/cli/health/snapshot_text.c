@@ -530,7 +530,7 @@ static void print_principals(const json_t *principals)
             table_add(&table, "plaintext");
         else
             table_addf(&table, "%s %s%s", member_text(one, "role"), member_text(one, "name"),
-                       member_flag(one, "signed_map") ? " (signed the map)" : "");
+                       member_flag(one, "is_signer") ? " (signed the map)" : "");
         table_add(&table, member_known(one, "ends_at_ms")
                               ? clock_time(member_count(one, "ends_at_ms"), true, &text)
                               : "-");

@@ -477,7 +477,7 @@ static void write_composite(FILE *out, const struct composite_metric *metric, co
 static struct labels principal_labels(const json_t *principal)
 {
     const char *role =
-        member_flag(principal, "signed_map") ? "signer" : member_text(principal, "role");
+        member_flag(principal, "is_signer") ? "signer" : member_text(principal, "role");
     return labels_with(labels_of("role", role), "name", member_text(principal, "name"));
 }
 

@@ -15,13 +15,11 @@
 
 static bool parse_service(const char *text, char ret_name[KHO_PRINCIPAL_NAME_MAX + 1])
 {
-    size_t len = strlen(text);
-    if (len < 1 || len > KHO_PRINCIPAL_NAME_MAX ||
-        strspn(text, "abcdefghijklmnopqrstuvwxyz0123456789-") != len) {
+    if (!kho_principal_name_valid(text)) {
         report_message("invalid service name '%s': use 1 to 32 of a-z, 0-9, '-'", text);
         return false;
     }
-    memcpy(ret_name, text, len + 1);
+    memcpy(ret_name, text, strlen(text) + 1);
     return true;
 }
 
@@ -31,16 +29,13 @@ static bool parse_purpose(const struct args *args, char ret_purpose[KHO_PURPOSE_
     if (!args_given(args, "purpose"))
         return true;
     const char *text = args_text(args, "purpose");
-    size_t len = 0;
-    while (text[len] >= '!' && text[len] <= '~')
-        len++;
-    if (len < 1 || len > KHO_PURPOSE_MAX || text[len] != '\0') {
+    if (!kho_purpose_valid(text)) {
         report_message("invalid purpose '%s': use 1 to 48 printable ASCII characters, without "
                        "spaces",
                        text);
         return false;
     }
-    memcpy(ret_purpose, text, len + 1);
+    memcpy(ret_purpose, text, strlen(text) + 1);
     return true;
 }
 

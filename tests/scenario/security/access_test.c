@@ -719,7 +719,7 @@ static void principals_are_listed(void **state)
     assert_int_equal(r.status, 0);
     for (size_t i = 0; i < r.count; i++)
         snprintf(names + strlen(names), sizeof names - strlen(names), "%s%s/%s ",
-                 r.principals[i].signed_map ? "*" : "", kho_role_name(r.principals[i].role),
+                 r.principals[i].is_signer ? "*" : "", kho_role_name(r.principals[i].role),
                  r.principals[i].name);
     assert_string_equal(names, "*admin/admin none/ node/n0 node/n1 service/tax admin/admin ");
     const struct kho_principal *listed = &r.principals[4];

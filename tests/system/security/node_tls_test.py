@@ -198,6 +198,11 @@ connection, value = ("--cluster", address, "--certs", admin), os.urandom(5000000
 run(KHO, "collection", "create", "records", *connection)
 run(KHO, "put", "records", "large", "-", *connection, stdin=value)
 check(run(KHO, "get", "records", "large", *connection).out == value, "the value is read back")
+peer = connect(secured.port)
+peer.sendall(hello()[:-1] + bytes([hello()[-1] ^ 1]))
+response = receive(peer, 128)
+check(status_of(response) < 0 and response[16:120] == bytes(104),
+      "a HELLO with a bad checksum reveals nothing about a secured cluster")
 secured.signal(signal.SIGTERM)
 check(secured.wait() == 0, "the node stops")
 text = run(NODE, "run", secured.data, "--listen", "127.0.0.1:0", "--insecure", expect=2).text

@@ -239,9 +239,9 @@ static json_t *secured(const char *name, json_t *element, json_int_t age_ms, jso
     return snapshot;
 }
 
-static json_t *principal(const char *role, bool signed_map)
+static json_t *principal(const char *role, bool is_signer)
 {
-    return json_pack("{s:s, s:s, s:b}", "role", role, "name", "lan", "signed_map", signed_map);
+    return json_pack("{s:s, s:s, s:b}", "role", role, "name", "lan", "is_signer", is_signer);
 }
 
 /* A certificate is due in the last fifth of its life, and a grant in its last 14 days. */
