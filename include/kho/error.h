@@ -85,8 +85,7 @@
       "loss with 'kho repair --accept-loss'")                                                      \
     X(ENOTAUTHORITY, -1038, "this node is not the map authority, so it cannot commit map changes") \
     X(EDENIED, -1039,                                                                              \
-      "access denied; ask an admin for a grant with 'kho grant add', or check the credentials "    \
-      "for etcd if that is the map authority")                                                     \
+      "access denied, because the client lacks a grant or a role that the request needs")          \
     X(ECOLLISION, -1040, "two keys have the same hash, so the record's value is unknown")          \
     X(ESTOPPING, -1041, "the node is stopping; retry later")                                       \
     X(EMAPLIMIT, -1068,                                                                            \
@@ -119,19 +118,20 @@
       "the certificate has expired or is not valid yet; check the clock, or issue a new one with " \
       "'kho cert issue'")                                                                          \
     X(ECERTISSUER, -1080,                                                                          \
-      "the certificate is from an unknown CA; add the CA to ca.pem on the nodes, or use a "        \
-      "certificate from the cluster's CA")                                                         \
+      "the nodes do not know the CA of this certificate; use a certificate from the cluster's "    \
+      "CA, or finish the CA's rotation by updating ca.pem on the nodes")                           \
     X(ECERTNAME, -1081,                                                                            \
       "the certificate has a wrong name; it needs one URI kho://DOMAIN/ROLE/NAME with the "        \
       "cluster's domain and a suitable role")                                                      \
     X(ECERTREVOKED, -1082,                                                                         \
-      "the certificate is revoked; issue one with a new key with 'kho cert issue'")                \
+      "the certificate is revoked; an admin can issue one with a new key with 'kho cert issue "    \
+      "--renew'")                                                                                  \
     X(ENODEEXPIRED, -1083,                                                                         \
       "the node's certificate has expired or is not valid yet; check the clock, or renew the "     \
       "certificate on the node")                                                                   \
     X(ENODEISSUER, -1084,                                                                          \
-      "the node's certificate is from an unknown CA; add the cluster's CA to this client's "       \
-      "ca.pem")                                                                                    \
+      "the node's certificate is from an unknown CA; check that the certificate directory is for " \
+      "this cluster, and that its ca.pem is up to date")                                           \
     X(ENODENAME, -1085,                                                                            \
       "the certificate at this address has a wrong name or is revoked; the node needs a valid "    \
       "certificate for its own name and domain")                                                   \
@@ -148,11 +148,11 @@
       "a signature is missing or invalid, so the message may be forged; check the node that sent " \
       "it")                                                                                        \
     X(EUNSIGNED, -1090,                                                                            \
-      "the cluster map is not signed by a valid admin certificate; an admin must run 'kho "        \
-      "cluster secure'")                                                                           \
+      "the cluster map is not signed by a valid admin certificate; an admin must sign it with "    \
+      "'kho cluster secure --permissive'")                                                         \
     X(EQUOTA, -1091,                                                                               \
-      "the collection's quota is used up; raise it with 'kho collection set "                      \
-      "--quota', or delete existing records to make room for puts")                                \
+      "the collection's quota is used up; raise it with 'kho collection set NAME --quota SIZE', "  \
+      "or delete existing records to make room for puts")                                          \
     X(EINTERNAL, -1042, "internal error: this is a bug in kho")                                    \
     X(ETOOLARGE, -1043, "the cluster map or message would exceed the largest frame (256 KiB)")     \
     X(EREBALANCING, -1044, "the cluster is still rebalancing; run 'kho repair' to finish")         \
