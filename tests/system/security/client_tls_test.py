@@ -60,12 +60,13 @@ for command, missing in (("get records small", "right 'read' on the collection '
                          ("put plain k v", "right 'write' on the collection 'plain'"),
                          ("ls records", "right 'list' on the collection 'records'"),
                          ("collection create mine", "role admin"),
-                         ("verify", "role admin, monitor or auditor"),
-                         ("status", "role admin, monitor or auditor"),
-                         ("repair", "role admin")):
+                         ("verify", "role admin, monitor or auditor")):
     result = kho(tax, *command.split(), "--json", "--deadline", "1h", expect=10, within=20)
     check(result.json()["code"] == "EDENIED" and
           result.json()["detail"] == "service 'tax' lacks the " + missing, str(result))
+for command, role in ("status", "a monitor, an auditor or an admin"), ("repair", "an admin"):
+    error = kho(tax, command, "--json", expect=10).json()
+    check(error["code"] == "EDENIED" and "certificate of " + role in error["message"], str(error))
 
 say("an open client can use a new grant at once, and is told when it has expired")
 driver = Program(os.path.join(BIN, "conformance_driver"))

@@ -133,7 +133,7 @@ check_refused("UNKNOWN_CA", node, stranger)
 check_refused("BAD_CERTIFICATE", node, foreigner)
 check_refused("BAD_CERTIFICATE", node, certs)  # a node may not pose as a client
 check(client.stat("handshakes_failed") == 5, "the failures are counted")
-for cause in ("unknown CA", "wrong name"):
+for cause in ("do not know the CA", "wrong name"):
     check_logged(node, r"from 127\.0\.0\.1 port \d+: its TLS handshake failed.*" + cause)
 check(node.log().count("wrong name") == 1, "the second failure of a kind is not logged")
 
