@@ -292,6 +292,28 @@ static bool needs_admin(int status)
            status == -EPERM || status == -EROFS || status == -EOPNOTSUPP || status == -EBADMSG;
 }
 
+/* A service manager should try again if a renewal or a corrected clock can cure the error. */
+static int certs_exit_code(int status)
+{
+    if (status == KHO_ECERTEXPIRED || status == -ENOMEM)
+        return EXIT_FAILED;
+    return status == 0 ? EXIT_DONE : EXIT_USAGE;
+}
+
+/* Checks the certificate before --init creates a data directory. Returns an exit code. */
+static int credentials_check(const struct options *options)
+{
+    char error[CERTS_TEXT_MAX];
+    struct credentials *credentials = NULL;
+    if (!options->init || options->certs[0] == '\0')
+        return EXIT_DONE;
+    int status = certs_load(options->certs, NULL, &credentials, error);
+    if (status != 0)
+        logger_write(EVENT_ERROR, "--certs: %s", error);
+    credentials_unref(credentials);
+    return certs_exit_code(status);
+}
+
 /* Loads the node key and the certificate, if the node has one. Returns an exit code. */
 static int credentials_open(struct settings *settings, const struct datadir *datadir)
 {
@@ -307,10 +329,7 @@ static int credentials_open(struct settings *settings, const struct datadir *dat
     }
     status = certs_init(&settings->certs, options->certs, &key);
     OPENSSL_cleanse(&key, sizeof key);
-    /* A service manager should try again if a renewal or a corrected clock can cure the error. */
-    if (status == KHO_ECERTEXPIRED || status == -ENOMEM)
-        return EXIT_FAILED;
-    return status == 0 ? EXIT_DONE : EXIT_USAGE;
+    return certs_exit_code(status);
 }
 
 static int run(int argc, char **argv)
@@ -335,6 +354,9 @@ static int run(int argc, char **argv)
     sigprocmask(SIG_BLOCK, &ignored, NULL);
     logger_write(EVENT_INFO, "kho-node %s (protocol %u) is starting with pid %d", KHO_VERSION,
                  KHO_PROTOCOL, (int)getpid());
+    int result = credentials_check(options);
+    if (result != EXIT_DONE)
+        return result;
     huge_pages_disable();
     int listen_fd = listen_bind(options->listen, options_allow_remote(options), address,
                                 sizeof address, error, sizeof error);
@@ -342,7 +364,7 @@ static int run(int argc, char **argv)
         logger_write(EVENT_ERROR, "%s", error);
         return listen_fd == -2 ? EXIT_USAGE : EXIT_FAILED;
     }
-    int result, status = init_if_requested(options, error);
+    int status = init_if_requested(options, error);
     if (status == 0)
         status = datadir_open(options->data, &datadir, error);
     if (status != 0) {
