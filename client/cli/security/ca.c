@@ -274,6 +274,100 @@ static int check_key_unused(const struct ca *ca, const struct ca_request *reques
     return status;
 }
 
+bool ca_find(const char *path, struct cert_path *ret_directory)
+{
+    char *directory = ret_directory->text;
+    if (realpath(path, directory) == NULL || strlen(directory) > CERT_DIRECTORY_MAX)
+        return false;
+    /* The deepest file is ROLE/NAME/cert.pem. */
+    for (int depth = 0; depth < 3 && strrchr(directory, '/') != NULL; depth++) {
+        *strrchr(directory, '/') = '\0';
+        if (cert_file_exists(directory, CA_ISSUED) && cert_file_exists(directory, CREDENTIALS_CAS))
+            return true;
+    }
+    return false;
+}
+
+bool ca_has_signed(const char *directory, const char *path)
+{
+    char error[PEM_ERROR_SIZE];
+    struct cert_path file, roots_path;
+    STACK_OF(X509) *chain = NULL, *roots = NULL;
+    bool found = false;
+    if (strlen(path) <= CERT_DIRECTORY_MAX && cert_file_exists(path, CREDENTIALS_CERTIFICATE))
+        path = cert_path(path, CREDENTIALS_CERTIFICATE, &file);
+    if (pem_read_certificates(path, &chain, error) == 0 &&
+        pem_read_certificates(cert_path(directory, CREDENTIALS_CAS, &roots_path), &roots, error) ==
+            0) {
+        for (int i = 0; !found && i < sk_X509_num(roots); i++)
+            found = X509_verify(sk_X509_value(chain, 0),
+                                X509_get0_pubkey(sk_X509_value(roots, i))) == 1;
+    }
+    certificate_chain_destroy(chain);
+    certificate_chain_destroy(roots);
+    return found;
+}
+
+int ca_visit_copies(const char *directory, enum kho_role role, const char *name,
+                    void (*visit)(const char *file, void *arg), void *arg)
+{
+    char pattern[64];
+    struct cert_path issued, file;
+    struct dirent **entries;
+    int count = scandir(cert_path(directory, CA_ISSUED, &issued), &entries, NULL, alphasort);
+    if (count < 0)
+        return list_failed(issued.text);
+    snprintf(pattern, sizeof pattern, "%s.%s.*.pem", kho_role_name(role), name);
+    for (int i = 0; i < count; i++) {
+        if (fnmatch(pattern, entries[i]->d_name, 0) == 0)
+            visit(cert_path(issued.text, entries[i]->d_name, &file), arg);
+        free(entries[i]);
+    }
+    free(entries);
+    return 0;
+}
+
+static void set_found(const char *file, void *found)
+{
+    (void)file;
+    *(bool *)found = true;
+}
+
+/* Checks that a renewal does not create a principal, as a mistyped name would. */
+static int check_issued_before(const struct ca *ca, const struct ca_request *request)
+{
+    bool found = false;
+    int status = ca_visit_copies(ca->directory, request->role, request->name, set_found, &found);
+    if (status == 0 && !found)
+        return FAIL(-ENOENT,
+                    "the CA in %s has never issued a certificate for %s %s; check the name, or "
+                    "omit --renew to create a new party",
+                    ca->directory, kho_role_name(request->role), request->name);
+    return status;
+}
+
+/* Returns the name of a party's file in csr/. */
+static const char *requested_name(const struct ca_request *request, struct small_text *name)
+{
+    snprintf(name->text, sizeof name->text, "%s.%s.pem", kho_role_name(request->role),
+             request->name);
+    return name->text;
+}
+
+/* Checks that the CA generates no key for a party that has so far kept its key to itself. */
+static int check_may_generate(const struct ca *ca, const struct ca_request *request)
+{
+    struct cert_path directory;
+    struct small_text name;
+    if (!cert_file_exists(cert_path(ca->directory, CA_REQUESTED, &directory),
+                          requested_name(request, &name)))
+        return 0;
+    return FAIL(CLI_EUSAGE,
+                "%s %s keeps its own key, so ask it for a new request, and give that with --csr; "
+                "to generate its key here instead, delete %s/%s",
+                kho_role_name(request->role), request->name, directory.text, name.text);
+}
+
 int ca_check(const struct ca *ca, const struct ca_request *request)
 {
     struct cert_path path;
@@ -298,6 +392,10 @@ int ca_check(const struct ca *ca, const struct ca_request *request)
                     has_certificate ? "certificate" : "private key");
     if (has_certificate)
         status = check_same_party(directory, request);
+    else if (request->renew && !has_key)
+        status = check_issued_before(ca, request);
+    if (status == 0 && request->public_key == NULL)
+        status = check_may_generate(ca, request);
     if (status == 0 && has_key && request->public_key != NULL)
         status = check_same_key(directory, request->public_key);
     if (status == 0 && request->public_key != NULL)
@@ -321,6 +419,18 @@ static int save_copy(const struct ca *ca, const X509 *certificate, const struct 
         return status;
     return cert_files_write(directory.text,
                             &(struct cert_file){.name = name, .certificate = certificate}, 1);
+}
+
+/* Records that a party keeps its own key. */
+static int save_requested(const struct ca *ca, const struct ca_request *request,
+                          const X509 *certificate)
+{
+    struct cert_path directory;
+    struct small_text name;
+    const struct cert_file file = {.name = requested_name(request, &name),
+                                   .certificate = certificate};
+    int status = cert_directory_make(cert_path(ca->directory, CA_REQUESTED, &directory));
+    return status != 0 ? status : cert_files_write(directory.text, &file, 1);
 }
 
 /* Writes a party's directory. `key` is NULL if the party has its own. */
@@ -377,6 +487,8 @@ int ca_issue(const struct ca *ca, const struct ca_request *request, struct ca_is
                                 &ret_issued->principal);
     status =
         certificate == NULL ? openssl_failed() : save_copy(ca, certificate, &ret_issued->principal);
+    if (status == 0 && request->public_key != NULL)
+        status = save_requested(ca, request, certificate);
     if (status == 0)
         status = save_party(ca, ret_issued->directory.text, certificate, generated);
     X509_free(certificate);

@@ -5,6 +5,7 @@
  *   ca.pem          the roots that the parties trust; during a rotation, the old and the new one
  *   ca.old.pem      the root that the last rotation has removed
  *   issued/         a copy of each certificate, so that one can be revoked after it is lost
+ *   csr/            the last certificate of each party that keeps its own key, as ROLE.NAME.pem
  *   ROLE/NAME/      a party's certificate directory, unless it was written elsewhere
  *
  * The functions that return a number return 0, or a negative status after printing an error. */
@@ -19,6 +20,7 @@
 #define CA_OLD_KEY   "ca-key.old.pem"
 #define CA_OLD_ROOTS "ca.old.pem"
 #define CA_ISSUED    "issued"
+#define CA_REQUESTED "csr"
 
 #define CA_DEFAULT_DOMAIN "kho"
 enum { CA_ROOT_LIFETIME_S = 10 * YEAR_S, CA_PARTY_LIFETIME_S = YEAR_S };
@@ -54,6 +56,16 @@ struct ca_issued {
 int ca_check(const struct ca *ca, const struct ca_request *request);
 /* Checks the request, issues the certificate, and writes the party's directory. */
 int ca_issue(const struct ca *ca, const struct ca_request *request, struct ca_issued *ret_issued);
+
+/* The functions below need neither an open CA nor its key. */
+
+/* Finds the CA's directory in which a certificate or a certificate directory lies. */
+bool ca_find(const char *path, struct cert_path *ret_directory);
+/* Returns true if one of the roots in the directory's ca.pem has signed the certificate. */
+bool ca_has_signed(const char *directory, const char *path);
+/* Calls `visit` with the path of each copy of a party's certificates, in the order of expiry. */
+int ca_visit_copies(const char *directory, enum kho_role role, const char *name,
+                    void (*visit)(const char *file, void *arg), void *arg);
 
 /* Begins a rotation: creates a root that issues all further certificates, and adds it to ca.pem
  * here and in each ROLE/NAME. If a rotation has already begun, it only updates those files. */

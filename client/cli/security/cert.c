@@ -286,7 +286,9 @@ static const struct option_spec issue_options[] = {
     {"csr", "FILE",
      "Certify the key of this certificate request, and write no key.pem. The names in the request "
      "are ignored."},
-    {"renew", NULL, "Replace the party's existing certificate and key."},
+    {"renew", NULL,
+     "Replace the party's existing certificate and key. A party that was issued with --csr needs "
+     "--csr again."},
     {NULL, NULL, NULL},
 };
 

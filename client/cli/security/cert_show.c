@@ -127,7 +127,9 @@ static int show_directory(const char *directory, json_t *list)
     }
     credentials_unref(credentials);
     if (list == NULL)
-        printf("%s is ready for --certs\n", directory);
+        printf("%s: the key matches the certificate, which is current and from a CA in ca.pem\n"
+               "Not checked: whether a cluster trusts that CA, or has revoked the key.\n",
+               directory);
     return EXIT_OK;
 }
 

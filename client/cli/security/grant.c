@@ -1,10 +1,12 @@
 /* grant.c: `kho grant` and `kho limit`, which say what a service may do, and how fast.
  *
  * The arguments are checked before the cluster is contacted. A change that the map already contains
- * succeeds, so an interrupted command can be run again. */
+ * succeeds, so an interrupted command can be run again. The exception is the removal of a grant
+ * that does not exist, because a mistyped name must not look like the end of an access. */
 #include <time.h>
 
 #include <base/units.h>
+#include <security/credentials.h>
 
 #include "client/cli/security/policy.h"
 #include "client/cli/util/print.h"
@@ -39,38 +41,123 @@ static bool parse_purpose(const struct args *args, char ret_purpose[KHO_PURPOSE_
     return true;
 }
 
-/* Returns the end of a day such as "2030-12-31" in local time, or 0 if the text is not a date. */
-static uint64_t end_of_day_s(const char *text)
+/* Returns true if the text has the form, in which a 9 stands for any digit. */
+static bool has_form(const char *text, const char *form)
 {
-    struct tm day = {.tm_hour = 12, .tm_isdst = -1};
-    const char *end = strptime(text, "%Y-%m-%d", &day);
-    int day_of_month = day.tm_mday;
-    /* mktime() turns a day that the month lacks into one of the next month. */
-    if (end == NULL || *end != '\0' || mktime(&day) < 0 || day.tm_mday != day_of_month)
-        return 0;
-    day = (struct tm){
-        .tm_year = day.tm_year, .tm_mon = day.tm_mon, .tm_mday = day.tm_mday + 1, .tm_isdst = -1};
-    time_t end_s = mktime(&day);
-    return end_s > 0 ? (uint64_t)end_s : 0;
+    for (; *form != '\0'; text++, form++) {
+        if (*form == '9' ? *text < '0' || *text > '9' : *text != *form)
+            return false;
+    }
+    return *text == '\0';
+}
+
+/* Converts a local time, or a date, which stands for the end of that day. Returns false if the
+ * calendar has no such date or time. */
+static bool local_time_s(const char *text, bool is_date, int64_t *ret_time_s)
+{
+    struct tm given = {.tm_isdst = -1};
+    const char *end = strptime(text, is_date ? "%Y-%m-%d" : "%Y-%m-%d %H:%M:%S", &given);
+    struct tm normal = given;
+    /* timegm() turns a day that the month lacks into one of the next month. */
+    (void)timegm(&normal);
+    if (end == NULL || *end != '\0' || normal.tm_mday != given.tm_mday)
+        return false;
+    given.tm_mday += is_date ? 1 : 0;
+    *ret_time_s = mktime(&given);
+    return true;
 }
 
 static bool parse_until(const char *text, uint64_t *ret_until_s)
 {
-    uint64_t now_s = (uint64_t)time(NULL), until_s = end_of_day_s(text), period_ms;
-    if (until_s == 0 && text[strspn(text, "0123456789")] != '\0' &&
-        units_parse_duration(text, &period_ms))
-        until_s = now_s + period_ms / 1000;
-    if (until_s <= now_s || until_s - now_s > UINT64_C(100) * YEAR_S) {
-        report_message("--until takes a date such as 2030-12-31 or a duration such as 90d, within "
-                       "the next 100 years, not '%s'",
-                       text);
-        return false;
+    int64_t now_s = time(NULL), until_s = 0;
+    uint64_t period_ms;
+    const char *problem = NULL;
+    bool is_date = has_form(text, "9999-99-99");
+    if (is_date || has_form(text, "9999-99-99 99:99:99")) {
+        if (!local_time_s(text, is_date, &until_s))
+            problem = "does not exist in the calendar; the order is year, month, day";
+    } else if (text[strspn(text, "0123456789")] != '\0' && units_parse_duration(text, &period_ms)) {
+        until_s = now_s + (int64_t)(period_ms / 1000);
+    } else {
+        problem = "is neither a date nor a duration; write it like 2030-12-31, '2030-12-31 "
+                  "18:00:00' or 90d";
     }
-    *ret_until_s = until_s;
-    return true;
+    if (problem == NULL && until_s <= now_s)
+        problem = "is not in the future; to end a grant now, use 'kho grant rm'";
+    if (problem == NULL && until_s - now_s > INT64_C(100) * YEAR_S)
+        problem = "is more than 100 years away; choose an earlier end";
+    if (problem != NULL)
+        report_message("--until '%s' %s", text, problem);
+    *ret_until_s = (uint64_t)until_s;
+    return problem == NULL;
+}
+
+/* Spells out the rounded time that is left, so that "3m" is not taken for three months. */
+static const char *time_left_text(uint64_t until_s, struct small_text *text)
+{
+    static const struct {
+        const char *name;
+        uint64_t seconds;
+    } units[] = {{"year", YEAR_S}, {"day", DAY_S}, {"hour", 3600}, {"minute", 60}, {"second", 1}};
+    uint64_t now_s = (uint64_t)time(NULL), left_s = until_s > now_s ? until_s - now_s : 0;
+    size_t i = 0;
+    while (i + 1 < KHO_COUNT_OF(units) && left_s < 2 * units[i].seconds)
+        i++;
+    uint64_t count = (left_s + units[i].seconds / 2) / units[i].seconds;
+    snprintf(text->text, sizeof text->text, "%llu %s%s", (unsigned long long)count, units[i].name,
+             plural(count));
+    return text->text;
+}
+
+/* Prints a note if an admin seems to give a grant or a limit to itself. */
+static void note_own_name(const struct args *args, const struct connection *connection,
+                          const char *service)
+{
+    const char *certs = policy_certs(args, connection);
+    char error[CREDENTIALS_ERROR_SIZE];
+    struct principal own;
+    if (certs != NULL && credentials_read_principal(certs, &own, error) == 0 &&
+        strcmp(own.name, service) == 0)
+        report_message("grants and limits apply only to services, so this affects a service named "
+                       "'%s', but not the admin %s",
+                       service, service);
 }
 
 /* --- Grants ----------------------------------------------------------------------------------- */
+
+/* Returns true if the map has a grant that the removal of `wanted` would end. */
+static bool has_grant(const struct kho_map *map, const struct kho_grant *wanted)
+{
+    for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
+        struct kho_grant grant;
+        kho_map_grant(map, i, &grant);
+        if (grant.collection == wanted->collection && strcmp(grant.service, wanted->service) == 0 &&
+            (wanted->purpose[0] == '\0' || strcmp(grant.purpose, wanted->purpose) == 0))
+            return true;
+    }
+    return false;
+}
+
+/* Reports that there is no such grant, and lists those that may have been meant. Returns an exit
+ * code. */
+static int report_no_grant(const struct kho_map *map, const struct kho_grant *wanted,
+                           const char *collection)
+{
+    bool any_purpose = wanted->purpose[0] == '\0';
+    int code = report_error(KHO_ENOTFOUND,
+                            "grant not found: %s has none on '%s'%s%s%s, so nothing was removed",
+                            wanted->service, collection, any_purpose ? "" : " for the purpose '",
+                            wanted->purpose, any_purpose ? "" : "'");
+    for (uint32_t i = 0; i < rules_counts(map).grant_count; i++) {
+        struct kho_grant grant;
+        struct kho_map_collection storage;
+        kho_map_grant(map, i, &grant);
+        if (grant.collection == wanted->collection || strcmp(grant.service, wanted->service) == 0)
+            report_message("%s has a grant on '%s' for the purpose '%s'", grant.service,
+                           rules_collection_name(map, grant.collection, &storage), grant.purpose);
+    }
+    return code;
+}
 
 /* Commits the change of a grant on the collection that the command names. Returns an exit code. */
 static int grant_commit(const struct args *args, struct connection *connection,
@@ -79,23 +166,28 @@ static int grant_commit(const struct args *args, struct connection *connection,
     const struct kho_grant *grant = &change.grant;
     const char *collection = args->words[1];
     bool adds = change.action == KHO_SECURITY_GRANT, changed;
-    struct small_text until;
+    struct small_text until, left;
     change.grant.collection = connection_collection_id(connection, collection);
     if (grant->collection == 0 && connection->refresh_error != 0)
         return report_error(connection->refresh_error, "%s: %s", collection,
                             kho_strerror(connection->refresh_error));
     if (grant->collection == 0)
         return report_no_collection(collection);
+    struct kho_map map = policy_map(connection);
+    if (!adds && connection->refresh_error == 0 && rules_counts(&map).level != KHO_SECURITY_OFF &&
+        !has_grant(&map, grant))
+        return report_no_grant(&map, grant, collection);
     int rc =
         policy_commit(connection, change, adds ? "add the grant" : "remove the grant", &changed);
     if (rc != 0)
         return exit_code_for_status(rc);
+    map = policy_map(connection);
     if (!changed && !adds)
-        report_message("%s has no such grant on '%s'; 'kho grant ls' lists the grants",
-                       grant->service, collection);
+        return report_no_grant(&map, grant, collection);
     if (!changed)
         report_unchanged();
-    struct kho_map map = policy_map(connection);
+    if (adds)
+        note_own_name(args, connection, grant->service);
     if (args_flag(args, "json"))
         policy_json_result(
             connection,
@@ -103,9 +195,11 @@ static int grant_commit(const struct args *args, struct connection *connection,
                  : json_pack("{s:s, s:s}", "service", grant->service, "collection", collection),
             changed);
     else if (adds)
-        printf("granted %s on '%s' to %s for '%s' until %s\n", args->words[2], collection,
-               grant->service, grant->purpose, clock_time(grant->until_s * 1000, true, &until));
-    else if (changed)
+        printf("granted %s on '%s' to %s for '%s' until %s (%s from now)\n", args->words[2],
+               collection, grant->service, grant->purpose,
+               clock_time(grant->until_s * 1000, true, &until),
+               time_left_text(grant->until_s, &left));
+    else
         printf("removed the grant of %s on '%s'\n", grant->service, collection);
     return EXIT_OK;
 }
@@ -139,6 +233,15 @@ static int grant_rm_run(const struct args *args)
     return grant_change(args, (struct kho_security_change){.action = KHO_SECURITY_REMOVE_GRANT});
 }
 
+static void print_limit_of(const struct kho_map *map, const char *service)
+{
+    struct kho_limit limit = rules_limit_of(map, service);
+    if (limit.operations == 0 && limit.bytes == 0)
+        printf("%s has no limit\n", service);
+    else
+        policy_print_limits(map, service, false);
+}
+
 /* Lists the grants or the limits of the service that the command names, or of all services. */
 static int list_run(const struct args *args, bool grants)
 {
@@ -148,7 +251,9 @@ static int list_run(const struct args *args, bool grants)
         return code;
     const char *service = args->word_count > 0 ? args->words[0] : NULL;
     struct kho_map map = policy_map(connection);
-    if (rules_counts(&map).level != KHO_SECURITY_ENFORCED)
+    if (rules_counts(&map).level == KHO_SECURITY_OFF)
+        report_message("%s", POLICY_NOT_SECURED);
+    else if (rules_counts(&map).level != KHO_SECURITY_ENFORCED)
         report_message("this cluster enforces no grants; see 'kho help cluster secure'");
     if (args_flag(args, "json"))
         print_json_result(grants ? json_pack("{s:o}", "grants", policy_grants_json(&map, service))
@@ -156,8 +261,12 @@ static int list_run(const struct args *args, bool grants)
                           true);
     else if (grants)
         policy_print_grants(&map, service, false);
+    else if (service == NULL && rules_counts(&map).limit_count == 0)
+        printf("no service has a limit\n");
+    else if (service == NULL)
+        policy_print_limits(&map, NULL, false);
     else
-        policy_print_limits(&map, service, false);
+        print_limit_of(&map, service);
     connection_close(connection);
     return EXIT_OK;
 }
@@ -185,13 +294,12 @@ static int limit_commit(const struct args *args, struct connection *connection,
         return exit_code_for_status(rc);
     if (!changed)
         report_unchanged();
+    note_own_name(args, connection, given->service);
     map = policy_map(connection);
     if (args_flag(args, "json"))
         policy_json_result(connection, policy_limit_json(&change.limit), changed);
-    else if (change.limit.operations == 0 && change.limit.bytes == 0)
-        printf("%s has no limit\n", given->service);
     else
-        policy_print_limits(&map, given->service, false);
+        print_limit_of(&map, given->service);
     return EXIT_OK;
 }
 
@@ -218,7 +326,9 @@ static int limit_run(const struct args *args)
 
 static const struct option_spec grant_add_options[] = {
     {"purpose", "TEXT", "Why the service gets access: up to 48 characters, without spaces."},
-    {"until", "DATE|TIME", "The last day of the grant, in local time, or its duration."},
+    {"until", "DATE|TIME",
+     "The last day of the grant, or its end as '2030-12-31 18:00:00', both in local time; or its "
+     "duration, in which m means minutes."},
     {NULL, NULL, NULL},
 };
 
@@ -252,8 +362,10 @@ const struct command command_grant_rm = {
     .words = "grant rm",
     .arguments = "SERVICE COLLECTION",
     .summary = "Remove a service's grants on a collection.",
-    .details = "The change also applies to the connections that are open. A node that is "
-               "unreachable applies it once a client has given it the new map.",
+    .details =
+        "The change also applies to the connections that are open. A node that is "
+        "unreachable applies it once a client has given it the new map. If there is no such grant, "
+        "the command fails, and lists the grants of the service and of the collection.",
     .examples = "kho grant rm tax people\n"
                 "kho grant rm tax people --purpose assessment",
     .options = grant_rm_options,

@@ -6,6 +6,7 @@
 
 #include <base/base.h>
 
+#include "client/cli/cluster/local_dir.h"
 #include "client/cli/util/print.h"
 
 static const struct {
@@ -30,12 +31,24 @@ struct kho_map policy_map(const struct connection *connection)
     return map;
 }
 
-static const char *policy_strerror(const struct connection *connection, int status)
+const char *policy_certs(const struct args *args, const struct connection *connection)
+{
+    const char *certs = args_text(args, "certs");
+    return certs == NULL && connection->local_dir != NULL ? local_certs(connection->local_dir)
+                                                          : certs;
+}
+
+static const char *policy_strerror(const struct connection *connection,
+                                   const struct kho_security_change *change, int status)
 {
     struct kho_map map = policy_map(connection);
     bool is_signed = rules_counts(&map).level != KHO_SECURITY_OFF;
     switch (status) {
     case KHO_EDENIED:
+        if (!is_signed &&
+            (change->action == KHO_SECURITY_GRANT || change->action == KHO_SECURITY_REMOVE_GRANT ||
+             change->action == KHO_SECURITY_LIMIT))
+            return POLICY_NOT_SECURED;
         return "only an admin may do that; name an admin's certificate directory with --certs";
     case KHO_EUNSIGNED:
         return is_signed ? "the signer of the map has expired, and too few nodes confirm the map; "
@@ -72,7 +85,7 @@ int policy_commit(struct connection *connection, struct kho_security_change chan
         rc = connection_final_status(connection, waited.status);
     }
     if (rc != 0)
-        report_error(rc, "cannot %s: %s", action, policy_strerror(connection, rc));
+        report_error(rc, "cannot %s: %s", action, policy_strerror(connection, &change, rc));
     else
         *ret_changed = policy_map(connection).epoch != epoch;
     return rc;

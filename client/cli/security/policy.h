@@ -18,12 +18,19 @@ extern const struct command command_limit;
 
 /* Returns a view of the client's map, which is valid until the event loop runs again. */
 struct kho_map policy_map(const struct connection *connection);
+/* Returns the certificate directory that the connection uses, or NULL. */
+const char *policy_certs(const struct args *args, const struct connection *connection);
 /* Commits a change. On success, *ret_changed says whether that took a new epoch. Returns 0, or a
  * status after printing an error that starts with "cannot ACTION". */
 int policy_commit(struct connection *connection, struct kho_security_change change,
                   const char *action, bool *ret_changed);
 /* Sets the command's JSON result to `members`, which it takes over, with "changed" and "epoch". */
 void policy_json_result(const struct connection *connection, json_t *members, bool changed);
+
+/* The cause and the remedy if a command needs a signed map. */
+#define POLICY_NOT_SECURED                                                                         \
+    "the cluster is not secured; restart the nodes with --certs, and run 'kho cluster secure "     \
+    "--permissive' with an admin's certificate"
 
 /* Parses a list such as "read,write". Returns false after printing an error. */
 bool policy_parse_rights(const char *text, uint32_t *ret_rights);

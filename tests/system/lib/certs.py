@@ -4,6 +4,7 @@
     Node("a", "--certs", ca.issue("node", "a"))
 """
 
+import glob
 import os
 import shutil
 import ssl
@@ -21,8 +22,10 @@ class CA:
 
     def issue(self, role, name, lifetime="1y", out=None):
         """Issues or renews a certificate with a new key, and returns its directory."""
+        known = glob.glob("%s/issued/%s.%s.*" % (glob.escape(self.dir), role, name))
         result = run(KHO, "cert", "issue", role, name, "--ca", self.dir, "--lifetime", lifetime,
-                     "--renew", "--json", *(("--out", path(out)) if out else ()))
+                     "--json", *(("--renew",) if known else ()),
+                     *(("--out", path(out)) if out else ()))
         return result.json()["issued"][0]["directory"]
 
     def rotate(self):

@@ -291,7 +291,8 @@ class Cluster:
 
     def issue(self, role, name, lifetime="1y"):
         """Issues or renews a certificate of a secured cluster, and returns its directory."""
-        run(KHO, "cert", "issue", role, name, "--ca", self.ca, "--lifetime", lifetime, "--renew")
+        run(KHO, "cert", "issue", role, name, "--ca", self.ca, "--lifetime", lifetime,
+            *(["--renew"] if os.path.exists(os.path.join(self.ca, role, name)) else []))
         return os.path.join(self.ca, role, name)
 
     def grant(self, service, collection, rights, until="1y"):

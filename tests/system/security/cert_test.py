@@ -65,7 +65,7 @@ run("openssl", "verify", "-x509_strict", "-purpose", "sslserver", "-CAfile", "pk
 public = run("openssl", "pkey", "-in", "pki/node/a/key.pem", "-pubout", "-outform", "DER").out
 check(node["fingerprint"] == hashlib.sha256(public).hexdigest(), "the fingerprint is the key's")
 text = run(KHO, "cert", "show", "pki/node/a").text
-check("node a in the domain dc.example" in text and "ready for --certs" in text, text)
+check("node a in the domain dc.example" in text and "Not checked: whether" in text, text)
 
 say("a mistake changes nothing")
 issue = ("issue", "--ca", "pki")
@@ -83,6 +83,7 @@ refused("ENOENT", "has no ca-key.pem", "issue", "service", "x", "--ca", "pki/nod
 refused("EEXIST", "--renew", *issue, "node", "d", "a")
 refused("EEXIST", "not of node b", *issue, "node", "b", "--out", "pki/node/a", "--renew")
 refused("EEXIST", "directory of a CA", *issue, "node", "b", "--out", "pki", "--renew")
+refused("ENOENT", "never issued", *issue, "node", "a", "aa", "--renew")
 os.mkdir(path("public"), 0o777)
 refused("EPERM", "all users can write", *issue, "node", "d", "--out", "public")
 os.chmod(path("pki/ca-key.pem"), 0o644)
@@ -122,6 +123,8 @@ refused("ECERTFILES", "not supported", *issue, "service", "weak", "--csr", "weak
 refused("EEXIST", "not the key of the request", *issue, "node", "a", "--csr", "tax.csr", "--renew")
 refused("EEXIST", "belongs to service tax", *issue, "service", "x", "--csr", "tax.csr")
 cert(*issue, "service", "tax", "--csr", "tax.csr", "--out", "tax", "--renew")
+for out in (), ("--out", "tax"):
+    refused("EUSAGE", "keeps its own key", *issue, "service", "tax", "--renew", *out)
 forged = bytearray(run("openssl", "req", "-in", "tax.csr", "-outform", "DER").out)
 forged[-1] ^= 1
 with open(path("forged.csr"), "wb") as file:

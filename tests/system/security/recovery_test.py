@@ -51,7 +51,7 @@ def check_recovered(admin):
 
 site = Site()
 a, b, c = site.nodes
-run(KHO, "cert", "ca", "pki", "--admin", "lan", "--nodes", "a,b,c")
+run(KHO, "cert", "ca", "pki", "--admin", "lan,spare", "--nodes", "a,b,c")
 site.start_secured()
 run(KHO, "cluster", "init", *site.addresses, "--partitions", "16", "--certs", "pki/admin/lan")
 site.follow(blocks("security.md", "Give a service access")[0])
@@ -89,6 +89,8 @@ reader = open_reader()
 advance(2)
 check_cut_off(reader, "certificate has expired")
 check("expired" in site.kho("status", expect=None).text, "the admin is told why")
+check(len(site.kho("cert", "revoke", "pki/service/tax", "--json", certs="pki/admin/spare")
+          .json()["skipped"]) == 1, "an expired certificate needs no revocation")
 issue("service", "tax")
 install("service", "tax")
 wait_for("the service works without an admin", lambda: reader.get(*RECORD) == "An")
@@ -120,18 +122,18 @@ for years, with_ca in (1, False), (10, True):
 
 say("a thief with an admin's key revokes the other admin and a node, and grants itself a right")
 thief = shutil.copytree(path("pki/admin/lan"), path("thief"))
-issue("admin", "other")
+run(KHO, "cert", "issue", "admin", "other", "--ca", "pki")
 site.kho("grant", "add", "tax", "missed", "list", "--purpose", "theft", "--until", "9y", certs=thief)
 site.kho("cert", "revoke", "pki/admin/other", certs=thief)
-site.kho("cert", "revoke", "pki/node/a", certs=thief, expect=None)
+site.kho("cert", "revoke", "pki/node/a", "--force", certs=thief, expect=None)
 intruder = Client(site.seeds, thief)
 check(intruder.get(*RECORD) == "An", "the thief reads")
 with site.reloading():
     issue("node", *"abc")
     install("node", *"abc")
 revoke, review = blocks("runbook.md", "An admin certificate is lost or stolen")
-text = site.follow("set +e\n" + revoke, certs=None).text
-check("no CA of this cluster" in text, "the errors are those that the runbook announces: " + text)
+text = site.follow(revoke, certs=None).text
+check("its root is no longer" in text, "the certificates of the old root are skipped: " + text)
 check_cut_off(intruder, "ECERTREVOKED")
 intruder.close()
 site.check_refused("ECERTREVOKED", "collection", "create", "mine", certs=thief)
