@@ -60,7 +60,7 @@ static inline bool reserved_is_zero(const uint64_t *reserved, size_t count)
 }
 
 #define CLIENT_INIT_MESSAGE_SIZE 1024u
-#define CLIENT_DENIAL_SIZE       448u
+#define CLIENT_DENIAL_SIZE       768u
 
 struct client_done {
     enum client_verb verb;

@@ -24,7 +24,17 @@ int certs_load(struct certs *certs, const char *directory, char ret_error[CREDEN
     clock_gettime(CLOCK_REALTIME, &now);
     int status =
         credentials_load(directory, NULL, (uint64_t)now.tv_sec, &loaded.credentials, ret_error);
-    if (status == 0)
-        *certs = loaded;
-    return status;
+    if (status != 0)
+        return status;
+    const struct principal *self = &credentials_crypto(loaded.credentials)->self;
+    if (self->role == KHO_ROLE_NODE) {
+        pem_error(ret_error, KHO_ECERTNAME, directory,
+                  "this is the certificate of node '%s', which a client cannot use; name that of a "
+                  "service, an admin, a monitor or an auditor",
+                  self->name);
+        credentials_unref(loaded.credentials);
+        return KHO_ECERTNAME;
+    }
+    *certs = loaded;
+    return 0;
 }

@@ -3,7 +3,8 @@
  * The culprits of a record are the peers that caused its failure, each with an error code. They are
  * its replicas, or the peers that were asked for a map if the record never got that far. The
  * records of a batch usually have the same few culprits, so the call keeps a hash table of its
- * texts, and each one is formatted and stored only once.
+ * texts, and each one is formatted and stored only once. A timeout also names the service's rate
+ * limit.
  *
  * The table and the texts are in the call's memory. Without memory, a record has no detail. */
 #include "client/kv/detail.h"
@@ -21,6 +22,7 @@ struct detail {
 };
 
 struct culprits {
+    const struct kho_limit *limit; /* the service's rate limit if it may be to blame, or NULL */
     uint32_t count;
     struct culprit {
         const struct endpoint *endpoint;
@@ -83,7 +85,7 @@ static void detail_add_map_sources(const struct client *client, struct culprits 
 /* The map's hash is included, because a node's index is valid only in one map. */
 static uint64_t culprits_hash(const struct client *client, const struct culprits *culprits)
 {
-    uint64_t hash = client->map.hash;
+    uint64_t hash = client->map.hash + (culprits->limit != NULL);
     for (uint32_t i = 0; i < culprits->count; i++) {
         const struct culprit *culprit = &culprits->list[i];
         uint64_t state =
@@ -93,16 +95,32 @@ static uint64_t culprits_hash(const struct client *client, const struct culprits
     return hash;
 }
 
+/* Returns the length of the text. */
+static size_t limit_format(const struct kho_limit *limit, char ret_text[DETAIL_SIZE_MAX])
+{
+    char operations[40] = "", bytes[40] = "";
+    if (limit->operations != 0)
+        snprintf(operations, sizeof operations, "%llu operation%s",
+                 (unsigned long long)limit->operations, limit->operations == 1 ? "" : "s");
+    if (limit->bytes != 0)
+        snprintf(bytes, sizeof bytes, "%s%llu bytes", limit->operations != 0 ? " and " : "",
+                 (unsigned long long)limit->bytes);
+    return (size_t)snprintf(
+        ret_text, DETAIL_SIZE_MAX,
+        "service '%s' has a limit of %s%s per second, so the nodes may have paused it",
+        limit->service, operations, bytes);
+}
+
 /* Returns the length of the text. Remedies are left out, because semicolons separate the peers. */
 static size_t culprits_format(const struct culprits *culprits, char ret_text[DETAIL_SIZE_MAX])
 {
-    size_t len = 0;
+    size_t len = culprits->limit != NULL ? limit_format(culprits->limit, ret_text) : 0;
     for (uint32_t i = 0; i < culprits->count; i++) {
         struct endpoint_text peer;
         const char *cause = cause_sentence(culprits->list[i].cause);
-        int added = snprintf(ret_text + len, DETAIL_SIZE_MAX - len, "%s%s: %.*s", i > 0 ? "; " : "",
-                             endpoint_format(culprits->list[i].endpoint, &peer),
-                             (int)strcspn(cause, ";"), cause);
+        int added = snprintf(
+            ret_text + len, DETAIL_SIZE_MAX - len, "%s%s: %.*s", len > 0 ? "; " : "",
+            endpoint_format(culprits->list[i].endpoint, &peer), (int)strcspn(cause, ";"), cause);
         len = (size_t)kho_min(len + (size_t)added, DETAIL_SIZE_MAX - 1);
     }
     return len;
@@ -160,16 +178,21 @@ const char *key_op_detail(struct client *client, const struct key_op *key_op, in
     bool waited = status == KHO_EDEADLINE || status == KHO_ECANCELED || status == KHO_ECONNLIMIT ||
                   status == KHO_ENODEBUSY;
     struct culprits culprits = {0};
+    struct kho_limit limit;
     if (status == KHO_EDENIED)
         return detail_denial(client, key_op->call);
-    if (key_op->phase == KEY_OP_QUEUED)
+    if (waited && own_limit(client, &limit))
+        culprits.limit = &limit;
+    if (key_op->phase == KEY_OP_QUEUED && culprits.limit == NULL)
         return waited ? "an earlier write to the same key had not ended" : NULL;
     if (key_op->phase == KEY_OP_UNRESOLVED) {
         if (waited || status == KHO_EUNAVAILABLE || cause_is_refusal(status))
             detail_add_map_sources(client, &culprits);
-    } else if (key_op->replica_ops != NULL && status != -ENOMEM) {
+    } else if (key_op->phase != KEY_OP_QUEUED && key_op->replica_ops != NULL && status != -ENOMEM) {
         for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
             culprits_add(&culprits, r->session->endpoint, detail_replica_cause(client, r, waited));
     }
-    return culprits.count > 0 ? detail_intern(client, key_op->call, &culprits) : NULL;
+    if (culprits.count == 0 && culprits.limit == NULL)
+        return NULL;
+    return detail_intern(client, key_op->call, &culprits);
 }

@@ -1,6 +1,8 @@
 /* cause.c: explains the state of sessions (cause.h). It changes nothing and cannot fail. */
 #include "client/rpc/cause.h"
 
+#include <stdarg.h>
+
 #include <base/address.h>
 #include <proto/map_signature.h>
 
@@ -128,76 +130,168 @@ static uint64_t latest_node_time_s(const struct client *client)
     return wall_ms / 1000;
 }
 
-/* Writes why the service's grants do not give it one of `rights`, if a grant has expired or has
- * another purpose. Otherwise it writes nothing. */
-static void grants_explain(const struct client *client, uint32_t collection, uint32_t rights,
-                           char *to, size_t size)
+/* Writes the time in UTC. The core may not call gmtime(). Years are counted from March, so that a
+ * leap day is the last day of its year, and 400 years (an era) have 146097 days. */
+static const char *format_utc(uint64_t time_s, char ret_text[static 48])
+{
+    uint64_t days = time_s / 86400 + 719468; /* since 1 March of the year 0 */
+    unsigned second = (unsigned)(time_s % 86400), of_era = (unsigned)(days % 146097);
+    unsigned year = (of_era - of_era / 1460 + of_era / 36524 - of_era / 146096) / 365;
+    unsigned of_year = of_era - (365 * year + year / 4 - year / 100);
+    unsigned month = (5 * of_year + 2) / 153;
+    snprintf(ret_text, 48, "%u-%02u-%02u %02u:%02u:%02u UTC",
+             (unsigned)(days / 146097 * 400) + year + (month >= 10), (month + 2) % 12 + 1,
+             (of_year - (153 * month + 2) / 5) % 31 + 1, second / 3600, second / 60 % 60,
+             second % 60);
+    return ret_text;
+}
+
+/* Appends to the text of a denial. */
+__attribute__((format(printf, 2, 3))) static void denial_add(char text[CLIENT_DENIAL_SIZE],
+                                                             const char *format, ...)
+{
+    size_t len = strlen(text);
+    va_list arguments;
+    va_start(arguments, format);
+    vsnprintf(text + len, CLIENT_DENIAL_SIZE - len, format, arguments);
+    va_end(arguments);
+}
+
+static void denial_add_rights(char text[CLIENT_DENIAL_SIZE], uint32_t rights)
+{
+    static const struct {
+        uint32_t right;
+        const char *name;
+    } names[] = {{KHO_RIGHT_READ, "read"},
+                 {KHO_RIGHT_LIST, "list"},
+                 {KHO_RIGHT_WRITE, "write"},
+                 {KHO_RIGHT_ERASE, "erase"}};
+    for (size_t i = 0, added = 0; i < KHO_COUNT_OF(names); i++)
+        if ((rights & names[i].right) != 0)
+            denial_add(text, "%s%s", added++ > 0 ? "," : "", names[i].name);
+}
+
+/* The right that a call needs, and all rights of which one would be enough. */
+struct need {
+    uint32_t right, sufficient;
+};
+
+/* Says if a sufficient grant has expired or has another purpose, and gives the command for a new
+ * one. That command replaces the grant with the same purpose, so it repeats that grant's rights. */
+static void denial_add_grant(const struct client *client, const struct map_collection *collection,
+                             struct need need, char text[CLIENT_DENIAL_SIZE])
 {
     const struct map_security *security = &client->map.security;
+    const char *service = client->crypto->self.name, *purpose = client->purpose;
+    struct kho_grant expired = {0}, other = {0};
     uint64_t time_s = latest_node_time_s(client);
-    to[0] = '\0';
+    uint32_t rights = need.right;
+    char end[48];
     for (uint32_t i = 0; i < security->grant_count; i++) {
         struct kho_grant grant;
         map_grant(security, i, &grant);
-        if (grant.collection != collection || (grant.rights & rights) == 0 ||
-            strcmp(grant.service, client->crypto->self.name) != 0)
+        if (grant.collection != collection->id || strcmp(grant.service, service) != 0)
             continue;
-        bool applies = client->purpose[0] == '\0' || strcmp(grant.purpose, client->purpose) == 0;
-        if (applies && grant.until_s <= time_s) {
-            snprintf(to, size, ": its grant for the purpose '%s' has expired", grant.purpose);
-            return;
-        }
-        if (!applies && grant.until_s > time_s)
-            snprintf(to, size, ": its grant is for the purpose '%s'", grant.purpose);
+        bool stated = strcmp(grant.purpose, purpose) == 0, applies = stated || purpose[0] == '\0';
+        bool ended = grant.until_s <= time_s, sufficient = (grant.rights & need.sufficient) != 0;
+        if (stated && !ended)
+            rights |= grant.rights;
+        if (sufficient && applies && ended && grant.until_s >= expired.until_s)
+            expired = grant;
+        if (sufficient && !applies && !ended)
+            other = grant;
     }
+    if (expired.rights != 0) {
+        denial_add(text, ": its grant for the purpose '%s' has expired (it ended at %s)",
+                   expired.purpose, format_utc(expired.until_s, end));
+        purpose = expired.purpose;
+        rights = expired.rights;
+    } else if (other.rights != 0) {
+        denial_add(text, ": its grant is for the purpose '%s'", other.purpose);
+    }
+    denial_add(text, "; an admin can run 'kho grant add %s %s ", service, collection->name);
+    denial_add_rights(text, rights);
+    denial_add(text, " --purpose %s --until DATE'", purpose[0] != '\0' ? purpose : "PURPOSE");
+}
+
+static bool has_role(const struct client *client, enum kho_role role)
+{
+    return client->crypto != NULL && client->crypto->self.role == role;
+}
+
+static void denial_add_right(const struct client *client, enum client_verb verb,
+                             uint32_t collection_id, char text[CLIENT_DENIAL_SIZE])
+{
+    static const struct need needs[CLIENT_SCAN + 1] = {
+        [CLIENT_PUT] = {KHO_RIGHT_WRITE, KHO_RIGHT_WRITE},
+        [CLIENT_DEL] = {KHO_RIGHT_WRITE, KHO_RIGHT_WRITE | KHO_RIGHT_ERASE},
+        [CLIENT_APPEND] = {KHO_RIGHT_WRITE, KHO_RIGHT_WRITE},
+        [CLIENT_GET] = {KHO_RIGHT_READ, KHO_RIGHTS_ALL & ~KHO_RIGHT_ERASE},
+        [CLIENT_STAT] = {KHO_RIGHT_READ, KHO_RIGHTS_ALL},
+        [CLIENT_LIST] = {KHO_RIGHT_LIST, KHO_RIGHT_LIST},
+        [CLIENT_FEED] = {KHO_RIGHT_LIST, KHO_RIGHT_LIST},
+        [CLIENT_SCAN] = {KHO_RIGHT_LIST, KHO_RIGHT_LIST},
+    };
+    struct map_collection collection = {.name = "?"};
+    int index = map_collection_by_id(&client->map, collection_id);
+    if (index >= 0)
+        map_collection(&client->map, (uint32_t)index, &collection);
+    denial_add(text, " lacks the right '");
+    denial_add_rights(text, needs[verb].right);
+    denial_add(text, "' on the collection '%s'", collection.name);
+    if (client->purpose[0] != '\0')
+        denial_add(text, " for the purpose '%s'", client->purpose);
+    if (has_role(client, KHO_ROLE_SERVICE))
+        denial_add_grant(client, &collection, needs[verb], text);
+    else
+        denial_add(text, "; use the certificate of an admin, or of a service that has a grant");
+}
+
+static void denial_add_role(const struct client *client, enum client_verb verb,
+                            char text[CLIENT_DENIAL_SIZE])
+{
+    bool observes = verb == CLIENT_STATUS || verb == CLIENT_HEALTH || verb == CLIENT_DIGESTS ||
+                    verb == CLIENT_VERIFY || verb == CLIENT_REBALANCE_STATUS ||
+                    verb == CLIENT_PRINCIPALS;
+    /* The nodes deny nothing to an admin or in an unsecured cluster, and anyone may get the map. */
+    if (client->map.security.level == KHO_SECURITY_OFF || has_role(client, KHO_ROLE_ADMIN) ||
+        verb == CLIENT_MAP_REFRESH)
+        denial_add(text, " was denied by the map authority; for etcd, check the user, the "
+                         "password, the user's permissions and the client certificate");
+    else if (observes && has_role(client, KHO_ROLE_SERVICE))
+        denial_add(text, " lacks the role admin, monitor or auditor; use a certificate with one "
+                         "of these roles");
+    else
+        denial_add(text, " lacks the role admin; use an admin's certificate");
 }
 
 void denial_describe(const struct client *client, enum client_verb verb, uint32_t collection_id,
                      char ret_text[CLIENT_DENIAL_SIZE])
 {
-    static const struct {
-        const char *name;
-        uint32_t sufficient;
-    } rights[CLIENT_SCAN + 1] = {
-        [CLIENT_PUT] = {"write", KHO_RIGHT_WRITE},
-        [CLIENT_DEL] = {"write", KHO_RIGHT_WRITE | KHO_RIGHT_ERASE},
-        [CLIENT_APPEND] = {"write", KHO_RIGHT_WRITE},
-        [CLIENT_GET] = {"read", KHO_RIGHTS_ALL & ~KHO_RIGHT_ERASE},
-        [CLIENT_STAT] = {"read", KHO_RIGHTS_ALL},
-        [CLIENT_LIST] = {"list", KHO_RIGHT_LIST},
-        [CLIENT_FEED] = {"list", KHO_RIGHT_LIST},
-        [CLIENT_SCAN] = {"list", KHO_RIGHT_LIST},
-    };
     const struct principal *self = client->crypto != NULL ? &client->crypto->self : NULL;
-    char who[64] = "a client without a certificate", purpose[80] = "", reason[128] = "";
+    ret_text[0] = '\0';
     if (self != NULL)
-        snprintf(who, sizeof who, "%s '%s'", kho_role_name(self->role), self->name);
-    if (verb == CLIENT_VERIFY_VALUES) {
-        snprintf(ret_text, CLIENT_DENIAL_SIZE,
-                 "%s lacks the right 'list' on a collection to verify", who);
-        return;
+        denial_add(ret_text, "%s '%s'", kho_role_name(self->role), self->name);
+    else
+        denial_add(ret_text, "a client without a certificate");
+    if (verb == CLIENT_VERIFY_VALUES)
+        denial_add(ret_text, " lacks the right 'list' on a collection to verify; use an admin's "
+                             "certificate");
+    else if (verb > CLIENT_SCAN)
+        denial_add_role(client, verb, ret_text);
+    else
+        denial_add_right(client, verb, collection_id, ret_text);
+}
+
+/* --- Limits ----------------------------------------------------------------------------------- */
+
+bool own_limit(const struct client *client, struct kho_limit *ret_limit)
+{
+    const struct map_security *security = &client->map.security;
+    for (uint32_t i = 0; has_role(client, KHO_ROLE_SERVICE) && i < security->limit_count; i++) {
+        map_limit(security, i, ret_limit);
+        if (strcmp(ret_limit->service, client->crypto->self.name) == 0)
+            return true;
     }
-    if (verb > CLIENT_SCAN) {
-        bool observes = verb == CLIENT_STATUS || verb == CLIENT_HEALTH || verb == CLIENT_DIGESTS ||
-                        verb == CLIENT_VERIFY || verb == CLIENT_REBALANCE_STATUS ||
-                        verb == CLIENT_PRINCIPALS;
-        bool is_service = self != NULL && self->role == KHO_ROLE_SERVICE;
-        if (client->map.security.level == KHO_SECURITY_OFF ||
-            (self != NULL && self->role == KHO_ROLE_ADMIN))
-            snprintf(ret_text, CLIENT_DENIAL_SIZE, "%s was denied by the map authority", who);
-        else
-            snprintf(ret_text, CLIENT_DENIAL_SIZE, "%s lacks the role %s", who,
-                     observes && is_service ? "admin, monitor or auditor" : "admin");
-        return;
-    }
-    struct map_collection collection = {.name = "?"};
-    int index = map_collection_by_id(&client->map, collection_id);
-    if (index >= 0)
-        map_collection(&client->map, (uint32_t)index, &collection);
-    if (client->purpose[0] != '\0')
-        snprintf(purpose, sizeof purpose, " for the purpose '%s'", client->purpose);
-    if (self != NULL && self->role == KHO_ROLE_SERVICE)
-        grants_explain(client, collection_id, rights[verb].sufficient, reason, sizeof reason);
-    snprintf(ret_text, CLIENT_DENIAL_SIZE, "%s lacks the right '%s' on the collection '%s'%s%s",
-             who, rights[verb].name, collection.name, purpose, reason);
+    return false;
 }

@@ -32,10 +32,13 @@ int nodes_refusal(const struct client *client);
 /* Returns true if such a call needs a request that every node denies to this client's role. The
  * call then fails as a whole, because it would otherwise report the nodes as unreachable. */
 bool denial_certain(const struct client *client, enum client_verb verb);
-/* Writes who lacks which right or role, for a call that has ended with KHO_EDENIED. The collection
- * is ignored for admin calls. */
+/* Writes who lacks which right or role, for a call that has ended with KHO_EDENIED. The remedy
+ * follows a semicolon. The collection is ignored for admin calls. */
 void denial_describe(const struct client *client, enum client_verb verb, uint32_t collection_id,
                      char ret_text[CLIENT_DENIAL_SIZE]);
+
+/* Returns true if the map has a rate limit for this client's service. */
+bool own_limit(const struct client *client, struct kho_limit *ret_limit);
 
 struct endpoint_text {
     char text[48 + KHO_ADDRESS_SIZE];

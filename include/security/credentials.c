@@ -138,6 +138,24 @@ static bool paths_init(struct paths *paths, const char *directory)
            snprintf(paths->cas, PATH_MAX, "%s/" CREDENTIALS_CAS, directory) < PATH_MAX;
 }
 
+/* Recognises two paths that are easily mistaken for a certificate directory. */
+static int check_directory(const char *directory, const struct paths *paths, char *ret_error)
+{
+    char ca_key[PATH_MAX];
+    struct stat info;
+    if (stat(directory, &info) == 0 && !S_ISDIR(info.st_mode))
+        return pem_error(
+            ret_error, KHO_ECERTFILES, directory,
+            "this is a file; name the directory that holds cert.pem, key.pem and ca.pem");
+    if (stat(paths->certificate, &info) != 0 &&
+        snprintf(ca_key, sizeof ca_key, "%s/ca-key.pem", directory) < PATH_MAX &&
+        stat(ca_key, &info) == 0)
+        return pem_error(ret_error, KHO_ECERTFILES, directory,
+                         "this is the CA's directory; name a directory that 'kho cert issue' has "
+                         "written, by default ROLE/NAME inside this one");
+    return 0;
+}
+
 static int load_chain(struct credentials *credentials, const char *path, char *ret_error)
 {
     int status = pem_read_certificates(path, &credentials->chain, ret_error);
@@ -279,7 +297,9 @@ static int load(struct credentials *credentials, const char *directory, const ui
     if (directory[0] == '\0' || !paths_init(&paths, directory))
         return pem_error(ret_error, KHO_ECERTFILES, directory,
                          "the path is empty or too long; name a certificate directory");
-    int status = load_chain(credentials, paths.certificate, ret_error);
+    int status = check_directory(directory, &paths, ret_error);
+    if (status == 0)
+        status = load_chain(credentials, paths.certificate, ret_error);
     if (status == 0)
         status = load_key(credentials, paths.key, ret_error);
     if (status == 0)

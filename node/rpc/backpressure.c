@@ -112,7 +112,9 @@ bool backpressure_check(struct server *server, struct conn *conn, const struct w
         backpressure_wait(conn, CONN_WAIT_OWN_LIMIT);
         return false;
     }
-    if (conn_throttled(conn)) {
+    /* Without the map, a paused service could not tell its limit from a cluster that is down. */
+    bool first_map = header->type == WIRE_MAP && !conn->map_served;
+    if (!first_map && conn_throttled(conn)) {
         backpressure_wait(conn, CONN_WAIT_RATE);
         return false;
     }

@@ -93,6 +93,7 @@ struct conn {
     uint64_t purpose;      /* from the HELLO */
     struct account *account;
     struct conn_rights rights;
+    bool map_served;          /* it has had the one map that a rate limit does not delay */
     struct queue lru_link;    /* in shared->lru */
     struct queue dirty_link;  /* in shared->dirty */
     struct queue closed_link; /* in shared->closed */

@@ -23,6 +23,7 @@
 #include "client/cli/util/config.h"
 #include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
+#include "client/cli/util/rules.h"
 
 enum { CLOSE_GRACE_MS = 300, CLOSE_SILENT_MS = 20, REPORT_WAITING_MS = 2000 };
 
@@ -343,6 +344,27 @@ void report_open_failure(const char *addresses, bool local, uint32_t deadline_ms
         report_message("%s", peers_describe_error(status == KHO_EDEADLINE ? -ETIMEDOUT : status));
 }
 
+/* Records the rate limit of the client's service, which may explain a later timeout. */
+static void note_limit(const struct args *args, struct kho *client)
+{
+    const char *certs = args_text(args, "certs");
+    char error[CREDENTIALS_ERROR_SIZE];
+    struct principal own;
+    struct kho_map map;
+    const void *bytes;
+    size_t len;
+    if (certs == NULL || kho_map_export(client, &bytes, &len) != 0 ||
+        kho_map_decode(bytes, len, &map) != 0 ||
+        credentials_read_principal(certs, &own, error) != 0 || own.role != KHO_ROLE_SERVICE)
+        return;
+    for (uint32_t i = 0; i < rules_counts(&map).limit_count; i++) {
+        struct kho_limit limit;
+        kho_map_limit(&map, i, &limit);
+        if (strcmp(limit.service, own.name) == 0)
+            print_set_limit(&limit);
+    }
+}
+
 struct connection *connection_open(const struct args *args, int *ret_exit)
 {
     uint32_t deadline_ms = CONNECT_DEADLINE_MS;
@@ -359,8 +381,10 @@ struct connection *connection_open(const struct args *args, int *ret_exit)
         report_open_failure(addresses, dir != NULL, deadline_ms, status);
         *ret_exit = exit_code_for_status(status);
     }
-    if (connection != NULL)
+    if (connection != NULL) {
         connection->explicit_seeds = dir == NULL;
+        note_limit(args, connection->client);
+    }
     free(addresses);
     return connection;
 }

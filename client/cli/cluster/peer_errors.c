@@ -6,6 +6,7 @@
 
 #include <base/address.h>
 
+#include "client/cli/cluster/etcd.h"
 #include "client/cli/cluster/topology.h"
 #include "client/cli/util/command.h"
 #include "client/cli/util/print.h"
@@ -156,6 +157,8 @@ static void report_saved_errors(const struct peers *located)
         else if (peer->kind == KHO_PEER_NODE)
             report_message("node %s (%s): %s", peer->name, peer->address,
                            peers_describe_error(peer->cause));
+        else if (peer->kind != KHO_PEER_SEED && peer->cause == KHO_EDENIED)
+            report_message("etcd member %s: " ETCD_DENIED, peer->address);
         else
             report_message("%s %s: %s", peer->kind == KHO_PEER_SEED ? "seed" : "etcd member",
                            peer->address, peers_describe_error(peer->cause));

@@ -84,8 +84,7 @@ static void report_failure(struct request *request, const struct kho_result *res
     else if (request->writes && result->outcome == KHO_IN_DOUBT && !final)
         report_in_doubt(request, result);
     else if (result->status == KHO_EDENIED && result->detail != NULL)
-        report_message("%s/%s: access denied: %s; an admin can add a grant with 'kho grant add'",
-                       request->collection, key, result->detail);
+        report_message("%s/%s: access denied: %s", request->collection, key, result->detail);
     else
         report_message("%s/%s: %s", request->collection, key, cli_strerror(result->status));
 }

@@ -391,6 +391,11 @@ static const struct {
     {"check_certificate",
      "The nodes refuse this client. Check its certificate, which --certs names."},
     {"check_node_certificate", "Check the certificate files and the log of node {node}."},
+    {"check_ca", "This client does not trust the nodes' CA. Check that --certs names a certificate "
+                 "of this cluster, and that its ca.pem is up to date."},
+    {"check_node_certificates",
+     "Check that each node runs with --certs, and has a valid certificate for its own name."},
+    {"sign_unsigned", "The map has no valid signature. Sign it with an admin's certificate."},
     {"renew_certificate", "Renew the certificate, and install it. No restart is needed."},
     {"sign_map", "Sign the map with an admin's certificate that lasts longer."},
     {"extend_grant", "If the service still needs the grant, add it again with a later end."},
@@ -502,6 +507,23 @@ bool findings_no_node_responds(const json_t *snapshot)
     return true;
 }
 
+/* Returns the step for a problem whose cause is a node's certificate, or NULL. A client that has no
+ * map does not know the node's name. */
+static json_t *step_for_node_certificate(const json_t *problem)
+{
+    bool named = member_known(problem, "node");
+    if (member_is(problem, "cause", "ENODEEXPIRED"))
+        return step(problem, "renew_certificate",
+                    json_sprintf("kho cert issue node %s --ca DIR --renew",
+                                 named ? member_text(problem, "node") : "NAME"));
+    if (member_is(problem, "cause", "ENODEISSUER") && !named)
+        return step(problem, "check_ca", json_string("kho cert show DIR"));
+    if (member_is(problem, "cause", "ENODEISSUER") || member_is(problem, "cause", "ENODENAME") ||
+        member_is(problem, "cause", "ENOTLS"))
+        return step(problem, named ? "check_node_certificate" : "check_node_certificates", NULL);
+    return NULL;
+}
+
 /* Returns the step for a problem that certificates explain, or NULL. */
 static json_t *step_for_refusal(const json_t *snapshot, const json_t *problem)
 {
@@ -514,10 +536,11 @@ static json_t *step_for_refusal(const json_t *snapshot, const json_t *problem)
             continue;
         if (strncmp(cause, "ECERT", strlen("ECERT")) == 0 || strcmp(cause, "EPLAINTEXT") == 0)
             return step(problem, "check_certificate", json_string("kho cert show DIR"));
-        if (member_known(other, "node") &&
-            (strcmp(cause, "ENODEEXPIRED") == 0 || strcmp(cause, "ENODEISSUER") == 0 ||
-             strcmp(cause, "ENODENAME") == 0 || strcmp(cause, "ENOTLS") == 0))
-            return step(other, "check_node_certificate", NULL);
+        if (strcmp(cause, "EUNSIGNED") == 0)
+            return step(problem, "sign_unsigned", json_string("kho cluster secure --permissive"));
+        json_t *next = step_for_node_certificate(other);
+        if (next != NULL)
+            return next;
     }
     return NULL;
 }

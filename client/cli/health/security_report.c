@@ -1,7 +1,8 @@
 /* security_report.c: owns the figures on certificates, grants and quotas. findings.c judges them.
  *
- * The level, the grants and the quotas come from the client's map, the totals from the nodes'
- * statistics, and the principals from kho_principals(). If that call fails, "principals" is null.
+ * The level, the grants, the limits and the quotas come from the client's map, the totals from the
+ * nodes' statistics, and the principals from kho_principals(). If that call fails, "principals" is
+ * null.
  */
 #include "client/cli/health/security_report.h"
 
@@ -72,6 +73,21 @@ static json_t *grants_json(const struct kho_map *map, uint64_t now_ms)
     return list;
 }
 
+static json_t *limits_json(const struct kho_map *map)
+{
+    json_t *list = exit_if_null(json_array());
+    for (uint32_t i = 0; i < rules_counts(map).limit_count; i++) {
+        struct kho_limit limit;
+        kho_map_limit(map, i, &limit);
+        json_t *json = exit_if_null(json_pack("{s:s}", "service", limit.service));
+        member_set_count(json, "operations",
+                         limit.operations < INT64_MAX ? limit.operations : INT64_MAX);
+        member_set_count(json, "bytes", limit.bytes < INT64_MAX ? limit.bytes : INT64_MAX);
+        json_array_append_new(list, json);
+    }
+    return list;
+}
+
 static json_t *quotas_json(struct kho *client, const json_t *snapshot)
 {
     json_t *list = exit_if_null(json_array());
@@ -115,6 +131,7 @@ void security_report_add(struct connection *connection, json_t *snapshot, uint32
         exit_if_null(json_pack("{s:s, s:o, s:o}", "level", rules_level_name(level), "grants",
                                grants_json(&map, member_count(snapshot, "taken_at_ms")), "quotas",
                                quotas_json(connection->client, snapshot)));
+    json_object_set_new(security, "limits", limits_json(&map));
     set_total(security, snapshot, "plaintext_connections");
     set_total(security, snapshot, "requests_denied");
     /* This call comes last, because it can replace the map. */

@@ -475,6 +475,8 @@ static void print_security(const json_t *security)
 {
     uint64_t plaintext = member_count(security, "plaintext_connections");
     uint64_t denied = member_count(security, "requests_denied");
+    /* The nodes keep one count, which does not restart when the level changes. */
+    const char *enforced = denied > 0 ? "denied, or served only while permissive" : "denied";
     struct small_text connections, requests;
     if (security == NULL || member_is(security, "level", "off"))
         return;
@@ -483,7 +485,26 @@ static void print_security(const json_t *security)
                   "%s; %s plaintext connection%s; %s request%s %s", member_text(security, "level"),
                   human_count(plaintext, &connections), plural(plaintext),
                   human_count(denied, &requests), plural(denied),
-                  member_is(security, "level", "enforced") ? "denied" : "would have been denied");
+                  member_is(security, "level", "enforced") ? enforced : "would have been denied");
+}
+
+/* Prints the services that have a limit, and that the nodes remember having paused. */
+static void print_throttled(const json_t *security)
+{
+    const json_t *one;
+    size_t i, lines = 0;
+    json_array_foreach (json_object_get(security, "principals"), i, one) {
+        const char *name = member_text(one, "name");
+        struct small_text time;
+        if (member_count(one, "throttled_ms") == 0 ||
+            member_find(json_object_get(security, "limits"), "service", name) == NULL)
+            continue;
+        printf("%-*s", LABEL_WIDTH, lines++ > 0 ? "" : "Throttled");
+        print_wrapped(
+            stdout, LABEL_WIDTH, LABEL_WIDTH,
+            "service %s: its limit has paused it for %s, summed over the nodes; see 'kho limit'",
+            name, human_seconds(member_number(one, "throttled_ms") / 1000, &time));
+    }
 }
 
 /* Prints the fullest quota, or all of them. */
@@ -573,6 +594,7 @@ void snapshot_print(const json_t *snapshot, bool details, bool why)
     print_backups(snapshot);
     print_mirrors(snapshot, details);
     print_security(security);
+    print_throttled(security);
     print_quotas(json_object_get(security, "quotas"), details);
     print_settings(snapshot);
     if (details) {

@@ -30,6 +30,7 @@
 #include <base/signals.h>
 
 #include "client/cli/cluster/connect.h"
+#include "client/cli/cluster/etcd.h"
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/cluster/repair_run.h"
@@ -278,6 +279,12 @@ static void start_expiry(struct repaird *repaird)
         repaird->next_expiry_ms = now_ms(repaird) + EXPIRY_INTERVAL_MS;
 }
 
+/* The daemon is an admin, so only etcd can deny it a change of the map. */
+static const char *map_change_error(int status)
+{
+    return status == KHO_EDENIED ? ETCD_DENIED : kho_strerror(status);
+}
+
 /* --- The map's signature ---------------------------------------------------------------------- */
 
 static void on_renewal(struct kho *client, int status, void *arg)
@@ -289,7 +296,7 @@ static void on_renewal(struct kho *client, int status, void *arg)
                      "signed the cluster map with this daemon's certificate");
     else if (status != -EALREADY && status != repaird->renewal_status && !repaird->stopping)
         logger_event(LEVEL_ERROR, "map_not_signed", status, NULL,
-                     "cannot renew the signature of the cluster map: %s", kho_strerror(status));
+                     "cannot renew the signature of the cluster map: %s", map_change_error(status));
     repaird->renewal_status = status;
     repaird->renewing = false;
 }
@@ -651,7 +658,7 @@ static void log_replacement(const struct repaird *repaird, const char *name, con
             name);
     else
         logger_event(LEVEL_ERROR, "auto_replace_ended", status, facts,
-                     "cannot replace node %s yet: %s", name, kho_strerror(status));
+                     "cannot replace node %s yet: %s", name, map_change_error(status));
 }
 
 static void replace_lost(struct repaird *repaird, const struct health_node *node)

@@ -32,6 +32,7 @@ static struct {
     char message[MESSAGE_MAX]; /* the text of that error or, if there is none, of the last
                                   report_message() */
     char denial[MESSAGE_MAX];  /* see print_set_denial() */
+    char limit[MESSAGE_MAX];   /* see print_set_limit() */
 } final_report;
 
 void print_set_error(int status, const char *message)
@@ -753,19 +754,41 @@ void print_set_denial(const char *denial)
         snprintf(final_report.denial, sizeof final_report.denial, "%s", denial);
 }
 
+void print_set_limit(const struct kho_limit *limit)
+{
+    char operations[32] = "", bytes[32] = "";
+    if (limit->operations != 0)
+        snprintf(operations, sizeof operations, " --ops %llu",
+                 (unsigned long long)limit->operations);
+    if (limit->bytes != 0)
+        snprintf(bytes, sizeof bytes, " --bytes %llu", (unsigned long long)limit->bytes);
+    snprintf(final_report.limit, sizeof final_report.limit,
+             "the nodes may have paused service '%s' for its rate limit ('kho limit %s%s%s'); send "
+             "less, or ask an admin to raise the limit",
+             limit->service, limit->service, operations, bytes);
+}
+
+/* Returns what else is known about the failure, or "". */
+static const char *final_detail(int code)
+{
+    if (code == EXIT_DENIED)
+        return final_report.denial;
+    return code == EXIT_UNAVAILABLE || code == EXIT_IN_DOUBT ? final_report.limit : "";
+}
+
 void print_finish(int code)
 {
-    bool denied = code == EXIT_DENIED && final_report.denial[0] != '\0';
-    if (denied)
-        fprintf(stderr, "kho: %s\n", final_report.denial);
+    const char *detail = final_detail(code);
+    if (detail[0] != '\0')
+        fprintf(stderr, "kho: %s\n", detail);
     bool has_error = code != EXIT_OK && (final_report.status != 0 || !final_report.record_failed);
     if (final_report.stream != NULL && (final_report.result != NULL || has_error)) {
         json_t *json =
             exit_if_null(json_pack("{s:s}", "code", status_code_name(final_status(code))));
         if (code != EXIT_OK)
             json_object_set_new(json, "message", message_json(final_report.message));
-        if (denied)
-            json_object_set_new(json, "detail", message_json(final_report.denial));
+        if (detail[0] != '\0')
+            json_object_set_new(json, "detail", message_json(detail));
         if (final_report.result != NULL)
             json_object_update(json, final_report.result);
         write_json(final_report.stream, json, final_report.pretty);

@@ -157,6 +157,8 @@ void print_finish(int code);
 /* Records the text of kho_denial(), which print_finish() adds if the exit code is EXIT_DENIED. NULL
  * is ignored. */
 void print_set_denial(const char *denial);
+/* Records the service's rate limit, which print_finish() adds if the command may have timed out. */
+void print_set_limit(const struct kho_limit *limit);
 /* Returns one record's result: its code, key, version, hash and length. If `is_write` is set, it
  * adds the outcome, and the token of a write in doubt. */
 json_t *result_json(const struct kho_result *result, bool is_write);

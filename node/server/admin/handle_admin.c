@@ -90,6 +90,7 @@ enum frame_result handle_map(struct conn *conn, const struct wire_header *header
     (void)body;
     if (len != 0)
         return FRAME_MALFORMED;
+    conn->map_served = true;
     uint32_t bytes = map != NULL ? map->length : 0;
     uint8_t *to = conn_frame_reserve(conn, NULL, header->type, header->request, 0, bytes);
     if (to == NULL)

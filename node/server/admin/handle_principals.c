@@ -4,8 +4,15 @@
  * The response is written at once. If there is no memory for it, the connection closes. */
 #include "node/server/admin/handle_principals.h"
 
-/* A principal without connections is listed for this long after its last denial. */
-static const uint64_t DENIAL_LISTED_NS = 15ull * 60 * 1000 * 1000 * 1000;
+/* A principal without connections is listed for this long after its last denial or pause. */
+static const uint64_t LISTED_NS = 15ull * 60 * 1000 * 1000 * 1000;
+
+static bool is_listed(const struct account *account, uint64_t now_ns)
+{
+    return account->connections > 0 ||
+           (account->denials > 0 && now_ns <= account->denied_ns + LISTED_NS) ||
+           (account->throttled_ns > 0 && now_ns <= account->throttled_until_ns + LISTED_NS);
+}
 
 static void principal_write(struct conn *conn, uint64_t request, const struct account *account)
 {
@@ -49,10 +56,8 @@ enum frame_result handle_principals(struct conn *conn, const struct wire_header 
     select_certificates(shared);
     for (uint32_t i = 0; i < shared->accounts.count; i++) {
         const struct account *account = &shared->accounts.table[i];
-        bool denied =
-            account->denials > 0 && shared->now.mono_ns - account->denied_ns <= DENIAL_LISTED_NS;
         /* A refused client with a node's certificate must not be mistaken for that node. */
-        if ((account->connections > 0 || denied) && account->principal.role != KHO_ROLE_NODE)
+        if (is_listed(account, shared->now.mono_ns) && account->principal.role != KHO_ROLE_NODE)
             principal_write(conn, header->request, account);
     }
     conn_frame_end(conn, 0, 0); /* the sender itself is always listed, so a frame is open */

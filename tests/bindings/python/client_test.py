@@ -164,6 +164,11 @@ class PackageTest(unittest.TestCase):
 
         self.assertEqual(calls(kho.Client), calls(kho.AsyncClient))
 
+    def test_an_option_may_be_a_path_or_none(self):
+        kho.connect(CLUSTER, certs=None, purpose=None).close()
+        with self.assertRaisesRegex(kho.Error, "/nonexistent/cert.pem"):
+            kho.connect(CLUSTER, certs=Path("/nonexistent"))
+
     def test_missing_or_old_library_says_how_to_install_it(self):
         program = "import kho; print('imported'); kho.connect('localhost')"
         for path in "/nonexistent/libkho.so.1", "libm.so.6":

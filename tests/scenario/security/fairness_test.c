@@ -184,6 +184,29 @@ static void paused_connections_take_turns(void **state)
     story_end(s);
 }
 
+/* A paused service gets the map at once, but only once per connection. */
+static void a_paused_service_gets_one_map(void **state)
+{
+    struct story *s = begin_tenants(secured(KHO_SECURITY_ENFORCED), 9);
+    struct message m = probes(s, 300), map = {.type = WIRE_MAP};
+    struct raw first, second;
+    (void)state;
+    limit_tax(s, 5, 0);
+    open_as(s, &first, &tax);
+    assert_int_equal(status_of(ask(&first, &m), 0), 0);
+    open_as(s, &second, &tax);
+    post(&second, &map);
+    story_run_ms(s, 1000);
+    assert_true(has_reply(&second));
+    assert_int_equal(next_reply(&second).header.count, 1);
+    post(&second, &map);
+    story_run_ms(s, 1000);
+    assert_false(has_reply(&second));
+    raw_close(&first);
+    raw_close(&second);
+    story_end(s);
+}
+
 /* A service cannot evade its limit with DATA frames that belong to no request. */
 static void a_limit_pauses_stray_data(void **state)
 {
@@ -365,6 +388,7 @@ int main(void)
         cmocka_unit_test(a_limit_bounds_operations),
         cmocka_unit_test(a_limit_bounds_bytes),
         cmocka_unit_test(paused_connections_take_turns),
+        cmocka_unit_test(a_paused_service_gets_one_map),
         cmocka_unit_test(a_limit_pauses_stray_data),
         cmocka_unit_test(relayed_maps_take_turns),
         cmocka_unit_test(a_quota_refuses_only_puts),

@@ -274,6 +274,7 @@ for name, password in (("good", "secret\n"), ("bad", "guess\n")):
 members.kho(*secured, "collection", "create", "anonymous", "--deadline", "5s", expect=10)
 denied = members.kho(*secured, "--etcd-user", "root", "--etcd-password-file", path("bad"),
                      "collection", "create", "guessed", expect=10)
+check("the password, the user's permissions" in denied.text, "the remedy is given: %s" % denied)
 members.kho(*secured, "--etcd-user", "root", "--etcd-password-file", path("good"),
             "collection", "create", "let-in")
 check("let-in" in collections() and "anonymous" not in collections(),

@@ -217,7 +217,7 @@ for name, status, query, phrases in (
         ("rebalance", busy(), "?lang=vi", ("Tái cân bằng 37 %", "Sửa chữa 25 %", "đang gia nhập")),
         ("secured", secured(), "?lang=en",
          ("enforced", "certificate of node hn2 expires", "2 more will", "grant of tax on people",
-          "people uses 93 % of its quota", "Requests denied 1,520", "Quota of people")),
+          "people uses 93 % of its quota", "Requests without permission 1,520", "Quota of people")),
         ("permissive", secured("permissive"), "?lang=vi&theme=dark",
          ("Chứng thư số của nút hn2", "Kết nối không mã hóa 7")),
         ("no-response", silent_cluster(), "?lang=en", ("No node responds", "Not measured")),

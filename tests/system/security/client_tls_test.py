@@ -5,6 +5,7 @@ import os
 import shutil
 import signal
 import threading
+import time
 
 from certs import CA, trust
 from harness import BIN, KHO, Node, Program, check, done, path, run, say, wait_for
@@ -32,6 +33,11 @@ check(kho(admin, "get", "records", "large").out == large, "the large value is in
 say("unusable files are a usage error that names the file")
 error = kho(path("missing"), "get", "records", "small", "--json", expect=2).json()
 check(error["code"] == "ECERTFILES" and "missing/cert.pem" in error["message"], str(error))
+for certs, code, hint in ((ca.dir, "ECERTFILES", "the CA's directory"),
+                          (admin + "/cert.pem", "ECERTFILES", "this is a file"),
+                          (ca.issue("node", "d", out="d"), "ECERTNAME", "certificate of node 'd'")):
+    error = kho(certs, "get", "records", "small", "--json", expect=2).json()
+    check(error["code"] == code and hint in error["message"], str(error))
 
 say("each refusal has its own code, long before the deadline")
 stranger = CA("other")
@@ -44,29 +50,51 @@ revoked = ca.issue("service", "revoked", out="revoked")
 kho(admin, "cert", "revoke", revoked)
 for certs, cluster, code in ((foreign, addresses[0], "ENODEISSUER"),
                              (trusting, addresses[0], "ECERTISSUER"),
-                             (ca.issue("node", "d", out="d"), addresses[0], "ECERTNAME"),
                              (revoked, ",".join(addresses), "ECERTREVOKED"),
                              (None, addresses[0], "EPLAINTEXT"),
                              (admin, "127.0.0.1:%d" % plain.port, "ENOTLS")):
     error = kho(certs, "get", "records", "small", "--json", "--deadline", "1h", cluster=cluster,
                 expect=10).json()
     check(error["code"] == code, "%s is reported, not %s" % (code, error))
+for certs, cluster, advice in ((foreign, addresses[0], "check_ca"),
+                               (admin, "127.0.0.1:%d" % plain.port, "check_node_certificates")):
+    step = kho(certs, "status", "--json", cluster=cluster, expect=10).json()["next"]
+    check(step["advice"] == advice, "the next step is about the certificate: %s" % step)
 
-say("a denial names the principal, the collection and what is missing")
+say("a denial names the principal, the collection, what is missing and the remedy")
 tax = ca.issue("service", "tax", out="tax")
 kho(admin, "collection", "create", "plain", "--mode", "register")
-for command, missing in (("get records small", "right 'read' on the collection 'records'"),
-                         ("put records k v", "right 'write' on the collection 'records'"),
-                         ("put plain k v", "right 'write' on the collection 'plain'"),
-                         ("ls records", "right 'list' on the collection 'records'"),
-                         ("collection create mine", "role admin"),
-                         ("verify", "role admin, monitor or auditor")):
+RIGHT = ("right '{0}' on the collection '{1}'; an admin can run "
+         "'kho grant add tax {1} {0} --purpose PURPOSE --until DATE'")
+ADMIN = "role admin; use an admin's certificate"
+OBSERVER = "role admin, monitor or auditor; use a certificate with one of these roles"
+for command, missing in (("get records small", RIGHT.format("read", "records")),
+                         ("put records k v", RIGHT.format("write", "records")),
+                         ("put plain k v", RIGHT.format("write", "plain")),
+                         ("ls records", RIGHT.format("list", "records")),
+                         ("collection create mine", ADMIN),
+                         ("verify", OBSERVER)):
     result = kho(tax, *command.split(), "--json", "--deadline", "1h", expect=10, within=20)
     check(result.json()["code"] == "EDENIED" and
           result.json()["detail"] == "service 'tax' lacks the " + missing, str(result))
 for command, role in ("status", "a monitor, an auditor or an admin"), ("repair", "an admin"):
     error = kho(tax, command, "--json", expect=10).json()
     check(error["code"] == "EDENIED" and "certificate of " + role in error["message"], str(error))
+
+say("a paused service gets the map and is told of its limit, and the admin sees the pause")
+kho(admin, "grant", "add", "tax", "plain", "read", "--purpose", "census", "--until", "1d")
+result = kho(tax, "put", "plain", "k", "v", "--purpose", "census", expect=10)
+check("add tax plain read,write --purpose census" in result.text, "no right is lost: %s" % result)
+kho(admin, "limit", "tax", "--ops", "1", "--bytes", "2")
+LIMIT = "service 'tax' has a limit of 1 operation and 2 bytes per second"
+kho(tax, "get", "plain", "k", "--deadline", "500ms", expect=None)  # This starts the pauses.
+result = kho(tax, "get", "plain", "k", "--json", "--deadline", "700ms", expect=3)
+check(LIMIT in result.json()["detail"], "the record's detail names the limit: %s" % result)
+result = kho(tax, "ls", "plain", "--deadline", "700ms", expect=3)
+check("kho limit tax --ops 1 --bytes 2" in result.text, "the command names the limit: %s" % result)
+text = " ".join(kho(admin, "status", expect=None).text.split())
+check("Throttled service tax" in text and "or served only while permissive" in text, text)
+kho(admin, "limit", "tax", "--ops", "0", "--bytes", "0")
 
 say("an open client can use a new grant at once, and is told when it has expired")
 driver = Program(os.path.join(BIN, "conformance_driver"))
@@ -87,6 +115,9 @@ kho(admin, "grant", "add", "tax", "records", "read", "--purpose", "census", "--u
 check(call(get) == "ok", "the first call after the grant succeeds")
 kho(admin, "grant", "add", "tax", "records", "read", "--purpose", "census", "--until", "2s")
 wait_for("the grant expires", lambda: "the purpose 'census' has expired" in call(get))
+end = next(grant["until_s"] for grant in kho(admin, "grant", "ls", "--json").json()["grants"]
+           if grant["collection"] == "records")
+check(time.strftime("it ended at %F %T UTC", time.gmtime(end)) in call(get), "the end is named")
 
 say("a client under load moves to a new certificate and a new CA, and no call fails")
 worker = ca.issue("admin", "worker")

@@ -255,6 +255,15 @@ const TEXT = {
   "next.check_node_certificate": [
     "Check the certificate files and the log of node {node}.",
     "Kiểm tra các tệp chứng thư số và nhật ký của nút {node}."],
+  "next.check_ca": [
+    "This client does not trust the nodes' CA. Check that --certs names a certificate of this cluster, and that its ca.pem is up to date.",
+    "Máy khách này không tin cậy CA của các nút. Kiểm tra rằng --certs trỏ tới chứng thư số của cụm này và ca.pem đã được cập nhật."],
+  "next.check_node_certificates": [
+    "Check that each node runs with --certs, and has a valid certificate for its own name.",
+    "Kiểm tra rằng mỗi nút chạy với --certs và có chứng thư số hợp lệ mang tên của nút đó."],
+  "next.sign_unsigned": [
+    "The map has no valid signature. Sign it with an admin's certificate.",
+    "Sơ đồ cụm không có chữ ký hợp lệ. Hãy ký bằng chứng thư số quản trị."],
   "next.renew_certificate": [
     "Renew the certificate, and install it. No restart is needed.",
     "Gia hạn rồi cài đặt chứng thư số. Không cần khởi động lại."],
@@ -391,7 +400,7 @@ const TEXT = {
   "security.permissive": ["permissive", "chỉ ghi nhận"],
   "security.enforced": ["enforced", "bắt buộc"],
   "security.plaintext": ["Connections without TLS", "Kết nối không mã hóa"],
-  "security.denied": ["Requests denied", "Yêu cầu bị từ chối"],
+  "security.denied": ["Requests without permission", "Yêu cầu không có quyền"],
   "security.would_deny": ["Would have been denied", "Yêu cầu lẽ ra bị từ chối"],
   "security.certificate": ["Next certificate expires", "Chứng thư số hết hạn sớm nhất"],
   "security.quota": ["Quota of {collection}", "Hạn mức {collection}"],

@@ -20,7 +20,7 @@ from . import _retries as retries
 from ._errors import Error, InDoubtError
 from ._native import CData, ffi, library
 from ._pages import FeedPager, Pager, RecordPager
-from ._queue import event_logger, open_queue
+from ._queue import Option, event_logger, open_queue
 from ._types import Collection, Data, FeedPage, Item, Mode, Record, Version
 
 T = TypeVar("T")
@@ -30,7 +30,7 @@ _SEEN = 2**64 - 1  # a tag that no call has
 
 
 async def connect_async(
-    cluster: str, *, timeout: float | None = None, **options: str | int
+    cluster: str, *, timeout: float | None = None, **options: Option
 ) -> "AsyncClient":
     """Work like connect(), but open a client for the running event loop.
 

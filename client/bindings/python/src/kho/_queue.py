@@ -8,11 +8,14 @@ reference.
 
 import functools
 import logging
+import os
 from collections.abc import Callable, Mapping
 
 from . import _native as native
 from ._errors import Error
 from ._native import CData, ffi, from_c_string, library, to_c_string
+
+Option = str | int | os.PathLike[str] | None
 
 _logger = logging.getLogger("kho")
 _LEVELS = {
@@ -21,11 +24,15 @@ _LEVELS = {
 }
 
 
-def open_queue(cluster: str, options: Mapping[str, str | int]) -> CData:
+def open_queue(cluster: str, options: Mapping[str, Option]) -> CData:
     """Create a queue, which starts to connect."""
     lib = library()
     with ffi.gc(lib.kho_options_create(), lib.kho_options_destroy) as handle:
         for name, value in {"cluster": cluster, **options}.items():
+            if value is None and name != "cluster":
+                continue
+            if isinstance(value, os.PathLike):
+                value = os.fsdecode(value)
             text = str(value) if isinstance(value, int) else value
             # kho_queue_open reports the first error of these calls.
             lib.kho_options_set(

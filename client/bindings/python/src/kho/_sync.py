@@ -17,7 +17,7 @@ from . import _retries as retries
 from ._errors import Error, InDoubtError
 from ._native import CData, ffi, library
 from ._pages import FeedPager, Pager, RecordPager
-from ._queue import event_logger, open_queue
+from ._queue import Option, event_logger, open_queue
 from ._types import Collection, Data, FeedPage, Item, Mode, Record, Version
 
 T = TypeVar("T")
@@ -26,7 +26,7 @@ _SLICE_MS = 50
 
 
 def connect(
-    cluster: str, *, timeout: float | None = None, **options: str | int
+    cluster: str, *, timeout: float | None = None, **options: Option
 ) -> "Client":
     """Open a client, and wait until it has the cluster map.
 
@@ -34,7 +34,8 @@ def connect(
         cluster: The addresses of some nodes, as "HOST:PORT,HOST:PORT".
         timeout: The deadline for connecting, in seconds.
         options: The options of kho/options.h, such as deadline_ms=2000,
-            inflight_bytes_max="16M" or zone="hanoi".
+            inflight_bytes_max="16M" or zone="hanoi". A path may be an
+            os.PathLike, and None means the option's default.
 
     Raises:
         Error: An option is invalid, or no node has responded.

@@ -272,6 +272,9 @@ static void test_expired_node(void **state)
     (void)state;
     json_t *snapshot = healthy();
     fail_node(snapshot, "b", "unreachable", "ENODEEXPIRED");
+    expect(snapshot, "degraded", "node_down", "kho cert issue node b --ca DIR --renew");
+    snapshot = healthy();
+    fail_node(snapshot, "b", "unreachable", "ENODENAME");
     expect(snapshot, "degraded", "node_down", "");
 }
 
