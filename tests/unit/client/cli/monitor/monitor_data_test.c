@@ -275,10 +275,12 @@ static void test_every_statistic(void **state)
         json_t *snapshot = json_pack("{s:[{s:{s:i}}]}", "nodes", "stats", names[i], 7000000);
         const char *unit = strrchr(names[i], '_') != NULL ? strrchr(names[i], '_') : "";
         char *text = metrics_of(snapshot);
-        assert_contains(text, strcmp(unit, "_ms") == 0   ? "_seconds{node=\"\",zone=\"\"} 7000\n"
+        bool counts = strstr(kho_stat_description(names[i]), "since start") != NULL;
+        const char *from_ms = counts ? "_seconds_total{node=\"\",zone=\"\"} 7000\n"
+                                     : "_seconds{node=\"\",zone=\"\"} 7000\n";
+        assert_contains(text, strcmp(unit, "_ms") == 0   ? from_ms
                               : strcmp(unit, "_us") == 0 ? "_seconds{node=\"\",zone=\"\"} 7\n"
                                                          : "} 7000000\n");
-        bool counts = strstr(kho_stat_description(names[i]), "since start") != NULL;
         assert_int_equal(strstr(text, "_total counter\n") != NULL, counts);
         free(text);
         json_decref(snapshot);
