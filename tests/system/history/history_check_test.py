@@ -154,7 +154,7 @@ check("not read back" in run_checker(h, 1, "--read-back").text, "the missing rea
 
 say("a search that exceeds its limit does not count as a pass")
 h = History()
-for number in range(1, 5000):
+for number in range(1, 17000):  # The checker searches at most 16,384 operations per key.
     h.op(number * 10, number * 10 + 5, PUT, b"k", number, number)
 ended = run_checker(h, 3)
 check(ended.json()["gave_up"] == 1 and ended.json()["keys_judged"] == 0, str(ended))
