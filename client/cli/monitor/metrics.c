@@ -141,6 +141,7 @@ static const struct metric stat_metrics[] = {
     {"handshakes_failed", "handshakes_failed_total", 1, NULL},
     {"writes_over_quota", "writes_over_quota_total", 1, NULL},
     {"throttled_ms", "throttled_seconds_total", MILLI, NULL},
+    {"attestations", "attestations_total", 1, NULL},
     {"memory_max", "memory_limit_bytes", 1, NULL},
     {"disk_free", "disk_free_bytes", 1, NULL},
     {"disk_total", "disk_size_bytes", 1, NULL},
