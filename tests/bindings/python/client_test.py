@@ -258,7 +258,7 @@ class ClientTest(Checks, unittest.TestCase):
             (TypeError, lambda: client.get(NOTES, "key", timeout="1")),
             (TypeError, lambda: client.delete_batch(NOTES, "key")),
             (TypeError, lambda: client.resolve(None)),
-            (TypeError, lambda: kho.connect(CLUSTER, zone=None)),
+            (TypeError, lambda: kho.connect(CLUSTER, zone=[])),
             (ValueError, lambda: kho.connect(CLUSTER + "\0")),
             (ValueError, lambda: client.flush(timeout=float("nan"))),
             (ValueError, lambda: client.list(NOTES, cursor=b"short")),

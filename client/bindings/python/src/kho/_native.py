@@ -62,7 +62,8 @@ struct kho_collection_info {
     uint32_t keep_deletes_s;
     int expiry;
     uint32_t reserved_32;
-    uint64_t reserved[3];
+    uint64_t quota_bytes;
+    uint64_t reserved[2];
 };
 
 struct kho_counter {
