@@ -21,7 +21,7 @@ struct crowd_figures {
 };
 
 /* Runs bursts of new clients until the window has ended. It lowers the priority of the calling
- * process for good. Returns 0, or an error code if a client could not be created. */
+ * process permanently. Returns 0, or an error code if a client could not be created. */
 int crowd_run(const struct crowd_plan *plan, struct crowd_figures *ret_figures);
 
 #endif

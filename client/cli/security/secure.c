@@ -127,7 +127,7 @@ const struct command command_cluster_secure = {
                "--permissive. Give the clients certificates and grants. Then run it without "
                "--permissive, which cannot be undone.\n\n"
                "Only --permissive signs a map that has no signature yet, and it needs all nodes. "
-               "Running the command again signs the map anew, for example after the last signer "
+               "Running the command again re-signs the map, for example after the last signer "
                "has expired. It never lowers the level.",
     .examples = "kho cluster secure --permissive --certs pki/admin/lan\n"
                 "kho cluster secure --certs pki/admin/lan",

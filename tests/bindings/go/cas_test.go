@@ -84,7 +84,7 @@ func TestUpdateStartsAgainOnlyAfterAConflict(t *testing.T) {
 	expect(t, errorOf(client.Get(background, collection, key)), kho.ErrNotFound)
 }
 
-// An update that is cancelled while its write is under way reports that write as in doubt, and does
+// An update that is cancelled while its write is in flight reports that write as in doubt, and does
 // not start again. The loop searches for the delay that cancels it at that point.
 func TestUpdateEndsInDoubt(t *testing.T) {
 	client, collection := setUpCAS(t)

@@ -169,7 +169,7 @@ final class ClientTest {
         check(client.get(CAS, bytes("counter")).orElseThrow().value()[0] == 40, "the counter is 40");
     }
 
-    /** Searches for the deadline that ends an update while its write is under way. */
+    /** Searches for the deadline that ends an update while its write is in flight. */
     private static void updateInDoubt() {
         byte[] large = new byte[1 << 20];
         new Random(1).nextBytes(large);
