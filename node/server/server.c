@@ -203,6 +203,7 @@ void server_received(struct server *server, int32_t handle, const uint8_t *bytes
 {
     struct conn *conn = server_conn(server, handle);
     access_apply_map(server);
+    access_close_expired(conn);
     if (conn->phase != CONN_OPEN)
         return;
     conn_received(conn, len);

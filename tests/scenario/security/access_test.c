@@ -651,6 +651,24 @@ static void expiry_closes_connections(void **state)
     story_end(s);
 }
 
+/* A request that arrives after the certificate's end is not served, although the periodic check has
+ * not run yet. */
+static void expiry_stops_the_next_request(void **state)
+{
+    struct story *s = begin_granted(KHO_RIGHT_READ, 14);
+    struct raw raw;
+    (void)state;
+    fake_crypto_set_period(&tax, 0, now_s(s) + 9);
+    open_as(s, &raw, &tax);
+    assert_int_equal(read_status(&raw, s, RECORDS), 0);
+    s->nodes[0].skew_ms = 11000;
+    raw_send(&raw, WIRE_FLUSH, 0, 0, raw.hello.epoch, raw.hello.map_hash, NULL, 0);
+    story_run_ms(s, 10);
+    assert_true(is_closed(&raw));
+    raw_close(&raw);
+    story_end(s);
+}
+
 /* A service cannot make a node report that it lags behind the cluster. */
 static void only_trusted_roles_report_an_epoch(void **state)
 {
@@ -755,6 +773,7 @@ int main(void)
         cmocka_unit_test(enforcing_ends_plaintext),
         cmocka_unit_test(a_revocation_closes_connections),
         cmocka_unit_test(expiry_closes_connections),
+        cmocka_unit_test(expiry_stops_the_next_request),
         cmocka_unit_test(only_trusted_roles_report_an_epoch),
         cmocka_unit_test(denials_are_logged_sparingly),
         cmocka_unit_test(principals_are_listed),
