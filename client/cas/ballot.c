@@ -145,6 +145,17 @@ static uint64_t ballot_floor(const struct client *client, const struct key_op *k
     return kho_max(floor, kho_min(floor + version_counter_at(proposer->ahead_ms), limit));
 }
 
+/* Keeps the lowest counter that is set aside, because the other replicas reach it first. Of
+ * counters that are only a step apart, it keeps the highest, which saves a ballot. */
+static void ballot_set_aside(struct proposer *proposer, replica_mask_t replica, uint64_t counter)
+{
+    if (proposer->far_replicas == 0 || counter + KHO_COUNTER_STEP < proposer->far_counter)
+        proposer->far_counter = counter;
+    else if (counter <= proposer->far_counter + KHO_COUNTER_STEP)
+        proposer->far_counter = kho_max(proposer->far_counter, counter);
+    proposer->far_replicas |= replica;
+}
+
 /* Notes a counter that a replica has reported, so that the next ballot exceeds it. A counter that
  * the other replicas would refuse from a restricted client is set aside instead. */
 static void ballot_note_counter(const struct client *client, const struct replica_op *replica_op,
@@ -155,25 +166,27 @@ static void ballot_note_counter(const struct client *client, const struct replic
     uint64_t lead_ms = key_op->attested ? BALLOT_READER_LEAD_MS : BALLOT_WRITER_LEAD_MS;
     if (counter > proposer->ballot.counter && client_is_restricted(client) &&
         counter >= version_counter_at(ballot_node_time(key_op, now) + lead_ms)) {
-        proposer->far_replicas |= replica_op_bit(replica_op);
-        proposer->far_counter = kho_max(proposer->far_counter, counter);
+        ballot_set_aside(proposer, replica_op_bit(replica_op), counter);
     } else {
         key_op->highest_version.counter = kho_max(key_op->highest_version.counter, counter);
     }
 }
 
-/* Makes the next ballot exceed the counters that were set aside, if it needs their replicas. */
+/* Makes the next ballot exceed the lowest counter that was set aside, unless the other replicas can
+ * form a quorum. Replicas with higher counters refuse that ballot, and are then set aside again. */
 static void ballot_consider_far(const struct client *client, struct key_op *key_op,
                                 struct kho_now now)
 {
-    const struct proposer *proposer = proposer_of(key_op);
+    struct proposer *proposer = proposer_of(key_op);
     if (proposer->far_replicas == 0)
         return;
     replica_mask_t others =
-        ballot_summarise(client, key_op, now).available & (replica_mask_t)~proposer->far_replicas;
-    if (!placements_have_quorum(key_op->placements, others, key_op->call->agreement))
-        key_op->highest_version.counter =
-            kho_max(key_op->highest_version.counter, proposer->far_counter);
+        ballot_summarise(client, key_op, now).trusted & (replica_mask_t)~proposer->far_replicas;
+    if (placements_have_quorum(key_op->placements, others, key_op->call->agreement))
+        return;
+    key_op->highest_version.counter =
+        kho_max(key_op->highest_version.counter, proposer->far_counter);
+    proposer->far_replicas = 0;
 }
 
 /* Draws a ballot that this client has never used. Several of its key ops may work on one key, so a
@@ -199,6 +212,7 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
         key_op_abort(client, key_op, -ENOMEM, now);
         return;
     }
+    ballot_consider_far(client, key_op, now);
     if (proposer->step != PROPOSER_IDLE)
         key_op_reset_replicas(client, key_op);
     key_op->phase = KEY_OP_QUERY;
@@ -210,7 +224,6 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
     proposer->promised_version = (struct version){0};
     proposer->promised_state = WIRE_ABSENT;
     proposer->drawn_ns = now.mono_ns;
-    ballot_consider_far(client, key_op, now);
     if (wall_ms != 0)
         proposer->ballot = ballot_draw(client, ballot_floor(client, key_op, wall_ms),
                                        wall_ms + proposer->ahead_ms);

@@ -47,7 +47,7 @@ struct proposer {
 
     uint16_t ahead_ms; /* how far ahead of the nodes' time the ballot is drawn */
     /* For a restricted client: the replicas that have reported a counter beyond what it may use at
-     * the others (R11.7), and the highest such counter. */
+     * the others (R11.7), and the lowest such counter. */
     replica_mask_t far_replicas;
     uint64_t far_counter;
     uint64_t drawn_ns;

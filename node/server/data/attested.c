@@ -29,11 +29,17 @@ static int subject_of(struct conn *conn, const struct record *record,
 
 /* --- Signing ---------------------------------------------------------------------------------- */
 
+/* A copy of a data directory includes the node key. If another machine signed with it, one replica
+ * could promise a ballot twice. Only the holder of the node's certificate therefore signs. */
 static int sign(struct server *server, enum attestation_kind kind,
                 const struct attestation_subject *subject, uint8_t *ret_attestation)
 {
+    struct map_node entry;
     int self = store_map_self(server->store);
     KHO_ASSERT(self >= 0);
+    map_node(store_map(server->store), (uint32_t)self, &entry);
+    if (strcmp(entry.name, server->options->crypto->self.name) != 0 && !KHO_MUTATION(clone_signs))
+        return KHO_ENODENAME;
     server->attestations++;
     return attestation_sign(server->options->crypto, store_map(server->store), (uint32_t)self, kind,
                             subject, ret_attestation);

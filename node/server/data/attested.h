@@ -10,8 +10,9 @@
  * check that can return FRAME_WAIT, so that a frame is charged once. */
 void attested_charge(struct conn *conn, uint32_t signatures);
 
-/* These write an attestation by this node, which must have a signed map. They return 0 or -ENOMEM.
- * The record must have its value. */
+/* These write an attestation by this node, which must have a signed map. They return 0, -ENOMEM,
+ * or KHO_ENODENAME if the node's certificate is that of another node. The record must have its
+ * value. */
 int attested_sign_record(struct conn *conn, const struct record *record,
                          uint8_t ret_attestation[ATTESTATION_SIZE]);
 int attested_sign_promise(struct conn *conn, const struct wire_attested_prepare *prepare,

@@ -56,7 +56,7 @@ static uint32_t read_entry_size(uint32_t mode)
 }
 
 /* Marks the open frame as attested, and signs the record, if there is one, into the entry at `to`.
- * Returns false if that fails for lack of memory, which closes the connection. */
+ * Returns false if that fails, which closes the connection. */
 static bool read_attest(struct conn *conn, const struct record *record, uint8_t *to)
 {
     conn_frame_add_flags(conn, KHO_FRAME_ATTESTED);

@@ -365,6 +365,25 @@ static void test_wrong_signer(void **state)
     end("new");
 }
 
+/* A copy of a replica's data directory that runs on another machine signs no promise. The reader
+ * could otherwise have one ballot promised twice in that replica's name. */
+static void test_cloned_signer(void **state)
+{
+    (void)state;
+    struct proof proof = {0};
+    begin(true);
+    fetch(replicas[0], &older);
+    node_kill(outsider);
+    node_dir_clone(outsider, replicas[0]);
+    story_start(s, outsider->index);
+    uint64_t ballot = clock_now() + 12 * SECOND;
+    assert_int_equal(reader_prepare(replicas[0], &older, ballot, &proof), WIRE_PROMISED);
+    assert_int_equal(reader_prepare(outsider, &older, ballot, &proof), WIRE_REFUSED_UNABLE);
+    node_kill(outsider);
+    node_dir_restore(outsider);
+    story_end(s);
+}
+
 /* An attestation of an older record rolls nothing back, and is void in the next epoch. */
 static void test_replayed_copy(void **state)
 {
@@ -689,6 +708,20 @@ static void test_limits_of_ballots(void **state)
     story_end(s);
 }
 
+/* Two replicas have promises that are too far ahead for the third. A service waits only for the
+ * nearer one. */
+static void test_nearest_far_promise(void **state)
+{
+    (void)state;
+    begin(true);
+    const struct fake_crypto *admin = &s->cluster->admin;
+    assert_int_equal(prepare_as(admin, 1, replicas[0], clock_now() + DAY / 2).refusal, 0);
+    assert_int_equal(prepare_as(admin, 1, replicas[1], clock_now() + 32 * SECOND).refusal, 0);
+    sim_client_restart_as(s->client, &writer.crypto);
+    story_put(s, "k", "new");
+    story_end(s);
+}
+
 /* A service cannot push a key of a register collection out of its other replicas' reach. */
 static void test_limit_of_counters(void **state)
 {
@@ -710,6 +743,7 @@ int main(void)
         cmocka_unit_test(test_altered_copy),
         cmocka_unit_test(test_digest_covers_value),
         cmocka_unit_test(test_wrong_signer),
+        cmocka_unit_test(test_cloned_signer),
         cmocka_unit_test(test_replayed_copy),
         cmocka_unit_test(test_large_copy),
         cmocka_unit_test(test_unsigned_map),
@@ -723,6 +757,7 @@ int main(void)
         cmocka_unit_test(test_other_tenant),
         cmocka_unit_test(test_promise_survives_new_collection),
         cmocka_unit_test(test_limits_of_ballots),
+        cmocka_unit_test(test_nearest_far_promise),
         cmocka_unit_test(test_limit_of_counters),
     };
     return cmocka_run_group_tests_name("hostile_reader", tests, NULL, NULL);

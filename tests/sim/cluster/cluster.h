@@ -76,6 +76,12 @@ struct node_shard {
     bool damage_logged; /* the shard has logged new damage since it started */
 };
 
+/* What identifies a data directory, and moves with it. */
+struct datadir_identity {
+    struct kho_id incarnation;
+    uint8_t node_key[CRYPTO_NODE_KEY_SIZE];
+};
+
 struct node {
     struct cluster *cluster;
     uint32_t index;
@@ -115,7 +121,7 @@ struct node {
     /* These fields are set while the node runs on a copy of another node's data directory. */
     bool cloned;
     struct vdisk *own_disks[NODE_SHARDS_MAX];
-    struct kho_id own_incarnation;
+    struct datadir_identity own_identity;
 };
 
 struct sim_client {

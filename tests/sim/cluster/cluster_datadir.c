@@ -13,9 +13,18 @@ void node_wipe(struct node *node)
     sim_trace(node->cluster->sim, "fault: the data directory of %s is reinitialised", node->name);
 }
 
-static void datadir_attach(struct node *node, struct vdisk *const *disks, struct kho_id incarnation)
+static struct datadir_identity identity_of(const struct node *node)
 {
-    node->incarnation = incarnation;
+    struct datadir_identity identity = {.incarnation = node->incarnation};
+    memcpy(identity.node_key, node->credentials.crypto.node_key, sizeof identity.node_key);
+    return identity;
+}
+
+static void datadir_attach(struct node *node, struct vdisk *const *disks,
+                           struct datadir_identity identity)
+{
+    node->incarnation = identity.incarnation;
+    memcpy(node->credentials.crypto.node_key, identity.node_key, sizeof identity.node_key);
     for (uint32_t i = 0; i < node->shard_count; i++) {
         node->shards[i].disk = disks[i];
         vdisk_set_owner(disks[i], &node->shards[i]);
@@ -32,12 +41,12 @@ static void datadir_disks(const struct node *node, struct vdisk **ret_disks)
 void node_dirs_swap(struct node *a, struct node *b)
 {
     struct vdisk *of_a[NODE_SHARDS_MAX], *of_b[NODE_SHARDS_MAX];
-    struct kho_id incarnation = a->incarnation;
+    struct datadir_identity identity = identity_of(a);
     KHO_ASSERT(!a->up && !b->up);
     datadir_disks(a, of_a);
     datadir_disks(b, of_b);
-    datadir_attach(a, of_b, b->incarnation);
-    datadir_attach(b, of_a, incarnation);
+    datadir_attach(a, of_b, identity_of(b));
+    datadir_attach(b, of_a, identity);
     sim_trace(a->cluster->sim, "fault: %s and %s swap their data directories", a->name, b->name);
 }
 
@@ -46,14 +55,14 @@ void node_dir_clone(struct node *node, const struct node *from)
     struct vdisk *clones[NODE_SHARDS_MAX];
     KHO_ASSERT(!node->up && !node->cloned);
     datadir_disks(node, node->own_disks);
-    node->own_incarnation = node->incarnation;
+    node->own_identity = identity_of(node);
     node->cloned = true;
     for (uint32_t i = 0; i < node->shard_count; i++) {
         char name[32];
         snprintf(name, sizeof name, "c%u.%u", node->index, i);
         clones[i] = vdisk_clone(from->shards[i].disk, name);
     }
-    datadir_attach(node, clones, from->incarnation);
+    datadir_attach(node, clones, identity_of(from));
     sim_trace(node->cluster->sim, "fault: %s gets a copy of the data directory of %s", node->name,
               from->name);
 }
@@ -69,7 +78,7 @@ void node_dir_restore(struct node *node)
         vdisk_wipe(node->shards[i].disk);
         cluster->unused_disks[cluster->unused_disk_count++] = node->shards[i].disk;
     }
-    datadir_attach(node, node->own_disks, node->own_incarnation);
+    datadir_attach(node, node->own_disks, node->own_identity);
     node->cloned = false;
     sim_trace(node->cluster->sim, "%s has its own data directory again", node->name);
 }
