@@ -279,10 +279,13 @@ static void round_run(struct workload *w)
         faults_heal(w);
     if (!w->sim->failed)
         verdict(w);
-    if (!w->sim->failed && w->cluster->options.cas[0] && !grants_services_may_stall(w, true))
+    struct sim_client *admin = &w->cluster->clients[w->cluster->client_count - 1];
+    if (!w->sim->failed)
+        grants_prepare_writers(w, admin);
+    if (!w->sim->failed && w->cluster->options.cas[0])
         workload_race_without_faults(w, hostile_disturb_race);
     if (!w->sim->failed)
-        workload_put_all(w, &w->cluster->clients[w->cluster->client_count - 1]);
+        workload_put_all(w, admin);
 }
 
 static void choose_disk_speeds(struct workload *w)

@@ -7,10 +7,12 @@
 
 #include "tests/sim/cluster/raw_conn.h"
 #include "tests/sim/workload/actions/admin.h"
+#include "tests/sim/workload/actions/calls.h"
 
 enum { DISTURBANCES_PER_ROUND = 6, CERTIFICATES_MAX = 64, TRIES = 8, CALM_DEADLINE_MS = 20000 };
-/* Only a wrong clock lets a node accept a ballot that is this far ahead. */
-enum { FAR_AHEAD_MS = 90000 };
+/* How far ahead of the clock a node accepts the ballots of services (R11.7). Only a grossly wrong
+ * clock lets it accept one that is FAR_AHEAD_MS ahead. */
+enum { READER_LEAD_MS = 15000, WRITER_LEAD_MS = 30000, FAR_AHEAD_MS = 90000 };
 
 /* The steps, in the order in which a running cluster is secured. */
 enum step {
@@ -279,26 +281,51 @@ static uint64_t highest_promise(struct node *node, uint32_t shard)
     return highest;
 }
 
-bool grants_services_may_stall(struct workload *w, bool repaired)
+/* Returns the highest promise that remains if the `ignored` nodes with the highest ones, 0 or 1,
+ * are left out. */
+static uint64_t highest_needed_promise(struct workload *w, uint32_t ignored)
 {
     const struct cluster_options *o = &w->cluster->options;
-    uint64_t far = version_counter_at(w->cluster->wall_ms + w->sim->now_ns / SIM_MS + FAR_AHEAD_MS);
-    if (w->grants == NULL || !o->cas[0] || !w->buggy_fence || w->skew_max_ms < FAR_AHEAD_MS)
-        return false;
-    uint32_t nodes = 0; /* a bit per node */
-    for (uint32_t n = 0; n < o->nodes * o->shards; n++)
-        if (highest_promise(&w->cluster->nodes[n / o->shards], n % o->shards) > far)
-            nodes |= 1u << n / o->shards;
-    /* Before the repair, a damaged replica may be needed in place of the one with the promise. */
-    bool may_stall = __builtin_popcount(nodes) > (repaired ? 1 : 0);
-    w->checked.far_promises += may_stall;
-    return may_stall;
+    uint64_t highest[2] = {0};
+    for (uint32_t n = 0; n < o->nodes; n++) {
+        uint64_t promise = 0;
+        for (uint32_t shard = 0; shard < o->shards; shard++)
+            promise = kho_max(promise, highest_promise(&w->cluster->nodes[n], shard));
+        highest[1] = kho_max(highest[1], kho_min(highest[0], promise));
+        highest[0] = kho_max(highest[0], promise);
+    }
+    return highest[ignored];
 }
 
+/* Waits until services may use ballots above the promises that they need. Returns false at once if
+ * a wrong clock has put those so far ahead that only an admin can exceed them. */
+static bool await_promises(struct workload *w, uint32_t ignored, uint64_t lead_ms)
+{
+    if (w->grants == NULL || !w->cluster->options.cas[0])
+        return true;
+    uint64_t needed_ms = highest_needed_promise(w, ignored) >> KHO_COUNTER_TIME_BITS;
+    uint64_t now_ms = w->cluster->wall_ms + w->sim->now_ns / SIM_MS;
+    if (needed_ms > now_ms + FAR_AHEAD_MS) {
+        bool excused = w->buggy_fence && w->skew_max_ms >= FAR_AHEAD_MS;
+        w->checked.far_promises += excused;
+        return !excused;
+    }
+    if (needed_ms > now_ms + lead_ms)
+        cluster_run(w->cluster, (needed_ms - now_ms - lead_ms) * SIM_MS);
+    return true;
+}
+
+void grants_prepare_writers(struct workload *w, struct sim_client *admin)
+{
+    if (!await_promises(w, 1, WRITER_LEAD_MS))
+        workload_put_all(w, admin);
+}
+
+/* Before the repair, a damaged replica may leave no choice but the one with the highest promise. */
 struct sim_client *grants_pick_reader(struct workload *w, struct sim_client *admin)
 {
     if (w->grants == NULL || rng_below(&w->grants->rng, 3) == 0 ||
-        grants_services_may_stall(w, false))
+        !await_promises(w, 0, READER_LEAD_MS))
         return admin;
     return &w->cluster->clients[w->plan.clients - 1];
 }

@@ -23,9 +23,9 @@ void grants_start_changes(struct workload *workload);
 /* After the faults: finishes securing the cluster, and restores all grants. Every change must
  * succeed. Returns true if the map may have changed. */
 bool grants_restore(struct workload *workload, struct sim_client *admin);
-/* Returns true if services may be unable to use a cas collection, because too many nodes have far
- * promises that began with a wrong clock (client/doc/protocol-limits.md). */
-bool grants_services_may_stall(struct workload *workload, bool repaired);
+/* After the repair: applies the remedy of client/doc/protocol-limits.md if promises are too far
+ * ahead for services. It waits for the clocks, or has `admin` write every key. */
+void grants_prepare_writers(struct workload *workload, struct sim_client *admin);
 /* Returns the client for the reads after the faults: a read-only one, or `admin`. */
 struct sim_client *grants_pick_reader(struct workload *workload, struct sim_client *admin);
 
