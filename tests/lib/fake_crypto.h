@@ -35,6 +35,15 @@ static inline void fake_hash(const struct crypto_bytes *parts, size_t count, uin
         kho_store64(ret + at + 8, hash.high64);
     }
 }
+/* Compares without memcmp(), whose arguments a fuzzer sees. It would copy the expected signature
+ * into its input. */
+static inline bool fake_signature_equal(const uint8_t *a, const uint8_t *b, size_t len)
+{
+    uint8_t difference = 0;
+    for (size_t i = 0; i < len; i++)
+        difference |= a[i] ^ b[i];
+    return difference == 0;
+}
 static inline int fake_digest(const struct crypto_bytes *parts, size_t count, uint8_t *ret_digest)
 {
     fake_hash(parts, count, ret_digest, CRYPTO_DIGEST_SIZE);
@@ -57,7 +66,7 @@ static inline int fake_verify(const struct crypto *crypto, struct crypto_bytes c
     uint8_t expected[FAKE_SIGNATURE_SIZE];
     fake_hash(parts, 2, expected, sizeof expected);
     if (chain.len != sizeof certificate || signature.len != sizeof expected ||
-        memcmp(signature.data, expected, sizeof expected) != 0)
+        !fake_signature_equal(signature.data, expected, sizeof expected))
         return KHO_ESIGNATURE;
     memcpy(&certificate, chain.data, sizeof certificate);
     if (certificate.ca != self->certificate.ca)
@@ -80,7 +89,7 @@ static inline int fake_node_verify(const uint8_t *key, struct crypto_bytes messa
     const struct crypto_bytes parts[] = {{key, CRYPTO_NODE_KEY_SIZE}, message};
     uint8_t expected[CRYPTO_NODE_SIGNATURE_SIZE];
     fake_hash(parts, 2, expected, sizeof expected);
-    return memcmp(signature, expected, sizeof expected) == 0 ? 0 : KHO_ESIGNATURE;
+    return fake_signature_equal(signature, expected, sizeof expected) ? 0 : KHO_ESIGNATURE;
 }
 
 /* Creates credentials from CA 0 that never expire. Different values of `key` give different keys,
