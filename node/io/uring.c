@@ -31,9 +31,12 @@ struct uring {
      * busy_poll_ns and falls by one after a longer wait, within 0 to POLL_SCORE_MAX. uring_wait()
      * polls only if it is at least POLL_SCORE_MIN. */
     uint32_t poll_score;
+    uint64_t poll_overran_ns; /* when a poll last ended more than POLL_OVERRUN_NS late */
+    uint64_t poll_resume_ns;  /* polling pauses until this monotonic time */
 };
 
 enum { SUBMISSIONS = 1024, COMPLETIONS_MAX = 65536, POLL_SCORE_MAX = 8, POLL_SCORE_MIN = 4 };
+enum { POLL_OVERRUN_NS = 1000000, POLL_OVERRUNS_APART_NS = 25000000, POLL_PAUSE_NS = 2000000000 };
 
 /* --- Creating --------------------------------------------------------------------------------- */
 
@@ -240,23 +243,37 @@ static void busy_poll_record(struct uring *uring, bool short_wait)
         uring->poll_score--;
 }
 
+/* Notes that a poll has ended far too late. If that happens twice in a row, the shard is yielding
+ * to a task that keeps the CPU. A completion can preempt that task only if the shard sleeps, so
+ * polling pauses. */
+static void busy_poll_overran(struct uring *uring, uint64_t now_ns)
+{
+    if (now_ns - uring->poll_overran_ns < POLL_OVERRUNS_APART_NS)
+        uring->poll_resume_ns = now_ns + POLL_PAUSE_NS;
+    uring->poll_overran_ns = now_ns;
+}
+
 /* Submits, then polls for a completion without sleeping, because waking a sleeping CPU takes longer
  * than many I/O operations do. It yields the CPU between checks. Returns false if nothing completed
  * or polling was skipped; the caller must then sleep. Otherwise *ret_code has the result, which is
  * negative if an io_uring call failed. */
 static bool busy_poll(struct uring *uring, uint64_t timeout_ns, int *ret_code)
 {
-    if (uring->busy_poll_ns == 0 || uring->poll_score < POLL_SCORE_MIN)
+    if (uring->busy_poll_ns == 0 || uring->poll_score < POLL_SCORE_MIN ||
+        mono_ns() < uring->poll_resume_ns)
         return false;
     *ret_code = io_uring_submit(&uring->ring);
     if (*ret_code < 0)
         return true;
-    uint64_t end = mono_ns() + kho_min(timeout_ns, uring->busy_poll_ns);
+    uint64_t now = mono_ns(), end = now + kho_min(timeout_ns, uring->busy_poll_ns);
     bool short_wait = has_completions(uring);
-    while (!short_wait && mono_ns() < end) {
+    while (!short_wait && now < end) {
         sched_yield();
         short_wait = has_completions(uring);
+        now = mono_ns();
     }
+    if (now > end + POLL_OVERRUN_NS)
+        busy_poll_overran(uring, now);
     busy_poll_record(uring, short_wait);
     if (short_wait)
         *ret_code = io_uring_get_events(&uring->ring);
