@@ -84,14 +84,15 @@ def firing():
 rules = source("client/dist/prometheus-alerts.yml")
 # Prometheus takes seconds to begin scraping, so it starts first. Its rules are the shipped ones, but
 # fire without delay.
-port, prometheus_port = free_ports(2)
+port, secured_port, prometheus_port = free_ports(3)
+instances = {"kho": "127.0.0.1:%d" % port, "secured": "127.0.0.1:%d" % secured_port}
 with open(path("alerts.yml"), "w", encoding="utf-8") as file:
     file.write(re.sub(r"for: \w+", "for: 0s", rules))
 with open(path("prometheus.yml"), "w", encoding="utf-8") as file:
     json.dump({"global": {"scrape_interval": "500ms", "evaluation_interval": "500ms"},
                "rule_files": [path("alerts.yml")],
-               "scrape_configs": [{"job_name": "kho",
-                                   "static_configs": [{"targets": ["127.0.0.1:%d" % port]}]}]}, file)
+               "scrape_configs": [{"job_name": job, "static_configs": [{"targets": [instance]}]}
+                                  for job, instance in instances.items()]}, file)
 prometheus = Program("prometheus", "--config.file", path("prometheus.yml"), "--log.level", "error",
                      "--storage.tsdb.path", path("tsdb"),
                      "--web.listen-address", "127.0.0.1:%d" % prometheus_port)
@@ -198,11 +199,16 @@ silent = connect(port)
 silent.settimeout(WAIT)
 
 say("every query of the dashboard returns data, and no alert fires")
+secured = Cluster(None, "secured", secure=True)  # Only a secured cluster has certificates.
+secured_monitor = secured.kho_background("monitor", "--listen", instances["secured"])
 for panel in json.loads(source("client/dist/grafana-dashboard.json"))["panels"]:
-    for target in panel["targets"]:
-        expression = (target["expr"].replace("$job", "kho").replace("$__rate_interval", "5m")
-                      .replace("$instance", "127.0.0.1:%d" % port))
+    for target in panel["targets"] if panel["type"] != "row" else []:
+        job = "secured" if "kho_certificate_" in target["expr"] else "kho"
+        expression = (target["expr"].replace("$job", job).replace("$__rate_interval", "5m")
+                      .replace("$instance", instances[job]))
         wait_for("data for " + expression, lambda: query(expression), WAIT)
+secured_monitor.stop()
+secured.kho("local", "down")
 wait_for("no alerts", lambda: not firing(), WAIT)
 
 say("a reload applies new options")
