@@ -101,12 +101,12 @@ static void print_overview(void)
         "Lines such as \"deadline = 5s\" in /etc/kho/kho.conf and ~/.config/kho/kho.conf "
         "set defaults for these options. KHO_CONFIG names one file to read instead.");
     puts("\nExit codes:\n"
-         "  0  success                5  data is damaged, or replicas differ\n"
-         "  1  no such record         6  any other failure\n"
-         "  2  usage error            7  no such collection or node\n"
-         "  3  unavailable            8  the cluster is degraded\n"
-         "  4  a write is in doubt    9  the condition of a write is false\n"
-         "                           10  access is denied, or a certificate is refused\n");
+         "  0  success                   5  data is damaged, or replicas differ\n"
+         "  1  no such record or grant   6  any other failure\n"
+         "  2  usage error               7  no such collection or node\n"
+         "  3  unavailable               8  the cluster is degraded\n"
+         "  4  a write is in doubt       9  the condition of a write is false\n"
+         "                              10  access is denied, or a certificate is refused\n");
     help_print_text(
         "A TIME is written as 500ms, 10s, 5m, 2h, 14d or 5y, and a SIZE as 64K, 32M or 4G "
         "(powers of 1,024). 'kho help get' explains how keys are written.");

@@ -39,8 +39,9 @@ const char *cli_strerror(int status);
 const char *status_code_name(int status);
 /* Returns the exit code for a status: 0, a code of kho/error.h, an enum cli_error or -errno. */
 int exit_code_for_status(int status);
-/* Returns the more serious of two exit codes. The order is: damage, in doubt, unavailable, other,
- * degraded, usage, no such collection or node, a false condition, no such record. */
+/* Returns the more serious of two exit codes. The order is: damage, in doubt, unavailable, denied,
+ * other, degraded, usage, no such collection or node, a false condition, no such record or
+ * grant. */
 int more_serious_exit_code(int a, int b);
 
 /* Returns true if the stream is a terminal, NO_COLOR is not set and TERM is not "dumb". */

@@ -67,7 +67,8 @@ for args, message in (
 
 say("every help fits in 80 columns, and the help of every command has an example")
 overview = run(KHO, "help").out.decode()
-check("Exit codes" in overview and "7  no such collection or node" in overview,
+check("Exit codes" in overview and "1  no such record or grant" in overview and
+      "7  no such collection or node" in overview,
       "help lists the exit codes")
 commands = re.findall(r"^  ([a-z-]+(?: [a-z-]+)?)(?:  |$)", overview.split("\nOther:")[0], re.M)
 check(len(commands) == 52, "help lists all commands: %s" % commands)
