@@ -291,9 +291,6 @@ int kho_blocking_collection_create_with(struct kho_blocking *client,
 {
     int error =
         settings != NULL && settings->name != NULL ? client_collection_check(settings) : -EINVAL;
-    /* A request of the queue has no quota, and a quota must not be dropped silently. */
-    if (error == 0 && settings->quota_bytes != 0)
-        error = -EINVAL;
     if (error != 0)
         return call_reject(error, NULL);
     const char byte = (char)settings->separator;
@@ -305,6 +302,7 @@ int kho_blocking_collection_create_with(struct kho_blocking *client,
                                   .expiry = settings->expiry,
                                   .retention_s = settings->retention_s,
                                   .keep_deletes_s = settings->keep_deletes_s,
+                                  .quota_bytes = settings->quota_bytes,
                                   .deadline_ms = deadline_ms};
     return call(client, request, false, NULL);
 }

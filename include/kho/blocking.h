@@ -99,7 +99,7 @@ KHO_API int kho_blocking_feed_next(struct kho_blocking_feed *feed, uint32_t dead
 KHO_API void kho_blocking_feed_close(struct kho_blocking_feed *feed);
 
 /* These work like kho_flush, kho_collection_create and kho_collection_create_with, and return the
- * status of the operation. A quota gives -EINVAL; set it with kho_collection_set. */
+ * status of the operation. */
 KHO_API int kho_blocking_flush(struct kho_blocking *client, uint32_t deadline_ms);
 KHO_API int kho_blocking_collection_create(struct kho_blocking *client, const char *name,
                                            int separator, unsigned replicas, uint32_t deadline_ms);

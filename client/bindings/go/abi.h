@@ -165,7 +165,8 @@ struct abi_request {
     int expiry;
     uint32_t retention_s;
     uint32_t keep_deletes_s;
-    uint64_t reserved[3];
+    uint64_t quota_bytes;
+    uint64_t reserved[2];
 };
 
 struct abi_completion {

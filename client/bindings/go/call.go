@@ -140,6 +140,7 @@ func (c *call) complete(from *C.struct_abi_completion) {
 				Expiry:      info.expiry != 0,
 				Retention:   time.Duration(info.retention_s) * time.Second,
 				KeepDeletes: time.Duration(info.keep_deletes_s) * time.Second,
+				QuotaBytes:  uint64(info.quota_bytes),
 			}
 			if info.separator >= 0 {
 				collection.Separator = string([]byte{byte(info.separator)})

@@ -133,6 +133,9 @@ type Collection struct {
 	Separator string
 	Replicas  int // 0 selects the cluster's default
 	Mode      Mode
+	// QuotaBytes is the approximate size of the records at which puts begin to fail with
+	// [ErrQuota]. It applies in both modes, and 0 means no quota.
+	QuotaBytes uint64
 
 	// These need ModeCAS. The periods are rounded up to seconds.
 	Expiry      bool          // whether an Item may set Expires

@@ -94,6 +94,7 @@ struct shim_request {
     int expiry;
     uint32_t retention_s;
     uint32_t keep_deletes_s;
+    uint64_t quota_bytes;
     bool has_separator;
     char separator;
 };
@@ -127,7 +128,8 @@ static inline int shim_submit(struct abi_queue *queue, const struct shim_request
                                   .mode = from->mode,
                                   .expiry = from->expiry,
                                   .retention_s = from->retention_s,
-                                  .keep_deletes_s = from->keep_deletes_s};
+                                  .keep_deletes_s = from->keep_deletes_s,
+                                  .quota_bytes = from->quota_bytes};
     memcpy(request.cursor, from->cursor, sizeof request.cursor);
     if (from->item_count == 0)
         return shim_queue_submit(queue, &request);

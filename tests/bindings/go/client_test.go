@@ -188,3 +188,16 @@ func TestLogMayBlockAndUseTheClient(t *testing.T) {
 		t.Errorf("the first event should report the map, but is %+v", event)
 	}
 }
+
+func TestCollectionReportsItsQuota(t *testing.T) {
+	client, name := setUp(t)
+	limited := kho.Collection{Name: name + ".quota", QuotaBytes: 20 << 30}
+	expect(t, client.CreateCollection(background, limited), nil)
+	quotas := map[string]uint64{}
+	for _, collection := range must(client.Collections(background)) {
+		quotas[collection.Name] = collection.QuotaBytes
+	}
+	if quotas[limited.Name] != limited.QuotaBytes || quotas[name] != 0 {
+		t.Fatalf("the quotas are %v", quotas)
+	}
+}

@@ -76,6 +76,7 @@ final class ClientTest {
         run("a cancelled future keeps its true outcome", ClientTest::cancelledFuture);
         run("an interrupt cancels a blocking call", ClientTest::interruptedCall);
         run("listings and scans continue where they stopped", ClientTest::iterators);
+        run("a collection reports its quota", ClientTest::quota);
         run("concurrent updates are each applied once", ClientTest::concurrentUpdates);
         run("an update starts again only after a conflict", ClientTest::updateAttempts);
         run("an update can end in doubt", ClientTest::updateInDoubt);
@@ -297,6 +298,12 @@ final class ClientTest {
             check(Thread.interrupted(), "the thread stays interrupted");
             return e instanceof InDoubtException;
         }));
+    }
+
+    private static void quota() {
+        String collection = COLLECTION + ".quota";
+        client.createCollection(collection, CollectionSettings.DEFAULT.withQuotaBytes(20L << 30));
+        check(client.collections().get(collection).quotaBytes() == 20L << 30, "the quota is reported");
     }
 
     private static void iterators() {

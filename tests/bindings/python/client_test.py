@@ -327,6 +327,11 @@ class ClientTest(Checks, unittest.TestCase):
         self.assertEqual(sorted(values), list(range(1, 41)))
         self.assertEqual(self.client.get(CAS, "counter"), b"40")
 
+    def test_a_collection_reports_its_quota(self):
+        self.client.create_collection("limited", quota_bytes=20 << 30)
+        quotas = {c.name: c.quota_bytes for c in self.client.collections()}
+        self.assertEqual((quotas["limited"], quotas[NOTES]), (20 << 30, None))
+
     def test_an_update_starts_again_after_a_conflict(self):
         seen = []
 

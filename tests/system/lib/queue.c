@@ -218,6 +218,22 @@ static void story_cancel(struct kho_blocking *client, struct kho_options *option
     CHECK(applied > 0 && applied < WRITES);
 }
 
+/* Creates the story's collection with a quota that no story reaches, and checks that it is set. */
+static void create_collection(struct kho_blocking *client)
+{
+    const struct kho_collection_info settings = {
+        .name = collection, .separator = -1, .quota_bytes = UINT64_C(1) << 40};
+    struct kho_completion listed;
+    uint64_t quota_bytes = 0;
+    CHECK(kho_blocking_collection_create_with(client, &settings, 0) == 0);
+    CHECK(kho_blocking_collections(client, 0, &listed) == 0);
+    for (size_t i = 0; i < listed.count; i++)
+        if (strcmp(listed.collections[i].name, collection) == 0)
+            quota_bytes = listed.collections[i].quota_bytes;
+    CHECK(quota_bytes == settings.quota_bytes);
+    kho_completions_release(&listed, 1);
+}
+
 int main(int argc, char **argv)
 {
     struct kho_blocking *client;
@@ -236,7 +252,7 @@ int main(int argc, char **argv)
     kho_options_set(options, "deadline_ms", "120000");
     kho_options_set(options, "unavailable_after_ms", "120000");
     CHECK(kho_blocking_open(options, &client) == 0);
-    CHECK(kho_blocking_collection_create(client, collection, -1, 0, 0) == 0);
+    create_collection(client);
     if (strcmp(collection, "scan") == 0)
         story_scan(client);
     else if (strcmp(collection, "backpressure") == 0)

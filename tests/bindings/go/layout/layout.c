@@ -149,6 +149,7 @@ MEMBER(request, mode);
 MEMBER(request, expiry);
 MEMBER(request, retention_s);
 MEMBER(request, keep_deletes_s);
+MEMBER(request, quota_bytes);
 MEMBER(request, reserved);
 
 SIZE(completion);

@@ -375,6 +375,7 @@ class AsyncClient:
         expiry: bool = False,
         retention: float | None = None,
         keep_deletes: float | None = None,
+        quota_bytes: int | None = None,
         exist_ok: bool = False,
         timeout: float | None = None,
     ) -> None:
@@ -388,6 +389,7 @@ class AsyncClient:
                 expiry,
                 retention,
                 keep_deletes,
+                quota_bytes,
                 exist_ok,
                 timeout,
             )

@@ -356,6 +356,7 @@ class CreateCollection(Command):
         expiry: bool,
         retention: float | None,
         keep_deletes: float | None,
+        quota_bytes: int | None,
         exist_ok: bool,
         timeout: float | None,
     ) -> None:
@@ -369,6 +370,9 @@ class CreateCollection(Command):
         self.request.expiry = bool(expiry)
         self.request.retention_s = _seconds(retention, "retention")
         self.request.keep_deletes_s = _seconds(keep_deletes, "keep_deletes")
+        self.request.quota_bytes = unsigned(
+            quota_bytes or 0, "quota_bytes", 64
+        )
         if separator is not None:
             self._separator = to_sized_bytes(separator, "a separator", 1)
             self.request.separator = ffi.from_buffer(self._separator)
@@ -391,6 +395,7 @@ class ListCollections(_GeneralCall[list[Collection]]):
                 bool(info.expiry),
                 info.retention_s or None,
                 info.keep_deletes_s or None,
+                info.quota_bytes or None,
             )
             for info in completion.collections[0:completion.count]
         ]

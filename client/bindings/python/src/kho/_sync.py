@@ -301,6 +301,7 @@ class Client:
         expiry: bool = False,
         retention: float | None = None,
         keep_deletes: float | None = None,
+        quota_bytes: int | None = None,
         exist_ok: bool = False,
         timeout: float | None = None,
     ) -> None:
@@ -320,6 +321,8 @@ class Client:
             retention: Records expire this many seconds after they are written.
             keep_deletes: How long a feed's cursor stays valid, in seconds.
                 None is the minimum of one day.
+            quota_bytes: Puts fail with EQUOTA once the records take about this
+                size. It applies in both modes. None or 0 means no quota.
             exist_ok: Accept an existing collection, whatever its settings,
                 instead of failing with ECOLLECTIONEXISTS.
         """
@@ -332,6 +335,7 @@ class Client:
                 expiry,
                 retention,
                 keep_deletes,
+                quota_bytes,
                 exist_ok,
                 timeout,
             )

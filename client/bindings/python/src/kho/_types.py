@@ -82,6 +82,7 @@ class Collection:
     expiry: bool
     retention: int | None
     keep_deletes: int | None
+    quota_bytes: int | None
 
 
 def to_bytes(data: Data, what: str) -> bytes:

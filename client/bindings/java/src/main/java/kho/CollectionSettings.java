@@ -18,9 +18,9 @@ public final class CollectionSettings {
         CAS
     }
 
-    /** No separator, no expiry, the default mode, and the cluster's default number of replicas. */
+    /** No separator, expiry or quota, the default mode, and the cluster's default number of replicas. */
     public static final CollectionSettings DEFAULT =
-            new CollectionSettings(-1, 0, Mode.DEFAULT, false, 0, 0);
+            new CollectionSettings(-1, 0, Mode.DEFAULT, false, 0, 0, 0);
 
     private final int separator;
     private final int replicas;
@@ -28,15 +28,17 @@ public final class CollectionSettings {
     private final boolean expiry;
     private final long retentionS;
     private final long keepDeletesS;
+    private final long quotaBytes;
 
-    CollectionSettings(
-            int separator, int replicas, Mode mode, boolean expiry, long retentionS, long keepDeletesS) {
+    CollectionSettings(int separator, int replicas, Mode mode, boolean expiry, long retentionS,
+            long keepDeletesS, long quotaBytes) {
         this.separator = separator;
         this.replicas = replicas;
         this.mode = requireNonNull(mode, "the mode is null");
         this.expiry = expiry;
         this.retentionS = retentionS;
         this.keepDeletesS = keepDeletesS;
+        this.quotaBytes = quotaBytes;
     }
 
     /**
@@ -49,7 +51,8 @@ public final class CollectionSettings {
         if (separator < 0 || separator > 255) {
             throw new IllegalArgumentException("a separator is from 0 to 255, not " + separator);
         }
-        return new CollectionSettings(separator, replicas, mode, expiry, retentionS, keepDeletesS);
+        return new CollectionSettings(
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes);
     }
 
     /**
@@ -61,17 +64,34 @@ public final class CollectionSettings {
         if (replicas < 0) {
             throw new IllegalArgumentException("replicas must not be negative, but is " + replicas);
         }
-        return new CollectionSettings(separator, replicas, mode, expiry, retentionS, keepDeletesS);
+        return new CollectionSettings(
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes);
+    }
+
+    /**
+     * Returns settings in which puts fail with {@code EQUOTA} once the records take about this many
+     * bytes. A quota applies in both modes. 0 means no quota.
+     *
+     * @throws IllegalArgumentException if the size is negative
+     */
+    public CollectionSettings withQuotaBytes(long quotaBytes) {
+        if (quotaBytes < 0) {
+            throw new IllegalArgumentException("a quota must not be negative, but is " + quotaBytes);
+        }
+        return new CollectionSettings(
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes);
     }
 
     /** Returns settings with this mode. The three settings below need {@link Mode#CAS}. */
     public CollectionSettings withMode(Mode mode) {
-        return new CollectionSettings(separator, replicas, mode, expiry, retentionS, keepDeletesS);
+        return new CollectionSettings(
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes);
     }
 
     /** Returns settings that allow or forbid {@link Item#expiringAt}. */
     public CollectionSettings withExpiry(boolean expiry) {
-        return new CollectionSettings(separator, replicas, mode, expiry, retentionS, keepDeletesS);
+        return new CollectionSettings(
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes);
     }
 
     /**
@@ -80,7 +100,8 @@ public final class CollectionSettings {
      * @throws IllegalArgumentException if the period is negative or longer than 136 years
      */
     public CollectionSettings withRetention(Duration period) {
-        return new CollectionSettings(separator, replicas, mode, expiry, seconds(period), keepDeletesS);
+        return new CollectionSettings(
+                separator, replicas, mode, expiry, seconds(period), keepDeletesS, quotaBytes);
     }
 
     /**
@@ -89,7 +110,8 @@ public final class CollectionSettings {
      * @throws IllegalArgumentException if the period is negative or longer than 136 years
      */
     public CollectionSettings withKeepDeletes(Duration period) {
-        return new CollectionSettings(separator, replicas, mode, expiry, retentionS, seconds(period));
+        return new CollectionSettings(
+                separator, replicas, mode, expiry, retentionS, seconds(period), quotaBytes);
     }
 
     private static long seconds(Duration period) {
@@ -129,6 +151,11 @@ public final class CollectionSettings {
         return Duration.ofSeconds(keepDeletesS);
     }
 
+    /** Returns the quota in bytes as an unsigned number, or 0 if there is none. */
+    public long quotaBytes() {
+        return quotaBytes;
+    }
+
     @Override
     public boolean equals(Object other) {
         return other instanceof CollectionSettings that
@@ -137,18 +164,19 @@ public final class CollectionSettings {
                 && mode == that.mode
                 && expiry == that.expiry
                 && retentionS == that.retentionS
-                && keepDeletesS == that.keepDeletesS;
+                && keepDeletesS == that.keepDeletesS
+                && quotaBytes == that.quotaBytes;
     }
 
     @Override
     public int hashCode() {
-        return Objects.hash(separator, replicas, mode, expiry, retentionS, keepDeletesS);
+        return Objects.hash(separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes);
     }
 
     @Override
     public String toString() {
         return "CollectionSettings[separator=" + separator + ", replicas=" + replicas + ", mode=" + mode
                 + ", expiry=" + expiry + ", retention=" + retention() + ", keepDeletes=" + keepDeletes()
-                + "]";
+                + ", quotaBytes=" + Long.toUnsignedString(quotaBytes) + "]";
     }
 }

@@ -117,7 +117,8 @@ record Completion(Request request, long struct) {
                     CollectionSettings.Mode.values()[CMemory.getInt(info + CCollectionInfo.MODE)],
                     CMemory.getInt(info + CCollectionInfo.EXPIRY) != 0,
                     unsignedAt(info + CCollectionInfo.RETENTION_S),
-                    unsignedAt(info + CCollectionInfo.KEEP_DELETES_S)));
+                    unsignedAt(info + CCollectionInfo.KEEP_DELETES_S),
+                    CMemory.getLong(info + CCollectionInfo.QUOTA_BYTES)));
         }
         return Collections.unmodifiableMap(collections);
     }

@@ -129,6 +129,7 @@ final class Request {
         CMemory.putInt(struct + CRequest.EXPIRY, settings.hasExpiry() ? 1 : 0);
         CMemory.putInt(struct + CRequest.RETENTION_S, (int) settings.retention().getSeconds());
         CMemory.putInt(struct + CRequest.KEEP_DELETES_S, (int) settings.keepDeletes().getSeconds());
+        CMemory.putLong(struct + CRequest.QUOTA_BYTES, settings.quotaBytes());
         settings.separator().ifPresent(
                 separator -> attach(struct + CRequest.SEPARATOR, free, new byte[] {(byte) separator}));
     }
