@@ -54,9 +54,21 @@ static void log_limit(struct server *server)
     server->limit_log_ns = server->shared.now.mono_ns + LOG_INTERVAL_NS;
 }
 
+/* An evicted connection keeps its slot until its client has taken the notice. Such connections get
+ * at most half of the reserve, so that clients that do not read cannot lock the admins out. */
+static bool may_notify(const struct server *server)
+{
+    uint32_t draining = 0;
+    QUEUE_FOREACH (link, &server->shared.lru) {
+        const struct conn *conn = KHO_CONTAINER_OF(link, struct conn, lru_link);
+        draining += !conn->admitted && conn->phase == CONN_DRAINING;
+    }
+    return 2 * draining < server->options->connections_max - clients_max(server);
+}
+
 static void evict(struct server *server, struct conn *conn)
 {
-    conn_evict(conn);
+    conn_evict(conn, may_notify(server));
     server->evictions++;
     log_limit(server);
 }

@@ -515,13 +515,13 @@ bool conn_idle(const struct conn *conn)
            conn->input_len == 0 && !conn->send_in_flight && conn->frame.buffer == NULL;
 }
 
-void conn_evict(struct conn *conn)
+void conn_evict(struct conn *conn, bool notify)
 {
     KHO_ASSERT(conn->admitted);
     conn->admitted = false;
     conn->shared->admitted_count--;
     conn->account->connections--;
-    if (!conn_idle(conn)) {
+    if (!notify || !conn_idle(conn)) {
         conn_abort(conn);
         return;
     }

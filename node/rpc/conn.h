@@ -233,9 +233,9 @@ void conn_arm_sweep(struct conn *conn);
 bool conn_sweep(struct conn *conn, bool large_memory_awaited);
 /* Returns true if the connection is open and has no request, response or partial frame. */
 bool conn_idle(const struct conn *conn);
-/* Closes a connection to make room for another. If it is idle, the client is notified not to
- * reconnect until it has a request. Otherwise its remaining responses are discarded. */
-void conn_evict(struct conn *conn);
+/* Closes a connection to make room for another. If it is idle and `notify` is set, the client is
+ * told not to reconnect until it has a request. Otherwise its remaining responses are discarded. */
+void conn_evict(struct conn *conn, bool notify);
 /* Charges work to the rate limit of the connection's principal. */
 static inline void conn_charge(struct conn *conn, uint64_t operations, uint64_t bytes)
 {

@@ -52,6 +52,7 @@ void dispatch_resume(struct server *server)
         }
         conn->wait_reason = CONN_WAIT_NOTHING;
         conn->last_progress_ns = server->shared.now.mono_ns;
+        access_close_expired(conn);
         dispatch_bytes(server, conn, NULL, 0);
         store_full = store_full || conn->wait_reason == CONN_WAIT_STORE;
         if (conn->phase == CONN_OPEN && conn->wait_reason == CONN_WAIT_NOTHING && !server->stopping)

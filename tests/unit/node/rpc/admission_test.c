@@ -83,6 +83,20 @@ static void test_reserve(void **state)
     serving_destroy(s);
 }
 
+/* Evicted clients that never take their notice occupy only half of the reserve. */
+static void test_evicted_clients_do_not_read(void **state)
+{
+    (void)state;
+    struct serving *s = full_shard();
+    serving_sleep(s, 2000);
+    for (int32_t c = 0; c < CLIENTS_MAX; c++)
+        s->conns[c].hold_sends = true;
+    for (int32_t c = CLIENTS_MAX; c < SERVING_CONNS; c++)
+        assert_int_equal(hello_status(s, c), 0);
+    assert_int_equal(open_count(s), CLIENTS_MAX + (SERVING_CONNS - CLIENTS_MAX) / 2);
+    serving_destroy(s);
+}
+
 /* While a client waits for the shard's memory, it gets two heartbeats per second if its HELLO set
  * KHO_CLIENT_NOTICES. An idle client gets none. A client that stalls in the middle of a value is
  * still disconnected. */
@@ -118,6 +132,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_eviction),
         cmocka_unit_test(test_reserve),
+        cmocka_unit_test(test_evicted_clients_do_not_read),
         cmocka_unit_test(test_heartbeats),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
