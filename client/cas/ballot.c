@@ -145,8 +145,8 @@ static uint64_t ballot_floor(const struct client *client, const struct key_op *k
     return kho_max(floor, kho_min(floor + version_counter_at(proposer->ahead_ms), limit));
 }
 
-/* Keeps the lowest counter that is set aside, because the other replicas reach it first. Of
- * counters that are only a step apart, it keeps the highest, which saves a ballot. */
+/* Keeps the lowest counter that is set aside, because the other replicas' clocks reach it first. Of
+ * counters within KHO_COUNTER_STEP of each other, it keeps the highest, which saves a ballot. */
 static void ballot_set_aside(struct proposer *proposer, replica_mask_t replica, uint64_t counter)
 {
     if (proposer->far_replicas == 0 || counter + KHO_COUNTER_STEP < proposer->far_counter)
@@ -164,7 +164,7 @@ static void ballot_note_counter(const struct client *client, const struct replic
     struct key_op *key_op = replica_op->key_op;
     struct proposer *proposer = proposer_of(key_op);
     uint64_t lead_ms = key_op->attested ? BALLOT_READER_LEAD_MS : BALLOT_WRITER_LEAD_MS;
-    if (counter > proposer->ballot.counter && client_is_restricted(client) &&
+    if (counter > proposer->ballot.counter + KHO_COUNTER_STEP && client_is_restricted(client) &&
         counter >= version_counter_at(ballot_node_time(key_op, now) + lead_ms)) {
         ballot_set_aside(proposer, replica_op_bit(replica_op), counter);
     } else {
@@ -174,8 +174,8 @@ static void ballot_note_counter(const struct client *client, const struct replic
 
 /* Makes the next ballot exceed the lowest counter that was set aside, unless the other replicas can
  * form a quorum. Replicas with higher counters refuse that ballot, and are then set aside again. */
-static void ballot_consider_far(const struct client *client, struct key_op *key_op,
-                                struct kho_now now)
+static void ballot_exceed_far_if_needed(const struct client *client, struct key_op *key_op,
+                                        struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
     if (proposer->far_replicas == 0)
@@ -212,7 +212,7 @@ void ballot_begin(struct client *client, struct key_op *key_op, struct kho_now n
         key_op_abort(client, key_op, -ENOMEM, now);
         return;
     }
-    ballot_consider_far(client, key_op, now);
+    ballot_exceed_far_if_needed(client, key_op, now);
     if (proposer->step != PROPOSER_IDLE)
         key_op_reset_replicas(client, key_op);
     key_op->phase = KEY_OP_QUERY;

@@ -72,11 +72,13 @@ static bool chosen_in_hand(const struct key_op *key_op, struct version version)
     return key_op->have_record && version_compare(key_op->version, version) == 0;
 }
 
-/* Returns true if the read has the record of the view's highest version, or can get it. */
-static bool chosen_obtainable(const struct key_op *key_op, const struct reader_view *view)
+/* Returns true if some replica can supply the record of the view's highest version, and promise a
+ * ballot for it. A replica whose promise is too far ahead for this client cannot (ballot.c). */
+static bool chosen_rewritable(const struct key_op *key_op, const struct reader_view *view)
 {
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
-        if (reader_replica_has(r, view->highest) && !r->no_value && !r->session->unavailable)
+        if (reader_replica_has(r, view->highest) && !r->no_value && !r->session->unavailable &&
+            (proposer_of(key_op)->far_replicas & replica_op_bit(r)) == 0)
             return true;
     return false;
 }
@@ -123,7 +125,7 @@ static bool chosen_want_record(struct client *client, struct key_op *key_op,
     return false;
 }
 
-/* Rewrites the highest record. If its value is lost, a lower one will do, provided that the
+/* Rewrites the highest record. If it cannot be rewritten, a lower one will do, provided that the
  * replicas without a higher version are a quorum. The bound makes sure that only they give
  * promises. */
 static void chosen_rewrite(struct client *client, struct key_op *key_op,
@@ -132,7 +134,7 @@ static void chosen_rewrite(struct client *client, struct key_op *key_op,
     struct proposer *proposer = proposer_of(key_op);
     struct reader_view lower = *view;
     bool is_quorum = true;
-    while (is_quorum && !chosen_obtainable(key_op, &lower))
+    while (is_quorum && !chosen_rewritable(key_op, &lower))
         is_quorum = chosen_look_below(key_op, &lower);
     const struct reader_view *target = is_quorum ? &lower : view;
     if (!chosen_want_record(client, key_op, target, now) ||

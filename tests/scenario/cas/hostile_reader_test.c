@@ -722,6 +722,21 @@ static void test_nearest_far_promise(void **state)
     story_end(s);
 }
 
+/* The replicas have three versions, and the one with the highest has a promise that is too far
+ * ahead. A reader rewrites the highest version of the other two. */
+static void test_far_promise_on_highest_version(void **state)
+{
+    (void)state;
+    begin(true);
+    assert_int_equal(write_to(replicas[1], "second", clock_now()), 0);
+    assert_int_equal(write_to(replicas[0], "third", clock_now() + 1), 0);
+    assert_int_equal(prepare_as(&s->cluster->admin, 1, replicas[0], clock_now() + DAY / 2).refusal,
+                     0);
+    sim_client_restart_as(s->client, &reader.crypto);
+    story_expect(s, "k", "second");
+    story_end(s);
+}
+
 /* A service cannot push a key of a register collection out of its other replicas' reach. */
 static void test_limit_of_counters(void **state)
 {
@@ -758,6 +773,7 @@ int main(void)
         cmocka_unit_test(test_promise_survives_new_collection),
         cmocka_unit_test(test_limits_of_ballots),
         cmocka_unit_test(test_nearest_far_promise),
+        cmocka_unit_test(test_far_promise_on_highest_version),
         cmocka_unit_test(test_limit_of_counters),
     };
     return cmocka_run_group_tests_name("hostile_reader", tests, NULL, NULL);
