@@ -243,9 +243,9 @@ static void busy_poll_record(struct uring *uring, bool short_wait)
         uring->poll_score--;
 }
 
-/* Notes that a poll has ended far too late. If that happens twice in a row, the shard is yielding
- * to a task that keeps the CPU. A completion can preempt that task only if the shard sleeps, so
- * polling pauses. */
+/* Notes that a poll has ended far too late. If that happens twice within a short time, the shard is
+ * yielding to a task that keeps the CPU. A completion can preempt that task only if the shard
+ * sleeps, so polling pauses. */
 static void busy_poll_overran(struct uring *uring, uint64_t now_ns)
 {
     if (now_ns - uring->poll_overran_ns < POLL_OVERRUNS_APART_NS)

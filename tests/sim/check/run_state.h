@@ -157,7 +157,7 @@ struct injector {
     X(forged_records, "forged writes refused")                                                     \
     X(forged_maps, "forged maps refused")                                                          \
     X(replayed_maps, "maps replayed")                                                              \
-    X(far_promises, "far promises passed by an admin")                                             \
+    X(far_promises, "far promises that needed an admin")                                           \
     X(window_hits, "losses excused after a crash")                                                 \
     X(excused, "operations excused")                                                               \
     X(memory, "memory limit checks")

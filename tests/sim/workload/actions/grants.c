@@ -281,9 +281,9 @@ static uint64_t highest_promise(struct node *node, uint32_t shard)
     return highest;
 }
 
-/* Returns the highest promise that remains if the `ignored` nodes with the highest ones, 0 or 1,
- * are left out. */
-static uint64_t highest_needed_promise(struct workload *w, uint32_t ignored)
+/* Returns the highest promise of any node. With `skip_highest`, the node that has it is left out.
+ */
+static uint64_t highest_needed_promise(struct workload *w, bool skip_highest)
 {
     const struct cluster_options *o = &w->cluster->options;
     uint64_t highest[2] = {0};
@@ -294,16 +294,18 @@ static uint64_t highest_needed_promise(struct workload *w, uint32_t ignored)
         highest[1] = kho_max(highest[1], kho_min(highest[0], promise));
         highest[0] = kho_max(highest[0], promise);
     }
-    return highest[ignored];
+    return highest[skip_highest];
 }
 
 /* Waits until services may use ballots above the promises that they need. Returns false at once if
- * a wrong clock has put those so far ahead that only an admin can exceed them. */
-static bool await_promises(struct workload *w, uint32_t ignored, uint64_t lead_ms)
+ * a wrong clock has put those so far ahead that only an admin can exceed them. A far promise
+ * without such a cause is no excuse: the result is true, and the services' calls then fail the run.
+ */
+static bool await_promises(struct workload *w, bool skip_highest, uint64_t lead_ms)
 {
     if (w->grants == NULL || !w->cluster->options.cas[0])
         return true;
-    uint64_t needed_ms = highest_needed_promise(w, ignored) >> KHO_COUNTER_TIME_BITS;
+    uint64_t needed_ms = highest_needed_promise(w, skip_highest) >> KHO_COUNTER_TIME_BITS;
     uint64_t now_ms = w->cluster->wall_ms + w->sim->now_ns / SIM_MS;
     if (needed_ms > now_ms + FAR_AHEAD_MS) {
         bool excused = w->buggy_fence && w->skew_max_ms >= FAR_AHEAD_MS;
@@ -317,15 +319,15 @@ static bool await_promises(struct workload *w, uint32_t ignored, uint64_t lead_m
 
 void grants_prepare_writers(struct workload *w, struct sim_client *admin)
 {
-    if (!await_promises(w, 1, WRITER_LEAD_MS))
+    if (!await_promises(w, true, WRITER_LEAD_MS))
         workload_put_all(w, admin);
 }
 
-/* Before the repair, a damaged replica may leave no choice but the one with the highest promise. */
+/* Before the repair, one replica may be damaged, so a quorum may need the highest promise. */
 struct sim_client *grants_pick_reader(struct workload *w, struct sim_client *admin)
 {
     if (w->grants == NULL || rng_below(&w->grants->rng, 3) == 0 ||
-        !await_promises(w, 0, READER_LEAD_MS))
+        !await_promises(w, false, READER_LEAD_MS))
         return admin;
     return &w->cluster->clients[w->plan.clients - 1];
 }
