@@ -734,6 +734,7 @@ static void test_far_promise_on_highest_version(void **state)
                      0);
     sim_client_restart_as(s->client, &reader.crypto);
     story_expect(s, "k", "second");
+    assert_in_range(node_stat(replicas[0], STAT_promises_refused), 1, 3);
     story_end(s);
 }
 
