@@ -19,6 +19,9 @@
 #include "client/kv/replica_op.h"
 #include "client/kv/token.h"
 #include "client/rpc/cause.h"
+#include "client/rpc/routing.h"
+
+#define KEY_OP_SILENCE_NS (10000 * CLIENT_MS_NS)
 
 /* --- Starting --------------------------------------------------------------------------------- */
 
@@ -221,11 +224,25 @@ static int key_op_precise_status(const struct client *client, const struct key_o
     return placements_have_quorum(key_op->placements, accepted, quorum) ? status : refusal;
 }
 
+/* A key op whose replicas are known to be down fails without a request, so no node can tell the
+ * client that the map has moved the key. After a long silence, the client therefore asks. */
+static void key_op_suspect_map(struct client *client, const struct key_op *key_op,
+                               struct kho_now now)
+{
+    if (key_op->phase < KEY_OP_QUERY || key_op->replica_ops == NULL)
+        return;
+    for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++)
+        if (now.mono_ns < r->session->last_received_ns + KEY_OP_SILENCE_NS)
+            return;
+    (void)routing_refresh(client, now);
+}
+
 void key_op_abort(struct client *client, struct key_op *key_op, int status, struct kho_now now)
 {
-    (void)now;
     if (key_op->phase == KEY_OP_ENDED)
         return;
+    if (status == KHO_EUNAVAILABLE)
+        key_op_suspect_map(client, key_op, now);
     status = key_op_precise_status(client, key_op, status);
     if (key_op->phase >= KEY_OP_QUERY && key_op->replica_ops != NULL)
         key_op->call->mode->withdraw(key_op);

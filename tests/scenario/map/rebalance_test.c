@@ -88,6 +88,41 @@ static void test_joins(void **state)
     story_end(s);
 }
 
+/* An idle client knows that two replicas of a key are down, but not that they have been removed.
+ * Its failed get makes it fetch the new map. */
+static void test_idle_client_with_removed_replicas(void **state)
+{
+    struct cluster_options options;
+    (void)state;
+    cluster_options_init(&options);
+    options.nodes = 7;
+    options.clients = 2;
+    options.partitions = 16;
+    struct story *s = story_begin(&options, 13);
+    struct sim_client *idle = &s->cluster->clients[1];
+    struct node *gone[2];
+    for (uint32_t k = 0, count = 0; count < 2; k++) {
+        uint32_t node = cluster_map_replica(&options, raw_partition(s->cluster, "k"), k);
+        if (node != 0) /* the map authority stays */
+            gone[count++] = &s->nodes[node];
+    }
+    story_put(s, "k", "value");
+    for (int i = 0; i < 2; i++)
+        vnet_block(s->cluster->net, idle->index, gone[i]->index, true, true);
+    assert_int_equal(story_read(s, idle, CLIENT_GET, "k", 20000).status, KHO_EUNAVAILABLE);
+    for (int i = 0; i < 2; i++) {
+        drain(s, gone[i]->name);
+        assert_int_equal(story_repair(s, NULL), 0);
+        assert_int_equal(change_node(s, KHO_NODE_REMOVE, gone[i]->name, NULL), 0);
+        node_kill(gone[i]);
+    }
+    story_run_ms(s, 20000);
+    (void)story_read(s, idle, CLIENT_GET, "k", 20000);
+    story_run_ms(s, 1000);
+    assert_int_equal(story_read(s, idle, CLIENT_GET, "k", 20000).status, 0);
+    story_end(s);
+}
+
 static void test_progress(void **state)
 {
     (void)state;
@@ -200,6 +235,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_joins),
+        cmocka_unit_test(test_idle_client_with_removed_replicas),
         cmocka_unit_test(test_progress),
         cmocka_unit_test(test_blocked),
         cmocka_unit_test(test_damaged),

@@ -103,7 +103,7 @@ static void test_secrets(void **state)
 static void test_denials(void **state)
 {
     (void)state;
-    const struct call_result call = {.begun_epoch = workload_newest_map(w)->epoch};
+    const struct call_result call = {.lowest_epoch = workload_newest_map(w)->epoch};
     uint32_t reader = w->plan.clients - 1;
     access_check_status(w, reader, &call, (struct access_need){1, KHO_RIGHT_WRITE}, KHO_EDENIED);
     assert_string_equal(sim.failure, "");
