@@ -191,8 +191,8 @@ bool access_rights_cover(const struct access_rights *rights, struct access_need 
                                   (rights->on[need.collection] & need.rights) != 0);
 }
 
-/* A node serves a request only in the request's epoch, and a client's epoch does not fall. So the
- * maps from the call's first epoch on count, each with the most advanced clock. */
+/* A node serves a request only in the request's epoch, so the maps from the call's lowest epoch on
+ * count, each with the most advanced clock. */
 bool access_may_deny(const struct workload *w, uint32_t client, const struct call_result *result,
                      struct access_need need)
 {
@@ -201,7 +201,7 @@ bool access_may_deny(const struct workload *w, uint32_t client, const struct cal
     const struct principal *principal =
         sim_client->crypto != NULL ? &sim_client->crypto->self : &plaintext;
     uint64_t time_s = (w->cluster->wall_ms + w->sim->now_ns / SIM_MS + w->skew_max_ms) / 1000;
-    uint64_t first_epoch = kho_max(result->begun_epoch, w->epoch);
+    uint64_t first_epoch = kho_max(result->lowest_epoch, w->epoch);
     if (w->access == NULL)
         return false;
     for (const struct kept_map *kept = w->access->maps; kept != NULL; kept = kept->next) {
@@ -227,7 +227,7 @@ void access_check_status(struct workload *w, uint32_t client, const struct call_
                  "client %u gets %s for verb %d, but has had the right %u on collection %u since "
                  "epoch %llu",
                  client, kho_error_name(status), (int)result->verb, need.rights, need.collection,
-                 (unsigned long long)result->begun_epoch);
+                 (unsigned long long)result->lowest_epoch);
 }
 
 /* --- Records ---------------------------------------------------------------------------------- */

@@ -169,8 +169,10 @@ void feed_check_equal(struct feed_check *check)
         const struct feed_key *k = key_at(check, key);
         const struct history_op *read = history_last_get(&w->history, key);
         bool followed = progress_of(check, k).from_ns == 0 || k->copy.value != 0;
-        if (w->tracked_keys[i].in_events == check->in_events && followed && read != NULL &&
-            read->value != k->copy.value)
+        /* The delivered record may have vanished in the window of undetected loss (ledger.h). */
+        bool exempt = k->delivered && w->history.ops[k->newest_op].exempt;
+        if (w->tracked_keys[i].in_events == check->in_events && followed && !exempt &&
+            read != NULL && read->value != k->copy.value)
             sim_fail(w->sim, "the feed's copy of key %u has value %llu, but get returned %llu", key,
                      (unsigned long long)k->copy.value, (unsigned long long)read->value);
     }

@@ -272,7 +272,16 @@ static void call_result_reset(struct call_result *result, struct sim_client *sim
     result->verb = verb;
     result->begun_ns = sim_client->cluster->sim->now_ns;
     const struct map *map = client_map(sim_client->client);
-    result->begun_epoch = map != NULL ? map->epoch : 0;
+    result->lowest_epoch = map != NULL ? map->epoch : 0;
+}
+
+void call_results_note_epoch(struct sim_client *sim_client)
+{
+    const struct map *map = client_map(sim_client->client);
+    QUEUE_FOREACH (link, &sim_client->calls) {
+        struct call_result *result = KHO_CONTAINER_OF(link, struct call_result, link);
+        result->lowest_epoch = kho_min(result->lowest_epoch, map != NULL ? map->epoch : 0);
+    }
 }
 
 static int finish_submit(struct call_result *result, struct sim_client *sim_client, int rc)

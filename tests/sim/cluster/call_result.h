@@ -14,7 +14,7 @@ struct call_result {
     enum client_verb verb;
     kho_call_id call;
     uint64_t begun_ns, ended_ns;
-    uint64_t begun_epoch; /* of the client's map when the call began, or 0 */
+    uint64_t lowest_epoch; /* of the client's maps during the call, or 0; it can fall (R5) */
     int status;
     size_t count;
     struct kho_result *results; /* keys and values are copies */
@@ -113,6 +113,8 @@ bool call_result_wait(struct call_result *result, struct sim_client *sim_client,
 /* Runs until no client has a call in flight, for at most `ns`. Returns false on a timeout or a
  * failure. */
 bool call_results_wait_all(struct cluster *cluster, uint64_t ns);
+/* Lowers `lowest_epoch` in the calls of a client to the epoch of its map. */
+void call_results_note_epoch(struct sim_client *sim_client);
 
 /* Only cluster_client.c uses these. call_result_deliver() copies a completion from a client's core
  * into the call's result. call_results_abandon() ends all calls of a client that has crashed. */

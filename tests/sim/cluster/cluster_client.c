@@ -97,6 +97,7 @@ static void run_client_step(void *owner, uint64_t generation)
     if (client_deadline(sim_client->client) <= now.mono_ns)
         client_tick(sim_client->client, now);
     client_step_end(sim_client->client, now);
+    call_results_note_epoch(sim_client);
     cluster_report_map(sim_client->cluster, client_map(sim_client->client), &sim_client->map_hash,
                        NULL);
     while ((op = client_next_op(sim_client->client)) != NULL) {
