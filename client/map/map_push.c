@@ -56,14 +56,17 @@ static bool map_push_resend_relayed(struct client *client, struct map_push_node 
 {
     struct map_push *push = node->push;
     struct map map;
+    int index = (int)(node - push->nodes);
+    /* The push may have begun under the previous map, in which the node had another index. */
     if (node->resent || push->relay_to != NULL || client->map.epoch != push->epoch ||
+        map_node_by_incarnation(&client->map, &node->incarnation) != index ||
         map_decode(push->body + WIRE_MAP_PUSH_HEADER, push->body_len - WIRE_MAP_PUSH_HEADER,
                    &map) != 0 ||
         !map_is_marked_committed(&map))
         return false;
     node->resent = true;
     push->body[16] = KHO_PUSH_RELAY;
-    if (map_push_send(client, push, (uint32_t)(node - push->nodes), false, now) != 0)
+    if (map_push_send(client, push, (uint32_t)index, false, now) != 0)
         return false;
     push->waiting--;
     return true;
@@ -150,6 +153,7 @@ int map_push_start(struct client *client, struct map_push *push, const struct ma
     for (uint32_t i = 0; i < current->node_count; i++) {
         struct map_node node;
         map_node(current, i, &node);
+        push->nodes[i].incarnation = node.incarnation;
         if ((int)i == lost_authority || (int)i == new_authority || node.state == MAP_NODE_OUT)
             continue;
         if (push->relay_to != NULL && !push->relay_to(client, map, i, now))
