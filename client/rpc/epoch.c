@@ -23,14 +23,17 @@ struct epoch_view epoch_view(const struct client *client, uint32_t node, struct 
     KHO_ASSERT(node < client->endpoint_count);
     const struct endpoint *endpoint = client->endpoints[node];
     struct epoch_view view = {0};
+    bool down = false;
     for (uint32_t i = 0; i < endpoint->shards; i++) {
         struct session *session = endpoint->sessions[i];
         if (session == NULL)
             continue;
         if (session->state == SESSION_UP)
             view.session = session;
+        else if (session_unavailable(client, session, now))
+            down = true;
         else
-            view.connecting |= !session->parked && !session_unavailable(client, session, now);
+            view.connecting |= !session->parked;
         view.behind |= session->state == SESSION_UP &&
                        (session->epoch_refused_since_ns != 0 || session->hello_behind);
         if (session->epoch > view.epoch) {
@@ -38,6 +41,7 @@ struct epoch_view epoch_view(const struct client *client, uint32_t node, struct 
             view.hash = session->map_hash;
         }
     }
+    view.connecting &= !down; /* a younger session to another shard will fail too */
     view.behind &= view.epoch != 0 && view.epoch < client->map.epoch;
     return view;
 }
