@@ -197,8 +197,8 @@ void routing_adhoc_close(struct client *client, struct endpoint *adhoc, struct k
 
 static bool map_bytes_equal(const struct map *map, const uint8_t *bytes, size_t len)
 {
-    return crypto_bytes_equal((struct crypto_bytes){map->bytes, map->length},
-                              (struct crypto_bytes){bytes, len});
+    return bytes != NULL && crypto_bytes_equal((struct crypto_bytes){map->bytes, map->length},
+                                               (struct crypto_bytes){bytes, len});
 }
 
 int routing_map_verify(const struct client *client, const struct map *map)

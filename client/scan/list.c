@@ -352,10 +352,8 @@ static void list_retry(struct client *client, struct list *list, int status, str
     bool fresh_map = status == KHO_EEPOCHOLD;
     if (status == -ENOMEM) {
         list_end(client, list, status);
-    } else if (status == KHO_EDENIED) {
-        list_give_up(client, list, status);
-    } else if (!fresh_map && !list_quorum_reachable(client, list, now)) {
-        list_give_up(client, list, KHO_EUNAVAILABLE);
+    } else if (status == KHO_EDENIED || (!fresh_map && !list_quorum_reachable(client, list, now))) {
+        list_give_up(client, list, status == KHO_EDENIED ? status : KHO_EUNAVAILABLE);
     } else if (status == KHO_EUNKNOWN && list->range_partitions == 1 && !late &&
                !list_replica_may_return(client, list, now)) {
         list_give_up(client, list, status);

@@ -401,7 +401,7 @@ static int tls_memory_check(const struct options *options, uint32_t shards, char
     snprintf(error, OPTIONS_ERROR_MAX,
              "--connections %llu needs %llu MiB per shard for TLS, which --memory does not leave; "
              "raise --memory, or lower --connections",
-             (unsigned long long)options->connections, (unsigned long long)(need / MIB + 1));
+             (unsigned long long)options->connections, (unsigned long long)(need / MIB) + 1);
     return -1;
 }
 
