@@ -145,8 +145,9 @@ static uint64_t ballot_floor(const struct client *client, const struct key_op *k
     return kho_max(floor, kho_min(floor + version_counter_at(proposer->ahead_ms), limit));
 }
 
-/* Keeps the lowest counter that is set aside, because the other replicas' clocks reach it first. Of
- * counters within KHO_COUNTER_STEP of each other, it keeps the highest, which saves a ballot. */
+/* Notes that `replica` has a far promise, which the next ballot need not exceed. It keeps the
+ * lowest such counter, because the other replicas' clocks reach that one first. Of counters within
+ * KHO_COUNTER_STEP of each other, it keeps the highest, so that one ballot exceeds them all. */
 static void ballot_set_aside(struct proposer *proposer, replica_mask_t replica, uint64_t counter)
 {
     if (proposer->far_replicas == 0 || counter + KHO_COUNTER_STEP < proposer->far_counter)
@@ -157,7 +158,8 @@ static void ballot_set_aside(struct proposer *proposer, replica_mask_t replica, 
 }
 
 /* Notes a counter that a replica has reported, so that the next ballot exceeds it. A counter that
- * the other replicas would refuse from a restricted client is set aside instead. */
+ * the other replicas would refuse from a restricted client is set aside instead, unless it is at
+ * most KHO_COUNTER_STEP above the current ballot. */
 static void ballot_note_counter(const struct client *client, const struct replica_op *replica_op,
                                 uint64_t counter, struct kho_now now)
 {

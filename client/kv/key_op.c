@@ -225,7 +225,8 @@ static int key_op_precise_status(const struct client *client, const struct key_o
 }
 
 /* A key op whose replicas are known to be down fails without a request, so no node can tell the
- * client that the map has moved the key. After a long silence, the client therefore asks. */
+ * client that the map has moved the key. If none of the replicas has sent anything for
+ * KEY_OP_SILENCE_NS, this function therefore requests a newer map. */
 static void key_op_suspect_map(struct client *client, const struct key_op *key_op,
                                struct kho_now now)
 {

@@ -10,7 +10,7 @@ typedef void (*map_push_fn)(struct client *client, struct map_push *push, struct
 struct map_push_node {
     struct map_push *push;
     struct request request;
-    struct kho_id incarnation;
+    struct kho_id incarnation; /* identifies the node if its index in the map changes */
     bool sent, ended;
     bool resent; /* the map was sent again with KHO_PUSH_RELAY, after KHO_EMAPLIMIT */
     int status;  /* valid once `ended` is set */

@@ -41,7 +41,8 @@ struct epoch_view epoch_view(const struct client *client, uint32_t node, struct 
             view.hash = session->map_hash;
         }
     }
-    view.connecting &= !down; /* a younger session to another shard will fail too */
+    /* If one shard is unavailable, a later attempt to reach another will probably fail too. */
+    view.connecting &= !down;
     view.behind &= view.epoch != 0 && view.epoch < client->map.epoch;
     return view;
 }

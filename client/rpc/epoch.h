@@ -20,7 +20,7 @@ struct epoch_view {
     struct session *session; /* a session that is up, or NULL */
     /* The newest map that the node has reported, even if it is now disconnected; 0 if none. */
     uint64_t epoch, hash;
-    bool connecting; /* a connection attempt is pending */
+    bool connecting; /* a connection attempt is pending, and no shard is known to be down */
     bool behind;     /* the node serves an older epoch than the client's current one */
 };
 

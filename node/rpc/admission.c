@@ -54,8 +54,9 @@ static void log_limit(struct server *server)
     server->limit_log_ns = server->shared.now.mono_ns + LOG_INTERVAL_NS;
 }
 
-/* An evicted connection keeps its slot until its client has taken the notice. Such connections get
- * at most half of the reserve, so that clients that do not read cannot lock the admins out. */
+/* Returns true if the next evicted client may be sent an eviction notice. Its connection keeps its
+ * slot until the notice is sent, which a client can delay by not reading. Notices therefore stop
+ * once evicted and refused connections fill half of the admins' reserve. */
 static bool may_notify(const struct server *server)
 {
     uint32_t draining = 0;

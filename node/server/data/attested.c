@@ -30,7 +30,8 @@ static int subject_of(struct conn *conn, const struct record *record,
 /* --- Signing ---------------------------------------------------------------------------------- */
 
 /* A copy of a data directory includes the node key. If another machine signed with it, one replica
- * could promise a ballot twice. Only the holder of the node's certificate therefore signs. */
+ * could promise a ballot twice. A node therefore signs only if its certificate has the name that
+ * the map lists for its data directory. */
 static int sign(struct server *server, enum attestation_kind kind,
                 const struct attestation_subject *subject, uint8_t *ret_attestation)
 {

@@ -191,8 +191,8 @@ bool access_rights_cover(const struct access_rights *rights, struct access_need 
                                   (rights->on[need.collection] & need.rights) != 0);
 }
 
-/* A node serves a request only in the request's epoch, so the maps from the call's lowest epoch on
- * count, each with the most advanced clock. */
+/* A node serves a request only in the request's epoch. This function therefore checks every map
+ * since the call's lowest epoch, at the time of the most advanced clock. */
 bool access_may_deny(const struct workload *w, uint32_t client, const struct call_result *result,
                      struct access_need need)
 {

@@ -14,7 +14,9 @@ struct call_result {
     enum client_verb verb;
     kho_call_id call;
     uint64_t begun_ns, ended_ns;
-    uint64_t lowest_epoch; /* of the client's maps during the call, or 0; it can fall (R5) */
+    /* The lowest epoch that the client had during the call, or 0 if it had no map. A client can
+     * return to an older map (client/rpc/epoch.h). */
+    uint64_t lowest_epoch;
     int status;
     size_t count;
     struct kho_result *results; /* keys and values are copies */

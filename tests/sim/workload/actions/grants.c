@@ -281,8 +281,8 @@ static uint64_t highest_promise(struct node *node, uint32_t shard)
     return highest;
 }
 
-/* Returns the highest promise of any node. With `skip_highest`, the node that has it is left out.
- */
+/* Returns the highest promise of any node. If `skip_highest` is set, it ignores the node that has
+ * that promise, because a quorum can do without one node. */
 static uint64_t highest_needed_promise(struct workload *w, bool skip_highest)
 {
     const struct cluster_options *o = &w->cluster->options;
@@ -298,9 +298,9 @@ static uint64_t highest_needed_promise(struct workload *w, bool skip_highest)
 }
 
 /* Waits until services may use ballots above the promises that they need. Returns false at once if
- * a wrong clock has put those so far ahead that only an admin can exceed them. A far promise
- * without such a cause is no excuse: the result is true, and the services' calls then fail the run.
- */
+ * a wrong clock has put those so far ahead that only an admin can exceed them. If no wrong clock
+ * explains such a promise, it returns true without waiting, so that the services' calls fail the
+ * run. */
 static bool await_promises(struct workload *w, bool skip_highest, uint64_t lead_ms)
 {
     if (w->grants == NULL || !w->cluster->options.cas[0])

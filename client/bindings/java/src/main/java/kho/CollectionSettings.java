@@ -18,7 +18,7 @@ public final class CollectionSettings {
         CAS
     }
 
-    /** No separator, expiry or quota, the default mode, and the cluster's default number of replicas. */
+    /** The default mode and number of replicas, with no separator, no expiry and no quota. */
     public static final CollectionSettings DEFAULT =
             new CollectionSettings(-1, 0, Mode.DEFAULT, false, 0, 0, 0);
 
