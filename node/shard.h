@@ -78,6 +78,10 @@ void shard_stop(struct shard *shard, struct kho_now now);
 void shard_tune(struct shard *shard, const struct shard_tuning *tuning);
 /* Replaces options.crypto after a reload. The old object is not used after the call. */
 void shard_set_crypto(struct shard *shard, const struct crypto *crypto);
+/* Replaces the master keys of an encrypted shard; `keyring` is copied and must not be empty. The
+ * shard then writes its envelopes again under the first key, and counts those that remain in the
+ * statistic old_key_files. */
+void shard_set_keyring(struct shard *shard, const struct keyring *keyring);
 /* Sets the statistics that only the driver knows. They describe the whole node, and clients add up
  * the values of all shards, so the driver reports them to only one. */
 void shard_report_tls(struct shard *shard, uint64_t handshakes_failed, bool certificate_rejected);

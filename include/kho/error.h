@@ -153,6 +153,20 @@
     X(EQUOTA, -1091,                                                                               \
       "the collection's quota is used up; raise it with 'kho collection set NAME --quota SIZE', "  \
       "or delete existing records to make room for puts")                                          \
+    X(EAUDIT, -1092,                                                                               \
+      "the node cannot write to its audit log, so it refuses audited requests; see 'kho status', " \
+      "and check that 'kho audit collect' runs and that the disk has space")                       \
+    X(EWRONGKEY, -1093,                                                                            \
+      "the data is encrypted with a master key that was not supplied; add that key to the source " \
+      "that --key-file, --key-credential or --key-command names")                                  \
+    X(EKEYSOURCE, -1094,                                                                           \
+      "the master keys cannot be read; check --key-file, --key-credential or --key-command")       \
+    X(EHELD, -1095,                                                                                \
+      "the collection is under a legal hold, so its records cannot be changed, deleted or "        \
+      "erased; an admin can lift the hold with 'kho collection set NAME --hold off'")              \
+    X(ENOTDELETED, -1096,                                                                          \
+      "a replica does not have the deletion of an erased key yet; run 'kho repair', or wait for "  \
+      "the repair daemon")                                                                         \
     X(EINTERNAL, -1042, "internal error: this is a bug in kho")                                    \
     X(ETOOLARGE, -1043, "the cluster map or message would exceed the largest frame (256 KiB)")     \
     X(EREBALANCING, -1044, "the cluster is still rebalancing; run 'kho repair' to finish")         \

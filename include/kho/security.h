@@ -13,6 +13,7 @@
 #define KHO_PRINCIPAL_NAME_MAX 32
 #define KHO_PURPOSE_MAX        48
 #define KHO_FINGERPRINT_SIZE   32
+#define KHO_AUDITORS_MAX       8
 
 /* Each of these returns 1 if the text is valid, and 0 otherwise. Neither reads more than one byte
  * beyond the longest valid text. */
@@ -38,8 +39,8 @@ enum kho_role {
     KHO_ROLE_NODE,     /* serves records, and may not connect as a client */
     KHO_ROLE_SERVICE,  /* may do what its grants allow */
     KHO_ROLE_MONITOR,  /* sees statistics and digests, and reads and writes kho.health */
-    KHO_ROLE_AUDITOR,  /* sees statistics and digests */
-    KHO_ROLE_ADMIN,    /* may do everything, and signs maps */
+    KHO_ROLE_AUDITOR,  /* sees statistics, digests and the audit log */
+    KHO_ROLE_ADMIN,    /* may do everything but read the audit log, and signs maps */
     KHO_ROLES
 };
 
@@ -63,7 +64,7 @@ enum kho_security {
 #define KHO_RIGHT_READ  1u /* get records by key */
 #define KHO_RIGHT_LIST  2u /* list, scan and follow the change feed; includes KHO_RIGHT_READ */
 #define KHO_RIGHT_WRITE 4u /* put and delete; includes KHO_RIGHT_READ */
-#define KHO_RIGHT_ERASE 8u /* delete, and read the header of a key without its content hash */
+#define KHO_RIGHT_ERASE 8u /* delete, erase, list one group, and read headers without hashes */
 #define KHO_RIGHTS_ALL  15u
 
 /* Gives a service rights on a collection. The service, the collection and the purpose identify a
@@ -87,6 +88,14 @@ struct kho_limit {
 struct kho_revocation {
     uint8_t fingerprint[KHO_FINGERPRINT_SIZE]; /* the SHA-256 of the DER SubjectPublicKeyInfo */
     uint64_t until_s; /* when the certificate expires, in seconds since 1970 */
+};
+
+/* A data directory that has left a secured cluster without being erased. It may still hold records,
+ * so no receipt of an erasure is complete until an admin declares it destroyed. */
+struct kho_lost_directory {
+    uint8_t incarnation[16];
+    char node[KHO_PRINCIPAL_NAME_MAX + 1]; /* the name that its node had */
+    uint64_t since_s;                      /* when it left the map, in seconds since 1970 */
 };
 
 #endif

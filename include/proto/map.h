@@ -18,6 +18,7 @@
  *                        6 if a collection has the mode cas, because an older reader would ignore
  *                          promises (R8)
  *                        7 if the map is signed, because an older node would enforce nothing
+ *                        8 with flags bit 6, because an older node would ignore what it stands for
  *     8  16 cluster      a random id, chosen at creation; never zero
  *    24   8 epoch        1 at creation, incremented by each change; below 2^32
  *    32  16 hash         XXH3-128, canonical order (big-endian, high half first), of all that
@@ -38,6 +39,8 @@
  *                        bit 3: a host name has more than 64 characters
  *                        bit 4: a collection has the mode cas
  *                        bit 5: the map is signed
+ *                        bit 6: a collection is under a legal hold, or the map lists an auditor or
+ *                          a lost data directory
  *    72   4 feature_level  1
  *    76   4 length       of the whole map
  *    80   8 changed_ms   the wall time of this change. It never decreases in a signed map
@@ -83,7 +86,9 @@
  *    88   4 loss_epoch   the latest epoch in which an admin accepted a loss of data, or 0. Feed
  *                        cursors from before it are refused (R9)
  *    92   1 expiry       1 if records may have an expiry time of their own, else 0
- *    93   3 reserved
+ *    93   1 unaudited    1 if accesses to its records are left out of the audit log (R13), else 0
+ *    94   1 held         1 if it is under a legal hold (R14), else 0
+ *    95   1 reserved
  *    96   8 quota_bytes  puts are refused beyond this size of the records; 0 for no quota
  *   104  24 agency       the owner, NUL-padded, may be empty
  *
@@ -114,13 +119,14 @@
 #include <proto/version.h>
 
 #define KHO_MAP_MAGIC            0x4D6F686Bu /* "khoM" */
-#define KHO_MAP_FORMAT           7u
+#define KHO_MAP_FORMAT           8u
 #define KHO_MAP_FLAG_REBALANCING 1u
 #define KHO_MAP_FLAG_ETCD        2u
 #define KHO_MAP_FLAG_WATERMARK   4u
 #define KHO_MAP_FLAG_LONG_HOSTS  8u
 #define KHO_MAP_FLAG_CAS         16u
 #define KHO_MAP_FLAG_SIGNED      32u
+#define KHO_MAP_FLAG_PRIVACY     64u
 #define KHO_MAP_HOST_INLINE      64u /* characters of a host name that fit in a node's entry */
 #define KHO_MAP_HEADER           128u
 #define KHO_MAP_NODE             192u
@@ -165,6 +171,7 @@ struct map_collection {
     uint64_t since;
     char agency[25];
     uint64_t quota_bytes;
+    bool unaudited, held;
     /* These are 0 unless the mode is cas. */
     uint32_t retention_s, keep_deletes_s, loss_epoch;
     uint8_t expiry;
@@ -331,6 +338,8 @@ static inline void map_collection(const struct map *m, uint32_t index, struct ma
     ret->since = kho_load64(p + 72);
     map_get_text(ret->agency, p + 104, 24);
     ret->quota_bytes = kho_load64(p + 96);
+    ret->unaudited = p[93] != 0;
+    ret->held = p[94] != 0;
     bool cas = ret->mode == MAP_MODE_CAS;
     ret->retention_s = cas ? kho_load32(p + 80) : 0;
     ret->keep_deletes_s = cas ? kho_load32(p + 84) : 0;
@@ -474,7 +483,7 @@ static inline bool map_allows_cas(const struct map *m, uint32_t replicas)
 static inline int map_check_collections(const struct map *m)
 {
     uint32_t id_before = 0;
-    bool has_cas = false;
+    bool has_cas = false, privacy = m->security.auditor_count + m->security.lost_count > 0;
     for (uint32_t i = 0; i < m->collection_count; i++) {
         struct map_collection c;
         map_collection(m, i, &c);
@@ -486,9 +495,11 @@ static inline int map_check_collections(const struct map *m)
             (!map_allows_cas(m, c.replicas) || c.expiry > 1 || c.loss_epoch > m->epoch))
             return KHO_EMAP;
         has_cas |= c.mode == MAP_MODE_CAS;
+        privacy |= c.held;
         id_before = c.id;
     }
-    return has_cas == m->has_cas ? 0 : KHO_EMAP;
+    bool privacy_flag = (kho_load16(m->bytes + 70) & KHO_MAP_FLAG_PRIVACY) != 0;
+    return has_cas == m->has_cas && privacy == privacy_flag ? 0 : KHO_EMAP;
 }
 static inline int map_check_previous(const struct map *m)
 {
@@ -518,6 +529,8 @@ static inline uint16_t map_flags(uint32_t previous_count, uint64_t etcd_since, u
 }
 static inline uint16_t map_least_reader(uint16_t flags)
 {
+    if ((flags & KHO_MAP_FLAG_PRIVACY) != 0)
+        return 8;
     if ((flags & KHO_MAP_FLAG_SIGNED) != 0)
         return 7;
     if ((flags & KHO_MAP_FLAG_CAS) != 0)
@@ -593,7 +606,8 @@ static inline int map_decode(const uint8_t *bytes, size_t length, struct map *re
         return KHO_EMAP;
     if (m.node_count < m.width || m.node_count > KHO_MAP_NODES_MAX || m.authority >= m.node_count ||
         m.collection_count > KHO_MAP_COLLECTIONS_MAX ||
-        (kho_load16(bytes + 70) & ~(KHO_MAP_FLAG_CAS | KHO_MAP_FLAG_SIGNED)) !=
+        (kho_load16(bytes + 70) &
+         ~(KHO_MAP_FLAG_CAS | KHO_MAP_FLAG_SIGNED | KHO_MAP_FLAG_PRIVACY)) !=
             map_flags(m.previous_count, m.etcd_since, m.watermark, long_hosts) ||
         m.watermark > KHO_COUNTER_MAX || m.previous_count > m.partitions ||
         kho_load16(bytes + 6) != map_least_reader(kho_load16(bytes + 70)))
@@ -675,8 +689,12 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
     size_t tails = map_parts_host_tails(parts);
     uint16_t flags =
         map_flags(parts->previous_count, parts->etcd_since, parts->watermark, tails > 0);
-    for (uint32_t i = 0; i < parts->collection_count; i++)
+    for (uint32_t i = 0; i < parts->collection_count; i++) {
         flags |= parts->collections[i].mode == MAP_MODE_CAS ? KHO_MAP_FLAG_CAS : 0;
+        flags |= parts->collections[i].held ? KHO_MAP_FLAG_PRIVACY : 0;
+    }
+    if (parts->security.auditor_count + parts->security.lost_count > 0)
+        flags |= KHO_MAP_FLAG_PRIVACY;
     size_t security_offset = length - map_security_size(&parts->security);
     if (parts->security.level != KHO_SECURITY_OFF) {
         flags |= KHO_MAP_FLAG_SIGNED;
@@ -731,6 +749,8 @@ static inline void map_encode(const struct map_parts *parts, uint8_t *to)
         p[69] = c->mode;
         kho_store16(p + 70, c->separator);
         kho_store64(p + 72, c->since);
+        p[93] = c->unaudited;
+        p[94] = c->held;
         kho_store64(p + 96, c->quota_bytes);
         map_put_text(p + 104, c->agency, 24);
         if (c->mode != MAP_MODE_CAS)

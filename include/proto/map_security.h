@@ -9,7 +9,8 @@
  *     6   2 revocation_count
  *     8   2 chain_len    1 to CRYPTO_CHAIN_MAX
  *    10   2 signature_len  1 to CRYPTO_SIGNATURE_MAX
- *    12   4 reserved
+ *    12   2 auditor_count  at most KHO_AUDITORS_MAX
+ *    14   2 lost_count
  *
  * Grants (grant_count entries of 96 bytes)
  *     0  32 service      the name in a service's certificate, NUL-padded
@@ -27,6 +28,15 @@
  *     0  32 fingerprint  of the revoked key (principal.h)
  *    32   8 until_s      when the key's certificate expires; the entry stays a day longer (R10)
  *
+ * Auditors (auditor_count entries of 32 bytes), for whom nodes keep their audit logs (R13)
+ *     0  32 name         the name in an auditor's certificate, NUL-padded
+ *
+ * Lost data directories (lost_count entries of 56 bytes). Each has left the cluster without being
+ * erased, and keeps every receipt open until an admin declares it destroyed (R14).
+ *     0  16 incarnation
+ *    16  32 node         the name that it had, NUL-padded
+ *    48   8 since_s      when it left the map
+ *
  * The signer's certificate chain (crypto.h) and the signature end the map. map_signature.h says
  * what is signed, and which signed maps are accepted. */
 #ifndef KHO_PROTO_MAP_SECURITY_H
@@ -39,6 +49,8 @@
 #define MAP_GRANT           96u
 #define MAP_LIMIT           48u
 #define MAP_REVOCATION      40u
+#define MAP_AUDITOR         32u
+#define MAP_LOST            56u
 /* The lengths of the prefixes that identify a grant and a limit. */
 #define MAP_GRANT_KEY 84u
 #define MAP_LIMIT_KEY 32u
@@ -46,8 +58,9 @@
 /* A view of the section, which borrows the map's bytes. All is zero if the map is not signed. */
 struct map_security {
     uint8_t level; /* enum kho_security */
-    uint16_t grant_count, limit_count, revocation_count, chain_len, signature_len;
-    const uint8_t *grants, *limits, *revocations, *chain; /* encoded as above */
+    uint16_t grant_count, limit_count, revocation_count, auditor_count, lost_count;
+    uint16_t chain_len, signature_len;
+    const uint8_t *grants, *limits, *revocations, *auditors, *lost, *chain; /* encoded as above */
 };
 
 static inline void map_get_text(char *to, const uint8_t *from, size_t len)
@@ -135,6 +148,30 @@ static inline bool map_is_revoked(const struct map_security *s, const struct pri
     return map_revocation_find(s, principal->fingerprint) >= 0;
 }
 
+static inline void map_auditor(const struct map_security *s, uint32_t index,
+                               char ret_name[KHO_PRINCIPAL_NAME_MAX + 1])
+{
+    KHO_ASSERT(index < s->auditor_count);
+    map_get_text(ret_name, s->auditors + (size_t)index * MAP_AUDITOR, KHO_PRINCIPAL_NAME_MAX);
+}
+static inline void map_lost_directory(const struct map_security *s, uint32_t index,
+                                      struct kho_lost_directory *ret)
+{
+    KHO_ASSERT(index < s->lost_count);
+    const uint8_t *p = s->lost + (size_t)index * MAP_LOST;
+    memcpy(ret->incarnation, p, 16);
+    map_get_text(ret->node, p + 16, KHO_PRINCIPAL_NAME_MAX);
+    ret->since_s = kho_load64(p + 48);
+}
+static inline void map_lost_directory_encode(const struct kho_lost_directory *lost,
+                                             uint8_t to[MAP_LOST])
+{
+    memset(to, 0, MAP_LOST);
+    memcpy(to, lost->incarnation, 16);
+    map_put_text(to + 16, lost->node, KHO_PRINCIPAL_NAME_MAX);
+    kho_store64(to + 48, lost->since_s);
+}
+
 /* Returns the size of the encoded section, which is 0 if the map is not signed. */
 static inline size_t map_security_size(const struct map_security *s)
 {
@@ -142,25 +179,33 @@ static inline size_t map_security_size(const struct map_security *s)
         return 0;
     return MAP_SECURITY_HEADER + (size_t)s->grant_count * MAP_GRANT +
            (size_t)s->limit_count * MAP_LIMIT + (size_t)s->revocation_count * MAP_REVOCATION +
+           (size_t)s->auditor_count * MAP_AUDITOR + (size_t)s->lost_count * MAP_LOST +
            s->chain_len + s->signature_len;
 }
 
+static inline bool map_name_valid(const uint8_t field[KHO_PRINCIPAL_NAME_MAX])
+{
+    return field[0] != 0 && map_padded_text_valid(field, KHO_PRINCIPAL_NAME_MAX);
+}
 static inline bool map_security_entries_valid(const struct map_security *s)
 {
     for (uint32_t i = 0; i < s->grant_count; i++) {
         const uint8_t *p = s->grants + (size_t)i * MAP_GRANT;
         uint32_t rights = kho_load32(p + 84);
-        if (p[0] == 0 || !map_padded_text_valid(p, KHO_PRINCIPAL_NAME_MAX) || p[32] == 0 ||
-            !map_padded_text_valid(p + 32, KHO_PURPOSE_MAX) || rights == 0 ||
-            (rights & ~KHO_RIGHTS_ALL) != 0)
+        if (!map_name_valid(p) || p[32] == 0 || !map_padded_text_valid(p + 32, KHO_PURPOSE_MAX) ||
+            rights == 0 || (rights & ~KHO_RIGHTS_ALL) != 0)
             return false;
     }
-    for (uint32_t i = 0; i < s->limit_count; i++) {
-        const uint8_t *p = s->limits + (size_t)i * MAP_LIMIT;
-        if (p[0] == 0 || !map_padded_text_valid(p, KHO_PRINCIPAL_NAME_MAX))
+    for (uint32_t i = 0; i < s->limit_count; i++)
+        if (!map_name_valid(s->limits + (size_t)i * MAP_LIMIT))
             return false;
-    }
-    return true;
+    for (uint32_t i = 0; i < s->auditor_count; i++)
+        if (!map_name_valid(s->auditors + (size_t)i * MAP_AUDITOR))
+            return false;
+    for (uint32_t i = 0; i < s->lost_count; i++)
+        if (!map_name_valid(s->lost + (size_t)i * MAP_LOST + 16))
+            return false;
+    return s->auditor_count <= KHO_AUDITORS_MAX;
 }
 
 /* Validates a section of exactly `len` bytes, but not its signature. Returns 0, KHO_EMALFORMED (a
@@ -174,7 +219,9 @@ static inline int map_security_decode(const uint8_t *bytes, size_t len, struct m
                              .limit_count = kho_load16(bytes + 4),
                              .revocation_count = kho_load16(bytes + 6),
                              .chain_len = kho_load16(bytes + 8),
-                             .signature_len = kho_load16(bytes + 10)};
+                             .signature_len = kho_load16(bytes + 10),
+                             .auditor_count = kho_load16(bytes + 12),
+                             .lost_count = kho_load16(bytes + 14)};
     if ((s.level != KHO_SECURITY_PERMISSIVE && s.level != KHO_SECURITY_ENFORCED) ||
         s.chain_len < 1 || s.chain_len > CRYPTO_CHAIN_MAX || s.signature_len < 1 ||
         s.signature_len > CRYPTO_SIGNATURE_MAX)
@@ -184,7 +231,9 @@ static inline int map_security_decode(const uint8_t *bytes, size_t len, struct m
     s.grants = bytes + MAP_SECURITY_HEADER;
     s.limits = s.grants + (size_t)s.grant_count * MAP_GRANT;
     s.revocations = s.limits + (size_t)s.limit_count * MAP_LIMIT;
-    s.chain = s.revocations + (size_t)s.revocation_count * MAP_REVOCATION;
+    s.auditors = s.revocations + (size_t)s.revocation_count * MAP_REVOCATION;
+    s.lost = s.auditors + (size_t)s.auditor_count * MAP_AUDITOR;
+    s.chain = s.lost + (size_t)s.lost_count * MAP_LOST;
     if (!map_security_entries_valid(&s))
         return KHO_EMAP;
     *ret = s;
@@ -207,9 +256,13 @@ static inline void map_security_encode(const struct map_security *s, uint8_t *to
     kho_store16(to + 6, s->revocation_count);
     kho_store16(to + 8, s->chain_len);
     kho_store16(to + 10, s->signature_len);
+    kho_store16(to + 12, s->auditor_count);
+    kho_store16(to + 14, s->lost_count);
     to = map_put_bytes(to + MAP_SECURITY_HEADER, s->grants, (size_t)s->grant_count * MAP_GRANT);
     to = map_put_bytes(to, s->limits, (size_t)s->limit_count * MAP_LIMIT);
     to = map_put_bytes(to, s->revocations, (size_t)s->revocation_count * MAP_REVOCATION);
+    to = map_put_bytes(to, s->auditors, (size_t)s->auditor_count * MAP_AUDITOR);
+    to = map_put_bytes(to, s->lost, (size_t)s->lost_count * MAP_LOST);
     map_put_bytes(to, s->chain, s->chain_len);
 }
 

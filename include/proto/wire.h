@@ -12,7 +12,7 @@
  *
  * All integers are little-endian. Reserved fields are sent as 0. A node rejects a frame with a
  * nonzero reserved field, but ignores the reserved fields of HELLO and of a map. Hashes are
- * unseeded unless a seed is named. ARCHITECTURE.md defines the terms and the rules R1 to R12.
+ * unseeded unless a seed is named. ARCHITECTURE.md defines the terms and the rules R1 to R14.
  *
  * client/doc/protocol-limits.md gives the limit of every number in these messages, and
  * tests/unit/include/proto/wire_vectors.txt has examples of their bytes.
@@ -187,6 +187,11 @@
  * evicts each listed record's block if it was cached before the listing began. A listing begins
  * with a request for partition 0 and fingerprint 0.
  *
+ * With mode KHO_LIST_GROUP (KHO_FEATURE_PRIVACY), the request ends with a placement key (key.h),
+ * and the range is that key's partition. Only the entries of that group are returned, including
+ * tombstones. Each has its record's header and key, without the value and with a content hash of
+ * zero. An entry whose key cannot be read has record_len 0.
+ *
  * CHANGES (KHO_FEATURE_CAS) is one shard's part in a round of the feed (R9). The shard first raises
  * the fence of the cas collection, so that it refuses all ballots whose counter is at or below
  * `fence`. It lowers a `fence` that is later than its own clock minus KHO_FEED_LAG_MS, and responds
@@ -285,6 +290,24 @@
  *   response  { name 32, role 1, reserved 3, connections 4, not_before_s 8, not_after_s 8,
  *             denials 8, throttled_ms 8 } x count, over one or more frames
  *
+ * AUDIT (KHO_FEATURE_PRIVACY) returns durable blocks of the shard's audit log (audit.h), in order
+ * and from the sequence `first`, or from the oldest if that one is gone. A response has at most
+ * about 4 MiB, and no block if `first` is 0 or not yet durable. With `acknowledged`, the auditor
+ * states that it has durably stored all blocks up to that sequence, so that the shard may free them
+ * (R13). The shard ignores it unless the map lists the auditor and that block is durable. `oldest`
+ * is the first block that the shard still has, and `next` the first that is not durable yet. The
+ * status is KHO_EBUSY if another AUDIT request is being served. It is KHO_EDAMAGED if the first
+ * block to return cannot be read; the client may then ask for the following one.
+ *   request   { first 8, acknowledged 8 }, count 1
+ *   response  each frame has { oldest 8, next 8 }, then { block } x count
+ *
+ * ERASE (KHO_FEATURE_PRIVACY) asks for a signed statement; erasure.h has both formats (R14). For a
+ * BOUNDARY, the shard responds once it has durably scheduled the rewrite of the older segments. The
+ * status is then KHO_ENOTDELETED if the shard is a replica of a key and may lack its tombstone, and
+ * KHO_EHELD if the collection is under a legal hold. It is KHO_EUNSIGNED unless the map is signed.
+ *   request   { the request of erasure.h }, and `count` keys
+ *   response  { statement 224 }, count 1
+ *
  * MAP has an empty request. The response is the node's map with count 1, or is empty with count 0
  * if the node has no map.
  *
@@ -376,10 +399,11 @@
 #define KHO_FEATURE_FROM_DISK  512u  /* LIST with KHO_LIST_FROM_DISK */
 #define KHO_FEATURE_CAS        1024u /* reads map format 6, and serves cas collections */
 #define KHO_FEATURE_SECURITY   2048u /* reads map format 7, and serves PRINCIPALS */
+#define KHO_FEATURE_PRIVACY    4096u /* reads map format 8, and serves AUDIT and ERASE */
 #define KHO_FEATURES                                                                               \
     (KHO_FEATURE_LEASE | KHO_FEATURE_ACCEPT | KHO_FEATURE_STREAM | KHO_FEATURE_SCAN |              \
      KHO_FEATURE_RELAY | KHO_FEATURE_LONG_HOSTS | KHO_FEATURE_HEALTH | KHO_FEATURE_FROM_DISK |     \
-     KHO_FEATURE_CAS | KHO_FEATURE_SECURITY)
+     KHO_FEATURE_CAS | KHO_FEATURE_SECURITY | KHO_FEATURE_PRIVACY)
 
 /* Frame flags. */
 #define KHO_FRAME_MORE      1u  /* more frames of this response or value follow */
@@ -399,6 +423,7 @@
 #define KHO_READ_ATTESTED  2u
 #define KHO_LIST_RECORDS   1u
 #define KHO_LIST_FROM_DISK 2u
+#define KHO_LIST_GROUP     3u
 #define KHO_PUSH_RELAY     2u /* a value of `commit` in MAP_PUSH */
 
 enum wire_type {
@@ -426,6 +451,8 @@ enum wire_type {
     WIRE_FENCE = 22,
     WIRE_CHANGES = 23,
     WIRE_PRINCIPALS = 24,
+    WIRE_AUDIT = 25,
+    WIRE_ERASE = 26,
     WIRE_TYPE_END
 };
 
@@ -532,7 +559,20 @@ enum wire_marker_kind {
       "1 if the certificate files are invalid, so that older ones stay in use")                    \
     X(throttled_ms, "time for which limits have paused services since start")                      \
     X(writes_over_quota, "writes refused since start because a collection's quota is used up")     \
-    X(attestations, "attestations signed or checked since start")
+    X(attestations, "attestations signed or checked since start")                                  \
+    X(audit_entries, "keys, ranges and events written to the audit log since start")               \
+    X(audit_bytes, "bytes of the audit log on disk")                                               \
+    X(audit_backlog_bytes, "bytes of the audit log that some auditor has not collected yet")       \
+    X(audit_limit_bytes, "the limit on the size of the audit log; 0 if nothing is audited")        \
+    X(audit_dropped_blocks, "audit blocks dropped since start, because no auditor is listed")      \
+    X(audit_refusals, "requests refused since start because they could not be audited")            \
+    X(audit_full, "1 if the audit log cannot be written, so that audited requests are refused")    \
+    X(encrypted, "1 if new data is encrypted on the disk")                                         \
+    X(key_id, "the first 32 bits of the id of the current master key; 0 without one")              \
+    X(plaintext_files, "files of an encrypted node that still hold unencrypted data")              \
+    X(old_key_files, "files that still need a master key other than the current one")              \
+    X(erasure_pending_bytes, "bytes of segments that an erasure has yet to rewrite")               \
+    X(erasure_overdue, "1 if an erasure has not been completed within 72 hours")
 
 enum wire_stat {
 #define KHO_STAT_ENUM(name, sentence) STAT_##name,
@@ -607,6 +647,8 @@ enum {
     WIRE_TOMBSTONES_RESPONSE = 40,
     WIRE_PURGE_REQUEST = 16,
     WIRE_PRINCIPAL_ENTRY = 72,
+    WIRE_AUDIT_REQUEST = 16,
+    WIRE_AUDIT_HEADER = 16,
     WIRE_STAT_VALUE = 8,
     WIRE_HEALTH_REPORT = 16,
     WIRE_LEASE_NAME = 40,

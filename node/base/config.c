@@ -23,6 +23,8 @@ void shard_options_init(struct shard_options *options)
         .compact_dead_percent = 50,
         .scrub_ms = 14ull * 24 * 3600 * 1000,
         .tombstone_ms = KHO_DEADLINE_MAX_MS,
+        .audit_bytes_max = 1ull << 30,
+        .erasure_period_ms = 24ull * 3600 * 1000,
     };
 }
 
@@ -38,6 +40,8 @@ bool shard_options_valid(const struct shard_options *o)
     if (o->compact_dead_percent < 10 || o->compact_dead_percent > 90)
         return false;
     if (o->crypto != NULL && kho_id_is_zero(&o->secret))
+        return false;
+    if (o->audit_bytes_max < mib || (o->keyring.count > 0 && o->cipher == NULL))
         return false;
     return o->memory_max >= 64 * mib && o->connections_max >= 1 &&
            o->connections_max <= (1u << 16) && o->clients_max <= o->connections_max &&

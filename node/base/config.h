@@ -3,7 +3,7 @@
 #define KHO_NODE_BASE_CONFIG_H
 
 #include <base/base.h>
-#include <proto/crypto.h>
+#include <proto/cipher.h>
 
 /* The default and the maximum of shard_options.footer_entries. */
 enum { FOOTER_ENTRIES = 16384 };
@@ -58,11 +58,22 @@ struct shard_options {
     /* Until it has a map, a node with a certificate acts as in an enforcing cluster. With this
      * option it serves everybody instead, so that it can join a cluster that is not secured yet. */
     bool insecure;
+    /* The master keys, and a cipher that only this shard uses and that outlives it. If the keyring
+     * is empty, nothing is encrypted, and the cipher may be NULL. */
+    struct keyring keyring;
+    struct cipher *cipher;
+    /* Allows a shard with a keyring to start from unencrypted files, and to encrypt them. */
+    bool encrypt_existing;
+    /* The limit on the size of the shard's audit log on disk (R13); at least 1 MiB. */
+    uint64_t audit_bytes_max;
+    /* The shortest time between the starts of two rewrites for erasures (R14). */
+    uint64_t erasure_period_ms;
 };
 
 /* The options that can change while a shard runs; see shard_options for their meanings. */
 struct shard_tuning {
     uint64_t reserve_bytes, compact_rate, recluster_rate, scrub_ms;
+    uint64_t audit_bytes_max, erasure_period_ms;
 };
 
 /* Sets every option to its default. */

@@ -198,7 +198,9 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
         return handle_flush(conn, header, body, len);
     case WIRE_PRINCIPALS:
         return handle_principals(conn, header, body, len);
+    case WIRE_AUDIT:
     case WIRE_NOTICE:
+    case WIRE_ERASE:
     case WIRE_TYPE_END:
         break;
     }

@@ -142,6 +142,9 @@ static const struct metric stat_metrics[] = {
     {"writes_over_quota", "writes_over_quota_total", 1, NULL},
     {"throttled_ms", "throttled_seconds_total", MILLI, NULL},
     {"attestations", "attestations_total", 1, NULL},
+    {"audit_entries", "audit_entries_total", 1, NULL},
+    {"audit_dropped_blocks", "audit_dropped_blocks_total", 1, NULL},
+    {"audit_refusals", "audit_refusals_total", 1, NULL},
     {"memory_max", "memory_limit_bytes", 1, NULL},
     {"disk_free", "disk_free_bytes", 1, NULL},
     {"disk_total", "disk_size_bytes", 1, NULL},
@@ -162,6 +165,10 @@ static const struct metric stat_metrics[] = {
     {"disk_full", "disk_full_shards", 1, "Shards that have no disk space for any write."},
     {"disk_low", "disk_low_shards", 1, "Shards whose free disk space is below the reserve."},
     {"memory_full", "memory_full_shards", 1, "Shards that refuse new keys for lack of memory."},
+    {"audit_full", "audit_full_shards", 1, "Shards that refuse audited requests."},
+    {"encrypted", "encrypted_shards", 1, "Shards that encrypt new data."},
+    {"erasure_overdue", "erasure_overdue_shards", 1,
+     "Shards that have not completed an erasure within 72 hours."},
 };
 
 /* --- The text format -------------------------------------------------------------------------- */

@@ -211,7 +211,9 @@ static struct message build(const struct story *s, const struct row *row)
     case WIRE_TOMBSTONES:
     case WIRE_PURGE:
         break;
+    case WIRE_AUDIT:
     case WIRE_NOTICE:
+    case WIRE_ERASE:
     case WIRE_TYPE_END:
         fail();
     }

@@ -1,0 +1,25 @@
+/* key_source.h: reads master keys from a file, a systemd credential or the output of a command.
+ *
+ * All three have the same text: one key per line as 64 hex digits, with the current key first.
+ * Empty lines, and lines that start with '#', are ignored. */
+#ifndef KHO_SECURITY_KEY_SOURCE_H
+#define KHO_SECURITY_KEY_SOURCE_H
+
+#include <proto/cipher.h>
+
+#define KEY_SOURCE_ERROR_SIZE 512u
+
+/* The options of the same names. At most one may be set, and the others are NULL. */
+struct key_source {
+    const char *file;       /* --key-file: only its owner and its group may have access */
+    const char *credential; /* --key-credential: a file name in $CREDENTIALS_DIRECTORY */
+    const char *command;    /* --key-command: runs in /bin/sh, and must succeed within 30 s */
+};
+
+/* Reads the keyring, which is empty if no member of `source` is set. It may block. Returns 0,
+ * -ENOMEM or KHO_EKEYSOURCE. After an error, `ret_error` has a sentence that names the source, the
+ * cause and the remedy. That sentence never contains any of the source's text. */
+int key_source_load(const struct key_source *source, struct keyring *ret_keyring,
+                    char ret_error[KEY_SOURCE_ERROR_SIZE]);
+
+#endif
