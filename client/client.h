@@ -30,6 +30,7 @@
 #include "client/admin/membership/membership.h"
 #include "client/admin/membership/readmit.h"
 #include "client/admin/membership/rebalance_status.h"
+#include "client/admin/security/audit.h"
 #include "client/admin/security/change.h"
 #include "client/admin/security/principals.h"
 #include "client/admin/set_authority.h"

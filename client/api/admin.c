@@ -110,6 +110,18 @@ int kho_repair(struct kho *client, const struct kho_repair_options *options, kho
     return submission_end(client, &s, ret_call);
 }
 
+int kho_audit(struct kho *client, const struct kho_audit_request *request, uint32_t deadline_ms,
+              kho_audit_cb cb, void *arg)
+{
+    struct kho_audit_request copy;
+    bool valid = options_copy_struct(request, &copy, sizeof copy);
+    struct submission s =
+        submission_begin(client, valid, (struct callback){.audit = cb, .arg = arg});
+    if (s.error == 0)
+        s.error = client_audit(client->core, &copy, deadline_ms, s.callback, os_now(), &s.call);
+    return submission_end(client, &s, NULL);
+}
+
 int kho_lease(struct kho *client, const char *name, uint32_t ttl_ms, uint32_t deadline_ms,
               kho_lease_cb cb, void *arg)
 {

@@ -212,6 +212,9 @@ static void deliver_admin(struct kho *client, const struct client_done *d, struc
     case CLIENT_PRINCIPALS:
         cb.principals(client, d->status, d->principals.entries, d->principals.count, cb.arg);
         break;
+    case CLIENT_AUDIT:
+        cb.audit(client, d->status, &d->audit, cb.arg);
+        break;
     case CLIENT_LEASE:
         cb.lease(client, d->status, &d->lease, cb.arg);
         break;

@@ -24,6 +24,7 @@ struct callback {
         kho_repair_cb repair;
         kho_node_change_cb member;
         kho_rebalance_status_cb rebalance;
+        kho_audit_cb audit;
         kho_lease_cb lease;
         kho_principals_cb principals;
         void (*init)(const struct client_done *done, void *arg);

@@ -8,6 +8,7 @@
 
 #include <base/base.h>
 #include <kho/admin.h>
+#include <kho/audit.h>
 #include <kho/feed.h>
 #include <proto/map.h>
 
@@ -46,6 +47,7 @@ enum client_verb {
     CLIENT_HEALTH,
     CLIENT_CLOSED,
     CLIENT_CAPACITY,
+    CLIENT_AUDIT,
     CLIENT_VERIFY_VALUES,
     CLIENT_VERIFY_DEEP
 };
@@ -93,6 +95,7 @@ struct client_done {
             const struct kho_principal *entries;
             size_t count;
         } principals;
+        struct kho_audit_result audit;
         struct kho_health_report health;
         struct kho_verify_deep_result verify_deep;
         struct kho_verify_values_result verify_values;

@@ -277,6 +277,8 @@ void denial_describe(const struct client *client, enum client_verb verb, uint32_
     if (verb == CLIENT_VERIFY_VALUES)
         denial_add(ret_text, " lacks the right 'list' on a collection to verify; use an admin's "
                              "certificate");
+    else if (verb == CLIENT_AUDIT)
+        denial_add(ret_text, " lacks the role auditor; use an auditor's certificate");
     else if (verb > CLIENT_SCAN)
         denial_add_role(client, verb, ret_text);
     else

@@ -1,0 +1,58 @@
+/* audit.h: reads the audit log of a secured cluster (R13).
+ *
+ * Each shard of each node has its own chain of signed blocks. This call only transports them. The
+ * caller must verify the signatures and the chain, as `kho audit collect` does. The format of a
+ * block is described in include/proto/audit.h of kho's source. The rules of kho.h for asynchronous
+ * calls apply. */
+#ifndef KHO_AUDIT_H
+#define KHO_AUDIT_H
+
+#include <kho/kho.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+struct kho_audit_request {
+    size_t struct_size;
+    uint8_t incarnation[16]; /* selects the node; see struct kho_map_node */
+    uint32_t shard;
+    /* The sequence of the first block to return. If the shard no longer has that block, it starts
+     * with its oldest. With 0, it returns no block. */
+    uint64_t first;
+    /* States that the caller has durably stored all blocks up to this sequence, so that the shard
+     * may free them. 0 states nothing. It counts only if the map lists the caller as an auditor. */
+    uint64_t acknowledged;
+};
+
+struct kho_audit_result {
+    uint64_t oldest; /* the sequence of the first block that the shard still has */
+    uint64_t next;   /* the sequence of the first block that is not durable yet */
+    /* `count` whole blocks, one after the other, with `len` bytes in all. That is at most about
+     * 4 MiB, so ask again if the last block is not the one before `next`. */
+    const uint8_t *blocks;
+    size_t count, len;
+};
+
+/* `result` is valid during the callback, and is all zero unless `status` is 0. */
+typedef void (*kho_audit_cb)(struct kho *client, int status, const struct kho_audit_result *result,
+                             void *arg);
+/* Fetches durable blocks from one shard. The client must have an auditor's certificate. `request`
+ * is copied. The callback receives 0, or one of these errors:
+ * - KHO_EDENIED: the client is not an auditor.
+ * - KHO_EINCARNATION or KHO_ESHARD: the map has no such node or shard, or the node has been
+ *   reinitialised.
+ * - KHO_EDAMAGED: the shard cannot read the first block. The following one may be intact.
+ * - KHO_EVERSION: the node is too old to have an audit log.
+ * - KHO_EMALFORMED: the response is invalid.
+ * - KHO_EUNAVAILABLE, KHO_EDEADLINE, -ENOMEM, or another error of the connection.
+ *
+ * The call itself returns 0, -EINVAL, -ENOMEM or KHO_ECLOSED. */
+KHO_API int kho_audit(struct kho *client, const struct kho_audit_request *request,
+                      uint32_t deadline_ms, kho_audit_cb cb, void *arg);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif
