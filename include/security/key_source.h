@@ -1,13 +1,14 @@
 /* key_source.h: reads master keys from a file, a systemd credential or the output of a command.
  *
  * All three have the same text: one key per line as 64 hex digits, with the current key first.
- * Empty lines, and lines that start with '#', are ignored. */
+ * Empty lines, and lines that start with '#', are ignored, and so is a repeated key. */
 #ifndef KHO_SECURITY_KEY_SOURCE_H
 #define KHO_SECURITY_KEY_SOURCE_H
 
 #include <proto/cipher.h>
 
 #define KEY_SOURCE_ERROR_SIZE 512u
+#define KEY_SOURCE_TEXT_MAX   16384u
 
 /* The options of the same names. At most one may be set, and the others are NULL. */
 struct key_source {
@@ -21,5 +22,8 @@ struct key_source {
  * cause and the remedy. That sentence never contains any of the source's text. */
 int key_source_load(const struct key_source *source, struct keyring *ret_keyring,
                     char ret_error[KEY_SOURCE_ERROR_SIZE]);
+/* Parses one line of the text. Returns 1 if it is a key, 0 if it is to be ignored, or
+ * KHO_EKEYSOURCE. */
+int key_source_parse_line(const char *line, size_t len, struct cipher_key *ret_key);
 
 #endif
