@@ -23,6 +23,11 @@
 
 #define COLLECTION_POLL_NS (20 * CLIENT_MS_NS)
 
+enum {
+    SETTINGS_OF_CAS = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY,
+    SETTINGS_ALL = SETTINGS_OF_CAS | KHO_SET_QUOTA | KHO_SET_AUDIT | KHO_SET_HOLD
+};
+
 struct collection {
     struct admin_call base;
     char name[KHO_NAME_MAX + 1];
@@ -147,6 +152,8 @@ static int collection_edit_rename(struct client *client, struct map_update *chan
         int len = snprintf(name, sizeof name, "%s.%u", holder->name, holder->id);
         if (!wanted->take_over || map_collection_by_name(&client->map, name) >= 0)
             return KHO_ECOLLECTIONEXISTS;
+        if (holder->held)
+            return KHO_EHELD;
         if (len > (int)KHO_NAME_MAX)
             return KHO_ECOLLECTIONNAME;
         memcpy(holder->name, name, (size_t)len + 1);
@@ -163,7 +170,7 @@ static int collection_edit_set(struct client *client, struct map_update *change,
     if (index < 0)
         return KHO_ENOCOLLECTION;
     struct map_collection *collection = &parts->collections[index], before = *collection;
-    if (collection->mode != MAP_MODE_CAS && wanted->which != KHO_SET_QUOTA)
+    if (collection->mode != MAP_MODE_CAS && (wanted->which & SETTINGS_OF_CAS) != 0)
         return KHO_EMODE;
     if ((wanted->which & KHO_SET_QUOTA) != 0)
         collection->quota_bytes = wanted->settings.quota_bytes;
@@ -173,10 +180,15 @@ static int collection_edit_set(struct client *client, struct map_update *change,
         collection->keep_deletes_s = wanted->settings.keep_deletes_s;
     if ((wanted->which & KHO_SET_EXPIRY) != 0)
         collection->expiry = wanted->settings.expiry;
+    if ((wanted->which & KHO_SET_AUDIT) != 0)
+        collection->unaudited = wanted->settings.unaudited;
+    if ((wanted->which & KHO_SET_HOLD) != 0)
+        collection->held = wanted->settings.held;
     bool changed = collection->retention_s != before.retention_s ||
                    collection->keep_deletes_s != before.keep_deletes_s ||
                    collection->expiry != before.expiry ||
-                   collection->quota_bytes != before.quota_bytes;
+                   collection->quota_bytes != before.quota_bytes ||
+                   collection->unaudited != before.unaudited || collection->held != before.held;
     return changed ? 0 : -EALREADY;
 }
 
@@ -188,6 +200,8 @@ static int collection_edit_drop(struct client *client, struct map_update *change
     int index = collection_index(client, wanted);
     if (index < 0)
         return seen ? -EALREADY : KHO_ENOCOLLECTION;
+    if (parts->collections[index].held)
+        return KHO_EHELD;
     uint16_t left = --parts->parts.collection_count;
     memmove(&parts->collections[index], &parts->collections[index + 1],
             (size_t)(left - index) * sizeof parts->collections[0]);
@@ -276,7 +290,8 @@ int client_collection_check(const struct kho_collection_info *settings)
         return KHO_ECOLLECTIONNAME;
     if (settings->separator < -1 || settings->separator > 255 ||
         settings->replicas > KHO_MAP_REPLICAS_MAX || (unsigned)settings->mode > KHO_MODE_CAS ||
-        (unsigned)settings->expiry > 1 || settings->reserved_32 != 0 ||
+        (unsigned)settings->expiry > 1 || (unsigned)settings->unaudited > 1 ||
+        (unsigned)settings->held > 1 || settings->reserved_32 != 0 ||
         !reserved_is_zero(settings->reserved, KHO_COUNT_OF(settings->reserved)))
         return -EINVAL;
     return 0;
@@ -290,6 +305,8 @@ static struct map_collection settings_convert(const struct kho_collection_info *
         .mode = settings->mode == KHO_MODE_REGISTER ? MAP_MODE_REGISTER : MAP_MODE_CAS,
         .separator = settings->separator >= 0 ? (uint16_t)settings->separator : KHO_NO_SEPARATOR,
         .quota_bytes = settings->quota_bytes,
+        .unaudited = settings->unaudited != 0,
+        .held = settings->held != 0,
         .retention_s = settings->retention_s,
         .keep_deletes_s = settings->keep_deletes_s,
         .expiry = (uint8_t)settings->expiry};
@@ -331,7 +348,7 @@ int client_collection_set(struct client *client, const struct kho_collection_inf
     int status = client_collection_check(settings);
     if (status != 0)
         return status;
-    if (which > (KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY | KHO_SET_QUOTA))
+    if (which > SETTINGS_ALL)
         return -EINVAL;
     struct collection *collection = collection_new(client, settings->name, collection_edit_set);
     if (collection != NULL) {

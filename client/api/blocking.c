@@ -303,6 +303,8 @@ int kho_blocking_collection_create_with(struct kho_blocking *client,
                                   .retention_s = settings->retention_s,
                                   .keep_deletes_s = settings->keep_deletes_s,
                                   .quota_bytes = settings->quota_bytes,
+                                  .unaudited = settings->unaudited,
+                                  .held = settings->held,
                                   .deadline_ms = deadline_ms};
     return call(client, request, false, NULL);
 }

@@ -35,7 +35,9 @@ int cluster_info_update(struct cluster_info_cache *cluster, const struct map *ma
             .retention_s = c.retention_s,
             .keep_deletes_s = c.keep_deletes_s,
             .expiry = c.expiry,
-            .quota_bytes = c.quota_bytes};
+            .quota_bytes = c.quota_bytes,
+            .unaudited = c.unaudited,
+            .held = c.held};
     }
     struct map_node authority;
     map_node(map, map->authority, &authority);

@@ -64,6 +64,8 @@ void kho_map_collection(const struct kho_map *map, uint32_t index,
     map_collection(&view, index, &collection);
     *ret_collection = (struct kho_map_collection){
         .mode = collection.mode == MAP_MODE_CAS ? KHO_MODE_CAS : KHO_MODE_REGISTER,
+        .unaudited = collection.unaudited,
+        .held = collection.held,
         .id = collection.id,
         .replicas = collection.replicas,
         .separator = collection.separator == KHO_NO_SEPARATOR ? -1 : (int)collection.separator,
@@ -92,7 +94,9 @@ void kho_map_security(const struct kho_map *map, struct kho_map_security *ret_se
     *ret_security = (struct kho_map_security){.level = (enum kho_security)s.level,
                                               .grant_count = s.grant_count,
                                               .limit_count = s.limit_count,
-                                              .revocation_count = s.revocation_count};
+                                              .revocation_count = s.revocation_count,
+                                              .auditor_count = s.auditor_count,
+                                              .lost_count = s.lost_count};
 }
 
 void kho_map_grant(const struct kho_map *map, uint32_t index, struct kho_grant *ret_grant)
@@ -112,6 +116,20 @@ void kho_map_revocation(const struct kho_map *map, uint32_t index,
 {
     struct map view = unwrap(map);
     map_revocation(&view.security, index, ret_revocation);
+}
+
+void kho_map_auditor(const struct kho_map *map, uint32_t index,
+                     char ret_name[KHO_PRINCIPAL_NAME_MAX + 1])
+{
+    struct map view = unwrap(map);
+    map_auditor(&view.security, index, ret_name);
+}
+
+void kho_map_lost_directory(const struct kho_map *map, uint32_t index,
+                            struct kho_lost_directory *ret_lost)
+{
+    struct map view = unwrap(map);
+    map_lost_directory(&view.security, index, ret_lost);
 }
 
 int kho_map_cluster_id(const void *bytes, size_t len, uint8_t ret_id[16])

@@ -271,7 +271,9 @@ static int job_submit_to_core(struct job *job, struct kho *client, uint32_t dead
             .retention_s = request->retention_s,
             .keep_deletes_s = request->keep_deletes_s,
             .expiry = request->expiry,
-            .quota_bytes = request->quota_bytes};
+            .quota_bytes = request->quota_bytes,
+            .unaudited = request->unaudited,
+            .held = request->held};
         s.error = client_collection_create_with(client->core, &settings, deadline_ms, s.callback,
                                                 now, &s.call);
     }

@@ -129,6 +129,13 @@ int map_update_check_authority(struct client *client, uint32_t node, struct kho_
     return session != NULL && session->state == SESSION_UP ? 0 : KHO_EUNAVAILABLE;
 }
 
+bool map_update_node_can_read(const struct client *client, const struct wire_hello_node *hello)
+{
+    uint32_t needed = (client->map.has_cas ? KHO_FEATURE_CAS : 0) |
+                      (map_draft_needs_privacy(&client->map) ? KHO_FEATURE_PRIVACY : 0);
+    return (hello->features & needed) == needed;
+}
+
 int map_update_raise_epoch(struct client *client, struct map_update *update,
                            struct map_update_parts *parts)
 {
@@ -830,6 +837,8 @@ static int map_update_try(struct client *client, struct map_update *update, stru
     }
     update->sealing &= same;
     int rc = same ? 0 : map_update_prepare(client, update, now);
+    if (rc == 0 && !same)
+        rc = map_update_propose(client, update, now);
     if (rc == -EAGAIN) {
         if (update->phase != MAP_UPDATE_PAUSE)
             map_update_set_phase(update, MAP_UPDATE_PAUSE);
@@ -837,8 +846,6 @@ static int map_update_try(struct client *client, struct map_update *update, stru
         map_update_wake_at(client, update, now.mono_ns + MAP_UPDATE_CONNECT_NS);
         return 0;
     }
-    if (rc == 0 && !same)
-        rc = map_update_propose(client, update, now);
     if (rc == -EALREADY) {
         update->already_applied_epoch = client->map.epoch;
         map_update_distribute(client, update, now);

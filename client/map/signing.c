@@ -15,7 +15,8 @@
 
 int signing_check_node(const struct wire_hello_node *hello)
 {
-    if ((hello->features & KHO_FEATURE_SECURITY) == 0)
+    const uint32_t needed = KHO_FEATURE_SECURITY | KHO_FEATURE_PRIVACY;
+    if ((hello->features & needed) != needed)
         return -EOPNOTSUPP;
     return kho_id_is_zero(&hello->key_id) ? KHO_ENOTLS : 0;
 }
@@ -120,18 +121,26 @@ int signing_unpack(struct client *client, struct map_parts *parts,
     if (!signing_is_admin(client))
         return 0; /* the map is not signed, or this is a preview */
     size_t grants = (size_t)s->grant_count * MAP_GRANT, limits = (size_t)s->limit_count * MAP_LIMIT,
-           revocations = (size_t)s->revocation_count * MAP_REVOCATION;
+           revocations = (size_t)s->revocation_count * MAP_REVOCATION,
+           auditors = (size_t)s->auditor_count * MAP_AUDITOR,
+           lost = (size_t)s->lost_count * MAP_LOST;
     struct signing_entries entries;
     entries.grants = client_allocate(client, grants + MAP_GRANT + limits + MAP_LIMIT + revocations +
-                                                 MAP_REVOCATION);
+                                                 MAP_REVOCATION + auditors + MAP_AUDITOR + lost +
+                                                 (size_t)client->map.node_count * MAP_LOST);
     if (entries.grants == NULL)
         return -ENOMEM;
     entries.limits = map_put_bytes(entries.grants, s->grants, grants) + MAP_GRANT;
     entries.revocations = map_put_bytes(entries.limits, s->limits, limits) + MAP_LIMIT;
-    map_put_bytes(entries.revocations, s->revocations, revocations);
+    entries.auditors =
+        map_put_bytes(entries.revocations, s->revocations, revocations) + MAP_REVOCATION;
+    entries.lost = map_put_bytes(entries.auditors, s->auditors, auditors) + MAP_AUDITOR;
+    map_put_bytes(entries.lost, s->lost, lost);
     s->grants = entries.grants;
     s->limits = entries.limits;
     s->revocations = entries.revocations;
+    s->auditors = entries.auditors;
+    s->lost = entries.lost;
     map_parts_set_signer(parts, client->crypto);
     *ret_entries = entries;
     return 0;
@@ -167,6 +176,55 @@ static void signing_prune(struct map_parts *parts, const struct signing_entries 
     s->revocation_count = revocations;
 }
 
+static bool parts_have_directory(const struct map_parts *parts, const uint8_t incarnation[16])
+{
+    for (uint32_t i = 0; i < parts->node_count; i++)
+        if (memcmp(parts->nodes[i].incarnation.bytes, incarnation, 16) == 0)
+            return true;
+    return false;
+}
+
+/* Returns true if a node of the map is a replica of some partition, in either placement. */
+static bool map_node_is_replica(const struct map *map, uint32_t node)
+{
+    for (uint32_t p = 0; p < map->partitions; p++) {
+        const uint8_t *previous = map_previous(map, p);
+        for (uint32_t k = 0; k < map->width; k++)
+            if (map_replica(map, p, k) == node ||
+                (previous != NULL && map_row_replica(previous, k) == node))
+                return true;
+    }
+    return false;
+}
+
+/* Lists the data directories that leave the map as lost (R14), and removes those that return to it.
+ * The map does not say whether a node has ever stored a record, so every node is assumed to have.
+ * An erasure does not count if the node is still a replica, because it may have stored records
+ * since. */
+static void signing_list_lost(const struct map *current, struct map_parts *parts, uint8_t *entries,
+                              const struct kho_id *erased)
+{
+    uint16_t count = 0;
+    struct kho_lost_directory lost;
+    for (uint32_t i = 0; i < parts->security.lost_count; i++) {
+        map_lost_directory(&parts->security, i, &lost);
+        if (!parts_have_directory(parts, lost.incarnation))
+            map_lost_directory_encode(&lost, entries + (size_t)count++ * MAP_LOST);
+    }
+    for (uint32_t i = 0; i < current->node_count && !KHO_MUTATION(lost_not_listed); i++) {
+        struct map_node node;
+        map_node(current, i, &node);
+        if (parts_have_directory(parts, node.incarnation.bytes) ||
+            (kho_id_equal(&node.incarnation, erased) && !map_node_is_replica(current, i)))
+            continue;
+        memcpy(lost.incarnation, node.incarnation.bytes, sizeof lost.incarnation);
+        memcpy(lost.node, node.name, sizeof lost.node);
+        lost.since_s = parts->changed_ms / 1000;
+        map_lost_directory_encode(&lost, entries + (size_t)count++ * MAP_LOST);
+    }
+    parts->security.lost_count = count;
+}
+
 /* Returns how many bytes of a map may lie in the reserve: its revocations and its signer. */
 static size_t signing_reserve_bytes(const struct map_security *s)
 {
@@ -180,11 +238,15 @@ static bool signing_fits(const struct map *current, const struct map_parts *part
     size_t rules = (size_t)s->grant_count * MAP_GRANT + (size_t)s->limit_count * MAP_LIMIT;
     bool grows = size - signing_reserve_bytes(s) >
                  current->length - signing_reserve_bytes(&current->security);
-    return !grows || (rules <= SIGNING_RULES_BYTES_MAX && size <= signing_size_max(parts));
+    /* A full map must not prevent the readmission of a node, so its lost directory may use half of
+     * the reserve. */
+    size_t extra = s->lost_count > current->security.lost_count ? SIGNING_RESERVE_BYTES / 2 : 0;
+    return !grows || (rules <= SIGNING_RULES_BYTES_MAX && size <= signing_size_max(parts) + extra);
 }
 
 int signing_complete(const struct client *client, struct map_parts *parts,
-                     const struct signing_entries *entries, struct kho_now now)
+                     const struct signing_entries *entries, const struct kho_id *erased,
+                     struct kho_now now)
 {
     const struct map *current = &client->map;
     const struct principal *self = &client->crypto->self;
@@ -198,6 +260,7 @@ int signing_complete(const struct client *client, struct map_parts *parts,
     if (map_is_revoked(&current->security, self))
         return KHO_ECERTREVOKED;
     signing_prune(parts, entries);
+    signing_list_lost(current, parts, entries->lost, erased);
     return signing_fits(current, parts) ? 0 : KHO_ETOOLARGE;
 }
 

@@ -10,9 +10,10 @@
 #define SIGNING_RESERVE_BYTES   (4u << 10)  /* the end of a map, which is kept for revocations */
 
 /* Editable copies of a map's entries, encoded as in map_security.h. Each array has capacity for one
- * more entry. They are one allocation, which starts at `grants`. */
+ * more entry, and `lost` for one more per node. They are one allocation, which starts at `grants`.
+ */
 struct signing_entries {
-    uint8_t *grants, *limits, *revocations;
+    uint8_t *grants, *limits, *revocations, *auditors, *lost;
 };
 
 static inline bool signing_is_admin(const struct client *client)
@@ -27,8 +28,8 @@ static inline size_t signing_size_max(const struct map_parts *parts)
            (parts->security.level != KHO_SECURITY_OFF ? SIGNING_RESERVE_BYTES : 0);
 }
 
-/* Returns 0 if the node that sent this HELLO can hold a signed map, else -EOPNOTSUPP or
- * KHO_ENOTLS. */
+/* Returns 0 if the node that sent this HELLO can hold a signed map and keep an audit log, else
+ * -EOPNOTSUPP or KHO_ENOTLS. */
 int signing_check_node(const struct wire_hello_node *hello);
 
 /* Returns true if this admin should sign the current map again (KHO_SECURITY_RENEW). */
@@ -41,10 +42,12 @@ int signing_prepare(struct client *client, uint32_t lost, bool force, struct kho
  * ret_entries->grants. Returns 0 or -ENOMEM. */
 int signing_unpack(struct client *client, struct map_parts *parts,
                    struct signing_entries *ret_entries);
-/* Dates an edited map, and removes the entries that it no longer needs. Returns 0, KHO_ETOOLARGE,
- * KHO_ECERTEXPIRED or KHO_ECERTREVOKED. */
+/* Dates an edited map, and removes the entries that it no longer needs. It lists each data
+ * directory that leaves the map as lost, except `erased`, which may be zero. Returns 0,
+ * KHO_ETOOLARGE, KHO_ECERTEXPIRED or KHO_ECERTREVOKED. */
 int signing_complete(const struct client *client, struct map_parts *parts,
-                     const struct signing_entries *entries, struct kho_now now);
+                     const struct signing_entries *entries, const struct kho_id *erased,
+                     struct kho_now now);
 /* Signs an encoded map, and checks it as a node will. Returns 0 or an error of map_sign() or
  * map_may_follow(). */
 int signing_sign(const struct client *client, uint8_t *bytes, size_t length, struct kho_now now);

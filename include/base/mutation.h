@@ -150,6 +150,7 @@
     X(memory_unfair, "a principal keeps all buffer memory while others wait")                      \
     X(limit_ignored, "a node ignores the rate limits of the map")                                  \
     X(limit_refilled, "a new connection refills the token buckets of its service")                 \
+    X(lost_not_listed, "a data directory leaves a signed map without being listed as lost")        \
     X(quota_ignored, "a node ignores the quotas of collections")                                   \
     X(tombstones_unbounded, "a collection with a quota may have any number of tombstones")         \
     X(data_unlimited, "a rate limit does not pause DATA frames that belong to no request")         \

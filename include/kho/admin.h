@@ -64,7 +64,8 @@ struct kho_map_node {
 
 struct kho_map_collection {
     char name[65];
-    uint8_t mode; /* enum kho_mode */
+    uint8_t mode;            /* enum kho_mode */
+    uint8_t unaudited, held; /* as in struct kho_collection_info */
     uint32_t id;
     unsigned replicas;
     /* Keys that are equal up to the first occurrence of this byte value share a partition. -1 means
@@ -498,16 +499,17 @@ KHO_API int kho_lease(struct kho *client, const char *name, uint32_t ttl_ms, uin
  * discards the records when it receives the map, even if it was down during the call. Compaction
  * then frees the disk space. A collection created later with the same name is unrelated.
  *
- * Ends with KHO_ENOCOLLECTION if no collection has this name. After KHO_EUNAVAILABLE,
- * KHO_EDEADLINE, KHO_EAUTHORITYUNREACHABLE or KHO_EETCDUNREACHABLE, the change may have been
- * committed; repeat the call. */
+ * Ends with KHO_ENOCOLLECTION if no collection has this name, and with KHO_EHELD if it is under a
+ * legal hold. After KHO_EUNAVAILABLE, KHO_EDEADLINE, KHO_EAUTHORITYUNREACHABLE or
+ * KHO_EETCDUNREACHABLE, the change may have been committed; repeat the call. */
 KHO_API int kho_collection_drop(struct kho *client, const char *name, uint32_t deadline_ms,
                                 kho_done_cb cb, void *arg);
 
 /* Renames the collection `name` to `to` atomically. If a collection named `to` exists, the call
  * ends with KHO_ECOLLECTIONEXISTS, unless take_over is set. With take_over, the existing collection
  * is renamed to "<to>.<id>" in the same change, so readers of `to` switch from the old records to
- * the new ones at one instant.
+ * the new ones at one instant. That ends with KHO_EHELD if the existing collection is under a legal
+ * hold.
  *
  * Writes in flight to a name that passes to another collection end with KHO_ECOLLECTIONGONE, and
  * may be retried. The call ends with KHO_ENOCOLLECTION if `name` does not exist, which is also the
@@ -519,15 +521,18 @@ enum kho_collection_setting {
     KHO_SET_RETENTION = 1,    /* retention_s */
     KHO_SET_KEEP_DELETES = 2, /* keep_deletes_s */
     KHO_SET_EXPIRY = 4,       /* expiry */
-    KHO_SET_QUOTA = 8         /* quota_bytes */
+    KHO_SET_QUOTA = 8,        /* quota_bytes */
+    KHO_SET_AUDIT = 16,       /* unaudited */
+    KHO_SET_HOLD = 32         /* held */
 };
 
 /* Changes settings of the collection settings->name. `which` combines the enum
  * kho_collection_setting of the members to take from `settings`; the others keep their values. The
  * call ends when a majority of the nodes has the new map, and may be repeated.
  *
- * It can fail like kho_collection_rename, and ends with KHO_EMODE if it changes
- * more than the quota of a collection whose mode is not cas. */
+ * It can fail like kho_collection_rename. It ends with KHO_EMODE if it names the retention, the
+ * expiry or keep_deletes_s of a collection whose mode is not cas, and with -EOPNOTSUPP if a node is
+ * too old for a legal hold. */
 KHO_API int kho_collection_set(struct kho *client, const struct kho_collection_info *settings,
                                unsigned which, uint32_t deadline_ms, kho_done_cb cb, void *arg);
 
@@ -600,6 +605,10 @@ struct kho_node_change {
      * authority, as "a,b". The listed nodes do not count towards the majority that must accept the
      * map. NULL means that only the authority is lost. */
     const char *lost;
+    /* A data directory that leaves a signed map is listed there as lost (struct
+     * kho_lost_directory). The exception is the one with this incarnation, which the caller has
+     * erased after it was drained. It is all zero for none. */
+    uint8_t erased[16];
 };
 struct kho_node_change_result {
     uint64_t epoch;           /* the epoch of the committed map, or of the current one */
@@ -648,7 +657,7 @@ KHO_API int kho_node_change(struct kho *client, const struct kho_node_change *ch
 /* What a map says about access. The counts are 0 if the level is KHO_SECURITY_OFF. */
 struct kho_map_security {
     enum kho_security level;
-    uint32_t grant_count, limit_count, revocation_count;
+    uint32_t grant_count, limit_count, revocation_count, auditor_count, lost_count;
 };
 KHO_API void kho_map_security(const struct kho_map *map, struct kho_map_security *ret_security);
 /* Each of these copies one entry. The index must be less than its count, or the process aborts. */
@@ -656,6 +665,10 @@ KHO_API void kho_map_grant(const struct kho_map *map, uint32_t index, struct kho
 KHO_API void kho_map_limit(const struct kho_map *map, uint32_t index, struct kho_limit *ret_limit);
 KHO_API void kho_map_revocation(const struct kho_map *map, uint32_t index,
                                 struct kho_revocation *ret_revocation);
+KHO_API void kho_map_auditor(const struct kho_map *map, uint32_t index,
+                             char ret_name[KHO_PRINCIPAL_NAME_MAX + 1]);
+KHO_API void kho_map_lost_directory(const struct kho_map *map, uint32_t index,
+                                    struct kho_lost_directory *ret_lost);
 
 enum kho_security_action {
     /* Raises the cluster to `level` unless it is there already, records the keys of the nodes, and
@@ -669,7 +682,13 @@ enum kho_security_action {
      * valid, or is in the last third of its life and expires earlier, or this client's certificate
      * has been renewed. If none of that applies, or if the map is unsigned, the call sends nothing
      * and ends with -EALREADY. */
-    KHO_SECURITY_RENEW
+    KHO_SECURITY_RENEW,
+    /* Lists `auditor`, so that the nodes keep their audit logs until it has collected them. */
+    KHO_SECURITY_ADD_AUDITOR,
+    KHO_SECURITY_REMOVE_AUDITOR,
+    /* Declares that the lost data directory `incarnation` has been destroyed, and removes its
+     * entry. kho cannot check that, and receipts of erasures rely on it. */
+    KHO_SECURITY_DESTROYED
 };
 struct kho_security_change {
     size_t struct_size;
@@ -682,6 +701,9 @@ struct kho_security_change {
      * it, because it could be forged. With 1, KHO_SECURITY_SIGN does not require that. It must be 0
      * for the other actions. */
     int force;
+    int reserved;                             /* must be 0 */
+    char auditor[KHO_PRINCIPAL_NAME_MAX + 1]; /* the name in an auditor's certificate */
+    uint8_t incarnation[16];
 };
 /* Commits one change of the map; `change` is copied. It ends with 0 when a majority of the nodes
  * has the new map, or if the map already contains the change. KHO_SECURITY_SIGN always commits a
@@ -696,7 +718,8 @@ struct kho_security_change {
  * - -EOPNOTSUPP, KHO_ENOTLS: a node is too old for a signed map, or has no node key.
  * - KHO_ENODENAME: for the first signature, a node's certificate is not for its name in the map.
  * - KHO_ENOCOLLECTION: the grant's collection does not exist.
- * - KHO_ETOOLARGE: grants and limits would exceed 64 KiB, or the map is full.
+ * - KHO_ETOOLARGE: grants and limits would exceed 64 KiB, the map already lists KHO_AUDITORS_MAX
+ *   auditors, or it is full.
  * - -EPERM: the revocation names this client's own key.
  *
  * The errors about this client's certificate apply to every call that changes a signed map. */

@@ -343,7 +343,13 @@ struct kho_collection_info {
      * uncompressed and once, however many replicas it has. Tombstones have a second allowance
      * (client/doc/access.md). It applies in both modes; 0 means no quota. */
     uint64_t quota_bytes;
-    uint64_t reserved[2];
+    /* 1 if accesses to the records are left out of the audit log. Only a secured cluster has that
+     * log. */
+    int unaudited;
+    /* 1 if the collection is under a legal hold. New keys can be added, but every call that would
+     * replace, delete or erase a record fails with KHO_EHELD, and no record expires. */
+    int held;
+    uint64_t reserved[1];
 };
 
 struct kho_cluster_info {

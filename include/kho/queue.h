@@ -60,7 +60,7 @@ enum kho_operation {
      * early. */
     KHO_OP_CONNECT = 9,
     /* kho_collection_create_with: `collection`, `separator`, `replicas`, `mode`, `expiry`,
-     * `retention_s`, `keep_deletes_s` and `quota_bytes`. */
+     * `retention_s`, `keep_deletes_s`, `quota_bytes`, `unaudited` and `held`. */
     KHO_OP_COLLECTION_CREATE = 10,
     /* Fetches the newest map that is reachable, and lists its collections. */
     KHO_OP_COLLECTIONS = 11,
@@ -101,11 +101,13 @@ struct kho_request {
     const char *separator;                     /* points to the separator byte; NULL for none */
     const struct kho_feed_cursor *feed_cursor; /* NULL is the start */
     int mode;                                  /* enum kho_mode */
-    int expiry; /* this and the next three are as in struct kho_collection_info */
+    int expiry; /* this and the next five are as in struct kho_collection_info */
     uint32_t retention_s;
     uint32_t keep_deletes_s;
     uint64_t quota_bytes;
-    uint64_t reserved[2]; /* must be zero */
+    int unaudited;
+    int held;
+    uint64_t reserved[1]; /* must be zero */
 };
 
 /* The result of a request. It owns the memory that it points to until kho_completions_release, even

@@ -109,7 +109,8 @@ static void collections_compare(struct changes *changes)
         if (strcmp(old.name, collection.name) != 0)
             add(changes, "collection '%s' renamed to '%s'", old.name, collection.name);
         if (old.retention_s != collection.retention_s || old.expiry != collection.expiry ||
-            old.keep_deletes_s != collection.keep_deletes_s)
+            old.keep_deletes_s != collection.keep_deletes_s ||
+            old.quota_bytes != collection.quota_bytes)
             add(changes, "settings of collection '%s' changed", collection.name);
     }
 }
@@ -225,6 +226,60 @@ static void security_compare(struct changes *changes)
         add(changes, "another certificate has signed the map");
 }
 
+/* Reports the auditors of `s` that `other` lacks. */
+static void auditors_compare(struct changes *changes, const struct map_security *s,
+                             const struct map_security *other, const char *verb)
+{
+    for (uint32_t i = 0; i < s->auditor_count; i++) {
+        char name[KHO_PRINCIPAL_NAME_MAX + 1];
+        map_auditor(s, i, name);
+        if (entry_find(other->auditors, other->auditor_count, MAP_AUDITOR,
+                       s->auditors + (size_t)i * MAP_AUDITOR, MAP_AUDITOR) == NULL)
+            add(changes, "auditor %s %s", name, verb);
+    }
+}
+
+/* Reports the lost data directories of `map` that `other` does not list as lost. */
+static void lost_compare(struct changes *changes, const struct map *map, const struct map *other,
+                         const char *verb)
+{
+    for (uint32_t i = 0; i < map->security.lost_count; i++) {
+        struct kho_lost_directory lost;
+        struct kho_id id;
+        map_lost_directory(&map->security, i, &lost);
+        memcpy(id.bytes, lost.incarnation, sizeof id.bytes);
+        if (entry_find(other->security.lost, other->security.lost_count, MAP_LOST, id.bytes,
+                       sizeof id.bytes) == NULL)
+            add(changes, "data directory %02x%02x%02x%02x of node %s %s", id.bytes[0], id.bytes[1],
+                id.bytes[2], id.bytes[3], lost.node,
+                map_node_by_incarnation(changes->after, &id) >= 0 ? "has returned" : verb);
+    }
+}
+
+/* Reports the changes that an audit or an erasure depends on. They come first in the text, so that
+ * many other changes in the same map cannot displace them. */
+static void privacy_compare(struct changes *changes)
+{
+    const struct map *before = changes->before, *after = changes->after;
+    auditors_compare(changes, &before->security, &after->security, "removed");
+    for (uint32_t i = 0; i < after->collection_count; i++) {
+        struct map_collection old = {0}, collection;
+        map_collection(after, i, &collection);
+        int index = map_collection_by_id(before, collection.id);
+        if (index >= 0)
+            map_collection(before, (uint32_t)index, &old);
+        if (old.unaudited != collection.unaudited)
+            add(changes, "auditing of '%s' turned %s", collection.name,
+                collection.unaudited ? "off" : "on");
+        if (old.held != collection.held)
+            add(changes, "legal hold on '%s' %s", collection.name,
+                collection.held ? "placed" : "lifted");
+    }
+    lost_compare(changes, before, after, "declared destroyed");
+    lost_compare(changes, after, before, "listed as lost");
+    auditors_compare(changes, &after->security, &before->security, "added");
+}
+
 void map_changes_describe(const struct map *before, const struct map *after, char *ret_text)
 {
     struct changes changes = {.before = before, .after = after, .text = ret_text};
@@ -234,6 +289,7 @@ void map_changes_describe(const struct map *before, const struct map *after, cha
             plural(after->collection_count));
         return;
     }
+    privacy_compare(&changes);
     nodes_compare(&changes);
     authority_compare(&changes);
     rebalancing_compare(&changes);

@@ -283,6 +283,7 @@ static int member_copy_arguments(struct member *member, const struct kho_node_ch
     member->force = change->force != 0;
     member->dry_run = change->plan != 0;
     member->partitions_max = change->partitions_max;
+    memcpy(member->change.erased.bytes, change->erased, sizeof change->erased);
     if (change->lost != NULL) {
         if (change->verb != KHO_NODE_SET_AUTHORITY || !member->force ||
             strlen(change->lost) >= sizeof member->lost_nodes)

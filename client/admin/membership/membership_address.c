@@ -12,7 +12,7 @@
  *   this machine is allowed together with both kinds of address, because other machines may resolve
  *   it differently.
  * - A host name of more than 64 characters needs map format 5 on every node that responds.
- * - If the map has a cas collection, the node at the address must support that mode.
+ * - The node at the address must support the format of the map.
  * - If the map is signed, that node needs a node key, and a certificate for the name under which
  *   the map will list it. */
 #include "client/admin/membership/membership_address.h"
@@ -71,7 +71,7 @@ int member_address_check(struct client *client, const struct member *member, str
     const struct map *map = &client->map;
     struct map_node node;
     bool was_loopback = false;
-    if (map->has_cas && (member->hello.features & KHO_FEATURE_CAS) == 0)
+    if (!map_update_node_can_read(client, &member->hello))
         return -EOPNOTSUPP;
     int self = map_node_by_incarnation(map, &member->hello.incarnation);
     if (self >= 0) {

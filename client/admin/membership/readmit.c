@@ -143,7 +143,7 @@ static int admin_edit_readmit(struct client *client, struct map_update *change,
         return -EALREADY;
     if (other >= 0)
         return -EEXIST; /* another node, or a copy of its data directory, responds there */
-    if (client->map.has_cas && (admin->hello.features & KHO_FEATURE_CAS) == 0)
+    if (!map_update_node_can_read(client, &admin->hello))
         return -EOPNOTSUPP;
     int status = map_is_signed(&client->map) ? signing_check_node(&admin->hello) : 0;
     if (status != 0)

@@ -48,6 +48,18 @@ static void entries_remove(uint8_t *entries, uint16_t *count, uint32_t index, si
     memmove(entries + index * size, entries + (index + 1) * size, (*count - index) * size);
 }
 
+/* Removes the entry that starts with `key`. Returns 0, or -EALREADY if there is none. */
+static int entries_delete(uint8_t *entries, uint16_t *count, const uint8_t *key, size_t size,
+                          size_t key_size)
+{
+    for (uint32_t i = 0; i < *count; i++)
+        if (memcmp(entries + i * size, key, key_size) == 0) {
+            entries_remove(entries, count, i, size);
+            return 0;
+        }
+    return -EALREADY;
+}
+
 /* Records the keys of the connected nodes. The first signature needs all nodes, because one that
  * cannot hold a signed map would drop out of the cluster. */
 static int security_record_keys(struct client *client, struct map_update_parts *parts,
@@ -105,12 +117,19 @@ static int security_limit(const struct kho_limit *wanted, struct map_update_part
     if (wanted->operations != 0 || wanted->bytes != 0)
         return entries_put(parts->entries.limits, &s->limit_count, entry, sizeof entry,
                            MAP_LIMIT_KEY);
-    for (uint32_t i = 0; i < s->limit_count; i++)
-        if (memcmp(s->limits + (size_t)i * MAP_LIMIT, entry, MAP_LIMIT_KEY) == 0) {
-            entries_remove(parts->entries.limits, &s->limit_count, i, MAP_LIMIT);
-            return 0;
-        }
-    return -EALREADY;
+    return entries_delete(parts->entries.limits, &s->limit_count, entry, sizeof entry,
+                          MAP_LIMIT_KEY);
+}
+
+static int security_auditor(const char *name, bool listed, struct map_update_parts *parts)
+{
+    uint16_t *count = &parts->parts.security.auditor_count;
+    uint8_t entry[MAP_AUDITOR] = {0};
+    map_put_text(entry, name, sizeof entry);
+    if (!listed)
+        return entries_delete(parts->entries.auditors, count, entry, sizeof entry, sizeof entry);
+    int status = entries_put(parts->entries.auditors, count, entry, sizeof entry, sizeof entry);
+    return *count > KHO_AUDITORS_MAX ? KHO_ETOOLARGE : status;
 }
 
 static int security_revoke(const struct client *client, const struct kho_revocation *wanted,
@@ -153,6 +172,12 @@ static int security_edit(struct client *client, struct map_update *change,
         return security_limit(&wanted->limit, parts);
     case KHO_SECURITY_REVOKE:
         return security_revoke(client, &wanted->revocation, parts);
+    case KHO_SECURITY_ADD_AUDITOR:
+    case KHO_SECURITY_REMOVE_AUDITOR:
+        return security_auditor(wanted->auditor, wanted->action == KHO_SECURITY_ADD_AUDITOR, parts);
+    case KHO_SECURITY_DESTROYED:
+        return entries_delete(parts->entries.lost, &s->lost_count, wanted->incarnation, MAP_LOST,
+                              sizeof wanted->incarnation);
     }
     return -EINVAL;
 }
@@ -198,7 +223,7 @@ static const struct admin_kind security_kind = {
 static bool security_change_valid(const struct kho_security_change *change)
 {
     const struct kho_grant *grant = &change->grant;
-    if (change->force != 0 && change->action != KHO_SECURITY_SIGN)
+    if (change->reserved != 0 || (change->force != 0 && change->action != KHO_SECURITY_SIGN))
         return false;
     switch (change->action) {
     case KHO_SECURITY_SIGN:
@@ -213,7 +238,11 @@ static bool security_change_valid(const struct kho_security_change *change)
         return kho_principal_name_valid(change->limit.service);
     case KHO_SECURITY_REVOKE:
         return change->revocation.until_s != 0;
+    case KHO_SECURITY_ADD_AUDITOR:
+    case KHO_SECURITY_REMOVE_AUDITOR:
+        return kho_principal_name_valid(change->auditor);
     case KHO_SECURITY_RENEW:
+    case KHO_SECURITY_DESTROYED:
         return true;
     }
     return false;
