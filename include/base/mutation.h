@@ -155,6 +155,24 @@
     X(tombstones_unbounded, "a collection with a quota may have any number of tombstones")         \
     X(data_unlimited, "a rate limit does not pause DATA frames that belong to no request")         \
     X(relays_unbounded, "a node checks any number of relayed maps in one step")                    \
+    X(boundary_before_commits, "an erasure boundary ignores the commits in flight")                \
+    X(boundary_before_copies, "compaction writes buffered copies of deleted records later")        \
+    X(boundary_not_durable, "an erasure boundary is signed before it is durable")                  \
+    X(boundary_without_tombstone, "a replica signs a boundary although it lacks a tombstone")      \
+    X(boundary_despite_damage, "a replica signs a boundary although it has a damage marker")       \
+    X(generation_ignores_damage, "damage does not raise the erasure generation")                   \
+    X(generation_ignores_gain, "a new partition does not raise the erasure generation")            \
+    X(stored_before_generation, "an old version is stored before the generation is durable")       \
+    X(stored_below_tombstone, "an old version is stored below a damaged tombstone")                \
+    X(oldest_ignores_reclaimed, "a file counts as erased before its removal is durable")           \
+    X(oldest_ignores_strays, "an erasure ignores files that the manifest does not list")           \
+    X(erasure_period_ignored, "every erasure starts a rewrite at once")                            \
+    X(erase_now_by_anyone, "a service may start a rewrite at once")                                \
+    X(group_lists_others, "the listing of a group includes keys of other groups")                  \
+    X(group_lists_values, "the listing of a group includes values")                                \
+    X(held_overwritten, "a record under a legal hold can be overwritten or deleted")               \
+    X(held_erased, "a collection under a legal hold can be erased")                                \
+    X(held_dropped, "a collection under a legal hold can be dropped")                              \
     X(footer_searched, "compaction and streams look for blocks inside footers")                    \
     X(headers_without_secret, "a node with a certificate writes headers that clients can imitate") \
     X(unprotected_continued, "a node that gets a certificate appends to an unprotected segment")   \
