@@ -173,6 +173,18 @@
     X(held_overwritten, "a record under a legal hold can be overwritten or deleted")               \
     X(held_erased, "a collection under a legal hold can be erased")                                \
     X(held_dropped, "a collection under a legal hold can be dropped")                              \
+    X(tag_ignored, "a node uses encrypted bytes whose tag does not match")                         \
+    X(header_unauthenticated, "the tag of an encrypted block or footer does not cover its header") \
+    X(commit_unauthenticated, "a node does not check the tag of a commit's header")                \
+    X(plaintext_block_accepted, "an encrypted segment may contain an unencrypted block")           \
+    X(footer_unencrypted, "the footers of an encrypted segment are not encrypted")                 \
+    X(nonce_repeats, "a nonce consists only of the offset, which repeats after a crash")           \
+    X(data_key_shared, "all segments are encrypted with the same data key")                        \
+    X(manifest_unauthenticated, "the manifest's envelope does not cover the rest of the file")     \
+    X(plaintext_accepted, "a node with a master key starts from unencrypted files unasked")        \
+    X(plaintext_continued, "a node that gets a master key appends to an unencrypted segment")      \
+    X(plaintext_kept, "a node that gets a master key does not rewrite its segments")               \
+    X(rotation_skipped, "the manifest stays encrypted with the old master key")                    \
     X(footer_searched, "compaction and streams look for blocks inside footers")                    \
     X(headers_without_secret, "a node with a certificate writes headers that clients can imitate") \
     X(unprotected_continued, "a node that gets a certificate appends to an unprotected segment")   \
