@@ -43,6 +43,8 @@
 #include "client/base/op.h"
 #include "client/base/options.h"
 #include "client/base/result.h"
+#include "client/erasure/erase.h"
+#include "client/erasure/verify.h"
 #include "client/feed/feed.h"
 #include "client/kv/kv_call.h"
 #include "client/observe/counters.h"

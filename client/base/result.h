@@ -9,6 +9,7 @@
 #include <base/base.h>
 #include <kho/admin.h>
 #include <kho/audit.h>
+#include <kho/erasure.h>
 #include <kho/feed.h>
 #include <proto/map.h>
 
@@ -48,6 +49,7 @@ enum client_verb {
     CLIENT_CLOSED,
     CLIENT_CAPACITY,
     CLIENT_AUDIT,
+    CLIENT_ERASE,
     CLIENT_VERIFY_VALUES,
     CLIENT_VERIFY_DEEP
 };
@@ -103,6 +105,7 @@ struct client_done {
         struct kho_node_change_result member;
         struct kho_rebalance_status rebalance;
         struct kho_lease lease;
+        const struct kho_receipt *receipt; /* NULL if there is nothing to store */
         struct {
             const char *message; /* empty on success */
             const uint8_t *map;  /* the cluster's map; NULL unless the cluster exists */

@@ -111,6 +111,21 @@
     X(peer_checked_once, "a client does not check its peers against a new map")                    \
     X(located_any_name, "a client relocates a node to a peer with another name")                   \
     X(session_not_renewed, "a client keeps connections that use old certificates")                 \
+    X(receipt_map_unchecked, "a receipt is accepted with a map that no admin has signed")          \
+    X(receipt_scheme, "a receipt may locate its keys differently from its map")                    \
+    X(receipt_signature, "the signatures of a receipt's statements are not checked")               \
+    X(receipt_node_key, "any key may sign the statements of a receipt")                            \
+    X(receipt_other_shard, "a statement counts for any shard of its node")                         \
+    X(receipt_subject, "a statement counts for any keys and any boundaries")                       \
+    X(receipt_text_unbound, "the boundaries do not cover the groups and the time of a receipt")    \
+    X(receipt_epoch, "a receipt is complete with the progress of different epochs")                \
+    X(receipt_generation, "a boundary stays valid after its shard's generation has risen")         \
+    X(receipt_segment, "a receipt is complete before the rewrites have ended")                     \
+    X(receipt_absent_shard, "a receipt is complete without the statements of some shard")          \
+    X(receipt_lost_directory, "a receipt is complete although a data directory is lost")           \
+    X(receipt_late_keys, "the keys of a group that only an absent node had are not erased")        \
+    X(receipt_deletes_newer, "advancing a receipt deletes records from after the erasure")         \
+    X(receipt_unsigned_deletes, "a receipt that no node has signed can make its checker delete")   \
     X(repair_skips_deletes, "a repair does not copy tombstones")                                   \
     X(feed_fences, "the feed sets no fence")                                                       \
     X(feed_waits, "a shard lists its changes although an earlier write is in flight")              \

@@ -167,6 +167,8 @@
     X(ENOTDELETED, -1096,                                                                          \
       "a replica does not have the deletion of an erased key yet; run 'kho repair', or wait for "  \
       "the repair daemon")                                                                         \
+    X(ERECEIPT, -1110,                                                                             \
+      "the receipt is damaged, edited or forged; use another copy, or run 'kho erase' again")      \
     X(EINTERNAL, -1042, "internal error: this is a bug in kho")                                    \
     X(ETOOLARGE, -1043, "the cluster map or message would exceed the largest frame (256 KiB)")     \
     X(EREBALANCING, -1044, "the cluster is still rebalancing; run 'kho repair' to finish")         \

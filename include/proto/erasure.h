@@ -142,18 +142,12 @@ static inline int erasure_statement_sign(const struct crypto *crypto,
                              to + ERASURE_SIGNED_SIZE);
 }
 
-/* Decodes a statement, and checks that the key in it has signed it. The caller must check whose key
- * that is. Returns 0, -ENOMEM, KHO_EMALFORMED or KHO_ESIGNATURE. */
-static inline int erasure_statement_verify(const struct crypto *crypto,
-                                           const uint8_t from[ERASURE_STATEMENT_SIZE],
+/* Decodes a statement without checking its signature. Returns 0 or KHO_EMALFORMED. */
+static inline int erasure_statement_decode(const uint8_t from[ERASURE_STATEMENT_SIZE],
                                            struct erasure_statement *ret)
 {
     if (memcmp(from, "kho erase\0", 11) != 0)
         return KHO_EMALFORMED;
-    int status = crypto->node_verify(from + 128, (struct crypto_bytes){from, ERASURE_SIGNED_SIZE},
-                                     from + ERASURE_SIGNED_SIZE);
-    if (status != 0)
-        return status;
     *ret = (struct erasure_statement){.kind = from[11],
                                       .shard = kho_load32(from + 12),
                                       .epoch = kho_load64(from + 48),
@@ -167,6 +161,17 @@ static inline int erasure_statement_verify(const struct crypto *crypto,
     memcpy(ret->subject, from + 96, CRYPTO_DIGEST_SIZE);
     memcpy(ret->node_key, from + 128, CRYPTO_NODE_KEY_SIZE);
     return 0;
+}
+
+/* Decodes a statement, and checks that the key in it has signed it. The caller must check whose key
+ * that is. Returns 0, -ENOMEM, KHO_EMALFORMED or KHO_ESIGNATURE. */
+static inline int erasure_statement_verify(const struct crypto *crypto,
+                                           const uint8_t from[ERASURE_STATEMENT_SIZE],
+                                           struct erasure_statement *ret)
+{
+    int status = crypto->node_verify(from + 128, (struct crypto_bytes){from, ERASURE_SIGNED_SIZE},
+                                     from + ERASURE_SIGNED_SIZE);
+    return status != 0 ? status : erasure_statement_decode(from, ret);
 }
 
 #endif

@@ -1,0 +1,26 @@
+/* receipt_files.h: receipts on disk. Each is a file of mode 0600 whose name ends with ".receipt",
+ * and one directory may collect any number of them. */
+#ifndef KHO_CLIENT_CLI_ERASURE_RECEIPT_FILES_H
+#define KHO_CLIENT_CLI_ERASURE_RECEIPT_FILES_H
+
+#include <kho/erasure.h>
+
+struct receipt_file {
+    char *path;
+    struct kho_receipt *receipt; /* NULL if the file cannot be read or is invalid */
+    int status;                  /* 0, -errno, or an error of kho_receipt_read */
+    char error[KHO_RECEIPT_ERROR_SIZE];
+};
+
+struct receipt_files {
+    struct receipt_file *files; /* sorted by name, which starts with the time of the erasure */
+    size_t count;
+};
+
+/* Adds the receipt in the file `path`, or those in the directory `path`, to `files`, which starts
+ * zeroed. They are verified unless `ca_file` is NULL. The caller must check the status of each
+ * file. Returns 0, or -errno if `path` cannot be listed. It prints nothing. */
+int receipt_files_load(struct receipt_files *files, const char *path, const char *ca_file);
+void receipt_files_fini(struct receipt_files *files);
+
+#endif

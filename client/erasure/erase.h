@@ -1,0 +1,14 @@
+/* erase.h: the calls that erase records and advance a receipt. They work like kho_erase and
+ * kho_receipt_advance. The verb of both is CLIENT_ERASE, and the result is `receipt`. */
+#ifndef KHO_CLIENT_ERASURE_ERASE_H
+#define KHO_CLIENT_ERASURE_ERASE_H
+
+#include "client/base/result.h"
+
+int client_erase(struct client *client, const struct kho_erasure *erasure, uint32_t deadline_ms,
+                 void *context, struct kho_now now, kho_call_id *ret_call);
+int client_receipt_advance(struct client *client, const void *bytes, size_t len, unsigned flags,
+                           uint32_t deadline_ms, void *context, struct kho_now now,
+                           kho_call_id *ret_call);
+
+#endif

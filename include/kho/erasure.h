@@ -1,0 +1,161 @@
+/* erasure.h: erasing records from the disks of a secured cluster, with a receipt that proves it.
+ *
+ * kho_erase deletes records, and asks every node to rewrite the files that may still hold them. The
+ * nodes do that within a day, so the receipt is at first open. kho_receipt_advance collects the
+ * nodes' signed statements until the receipt is complete (R14). kho_receipt_read verifies a receipt
+ * without a cluster. The rules of kho.h for asynchronous calls apply. See node/doc/erasure.md. */
+#ifndef KHO_ERASURE_H
+#define KHO_ERASURE_H
+
+#include <kho/kho.h>
+#include <kho/security.h>
+
+#ifdef __cplusplus
+extern "C" {
+#endif
+
+#define KHO_RECEIPT_KEYS_MAX   4096
+#define KHO_RECEIPT_GROUPS_MAX 256
+#define KHO_RECEIPT_SIZE_MAX   (64u << 20)
+#define KHO_RECEIPT_ERROR_SIZE 512
+
+enum {
+    KHO_ERASE_NOW = 1, /* the nodes start their rewrites at once; only an admin may ask for that */
+    KHO_ERASE_GROUPS = 2 /* each item selects its whole group, as in kho_list_group */
+};
+
+/* What to erase: either records of a collection, or all that is left on a drained node. */
+struct kho_erasure {
+    const char *collection;
+    /* 1 to KHO_RECEIPT_KEYS_MAX keys, or 1 to KHO_RECEIPT_GROUPS_MAX groups. A key may have the
+     * condition KHO_IF_NEWER, to repeat an erasure in a copy of a collection. */
+    const struct kho_item *items;
+    size_t count;
+    unsigned flags; /* KHO_ERASE_* */
+    /* If the groups have too many keys for one receipt, erase them in several parts. The keys are
+     * divided by hash, and this call erases those of `part`, counted from 0. `parts` is a power of
+     * two up to 32,768, and 0 means 1. Part p of n equals the parts p and p + n of 2n. */
+    uint16_t part, parts;
+    const char
+        *node; /* for admins: the name of a drained node, instead of a collection and items */
+    uint64_t reserved[2];
+};
+
+enum kho_receipt_state {
+    KHO_RECEIPT_UNVERIFIED = 0, /* the receipt was read without a CA */
+    KHO_RECEIPT_OPEN = 1,       /* some data directory may still hold an erased value */
+    KHO_RECEIPT_COMPLETE = 2    /* no file of any node holds one */
+};
+
+/* What a receipt needs from a node. If its shards differ, the highest value counts. */
+enum kho_erasure_wait {
+    KHO_WAIT_NOTHING = 0,
+    KHO_WAIT_REWRITE = 1,   /* the node has not finished its rewrite, which starts at `due_ms` */
+    KHO_WAIT_STATEMENT = 2, /* a statement is missing or outdated; `cause` is 0 or says why */
+    KHO_WAIT_DELETION = 3,  /* the node may lack a tombstone, until a repair has run */
+    KHO_WAIT_UNREACHABLE = 4,
+    KHO_WAIT_LOST_DIRECTORY = 5 /* an admin must declare a former data directory destroyed */
+};
+
+struct kho_receipt_node {
+    char name[KHO_PRINCIPAL_NAME_MAX + 1];
+    uint8_t incarnation[16];
+    enum kho_erasure_wait wait;
+    int cause;        /* the error of the latest request, or 0; no signature covers it */
+    uint64_t due_ms;  /* for KHO_WAIT_REWRITE, in milliseconds since 1970; it may have passed */
+    uint64_t time_ms; /* when the node signed its latest statement, or 0 */
+    uint64_t reserved[2];
+};
+
+struct kho_receipt_key {
+    const void *key;
+    size_t key_len;
+    /* The version of the key's tombstone. All lower versions are erased. It is zero for a group. */
+    struct kho_version version;
+    /* 1 if `version` is not that of a tombstone, but of a record that is newer than the erasure.
+     * That record was kept. */
+    int superseded;
+    uint32_t reserved;
+};
+
+/* A receipt, and what it says. Later releases may append members. */
+struct kho_receipt {
+    const void *bytes; /* what to store; it contains the keys in clear */
+    size_t len;
+    enum kho_receipt_state state;
+    uint8_t id[16]; /* random; it stays the same when the receipt is advanced */
+    uint8_t cluster[16];
+    const char *collection;   /* its name at the time of the erasure; empty for a drained node */
+    const char *current_name; /* its name in the receipt's map; empty if it has been dropped */
+    uint32_t collection_id;
+    int separator; /* as in struct kho_collection_info */
+    /* When the erasure was requested, in milliseconds since 1970. The records of `groups` with a
+     * version from before this time are erased, even if `keys` lacks them so far. */
+    uint64_t time_ms;
+    /* `time_ms`, or the time of the lowest version in `keys` if that is earlier. The nodes'
+     * statements cover what was written before this time. */
+    uint64_t before_ms;
+    const struct kho_receipt_key *keys; /* sorted by length, and then by their bytes */
+    size_t key_count;
+    const struct kho_receipt_key *groups; /* each without the separator and what follows it */
+    size_t group_count;
+    uint16_t part, parts;
+    uint64_t epoch;     /* of the receipt's map */
+    const char *signer; /* the admin who has signed that map; empty if it is unverified */
+    /* The nodes of that map, and then its lost data directories. There are none if the receipt is
+     * unverified. */
+    const struct kho_receipt_node *nodes;
+    size_t node_count;
+};
+
+/* `receipt` is NULL if there is nothing to store. Otherwise store it, even after an error. An open
+ * receipt is not an error: the status is 0 if some nodes are unreachable or refuse a statement. */
+typedef void (*kho_receipt_cb)(struct kho *client, int status, const struct kho_receipt *receipt,
+                               void *arg);
+
+/* Deletes the records, and returns their receipt. It needs only the right `erase`, and a quorum of
+ * each key's replicas. If it fails without a receipt, some records may have been deleted; repeat
+ * the call. `cb` must not be NULL.
+ *
+ * Errors of the call: KHO_EKEYSIZE and KHO_ECOLLECTIONNAME. The status can be that of a failed
+ * delete, or one of these, before anything is deleted: KHO_EUNSIGNED (the cluster is not secured),
+ * KHO_EHELD, KHO_EDENIED, KHO_ENOCOLLECTION, -E2BIG (the groups need more parts), -ENOENT (no such
+ * node) or -EBUSY (the node still has partitions). */
+KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uint32_t deadline_ms,
+                      kho_receipt_cb cb, void *arg, kho_call_id *ret_call);
+
+/* Asks the nodes for the statements that a receipt lacks, and returns the new receipt. The call may
+ * be repeated at any time, and returns a complete receipt unchanged. It never deletes a key of the
+ * receipt again. It does delete older keys of the receipt's groups that only a node which was away
+ * knows. `flags` is 0 or KHO_ERASE_NOW, and the bytes are copied.
+ *
+ * It needs the right `erase`. An auditor can advance a receipt that waits only for rewrites. The
+ * status can be KHO_ERECEIPT, KHO_ECLUSTER (the receipt is from another cluster), KHO_EDENIED or
+ * that of a failed delete. */
+KHO_API int kho_receipt_advance(struct kho *client, const void *bytes, size_t len, unsigned flags,
+                                uint32_t deadline_ms, kho_receipt_cb cb, void *arg,
+                                kho_call_id *ret_call);
+
+/* Decodes a receipt, and verifies it against the CA certificates in the PEM file `ca_file`. If that
+ * is NULL, nothing is verified. The bytes are copied. The caller frees *ret_receipt with
+ * kho_receipt_free.
+ *
+ * Returns 0, -ENOMEM, KHO_ECERTFILES, or KHO_ERECEIPT if the receipt is damaged, edited or forged.
+ * After an error, `ret_error` has a sentence that names the cause. */
+KHO_API int kho_receipt_read(const void *bytes, size_t len, const char *ca_file,
+                             struct kho_receipt **ret_receipt,
+                             char ret_error[KHO_RECEIPT_ERROR_SIZE]);
+/* NULL is allowed. */
+KHO_API void kho_receipt_free(struct kho_receipt *receipt);
+
+/* Returns 1 if the receipt erases the record with this key and version, and 0 otherwise. That is a
+ * lower version of one of its keys, or a record of one of its groups from before `time_ms`. Pass
+ * the version zero if it is unknown. */
+KHO_API int kho_receipt_erases(const struct kho_receipt *receipt, const void *key, size_t key_len,
+                               struct kho_version version);
+
+#ifdef __cplusplus
+}
+#endif
+
+#endif
