@@ -200,6 +200,23 @@
     X(plaintext_continued, "a node that gets a master key appends to an unencrypted segment")      \
     X(plaintext_kept, "a node that gets a master key does not rewrite its segments")               \
     X(rotation_skipped, "the manifest stays encrypted with the old master key")                    \
+    X(audit_probe_unlogged, "a PROBE is not written to the audit log")                             \
+    X(audit_read_unlogged, "a READ that waits for the disk is not written to the audit log")       \
+    X(audit_write_unlogged, "a write is not written to the audit log")                             \
+    X(audit_range_unlogged, "a listing is not written to the audit log")                           \
+    X(audit_map_unlogged, "a new map is not written to the audit log")                             \
+    X(audit_fails_open, "a shard serves audited requests although its log is full")                \
+    X(audit_window_ignored, "a shard serves audited requests while its log is stalled")            \
+    X(audit_not_synced, "an audit block is written without RWF_DSYNC")                             \
+    X(audit_gap_hidden, "the first audit block after a crash has no flag")                         \
+    X(audit_tail_served, "an auditor gets blocks that the state file does not cover")              \
+    X(audit_freed_early, "audit blocks are freed once one auditor has them")                       \
+    X(audit_removal_frees, "removing an auditor frees the blocks that it lacks")                   \
+    X(audit_ack_unbounded, "an auditor may acknowledge blocks that do not exist yet")              \
+    X(audit_admin_reads, "an admin may read the audit log")                                        \
+    X(audit_unfair, "one service may use up the audit log of all")                                 \
+    X(audit_no_reserve, "services may use the part of the audit log that is for admins")           \
+    X(audit_key_reused, "a restarted shard continues with the data key of its last audit file")    \
     X(footer_searched, "compaction and streams look for blocks inside footers")                    \
     X(headers_without_secret, "a node with a certificate writes headers that clients can imitate") \
     X(unprotected_continued, "a node that gets a certificate appends to an unprotected segment")   \

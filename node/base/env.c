@@ -4,6 +4,8 @@
  * it would exceed the budget or the heap is exhausted. Each caller decides how to handle that. */
 #include "node/base/env.h"
 
+#include <kho/error.h>
+
 #include <stdarg.h>
 
 void env_init(struct shard_env *env, uint64_t memory_max, uint64_t seed)
@@ -59,4 +61,32 @@ void env_log(struct shard_env *env, enum event_level level, const char *format, 
 void env_push_op(struct shard_env *env, struct op *op)
 {
     queue_push(&env->outbox, &op->link);
+}
+
+const char *env_error_text(int error, char *buffer, size_t size)
+{
+    const char *sentence = kho_error_sentence(error);
+    if (sentence != NULL)
+        snprintf(buffer, size, "%s", sentence);
+    else if (error == -EIO)
+        snprintf(buffer, size, "input/output error (EIO)");
+    else if (error == -ENOSPC)
+        snprintf(buffer, size, "no space left on the device (ENOSPC)");
+    else if (error == -EDQUOT)
+        snprintf(buffer, size, "disk quota exceeded (EDQUOT)");
+    else if (error == -EMFILE)
+        snprintf(buffer, size, "too many open files: raise LimitNOFILE (EMFILE)");
+    else if (error == -ENFILE)
+        snprintf(buffer, size, "too many open files in the system (ENFILE)");
+    else if (error == -ECANCELED)
+        snprintf(buffer, size, "the kernel cannot start an I/O thread: raise TasksMax (ECANCELED)");
+    else if (error == -ENOENT)
+        snprintf(buffer, size, "no such file (ENOENT)");
+    else if (error == -EACCES || error == -EPERM)
+        snprintf(buffer, size, "permission denied for the node's user (EACCES)");
+    else if (error == -ENOMEM)
+        snprintf(buffer, size, "no memory left within the node's limit (ENOMEM)");
+    else
+        snprintf(buffer, size, "error %d", -error);
+    return buffer;
 }

@@ -5,6 +5,8 @@
 
 #include "node/base/op.h"
 
+#include <errno.h>
+
 struct shard_env {
     struct queue outbox; /* ops for the driver, linked by op.link */
     /* A ring buffer. If it is full, the oldest event is dropped and counted. */
@@ -27,5 +29,15 @@ void env_release(struct shard_env *env, void *memory, size_t size);
 void env_log(struct shard_env *env, enum event_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 void env_push_op(struct shard_env *env, struct op *op);
+
+/* Returns true if the error is a lack of file descriptors or memory. An open that failed this way
+ * changed nothing on disk, so it may be retried. For any other op, these errors are final (R4). */
+static inline bool env_open_error_transient(int error)
+{
+    return error == -EMFILE || error == -ENFILE || error == -ENOMEM;
+}
+/* Writes a readable description of an error code to `buffer`, and returns `buffer`. An unknown code
+ * is printed as a number. */
+const char *env_error_text(int error, char *buffer, size_t size);
 
 #endif

@@ -52,18 +52,32 @@ enum op_kind {
 enum { OP_OPEN_CREATE = 1, OP_OPEN_DIRECT = 2, OP_WRITE_DURABLE = 4, OP_ALLOCATE_ZEROS = 8 };
 
 /* The part of the core that receives an op's completion. */
-enum op_owner { OP_OWNER_STORE = 1, OP_OWNER_CONN };
+enum op_owner { OP_OWNER_STORE = 1, OP_OWNER_CONN, OP_OWNER_AUDIT };
 
-enum file_kind { FILE_SEGMENT = 1, FILE_MANIFEST, FILE_MAP };
+enum file_kind { FILE_SEGMENT = 1, FILE_MANIFEST, FILE_MAP, FILE_AUDIT, FILE_AUDIT_STATE };
+
+/* The audit log uses the file handles below this one, and the store uses the others. */
+enum { FILE_HANDLES_AUDIT = 3 };
 
 /* Identifies a file in the shard's directory. The driver builds the name: "segment-%016llx",
- * "manifest" or "map", with ".new" appended for a temporary file. `id` is 0 unless the file is a
- * segment. */
+ * "manifest", "map", "audit-%016llx" or "audit-state", with ".new" appended for a temporary file.
+ * `id` is 0 unless the name contains it. */
 struct file_name {
     uint8_t kind; /* enum file_kind */
     bool temporary;
     uint64_t id;
 };
+
+/* Returns the name of a file of this kind, without its id. */
+static inline const char *file_kind_name(enum file_kind kind)
+{
+    static const char *const names[] = {[FILE_SEGMENT] = "segment",
+                                        [FILE_MANIFEST] = "manifest",
+                                        [FILE_MAP] = "map",
+                                        [FILE_AUDIT] = "audit",
+                                        [FILE_AUDIT_STATE] = "audit-state"};
+    return names[kind];
+}
 
 /* A file that was found in the shard's directory at startup. */
 struct file_found {

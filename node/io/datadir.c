@@ -45,35 +45,29 @@ enum { IDENTITY_MAX = 512, IDENTITY_FORMAT = 1 };
 void datadir_file_name(const struct file_name *name, char *ret)
 {
     const char *suffix = name->temporary ? ".new" : "";
-    if (name->kind == FILE_SEGMENT)
-        snprintf(ret, DATADIR_NAME_MAX, "segment-%016llx%s", (unsigned long long)name->id, suffix);
+    const char *base = file_kind_name(name->kind);
+    if (name->kind == FILE_SEGMENT || name->kind == FILE_AUDIT)
+        snprintf(ret, DATADIR_NAME_MAX, "%s-%016llx%s", base, (unsigned long long)name->id, suffix);
     else
-        snprintf(ret, DATADIR_NAME_MAX, "%s%s", name->kind == FILE_MAP ? "map" : "manifest",
-                 suffix);
+        snprintf(ret, DATADIR_NAME_MAX, "%s%s", base, suffix);
 }
 
 bool datadir_file_parse(const char *text, struct file_name *ret_name)
 {
-    struct file_name name = {.kind = 0};
     char formatted[DATADIR_NAME_MAX];
-    if (strncmp(text, "segment-", 8) == 0) {
-        name.kind = FILE_SEGMENT;
-        name.id = strtoull(text + 8, NULL, 16);
-    } else if (strncmp(text, "manifest", 8) == 0) {
-        name.kind = FILE_MANIFEST;
-    } else if (strncmp(text, "map", 3) == 0) {
-        name.kind = FILE_MAP;
-    } else {
-        return false;
-    }
+    const char *dash = strchr(text, '-');
     size_t len = strlen(text);
-    name.temporary = len > 4 && strcmp(text + len - 4, ".new") == 0;
+    struct file_name name = {.temporary = len > 4 && strcmp(text + len - 4, ".new") == 0,
+                             .id = dash != NULL ? strtoull(dash + 1, NULL, 16) : 0};
     /* Accept the name only if formatting it again gives the same text. */
-    datadir_file_name(&name, formatted);
-    if (strcmp(formatted, text) != 0)
-        return false;
-    *ret_name = name;
-    return true;
+    for (name.kind = FILE_SEGMENT; name.kind <= FILE_AUDIT_STATE; name.kind++) {
+        datadir_file_name(&name, formatted);
+        if (strcmp(formatted, text) == 0) {
+            *ret_name = name;
+            return true;
+        }
+    }
+    return false;
 }
 
 void datadir_id_text(const struct kho_id *id, char ret[33])

@@ -60,7 +60,7 @@ int store_create(const struct shard_options *options, struct shard_env *env,
     compaction_init(&store->compaction, shared, &store->log, &store->reader);
     scrub_init(&store->scrub, shared, &store->log, &store->reader.cache);
     stream_init(&store->stream, shared);
-    atomic_file_init(&store->manifest_file, shared, FILE_MANIFEST, STORE_FILE_MANIFEST);
+    state_atomic_file_init(shared, &store->manifest_file, FILE_MANIFEST, STORE_FILE_MANIFEST);
     int error = footer_builder_init(&shared->pending_footer, env, options->footer_entries);
     if (error == 0)
         error = recovery_init(&store->recovery, shared);

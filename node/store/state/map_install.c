@@ -9,7 +9,7 @@
 void map_install_init(struct map_install *map_install, struct store_state *shared)
 {
     *map_install = (struct map_install){.shared = shared};
-    atomic_file_init(&map_install->file, shared, FILE_MAP, STORE_FILE_MAP);
+    state_atomic_file_init(shared, &map_install->file, FILE_MAP, STORE_FILE_MAP);
 }
 
 void map_install_fini(struct map_install *map_install)

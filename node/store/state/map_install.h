@@ -4,7 +4,7 @@
 #ifndef KHO_NODE_STORE_STATE_MAP_INSTALL_H
 #define KHO_NODE_STORE_STATE_MAP_INSTALL_H
 
-#include "node/store/state/atomic_file.h"
+#include "node/store/state/state.h"
 
 struct map_install {
     struct store_state *shared;

@@ -169,32 +169,19 @@ int state_mark_all_partitions(struct store_state *shared, const struct map *map,
 
 /* --- Failure ---------------------------------------------------------------------------------- */
 
-const char *state_error_text(int error, char *buffer, size_t size)
+static void atomic_file_submit(void *shared, struct op *op)
 {
-    const char *sentence = kho_error_sentence(error);
-    if (sentence != NULL)
-        snprintf(buffer, size, "%s", sentence);
-    else if (error == -EIO)
-        snprintf(buffer, size, "input/output error (EIO)");
-    else if (error == -ENOSPC)
-        snprintf(buffer, size, "no space left on the device (ENOSPC)");
-    else if (error == -EDQUOT)
-        snprintf(buffer, size, "disk quota exceeded (EDQUOT)");
-    else if (error == -EMFILE)
-        snprintf(buffer, size, "too many open files: raise LimitNOFILE (EMFILE)");
-    else if (error == -ENFILE)
-        snprintf(buffer, size, "too many open files in the system (ENFILE)");
-    else if (error == -ECANCELED)
-        snprintf(buffer, size, "the kernel cannot start an I/O thread: raise TasksMax (ECANCELED)");
-    else if (error == -ENOENT)
-        snprintf(buffer, size, "no such file (ENOENT)");
-    else if (error == -EACCES || error == -EPERM)
-        snprintf(buffer, size, "permission denied for the node's user (EACCES)");
-    else if (error == -ENOMEM)
-        snprintf(buffer, size, "no memory left within the node's limit (ENOMEM)");
-    else
-        snprintf(buffer, size, "error %d", -error);
-    return buffer;
+    state_push_op(shared, op, op->kind, PURPOSE_ATOMIC_FILE, op->context);
+}
+
+void state_atomic_file_init(struct store_state *shared, struct atomic_file *writer,
+                            enum file_kind kind, int32_t file)
+{
+    struct atomic_file_owner owner = {.env = shared->env,
+                                      .alignment = shared->options.alignment,
+                                      .submit = atomic_file_submit,
+                                      .argument = shared};
+    atomic_file_init(writer, owner, kind, file);
 }
 
 void state_fail_read_only(struct store_state *shared, const char *what, uint64_t segment,

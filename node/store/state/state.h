@@ -8,6 +8,7 @@
 
 #include <proto/map.h>
 
+#include "node/base/atomic_file.h"
 #include "node/base/config.h"
 #include "node/base/env.h"
 #include "node/store/format/footer.h"
@@ -34,7 +35,12 @@ enum store_purpose {
 };
 
 /* File handles: three fixed ones, then one per segment slot. */
-enum { STORE_FILE_MANIFEST = 0, STORE_FILE_MAP = 1, STORE_FILE_STRAY = 2, STORE_FILE_FIRST = 3 };
+enum {
+    STORE_FILE_MANIFEST = FILE_HANDLES_AUDIT,
+    STORE_FILE_MAP,
+    STORE_FILE_STRAY,
+    STORE_FILE_FIRST
+};
 static inline int32_t state_segment_file(uint32_t slot)
 {
     return (int32_t)(STORE_FILE_FIRST + slot);
@@ -99,6 +105,10 @@ static inline void state_push_op(struct store_state *shared, struct op *op, enum
     env_push_op(shared->env, op);
 }
 
+/* Initialises a writer whose ops belong to the store. */
+void state_atomic_file_init(struct store_state *shared, struct atomic_file *writer,
+                            enum file_kind kind, int32_t file);
+
 /* Copies and decodes a map without making it current. Returns 0, -ENOMEM or an error of
  * map_decode(). The caller must pass *ret_map to state_map_adopt() or state_map_release(). */
 int state_map_copy(struct store_state *shared, const uint8_t *bytes, size_t length,
@@ -149,14 +159,13 @@ int state_mark_all_partitions(struct store_state *shared, const struct map *map,
  * `segment` is the id of the segment that it concerned, or 0 for another file. */
 void state_fail_read_only(struct store_state *shared, const char *what, uint64_t segment,
                           uint64_t offset, int error);
-/* Returns true if the error is a lack of file descriptors or memory. An open that failed this way
- * changed nothing on disk, so it may be retried. For any other op, these errors are final (R4). */
 static inline bool state_open_error_transient(int error)
 {
-    return error == -EMFILE || error == -ENFILE || error == -ENOMEM;
+    return env_open_error_transient(error);
 }
-/* Writes a readable description of an error code to `buffer`, and returns `buffer`. An unknown code
- * is printed as a number. */
-const char *state_error_text(int error, char *buffer, size_t size);
+static inline const char *state_error_text(int error, char *buffer, size_t size)
+{
+    return env_error_text(error, buffer, size);
+}
 
 #endif

@@ -5,13 +5,22 @@
  *
  * Only one write per file can be in flight. The data is held in a buffer that belongs to the
  * struct. */
-#ifndef KHO_NODE_STORE_STATE_ATOMIC_FILE_H
-#define KHO_NODE_STORE_STATE_ATOMIC_FILE_H
+#ifndef KHO_NODE_BASE_ATOMIC_FILE_H
+#define KHO_NODE_BASE_ATOMIC_FILE_H
 
-#include "node/store/state/state.h"
+#include "node/base/env.h"
+
+struct atomic_file_owner {
+    struct shard_env *env;
+    uint32_t alignment;
+    /* Queues an op, whose `context` is the writer. The owner passes its completion to
+     * atomic_file_completed(). */
+    void (*submit)(void *argument, struct op *op);
+    void *argument;
+};
 
 struct atomic_file {
-    struct store_state *shared;
+    struct atomic_file_owner owner;
     struct file_name name; /* the temporary name, under which the new file is written */
     int32_t file;
     uint8_t step; /* 0 if idle */
@@ -26,8 +35,8 @@ struct atomic_file {
     struct op op;
 };
 
-void atomic_file_init(struct atomic_file *writer, struct store_state *shared, enum file_kind kind,
-                      int32_t file);
+void atomic_file_init(struct atomic_file *writer, struct atomic_file_owner owner,
+                      enum file_kind kind, int32_t file);
 void atomic_file_fini(struct atomic_file *writer);
 static inline bool atomic_file_busy(const struct atomic_file *writer)
 {

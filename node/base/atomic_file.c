@@ -1,35 +1,36 @@
-/* atomic_file.c: replaces the manifest or the map atomically (atomic_file.h).
+/* atomic_file.c: replaces a small file atomically (atomic_file.h).
  *
  * The steps run one after another: open FILE.new, write, sync, rename over FILE, close, and sync
  * the directory. A failure closes the file and ends the attempt. The next start removes any
  * leftover file. */
-#include "node/store/state/atomic_file.h"
+#include "node/base/atomic_file.h"
+
+#include <base/mutation.h>
 
 enum { STEP_IDLE, STEP_OPEN, STEP_WRITE, STEP_SYNC, STEP_RENAME, STEP_CLOSE, STEP_SYNC_DIR };
 
-void atomic_file_init(struct atomic_file *writer, struct store_state *shared, enum file_kind kind,
-                      int32_t file)
+void atomic_file_init(struct atomic_file *writer, struct atomic_file_owner owner,
+                      enum file_kind kind, int32_t file)
 {
     *writer = (struct atomic_file){
-        .shared = shared, .name = {.kind = (uint8_t)kind, .temporary = true}, .file = file};
+        .owner = owner, .name = {.kind = (uint8_t)kind, .temporary = true}, .file = file};
 }
 
 void atomic_file_fini(struct atomic_file *writer)
 {
-    if (writer->shared == NULL)
+    if (writer->owner.env == NULL)
         return;
-    env_release(writer->shared->env, writer->buffer, writer->buffer_bytes);
+    env_release(writer->owner.env, writer->buffer, writer->buffer_bytes);
     writer->buffer = NULL;
     writer->buffer_bytes = 0;
 }
 
 uint8_t *atomic_file_prepare(struct atomic_file *writer, size_t length)
 {
-    struct store_state *shared = writer->shared;
-    size_t padded = kho_round_up(length, shared->options.alignment);
+    size_t padded = kho_round_up(length, writer->owner.alignment);
     KHO_ASSERT(!atomic_file_busy(writer));
     if (padded > writer->buffer_bytes) {
-        uint8_t *buffer = env_allocate(shared->env, padded, shared->options.alignment);
+        uint8_t *buffer = env_allocate(writer->owner.env, padded, writer->owner.alignment);
         if (buffer == NULL)
             return NULL;
         atomic_file_fini(writer);
@@ -44,7 +45,11 @@ uint8_t *atomic_file_prepare(struct atomic_file *writer, size_t length)
 static void start_step(struct atomic_file *writer, uint8_t step, enum op_kind kind)
 {
     struct op *op = &writer->op;
-    *op = (struct op){.file = writer->file, .conn = -1, .name = writer->name};
+    *op = (struct op){.kind = (uint8_t)kind,
+                      .file = writer->file,
+                      .conn = -1,
+                      .name = writer->name,
+                      .context = writer};
     writer->step = step;
     writer->rename_started |= kind == OP_RENAME;
     op->name.temporary = !writer->in_place;
@@ -60,7 +65,7 @@ static void start_step(struct atomic_file *writer, uint8_t step, enum op_kind ki
         op->data = writer->buffer;
         op->len = (uint32_t)writer->length;
     }
-    state_push_op(writer->shared, op, kind, PURPOSE_ATOMIC_FILE, writer);
+    writer->owner.submit(writer->owner.argument, op);
 }
 
 static void start_write(struct atomic_file *writer, bool in_place, uint64_t offset)
@@ -94,12 +99,11 @@ static int classify_error(struct atomic_file *writer, int error)
         return -ENOSPC;
     if (writer->step != STEP_OPEN)
         return error == -ENOMEM ? -EIO : error;
-    if (!state_open_error_transient(error))
+    if (!env_open_error_transient(error))
         return error;
     if (!writer->open_error_logged)
-        env_log(writer->shared->env, EVENT_WARNING, "cannot open the file '%s' for writing: %s",
-                writer->name.kind == FILE_MAP ? "map" : "manifest",
-                state_error_text(error, text, sizeof text));
+        env_log(writer->owner.env, EVENT_WARNING, "cannot open the file '%s' for writing: %s",
+                file_kind_name(writer->name.kind), env_error_text(error, text, sizeof text));
     writer->open_error_logged = true;
     return -ENOMEM;
 }
