@@ -23,7 +23,16 @@
 #include "node/io/logger.h"
 #include "node/io/sockets.h"
 
-enum kind { KIND_TEXT, KIND_ADDRESS, KIND_SIZE, KIND_NUMBER, KIND_SWITCH, KIND_LEVEL, KIND_FORMAT };
+enum kind {
+    KIND_TEXT,
+    KIND_ADDRESS,
+    KIND_SIZE,
+    KIND_NUMBER,
+    KIND_DURATION,
+    KIND_SWITCH,
+    KIND_LEVEL,
+    KIND_FORMAT
+};
 
 /* Where an option may be given, and whether a reload can change it. */
 enum scope { COMMAND_LINE, FILE_AT_START, FILE_RELOADED };
@@ -37,7 +46,7 @@ struct spec {
     enum kind kind;
     enum scope scope;
     size_t offset;
-    /* The range of a number, size or choice; for text, the minimum length and the buffer size. */
+    /* The range of a number or choice; for text, the minimum length and the buffer size. */
     uint64_t min, max;
 };
 
@@ -64,6 +73,8 @@ static const struct spec run_specs[] = {
     {"compact-rate", KIND_SIZE, FILE_RELOADED, FIELD(compact_rate), 0, 16 * GIB},
     {"recluster-rate", KIND_SIZE, FILE_RELOADED, FIELD(recluster_rate), 0, 16 * GIB},
     {"scrub-days", KIND_NUMBER, FILE_RELOADED, FIELD(scrub_days), 0, 3650},
+    {"audit-max", KIND_SIZE, FILE_RELOADED, FIELD(audit_bytes_max), MIB, 16384 * GIB},
+    {"erasure-period", KIND_DURATION, FILE_RELOADED, FIELD(erasure_period_ms), 0, 2 * DAY_MS},
     {"empty-commit-ms", KIND_NUMBER, FILE_AT_START, FIELD(empty_commit_ms), 1, 60000},
     {"commits", KIND_NUMBER, FILE_AT_START, FIELD(commits), 1, 16},
     {"busy-poll-us", KIND_NUMBER, FILE_AT_START, FIELD(busy_poll_us), 0, 1000},
@@ -83,7 +94,7 @@ static const struct spec init_specs[] = {
     {"help", KIND_SWITCH, COMMAND_LINE, FIELD(help), 0, 1},
 };
 
-enum { SPECS_MAX = 24, CHECK_SPECS = 2 };
+enum { SPECS_MAX = 32, CHECK_SPECS = 2 };
 static_assert(KHO_COUNT_OF(run_specs) <= SPECS_MAX, "SPECS_MAX is too small");
 static_assert(KHO_COUNT_OF(init_specs) <= SPECS_MAX, "SPECS_MAX is too small");
 
@@ -108,7 +119,9 @@ static bool number_set(struct reader *reader, const struct spec *spec, const cha
                        uint64_t *to)
 {
     uint64_t number = 0;
-    bool good = (spec->kind == KIND_SIZE ? units_parse_size : units_parse_count)(value, &number);
+    bool good = spec->kind == KIND_SIZE       ? units_parse_size(value, &number)
+                : spec->kind == KIND_DURATION ? units_parse_duration(value, &number)
+                                              : units_parse_count(value, &number);
     if (good && number >= spec->min && number <= spec->max) {
         *to = number;
         return true;
@@ -117,6 +130,9 @@ static bool number_set(struct reader *reader, const struct spec *spec, const cha
     if (spec->kind == KIND_SIZE) {
         snprintf(allowed, sizeof allowed, "a size from %s to %s (bytes, or with K, M, G, T)",
                  units_format_size(spec->min, min), units_format_size(spec->max, max));
+    } else if (spec->kind == KIND_DURATION) {
+        snprintf(allowed, sizeof allowed, "a time of up to %lluh (with ms, s, m, h or d)",
+                 (unsigned long long)spec->max / 3600000);
     } else {
         snprintf(allowed, sizeof allowed, "a number from %llu to %llu",
                  (unsigned long long)spec->min, (unsigned long long)spec->max);
@@ -201,6 +217,7 @@ static bool option_set(struct reader *reader, const struct spec *spec, const cha
         return address_set(reader, spec, value, to);
     case KIND_SIZE:
     case KIND_NUMBER:
+    case KIND_DURATION:
         return number_set(reader, spec, value, to);
     case KIND_SWITCH:
         return switch_set(reader, spec, value, to);
@@ -364,11 +381,13 @@ bool options_allow_remote(const struct options *options)
 
 struct shard_tuning options_tuning(const struct options *options, uint32_t shards)
 {
-    /* The shards share the disk, so the rates are divided among them. */
+    /* The shards share the disk, so the rates and the audit log are divided among them. */
     return (struct shard_tuning){.reserve_bytes = options->reserve_bytes,
                                  .compact_rate = (options->compact_rate + shards - 1) / shards,
                                  .recluster_rate = (options->recluster_rate + shards - 1) / shards,
-                                 .scrub_ms = options->scrub_days * DAY_MS};
+                                 .scrub_ms = options->scrub_days * DAY_MS,
+                                 .audit_bytes_max = kho_max(options->audit_bytes_max / shards, MIB),
+                                 .erasure_period_ms = options->erasure_period_ms};
 }
 
 void options_shard(const struct options *options, uint32_t shards, struct shard_options *ret_shard,
@@ -390,6 +409,8 @@ void options_shard(const struct options *options, uint32_t shards, struct shard_
     ret_shard->compact_rate = tuning.compact_rate;
     ret_shard->recluster_rate = tuning.recluster_rate;
     ret_shard->scrub_ms = tuning.scrub_ms;
+    ret_shard->audit_bytes_max = tuning.audit_bytes_max;
+    ret_shard->erasure_period_ms = tuning.erasure_period_ms;
 }
 
 /* The default number of clients always passes, so that --certs alone never stops a node. */
@@ -450,6 +471,8 @@ static void run_defaults(struct options *options)
                                 .compact_rate = shard.compact_rate,
                                 .recluster_rate = shard.recluster_rate,
                                 .scrub_days = shard.scrub_ms / DAY_MS,
+                                .audit_bytes_max = 4 * GIB,
+                                .erasure_period_ms = shard.erasure_period_ms,
                                 .empty_commit_ms = shard.empty_commit_ms,
                                 .commits = shard.commits_max,
                                 .busy_poll_us = 50,
@@ -504,6 +527,8 @@ static const char *value_text(const struct spec *spec, const void *field, char *
         return value != 0 ? "yes" : "no";
     if (spec->kind == KIND_LEVEL || spec->kind == KIND_FORMAT)
         return choice_name(spec, value);
+    if (spec->kind == KIND_DURATION)
+        return units_format_duration((double)value / 1000, buffer);
     if (value < spec->min)
         return "unset";
     return (spec->kind == KIND_SIZE ? units_format_size : units_format_count)(value, buffer);

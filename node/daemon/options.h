@@ -26,6 +26,8 @@ struct options {
     uint64_t reserve_bytes;
     uint64_t compact_rate;
     uint64_t scrub_days;
+    uint64_t audit_bytes_max;
+    uint64_t erasure_period_ms;
     uint64_t empty_commit_ms;
     uint64_t commits;
     uint64_t busy_poll_us;

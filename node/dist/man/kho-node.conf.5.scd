@@ -16,6 +16,7 @@ Lines that start with # or ; are comments. An unknown name is an error. The
 command line overrides the file.
 
 A SIZE is a number of bytes, optionally with K, M, G or T (powers of 1,024).
+A TIME needs a unit, as in 30s, 10m, 6h or 2d.
 
 *systemctl reload kho-node* makes the node read the file again. The node logs
 which changes it has applied, and which need a restart. Before a restart, check
