@@ -18,7 +18,7 @@ void shard_options_init(struct shard_options *options)
         .empty_commit_ms = 50,
         .write_idle_ms = 200,
         .reserve_bytes = 1ull << 30,
-        .compact_rate = 64u << 20,
+        .compact_rate = COMPACT_RATE_DEFAULT,
         .recluster_rate = 8u << 20,
         .compact_dead_percent = 50,
         .scrub_ms = 14ull * 24 * 3600 * 1000,

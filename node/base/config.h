@@ -7,6 +7,8 @@
 
 /* The default and the maximum of shard_options.footer_entries. */
 enum { FOOTER_ENTRIES = 16384 };
+/* The default of shard_options.compact_rate. */
+enum { COMPACT_RATE_DEFAULT = 64 << 20 };
 
 struct shard_options {
     uint32_t shard;       /* the index of this shard */

@@ -58,6 +58,7 @@ int store_create(const struct shard_options *options, struct shard_env *env,
     prealloc_init(&store->prealloc, shared);
     map_install_init(&store->map_install, shared);
     compaction_init(&store->compaction, shared, &store->log, &store->reader);
+    store->rewrite = (struct rewrite){shared, &store->compaction.reclaim, &store->prealloc, 0};
     scrub_init(&store->scrub, shared, &store->log, &store->reader.cache);
     stream_init(&store->stream, shared);
     state_atomic_file_init(shared, &store->manifest_file, FILE_MANIFEST, STORE_FILE_MANIFEST);
@@ -560,8 +561,7 @@ static bool segment_affordable(const struct store *store)
     const struct store_state *shared = &store->shared;
     uint64_t reserve = store->compaction.out_of_space ? 0 : shared->options.reserve_bytes / 4;
     /* A reused file needs no more space. */
-    bool has_spare_file = shared->spare_segment_id != 0 && !shared->recycling_fails;
-    return has_spare_file || shared->disk_free == UINT64_MAX ||
+    return state_has_spare_file(shared) || shared->disk_free == UINT64_MAX ||
            shared->disk_free >= shared->options.segment_bytes + reserve;
 }
 
@@ -594,6 +594,8 @@ static void segment_throttle(struct store *store, struct kho_now now)
         return;
     uint64_t wanted =
         log_prealloc_zero_target(&store->log, store->shared.options.segment_bytes, now);
+    if (log_rewrite_waits(&store->log))
+        wanted = kho_max(wanted, prealloc_hurry(&store->prealloc, now));
     prealloc_throttle(&store->prealloc, wanted, wanted == LOG_SEGMENT_AT_ONCE, now);
 }
 
@@ -734,6 +736,7 @@ void store_step_end(struct store *store, struct kho_now now)
     /* Record damage before a segment is reclaimed, so that a damaged file is not reused. */
     damage_record_list(&store->shared, &store->reader.damaged);
     if (store->phase == STORE_READY) {
+        rewrite_step(&store->rewrite, now);
         compaction_step(&store->compaction, now);
         scrub_step(&store->scrub, now);
         stream_step(&store->stream, now);

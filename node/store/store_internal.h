@@ -5,6 +5,7 @@
 #include "node/store/log/log.h"
 #include "node/store/log/prealloc.h"
 #include "node/store/maintenance/compaction.h"
+#include "node/store/maintenance/rewrite.h"
 #include "node/store/maintenance/scrub.h"
 #include "node/store/read/reader.h"
 #include "node/store/read/stream.h"
@@ -27,6 +28,7 @@ struct store {
     struct prealloc prealloc;
     struct recovery recovery;
     struct compaction compaction;
+    struct rewrite rewrite;
     struct scrub scrub;
     struct stream stream;
     struct map_install map_install;

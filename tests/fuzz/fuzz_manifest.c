@@ -120,7 +120,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
     struct manifest manifest;
-    if (n > 2)
+    if (n > 3)
         return 0;
     if (g_env.memory_max == 0)
         env_init(&g_env, MEMORY, 1);
@@ -157,6 +157,11 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
         manifest.promise_mark = 99;
         manifest.watermarks[3] = (struct watermark){.counter = 77, .purge_generation = 1};
         KHO_ASSERT(manifest_reclaim(&manifest, 0) == 0);
+    }
+    if (n == 3) {
+        manifest.rewrite_below = 3;
+        manifest.erasure = (struct manifest_erasure){
+            .generation = 2, .boundary = 8, .gained_epoch = 2, .started_ms = 9, .waiting_ms = 10};
     }
     size_t length = manifest_length(&manifest);
     KHO_ASSERT(length <= max);

@@ -18,6 +18,8 @@ enum {
     AT_PROMISE_MARK = 160,
     AT_SECRET = 168,
     AT_PROTECTED_FROM = 184,
+    AT_REWRITE_BELOW = 192,
+    AT_ERASURE = 200,
     AT_CHECKPOINT_SUM = 40
 };
 
@@ -360,9 +362,19 @@ static struct damage_marker *marker_add(struct manifest *manifest)
     return marker;
 }
 
+void manifest_raise_erasure_generation(struct manifest *manifest)
+{
+    if (manifest->erasure.generation == 0)
+        return;
+    manifest->erasure.generation++;
+    manifest->erasure.raised_in = manifest->generation + 1;
+}
+
 struct damage_marker *manifest_open_marker(struct manifest *manifest, uint8_t kind, uint64_t epoch,
                                            uint64_t now_ms, bool versions_known)
 {
+    if (!KHO_MUTATION(generation_ignores_damage))
+        manifest_raise_erasure_generation(manifest);
     for (uint32_t i = 0; i < manifest->markers.count; i++) {
         struct damage_marker *e = manifest_marker(manifest, i);
         if (e->kind == kind && e->epoch == epoch && e->versions_known == versions_known)
@@ -456,9 +468,22 @@ static uint32_t count_watermarks(const struct manifest *manifest)
     return count;
 }
 
+/* Returns the oldest format that can hold the manifest. */
+static uint16_t format_needed(const struct manifest *m)
+{
+    if (m->rewrite_below != 0 || m->erasure.generation != 0)
+        return 5;
+    return m->protected_from != 0 ? 4 : m->promise_mark != 0 ? 3 : 2;
+}
+
+static size_t header_bytes(uint16_t format)
+{
+    return format >= 5 ? MANIFEST_HEADER_5 : MANIFEST_HEADER;
+}
+
 size_t manifest_length(const struct manifest *manifest)
 {
-    return MANIFEST_HEADER + (size_t)manifest->listed * MANIFEST_SEGMENT +
+    return header_bytes(format_needed(manifest)) + (size_t)manifest->listed * MANIFEST_SEGMENT +
            (size_t)manifest->markers.count * marker_bytes(manifest->partitions) +
            (size_t)manifest->damages.count * MANIFEST_DAMAGE +
            (size_t)count_watermarks(manifest) * MANIFEST_WATERMARK +
@@ -537,10 +562,38 @@ static uint8_t *encode_lists(const struct manifest *manifest, uint8_t *p)
     return p;
 }
 
+static void encode_erasure(const struct manifest *m, uint8_t *to)
+{
+    kho_store64(to + AT_REWRITE_BELOW, m->rewrite_below);
+    kho_store64(to + AT_ERASURE, m->erasure.generation);
+    kho_store64(to + AT_ERASURE + 8, m->erasure.boundary);
+    kho_store64(to + AT_ERASURE + 16, m->erasure.gained_epoch);
+    kho_store64(to + AT_ERASURE + 24, m->erasure.started_ms);
+    kho_store64(to + AT_ERASURE + 32, m->erasure.running_ms);
+    kho_store64(to + AT_ERASURE + 40, m->erasure.waiting_ms);
+}
+
+/* Returns false if the fields are invalid. `next_segment` must have been decoded. */
+static bool decode_erasure(struct manifest *m, const uint8_t *from)
+{
+    struct manifest_erasure *e = &m->erasure;
+    m->rewrite_below = kho_load64(from + AT_REWRITE_BELOW);
+    *e = (struct manifest_erasure){.generation = kho_load64(from + AT_ERASURE),
+                                   .boundary = kho_load64(from + AT_ERASURE + 8),
+                                   .gained_epoch = kho_load64(from + AT_ERASURE + 16),
+                                   .started_ms = kho_load64(from + AT_ERASURE + 24),
+                                   .running_ms = kho_load64(from + AT_ERASURE + 32),
+                                   .waiting_ms = kho_load64(from + AT_ERASURE + 40)};
+    uint64_t latest_ms = kho_max(e->started_ms, kho_max(e->running_ms, e->waiting_ms));
+    return kho_max(m->rewrite_below, e->boundary) <= m->next_segment &&
+           kho_max(e->generation, latest_ms) <= MONOTONIC_MAX &&
+           (e->generation != 0 || (e->boundary | e->gained_epoch | latest_ms) == 0);
+}
+
 void manifest_encode(const struct manifest *m, uint8_t *to)
 {
     size_t length = manifest_length(m);
-    uint16_t format = m->protected_from != 0 ? 4 : m->promise_mark != 0 ? 3 : 2;
+    uint16_t format = format_needed(m);
     memset(to, 0, length);
     kho_store32(to, MANIFEST_MAGIC);
     kho_store16(to + 4, format);
@@ -566,7 +619,9 @@ void manifest_encode(const struct manifest *m, uint8_t *to)
     kho_store64(to + AT_PROMISE_MARK, m->promise_mark);
     memcpy(to + AT_SECRET, m->secret.bytes, 16);
     kho_store64(to + AT_PROTECTED_FROM, m->protected_from);
-    uint8_t *end = encode_lists(m, to + MANIFEST_HEADER);
+    if (format >= 5)
+        encode_erasure(m, to);
+    uint8_t *end = encode_lists(m, to + header_bytes(format));
     KHO_ASSERT((size_t)(end - to) == length);
     struct kho_id checksum = manifest_checksum(to, length);
     memcpy(to + 16, checksum.bytes, 16);
@@ -745,8 +800,11 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
     m->promise_mark = kho_load64(from + AT_PROMISE_MARK);
     memcpy(m->secret.bytes, from + AT_SECRET, 16);
     m->protected_from = kho_load64(from + AT_PROTECTED_FROM);
+    size_t header = header_bytes(kho_load16(from + 6));
+    if (length < header || (header > MANIFEST_HEADER && !decode_erasure(m, from)))
+        return KHO_EMALFORMED;
     uint64_t expected_length =
-        MANIFEST_HEADER + (uint64_t)segments * MANIFEST_SEGMENT +
+        header + (uint64_t)segments * MANIFEST_SEGMENT +
         (uint64_t)markers * marker_bytes(partitions) + (uint64_t)damages * MANIFEST_DAMAGE +
         (uint64_t)watermarks * MANIFEST_WATERMARK + (uint64_t)reclaimed * MANIFEST_RECLAIMED;
     if (partitions > KHO_PARTITIONS_MAX || expected_length != length || m->shard_count == 0 ||
@@ -766,7 +824,7 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
         m->checkpoint_offset = m->checkpoint_damaged ? 0 : at;
     }
     int error = partitions > 0 ? manifest_set_partitions(m, partitions) : 0;
-    const uint8_t *p = from + MANIFEST_HEADER;
+    const uint8_t *p = from + header;
     if (error == 0)
         error = decode_segments(m, &p, segments);
     if (error == 0)

@@ -6,14 +6,14 @@
  * watermarks and reclaimed segments; zeros up to a multiple of 4,096; the checkpoint; and zeros up
  * to the disk's alignment.
  *
- * Header (192 bytes)
+ * Header (192 bytes, or 256 from format 5 on)
  *    off len field
  *      0   4 magic "khoN"
- *      4   2 format       4 if there is a secret, else 3 if there is a promise mark, else 2;
- *                         format 1 has no checkpoint
- *      6   2 least_reader the format if that is 3 or 4, else 1. An older reader would forget the
- *                         promises, and would take records with a lineage, or protected segments,
- *                         for corruption
+ *      4   2 format       5 if `rewrite_below` or `erasures` is set, else 4 if there is a secret,
+ *                         else 3 if there is a promise mark, else 2; format 1 has no checkpoint
+ *      6   2 least_reader the format if that is at least 3, else 1. An older reader would forget
+ *                         the promises and the erasures, and would take records with a lineage, or
+ *                         protected segments, for corruption
  *      8   8 length       of the header and the five lists
  *     16  16 checksum     XXH3-128, canonical byte order, of the bytes from 32 to `length`,
  *                         seeded with the XXH3-64 of the first 16 bytes
@@ -42,6 +42,17 @@
  *                         changed
  *    184   8 protected_from  the id of the first protected segment, at most `next_segment`; 0 if
  *                         there is no secret
+ *    192   8 rewrite_below  all segments below this id are being replaced, or have been
+ *                         (rewrite.h); at most `next_segment`
+ *    200   8 erasures     the erasure generation (R14); 0 until a boundary was requested, and the
+ *                         remaining fields are then 0 too
+ *    208   8 boundary     the highest erasure boundary; at most `next_segment`
+ *    216   8 gained_epoch the generation covers all partitions that were gained up to this epoch
+ *    224   8 started_ms   wall time at which the latest rewrite for an erasure began, or 0
+ *    232   8 running_ms   wall time of the first boundary that this rewrite covers; 0 once it has
+ *                         ended
+ *    240   8 waiting_ms   wall time of the first boundary that it does not cover, or 0
+ *    248   8 reserved
  *
  * The headers in a protected segment hold the secret in place of the incarnation. Readers search
  * for headers after damage, and a stream starts at an offset that the client chooses. They then
@@ -125,7 +136,8 @@ struct shard_env;
 
 enum {
     MANIFEST_HEADER = 192,
-    MANIFEST_FORMAT = 4,
+    MANIFEST_HEADER_5 = 256, /* from format 5 on */
+    MANIFEST_FORMAT = 5,
     MANIFEST_MARK_MIN = 1, /* a promise mark that refuses no ballot */
     MANIFEST_CHECKPOINT = 4096,
     MANIFEST_SEGMENT = 88,
@@ -246,6 +258,13 @@ struct checkpoint {
     uint64_t durable, footers;
 };
 
+/* The state of the shard's erasures; see the layout above. */
+struct manifest_erasure {
+    uint64_t generation, boundary, gained_epoch, started_ms, running_ms, waiting_ms;
+    /* Not persisted: the first generation of the manifest that holds the current `generation`. */
+    uint64_t raised_in;
+};
+
 /* A growable array. */
 struct list {
     void *items;
@@ -260,6 +279,8 @@ struct manifest {
     uint64_t promise_mark;
     struct kho_id secret;
     uint64_t protected_from;
+    uint64_t rewrite_below;
+    struct manifest_erasure erasure;
     uint32_t partitions;
     struct list segments; /* struct segment, indexed by slot */
     /* Slots of the oldest and newest listed segment, and the number listed. */
@@ -304,6 +325,20 @@ static inline struct identity manifest_segment_identity(const struct manifest *m
         identity.incarnation = manifest->secret;
     return identity;
 }
+
+/* Returns true if a rewrite must replace the segment (rewrite.h). */
+static inline bool manifest_must_rewrite(const struct manifest *manifest,
+                                         const struct segment *segment)
+{
+    return segment->id < manifest->rewrite_below;
+}
+/* Returns false if the file of the segment with this id must be removed rather than reused. */
+static inline bool manifest_may_recycle(const struct manifest *manifest, uint64_t id)
+{
+    return id >= kho_max(manifest->rewrite_below, manifest->erasure.boundary);
+}
+/* Raises the erasure generation, unless no boundary was ever requested (R14). */
+void manifest_raise_erasure_generation(struct manifest *manifest);
 
 size_t manifest_length(const struct manifest *manifest);
 /* Writes manifest_length() bytes. */
@@ -378,7 +413,9 @@ bool manifest_cut_damage(struct manifest *manifest, uint64_t segment, uint64_t o
  * partition is marked yet. Returns NULL if there is no memory or MANIFEST_MARKERS_MAX is reached.
  *
  * Sharing a marker keeps the list short. It is safe because only a repair in a higher epoch can
- * clear the marker, and that repair starts after all damage of the marker's epoch was found. */
+ * clear the marker, and that repair starts after all damage of the marker's epoch was found.
+ *
+ * Every call raises the erasure generation, because the damage may have cost a tombstone. */
 struct damage_marker *manifest_open_marker(struct manifest *manifest, uint8_t kind, uint64_t epoch,
                                            uint64_t now_ms, bool versions_known);
 void manifest_marker_set(struct manifest *manifest, struct damage_marker *marker,

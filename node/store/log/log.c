@@ -440,6 +440,15 @@ static void switch_segment(struct log *log)
     footer_builder_reset(&log->shared->pending_footer);
 }
 
+/* Returns true if the current segment must be compacted. A segment without a commit cannot be
+ * sealed, because it has no last sequence, so it gets one commit first. */
+static bool must_leave_current(const struct log *log)
+{
+    const struct segment *current = manifest_segment(&log->shared->manifest, log->current);
+    return segment_must_compact(current) ||
+           (log_rewrite_waits(log) && log->position > segment_start(current->alignment));
+}
+
 /* Chooses the segment and offset of a commit, and first writes a footer if one is required. Returns
  * false if no segment has space, or if that footer cannot be written yet. */
 static bool choose_location(struct log *log, struct commit *c)
@@ -452,7 +461,7 @@ static bool choose_location(struct log *log, struct commit *c)
     /* If the current segment must be compacted, switch to the next one now, because compaction
      * handles only sealed segments. `current` is valid here: there is never a next segment without
      * a current one. */
-    if (next_fits && segment_must_compact(manifest_segment(&shared->manifest, log->current)))
+    if (next_fits && must_leave_current(log))
         fits = false;
     if (shared->pending_footer.has_commits &&
         (!fits || !footer_builder_accepts(&shared->pending_footer, c->epoch, c->entry_count)))
@@ -560,18 +569,19 @@ bool log_idle(const struct log *log)
     return log->shared->read_only || (log->filling == NULL && queue_empty(&log->ready));
 }
 
-/* Returns true if a purge is waiting for the current segment to be compacted, and the next segment
- * is available. */
-static bool purge_needs_segment_switch(const struct log *log)
+/* Returns true if a purge or a rewrite is waiting for the current segment to be compacted, and the
+ * next segment is available. */
+static bool needs_segment_switch(const struct log *log)
 {
     return log->next != LOG_NO_SEGMENT &&
-           manifest_segment(&log->shared->manifest, log->current)->has_shadowed;
+           (manifest_segment(&log->shared->manifest, log->current)->has_shadowed ||
+            log_rewrite_waits(log));
 }
 
 bool log_wants_empty_commit(const struct log *log)
 {
     return log_idle(log) && !log->shared->read_only &&
-           (log->durable != log->empty_sequence || purge_needs_segment_switch(log));
+           (log->durable != log->empty_sequence || needs_segment_switch(log));
 }
 
 void log_write_empty_commit(struct log *log, struct kho_now now)

@@ -178,6 +178,13 @@ void log_start_writes(struct log *log, bool include_filling, struct kho_now now)
 /* Returns true if no commit is filling, ready or in flight. Commits that a read-only shard has
  * abandoned do not count. */
 bool log_idle(const struct log *log);
+/* Returns true if a rewrite waits for the log to leave its current segment (rewrite.h). */
+static inline bool log_rewrite_waits(const struct log *log)
+{
+    const struct manifest *manifest = &log->shared->manifest;
+    return log->current != LOG_NO_SEGMENT &&
+           manifest_must_rewrite(manifest, manifest_segment(manifest, log->current));
+}
 /* Returns true if the log is idle and needs an empty commit: either records were written since the
  * last one, or the log should move on to the next segment so that the current one can be
  * compacted. */

@@ -142,8 +142,9 @@ bool log_wants_segment(const struct log *log)
     if (log->current == LOG_NO_SEGMENT)
         return true;
     const struct segment *segment = manifest_segment(&log->shared->manifest, log->current);
-    bool purge_waits = segment->has_shadowed && !state_disk_low(log->shared);
-    return log->position >= segment->size / 8 || !queue_empty(&log->ready) || purge_waits;
+    bool awaited =
+        (segment->has_shadowed || log_rewrite_waits(log)) && !state_disk_low(log->shared);
+    return log->position >= segment->size / 8 || !queue_empty(&log->ready) || awaited;
 }
 
 /* Returns true if the first ready commit does not fit into the current segment. */

@@ -86,10 +86,11 @@ void prealloc_start(struct prealloc *prealloc)
     prealloc->file = state_segment_file(prealloc->slot);
     prealloc->zeroed = 0;
     prealloc->zeros_wanted = PREALLOC_CHUNK;
+    prealloc->hurried_ns = 0;
     prealloc->skip_zeros = false;
     prealloc->waiting = false;
     prealloc->error = 0;
-    prealloc->recycled_id = shared->recycling_fails ? 0 : shared->spare_segment_id;
+    prealloc->recycled_id = state_has_spare_file(shared) ? shared->spare_segment_id : 0;
     if (prealloc->recycled_id != 0)
         shared->spare_segment_id = 0;
     if (prealloc->recycled_id != 0)
@@ -117,6 +118,7 @@ static void reuse_failed(struct prealloc *prealloc, int error)
         env_log(shared->env, EVENT_WARNING, "cannot reuse segment-%016llx: %s; creating a new file",
                 (unsigned long long)prealloc->recycled_id,
                 state_error_text(error, text, sizeof text));
+    shared->stray_files += error == -EIO; /* the file may have either name */
     if (error != 0 && error != -ENOENT && shared->spare_segment_id == 0) {
         shared->spare_segment_id = prealloc->recycled_id;
         shared->recycling_fails = true;
@@ -159,6 +161,7 @@ static void abandon(struct prealloc *prealloc, int error)
         state_fail_read_only(shared, "creating", prealloc->id, prealloc->zeroed, error);
     }
     if (step == STEP_OPEN) {
+        shared->stray_files += prealloc->recycled_id != 0;
         end_attempt(prealloc);
         return;
     }
@@ -223,12 +226,24 @@ void prealloc_throttle(struct prealloc *prealloc, uint64_t zeros_wanted, bool sk
         continue_zeroing(prealloc, now);
 }
 
+uint64_t prealloc_hurry(struct prealloc *prealloc, struct kho_now now)
+{
+    enum { BYTES_PER_MS = 4096 };
+    if (prealloc->hurried_ns == 0)
+        prealloc->hurried_ns = now.mono_ns;
+    return (now.mono_ns - prealloc->hurried_ns) / 1000000 * BYTES_PER_MS;
+}
+
 static void step_after_close(struct prealloc *prealloc)
 {
     if (prealloc->step == STEP_CLOSE && !prealloc->stopping) {
         start_step(prealloc, STEP_UNLINK, OP_UNLINK);
         return;
     }
+    /* A reused file keeps its old records until it has been zeroed. */
+    bool removed = prealloc->step == STEP_UNLINK &&
+                   (prealloc->op.result == 0 || prealloc->op.result == -ENOENT);
+    prealloc->shared->stray_files += prealloc->recycled_id != 0 && !removed;
     end_attempt(prealloc);
 }
 

@@ -38,6 +38,7 @@ struct prealloc {
     uint64_t zeroed_bytes; /* total since startup */
     int error;
     uint64_t zeros_wanted; /* bytes that should be zeroed by now */
+    uint64_t hurried_ns;   /* when prealloc_hurry() was first called for this file, or 0 */
     bool skip_zeros;       /* finish without writing more zeros */
     bool waiting;          /* paused until prealloc_throttle() is called */
     bool stopping;
@@ -66,6 +67,9 @@ bool prealloc_completed(struct prealloc *prealloc, struct op *op, struct kho_now
  * without more zeros. */
 void prealloc_throttle(struct prealloc *prealloc, uint64_t zeros_wanted, bool skip_zeros,
                        struct kho_now now);
+/* Returns the bytes that should be zeroed by now if the segment is needed however little the log
+ * writes. They grow at a low, steady rate from the first call. */
+uint64_t prealloc_hurry(struct prealloc *prealloc, struct kho_now now);
 /* Abandons the segment in progress. The next start removes its temporary file. */
 void prealloc_stop(struct prealloc *prealloc);
 

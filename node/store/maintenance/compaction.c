@@ -22,6 +22,7 @@ enum {
     IDLE_RECORDS_PER_S = 100,    /* below this client load, compaction runs at the full rate */
     RECLUSTER_SLOWDOWN = 4,      /* divides the recluster rate while clients are active */
     SLOWED_FACTOR = 16,          /* the slowed rate is at least compact_rate divided by this */
+    DEADLINE_FACTOR = 4,         /* an erasure's deadline multiplies compact_rate by at most this */
     /* While slowed, the rate is this multiple of the rate that would free space just as fast as
      * clients write. The factor covers the costs of reading and packing, and a margin. */
     KEEP_UP_FACTOR = 4,
@@ -191,13 +192,15 @@ static uint32_t choose_empty(const struct compaction *compaction, struct kho_now
     return found;
 }
 
-/* Returns the next victim, or MANIFEST_NO_SLOT if no compaction is due. Empty segments come first,
- * then those marked for rewriting, then the one with the most dead bytes. */
+/* Returns the next victim that frees space, or MANIFEST_NO_SLOT if none is due. Empty segments come
+ * first, then those that must be compacted, then the one with the most dead bytes. */
 static uint32_t choose_victim(const struct compaction *compaction, struct kho_now now)
 {
     const struct store_state *shared = compaction->shared;
     const struct manifest *manifest = &shared->manifest;
     const struct segment *s;
+    if (shared->options.compact_rate == 0)
+        return MANIFEST_NO_SLOT;
     uint32_t best = choose_empty(compaction, now);
     uint64_t best_dead = 0;
     if (best != MANIFEST_NO_SLOT)
@@ -221,6 +224,23 @@ static uint32_t choose_victim(const struct compaction *compaction, struct kho_no
         return best;
     uint64_t min_dead_bytes = manifest_segment(manifest, best)->size / 100 * LOW_SPACE_DEAD_PERCENT;
     return state_disk_low(shared) && best_dead >= min_dead_bytes ? best : MANIFEST_NO_SLOT;
+}
+
+/* Returns the oldest segment that a rewrite covers and that can be compacted now, or
+ * MANIFEST_NO_SLOT. Copying a segment without dead bytes could use up the last free space. */
+static uint32_t choose_for_rewrite(const struct compaction *compaction, struct kho_now now)
+{
+    const struct store_state *shared = compaction->shared;
+    const struct segment *s;
+    for (uint32_t i = shared->manifest.oldest; i != MANIFEST_NO_SLOT; i = s->newer) {
+        s = manifest_segment(&shared->manifest, i);
+        if (!manifest_must_rewrite(&shared->manifest, s))
+            break;
+        if (s->sealed && !s->uncompactable && !held_for_repair(shared, s) &&
+            now.mono_ns >= s->retry_ns && (s->live_records == 0 || !state_disk_low(shared)))
+            return i;
+    }
+    return MANIFEST_NO_SLOT;
 }
 
 /* Returns true if a segment holds small records that are mostly still in write order. */
@@ -249,7 +269,8 @@ static uint32_t choose_unclustered(const struct compaction *compaction, struct k
 {
     const struct manifest *manifest = &compaction->shared->manifest;
     if (compaction->clients_busy || state_disk_low(compaction->shared) ||
-        compaction->shared->options.recluster_rate == 0)
+        compaction->shared->options.recluster_rate == 0 ||
+        compaction->shared->options.compact_rate == 0)
         return MANIFEST_NO_SLOT;
     uint32_t i = manifest->oldest;
     while (i != MANIFEST_NO_SLOT &&
@@ -277,12 +298,40 @@ static void sample_load(struct compaction *compaction, struct kho_now now)
     compaction->sampled_ns = now.mono_ns;
 }
 
+/* Decides why compaction runs, which sets its pace. Returns the victim for that purpose, or
+ * MANIFEST_NO_SLOT if only reclustering remains. */
+static uint32_t choose_purpose(struct compaction *compaction, struct kho_now now)
+{
+    uint32_t for_space = choose_victim(compaction, now);
+    uint32_t for_rewrite = choose_for_rewrite(compaction, now);
+    bool frees_space = for_space != MANIFEST_NO_SLOT;
+    compaction->rewriting = !frees_space && for_rewrite != MANIFEST_NO_SLOT;
+    compaction->reclustering = !frees_space && !compaction->rewriting;
+    compaction->urgent = frees_space && is_urgent(compaction, now);
+    bool turn = compaction->rewrite_next && for_rewrite != MANIFEST_NO_SLOT &&
+                !state_disk_low(compaction->shared);
+    return frees_space && !turn ? for_space : for_rewrite;
+}
+
+/* Adapts a running compaction to changed conditions. Reclustering and rewriting become a normal
+ * compaction if there is now space to free, and a normal compaction may become urgent. Reclustering
+ * can pause indefinitely, so it also gives way to a rewrite. */
+static void update_purpose(struct compaction *compaction, struct kho_now now)
+{
+    if (compaction->phase != PHASE_IDLE && (compaction->reclustering || compaction->rewriting)) {
+        bool frees_space = choose_victim(compaction, now) != MANIFEST_NO_SLOT;
+        compaction->reclustering = compaction->reclustering && !frees_space &&
+                                   choose_for_rewrite(compaction, now) == MANIFEST_NO_SLOT;
+        compaction->rewriting = !frees_space && !compaction->reclustering;
+    }
+    compaction->urgent =
+        !compaction->reclustering && !compaction->rewriting && is_urgent(compaction, now);
+}
+
 static void begin_compaction(struct compaction *compaction, struct kho_now now)
 {
     KHO_ASSERT(compaction->phase == PHASE_IDLE);
-    uint32_t victim = choose_victim(compaction, now);
-    compaction->reclustering = victim == MANIFEST_NO_SLOT;
-    compaction->urgent = !compaction->reclustering && is_urgent(compaction, now);
+    uint32_t victim = choose_purpose(compaction, now);
     if (compaction->reclustering)
         victim = choose_unclustered(compaction, now);
     compaction->choose_ns = now.mono_ns + CHECK_NS;
@@ -297,6 +346,8 @@ static void begin_compaction(struct compaction *compaction, struct kho_now now)
     }
     KHO_ASSERT(compaction->memory != NULL);
     compaction->victim = victim;
+    compaction->rewrite_next = victim != choose_for_rewrite(compaction, now);
+    compaction->recheck = false;
     compaction->out_of_space = false;
     manifest_segment(&compaction->shared->manifest, victim)->retry_ns = 0;
     compaction->shared->running_compaction = ++compaction->started_count;
@@ -347,9 +398,38 @@ static bool submit_block(struct compaction *compaction, uint32_t collection, con
     return error == 0;
 }
 
+/* Removes the records that the index no longer has from an output block. */
+static void output_drop_dead(const struct compaction *compaction, struct compaction_output *out)
+{
+    struct record record;
+    struct index_entry entry;
+    uint32_t start = 0, end = 0, used = 0, count = 0;
+    for (uint32_t i = 0; i < out->count; i++, start = end) {
+        const struct log_copy *copy = &out->copies[i];
+        int decoded = block_next(out->raw, out->used, &end, &record);
+        KHO_ASSERT(decoded == 1);
+        if (!index_get(compaction->shared->index, out->collection, copy->partition,
+                       copy->fingerprint, &entry) ||
+            version_compare(entry.version, copy->version) != 0)
+            continue;
+        memmove(out->raw + used, out->raw + start, end - start);
+        used += end - start;
+        out->copies[count++] = *copy;
+    }
+    out->used = used;
+    out->count = count;
+}
+
+void compaction_drop_dead_copies(struct compaction *compaction)
+{
+    compaction->recheck = !KHO_MUTATION(boundary_before_copies);
+}
+
 static bool output_flush(struct compaction *compaction, struct compaction_output *out,
                          struct kho_now now)
 {
+    if (compaction->recheck)
+        output_drop_dead(compaction, out);
     if (out->count > 0 && !submit_block(compaction, out->collection, out->raw, out->used,
                                         out->copies, out->count, now))
         return false;
@@ -454,6 +534,14 @@ static bool copy_block(struct compaction *compaction, const struct block_iter_it
     return true;
 }
 
+/* Returns options.compact_rate, or this shard's part of the default if compaction is turned off. */
+static uint64_t full_rate(const struct compaction *compaction)
+{
+    const struct shard_options *options = &compaction->shared->options;
+    return options->compact_rate != 0 ? options->compact_rate
+                                      : COMPACT_RATE_DEFAULT / kho_max(options->shard_count, 1);
+}
+
 /* Returns the current rate limit in bytes of the victim per second. Compaction adds to client
  * latency, so under load it runs only fast enough to keep up with the clients' writes
  * (KEEP_UP_FACTOR). */
@@ -462,19 +550,21 @@ static uint64_t current_rate(const struct compaction *compaction)
     const struct shard_options *options = &compaction->shared->options;
     if (compaction->reclustering)
         return options->recluster_rate / (compaction->clients_idle ? 1 : RECLUSTER_SLOWDOWN);
+    uint64_t full = full_rate(compaction), needed = 0;
     if (compaction->clients_idle || state_disk_low(compaction->shared))
-        return options->compact_rate;
-    uint64_t needed =
-        compaction->write_rate * KEEP_UP_FACTOR * 100 / kho_max(options->compact_dead_percent, 1);
-    return kho_min(kho_max(needed, options->compact_rate / SLOWED_FACTOR), options->compact_rate);
+        needed = full;
+    else if (!compaction->rewriting)
+        needed = compaction->write_rate * KEEP_UP_FACTOR * 100 /
+                 kho_max(options->compact_dead_percent, 1);
+    return kho_max(kho_min(kho_max(needed, full / SLOWED_FACTOR), full),
+                   kho_min(compaction->shared->erasure_rate, full * DEADLINE_FACTOR));
 }
 
 /* Returns true if compaction runs below its configured rate to protect client latency. */
 static bool is_slowed(const struct compaction *compaction)
 {
-    return compaction->reclustering
-               ? !compaction->clients_idle
-               : current_rate(compaction) < compaction->shared->options.compact_rate;
+    return compaction->reclustering ? !compaction->clients_idle
+                                    : current_rate(compaction) < full_rate(compaction);
 }
 
 static bool unthrottled(const struct compaction *compaction)
@@ -726,26 +816,32 @@ static void apply_zero_rates(struct compaction *compaction)
         options->recluster_rate = 0;
     if (compaction->disable_compaction)
         options->compact_rate = 0;
-    if (compaction->disable_compaction && compaction->memory != NULL)
+    if (options->compact_rate == 0 && compaction->memory != NULL)
         memory_release(compaction);
+}
+
+/* Returns false if compaction cannot work, or is turned off and has nothing to rewrite. */
+static bool is_enabled(const struct compaction *compaction)
+{
+    const struct store_state *shared = compaction->shared;
+    const struct manifest *manifest = &shared->manifest;
+    if (shared->index == NULL || shared->read_only || shared->metadata_failed)
+        return false;
+    return shared->options.compact_rate != 0 || compaction->phase != PHASE_IDLE ||
+           (manifest->oldest != MANIFEST_NO_SLOT &&
+            manifest_must_rewrite(manifest, manifest_segment(manifest, manifest->oldest)));
 }
 
 void compaction_step(struct compaction *compaction, struct kho_now now)
 {
-    struct store_state *shared = compaction->shared;
     reclaim_step(&compaction->reclaim);
     if (compaction->phase == PHASE_IDLE)
         apply_zero_rates(compaction);
-    if (shared->options.compact_rate == 0 || shared->index == NULL || shared->read_only ||
-        shared->metadata_failed)
+    if (!is_enabled(compaction))
         return;
     if (now.mono_ns >= compaction->sampled_ns + CHECK_NS) {
         sample_load(compaction, now);
-        /* Conditions may have changed since this compaction began. Reclustering becomes a normal
-         * compaction if there is now space to free, and a normal compaction may become urgent. */
-        if (compaction->reclustering && compaction->phase != PHASE_IDLE)
-            compaction->reclustering = choose_victim(compaction, now) == MANIFEST_NO_SLOT;
-        compaction->urgent = !compaction->reclustering && is_urgent(compaction, now);
+        update_purpose(compaction, now);
         /* End the throttle's pause, which can last a minute after a large value. */
         if (unthrottled(compaction))
             compaction->next_ns = kho_min(compaction->next_ns, now.mono_ns);
@@ -768,9 +864,7 @@ void compaction_step(struct compaction *compaction, struct kho_now now)
 
 uint64_t compaction_deadline(const struct compaction *compaction)
 {
-    const struct store_state *shared = compaction->shared;
-    if (shared->options.compact_rate == 0 || shared->index == NULL || shared->read_only ||
-        shared->metadata_failed)
+    if (!is_enabled(compaction))
         return UINT64_MAX;
     switch (compaction->phase) {
     case PHASE_IDLE:

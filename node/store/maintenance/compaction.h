@@ -14,6 +14,10 @@
  * are still in write order are copied once. Listing, repair and rebalancing then get many records
  * of a partition from each block that they read.
  *
+ * Rewriting: the segments that a rewrite covers (rewrite.h) are compacted oldest first, however few
+ * dead bytes they have, and even if options.compact_rate is 0. They alternate with the victims that
+ * free space. While disk space is low, only empty ones are chosen.
+ *
  * Versions and digests do not change. Tombstones are copied like other records until they are
  * purged (R7). A segment is compacted before others if it holds versions that are shadowed by
  * tombstones old enough to purge (purge_check.h). A copy can only move a record to a commit of the
@@ -39,7 +43,9 @@
  * - It is slowed if clients are active and disk space is not low. It then runs just fast enough to
  *   free more than they write, but at no less than a sixteenth of compact_rate.
  * - Reclustering runs at options.recluster_rate on an idle shard and at a quarter of that under
- *   light load. It pauses above a few thousand reads and writes per second. */
+ *   light load. It pauses above a few thousand reads and writes per second.
+ * - Rewriting runs at a sixteenth of compact_rate while clients are active. If an erasure would
+ *   then miss its deadline, all compaction speeds up, to at most four times compact_rate. */
 #ifndef KHO_NODE_STORE_MAINTENANCE_COMPACTION_H
 #define KHO_NODE_STORE_MAINTENANCE_COMPACTION_H
 
@@ -73,6 +79,9 @@ struct compaction {
     bool urgent;
     bool out_of_space; /* no segment has space for copies */
     bool reclustering; /* the victim is rewritten to sort its records, not to free space */
+    bool rewriting;    /* there is no space to free, so only a rewrite sets the pace */
+    bool rewrite_next; /* the last victim was chosen to free space */
+    bool recheck; /* buffered copies are compared with the index again before they are written */
     bool clients_busy, clients_idle; /* client load in the last second: high, or near zero */
     bool draining;               /* the recluster buffer must be drained before reading continues */
     uint32_t victim;             /* slot of the segment being compacted */
@@ -117,6 +126,10 @@ uint64_t compaction_deadline(const struct compaction *compaction);
  * has removed records from the index. Otherwise buffered copies of those records would be committed
  * under the new epoch, and the next start would bring them back (R5). */
 void compaction_restart(struct compaction *compaction);
+/* Ensures that no record that is dead by now is copied into a later commit, even if it was live
+ * when it was buffered (R14). No work is lost, so frequent calls do not keep compaction from
+ * ending. */
+void compaction_drop_dead_copies(struct compaction *compaction);
 /* Handles the completion of a read of the block iterator. */
 void compaction_completed(struct compaction *compaction, struct op *op);
 /* Stores the dead bytes and the total size of the sealed segments. */

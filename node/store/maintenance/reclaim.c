@@ -56,7 +56,8 @@ static bool worth_keeping(const struct reclaim *reclaim)
 {
     const struct store_state *shared = reclaim->shared;
     return reclaim->intact && shared->spare_segment_id == 0 && !shared->recycling_fails &&
-           !shared->read_only && !state_disk_low(shared);
+           !shared->read_only && !state_disk_low(shared) &&
+           manifest_may_recycle(&shared->manifest, reclaim->id);
 }
 
 /* Frees the slot, which is no longer in use, and keeps or unlinks the file. Returns true if the
@@ -83,17 +84,24 @@ static void start_spare_step(struct reclaim *reclaim, uint8_t step, enum op_kind
     state_push_op(reclaim->shared, &reclaim->spare_op, kind, PURPOSE_RECLAIM, reclaim);
 }
 
+void reclaim_remove_file(struct reclaim *reclaim, uint64_t id)
+{
+    if (reclaim->spare_step != STEP_IDLE)
+        return;
+    reclaim->spare_id = id;
+    start_spare_step(reclaim, STEP_UNLINK, OP_UNLINK);
+}
+
 /* Unlinks the kept file if disk space is low or the file cannot be reused. */
 static void unlink_unwanted_spare(struct reclaim *reclaim)
 {
     struct store_state *shared = reclaim->shared;
-    bool unwanted = state_disk_low(shared) || shared->recycling_fails;
+    bool unwanted = state_disk_low(shared) || !state_has_spare_file(shared);
     if (shared->spare_segment_id == 0 || shared->read_only || !unwanted ||
         reclaim->spare_step != STEP_IDLE)
         return;
-    reclaim->spare_id = shared->spare_segment_id;
+    reclaim_remove_file(reclaim, shared->spare_segment_id);
     shared->spare_segment_id = 0;
-    start_spare_step(reclaim, STEP_UNLINK, OP_UNLINK);
 }
 
 void reclaim_step(struct reclaim *reclaim)

@@ -6,8 +6,9 @@
  *   and remove it from the list.
  *
  * At most one file is kept, and only if it has the full size, has no damage, and disk space is not
- * low. On most file systems, reusing it avoids allocating new space. If disk space becomes low, the
- * kept file is unlinked even while another reclaim is waiting.
+ * low. On most file systems, reusing it avoids allocating new space. If disk space becomes low, or
+ * a rewrite or an erasure covers the kept file, it is unlinked even while another reclaim is
+ * waiting.
  *
  * After a crash, recovery.c unlinks the files that the manifest lists as reclaimed. If that
  * manifest was not durable yet, the segment is replayed once more, and its records are found both
@@ -46,6 +47,9 @@ void reclaim_manifest_durable(struct reclaim *reclaim, uint64_t generation);
 /* Continues a reclaim that is waiting for the manifest or for reads, and unlinks the kept file if
  * disk space is low. */
 void reclaim_step(struct reclaim *reclaim);
+/* Unlinks the file of a reclaimed segment that nothing else uses. It does nothing if another such
+ * file is being unlinked. */
+void reclaim_remove_file(struct reclaim *reclaim, uint64_t id);
 /* Handles a completed op. Returns true if that ends the work on a file (it was unlinked, was kept
  * for reuse, or could not be removed). The caller should then check the free disk space again. */
 bool reclaim_completed(struct reclaim *reclaim, struct op *op);

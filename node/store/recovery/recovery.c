@@ -270,6 +270,9 @@ static int phase_map(struct recovery *recovery, bool completed)
 
 static int phase_temporary(struct recovery *recovery, bool completed)
 {
+    recovery->shared->stray_files += completed && recovery->op.result < 0 &&
+                                     recovery->op.result != -ENOENT &&
+                                     recovery->op.name.kind == FILE_SEGMENT;
     recovery->file_index += completed;
     for (; recovery->file_index < recovery->file_count; recovery->file_index++)
         if (recovery->files[recovery->file_index].name.temporary)
@@ -313,6 +316,8 @@ static int unlisted_segment_step(struct recovery *recovery, const struct file_fo
     default:
         recovery->unlinked = true;
         recovery->unlink_failed |= result < 0;
+        shared->stray_files +=
+            result < 0 && !manifest_is_reclaimed(&shared->manifest, found->name.id);
         return 0;
     }
     env_log(shared->env, EVENT_WARNING,
@@ -322,6 +327,7 @@ static int unlisted_segment_step(struct recovery *recovery, const struct file_fo
     if (found->size <= start)
         return 0; /* the file is too short to hold a record */
     recovery->found_unlisted_data = true;
+    shared->stray_files++;
     int error = replay_unlisted(&recovery->replay, found->name.id, now);
     return error != 0 ? fail_start(recovery, "reading the data directory", error,
                                    "raise the node's memory limit")

@@ -77,7 +77,18 @@ struct store_state {
     uint64_t running_compaction; /* the running compaction's serial number, or 0 */
     uint64_t spare_segment_id;   /* id of a reclaimed segment whose file is kept for reuse, or 0 */
     bool recycling_fails;        /* the file system cannot zero a file in place */
+    /* The number of files that may hold records, although the manifest does not name them. */
+    uint32_t stray_files;
+    /* The rate that compaction needs to meet the deadline of an erasure, in bytes per second. */
+    uint64_t erasure_rate;
 };
+
+/* Returns true if a file is kept for reuse, and the next segment may be made from it. */
+static inline bool state_has_spare_file(const struct store_state *shared)
+{
+    return shared->spare_segment_id != 0 && !shared->recycling_fails &&
+           manifest_may_recycle(&shared->manifest, shared->spare_segment_id);
+}
 
 /* Returns true if the disk is so full that user writes are refused, or soon will be. */
 static inline bool state_disk_low(const struct store_state *shared)

@@ -173,12 +173,39 @@ static void secret_needs_format_4(void **state)
     assert_int_equal(decode(&encoded), KHO_EMALFORMED);
 }
 
+/* The state of erasures needs a newer reader, survives a round trip, and is validated. */
+static void erasure_needs_format_5(void **state)
+{
+    static struct encoded encoded;
+    const struct manifest_erasure erasure = {2, SEGMENTS + 1, 4, 5, 6, 7, 0};
+    struct manifest manifest;
+    (void)state;
+    make(&encoded, 0, (const uint64_t[]){10, 20, 20, 30});
+    manifest_init(&manifest, &encoded.env);
+    assert_int_equal(manifest_decode(&manifest, encoded.bytes, encoded.length), 0);
+    manifest.rewrite_below = 3;
+    manifest.erasure = erasure;
+    encoded.length = manifest_length(&manifest);
+    manifest_encode(&manifest, encoded.bytes);
+    manifest_fini(&manifest);
+    assert_int_equal(kho_load16(encoded.bytes + 6), 5);
+    manifest_init(&manifest, &encoded.env);
+    assert_int_equal(manifest_decode(&manifest, encoded.bytes, encoded.length), 0);
+    assert_int_equal(manifest.rewrite_below, 3);
+    assert_int_equal(manifest.listed, SEGMENTS);
+    assert_memory_equal(&manifest.erasure, &erasure, sizeof erasure);
+    manifest_fini(&manifest);
+    kho_store64(encoded.bytes + 208, SEGMENTS + 2);
+    reseal(&encoded);
+    assert_int_equal(decode(&encoded), KHO_EMALFORMED);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(sequences_never_decrease), cmocka_unit_test(nothing_overflows),
         cmocka_unit_test(copied_percent_is_stable), cmocka_unit_test(promise_mark_needs_format_3),
-        cmocka_unit_test(secret_needs_format_4),
+        cmocka_unit_test(secret_needs_format_4),    cmocka_unit_test(erasure_needs_format_5),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
