@@ -15,6 +15,7 @@
 #include "client/cli/backup/backup.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/encryption/key.h"
 #include "client/cli/security/cert.h"
 #include "client/cli/security/policy.h"
 #include "client/cli/util/config.h"
@@ -72,6 +73,9 @@ static const struct {
     {&command_grant_rm, NULL},
     {&command_grant_ls, NULL},
     {&command_limit, NULL},
+    {&command_key_add, "Encryption at rest"},
+    {&command_key_ls, NULL},
+    {&command_key_rm, NULL},
     {&command_local_up, "Local test cluster"},
     {&command_local_down, NULL},
     {&command_local_status, NULL},
