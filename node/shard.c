@@ -57,6 +57,7 @@ void shard_destroy(struct shard *shard)
         return;
     store_destroy(shard->store);
     server_fini(&shard->server);
+    env_wipe(&shard->options.keyring, sizeof shard->options.keyring);
     free(shard);
 }
 
@@ -175,6 +176,17 @@ void shard_stop(struct shard *shard, struct kho_now now)
 void shard_set_crypto(struct shard *shard, const struct crypto *crypto)
 {
     shard->options.crypto = crypto;
+}
+
+void shard_set_keyring(struct shard *shard, const struct keyring *keyring)
+{
+    shard->options.keyring = *keyring;
+    store_set_keyring(shard->store, keyring);
+}
+
+int shard_manifest_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id)
+{
+    return store_manifest_key_id(bytes, len, ret_id);
 }
 
 void shard_report_tls(struct shard *shard, uint64_t handshakes_failed, bool certificate_rejected)

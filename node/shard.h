@@ -82,6 +82,10 @@ void shard_set_crypto(struct shard *shard, const struct crypto *crypto);
  * shard then writes its envelopes again under the first key, and counts those that remain in the
  * statistic old_key_files. */
 void shard_set_keyring(struct shard *shard, const struct keyring *keyring);
+/* Finds out which master key the file "manifest" needs, given its contents. Returns 1 and sets
+ * *ret_id, or 0 if it is not encrypted. Returns KHO_EMALFORMED, KHO_ECHECKSUM or KHO_EVERSION if a
+ * shard could not start from it with any key. */
+int shard_manifest_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id);
 /* Sets the statistics that only the driver knows. They describe the whole node, and clients add up
  * the values of all shards, so the driver reports them to only one. */
 void shard_report_tls(struct shard *shard, uint64_t handshakes_failed, bool certificate_rejected);

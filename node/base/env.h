@@ -26,6 +26,12 @@ void env_init(struct shard_env *env, uint64_t memory_max, uint64_t seed);
  * heap is exhausted. An `alignment` of 0 selects the alignment of malloc(). */
 void *env_allocate(struct shard_env *env, size_t size, size_t alignment);
 void env_release(struct shard_env *env, void *memory, size_t size);
+/* Overwrites secrets with zeros. Unlike memset(), this is not optimised away before free(). */
+static inline void env_wipe(void *memory, size_t size)
+{
+    memset(memory, 0, size);
+    __asm__ volatile("" : : "r"(memory) : "memory");
+}
 void env_log(struct shard_env *env, enum event_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 void env_push_op(struct shard_env *env, struct op *op);

@@ -47,6 +47,10 @@ int store_create(const struct shard_options *options, struct shard_env *env,
     shared->disk_free = UINT64_MAX;
     shared->self = -1;
     manifest_init(&shared->manifest, env);
+    if (options->keyring.count > 0) {
+        shared->manifest.cipher = options->cipher;
+        shared->manifest.keyring = &shared->options.keyring;
+    }
     shared->manifest.identity.incarnation = options->incarnation;
     shared->manifest.identity.shard = options->shard;
     shared->manifest.shard_count = options->shard_count;
@@ -118,6 +122,7 @@ void store_destroy(struct store *store)
     footer_builder_fini(&shared->pending_footer);
     manifest_fini(&shared->manifest);
     env_release(env, store->close_ops, store->close_count * sizeof *store->close_ops);
+    env_wipe(store, sizeof *store);
     env_release(env, store, sizeof *store);
 }
 
@@ -136,13 +141,17 @@ void store_progress(const struct store *store, uint64_t *ret_done, uint64_t *ret
 
 /* --- The end of recovery ---------------------------------------------------------------------- */
 
-/* Returns true if the segment has the alignment and the protection that a new one would have. */
+/* Returns true if the segment has the alignment, the protection and the encryption that a new one
+ * would have. */
 static bool segment_up_to_date(const struct store_state *shared, const struct segment *s)
 {
     const struct manifest *manifest = &shared->manifest;
-    return s->alignment == shared->options.alignment &&
-           (manifest->protected_from == 0 || manifest_is_protected(manifest, s->id) ||
-            KHO_MUTATION(unprotected_continued));
+    if (s->alignment != shared->options.alignment)
+        return false;
+    if (manifest_encrypts(manifest))
+        return manifest_is_encrypted(manifest, s->id) || KHO_MUTATION(plaintext_continued);
+    return manifest->protected_from == 0 || manifest_is_protected(manifest, s->id) ||
+           KHO_MUTATION(unprotected_continued);
 }
 
 /* Seals the segments that the log cannot use, and returns the slot of the segment in which it
@@ -299,6 +308,7 @@ static void handle_recovery_result(struct store *store, int state, struct kho_no
     store_promises_restore(store);
     if (shared->options.crypto != NULL && !KHO_MUTATION(headers_without_secret))
         manifest_protect(&shared->manifest, shared->options.secret);
+    store_encryption_start(store);
     if (shared->map.bytes != NULL) {
         store_purge_after_recovery(store);
         usage_recount(shared);

@@ -38,6 +38,10 @@ void store_completed(struct store *store, struct op *op, struct kho_now now);
 void store_tick(struct store *store, struct kho_now now);
 /* Changes options; see shard_tune(). */
 void store_tune(struct store *store, const struct shard_tuning *tuning);
+/* Replaces the master keys; see shard_set_keyring(). */
+void store_set_keyring(struct store *store, const struct keyring *keyring);
+/* See shard_manifest_key_id(). */
+int store_manifest_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id);
 /* Ends a step: starts writing the filling commit if possible, submits reads, and runs background
  * work. */
 void store_step_end(struct store *store, struct kho_now now);

@@ -86,9 +86,8 @@ int store_discard(struct store *store, uint32_t collection, uint32_t partition,
     shared->damaged_values -= shared->damaged_values > 0;
     flag_damaged_segments(&shared->manifest);
     env_log(shared->env, EVENT_WARNING,
-            "partition %u: discarded version %llu.%u of a record in collection %u (key hash "
-            "%016llx), because no replica has its value",
-            partition, (unsigned long long)version.counter, version.writer, collection,
-            (unsigned long long)hash.high);
+            "partition %u: discarded version %llu.%u of a record in collection %u, because no "
+            "replica has its value",
+            partition, (unsigned long long)version.counter, version.writer, collection);
     return 0;
 }

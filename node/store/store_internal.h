@@ -34,6 +34,8 @@ struct store {
     struct map_install map_install;
     struct atomic_file manifest_file;
     uint64_t writing_generation; /* generation of the manifest write in flight */
+    /* After a rotation, the first generation of the manifest under the new master key; else 0. */
+    uint64_t current_key_generation;
     uint64_t manifest_retry_ns;
     uint64_t manifest_checkpoint_offset; /* in the file that is being written */
     uint64_t checkpoint_due_ns;          /* UINT64_MAX if no write of the checkpoint is scheduled */
@@ -77,6 +79,10 @@ void store_share_index(struct store *store);
 /* Recovery loads tombstones from the log even if they were purged before the restart. This function
  * removes them from the index again. The index must be complete. */
 void store_purge_after_recovery(struct store *store);
+/* Turns encryption on if there is a master key. Recovery must be complete. */
+void store_encryption_start(struct store *store);
+/* Adds the statistics of encryption to `stats`. */
+void store_encryption_stats(const struct store *store, uint64_t *stats);
 /* Raises all promises to the mark in the manifest that recovery has read. */
 void store_promises_restore(struct store *store);
 /* Allocates the table of promises if the map has a cas collection and that is still to be done. */

@@ -253,6 +253,7 @@ void store_stats(const struct store *store, uint64_t *stats)
         index_totals(shared->index, &totals);
         stats[STAT_index_bytes] += index_memory(shared->index);
     }
+    store_encryption_stats(store, stats);
     stats[STAT_records] += totals.count;
     stats[STAT_tombstones] += totals.tombstones;
     stats[STAT_value_bytes] += totals.bytes;

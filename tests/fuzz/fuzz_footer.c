@@ -10,7 +10,7 @@ enum { ALIGNMENT = 512, FROM = 4096, AT = 1 << 20, SEED_ENTRIES = 40 };
 static const struct identity g_identity = {.cluster = {{1}}, .incarnation = {{2}}, .shard = 0};
 static volatile uint64_t g_sink;
 
-static void check_input(const uint8_t *bytes, size_t len)
+static void check_input(uint8_t *bytes, size_t len)
 {
     struct footer_header header;
     struct footer footer;
@@ -18,7 +18,7 @@ static void check_input(const uint8_t *bytes, size_t len)
     struct footer_entry entry;
     uint32_t entries = 0;
     if (len < FOOTER_HEADER || footer_header_decode(bytes, &g_identity, &header) != 0 ||
-        header.length > len || footer_open(bytes, &header, &footer) != 0)
+        header.length > len || footer_open(bytes, &header, &g_identity, &footer) != 0)
         return;
     for (uint32_t i = 0; i < header.footers; i++)
         g_sink += footer_ref_at(&footer, i).length;
@@ -34,13 +34,10 @@ static void check_input(const uint8_t *bytes, size_t len)
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
 {
-    check_input(bytes, len);
     if (len < FOOTER_HEADER)
         return 0;
-    uint8_t *fixed = malloc(len);
-    if (fixed == NULL)
-        return 0;
-    memcpy(fixed, bytes, len);
+    uint8_t *fixed = fuzz_copy(bytes, len);
+    check_input(fixed, len);
     struct kho_id hash =
         hash128(fixed + FOOTER_HEADER, kho_min(kho_load32(fixed + 108), len - FOOTER_HEADER));
     memcpy(fixed + 160, hash.bytes, 16);

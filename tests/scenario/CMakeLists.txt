@@ -12,3 +12,7 @@ foreach(source ${KHO_SCENARIOS})
   add_test(NAME scenario.${name} COMMAND scenario_${name})
   set_tests_properties(scenario.${name} PROPERTIES LABELS scenario TIMEOUT 120)
 endforeach()
+
+# This scenario drives a store on an in-memory disk instead.
+target_sources(scenario_encrypted_store_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/store_rig.c
+  ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)

@@ -2,11 +2,12 @@
  *
  * To write a block, the records are concatenated, packed and hashed. The header is encoded once the
  * segment and offset are known. To read a block, the header is verified before any of its lengths
- * is used, and the body's hash is verified before the body is unpacked. Invalid input gives an
+ * is used, and the body's hash or tag is verified before it is unpacked. Invalid input gives an
  * error code, never an assertion, because the bytes come from a disk. */
 #include "node/store/format/block.h"
 
 #include <assert.h>
+#include <base/mutation.h>
 #include <proto/block_codec.h>
 
 /* The field offsets that block.h documents. */
@@ -24,22 +25,24 @@ enum {
     AT_CODEC = 84,
     AT_FLAGS = 85,
     AT_HASH = 96,
-    AT_KEY_ID = 112,
+    AT_RESERVED = 112,
+    AT_AUTHENTICATOR = 144,
     AT_CHECKSUM = 176
 };
 static_assert(AT_CHECKSUM + 16 == BLOCK_HEADER, "the checksum ends the header");
 static_assert(BLOCK_HEADER % BLOCK_ALIGN == 0, "a block's body is aligned like its header");
-static_assert(AT_KEY_ID + 16 + 24 + 16 + 8 == AT_CHECKSUM, "encryption fields end at the checksum");
+static_assert(AT_AUTHENTICATOR + AUTHENTICATOR + 8 == AT_CHECKSUM, "8 bytes stay reserved");
 
-void block_header_encode(const struct block_header *header, const struct identity *identity,
-                         uint8_t *to)
+/* Writes the fields that precede the body's hash, and zeros after them. */
+static void header_begin(const struct block_header *header, const struct identity *identity,
+                         uint16_t format, uint8_t *to)
 {
     KHO_ASSERT(header->records > 0);
     KHO_ASSERT(header->stored_len <= header->raw_len);
     memset(to, 0, BLOCK_HEADER);
     kho_store32(to, BLOCK_MAGIC);
-    kho_store16(to + 4, BLOCK_FORMAT);
-    kho_store16(to + 6, BLOCK_FORMAT);
+    kho_store16(to + 4, format);
+    kho_store16(to + 6, format);
     kho_store64(to + AT_SEQUENCE, header->sequence);
     memcpy(to + AT_CLUSTER, identity->cluster.bytes, 16);
     memcpy(to + AT_INCARNATION, identity->incarnation.bytes, 16);
@@ -51,14 +54,51 @@ void block_header_encode(const struct block_header *header, const struct identit
     kho_store32(to + AT_STORED, header->stored_len);
     kho_store32(to + AT_RECORDS, header->records);
     to[AT_CODEC] = header->codec;
-    memcpy(to + AT_HASH, header->body_hash.bytes, 16);
+}
+
+static void header_finish(struct kho_id body_hash, uint8_t *to)
+{
+    memcpy(to + AT_HASH, body_hash.bytes, 16);
     struct kho_id checksum = hash128(to, AT_CHECKSUM);
     memcpy(to + AT_CHECKSUM, checksum.bytes, 16);
 }
 
+void block_header_encode(const struct block_header *header, const struct identity *identity,
+                         uint8_t *to)
+{
+    KHO_ASSERT(!identity_encrypts(identity));
+    header_begin(header, identity, BLOCK_FORMAT, to);
+    header_finish(header->body_hash, to);
+}
+
+static struct encrypted_unit unit_of(const struct block_header *header, uint8_t *block)
+{
+    return (struct encrypted_unit){.offset = header->offset,
+                                   .header = {block, AT_HASH},
+                                   .body = block + BLOCK_HEADER,
+                                   .body_len = header->stored_len};
+}
+
+void block_encrypt(const struct block_header *header, const struct identity *identity,
+                   uint8_t *block)
+{
+    const struct encrypted_unit unit = unit_of(header, block);
+    header_begin(header, identity, FORMAT_ENCRYPTED, block);
+    unit_encrypt(&identity->encryption, &unit, block + AT_AUTHENTICATOR);
+    header_finish(hash128(unit.body, unit.body_len), block);
+}
+
+static bool reserved_fields_zero(const uint8_t *from, bool encrypted)
+{
+    static const uint8_t zeros[AT_CHECKSUM - AT_RESERVED];
+    size_t tail = AT_AUTHENTICATOR + (encrypted ? AUTHENTICATOR : 0);
+    return memcmp(from + AT_FLAGS, zeros, AT_HASH - AT_FLAGS) == 0 &&
+           memcmp(from + AT_RESERVED, zeros, AT_AUTHENTICATOR - AT_RESERVED) == 0 &&
+           memcmp(from + tail, zeros, AT_CHECKSUM - tail) == 0;
+}
+
 static int check_fields(const uint8_t *from, const struct block_header *h)
 {
-    static const uint8_t zeros[AT_CHECKSUM - AT_KEY_ID];
     if (h->records < 1 || h->raw_len < KHO_RECORD_HEADER + 1 || h->raw_len > BLOCK_BODY_MAX ||
         h->stored_len < 1 || h->stored_len > h->raw_len ||
         h->records > h->raw_len / (KHO_RECORD_HEADER + 1))
@@ -67,8 +107,7 @@ static int check_fields(const uint8_t *from, const struct block_header *h)
         return KHO_EMALFORMED;
     if (h->codec > KHO_CODEC_LZ4 || (h->codec == KHO_CODEC_NONE && h->stored_len != h->raw_len))
         return KHO_EMALFORMED;
-    if (h->offset % BLOCK_ALIGN != 0 || memcmp(from + AT_FLAGS, zeros, AT_HASH - AT_FLAGS) != 0 ||
-        memcmp(from + AT_KEY_ID, zeros, sizeof zeros) != 0)
+    if (h->offset % BLOCK_ALIGN != 0 || !reserved_fields_zero(from, h->encrypted))
         return KHO_EMALFORMED;
     return 0;
 }
@@ -81,7 +120,7 @@ int block_header_decode(const uint8_t *from, const struct identity *identity,
     struct kho_id checksum = hash128(from, AT_CHECKSUM);
     if (memcmp(checksum.bytes, from + AT_CHECKSUM, 16) != 0)
         return KHO_ECHECKSUM;
-    if (kho_load16(from + 6) > BLOCK_FORMAT)
+    if (kho_load16(from + 6) > (identity_encrypts(identity) ? FORMAT_ENCRYPTED : BLOCK_FORMAT))
         return KHO_EVERSION;
     if (memcmp(from + AT_CLUSTER, identity->cluster.bytes, 16) != 0)
         return KHO_ECLUSTER;
@@ -98,7 +137,10 @@ int block_header_decode(const uint8_t *from, const struct identity *identity,
         .stored_len = kho_load32(from + AT_STORED),
         .records = kho_load32(from + AT_RECORDS),
         .codec = from[AT_CODEC],
+        .encrypted = kho_load16(from + 6) == FORMAT_ENCRYPTED,
     };
+    if (h.encrypted != identity_encrypts(identity) && !KHO_MUTATION(plaintext_block_accepted))
+        return KHO_EMALFORMED;
     memcpy(h.body_hash.bytes, from + AT_HASH, 16);
     int error = check_fields(from, &h);
     if (error != 0)
@@ -138,6 +180,15 @@ bool block_body_matches(const struct block_header *header, const uint8_t *body)
 {
     struct kho_id hash = hash128(body, header->stored_len);
     return kho_id_equal(&hash, &header->body_hash);
+}
+
+bool block_open(const struct block_header *header, const struct identity *identity, uint8_t *block)
+{
+    if (!header->encrypted)
+        return block_body_matches(header, block + BLOCK_HEADER);
+    /* The tag detects all that the hash would, so reads do not pay for both. */
+    const struct encrypted_unit unit = unit_of(header, block);
+    return unit_decrypt(&identity->encryption, &unit, block + AT_AUTHENTICATOR);
 }
 
 int block_unpack(const struct block_header *header, const uint8_t *body, uint8_t *to)

@@ -4,13 +4,14 @@
  * sequence of records in the encoding of proto/record.h, without padding. It holds either small
  * records (at most 16 KiB raw), which are compressed together with LZ4 if that saves space, or one
  * larger record, which is stored as it is. "Raw" means before block compression: a value that its
- * writer compressed stays compressed in the raw body.
+ * writer compressed stays compressed in the raw body. Encryption follows compression, and does not
+ * change the length.
  *
  * Header (192 bytes)
  *    off len field
  *      0   4 magic "khoB"
- *      4   2 format       1
- *      6   2 least_reader the oldest format version whose readers can use this block: 1
+ *      4   2 format       1, or 2 in an encrypted segment (encryption.h)
+ *      6   2 least_reader the oldest format version whose readers can use this block: the same
  *      8   8 sequence     of the commit that contains the block
  *     16  16 cluster
  *     32  16 incarnation  or the shard's secret, in a protected segment (manifest.h)
@@ -27,9 +28,8 @@
  *     86   2 reserved, 0
  *     88   8 reserved, 0
  *     96  16 body_hash    XXH3-128, canonical byte order, of the body as stored
- *    112  16 key_id       reserved for encryption, 0
- *    128  24 nonce        reserved, 0
- *    152  16 auth_tag     reserved, 0
+ *    112  32 reserved, 0
+ *    144  24 authenticator  of the body and the first 96 bytes of the header; 0 in format 1
  *    168   8 reserved, 0
  *    176  16 checksum     XXH3-128, canonical byte order, of the preceding 176 bytes
  *
@@ -42,6 +42,8 @@
 #include <base/base.h>
 #include <proto/record.h>
 
+#include "node/store/format/encryption.h"
+
 enum {
     BLOCK_HEADER = 192,
     BLOCK_ALIGN = 64,
@@ -51,12 +53,19 @@ enum {
 };
 #define BLOCK_MAGIC 0x426F686Bu /* "khoB" */
 
-/* Identifies the shard that wrote some bytes. Every header on disk contains it. */
+/* Identifies the shard that wrote some bytes. Every header on disk contains the first three fields,
+ * and in an encrypted segment its tag proves them. */
 struct identity {
     struct kho_id cluster;
     struct kho_id incarnation; /* in a protected segment, the shard's secret (manifest.h) */
     uint32_t shard;
+    struct encryption encryption;
 };
+
+static inline bool identity_encrypts(const struct identity *identity)
+{
+    return identity->encryption.cipher != NULL;
+}
 
 struct block_header {
     uint64_t sequence;
@@ -67,6 +76,7 @@ struct block_header {
     uint32_t stored_len;
     uint32_t records;
     uint8_t codec;
+    bool encrypted; /* set by block_header_decode() */
     struct kho_id body_hash;
 };
 
@@ -75,10 +85,15 @@ static inline struct kho_id hash128(const void *bytes, size_t len)
     return content_hash(bytes, len);
 }
 
-/* Writes BLOCK_HEADER bytes to `to`. */
+/* Writes BLOCK_HEADER bytes to `to`, for a segment that is not encrypted. */
 void block_header_encode(const struct block_header *header, const struct identity *identity,
                          uint8_t *to);
-/* Decodes BLOCK_HEADER bytes. Returns 0, KHO_EMALFORMED (not a block, or a field is invalid),
+/* Writes the header of a block for an encrypted segment, and encrypts the body, which follows the
+ * header at `block`. `header->body_hash` is ignored. */
+void block_encrypt(const struct block_header *header, const struct identity *identity,
+                   uint8_t *block);
+/* Decodes BLOCK_HEADER bytes. Returns 0, KHO_EMALFORMED (not a block, a field is invalid, or the
+ * block is not encrypted although its segment is),
  * KHO_ECHECKSUM, KHO_EVERSION (a newer format), or KHO_ECLUSTER, KHO_EINCARNATION or KHO_ESHARD if
  * the block does not match `identity`. The caller must check segment, offset and sequence. */
 int block_header_decode(const uint8_t *from, const struct identity *identity,
@@ -88,9 +103,12 @@ int block_header_decode(const uint8_t *from, const struct identity *identity,
  * stored length. The records are compressed if that saves at least an eighth, unless they exceed
  * BLOCK_RAW_MAX or consist mostly of values that their writer has already compressed. */
 uint32_t block_pack(const uint8_t *raw, uint32_t raw_len, uint8_t *to, uint8_t *ret_codec);
-/* Unpacks a body into `to` (raw_len bytes). The caller has verified the body's hash. Returns 0 or
- * KHO_EMALFORMED. */
+/* Returns true if the block at `block` is intact; its body can then be used. An encrypted body is
+ * decrypted in place, so a block can be opened only once, and is destroyed if it is not intact. */
+bool block_open(const struct block_header *header, const struct identity *identity, uint8_t *block);
+/* Unpacks the body of an opened block into `to` (raw_len bytes). Returns 0 or KHO_EMALFORMED. */
 int block_unpack(const struct block_header *header, const uint8_t *body, uint8_t *to);
+/* Compares a body as it is on disk with its hash. This does not check an encrypted body's tag. */
 bool block_body_matches(const struct block_header *header, const uint8_t *body);
 /* Like record_decode(), for a record read from disk: it also passes the version counter through
  * version_counter_stored(). */

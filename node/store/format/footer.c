@@ -14,6 +14,7 @@
 #include "node/base/env.h"
 
 #include <assert.h>
+#include <base/mutation.h>
 #include <errno.h>
 
 enum {
@@ -368,6 +369,7 @@ static void columns_encode(const struct footer_builder *builder, const struct fo
         memset(start + (found[k] - start) - FOOTER_COLUMN_PADDING, 0, FOOTER_COLUMN_PADDING);
 }
 
+/* Writes the fields that precede the body's hash. */
 static void header_encode(const struct footer_header *header, const struct identity *identity,
                           uint8_t *to)
 {
@@ -390,6 +392,32 @@ static void header_encode(const struct footer_header *header, const struct ident
     kho_store32(to + AT_LOCATION_BASE, header->location_base);
     memcpy(to + AT_PREDECESSOR, header->predecessor.bytes, 16);
     kho_store32(to + AT_STORED, header->stored);
+}
+
+static uint32_t authenticator_bytes(const struct identity *identity)
+{
+    return identity_encrypts(identity) ? AUTHENTICATOR : 0;
+}
+
+static struct encrypted_unit unit_of(const struct footer_header *header, uint8_t *footer)
+{
+    return (struct encrypted_unit){
+        .offset = header->offset,
+        .header = {footer, AT_BODY_HASH},
+        .body = footer + FOOTER_HEADER,
+        .body_len = KHO_MUTATION(footer_unencrypted) ? 0 : header->body - AUTHENTICATOR};
+}
+
+/* Encodes the header of a footer whose body is complete, and encrypts the body if necessary. */
+static void footer_finish(struct footer_header *header, const struct identity *identity,
+                          uint8_t *to)
+{
+    header_encode(header, identity, to);
+    if (identity_encrypts(identity)) {
+        const struct encrypted_unit unit = unit_of(header, to);
+        unit_encrypt(&identity->encryption, &unit, unit.body + header->body - AUTHENTICATOR);
+    }
+    header->body_hash = hash128(to + FOOTER_HEADER, header->body);
     memcpy(to + AT_BODY_HASH, header->body_hash.bytes, 16);
     struct kho_id checksum = hash128(to, AT_CHECKSUM);
     memcpy(to + AT_CHECKSUM, checksum.bytes, 16);
@@ -415,14 +443,13 @@ void footer_encode(struct footer_builder *builder, const struct identity *identi
     header->runs = (uint32_t)(start - runs) / FOOTER_RUN;
     columns_find(start, header, columns);
     columns_encode(builder, header, start);
-    header->body = (uint32_t)(columns[FOOTER_COLUMNS] - body);
+    header->body = (uint32_t)(columns[FOOTER_COLUMNS] - body) + authenticator_bytes(identity);
     uint64_t end =
         segment_padded_end(header->offset, FOOTER_HEADER + (uint64_t)header->body, alignment, true);
     header->length = (uint32_t)(end - header->offset);
     KHO_ASSERT(header->length <= footer_bytes(builder->count, builder->ref_count, alignment));
     memset(body + header->body, 0, header->length - FOOTER_HEADER - header->body);
-    header->body_hash = hash128(body, header->body);
-    header_encode(header, identity, to);
+    footer_finish(header, identity, to);
     struct footer_ref ref = {.offset = (uint32_t)header->offset,
                              .length = header->length,
                              .from = (uint32_t)header->from,
@@ -547,7 +574,8 @@ static bool column_padding_valid(const uint8_t *const columns[FOOTER_COLUMNS + 1
     return true;
 }
 
-int footer_open(const uint8_t *bytes, const struct footer_header *header, struct footer *ret_footer)
+int footer_open(uint8_t *bytes, const struct footer_header *header, const struct identity *identity,
+                struct footer *ret_footer)
 {
     const uint8_t *columns[FOOTER_COLUMNS + 1];
     const uint8_t *body = bytes + FOOTER_HEADER;
@@ -559,11 +587,16 @@ int footer_open(const uint8_t *bytes, const struct footer_header *header, struct
     }
     uint64_t needed = (uint64_t)header->footers * FOOTER_REF + (uint64_t)header->runs * FOOTER_RUN +
                       row * header->entries + (uint64_t)FOOTER_COLUMNS * FOOTER_COLUMN_PADDING;
-    if (needed != header->body)
+    if (needed + authenticator_bytes(identity) != header->body)
         return KHO_EMALFORMED;
     struct kho_id hash = hash128(body, header->body);
     if (!kho_id_equal(&hash, &header->body_hash))
         return KHO_ECHECKSUM;
+    if (identity_encrypts(identity)) {
+        const struct encrypted_unit unit = unit_of(header, bytes);
+        if (!unit_decrypt(&identity->encryption, &unit, body + needed))
+            return KHO_EDAMAGED;
+    }
     f.runs = body + (size_t)header->footers * FOOTER_REF;
     columns_find(f.runs + (size_t)header->runs * FOOTER_RUN, header, columns);
     memcpy(f.columns, columns, sizeof f.columns);

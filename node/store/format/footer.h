@@ -17,8 +17,8 @@
  * Header (192 bytes)
  *    off len field
  *      0   4 magic "khoF"
- *      4   2 format       1
- *      6   2 least_reader 1
+ *      4   2 format       1, or 2 in an encrypted segment (encryption.h)
+ *      6   2 least_reader the same
  *      8   8 segment      id
  *     16  16 cluster
  *     32  16 incarnation  or the shard's secret, in a protected segment (manifest.h)
@@ -44,7 +44,7 @@
  *    136  16 predecessor  header checksum of commit `last`, which the next commit refers to
  *    152   4 stored       bytes that the covered blocks occupy (usage.h); 0 if not recorded
  *    156   4 reserved, 0
- *    160  16 body_hash    XXH3-128, canonical byte order, of the body
+ *    160  16 body_hash    XXH3-128, canonical byte order, of the body as stored
  *    176  16 checksum     XXH3-128, canonical byte order, of the preceding 176 bytes
  *
  * The body has three parts. The first lists the earlier footers of the segment in ascending order,
@@ -73,7 +73,11 @@
  *             between `from` and `offset`
  *
  * Fingerprints do not compress, but the other columns are narrow once the base is subtracted. An
- * entry takes about 20 bytes with one writer, and 24 with many. */
+ * entry takes about 20 bytes with one writer, and 24 with many.
+ *
+ * In format 2, the three parts are encrypted, because a key with few possible values can be found
+ * from its fingerprint by trying them all. The body then ends with an authenticator, which covers
+ * the three parts and the first 160 bytes of the header. */
 #ifndef KHO_NODE_STORE_FORMAT_FOOTER_H
 #define KHO_NODE_STORE_FORMAT_FOOTER_H
 
@@ -143,7 +147,7 @@ struct footer_ref {
 static inline uint64_t footer_bytes(uint64_t records, uint32_t footers, uint32_t alignment)
 {
     uint64_t fixed = FOOTER_HEADER + (uint64_t)footers * FOOTER_REF +
-                     (uint64_t)FOOTER_COLUMNS * FOOTER_COLUMN_PADDING;
+                     (uint64_t)FOOTER_COLUMNS * FOOTER_COLUMN_PADDING + AUTHENTICATOR;
     return kho_round_up(fixed + FOOTER_ENTRY * records, alignment) +
            segment_extra_padding(alignment);
 }
@@ -219,8 +223,10 @@ struct footer {
 };
 
 /* Verifies all `header->length` bytes of a footer, including every entry. `header` was decoded from
- * the start of `bytes`. Returns 0, KHO_ECHECKSUM or KHO_EMALFORMED. */
-int footer_open(const uint8_t *bytes, const struct footer_header *header,
+ * the start of `bytes`. An encrypted footer is decrypted in place, so it can be opened only once.
+ * Returns 0, KHO_ECHECKSUM, KHO_EMALFORMED, or KHO_EDAMAGED if the hash matches but the tag does
+ * not, which no torn write explains. */
+int footer_open(uint8_t *bytes, const struct footer_header *header, const struct identity *identity,
                 struct footer *ret_footer);
 struct footer_ref footer_ref_at(const struct footer *footer, uint32_t i);
 

@@ -9,6 +9,7 @@
 #include "node/base/env.h"
 #include "node/store/format/footer.h"
 #include "node/store/format/location.h"
+#include "node/store/format/manifest_keys.h"
 
 #include <errno.h>
 
@@ -34,6 +35,14 @@ static uint32_t marker_bytes(uint32_t partitions)
 
 /* --- Lists ------------------------------------------------------------------------------------ */
 
+/* Frees the items. They are wiped first, because those of the segment table contain data keys. */
+static void list_release(struct shard_env *env, const struct list *list, size_t item_size)
+{
+    if (list->items != NULL)
+        env_wipe(list->items, list->capacity * item_size);
+    env_release(env, list->items, list->capacity * item_size);
+}
+
 static void *list_add(struct shard_env *env, struct list *list, size_t item_size)
 {
     KHO_ASSERT(list->count <= list->capacity);
@@ -44,7 +53,7 @@ static void *list_add(struct shard_env *env, struct list *list, size_t item_size
             return NULL;
         if (list->count > 0)
             memcpy(items, list->items, list->count * item_size);
-        env_release(env, list->items, list->capacity * item_size);
+        list_release(env, list, item_size);
         list->items = items;
         list->capacity = capacity;
     }
@@ -55,7 +64,7 @@ static void *list_add(struct shard_env *env, struct list *list, size_t item_size
 
 static void list_fini(struct shard_env *env, struct list *list, size_t item_size)
 {
-    env_release(env, list->items, list->capacity * item_size);
+    list_release(env, list, item_size);
     *list = (struct list){0};
 }
 
@@ -471,6 +480,8 @@ static uint32_t count_watermarks(const struct manifest *manifest)
 /* Returns the oldest format that can hold the manifest. */
 static uint16_t format_needed(const struct manifest *m)
 {
+    if (manifest_encrypts(m))
+        return MANIFEST_FORMAT_ENCRYPTED;
     if (m->rewrite_below != 0 || m->erasure.generation != 0)
         return 5;
     return m->protected_from != 0 ? 4 : m->promise_mark != 0 ? 3 : 2;
@@ -481,9 +492,22 @@ static size_t header_bytes(uint16_t format)
     return format >= 5 ? MANIFEST_HEADER_5 : MANIFEST_HEADER;
 }
 
+static uint64_t envelope_bytes(uint16_t format, uint32_t segments)
+{
+    return format == MANIFEST_FORMAT_ENCRYPTED ? manifest_keys_length(segments) : 0;
+}
+
+/* Returns the part of the file that the envelope at `envelope` authenticates. */
+static struct crypto_bytes authenticated_part(const uint8_t *file, const uint8_t *envelope)
+{
+    return (struct crypto_bytes){file + AT_CHECKSUMMED, (size_t)(envelope - file) - AT_CHECKSUMMED};
+}
+
 size_t manifest_length(const struct manifest *manifest)
 {
-    return header_bytes(format_needed(manifest)) + (size_t)manifest->listed * MANIFEST_SEGMENT +
+    uint16_t format = format_needed(manifest);
+    return header_bytes(format) + envelope_bytes(format, manifest->listed) +
+           (size_t)manifest->listed * MANIFEST_SEGMENT +
            (size_t)manifest->markers.count * marker_bytes(manifest->partitions) +
            (size_t)manifest->damages.count * MANIFEST_DAMAGE +
            (size_t)count_watermarks(manifest) * MANIFEST_WATERMARK +
@@ -617,12 +641,15 @@ void manifest_encode(const struct manifest *m, uint8_t *to)
     kho_store64(to + 136, m->base);
     memcpy(to + AT_BASE_CHECKSUM, m->base_checksum.bytes, 16);
     kho_store64(to + AT_PROMISE_MARK, m->promise_mark);
-    memcpy(to + AT_SECRET, m->secret.bytes, 16);
+    if (!manifest_encrypts(m))
+        memcpy(to + AT_SECRET, m->secret.bytes, 16);
     kho_store64(to + AT_PROTECTED_FROM, m->protected_from);
     if (format >= 5)
         encode_erasure(m, to);
     uint8_t *end = encode_lists(m, to + header_bytes(format));
-    KHO_ASSERT((size_t)(end - to) == length);
+    KHO_ASSERT((size_t)(end - to) + envelope_bytes(format, m->listed) == length);
+    if (manifest_encrypts(m))
+        manifest_keys_encode(m, authenticated_part(to, end), end);
     struct kho_id checksum = manifest_checksum(to, length);
     memcpy(to + 16, checksum.bytes, 16);
 }
@@ -771,7 +798,9 @@ static int decode_remaining_lists(struct manifest *manifest, const uint8_t *p, u
     return decode_reclaimed(manifest, p, reclaimed);
 }
 
-int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
+/* Verifies the file's checksum and format. Returns the offset of its envelope, 0 if it has none, or
+ * an error. */
+static int file_check(const uint8_t *from, size_t available)
 {
     if (available < MANIFEST_HEADER || kho_load32(from) != MANIFEST_MAGIC)
         return KHO_EMALFORMED;
@@ -783,6 +812,24 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
         return KHO_ECHECKSUM;
     if (kho_load16(from + 6) > MANIFEST_FORMAT)
         return KHO_EVERSION;
+    uint64_t envelope = envelope_bytes(kho_load16(from + 6), kho_load32(from + 116));
+    if (envelope == 0)
+        return 0;
+    return MANIFEST_HEADER_5 + envelope <= length ? (int)(length - envelope) : KHO_EMALFORMED;
+}
+
+int manifest_key_id(const uint8_t *from, size_t length, struct kho_id *ret_id)
+{
+    int envelope = file_check(from, length);
+    if (envelope <= 0)
+        return envelope;
+    *ret_id = envelope_key_id(from + envelope);
+    return 1;
+}
+
+/* Decodes a verified file whose header and lists take `length` bytes. */
+static int decode_plain_part(struct manifest *m, const uint8_t *from, uint64_t length)
+{
     memcpy(m->identity.cluster.bytes, from + 32, 16);
     memcpy(m->identity.incarnation.bytes, from + 48, 16);
     m->identity.shard = kho_load32(from + 64);
@@ -809,7 +856,6 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
         (uint64_t)watermarks * MANIFEST_WATERMARK + (uint64_t)reclaimed * MANIFEST_RECLAIMED;
     if (partitions > KHO_PARTITIONS_MAX || expected_length != length || m->shard_count == 0 ||
         markers > MANIFEST_MARKERS_MAX || damages > MANIFEST_DAMAGES_MAX ||
-        (m->protected_from == 0) != kho_id_is_zero(&m->secret) ||
         m->protected_from > m->next_segment || m->next_segment == 0 ||
         m->generation > MONOTONIC_MAX || m->durable > MONOTONIC_MAX || m->base > MONOTONIC_MAX ||
         m->next_segment > MONOTONIC_MAX || m->next_marker > MONOTONIC_MAX ||
@@ -817,12 +863,6 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
         (partitions == 0) != kho_id_is_zero(&m->identity.cluster) ||
         (partitions == 0 && segments + markers + damages + watermarks + reclaimed > 0))
         return KHO_EMALFORMED;
-    if (kho_load16(from + 4) >= 2) {
-        size_t at = kho_round_up(length, MANIFEST_CHECKPOINT);
-        m->checkpoint_damaged =
-            at + MANIFEST_CHECKPOINT > available || !decode_checkpoint(m, from + at);
-        m->checkpoint_offset = m->checkpoint_damaged ? 0 : at;
-    }
     int error = partitions > 0 ? manifest_set_partitions(m, partitions) : 0;
     const uint8_t *p = from + header;
     if (error == 0)
@@ -830,4 +870,24 @@ int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
     if (error == 0)
         error = decode_markers(m, &p, markers);
     return error != 0 ? error : decode_remaining_lists(m, p, damages, watermarks, reclaimed);
+}
+
+int manifest_decode(struct manifest *m, const uint8_t *from, size_t available)
+{
+    int envelope = file_check(from, available);
+    if (envelope < 0)
+        return envelope;
+    uint64_t length = kho_load64(from + 8);
+    int error = decode_plain_part(m, from, envelope > 0 ? (uint64_t)envelope : length);
+    if (error == 0 && envelope > 0)
+        error = manifest_keys_decode(m, authenticated_part(from, from + envelope), from + envelope);
+    if (error != 0)
+        return error;
+    if (kho_load16(from + 4) >= 2 || envelope > 0) {
+        size_t at = kho_round_up(length, MANIFEST_CHECKPOINT);
+        m->checkpoint_damaged =
+            at + MANIFEST_CHECKPOINT > available || !decode_checkpoint(m, from + at);
+        m->checkpoint_offset = m->checkpoint_damaged ? 0 : at;
+    }
+    return (m->protected_from == 0) == kho_id_is_zero(&m->secret) ? 0 : KHO_EMALFORMED;
 }

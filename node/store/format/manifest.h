@@ -3,18 +3,20 @@
  * file that is replaced atomically (atomic_file.h).
  *
  * The file "manifest" consists of a header; lists of segments, damage markers, damaged ranges,
- * watermarks and reclaimed segments; zeros up to a multiple of 4,096; the checkpoint; and zeros up
- * to the disk's alignment.
+ * watermarks and reclaimed segments; in format 6, an envelope with the keys of the segments
+ * (manifest_keys.h); zeros up to a multiple of 4,096; the checkpoint; and zeros up to the disk's
+ * alignment.
  *
  * Header (192 bytes, or 256 from format 5 on)
  *    off len field
  *      0   4 magic "khoN"
- *      4   2 format       5 if `rewrite_below` or `erasures` is set, else 4 if there is a secret,
- *                         else 3 if there is a promise mark, else 2; format 1 has no checkpoint
+ *      4   2 format       6 if the shard is encrypted, else 5 if `rewrite_below` or `erasures` is
+ *                         set, else 4 if there is a secret, else 3 if there is a promise mark,
+ *                         else 2; format 1 has no checkpoint
  *      6   2 least_reader the format if that is at least 3, else 1. An older reader would forget
  *                         the promises and the erasures, and would take records with a lineage, or
  *                         protected segments, for corruption
- *      8   8 length       of the header and the five lists
+ *      8   8 length       of the header, the five lists and the envelope
  *     16  16 checksum     XXH3-128, canonical byte order, of the bytes from 32 to `length`,
  *                         seeded with the XXH3-64 of the first 16 bytes
  *     32  16 cluster      zero until the shard has received a map
@@ -39,7 +41,7 @@
  *    160   8 promise_mark a counter above every ballot that the shard has promised (R8). It is 0
  *                         until a map has a cas collection, and never again afterwards
  *    168  16 secret       random; zero until the shard has run with a certificate, and then never
- *                         changed
+ *                         changed. In format 6 it is in the envelope instead
  *    184   8 protected_from  the id of the first protected segment, at most `next_segment`; 0 if
  *                         there is no secret
  *    192   8 rewrite_below  all segments below this id are being replaced, or have been
@@ -60,7 +62,8 @@
  * secret, it could imitate a commit with records of any collection. Neither the secret nor a header
  * may therefore be sent or logged. The secret is durable before a segment uses it, because the log
  * writes only to segments that a durable manifest lists. It cannot be lost or damaged unnoticed,
- * because a shard does not start without an intact manifest.
+ * because a shard does not start without an intact manifest. An encrypted segment needs no secret,
+ * because clients cannot choose its bytes. Its headers hold the incarnation.
  *
  * Segment (88 bytes), sorted by id
  *      0   8 id
@@ -137,7 +140,8 @@ struct shard_env;
 enum {
     MANIFEST_HEADER = 192,
     MANIFEST_HEADER_5 = 256, /* from format 5 on */
-    MANIFEST_FORMAT = 5,
+    MANIFEST_FORMAT = 6,
+    MANIFEST_FORMAT_ENCRYPTED = 6,
     MANIFEST_MARK_MIN = 1, /* a promise mark that refuses no ballot */
     MANIFEST_CHECKPOINT = 4096,
     MANIFEST_SEGMENT = 88,
@@ -175,6 +179,7 @@ struct segment {
     uint64_t stored, logical_bytes; /* totals of everything written to it (usage.h) */
     uint64_t copied_bytes; /* the part of `stored` that compaction wrote, sorted by partition */
     uint64_t checked_ms;
+    struct cipher_key key; /* its data key, if it is encrypted */
     /* The remaining fields are not persisted. */
     uint64_t live_logical_bytes, live_records;
     /* If unsealed: all commits and footers up to this offset are written. */
@@ -273,12 +278,18 @@ struct list {
 
 struct manifest {
     struct shard_env *env;
+    /* Both are borrowed, and NULL if there is no master key. Set them after manifest_init(). */
+    struct cipher *cipher;
+    const struct keyring *keyring;
+    struct kho_id key_id;  /* of the master key of the file that was read; zero if it had none */
+    uint64_t nonce_prefix; /* of this start (encryption.h) */
     struct identity identity;
     uint32_t shard_count;
     uint64_t generation, durable, next_segment, next_marker, readmitted;
     uint64_t promise_mark;
     struct kho_id secret;
     uint64_t protected_from;
+    uint64_t encrypted_from; /* 0 if the shard is not encrypted (manifest_keys.h) */
     uint64_t rewrite_below;
     struct manifest_erasure erasure;
     uint32_t partitions;
@@ -316,12 +327,25 @@ static inline bool manifest_is_protected(const struct manifest *manifest, uint64
 {
     return manifest->protected_from != 0 && segment >= manifest->protected_from;
 }
-/* Returns the identity in the headers of the segment with this id. */
+/* Returns true if all new segments are encrypted. */
+static inline bool manifest_encrypts(const struct manifest *manifest)
+{
+    return manifest->encrypted_from != 0;
+}
+static inline bool manifest_is_encrypted(const struct manifest *manifest, uint64_t segment)
+{
+    return manifest_encrypts(manifest) && segment >= manifest->encrypted_from;
+}
+/* Returns the identity in the headers of a segment, together with its data key. */
 static inline struct identity manifest_segment_identity(const struct manifest *manifest,
-                                                        uint64_t segment)
+                                                        const struct segment *segment)
 {
     struct identity identity = manifest->identity;
-    if (manifest_is_protected(manifest, segment))
+    if (manifest_is_encrypted(manifest, segment->id))
+        identity.encryption = (struct encryption){.cipher = manifest->cipher,
+                                                  .key = segment->key,
+                                                  .nonce_prefix = manifest->nonce_prefix};
+    else if (manifest_is_protected(manifest, segment->id))
         identity.incarnation = manifest->secret;
     return identity;
 }
@@ -348,9 +372,13 @@ size_t manifest_checkpoint_offset(const struct manifest *manifest);
 /* Writes MANIFEST_CHECKPOINT bytes. */
 void manifest_checkpoint_encode(const struct manifest *manifest, uint8_t *to);
 /* Decodes a file into a freshly initialised manifest. Returns 0, KHO_EMALFORMED, KHO_ECHECKSUM,
- * KHO_EVERSION or -ENOMEM; call manifest_fini() in any case. The caller must check the identity and
- * shard count. A damaged or missing checkpoint is not an error: it sets `checkpoint_damaged`. */
+ * KHO_EVERSION, KHO_EWRONGKEY (`key_id` is then set) or -ENOMEM; call manifest_fini() in any case.
+ * The caller must check the identity and shard count. A damaged or missing checkpoint is not an
+ * error: it sets `checkpoint_damaged`. */
 int manifest_decode(struct manifest *manifest, const uint8_t *from, size_t length);
+/* Finds out which master key a file needs, without allocating. Returns 1 and sets *ret_id, 0 if the
+ * file is not encrypted, or KHO_EMALFORMED, KHO_ECHECKSUM or KHO_EVERSION. */
+int manifest_key_id(const uint8_t *from, size_t length, struct kho_id *ret_id);
 
 static inline struct segment *manifest_segment(const struct manifest *manifest, uint32_t slot)
 {

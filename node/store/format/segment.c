@@ -7,6 +7,7 @@
 #include "node/store/format/segment.h"
 
 #include <assert.h>
+#include <base/mutation.h>
 
 enum {
     AT_SEGMENT = 56, /* in a commit header */
@@ -14,7 +15,7 @@ enum {
     AT_INCARNATION = 32,
     AT_SHARD = 48,
     AT_COMMIT_CHECKSUM = 176,
-    AT_COMMIT_RESERVED = 140,
+    AT_COMMIT_AUTHENTICATOR = 140,
     AT_SEGMENT_CHECKSUM = SEGMENT_HEADER - 16,
     AT_SEGMENT_RESERVED = 72
 };
@@ -26,9 +27,10 @@ static_assert(BLOCK_BODY_MAX + BLOCK_HEADER + COMMIT_HEADER + (2 << 20) < COMMIT
 void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t sequence_or_segment,
                        const struct identity *identity)
 {
+    uint16_t format = identity_encrypts(identity) ? FORMAT_ENCRYPTED : 1;
     kho_store32(to, magic);
-    kho_store16(to + 4, 1);
-    kho_store16(to + 6, 1);
+    kho_store16(to + 4, format);
+    kho_store16(to + 6, format);
     kho_store64(to + 8, sequence_or_segment);
     memcpy(to + AT_CLUSTER, identity->cluster.bytes, 16);
     memcpy(to + AT_INCARNATION, identity->incarnation.bytes, 16);
@@ -43,13 +45,16 @@ int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at, u
     struct kho_id checksum = hash128(from, checksum_at);
     if (memcmp(checksum.bytes, from + checksum_at, 16) != 0)
         return KHO_ECHECKSUM;
-    if (kho_load16(from + 6) > format)
+    if (kho_load16(from + 6) > (identity_encrypts(identity) ? FORMAT_ENCRYPTED : format))
         return KHO_EVERSION;
     if (memcmp(from + AT_CLUSTER, identity->cluster.bytes, 16) != 0)
         return KHO_ECLUSTER;
     if (memcmp(from + AT_INCARNATION, identity->incarnation.bytes, 16) != 0)
         return KHO_EINCARNATION;
-    return kho_load32(from + AT_SHARD) == identity->shard ? 0 : KHO_ESHARD;
+    if (kho_load32(from + AT_SHARD) != identity->shard)
+        return KHO_ESHARD;
+    bool encrypted = kho_load16(from + 6) == FORMAT_ENCRYPTED;
+    return encrypted == identity_encrypts(identity) ? 0 : KHO_EMALFORMED;
 }
 
 static bool alignment_valid(uint32_t alignment)
@@ -91,6 +96,11 @@ int segment_header_decode(const uint8_t *from, const struct identity *identity,
     return 0;
 }
 
+static struct encrypted_unit commit_unit(const uint8_t *header, uint64_t offset)
+{
+    return (struct encrypted_unit){.offset = offset, .header = {header, AT_COMMIT_AUTHENTICATOR}};
+}
+
 void commit_header_encode(const struct commit_header *header, const struct identity *identity,
                           uint8_t *to, struct kho_id *ret_checksum)
 {
@@ -108,6 +118,10 @@ void commit_header_encode(const struct commit_header *header, const struct ident
     memcpy(to + 112, header->headers_hash.bytes, 16);
     kho_store64(to + 128, header->written_ms);
     kho_store32(to + 136, header->records);
+    if (identity_encrypts(identity)) {
+        const struct encrypted_unit unit = commit_unit(to, header->offset);
+        unit_encrypt(&identity->encryption, &unit, to + AT_COMMIT_AUTHENTICATOR);
+    }
     struct kho_id checksum = hash128(to, AT_COMMIT_CHECKSUM);
     memcpy(to + AT_COMMIT_CHECKSUM, checksum.bytes, 16);
     *ret_checksum = checksum;
@@ -133,13 +147,18 @@ int commit_header_decode(const uint8_t *from, const struct identity *identity,
     };
     memcpy(h.predecessor.bytes, from + 96, 16);
     memcpy(h.headers_hash.bytes, from + 112, 16);
+    size_t reserved = AT_COMMIT_AUTHENTICATOR + (identity_encrypts(identity) ? AUTHENTICATOR : 0);
     if (h.sequence == 0 || h.sequence > MONOTONIC_MAX || h.epoch > MONOTONIC_MAX ||
         h.durable >= h.sequence || h.length < SECTOR || h.length % SECTOR != 0 ||
         h.length > COMMIT_BYTES_MAX || h.offset % SECTOR != 0 ||
         h.blocks > h.length / BLOCK_HEADER || h.records < h.blocks ||
         h.zero_sectors > h.length / SECTOR ||
-        !all_zero(from + AT_COMMIT_RESERVED, AT_COMMIT_CHECKSUM - AT_COMMIT_RESERVED))
+        !all_zero(from + reserved, AT_COMMIT_CHECKSUM - reserved))
         return KHO_EMALFORMED;
+    const struct encrypted_unit unit = commit_unit(from, h.offset);
+    if (identity_encrypts(identity) && !KHO_MUTATION(commit_unauthenticated) &&
+        !unit_decrypt(&identity->encryption, &unit, from + AT_COMMIT_AUTHENTICATOR))
+        return KHO_ECHECKSUM;
     *ret_header = h;
     memcpy(ret_checksum->bytes, from + AT_COMMIT_CHECKSUM, 16);
     return 0;

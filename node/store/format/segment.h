@@ -7,8 +7,8 @@
  * Segment header (4,096 bytes)
  *    off len field
  *      0   4 magic "khoS"
- *      4   2 format       1
- *      6   2 least_reader 1
+ *      4   2 format       1, or 2 in an encrypted segment (encryption.h)
+ *      6   2 least_reader the same
  *      8   8 segment      id, never reused within a data directory
  *     16  16 cluster
  *     32  16 incarnation  or the shard's secret, in a protected segment (manifest.h)
@@ -25,8 +25,8 @@
  * that the preceding commits are durable (R3).
  *    off len field
  *      0   4 magic "khoC"
- *      4   2 format       1
- *      6   2 least_reader 1
+ *      4   2 format       1, or 2 in an encrypted segment (encryption.h)
+ *      6   2 least_reader the same
  *      8   8 sequence     increases by one per commit, across all segments; lost and dropped
  *                         commits leave a gap that the manifest records
  *     16  16 cluster
@@ -45,7 +45,9 @@
  *                         XXH3-128 (canonical) of the hash so far (16) and the header (192)
  *    128   8 written_ms   wall time, informational only
  *    136   4 records      in all blocks
- *    140  36 reserved, 0
+ *    140  24 authenticator  of the preceding 140 bytes; 0 in format 1. Without it, somebody could
+ *                         drop blocks from a commit, or change its epoch
+ *    164  12 reserved, 0
  *    176  16 checksum     XXH3-128, canonical byte order, of the preceding 176 bytes
  *
  * zero_sectors distinguishes a torn write from corruption. The file held zeros before the commit
@@ -129,8 +131,8 @@ static inline uint32_t segment_extra_padding(uint32_t alignment)
 void unit_header_begin(uint8_t *to, uint32_t magic, uint64_t sequence_or_segment,
                        const struct identity *identity);
 /* Verifies the common fields and the checksum, which is at offset `checksum_at`. `format` is the
- * newest format version that the caller can read. Returns the same codes as
- * block_header_decode(). */
+ * newest format version that the caller can read in a segment that is not encrypted. Returns the
+ * same codes as block_header_decode(). */
 int unit_header_check(const uint8_t *from, uint32_t magic, size_t checksum_at, uint16_t format,
                       const struct identity *identity);
 
@@ -146,7 +148,7 @@ void commit_header_encode(const struct commit_header *header, const struct ident
                           uint8_t *to, struct kho_id *ret_checksum);
 /* Adds a block's header to `headers_hash`, which starts as zeros. */
 void commit_hash_block_header(struct kho_id *headers_hash, const uint8_t *block_header);
-/* Returns the same codes as block_header_decode(). */
+/* Returns the same codes as block_header_decode(). A tag that does not match is KHO_ECHECKSUM. */
 int commit_header_decode(const uint8_t *from, const struct identity *identity,
                          struct commit_header *ret_header, struct kho_id *ret_checksum);
 
@@ -164,7 +166,7 @@ struct commit_check {
     uint32_t checked_end; /* offset in the commit up to which block headers could be followed */
 };
 /* Verifies all `header->length` bytes of a commit. `header` was decoded from the start of
- * `commit`. */
+ * `commit`. No block is opened, so the tags of encrypted blocks remain to be checked. */
 void commit_check(const uint8_t *commit, const struct commit_header *header,
                   const struct identity *identity, struct commit_check *ret_check);
 /* Decodes the header of the block at *offset of the commit, and advances *offset to the next block.

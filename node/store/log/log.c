@@ -163,14 +163,16 @@ static void block_add(struct log *log, uint32_t collection, uint32_t raw_len, ui
     uint32_t body_end = c->used + BLOCK_HEADER + stored_len;
     KHO_ASSERT(c->block_count < LOG_COMMIT_BLOCKS);
     KHO_ASSERT(body_end <= end && end <= c->buffer_bytes);
-    c->blocks[c->block_count++] =
-        (struct commit_block){.offset = c->used,
-                              .collection = collection,
-                              .raw_len = raw_len,
-                              .stored_len = stored_len,
-                              .records = records,
-                              .codec = codec,
-                              .hash = hash128(c->buffer + c->used + BLOCK_HEADER, stored_len)};
+    struct commit_block *block = &c->blocks[c->block_count++];
+    *block = (struct commit_block){.offset = c->used,
+                                   .collection = collection,
+                                   .raw_len = raw_len,
+                                   .stored_len = stored_len,
+                                   .records = records,
+                                   .codec = codec};
+    /* Hash the body while it is cached. An encrypted body must wait until its offset is known. */
+    if (!manifest_encrypts(&log->shared->manifest) || KHO_MUTATION(plaintext_continued))
+        block->hash = hash128(c->buffer + c->used + BLOCK_HEADER, stored_len);
     memset(c->buffer + body_end, 0, end - body_end);
     c->used = end;
 }
@@ -405,7 +407,7 @@ static bool footer_start(struct log *log)
                                    .offset = log->position,
                                    .last = segment->last_sequence,
                                    .predecessor = log->predecessor};
-    struct identity identity = manifest_segment_identity(&shared->manifest, segment->id);
+    struct identity identity = manifest_segment_identity(&shared->manifest, segment);
     footer_encode(&shared->pending_footer, &identity, segment->alignment, &header, f->buffer);
     f->in_flight = true;
     f->segment = log->current;
@@ -483,6 +485,8 @@ static bool choose_location(struct log *log, struct commit *c)
     return true;
 }
 
+/* Encodes the block headers, and returns their chained hash. In an encrypted segment, the bodies
+ * are encrypted in place, so the commit's records cannot be read from its buffer afterwards. */
 static struct kho_id encode_blocks(struct commit *c, const struct identity *identity,
                                    uint64_t segment)
 {
@@ -498,7 +502,10 @@ static struct kho_id encode_blocks(struct commit *c, const struct identity *iden
                                       .records = b->records,
                                       .codec = b->codec,
                                       .body_hash = b->hash};
-        block_header_encode(&header, identity, c->buffer + b->offset);
+        if (identity_encrypts(identity))
+            block_encrypt(&header, identity, c->buffer + b->offset);
+        else
+            block_header_encode(&header, identity, c->buffer + b->offset);
         commit_hash_block_header(&headers_hash, c->buffer + b->offset);
     }
     return headers_hash;
@@ -521,7 +528,9 @@ static bool commit_start(struct log *log, struct commit *c, struct kho_now now)
                                    .length = c->length,
                                    .records = c->entry_count,
                                    .predecessor = log->predecessor};
-    struct identity identity = manifest_segment_identity(&log->shared->manifest, segment->id);
+    struct identity identity = manifest_segment_identity(&log->shared->manifest, segment);
+    KHO_ASSERT(identity_encrypts(&identity) == manifest_encrypts(&log->shared->manifest) ||
+               KHO_MUTATION(plaintext_continued));
     header.headers_hash = encode_blocks(c, &identity, segment->id);
     /* The first sector holds the header, so it is never zero. */
     header.zero_sectors = zero_sectors(c->buffer + SECTOR, c->length - SECTOR);

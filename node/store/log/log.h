@@ -55,7 +55,7 @@ struct commit_block {
     uint32_t offset; /* of the block's header within the commit */
     uint32_t collection, raw_len, stored_len, records;
     uint8_t codec;
-    struct kho_id hash;
+    struct kho_id hash; /* of the body; unused if the shard encrypts */
 };
 
 enum commit_state { COMMIT_FREE, COMMIT_FILLING, COMMIT_READY, COMMIT_IN_FLIGHT, COMMIT_DONE };

@@ -6,6 +6,8 @@
  * wait for the next attempt. Any other failure makes the shard read-only (R4). */
 #include "node/store/log/prealloc.h"
 
+#include "node/store/format/manifest_keys.h"
+
 enum {
     STEP_IDLE,
     STEP_REUSE,
@@ -194,7 +196,8 @@ static void header_write(struct prealloc *prealloc, struct kho_now now)
                                     .size = shared->options.segment_bytes,
                                     .created_ms = now.wall_ms,
                                     .alignment = shared->options.alignment};
-    struct identity identity = manifest_segment_identity(&shared->manifest, prealloc->id);
+    const struct segment segment = {.id = prealloc->id}; /* its header needs no data key */
+    struct identity identity = manifest_segment_identity(&shared->manifest, &segment);
     prealloc->zeroed = 0;
     segment_header_encode(&header, &identity, prealloc->buffer);
     start_step(prealloc, STEP_HEADER, OP_WRITE);
@@ -265,6 +268,7 @@ static void finish_segment(struct prealloc *prealloc, struct kho_now now,
         .file = prealloc->file,
         .open = true,
     };
+    manifest_draw_key(&shared->manifest, ret_segment);
 }
 
 bool prealloc_completed(struct prealloc *prealloc, struct op *op, struct kho_now now,

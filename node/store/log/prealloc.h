@@ -6,8 +6,9 @@
  *
  * If the file of a reclaimed segment was kept (reclaim.h), it is renamed to segment-N.new and
  * allocated again, which makes it read as zeros while it keeps its disk blocks. From then on it is
- * treated like a new file. A crash at any step leaves a file that the manifest lists as reclaimed,
- * a temporary file, or a complete but unlisted file. Startup removes all three kinds.
+ * treated like a new file, and gets a new data key. A crash at any step leaves a file that the
+ * manifest lists as reclaimed, a temporary file, or a complete but unlisted file. Startup removes
+ * all three kinds.
  *
  * A node that has not joined a cluster prepares its first segment except for the header, which
  * contains the cluster id. Its first writes then do not wait for the zeros.

@@ -25,33 +25,29 @@ static void check_record(struct store_state *shared, struct segment *segment,
         usage_note_tombstone(&shared->manifest, partition, entry.version.counter);
 }
 
-void purge_check_commit(struct store_state *shared, uint32_t slot, const uint8_t *bytes,
-                        const struct commit_header *header, struct kho_now now)
+bool purge_check_has_tombstones(const struct store_state *shared)
+{
+    struct index_digest totals;
+    index_totals(shared->index, &totals);
+    return totals.tombstones > 0;
+}
+
+void purge_check_block(struct store_state *shared, uint32_t slot, const struct block_header *header,
+                       const uint8_t *body, struct kho_now now)
 {
     struct segment *segment = manifest_segment(&shared->manifest, slot);
-    struct identity identity = manifest_segment_identity(&shared->manifest, segment->id);
-    struct index_digest totals;
-    struct block_header block;
     struct record record;
     uint8_t unpacked[BLOCK_RAW_MAX];
+    const uint8_t *raw = body;
     uint64_t cutoff = purge_check_cutoff(shared, now);
-    uint32_t at = COMMIT_HEADER, block_start = at;
-    index_totals(shared->index, &totals);
-    if (totals.tombstones == 0)
-        return; /* tombstones that arrive later are excluded from this pass */
-    for (; commit_next_block(bytes, header, &identity, &at, &block) == 1; block_start = at) {
-        const uint8_t *raw = bytes + block_start + BLOCK_HEADER;
-        uint32_t offset = 0;
-        if (!block_body_matches(&block, raw))
-            continue; /* compaction will rewrite the segment without this block */
-        if (block.codec != KHO_CODEC_NONE) {
-            if (block_unpack(&block, raw, unpacked) != 0)
-                continue;
-            raw = unpacked;
-        }
-        while (block_next(raw, block.raw_len, &offset, &record) == 1)
-            check_record(shared, segment, &record, cutoff);
+    uint32_t offset = 0;
+    if (header->codec != KHO_CODEC_NONE) {
+        if (block_unpack(header, body, unpacked) != 0)
+            return;
+        raw = unpacked;
     }
+    while (block_next(raw, header->raw_len, &offset, &record) == 1)
+        check_record(shared, segment, &record, cutoff);
 }
 
 /* --- Passes ----------------------------------------------------------------------------------- */

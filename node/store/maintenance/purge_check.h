@@ -34,9 +34,12 @@ struct purge_check {
  * assigned sequence and its highest durable sequence. */
 void purge_check_step(struct purge_check *purge_check, struct store_state *shared,
                       uint64_t assigned_sequence, uint64_t durable_sequence);
-/* Checks the records of a commit that the scrub has read from the segment in `slot`. */
-void purge_check_commit(struct store_state *shared, uint32_t slot, const uint8_t *bytes,
-                        const struct commit_header *header, struct kho_now now);
+/* Returns true if purge_check_block() has anything to look for. Tombstones that arrive later are
+ * excluded from the current pass. */
+bool purge_check_has_tombstones(const struct store_state *shared);
+/* Checks the records of a block that the scrub has read from the segment in `slot`, and opened. */
+void purge_check_block(struct store_state *shared, uint32_t slot, const struct block_header *header,
+                       const uint8_t *body, struct kho_now now);
 /* Returns the highest version counter at which tombstones are old enough to purge. No write with an
  * earlier version can still be in flight, because its deadline has passed. */
 uint64_t purge_check_cutoff(const struct store_state *shared, struct kho_now now);

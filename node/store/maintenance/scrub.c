@@ -98,44 +98,49 @@ static void begin_segment(struct scrub *scrub, struct kho_now now)
 
 /* --- Verifying -------------------------------------------------------------------------------- */
 
-/* Returns true if the commit is intact. Otherwise records each block with a corrupt body as
- * damage. */
-static bool verify_commit(struct scrub *scrub, const uint8_t *bytes,
-                          const struct commit_header *header, struct kho_now now)
+/* Returns true if the commit is intact. Records each block with a corrupt body as damage, and
+ * passes the others to the purge check if that is due. */
+static bool verify_commit(struct scrub *scrub, uint8_t *bytes, const struct commit_header *header,
+                          const struct identity *identity, struct kho_now now)
 {
     struct store_state *shared = scrub->shared;
-    struct identity identity = manifest_segment_identity(&shared->manifest, scrub->segment);
     struct damage_list damaged = {.count = 0};
     struct commit_check check;
     struct block_header block;
     uint32_t at = COMMIT_HEADER;
-    commit_check(bytes, header, &identity, &check);
-    if (check.intact)
+    bool checks_purge = scrub->checks_purge && purge_check_has_tombstones(shared);
+    commit_check(bytes, header, identity, &check);
+    if (check.intact && !checks_purge && !identity_encrypts(identity))
         return true;
     for (uint32_t i = 0; i < header->blocks; i++) {
-        uint32_t block_start = at;
-        if (commit_next_block(bytes, header, &identity, &at, &block) != 1)
+        uint8_t *start = bytes + at;
+        if (commit_next_block(bytes, header, identity, &at, &block) != 1)
             break;
-        if (block_body_matches(&block, bytes + block_start + BLOCK_HEADER) ||
-            manifest_damage_known(&shared->manifest, scrub->segment, block.offset, BLOCK_HEADER))
+        if (block_open(&block, identity, start)) {
+            if (checks_purge)
+                purge_check_block(shared, scrub->slot, &block, start + BLOCK_HEADER, now);
+            continue;
+        }
+        check.intact = false;
+        if (manifest_damage_known(&shared->manifest, scrub->segment, block.offset, BLOCK_HEADER))
             continue;
         cache_invalidate_segment(*scrub->cache, scrub->slot);
         damage_add(shared, &damaged, scrub->slot, block.offset, KHO_ECHECKSUM, now);
     }
     damage_record_list(shared, &damaged);
-    return false;
+    return check.intact;
 }
 
 /* Verifies one commit or footer, or skips one alignment unit that is neither. Returns 1 after
  * advancing, 0 if a read is in flight, or -ENOMEM. */
 static int verify_next(struct scrub *scrub, const struct segment *s, struct kho_now now)
 {
-    struct identity identity = manifest_segment_identity(&scrub->shared->manifest, s->id);
+    struct identity identity = manifest_segment_identity(&scrub->shared->manifest, s);
     struct commit_header commit;
     struct footer_header footer_header;
     struct footer footer;
     struct kho_id checksum;
-    const uint8_t *bytes;
+    uint8_t *bytes;
     uint64_t length = s->alignment, left = scrub->end - scrub->position;
     int available = read_window_need(&scrub->read_window, scrub->position, length, &bytes);
     if (available != 1)
@@ -153,12 +158,10 @@ static int verify_next(struct scrub *scrub, const struct segment *s, struct kho_
             return available;
     }
     bool good = false;
-    if (is_commit && scrub->checks_purge)
-        purge_check_commit(scrub->shared, scrub->slot, bytes, &commit, now);
     if (is_commit)
-        good = verify_commit(scrub, bytes, &commit, now);
+        good = verify_commit(scrub, bytes, &commit, &identity, now);
     else if (is_footer)
-        good = footer_open(bytes, &footer_header, &footer) == 0;
+        good = footer_open(bytes, &footer_header, &identity, &footer) == 0;
     scrub->found_corruption |= !good;
     scrub->position += length;
     scrub->bytes += length;

@@ -3,9 +3,9 @@
  *
  * At the end of a step, the waiting reads are sorted by location. A fetch takes the first read and
  * the following ones whose blocks are nearby in the same segment, and reads that extent with one
- * aligned disk read. Each block is then verified (header, identity, location, body hash) and
- * decompressed into the cache, and its reads complete. A read whose block is already being fetched
- * joins that fetch.
+ * aligned disk read. Each block is then verified (header, identity, location, body hash or tag),
+ * decrypted in the fetch's buffer if necessary, and decompressed into the cache, and its reads
+ * complete. A read whose block is already being fetched joins that fetch.
  *
  * Failure: a corrupt block is recorded as damage (damage.c) and fails only its own reads. If an
  * extent cannot be read, its blocks are retried one by one, and then with their exact lengths,
@@ -360,19 +360,24 @@ static void reads_fail(struct reader *reader, struct queue *reads, int error, bo
     }
 }
 
+static struct identity fetch_identity(const struct reader *reader, const struct fetch *f)
+{
+    const struct manifest *manifest = &reader->shared->manifest;
+    return manifest_segment_identity(manifest, manifest_segment(manifest, f->slot));
+}
+
 /* Verifies the header of the fetched block at `location`. Returns 0, or an error that describes the
  * corruption. */
 static int verify_fetched_header(const struct reader *reader, const struct fetch *f,
                                  uint64_t location, struct block_header *ret_header)
 {
-    const struct store_state *shared = reader->shared;
-    const struct segment *segment = manifest_segment(&shared->manifest, f->slot);
+    const struct segment *segment = manifest_segment(&reader->shared->manifest, f->slot);
     uint32_t bytes_read = (uint32_t)f->op.result,
              skip = (uint32_t)(location_offset(location) - f->op.offset);
     const uint8_t *block = f->op.data + skip;
     if (bytes_read < skip + BLOCK_HEADER)
         return KHO_EMALFORMED;
-    struct identity identity = manifest_segment_identity(&shared->manifest, segment->id);
+    struct identity identity = fetch_identity(reader, f);
     int error = block_header_decode(block, &identity, ret_header);
     if (error != 0)
         return error;
@@ -381,13 +386,12 @@ static int verify_fetched_header(const struct reader *reader, const struct fetch
     return location_matches ? 0 : KHO_EMALFORMED;
 }
 
-/* Like verify_fetched_header(), but also verifies the body. */
-static int verify_fetched_block(const struct reader *reader, const struct fetch *f,
-                                uint64_t location, struct block_header *ret_header)
+/* Like verify_fetched_header(), but also opens the block (block_open()). */
+static int open_fetched_block(const struct reader *reader, const struct fetch *f, uint64_t location,
+                              struct block_header *ret_header)
 {
     uint32_t bytes_read = (uint32_t)f->op.result,
              skip = (uint32_t)(location_offset(location) - f->op.offset);
-    const uint8_t *block = f->op.data + skip;
     int error = verify_fetched_header(reader, f, location, ret_header);
     if (error != 0)
         return error;
@@ -396,7 +400,8 @@ static int verify_fetched_block(const struct reader *reader, const struct fetch 
     /* A block that was read directly into a page is used in place, so it must not be compressed. */
     if (f->page != NULL && ret_header->codec != KHO_CODEC_NONE)
         return KHO_EMALFORMED;
-    return block_body_matches(ret_header, block + BLOCK_HEADER) ? 0 : KHO_ECHECKSUM;
+    struct identity identity = fetch_identity(reader, f);
+    return block_open(ret_header, &identity, f->op.data + skip) ? 0 : KHO_ECHECKSUM;
 }
 
 /* Handles reads for which neither the cache, the heap nor the reserved page is available. They are
@@ -517,7 +522,7 @@ static void complete_block_reads(struct reader *reader, struct fetch *f, struct 
         cache_unpin(reader->cache, block);
         return;
     }
-    int error = verify_fetched_block(reader, f, location, &header);
+    int error = open_fetched_block(reader, f, location, &header);
     const uint8_t *body = f->op.data + (location_offset(location) - f->op.offset) + BLOCK_HEADER;
     if (error != 0) {
         damage_found(reader, location, error, now);

@@ -27,9 +27,10 @@ void block_iter_open(struct block_iter *iter, uint32_t slot)
     read_window_open(&iter->read_window, segment->file, segment->size);
     iter->slot = slot;
     iter->segment = segment->id;
-    iter->identity = manifest_segment_identity(&iter->shared->manifest, segment->id);
+    iter->identity = manifest_segment_identity(&iter->shared->manifest, segment);
     iter->position = segment_start(segment->alignment);
     iter->end = segment->sealed ? segment->end : segment->written_end;
+    iter->opened = 0;
     iter->bytes_traversed = 0;
     iter->failed = false;
 }
@@ -39,6 +40,7 @@ void block_iter_close(struct block_iter *iter)
     KHO_ASSERT(!iter->read_in_flight);
     read_window_fini(&iter->read_window);
     read_window_init(&iter->read_window, iter->shared);
+    iter->opened = 0;
 }
 
 static void skip_bytes(struct block_iter *iter, uint64_t bytes, uint64_t *budget)
@@ -51,7 +53,7 @@ static void skip_bytes(struct block_iter *iter, uint64_t bytes, uint64_t *budget
 /* Requests `length` bytes at the current position. Returns BLOCK_ITER_FOUND and sets `*ret_bytes`,
  * or returns the reason why they are not available. */
 static enum block_iter_status request_bytes(struct block_iter *iter, size_t length,
-                                            const uint8_t **ret_bytes)
+                                            uint8_t **ret_bytes)
 {
     int available = read_window_need(&iter->read_window, iter->position, length, ret_bytes);
     if (available < 0)
@@ -86,7 +88,7 @@ static uint64_t distance_to_next(const struct block_iter *iter, const uint8_t *b
 enum block_iter_status block_iter_peek(struct block_iter *iter, uint64_t *budget,
                                        struct block_iter_item *ret_block)
 {
-    const uint8_t *bytes;
+    uint8_t *bytes;
     enum block_iter_status found;
     if (iter->read_in_flight)
         return BLOCK_ITER_WAITING;
@@ -106,7 +108,11 @@ enum block_iter_status block_iter_peek(struct block_iter *iter, uint64_t *budget
         if (found != BLOCK_ITER_FOUND)
             return found;
         ret_block->body = bytes + BLOCK_HEADER;
-        ret_block->intact = block_body_matches(&ret_block->header, ret_block->body);
+        /* A block may be peeked at again, but it can be opened only once. */
+        if (iter->opened != iter->position)
+            iter->opened_intact = block_open(&ret_block->header, &iter->identity, bytes);
+        iter->opened = iter->position;
+        ret_block->intact = iter->opened_intact;
         return BLOCK_ITER_FOUND;
     }
     return BLOCK_ITER_END;

@@ -35,13 +35,15 @@ struct block_iter {
     struct identity identity; /* of the segment's headers */
     uint64_t position, end;
     uint64_t bytes_traversed; /* bytes advanced since block_iter_open() */
+    uint64_t opened; /* offset of the last block that was opened in the read buffer, or 0 */
+    bool opened_intact;
     bool read_in_flight, failed;
 };
 
 struct block_iter_item {
     struct block_header header;
-    const uint8_t *body; /* as stored on disk; valid until the next call */
-    bool intact;         /* the body matches its hash */
+    const uint8_t *body; /* decrypted, but still packed; valid until the next call */
+    bool intact;         /* the body matches its hash or tag */
 };
 
 void block_iter_init(struct block_iter *iter, struct store_state *shared);

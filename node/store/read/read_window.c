@@ -55,7 +55,7 @@ static void submit_read(struct read_window *window)
 }
 
 int read_window_need(struct read_window *window, uint64_t offset, size_t length,
-                     const uint8_t **ret_bytes)
+                     uint8_t **ret_bytes)
 {
     uint64_t alignment = window->shared->options.alignment, end = offset + length;
     KHO_ASSERT(end <= window->size);

@@ -34,9 +34,10 @@ void read_window_fini(struct read_window *window);
 /* Switches to another file and discards the buffered bytes. */
 void read_window_open(struct read_window *window, int32_t file, uint64_t size);
 /* Requests the bytes [offset, offset + length), which must lie within the file's size. Returns 1
- * and sets `*ret_bytes` (valid until the next call), 0 if a read was started, or -ENOMEM. */
+ * and sets `*ret_bytes` (valid until the next call), 0 if a read was started, or -ENOMEM. The
+ * caller may change the bytes, and sees the change if it requests them again. */
 int read_window_need(struct read_window *window, uint64_t offset, size_t length,
-                     const uint8_t **ret_bytes);
+                     uint8_t **ret_bytes);
 /* Handles a completed read. Returns true if the caller should call read_window_need() again, or
  * false if another read was started. */
 bool read_window_completed(struct read_window *window, struct op *op);

@@ -142,8 +142,8 @@ static bool load_open(const struct footer_load *loader, struct footer_read *load
 {
     const struct store_state *shared = loader->shared;
     const struct footer_range *range = &loader->ranges[load->range];
-    const uint8_t *bytes = load->buffer + (range->offset - load->op.offset);
-    struct identity identity = manifest_segment_identity(&shared->manifest, segment_of(loader)->id);
+    uint8_t *bytes = load->buffer + (range->offset - load->op.offset);
+    struct identity identity = manifest_segment_identity(&shared->manifest, segment_of(loader));
     struct footer_header header;
     /* The range was already validated by the manifest, the prescan or the last footer. */
     KHO_ASSERT(range->end - range->offset >= FOOTER_HEADER && range->end <= loader->limit);
@@ -152,7 +152,8 @@ static bool load_open(const struct footer_load *loader, struct footer_read *load
     if (footer_header_decode(bytes, &identity, &header) != 0 ||
         header.segment != segment_of(loader)->id || header.offset != range->offset ||
         header.length != range->end - range->offset ||
-        footer_open(bytes, &header, &load->footer) != 0 || !partitions_valid(shared, &load->footer))
+        footer_open(bytes, &header, &identity, &load->footer) != 0 ||
+        !partitions_valid(shared, &load->footer))
         return false;
     loader->index_load->epoch = kho_max(loader->index_load->epoch, header.epoch);
     return true;

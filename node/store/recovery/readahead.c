@@ -132,8 +132,7 @@ static void join_more(struct readahead *readahead)
     }
 }
 
-int readahead_need(struct readahead *readahead, uint64_t offset, size_t length,
-                   const uint8_t **ret_bytes)
+int readahead_need(struct readahead *readahead, uint64_t offset, size_t length, uint8_t **ret_bytes)
 {
     KHO_ASSERT(length > 0 && offset + length <= kho_round_up(readahead->end, SECTOR));
     KHO_ASSERT(offset >= readahead->begin);

@@ -50,9 +50,10 @@ void readahead_open(struct readahead *readahead, int32_t file, uint64_t begin, u
 /* Requests the bytes [offset, offset + length), which must lie within the opened range. Offsets
  * must not decrease from call to call. If a range had to be joined in the separate buffer, its
  * offset must not be requested again with a greater length. Returns 1 and sets `*ret_bytes` (valid
- * until the next call), 0 if the bytes are being read, -ENOMEM, or a read error other than EIO. */
+ * until the next call), 0 if the bytes are being read, -ENOMEM, or a read error other than EIO. The
+ * caller may change bytes that it will not request again. */
 int readahead_need(struct readahead *readahead, uint64_t offset, size_t length,
-                   const uint8_t **ret_bytes);
+                   uint8_t **ret_bytes);
 void readahead_completed(struct readahead *readahead, struct op *op);
 /* Returns true if no read is in flight, so that the memory can be freed. */
 static inline bool readahead_idle(const struct readahead *readahead)

@@ -1,7 +1,7 @@
 /* recovery.c: the state machine that opens a shard's directory (see recovery.h). Its phases are:
  *
+ *      manifest      Read the manifest, and check the master key and that it belongs here.
  *      temporary     Unlink every *.new file. A file that was not renamed was never used.
- *      manifest      Read the manifest and check that it belongs to this directory.
  *      map           Read and check the map.
  *      segments      Open every segment, and sync the unsealed ones.
  *      sync dir      Sync the directory, which makes the manifest and the map durable.
@@ -15,12 +15,13 @@
  *
  * An empty directory yields an empty shard. Startup fails if the manifest is corrupt, belongs to
  * another directory, or is missing while other files exist. The shard cannot know what it has lost
- * in those cases, and guessing would violate R2. */
+ * in those cases, and guessing would violate R2. It also fails if the master keys do not fit the
+ * manifest. No file has been changed at that point. */
 #include "node/store/recovery/recovery.h"
 
 enum {
-    PHASE_TEMPORARY,
     PHASE_MANIFEST,
+    PHASE_TEMPORARY,
     PHASE_MAP,
     PHASE_SEGMENTS,
     PHASE_SYNC_DIR,
@@ -143,12 +144,34 @@ static int buffer_make(struct recovery *recovery, uint64_t bytes)
     return 0;
 }
 
+/* Reports that the master keys do not fit the manifest. Nothing is damaged, so the message must not
+ * suggest reinitialising the directory. */
+static int fail_start_key(const struct store_state *shared)
+{
+    if (kho_id_is_zero(&shared->manifest.key_id))
+        env_log(shared->env, EVENT_ERROR,
+                "cannot start: the node has a master key, but its data directory is not "
+                "encrypted; start it once with --encrypt-existing, or without a key");
+    else
+        env_log(shared->env, EVENT_ERROR,
+                "cannot start: the data directory is encrypted with the master key %08x, which was "
+                "not supplied; add that key to the source that --key-file, --key-credential or "
+                "--key-command names",
+                key_id_short(&shared->manifest.key_id));
+    return KHO_EWRONGKEY;
+}
+
 static int load_manifest(struct recovery *recovery)
 {
     struct store_state *shared = recovery->shared;
     struct manifest *m = &shared->manifest;
     const struct shard_options *options = &shared->options;
     int error = manifest_decode(m, recovery->buffer, recovery->buffer_bytes);
+    /* Otherwise somebody could replace an encrypted directory with files of their own. */
+    bool plaintext_refused = error == 0 && m->keyring != NULL && !manifest_encrypts(m) &&
+                             !options->encrypt_existing && !KHO_MUTATION(plaintext_accepted);
+    if (error == KHO_EWRONGKEY || plaintext_refused)
+        return fail_start_key(shared);
     if (error != 0)
         return fail_start_file(recovery, "manifest", error,
                                "reinitialise the data directory with 'kho-node init', then run "
@@ -238,7 +261,7 @@ static int phase_manifest(struct recovery *recovery, bool completed)
                                   "move it back if it was moved, or else reinitialise the data "
                                   "directory with 'kho-node init' and run 'kho node readmit'");
         recovery->directory_empty = true;
-        return phase_begin(recovery, PHASE_DONE);
+        return phase_begin(recovery, PHASE_TEMPORARY);
     }
     int state = read_small_file(recovery, found, STORE_FILE_MANIFEST, completed);
     if (state > 0)
@@ -246,7 +269,7 @@ static int phase_manifest(struct recovery *recovery, bool completed)
     if (state < 0)
         return fail_start_file(recovery, "manifest", state, DISK_REMEDY);
     int error = load_manifest(recovery);
-    return error != 0 ? error : phase_begin(recovery, PHASE_MAP);
+    return error != 0 ? error : phase_begin(recovery, PHASE_TEMPORARY);
 }
 
 static int phase_map(struct recovery *recovery, bool completed)
@@ -278,7 +301,7 @@ static int phase_temporary(struct recovery *recovery, bool completed)
         if (recovery->files[recovery->file_index].name.temporary)
             return start_step(recovery, OP_UNLINK, recovery->files[recovery->file_index].name, -1,
                               STEP_UNLINK);
-    return phase_begin(recovery, PHASE_MANIFEST);
+    return phase_begin(recovery, recovery->directory_empty ? PHASE_DONE : PHASE_MAP);
 }
 
 static bool segment_is_listed(const struct recovery *recovery, uint64_t id)
@@ -523,7 +546,7 @@ int recovery_start(struct recovery *recovery, const struct file_found *files, si
     if (count > 0)
         memcpy(recovery->files, files, size);
     recovery->file_count = count;
-    phase_begin(recovery, PHASE_TEMPORARY);
+    phase_begin(recovery, PHASE_MANIFEST);
     return run_phases(recovery, false, now);
 }
 

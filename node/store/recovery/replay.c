@@ -91,7 +91,7 @@ static void range_begin(struct replay *replay, uint64_t position, uint64_t limit
 {
     const struct segment *s = slot_segment(replay, replay->slot);
     readahead_open(&replay->readahead, s->file, position, limit);
-    replay->identity = manifest_segment_identity(&replay->shared->manifest, s->id);
+    replay->identity = manifest_segment_identity(&replay->shared->manifest, s);
     replay->position = position;
     replay->limit = limit;
     gap_close(replay);
@@ -148,7 +148,7 @@ static int prescan_step(struct replay *replay)
     struct commit_header header;
     struct footer_header footer;
     struct kho_id checksum;
-    const uint8_t *bytes;
+    uint8_t *bytes;
     struct segment *s = slot_segment(replay, replay->slot);
     if (s->sealed || !s->open || (replay->step != SLOT_NEW && replay->position >= replay->limit)) {
         slot_next(replay);
@@ -501,12 +501,13 @@ static bool each_gap_is_one_block(const struct replay *replay, const uint8_t *by
     return good + gaps == commit->blocks || (gaps == 0 && good + 1 == commit->blocks);
 }
 
-/* Inserts the records of a commit's intact blocks into the index, and records the corrupt
- * blocks. */
-static int commit_load(struct replay *replay, const uint8_t *bytes,
-                       const struct commit_header *commit)
+/* Inserts the records of a commit's intact blocks into the index, and records the corrupt blocks.
+ * A block whose hash matches but whose tag does not is found only here. It is therefore corrupt
+ * even in the last commit. `intact` is the result of commit_check(). */
+static int commit_load(struct replay *replay, uint8_t *bytes, const struct commit_header *commit,
+                       bool intact)
 {
-    uint32_t offset = COMMIT_HEADER, at, found = 0;
+    uint32_t offset = COMMIT_HEADER, at, found = 0, losses = replay->new_losses;
     int error = 0;
     replay->index_load.epoch = kho_max(replay->index_load.epoch, commit->epoch);
     while (error == 0 && found < commit->blocks) {
@@ -529,13 +530,16 @@ static int commit_load(struct replay *replay, const uint8_t *bytes,
         }
         const uint8_t *body = bytes + at + BLOCK_HEADER;
         found++;
-        if (block_body_matches(&block, body)) {
+        if (block_open(&block, &replay->identity, bytes + at)) {
             clear_stale_damage(replay, block.offset, block_span(block.stored_len));
             error = block_load(replay, commit, &block, body);
         } else {
+            intact = false;
             error = record_corrupt_block(replay, block.offset, BLOCK_HEADER + block.stored_len);
         }
     }
+    if (intact && replay->new_losses == losses)
+        clear_stale_damage(replay, commit->offset, commit->length);
     return error;
 }
 
@@ -594,7 +598,7 @@ static int commit_scan(struct replay *replay, const struct commit_header *header
                        struct kho_id checksum)
 {
     struct commit_check check;
-    const uint8_t *bytes;
+    uint8_t *bytes;
     int available = readahead_need(&replay->readahead, replay->position, header->length, &bytes);
     if (available != 1)
         return step_result_of_read(available);
@@ -611,9 +615,7 @@ static int commit_scan(struct replay *replay, const struct commit_header *header
     if (!check.padding_valid)
         metadata_damaged(replay, header->offset, "the padding between the blocks of a commit");
     add_commit_to_footer(replay, header, check.headers_valid && check.bad_blocks == 0);
-    if (check.intact)
-        clear_stale_damage(replay, header->offset, header->length);
-    int error = commit_load(replay, bytes, header);
+    int error = commit_load(replay, bytes, header, check.intact);
     if (error == 0)
         accept_commit(replay, header, checksum);
     return error;
@@ -624,16 +626,18 @@ static int commit_scan(struct replay *replay, const struct commit_header *header
 static int footer_scan(struct replay *replay, const struct footer_header *header)
 {
     struct footer footer;
-    const uint8_t *bytes;
+    uint8_t *bytes;
     int available = readahead_need(&replay->readahead, replay->position, header->length, &bytes);
     if (available != 1)
         return step_result_of_read(available);
-    bool good = footer_open(bytes, header, &footer) == 0;
+    int error = footer_open(bytes, header, &replay->identity, &footer);
     bool follows = replay->gap_start == NO_GAP && header->last + 1 == replay->expected_sequence &&
                    kho_id_equal(&header->predecessor, &replay->predecessor);
-    if (!good)
+    if (error == KHO_EDAMAGED)
+        metadata_damaged(replay, replay->position, "a footer");
+    if (error != 0)
         skip_invalid_footer(replay, replay->position);
-    if (good && follows)
+    if (error == 0 && follows)
         register_existing_footer(replay, header);
     else
         footer_builder_abandon_range(pending_footer_for_segment(replay));
@@ -755,7 +759,7 @@ static int segment_begin(struct replay *replay)
     struct segment_header header;
     struct store_state *shared = replay->shared;
     struct segment *s = slot_segment(replay, replay->slot);
-    const uint8_t *bytes;
+    uint8_t *bytes;
     if (replay->step == SLOT_NEW)
         range_begin(replay, 0, SEGMENT_HEADER);
     replay->step = SLOT_HEADER;
@@ -843,7 +847,7 @@ static int replay_step(struct replay *replay)
     struct commit_header header;
     struct footer_header footer;
     struct kho_id checksum;
-    const uint8_t *bytes;
+    uint8_t *bytes;
     const struct segment *s = slot_segment(replay, replay->slot);
     if (replay->truncated)
         return segment_skip(replay);

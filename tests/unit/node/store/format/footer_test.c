@@ -92,7 +92,7 @@ static int footer_read(const struct fixture *b, struct footer *ret_footer)
 {
     struct footer_header header;
     int error = footer_header_decode(b->bytes, &OURS, &header);
-    return error != 0 ? error : footer_open(b->bytes, &header, ret_footer);
+    return error != 0 ? error : footer_open(b->bytes, &header, &OURS, ret_footer);
 }
 
 static int order_of(const struct footer_entry *a, const struct footer_entry *b)
@@ -430,7 +430,8 @@ static void hostile(void **state)
         memcpy(b->bytes + 176, checksum.bytes, 16);
         struct footer_header header;
         if (footer_header_decode(b->bytes, &OURS, &header) != 0 ||
-            header.length > b->header.length || footer_open(b->bytes, &header, &footer) != 0) {
+            header.length > b->header.length ||
+            footer_open(b->bytes, &header, &OURS, &footer) != 0) {
             refused++;
             continue;
         }

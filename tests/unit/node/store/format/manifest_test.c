@@ -152,8 +152,11 @@ static void secret_needs_format_4(void **state)
         manifest_init(&manifest, &encoded.env);
         assert_int_equal(manifest_decode(&manifest, encoded.bytes, encoded.length), 0);
         manifest_protect(&manifest, (struct kho_id){{offered}});
-        assert_int_equal(manifest_segment_identity(&manifest, SEGMENTS).incarnation.bytes[0], 0);
-        assert_int_equal(manifest_segment_identity(&manifest, SEGMENTS + 1).incarnation.bytes[0],
+        assert_int_equal(manifest_segment_identity(&manifest, &(struct segment){.id = SEGMENTS})
+                             .incarnation.bytes[0],
+                         0);
+        assert_int_equal(manifest_segment_identity(&manifest, &(struct segment){.id = SEGMENTS + 1})
+                             .incarnation.bytes[0],
                          7);
         manifest.next_segment++;
         manifest_encode(&manifest, encoded.bytes);

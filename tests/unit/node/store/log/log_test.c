@@ -128,8 +128,9 @@ static int entry_order(const struct footer_entry *a, const struct footer_entry *
 }
 
 /* Asserts that the footer has exactly the entries in `listed`, with equal keys in log order. */
-static void footer_same(const uint8_t *bytes, const struct footer_header *header,
-                        struct footer_entry *listed, uint32_t count)
+static void footer_same(uint8_t *bytes, const struct footer_header *header,
+                        const struct identity *identity, struct footer_entry *listed,
+                        uint32_t count)
 {
     struct footer footer;
     struct footer_cursor cursor;
@@ -142,7 +143,7 @@ static void footer_same(const uint8_t *bytes, const struct footer_header *header
             listed[to] = listed[to - 1];
         listed[to] = moved;
     }
-    assert_int_equal(footer_open(bytes, header, &footer), 0);
+    assert_int_equal(footer_open(bytes, header, identity, &footer), 0);
     assert_int_equal(header->entries, count);
     footer_begin(&cursor, &footer);
     while (footer_next_run(&cursor))
@@ -180,7 +181,7 @@ static uint32_t block_iter(struct rig *rig, uint64_t id, uint64_t *sequence,
             assert_int_equal(footer.epoch, 1);
             assert_int_equal(footer.footers, *ret_footers);
             assert_memory_equal(&footer.predecessor, predecessor, 16);
-            footer_same(f->stable + at, &footer, listed, count);
+            footer_same(f->stable + at, &footer, &identity, listed, count);
             count = 0;
             from = at += footer.length;
             assert_int_equal(at % SEGMENT_PAGE, 0);

@@ -48,7 +48,7 @@ static int teardown(void **state)
  * returns at most `cut` bytes. */
 static const uint8_t *need(struct fixture *b, uint64_t offset, size_t length, uint32_t cut)
 {
-    const uint8_t *bytes = NULL;
+    uint8_t *bytes = NULL;
     for (;;) {
         int state = read_window_need(&b->read_window, offset, length, &bytes);
         assert_true(state >= 0);
@@ -124,7 +124,7 @@ static void short_read(void **state)
 static void no_memory(void **state)
 {
     struct fixture *b = *state;
-    const uint8_t *bytes;
+    uint8_t *bytes;
     need(b, 0, 100, UINT32_MAX);
     b->env.memory_max = b->env.memory_bytes;
     assert_int_equal(read_window_need(&b->read_window, 10, 2 * READ_WINDOW_BYTES, &bytes), -ENOMEM);

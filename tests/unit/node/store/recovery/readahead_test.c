@@ -98,7 +98,7 @@ static int teardown(void **state)
 /* Completes reads in random order until the requested range is available, and returns its bytes. */
 static const uint8_t *need(struct fixture *b, uint64_t offset, size_t length)
 {
-    const uint8_t *bytes = NULL;
+    uint8_t *bytes = NULL;
     for (;;) {
         int there = readahead_need(&b->readahead, offset, length, &bytes);
         collect(b);
@@ -154,7 +154,7 @@ static void across_the_end(void **state)
 static void no_memory(void **state)
 {
     struct fixture *b = *state;
-    const uint8_t *bytes;
+    uint8_t *bytes;
     uint64_t at = RING - ALIGNMENT;
     readahead_open(&b->readahead, 0, 0, SIZE);
     b->env.memory_max = ALIGNMENT;
@@ -173,7 +173,7 @@ static void no_memory(void **state)
 static void another_file(void **state)
 {
     struct fixture *b = *state;
-    const uint8_t *bytes;
+    uint8_t *bytes;
     for (uint32_t round = 0; round < 40; round++) {
         uint64_t at = round % 3 * READAHEAD_CHUNK_BYTES;
         b->bad_count = round % 2;
@@ -196,7 +196,7 @@ static void another_file(void **state)
 static void left_behind(void **state)
 {
     struct fixture *b = *state;
-    const uint8_t *bytes;
+    uint8_t *bytes;
     readahead_open(&b->readahead, 0, 0, SIZE);
     assert_int_equal(readahead_need(&b->readahead, 0, 64, &bytes), 0);
     assert_int_equal(readahead_need(&b->readahead, RING + READAHEAD_CHUNK_BYTES, 64, &bytes), 0);
