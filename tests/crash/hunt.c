@@ -180,10 +180,11 @@ static void violation(struct hunt *hunt, const char *what, int64_t detail)
 {
     if (hunt->violations++ >= SHOWN_MAX || (hunt->lies && !hunt->replay))
         return;
-    printf("violation: %s (%lld)\n  kho-crash-states --story %s --seed %llu --replay "
+    printf("violation: %s (%lld)\n  kho-crash-states --story %s --seed %llu%s --replay "
            "%llu:%llu:%u:%llu\n",
            what, (long long)detail, hunt->story, (unsigned long long)hunt->seed,
-           (unsigned long long)hunt->at.round, (unsigned long long)hunt->at.moment, hunt->at.grain,
+           hunt->encrypted ? " --encrypted" : "", (unsigned long long)hunt->at.round,
+           (unsigned long long)hunt->at.moment, hunt->at.grain,
            (unsigned long long)hunt->at.choice);
     fflush(stdout);
 }
@@ -448,6 +449,8 @@ static void round_run(struct hunt *hunt, hunt_story_fn *body)
     oracle_init(&hunt->oracle);
     runner_options(&hunt->options, hunt->at.round % 2 == 0 ? 512 : 4096,
                    hunt->at.round / 2 % 2 == 0 ? 3 : 1);
+    if (hunt->encrypted || hunt->at.round % 3 == 2)
+        fake_keyring_add(&hunt->options.keyring, 1);
     kho_random_init(&rng, seed);
     runner_start(&runner, &hunt->options, &nothing, false, seed);
     runner.disk.lies = hunt->lies;

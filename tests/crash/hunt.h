@@ -31,6 +31,7 @@ struct hunt {
     uint64_t seed;
     uint64_t wanted; /* number of distinct states to try */
     bool lies;       /* the disk sometimes reports data as stable that is not */
+    bool encrypted;  /* the store is encrypted in every round, instead of in every third */
     bool replay;
     struct hunt_id only; /* the state to replay */
 
@@ -39,7 +40,7 @@ struct hunt {
     bool reads_acknowledge; /* whatever a read returns counts as acknowledged from then on */
     bool dry;               /* moments are counted but not tested */
     struct oracle oracle;
-    struct shard_options options;
+    struct shard_options options; /* for recovery */
     struct hunt_id at;
     uint64_t mandatory; /* mandatory choices of all moments of the round */
     uint64_t budget;    /* optional choices to try per moment */

@@ -1,10 +1,11 @@
 /* main.c: kho-crash-states cuts the power at every moment of each story, and checks the states that
  * the cut could leave.
  *
- *   kho-crash-states                  run all stories: 1,020,000 distinct states
+ *   kho-crash-states                  run all stories: 1,360,000 distinct states
  *   kho-crash-states --story NAME     run one story
  *   kho-crash-states --states N       try N distinct states per story
  *   kho-crash-states --seed S         use another random seed
+ *   kho-crash-states --encrypted      encrypt the store in every round, not only in every third
  *   kho-crash-states --lies           the disk ignores some syncs; every story must detect that
  *   kho-crash-states --replay ID      check one state and print the store's events
  *   kho-crash-states --json FILE      also write the table as JSON lines
@@ -21,15 +22,15 @@
 static struct {
     const char *story, *json;
     uint64_t states, seed;
-    bool replay, lies;
+    bool replay, lies, encrypted;
     struct hunt_id only;
 } options = {.states = 170000, .seed = 1};
 
 static void usage(void)
 {
     fprintf(stderr,
-            "usage: kho-crash-states [--story NAME] [--states N] [--seed S] [--lies] [--replay "
-            "ROUND:MOMENT:GRAIN:CHOICE] [--json FILE]\n");
+            "usage: kho-crash-states [--story NAME] [--states N] [--seed S] [--encrypted] [--lies] "
+            "[--replay ROUND:MOMENT:GRAIN:CHOICE] [--json FILE]\n");
     exit(2);
 }
 
@@ -46,13 +47,11 @@ static void replay_parse(const char *text)
 
 static void arguments(int argc, char **argv)
 {
-    static const struct option known[] = {{"story", required_argument, NULL, 's'},
-                                          {"states", required_argument, NULL, 'n'},
-                                          {"seed", required_argument, NULL, 'S'},
-                                          {"replay", required_argument, NULL, 'r'},
-                                          {"json", required_argument, NULL, 'j'},
-                                          {"lies", no_argument, NULL, 'l'},
-                                          {0}};
+    static const struct option known[] = {
+        {"story", required_argument, NULL, 's'}, {"states", required_argument, NULL, 'n'},
+        {"seed", required_argument, NULL, 'S'},  {"replay", required_argument, NULL, 'r'},
+        {"json", required_argument, NULL, 'j'},  {"lies", no_argument, NULL, 'l'},
+        {"encrypted", no_argument, NULL, 'e'},   {0}};
     int c;
     while ((c = getopt_long(argc, argv, "", known, NULL)) != -1) {
         switch (c) {
@@ -70,6 +69,9 @@ static void arguments(int argc, char **argv)
             break;
         case 'l':
             options.lies = true;
+            break;
+        case 'e':
+            options.encrypted = true;
             break;
         case 'j':
             options.json = optarg;
@@ -104,6 +106,7 @@ static bool run(const struct story *story, FILE *json, struct hunt *sum)
     hunt->seed = options.seed;
     hunt->wanted = options.states;
     hunt->lies = options.lies;
+    hunt->encrypted = options.encrypted;
     hunt->replay = options.replay;
     hunt->only = options.only;
     double from = seconds();

@@ -40,8 +40,9 @@ static void begin(struct runner *runner, const struct shard_options *options)
 {
     struct file_found files[IMAGE_ENTRIES];
     runner->options = *options;
+    runner->options.cipher = &runner->cipher.cipher;
     env_init(&runner->env, options->memory_max, options->seed);
-    int error = store_create(options, &runner->env, &runner->store);
+    int error = store_create(&runner->options, &runner->env, &runner->store);
     KHO_ASSERT(error == 0);
     store_start(runner->store, files, disk_list(&runner->disk, files), runner->now);
 }
@@ -54,6 +55,7 @@ void runner_start_on(struct runner *runner, const struct shard_options *options,
     memset(disk, 0, sizeof *disk);
     runner->now = (struct kho_now){.mono_ns = 1000000000, .wall_ms = 1700000000000};
     kho_random_init(&runner->rng, seed);
+    fake_cipher_init(&runner->cipher, seed);
     begin(runner, options);
 }
 

@@ -5,12 +5,14 @@
 
 #include "tests/crash/disk.h"
 #include "tests/crash/oracle.h"
+#include "tests/lib/fake_cipher.h"
 
 enum { RUNNER_IN_FLIGHT_MAX = 64 };
 
 struct runner {
     struct disk disk;
     struct shard_options options;
+    struct fake_cipher cipher; /* used if the options have a master key */
     struct shard_env env;
     struct store *store;
     struct oracle *oracle; /* borrowed; NULL if acknowledgements are not tracked */

@@ -1,5 +1,5 @@
 /* stories.c: the workloads during which the power is cut. They are named "create", "append",
- * "seal", "checkpoint", "compact", "recycle" and "protect".
+ * "seal", "checkpoint", "compact", "recycle", "protect" and "encrypt".
  *
  * Each story prepares the store with power cuts disabled, enables them, and finally asserts that
  * the operation under test did happen. */
@@ -233,11 +233,44 @@ static void protect(struct hunt *hunt, struct runner *runner, struct kho_random 
         return;
     const struct manifest *manifest = &runner->store->shared.manifest;
     uint64_t current = manifest_segment(manifest, runner->store->log.current)->id;
-    KHO_ASSERT(manifest_is_protected(manifest, current));
+    KHO_ASSERT(manifest_is_protected(manifest, current) ||
+               manifest_is_encrypted(manifest, current));
+}
+
+/* --- A new master key ------------------------------------------------------------------------- */
+
+/* Encrypts the existing data, unless the store is encrypted already, and rotates the master key
+ * meanwhile. */
+static void new_key(struct hunt *hunt, struct runner *runner, struct kho_random *rng)
+{
+    struct keyring rotated = {0};
+    begin(runner);
+    for (uint32_t i = 0; i < 8; i++)
+        burst(hunt, runner, rng);
+    runner_run(runner);
+    compaction_on(runner);
+    fake_keyring_add(&rotated, 2);
+    fake_keyring_add(&rotated, 1);
+    if (runner->options.keyring.count == 0)
+        fake_keyring_add(&runner->options.keyring, 1);
+    hunt->options.keyring = rotated;
+    runner->options.encrypt_existing = hunt->options.encrypt_existing = true;
+    hunt->open = true;
+    runner_restart(runner);
+    for (uint32_t i = 0; i < 100 && !runner->over; i++) {
+        burst(hunt, runner, rng);
+        if (i == 1)
+            store_set_keyring(runner->store, &rotated);
+        runner_advance(runner, 200);
+        if (i >= 1 && stat_of(runner, STAT_plaintext_files) == 0)
+            break;
+    }
+    KHO_ASSERT(runner->over ||
+               stat_of(runner, STAT_plaintext_files) + stat_of(runner, STAT_old_key_files) == 0);
 }
 
 const struct story stories[] = {
     {"create", create},   {"append", append},   {"seal", seal},       {"checkpoint", checkpoint},
-    {"compact", compact}, {"recycle", recycle}, {"protect", protect},
+    {"compact", compact}, {"recycle", recycle}, {"protect", protect}, {"encrypt", new_key},
 };
 static_assert(KHO_COUNT_OF(stories) == STORIES, "STORIES must match the table");

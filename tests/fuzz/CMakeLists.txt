@@ -7,7 +7,7 @@
 file(STRINGS targets KHO_FUZZ_TARGETS REGEX "^[a-z]")
 # The harness code of these targets is not instrumented. Its comparisons do not guide the fuzzer, and
 # tracing them would take a third of the run time.
-set(KHO_FUZZ_UNTRACED serve client recover)
+set(KHO_FUZZ_UNTRACED serve client recover encrypted)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS targets)
 foreach(line ${KHO_FUZZ_TARGETS})
   string(REGEX REPLACE " +" ";" fields "${line}")
@@ -36,6 +36,9 @@ endforeach()
 target_sources(fuzz_words PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/util/args.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/help.c)
 target_sources(fuzz_point PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/backup/point.c)
-# fuzz_recover reuses large allocations between starts of a store.
-target_link_options(fuzz_recover PRIVATE LINKER:--wrap=env_allocate LINKER:--wrap=env_release)
+target_sources(fuzz_encrypted PRIVATE recover_image.c)
+# These targets reuse large allocations between starts of a store.
+foreach(name recover encrypted)
+  target_link_options(fuzz_${name} PRIVATE LINKER:--wrap=env_allocate LINKER:--wrap=env_release)
+endforeach()
 add_custom_target(fuzzers DEPENDS ${KHO_FUZZ_PROGRAMS})

@@ -20,6 +20,10 @@
 #include "node/store/format/footer.h"
 #include "node/store/format/segment.h"
 
+#ifndef ENCRYPTED
+#define ENCRYPTED false /* fuzz_encrypted.c sets it */
+#endif
+
 enum {
     MODE_CRASHED = 1,
     MODE_FIX_HEADERS = 2,
@@ -262,7 +266,7 @@ static void unit_fix(struct image *image, uint32_t i, bool bodies)
     uint8_t *at = image_change(image, header->file, header->offset, 192);
     uint64_t capacity = IMAGE_FILE_MAX - header->offset - 192;
     if (header->kind == HEADER_BLOCK && bodies)
-        hash_put(at + 96, hash128(at + 192, kho_min(kho_load32(at + 80), capacity)));
+        hash_put(at + 96, hash128(at + 192, kho_min(kho_load32(at + 76), capacity)));
     if (header->kind == HEADER_FOOTER && bodies)
         hash_put(at + 160, hash128(at + 192, kho_min(kho_load32(at + 108), capacity)));
     if (header->kind == HEADER_COMMIT)
@@ -364,6 +368,20 @@ static struct store *start(struct image *image, bool reversed)
     return store;
 }
 
+/* Checks that the search for the master key's id stays within the manifest. */
+static void check_key_id(const struct image *image)
+{
+    struct kho_id id;
+    int at = image_find(image, &(struct file_name){.kind = FILE_MANIFEST});
+    if (at < 0)
+        return;
+    size_t len = kho_min(image->files[at].size, IMAGE_PAGE);
+    uint8_t *copy = fuzz_copy(image->files[at].data, len);
+    int result = store_manifest_key_id(copy, len, &id);
+    KHO_ASSERT(result <= 1);
+    free(copy);
+}
+
 /* --- Checking reads --------------------------------------------------------------------------- */
 
 /* Returns the highest sequence number that the undamaged bytes still prove durable. */
@@ -428,10 +446,19 @@ static void check_value(const struct image *image, const struct rig_key *key, ui
         KHO_ASSERT(r->stored_len == w->len && memcmp(r->value, w->value, w->len) == 0);
 }
 
+static bool map_edited(const struct image *image)
+{
+    for (uint32_t i = 0; i < image->file_count; i++)
+        if (image->files[i].was_name.kind == FILE_MAP)
+            return image->files[i].dirty[0];
+    return false;
+}
+
 static void check_keys(struct image *image, struct store *store, uint8_t mode)
 {
     bool fixed = (mode & (MODE_FIX_HEADERS | MODE_FIX_BODIES)) != 0;
-    uint64_t durable = fixed ? 0 : proven_durable(image);
+    bool forged = fixed && (!ENCRYPTED || map_edited(image));
+    uint64_t durable = fixed ? image->durable : proven_durable(image);
     for (uint32_t number = 0; number < IMAGE_KEYS; number++) {
         struct image_record any = {.collection = 1 + number % 2, .number = number};
         struct rig_key key = image_key(&any);
@@ -448,13 +475,13 @@ static void check_keys(struct image *image, struct store *store, uint8_t mode)
         bool known = store_unknown_marker(store, key.partition) == 0 && !store_suspect(store);
         if (status == 0 && read.state != WIRE_ABSENT) {
             KHO_ASSERT(read.state == WIRE_PRESENT || read.state == WIRE_TOMBSTONE);
-            if ((mode & MODE_FIX_BODIES) == 0)
+            if ((mode & MODE_FIX_BODIES) == 0 || ENCRYPTED)
                 check_value(image, &key, number, &read);
         }
-        if (status == 0 && known && !fixed)
+        if (status == 0 && known && !forged)
             KHO_ASSERT(read.state == WIRE_ABSENT ? least == 0
                                                  : read.record.version.counter >= least);
-        if (known && !fixed && (probe.state == WIRE_PRESENT || probe.state == WIRE_TOMBSTONE))
+        if (known && !forged && (probe.state == WIRE_PRESENT || probe.state == WIRE_TOMBSTONE))
             KHO_ASSERT(written(image, number, probe.version) != NULL &&
                        probe.version.counter >= least);
         store_read_end(store, &read);
@@ -564,7 +591,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     struct image **slot = &g_images[(mode & MODE_CRASHED) != 0];
     g_verbose = getenv("KHO_FUZZ_EVENTS") != NULL;
     if (*slot == NULL)
-        *slot = image_make((mode & MODE_CRASHED) == 0);
+        *slot = image_make((mode & MODE_CRASHED) == 0, ENCRYPTED);
     struct image *image = *slot;
     g_now = (struct kho_now){.mono_ns = 1000000000, .wall_ms = 1700000100000};
     for (int i = 0; i < EDITS_MAX && in.len > 0; i++)
@@ -572,6 +599,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     names_settle(image);
     if ((mode & (MODE_FIX_HEADERS | MODE_FIX_BODIES)) != 0)
         fix_checksums(image, (mode & MODE_FIX_BODIES) != 0);
+    check_key_id(image);
     struct store *store = start(image, (mode & MODE_REVERSED) != 0);
     if (store_phase(store) == STORE_READY) {
         if ((mode & MODE_MAP) != 0)

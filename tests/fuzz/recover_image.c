@@ -71,7 +71,7 @@ static void header_add(struct image *image, uint32_t file, enum image_header_kin
         .file = (uint8_t)file, .kind = kind, .offset = (uint32_t)offset, .durable = durable};
 }
 
-static void segment_headers(struct image *image, uint32_t file)
+static void segment_headers(struct image *image, uint32_t file, const struct identity *identity)
 {
     const uint8_t *bytes = image->files[file].was;
     uint64_t at = segment_start(image->options.alignment);
@@ -81,13 +81,13 @@ static void segment_headers(struct image *image, uint32_t file)
         struct footer_header footer;
         struct block_header block;
         struct kho_id checksum;
-        if (commit_header_decode(bytes + at, &image->identity, &commit, &checksum) == 0) {
+        if (commit_header_decode(bytes + at, identity, &commit, &checksum) == 0) {
             uint32_t next = COMMIT_HEADER;
             header_add(image, file, HEADER_COMMIT, at, commit.durable);
-            while (commit_next_block(bytes + at, &commit, &image->identity, &next, &block) == 1)
+            while (commit_next_block(bytes + at, &commit, identity, &next, &block) == 1)
                 header_add(image, file, HEADER_BLOCK, block.offset, 0);
             at += commit.length;
-        } else if (footer_header_decode(bytes + at, &image->identity, &footer) == 0) {
+        } else if (footer_header_decode(bytes + at, identity, &footer) == 0) {
             header_add(image, file, HEADER_FOOTER, at, 0);
             at += footer.length;
         } else {
@@ -96,19 +96,39 @@ static void segment_headers(struct image *image, uint32_t file)
     }
 }
 
-static void manifest_read_durable(struct image *image, uint32_t file)
+/* Returns the identity of the segment with this id. One that is not listed holds no commit. */
+static struct identity identity_of(const struct manifest *manifest, uint64_t id)
 {
+    for (uint32_t i = 0; i < manifest->segments.count; i++)
+        if (manifest_segment(manifest, i)->id == id)
+            return manifest_segment_identity(manifest, manifest_segment(manifest, i));
+    return manifest->identity;
+}
+
+/* Finds the headers of all files, and the sequence that the manifest proves durable. */
+static void files_parse(struct image *image)
+{
+    const struct image_file *file =
+        &image->files[image_find(image, &(struct file_name){.kind = FILE_MANIFEST})];
     struct shard_env env;
     struct manifest manifest;
     env_init(&env, 64u << 20, 1);
     manifest_init(&manifest, &env);
-    int error = manifest_decode(&manifest, image->files[file].was, image->files[file].was_size);
+    manifest.cipher = image->options.cipher;
+    manifest.keyring = &image->options.keyring;
+    int error = manifest_decode(&manifest, file->was, file->was_size);
     KHO_ASSERT(error == 0);
-    image->identity = manifest.identity;
     image->durable = kho_max(manifest.durable, manifest.base);
     for (uint32_t i = 0; i < manifest.segments.count; i++)
         if (manifest_segment(&manifest, i)->sealed)
             image->durable = kho_max(image->durable, manifest_segment(&manifest, i)->last_sequence);
+    for (uint32_t i = 0; i < image->file_count; i++) {
+        struct identity identity = identity_of(&manifest, image->files[i].name.id);
+        if (image->files[i].name.kind == FILE_SEGMENT)
+            segment_headers(image, i, &identity);
+        else
+            header_add(image, i, HEADER_SMALL_FILE, 0, 0);
+    }
     manifest_fini(&manifest);
 }
 
@@ -149,13 +169,17 @@ static void rig_story(struct image *image, struct rig *rig, bool orderly)
     story(image, rig, 1, 5);
 }
 
-struct image *image_make(bool orderly)
+struct image *image_make(bool orderly, bool encrypted)
 {
     struct image *image = calloc(1, sizeof *image);
     struct rig *rig = malloc(sizeof *rig);
     KHO_ASSERT(image != NULL && rig != NULL);
     rig_init(rig);
     options_make(&rig->options);
+    fake_cipher_init(&image->cipher, 100);
+    rig->options.cipher = &image->cipher.cipher;
+    if (encrypted)
+        fake_keyring_add(&rig->options.keyring, 1);
     image->options = rig->options;
     rig_story(image, rig, orderly);
     for (int i = 0; i < MEMORY_FILES; i++)
@@ -163,14 +187,7 @@ struct image *image_make(bool orderly)
             file_take(image, &rig->disk.files[i]);
     rig_fini(rig);
     free(rig);
-    for (uint32_t i = 0; i < image->file_count; i++)
-        if (image->files[i].name.kind == FILE_MANIFEST)
-            manifest_read_durable(image, i);
-    for (uint32_t i = 0; i < image->file_count; i++)
-        if (image->files[i].name.kind == FILE_SEGMENT)
-            segment_headers(image, i);
-        else
-            header_add(image, i, HEADER_SMALL_FILE, 0, 0);
+    files_parse(image);
     image_reset(image);
     return image;
 }
@@ -181,6 +198,7 @@ void image_reset(struct image *image)
 {
     memset(image->handles, 0, sizeof image->handles);
     image->bad_file = -1;
+    fake_cipher_init(&image->cipher, 101);
     for (int i = 0; i < IMAGE_FILES; i++) {
         struct image_file *f = &image->files[i];
         f->there = f->was_there;

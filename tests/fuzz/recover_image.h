@@ -4,6 +4,7 @@
 #define KHO_TESTS_FUZZ_RECOVER_IMAGE_H
 
 #include "node/store/format/block.h"
+#include "tests/lib/fake_cipher.h"
 #include "tests/lib/node/store_rig.h"
 
 enum {
@@ -50,7 +51,7 @@ enum image_header_kind {
 
 struct image {
     struct shard_options options;
-    struct identity identity;
+    struct fake_cipher cipher; /* used if the options have a master key */
     struct image_file files[IMAGE_FILES];
     uint32_t file_count; /* files in the original image */
     int handles[MEMORY_HANDLES];
@@ -66,7 +67,7 @@ struct image {
 
 /* Creates the image of a store that stopped cleanly or, if `orderly` is false, of one that crashed
  * under load and has a damage marker from earlier corruption. */
-struct image *image_make(bool orderly);
+struct image *image_make(bool orderly, bool encrypted);
 /* Restores the original contents. */
 void image_reset(struct image *image);
 size_t image_list(const struct image *image, struct file_found *ret, size_t max);
