@@ -27,6 +27,7 @@
 
 #include "node/daemon/capacity.h"
 #include "node/daemon/certs.h"
+#include "node/daemon/master_keys.h"
 #include "node/daemon/sync_probe.h"
 #include "node/io/listen.h"
 #include "node/io/logger.h"
@@ -50,6 +51,7 @@ struct check {
     long node_pid; /* the node that runs in the directory, or 0 */
     int new_fd;    /* before init: the empty directory or its parent; else -1 */
     bool absent;   /* new_fd is the parent */
+    struct keyring keyring;
     struct shard_options shard;
     struct uring *uring; /* NULL if io_uring is not usable */
 };
@@ -164,11 +166,34 @@ static void certificate_check(struct check *check)
     credentials_unref(credentials);
 }
 
+/* Returns false if the files cannot be decrypted. */
+static bool master_keys_report(struct check *check)
+{
+    const struct options *options = check->options;
+    const char *name = "master_keys";
+    char text[MASTER_KEYS_TEXT_MAX];
+    if (options->key_credential[0] != '\0' && getenv("CREDENTIALS_DIRECTORY") == NULL) {
+        report(check, name, RESULT_WARNING,
+               "not checked, because only a systemd unit can read the credential %s",
+               options->key_credential);
+        return false;
+    }
+    int status = master_keys_load(options, &check->keyring, text);
+    if (status == 0 && check->initialised)
+        status = master_keys_check(options, &check->datadir, &check->keyring, text);
+    else if (status == 0)
+        snprintf(text, sizeof text, "the current master key is %08x",
+                 key_id_short(&check->keyring.keys[0].id));
+    if (status != 0 || check->keyring.count > 0)
+        report(check, name, status == 0 ? RESULT_OK : RESULT_FAILURE, "%s", text);
+    return status == 0;
+}
+
 static void node_key_check(struct check *check)
 {
     char error[DATADIR_ERROR_MAX];
     struct node_key key;
-    int status = node_key_read(check->options->data, &check->datadir, &key, error);
+    int status = node_key_read(check->options->data, &check->datadir, &check->keyring, &key, error);
     OPENSSL_cleanse(&key, sizeof key);
     if (status == 0)
         report(check, "node_key", RESULT_OK, "the file is intact");
@@ -532,6 +557,7 @@ bool check_run(const struct options *options, const char *file_error)
     configuration_check(&check, file_error);
     if (options->certs[0] != '\0')
         certificate_check(&check);
+    bool has_keys = master_keys_report(&check);
     if (complete) {
         options_shard(options, shard_count(&check), &check.shard, files_warning);
         address_check(&check);
@@ -539,7 +565,8 @@ bool check_run(const struct options *options, const char *file_error)
         uring_check(&check);
         directory_check(&check, status, error);
         ownership_check(&check);
-        if (options->certs[0] != '\0' && check.initialised)
+        if ((options->certs[0] != '\0' || options_encrypted(options)) && check.initialised &&
+            has_keys)
             node_key_check(&check);
         volumes_check(&check);
         memory_check(&check);
@@ -552,6 +579,7 @@ bool check_run(const struct options *options, const char *file_error)
         clock_check(&check);
     }
     summary_print(&check);
+    OPENSSL_cleanse(&check.keyring, sizeof check.keyring);
     uring_destroy(check.uring);
     if (check.initialised)
         datadir_close(&check.datadir);

@@ -1,7 +1,9 @@
 /* init.c: creates a data directory with a new random incarnation.
  *
  * The command prints the result (as JSON with --json) once everything is durable. It refuses a
- * directory that is not empty, so that a mistyped path cannot destroy records. */
+ * directory that is not empty, so that a mistyped path cannot destroy records. With a master key,
+ * it also creates the node key. Its envelope stops a start that lacks the key from storing
+ * plaintext. */
 #include "node/daemon/init.h"
 
 #include <errno.h>
@@ -12,6 +14,7 @@
 #include <base/units.h>
 
 #include "node/daemon/capacity.h"
+#include "node/daemon/master_keys.h"
 #include "node/io/datadir.h"
 #include "node/io/logger.h"
 #include "node/shard.h"
@@ -77,11 +80,30 @@ int init_if_requested(const struct options *options, char *error)
     return status;
 }
 
+static int node_key_create(const char *path, const struct keyring *keyring, char *error)
+{
+    struct datadir datadir;
+    struct node_key key;
+    int status = datadir_open(path, &datadir, error);
+    if (status != 0)
+        return status;
+    status = node_key_open(path, &datadir, keyring, &key, error);
+    OPENSSL_cleanse(&key, sizeof key);
+    datadir_close(&datadir);
+    return status;
+}
+
 int init_run(const struct options *options, char *error)
 {
     char incarnation[33], size[UNITS_TEXT_SIZE];
     struct identity identity = {.shard_count = 0};
-    int status = create(options, &identity, error);
+    struct keyring keyring;
+    int status = master_keys_load(options, &keyring, error);
+    if (status == 0)
+        status = create(options, &identity, error);
+    if (status == 0 && keyring.count > 0)
+        status = node_key_create(options->data, &keyring, error);
+    OPENSSL_cleanse(&keyring, sizeof keyring);
     if (status != 0)
         return status;
     datadir_id_text(&identity.incarnation, incarnation);
@@ -93,8 +115,9 @@ int init_run(const struct options *options, char *error)
                (unsigned long long)identity.created_ms);
     else
         printf("%s: incarnation %s, %u shard%s, segments of %s\nstart the node with: kho-node run "
-               "%s\n",
+               "%s%s\n",
                options->data, incarnation, identity.shard_count,
-               identity.shard_count == 1 ? "" : "s", size, options->data);
+               identity.shard_count == 1 ? "" : "s", size, options->data,
+               options_encrypted(options) ? ", and the same key option" : "");
     return 0;
 }

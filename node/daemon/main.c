@@ -1,10 +1,10 @@
 /* main.c: the commands of kho-node, and the setup that precedes the shards' event loops.
  *
- * `run` parses the options, binds the listening socket, locks the data directory, loads the
- * node key and the certificate, sets the limits, generates a boot id, and calls threads_run() until
- * a signal arrives. It binds the socket first because that changes nothing on disk. On SIGHUP, it
- * parses the same arguments and the configuration file again. The help text below lists the exit
- * codes. */
+ * `run` parses the options, binds the listening socket, loads the master keys, checks them against
+ * the data directory, locks it, loads the node key and the certificate, sets the limits, generates
+ * a boot id, and calls threads_run() until a signal arrives. It binds the socket first because that
+ * changes nothing on disk. On SIGHUP, it parses the same arguments and the configuration file
+ * again. The help text below lists the exit codes. */
 #include <errno.h>
 #include <jansson.h>
 #include <sys/prctl.h>
@@ -19,6 +19,7 @@
 #include "node/daemon/certs.h"
 #include "node/daemon/check.h"
 #include "node/daemon/init.h"
+#include "node/daemon/master_keys.h"
 #include "node/daemon/options.h"
 #include "node/io/datadir.h"
 #include "node/io/listen.h"
@@ -33,7 +34,10 @@ struct settings {
     char **argv;
     struct options options; /* those in effect */
     uint32_t shards;
-    struct certs certs; /* zero without --certs */
+    struct datadir datadir;
+    struct keyring keyring;   /* the first master keys, until the shards start */
+    struct node_key node_key; /* zero without --certs and without master keys */
+    struct certs certs;       /* zero without --certs */
 };
 
 /* The help has several parts, because ISO C limits the length of a string. */
@@ -43,7 +47,7 @@ static const char help_setup[] =
     "\n"
     "SYNOPSIS\n"
     "  kho-node check DIR [--config FILE] [--json] ...\n"
-    "  kho-node init DIR [--segment-size SIZE] [--shards N] [--json]\n"
+    "  kho-node init DIR [--segment-size SIZE] [--shards N] [--json] ...\n"
     "  kho-node run DIR [--listen HOST:PORT] [--certs DIR] [--config FILE] ...\n"
     "  kho-node help | version\n"
     "\n"
@@ -54,17 +58,17 @@ static const char help_setup[] =
     "\n"
     "CHECK\n"
     "  Check that this machine can run a node in DIR: the configuration, the\n"
-    "  certificate, the listen address, the kernel and io_uring, the directory and\n"
-    "  its owner, the node key, the file system, free space, direct I/O, the latency\n"
-    "  of a synced write, memory, the limits on locked memory and open files, and\n"
-    "  the clock. Each line says ok, warning or failure, with the remedy. The exit\n"
-    "  code is 1 after a failure.\n"
+    "  certificate, the master keys, the listen address, the kernel and io_uring,\n"
+    "  the directory and its owner, the node key, the file system, free space,\n"
+    "  direct I/O, the latency of a synced write, memory, the limits on locked\n"
+    "  memory and open files, and the clock. Each line says ok, warning or failure,\n"
+    "  with the remedy. The exit code is 1 after a failure.\n"
     "  The check works before and after init, and beside a running node. It writes\n"
     "  only to a temporary file. Run it as the node's user; the limits that it\n"
     "  reports are those of its own process. It takes the options of run, and:\n"
     "\n"
-    "  --config-only        Check only the options, the configuration file and the\n"
-    "                       certificate.\n"
+    "  --config-only        Check only the options, the configuration file, the\n"
+    "                       certificate and the source of the master keys.\n"
     "  --json               Print the results as one JSON object.\n"
     "\n"
     "INIT\n"
@@ -77,6 +81,11 @@ static const char help_setup[] =
     "  --shards N           Number of shards, 1 to 256. It cannot be changed later.\n"
     "                       Each shard has its own thread and log, so use one per\n"
     "                       CPU core that the node may use. Default: 1.\n"
+    "  --key-file FILE      Create an encrypted directory, which then never starts\n"
+    "                       without its master key; see run.\n"
+    "  --key-credential NAME\n"
+    "                       The same, with the key from a systemd credential.\n"
+    "  --key-command CMD    The same, with the key from a command.\n"
     "  --json               Print the result or the error as one JSON object, with\n"
     "                       a stable \"code\" such as OK, EUSAGE or EEXIST.\n"
     "\n";
@@ -88,7 +97,8 @@ static const char help_run[] =
     "  On SIGHUP, read the configuration file again and apply log-level, log-format,\n"
     "  reserve, compact-rate, recluster-rate, scrub-days, audit-max and\n"
     "  erasure-period. The log says what changed and what needs a restart. An\n"
-    "  invalid file changes nothing.\n"
+    "  invalid file changes nothing. An encrypted node also reads its master keys\n"
+    "  again, and rotates to the first.\n"
     "\n"
     "  --init               If DIR does not exist, first create it as init does.\n"
     "  --data DIR           Another way to give the data directory.\n"
@@ -102,6 +112,16 @@ static const char help_run[] =
     "  --insecure           Accept plaintext from other machines, unless the cluster\n"
     "                       enforces security. Anyone who can connect can then read,\n"
     "                       change and delete all records.\n"
+    "  --key-file FILE      Encrypt all data with the master keys in FILE, which\n"
+    "                       'kho key add' creates. Each line is a key of 64 hex\n"
+    "                       digits. The first is current, and the others only open\n"
+    "                       older files. Keep FILE on another disk than DIR.\n"
+    "  --key-credential NAME\n"
+    "                       Read the master keys from this systemd credential.\n"
+    "  --key-command CMD    Read the master keys from the output of this shell\n"
+    "                       command, which must succeed within 30 s.\n"
+    "  --encrypt-existing   Accept unencrypted data in DIR, and encrypt it while\n"
+    "                       serving. Only the first start with a key needs this.\n"
     "  --shards N           Refuse to start unless DIR has N shards.\n";
 static const char help_tuning[] =
     "  --memory SIZE        Memory limit for index, cache and buffers, divided among\n"
@@ -161,6 +181,8 @@ static const char help_end[] =
     "  WATCHDOG_USEC   Set by systemd. The node notifies the watchdog unless its\n"
     "                  main thread hangs or a shard spins. It goes on doing so if\n"
     "                  the disk hangs, because a restart would not help.\n"
+    "  CREDENTIALS_DIRECTORY\n"
+    "                  Set by systemd. It has the file of --key-credential.\n"
     "  JOURNAL_STREAM  Set by systemd. Log lines then have a syslog priority\n"
     "                  instead of a timestamp.\n"
     "  NO_COLOR        Disables colours on a terminal.\n"
@@ -168,7 +190,8 @@ static const char help_end[] =
     "EXIT STATUS\n"
     "  0  Success, or stopped by a signal.\n"
     "  1  Failure. The last log line gives the cause.\n"
-    "  2  Invalid command, option, configuration file or certificate directory.\n"
+    "  2  Invalid command, option, configuration file or certificate directory, or\n"
+    "     a master key is missing.\n"
     "  3  io_uring is required but not available. The log gives the remedy.\n"
     "  4  The data directory is missing or unusable. The log gives the remedy.\n";
 
@@ -191,7 +214,7 @@ static bool settings_reload(void *argument, struct shard_tuning *ret_tuning)
     struct options *options = &settings->options, wanted;
     char error[OPTIONS_ERROR_MAX], applied[OPTIONS_ERROR_MAX], deferred[OPTIONS_ERROR_MAX];
     if (options->config[0] == '\0') {
-        if (options->certs[0] == '\0')
+        if (options->certs[0] == '\0' && !options_encrypted(options))
             logger_write(EVENT_WARNING, "SIGHUP ignored: the node was started without --config, so "
                                         "it has no file to reload");
         return false;
@@ -223,6 +246,13 @@ static void settings_refresh_credentials(void *argument, bool requested,
     certs_refresh(&settings->certs, requested, mailboxes);
 }
 
+/* Runs in another thread. It uses only those settings that a reload never changes. */
+static bool settings_reload_keys(void *argument, struct keyring *keyring)
+{
+    const struct settings *settings = argument;
+    return master_keys_reload(&settings->options, &settings->datadir, &settings->node_key, keyring);
+}
+
 static void capacity_warn(const struct options *options, const struct datadir *datadir)
 {
     char text[CAPACITY_TEXT_MAX];
@@ -234,9 +264,9 @@ static void capacity_warn(const struct options *options, const struct datadir *d
             logger_write(EVENT_WARNING, "%s", text);
 }
 
-static int serve_datadir(struct settings *settings, const struct datadir *datadir, int listen_fd,
-                         const char *address)
+static int serve_datadir(struct settings *settings, int listen_fd, const char *address)
 {
+    const struct datadir *datadir = &settings->datadir;
     const struct options *options = &settings->options;
     char incarnation[33], memory[UNITS_TEXT_SIZE], serving[OPTIONS_PATH_MAX + 128];
     char warning[CAPACITY_TEXT_MAX];
@@ -246,8 +276,10 @@ static int serve_datadir(struct settings *settings, const struct datadir *datadi
                                      .address = address,
                                      .description = serving,
                                      .credentials = settings->certs.credentials,
+                                     .keyring = &settings->keyring,
                                      .reload = settings_reload,
                                      .refresh_credentials = settings_refresh_credentials,
+                                     .reload_keys = settings_reload_keys,
                                      .reload_argument = settings};
     struct shard_options *shard = &shards.shard;
     settings->shards = datadir->identity.shard_count;
@@ -323,22 +355,79 @@ static int credentials_check(const struct options *options)
     return certs_exit_code(status);
 }
 
-/* Loads the node key and the certificate, if the node has one. Returns an exit code. */
-static int credentials_open(struct settings *settings, const struct datadir *datadir)
+/* Returns an exit code. A service manager should try again if a command fails, because the key
+ * service may only be unreachable. */
+static int keys_load(struct settings *settings)
+{
+    char error[MASTER_KEYS_TEXT_MAX];
+    int status = master_keys_load(&settings->options, &settings->keyring, error);
+    if (status == 0)
+        return EXIT_DONE;
+    logger_write(EVENT_ERROR, "%s", error);
+    return status == -ENOMEM || settings->options.key_command[0] != '\0' ? EXIT_FAILED : EXIT_USAGE;
+}
+
+/* Logs an error about the data directory, and returns its exit code. */
+static int datadir_failure(int status, const char *error)
+{
+    logger_write(EVENT_ERROR, "%s", error);
+    return needs_admin(status) ? EXIT_NO_DATA : EXIT_FAILED;
+}
+
+/* Checks that the options and the master keys suit the data directory, without changing it. Returns
+ * an exit code. */
+static int datadir_check(const struct settings *settings)
+{
+    const struct options *options = &settings->options;
+    char text[DATADIR_ERROR_MAX];
+    struct datadir datadir;
+    int status = datadir_inspect(options->data, &datadir, text);
+    if (status != 0)
+        return datadir_failure(status, text);
+    bool suitable = options_shards_check(options, datadir.identity.shard_count, text) == 0 &&
+                    master_keys_check(options, &datadir, &settings->keyring, text) == 0;
+    datadir_close(&datadir);
+    if (!suitable)
+        logger_write(EVENT_ERROR, "%s", text);
+    else if (options_encrypted(options))
+        logger_write(EVENT_INFO, "encryption is on: %s", text);
+    return suitable ? EXIT_DONE : EXIT_USAGE;
+}
+
+/* Loads the node key and the certificate, as far as the node has them. Returns an exit code. */
+static int credentials_open(struct settings *settings)
 {
     const struct options *options = &settings->options;
     char error[DATADIR_ERROR_MAX];
-    struct node_key key;
+    if (options->certs[0] == '\0' && !options_encrypted(options))
+        return EXIT_DONE;
+    int status = node_key_open(options->data, &settings->datadir, &settings->keyring,
+                               &settings->node_key, error);
+    if (status != 0)
+        return datadir_failure(status, error);
     if (options->certs[0] == '\0')
         return EXIT_DONE;
-    int status = node_key_open(options->data, datadir, &key, error);
-    if (status != 0) {
-        logger_write(EVENT_ERROR, "%s", error);
-        return needs_admin(status) ? EXIT_NO_DATA : EXIT_FAILED;
-    }
-    status = certs_init(&settings->certs, options->certs, &key);
-    OPENSSL_cleanse(&key, sizeof key);
-    return certs_exit_code(status);
+    return certs_exit_code(certs_init(&settings->certs, options->certs, &settings->node_key));
+}
+
+/* Opens the data directory and serves it. Returns an exit code. */
+static int datadir_run(struct settings *settings, int listen_fd, const char *address)
+{
+    char error[DATADIR_ERROR_MAX];
+    int status = init_if_requested(&settings->options, error);
+    int result = status == 0 ? datadir_check(settings) : datadir_failure(status, error);
+    if (result != EXIT_DONE)
+        return result;
+    status = datadir_open(settings->options.data, &settings->datadir, error);
+    if (status != 0)
+        return datadir_failure(status, error);
+    result = credentials_open(settings);
+    if (result == EXIT_DONE)
+        result = serve_datadir(settings, listen_fd, address);
+    certs_fini(&settings->certs);
+    OPENSSL_cleanse(&settings->node_key, sizeof settings->node_key);
+    datadir_close(&settings->datadir);
+    return result;
 }
 
 static int run(int argc, char **argv)
@@ -346,7 +435,6 @@ static int run(int argc, char **argv)
     static struct settings settings;
     struct options *options = &settings.options;
     char error[OPTIONS_ERROR_MAX], address[300];
-    struct datadir datadir;
     if (options_read_run(argc, argv, options, error) != 0)
         return usage_refuse(error);
     if (options->help)
@@ -373,23 +461,10 @@ static int run(int argc, char **argv)
         logger_write(EVENT_ERROR, "%s", error);
         return listen_fd == -2 ? EXIT_USAGE : EXIT_FAILED;
     }
-    int status = init_if_requested(options, error);
-    if (status == 0)
-        status = datadir_open(options->data, &datadir, error);
-    if (status != 0) {
-        logger_write(EVENT_ERROR, "%s", error);
-        result = needs_admin(status) ? EXIT_NO_DATA : EXIT_FAILED;
-    } else if (options_shards_check(options, datadir.identity.shard_count, error) != 0) {
-        logger_write(EVENT_ERROR, "%s", error);
-        datadir_close(&datadir);
-        result = EXIT_USAGE;
-    } else {
-        result = credentials_open(&settings, &datadir);
-        if (result == EXIT_DONE)
-            result = serve_datadir(&settings, &datadir, listen_fd, address);
-        certs_fini(&settings.certs);
-        datadir_close(&datadir);
-    }
+    result = keys_load(&settings);
+    if (result == EXIT_DONE)
+        result = datadir_run(&settings, listen_fd, address);
+    OPENSSL_cleanse(&settings.keyring, sizeof settings.keyring);
     close(listen_fd);
     return result;
 }
@@ -428,7 +503,7 @@ static int init(int argc, char **argv)
     int status = init_run(&options, error);
     if (status == 0)
         return fflush(stdout) == 0 ? EXIT_DONE : EXIT_FAILED;
-    const char *code = strerrorname_np(-status);
+    const char *code = status == KHO_EKEYSOURCE ? "EKEYSOURCE" : strerrorname_np(-status);
     if (options.json)
         print_json_error(code != NULL ? code : "EFAILED", error);
     fprintf(stderr, "kho-node: %s\n", error);

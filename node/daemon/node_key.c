@@ -1,13 +1,19 @@
 /* node_key.c: the file DIR/node-key.
  *
- * The first start with a certificate creates the key. It writes a temporary file with mode 0600,
- * syncs and renames it, and syncs the directory. Only then can a client learn the key's id, so a
- * crash cannot lose a key that a map names.
+ * The first start with a certificate or a master key creates the key. It writes a temporary file
+ * with mode 0600, syncs and renames it, and syncs the directory. Only then can a client learn the
+ * key's id, so a crash cannot lose a key that a map names.
  *
+ * The plain format
  *   off len field
  *     0   8 magic "khoKEY01"
  *     8  32 an Ed25519 private key
  *    40   8 the XXH3-64 of the preceding bytes
+ *
+ * The format on an encrypted node
+ *     0   8 magic "khoKEY02"
+ *     8  96 an envelope (cipher.h) with the private key; its associated data is the magic
+ *   104   8 the XXH3-64 of the preceding bytes
  *
  * Any 32 bytes are a valid key, so only the checksum can reveal damage. A damaged file is never
  * replaced silently, because the cluster would not recognise the new key. */
@@ -19,94 +25,181 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include <security/openssl_cipher.h>
+
 #include "node/io/logger.h"
 
-#define KEY_NAME      "node-key"
-#define KEY_TEMPORARY KEY_NAME ".new"
+#define KEY_TEMPORARY   NODE_KEY_NAME ".new"
+#define MAGIC_PLAIN     "khoKEY01"
+#define MAGIC_ENCRYPTED "khoKEY02"
 
-enum { SECRET_OFFSET = 8, CHECKSUM_OFFSET = 40, FILE_SIZE = 48 };
+enum { MAGIC_SIZE = 8, CHECKSUM_SIZE = 8, PLAIN_SIZE = 48, ENCRYPTED_SIZE = 112 };
 
-static const uint8_t magic[SECRET_OFFSET] = {'k', 'h', 'o', 'K', 'E', 'Y', '0', '1'};
+struct key_file {
+    uint8_t bytes[ENCRYPTED_SIZE + 1]; /* the extra byte reveals a file that is too long */
+    size_t len;
+    mode_t mode;
+};
 
-int node_key_read(const char *path, const struct datadir *datadir, struct node_key *ret_key,
-                  char *error)
+/* --- Reading ---------------------------------------------------------------------------------- */
+
+/* Reads the file, and checks its size, its magic and its checksum. Returns 0 or -errno. */
+static int file_read(int dir_fd, struct key_file *file)
 {
-    uint8_t bytes[FILE_SIZE + 1];
-    struct stat file;
-    int fd = openat(datadir->fd, KEY_NAME, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
-    ssize_t len = fd < 0 || fstat(fd, &file) != 0 ? -1 : read(fd, bytes, sizeof bytes);
-    int status = len < 0 ? -errno : 0;
-    if (fd >= 0)
-        close(fd);
-    if (len < 0) {
-        snprintf(error, DATADIR_ERROR_MAX, "%.700s/" KEY_NAME ": cannot read the node key: %s%s",
-                 path, strerror(-status), datadir_create_remedy(-status));
-    } else if (len != FILE_SIZE || memcmp(bytes, magic, sizeof magic) != 0 ||
-               kho_load64(bytes + CHECKSUM_OFFSET) != XXH3_64bits(bytes, CHECKSUM_OFFSET)) {
-        status = -EBADMSG;
-        snprintf(error, DATADIR_ERROR_MAX,
-                 "%.700s/" KEY_NAME ": the node key is damaged. Restore only this file, if you "
-                 "have a copy of it, or create a new data directory with 'kho-node init' and add "
-                 "it to the cluster with 'kho node readmit'",
-                 path);
-    } else if ((file.st_mode & S_IRWXO) != 0) {
-        status = -EPERM;
-        snprintf(error, DATADIR_ERROR_MAX,
-                 "%.700s/" KEY_NAME ": all users have access to the node key (mode %04o); run "
-                 "'chmod 600' on it",
-                 path, (unsigned)file.st_mode & 07777);
-    } else {
-        memcpy(ret_key->secret, bytes + SECRET_OFFSET, sizeof ret_key->secret);
+    struct stat info;
+    int fd = openat(dir_fd, NODE_KEY_NAME, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
+    if (fd < 0)
+        return -errno;
+    ssize_t len = fstat(fd, &info) != 0 ? -1 : read(fd, file->bytes, sizeof file->bytes);
+    int error = errno;
+    close(fd);
+    if (len < 0)
+        return -error;
+    if (len != PLAIN_SIZE && len != ENCRYPTED_SIZE)
+        return -EBADMSG;
+    file->len = (size_t)len;
+    file->mode = info.st_mode;
+    size_t covered = file->len - CHECKSUM_SIZE;
+    bool intact =
+        memcmp(file->bytes, len == PLAIN_SIZE ? MAGIC_PLAIN : MAGIC_ENCRYPTED, MAGIC_SIZE) == 0 &&
+        kho_load64(file->bytes + covered) == XXH3_64bits(file->bytes, covered);
+    return intact ? 0 : -EBADMSG;
+}
+
+static int file_decode(const struct key_file *file, const struct keyring *keyring,
+                       struct node_key *ret_key)
+{
+    struct cipher *cipher;
+    if (file->len == PLAIN_SIZE) {
+        memcpy(ret_key->secret, file->bytes + MAGIC_SIZE, sizeof ret_key->secret);
+        return 0;
     }
-    OPENSSL_cleanse(bytes, sizeof bytes);
+    int status = openssl_cipher_create(&cipher);
+    if (status != 0)
+        return status;
+    status = envelope_open(cipher, keyring, (struct crypto_bytes){file->bytes, MAGIC_SIZE},
+                           file->bytes + MAGIC_SIZE, sizeof ret_key->secret, ret_key->secret);
+    openssl_cipher_destroy(cipher);
+    return status == KHO_ECHECKSUM ? -EBADMSG : status;
+}
+
+int node_key_master_id(const struct datadir *datadir, struct kho_id *ret_id)
+{
+    struct key_file file = {.len = 0};
+    int status = file_read(datadir->fd, &file);
+    if (status == 0 && file.len == ENCRYPTED_SIZE) {
+        *ret_id = envelope_key_id(file.bytes + MAGIC_SIZE);
+        status = 1;
+    }
+    OPENSSL_cleanse(&file, sizeof file);
     return status;
 }
 
-static int file_write(int dir_fd, const uint8_t bytes[FILE_SIZE])
+int node_key_read(const char *path, const struct datadir *datadir, const struct keyring *keyring,
+                  struct node_key *ret_key, char *error)
+{
+    struct key_file file = {.len = 0};
+    int status = file_read(datadir->fd, &file);
+    if (status == 0)
+        status = file_decode(&file, keyring, ret_key);
+    if (status == -EBADMSG) {
+        snprintf(error, DATADIR_ERROR_MAX,
+                 "%.700s/" NODE_KEY_NAME ": the node key is damaged. Restore only this file, if "
+                 "you have a copy of it, or create a new data directory with 'kho-node init' and "
+                 "add it to the cluster with 'kho node readmit'",
+                 path);
+    } else if (status != 0) {
+        snprintf(error, DATADIR_ERROR_MAX,
+                 "%.700s/" NODE_KEY_NAME ": cannot read the node key: %s%s", path,
+                 status == KHO_EWRONGKEY ? "its master key is missing" : strerror(-status),
+                 datadir_create_remedy(-status));
+    } else if ((file.mode & S_IRWXO) != 0) {
+        status = -EPERM;
+        snprintf(error, DATADIR_ERROR_MAX,
+                 "%.700s/" NODE_KEY_NAME ": all users have access to the node key (mode %04o); run "
+                 "'chmod 600' on it",
+                 path, (unsigned)file.mode & 07777);
+    }
+    OPENSSL_cleanse(&file, sizeof file);
+    return status;
+}
+
+/* --- Writing ---------------------------------------------------------------------------------- */
+
+static int file_encode(const struct node_key *key, const struct keyring *keyring,
+                       struct key_file *file)
+{
+    bool plain = keyring->count == 0;
+    file->len = plain ? PLAIN_SIZE : ENCRYPTED_SIZE;
+    size_t covered = file->len - CHECKSUM_SIZE;
+    memcpy(file->bytes, plain ? MAGIC_PLAIN : MAGIC_ENCRYPTED, MAGIC_SIZE);
+    memcpy(file->bytes + covered - sizeof key->secret, key->secret, sizeof key->secret);
+    if (!plain) {
+        struct cipher *cipher;
+        int status = openssl_cipher_create(&cipher);
+        if (status != 0)
+            return status;
+        envelope_close(cipher, keyring, (struct crypto_bytes){file->bytes, MAGIC_SIZE},
+                       file->bytes + MAGIC_SIZE, sizeof key->secret);
+        openssl_cipher_destroy(cipher);
+    }
+    kho_store64(file->bytes + covered, XXH3_64bits(file->bytes, covered));
+    return 0;
+}
+
+static int file_write(int dir_fd, const struct key_file *file)
 {
     unlinkat(dir_fd, KEY_TEMPORARY, 0);
     int fd = openat(dir_fd, KEY_TEMPORARY, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0)
         return -errno;
     int status = 0;
-    ssize_t written = write(fd, bytes, FILE_SIZE);
-    if (written != FILE_SIZE)
+    ssize_t written = write(fd, file->bytes, file->len);
+    if (written != (ssize_t)file->len)
         status = written < 0 ? -errno : -ENOSPC;
-    else if (fsync(fd) != 0 || renameat(dir_fd, KEY_TEMPORARY, dir_fd, KEY_NAME) != 0)
+    else if (fsync(fd) != 0 || renameat(dir_fd, KEY_TEMPORARY, dir_fd, NODE_KEY_NAME) != 0 ||
+             fsync(dir_fd) != 0)
         status = -errno;
     close(fd);
     return status;
 }
 
-static int key_create(int dir_fd, struct node_key *ret_key)
+static int store_error(const char *path, int status, char *error)
 {
-    uint8_t bytes[FILE_SIZE];
-    if (RAND_priv_bytes(ret_key->secret, sizeof ret_key->secret) != 1)
-        return -EIO;
-    memcpy(bytes, magic, sizeof magic);
-    memcpy(bytes + SECRET_OFFSET, ret_key->secret, sizeof ret_key->secret);
-    kho_store64(bytes + CHECKSUM_OFFSET, XXH3_64bits(bytes, CHECKSUM_OFFSET));
-    int status = file_write(dir_fd, bytes);
-    OPENSSL_cleanse(bytes, sizeof bytes);
+    snprintf(error, DATADIR_ERROR_MAX, "%.700s/" NODE_KEY_NAME ": cannot store the node key: %s%s",
+             path, strerror(-status), datadir_create_remedy(-status));
     return status;
 }
 
-int node_key_open(const char *path, const struct datadir *datadir, struct node_key *ret_key,
-                  char *error)
+int node_key_store(const char *path, const struct datadir *datadir, const struct keyring *keyring,
+                   const struct node_key *key, char *error)
 {
-    int status = node_key_read(path, datadir, ret_key, error);
-    bool missing = status == -ENOENT;
-    if (status != 0 && !missing)
+    struct key_file file;
+    int status = file_encode(key, keyring, &file);
+    if (status == 0)
+        status = file_write(datadir->fd, &file);
+    OPENSSL_cleanse(&file, sizeof file);
+    return status == 0 ? 0 : store_error(path, status, error);
+}
+
+int node_key_open(const char *path, const struct datadir *datadir, const struct keyring *keyring,
+                  struct node_key *ret_key, char *error)
+{
+    struct kho_id id;
+    int status = node_key_read(path, datadir, keyring, ret_key, error);
+    if (status == -ENOENT) {
+        if (RAND_priv_bytes(ret_key->secret, sizeof ret_key->secret) != 1)
+            return store_error(path, -EIO, error);
+        status = node_key_store(path, datadir, keyring, ret_key, error);
+        if (status == 0)
+            logger_write(EVENT_INFO, "created the node key %s/" NODE_KEY_NAME, path);
         return status;
-    if (missing)
-        status = key_create(datadir->fd, ret_key);
-    /* An existing key needs the sync too, because the previous start may have ended before it. */
-    if (status == 0 && fsync(datadir->fd) != 0)
-        status = -errno;
+    }
     if (status != 0)
-        snprintf(error, DATADIR_ERROR_MAX, "%.700s/" KEY_NAME ": cannot store the node key: %s%s",
-                 path, strerror(-status), datadir_create_remedy(-status));
-    else if (missing)
-        logger_write(EVENT_INFO, "created the node key %s/" KEY_NAME, path);
-    return status;
+        return status;
+    if (keyring->count > 0 &&
+        (node_key_master_id(datadir, &id) != 1 || !kho_id_equal(&id, &keyring->keys[0].id)))
+        return node_key_store(path, datadir, keyring, ret_key, error);
+    /* The previous start may have ended before it had synced the directory. */
+    return fsync(datadir->fd) == 0 ? 0 : store_error(path, -errno, error);
 }

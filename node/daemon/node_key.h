@@ -1,22 +1,34 @@
-/* node_key.h: the node key, with which a node signs its attestations. */
+/* node_key.h: the node key, with which a node signs its attestations.
+ *
+ * `path` is that of the data directory, and `keyring` is empty unless the node is encrypted. The
+ * functions with `error`, which has DATADIR_ERROR_MAX bytes, return 0, or a negative number with
+ * the cause and the remedy. */
 #ifndef KHO_NODE_DAEMON_NODE_KEY_H
 #define KHO_NODE_DAEMON_NODE_KEY_H
 
+#include <proto/cipher.h>
 #include <security/credentials.h>
 
 #include "node/io/datadir.h"
+
+#define NODE_KEY_NAME "node-key"
 
 struct node_key {
     uint8_t secret[CREDENTIALS_NODE_SECRET_SIZE];
 };
 
-/* Reads the key of the data directory at `path`. Returns 0, or -errno with the cause and the remedy
- * in `error`, which has DATADIR_ERROR_MAX bytes. -ENOENT means that there is no key yet, and
- * -EBADMSG that the file is damaged. */
-int node_key_read(const char *path, const struct datadir *datadir, struct node_key *ret_key,
-                  char *error);
-/* Like node_key_read(), but it creates a missing key. The directory must be locked. */
-int node_key_open(const char *path, const struct datadir *datadir, struct node_key *ret_key,
-                  char *error);
+/* Returns 1 and the id of the master key if the file is encrypted, 0 if it is plain, or -errno. */
+int node_key_master_id(const struct datadir *datadir, struct kho_id *ret_id);
+/* Reads the key. -ENOENT means that there is none yet, -EBADMSG that the file is damaged, and
+ * KHO_EWRONGKEY that the keyring lacks its master key. */
+int node_key_read(const char *path, const struct datadir *datadir, const struct keyring *keyring,
+                  struct node_key *ret_key, char *error);
+/* Replaces the file durably, under the first master key. The directory must be locked. */
+int node_key_store(const char *path, const struct datadir *datadir, const struct keyring *keyring,
+                   const struct node_key *key, char *error);
+/* Like node_key_read(), but it creates a missing key, and stores one again that is not under the
+ * first master key. The directory must be locked. */
+int node_key_open(const char *path, const struct datadir *datadir, const struct keyring *keyring,
+                  struct node_key *ret_key, char *error);
 
 #endif

@@ -66,6 +66,10 @@ static const struct spec run_specs[] = {
     {"listen", KIND_ADDRESS, FILE_AT_START, FIELD(listen), 1, KHO_ADDRESS_SIZE},
     {"certs", KIND_TEXT, FILE_AT_START, FIELD(certs), 1, OPTIONS_PATH_MAX},
     {"insecure", KIND_SWITCH, FILE_AT_START, FIELD(insecure), 0, 1},
+    {"key-file", KIND_TEXT, FILE_AT_START, FIELD(key_file), 1, OPTIONS_PATH_MAX},
+    {"key-credential", KIND_TEXT, FILE_AT_START, FIELD(key_credential), 1, OPTIONS_NAME_MAX},
+    {"key-command", KIND_TEXT, FILE_AT_START, FIELD(key_command), 1, OPTIONS_PATH_MAX},
+    {"encrypt-existing", KIND_SWITCH, FILE_AT_START, FIELD(encrypt_existing), 0, 1},
     {"shards", KIND_NUMBER, FILE_AT_START, FIELD(shards), 1, DATADIR_SHARDS_MAX},
     {"memory", KIND_SIZE, FILE_AT_START, FIELD(memory_bytes), 64 * MIB, 16384 * GIB},
     {"connections", KIND_NUMBER, FILE_AT_START, FIELD(connections), 1, 16384},
@@ -90,6 +94,9 @@ static const struct spec init_specs[] = {
     {"data", KIND_TEXT, COMMAND_LINE, FIELD(data), 1, OPTIONS_PATH_MAX},
     {"shards", KIND_NUMBER, COMMAND_LINE, FIELD(shards), 1, DATADIR_SHARDS_MAX},
     {"segment-size", KIND_SIZE, COMMAND_LINE, FIELD(segment_bytes), 32 * MIB, 256 * MIB},
+    {"key-file", KIND_TEXT, COMMAND_LINE, FIELD(key_file), 1, OPTIONS_PATH_MAX},
+    {"key-credential", KIND_TEXT, COMMAND_LINE, FIELD(key_credential), 1, OPTIONS_NAME_MAX},
+    {"key-command", KIND_TEXT, COMMAND_LINE, FIELD(key_command), 1, OPTIONS_PATH_MAX},
     {"json", KIND_SWITCH, COMMAND_LINE, FIELD(json), 0, 1},
     {"help", KIND_SWITCH, COMMAND_LINE, FIELD(help), 0, 1},
 };
@@ -107,12 +114,18 @@ struct reader {
     char *error;  /* OPTIONS_ERROR_MAX bytes; only the first error is kept */
 };
 
+/* A key command may contain a secret, so no message shows it. */
+static const char *text_shown(const struct spec *spec, const char *text)
+{
+    return spec->offset == FIELD(key_command) && text[0] != '\0' ? "(a command)" : text;
+}
+
 static void refuse(struct reader *reader, const struct spec *spec, const char *value,
                    const char *allowed)
 {
     if (reader->error[0] == '\0')
         snprintf(reader->error, OPTIONS_ERROR_MAX, "%s%s: \"%.200s\" is not %s",
-                 reader->in_file ? "" : "--", spec->name, value, allowed);
+                 reader->in_file ? "" : "--", spec->name, text_shown(spec, value), allowed);
 }
 
 static bool number_set(struct reader *reader, const struct spec *spec, const char *value,
@@ -379,6 +392,27 @@ bool options_allow_remote(const struct options *options)
     return options->certs[0] != '\0' || options->insecure != 0;
 }
 
+static int key_sources(const struct options *options)
+{
+    return (options->key_file[0] != '\0') + (options->key_credential[0] != '\0') +
+           (options->key_command[0] != '\0');
+}
+
+bool options_encrypted(const struct options *options)
+{
+    return key_sources(options) > 0;
+}
+
+static bool keys_valid(const struct options *options, char *error)
+{
+    bool several = key_sources(options) > 1;
+    if (!several && (options_encrypted(options) || !options->encrypt_existing))
+        return true;
+    snprintf(error, OPTIONS_ERROR_MAX, "%s one of --key-file, --key-credential and --key-command",
+             several ? "give only" : "--encrypt-existing needs");
+    return false;
+}
+
 struct shard_tuning options_tuning(const struct options *options, uint32_t shards)
 {
     /* The shards share the disk, so the rates and the audit log are divided among them. */
@@ -403,6 +437,7 @@ void options_shard(const struct options *options, uint32_t shards, struct shard_
     ret_shard->memory_max = memory - kho_min(tls_memory(options, ret_shard->connections_max),
                                              memory - kho_min(memory, CORE_BYTES_MIN));
     ret_shard->insecure = options->insecure != 0;
+    ret_shard->encrypt_existing = options->encrypt_existing != 0;
     ret_shard->commits_max = (uint32_t)options->commits;
     ret_shard->empty_commit_ms = (uint32_t)options->empty_commit_ms;
     ret_shard->reserve_bytes = tuning.reserve_bytes;
@@ -493,7 +528,7 @@ int options_read_run(int argc, char **argv, struct options *ret_options, char *e
     if (!options.help) {
         if (options.config[0] != '\0' && !file_read(&reader))
             return -1;
-        if (!data_given(&options, "run", error) ||
+        if (!data_given(&options, "run", error) || !keys_valid(&options, error) ||
             options_shards_check(&options, (uint32_t)kho_max(options.shards, 1), error) != 0)
             return -1;
     }
@@ -513,6 +548,8 @@ int options_read_check(int argc, char **argv, struct options *ret_options, char 
     if (!options.help && (options.config[0] == '\0' || file_read(&reader)) &&
         !data_given(&options, "check", error))
         return -1;
+    if (error[0] == '\0')
+        keys_valid(&options, error);
     *ret_options = options;
     return 0;
 }
@@ -521,7 +558,7 @@ int options_read_check(int argc, char **argv, struct options *ret_options, char 
 static const char *value_text(const struct spec *spec, const void *field, char *buffer)
 {
     if (spec->kind == KIND_TEXT || spec->kind == KIND_ADDRESS)
-        return field;
+        return text_shown(spec, field);
     uint64_t value = *(const uint64_t *)field;
     if (spec->kind == KIND_SWITCH)
         return value != 0 ? "yes" : "no";
@@ -559,7 +596,7 @@ void options_update(struct options *options, const struct options *wanted, char 
 
 int options_read_init(int argc, char **argv, struct options *ret_options, char *error)
 {
-    struct options options = {.shards = 1, .log_level = EVENT_INFO};
+    struct options options = {.shards = 1, .log_level = EVENT_WARNING};
     struct reader reader = {.specs = init_specs,
                             .count = KHO_COUNT_OF(init_specs),
                             .options = &options,
@@ -571,6 +608,8 @@ int options_read_init(int argc, char **argv, struct options *ret_options, char *
         snprintf(error, OPTIONS_ERROR_MAX, "no data directory given; use 'kho-node init DIR'");
         return -1;
     }
+    if (!options.help && !keys_valid(&options, error))
+        return -1;
     if (!options.help && options.segment_bytes % MIB != 0) {
         snprintf(error, OPTIONS_ERROR_MAX,
                  "--segment-size: \"%llu\" is not a multiple of 1M, from 32M to 256M",

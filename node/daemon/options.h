@@ -10,7 +10,7 @@
 
 #include "node/base/config.h"
 
-enum { OPTIONS_PATH_MAX = 4096, OPTIONS_ERROR_MAX = 1024 };
+enum { OPTIONS_PATH_MAX = 4096, OPTIONS_NAME_MAX = 256, OPTIONS_ERROR_MAX = 1024 };
 
 struct options {
     char data[OPTIONS_PATH_MAX];
@@ -19,6 +19,7 @@ struct options {
     char listen[KHO_ADDRESS_SIZE];
     char certs[OPTIONS_PATH_MAX]; /* empty if not given */
     uint64_t insecure;
+    uint64_t encrypt_existing;
     uint64_t recluster_rate;
     uint64_t memory_bytes;
     uint64_t init;        /* create the data directory if it does not exist */
@@ -39,6 +40,9 @@ struct options {
     /* Options of `init`. */
     uint64_t segment_bytes; /* 0 selects a size that fits the volume */
     /* Options of several commands. */
+    /* The source of the master keys (key_source.h); each is empty if not given. */
+    char key_file[OPTIONS_PATH_MAX], key_credential[OPTIONS_NAME_MAX],
+        key_command[OPTIONS_PATH_MAX];
     uint64_t json;
     uint64_t shards; /* for `run`, the expected number of shards; 0 accepts any */
     uint64_t help;
@@ -61,6 +65,8 @@ void options_update(struct options *options, const struct options *wanted, char 
 
 /* Returns true if the node may listen on an address that other machines can reach. */
 bool options_allow_remote(const struct options *options);
+/* Returns true if a source of master keys is given. */
+bool options_encrypted(const struct options *options);
 /* Checks the options against a data directory with `shards` shards. Returns 0, or -1 with the
  * reason in `error` if --shards differs or --memory is too small. */
 int options_shards_check(const struct options *options, uint32_t shards, char *error);

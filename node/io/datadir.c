@@ -528,8 +528,9 @@ static int file_add(const char *path, struct shard_dir *shard, const char *text,
     struct file_name name;
     struct stat st;
     if (!datadir_file_parse(text, &name)) {
-        logger_write(EVENT_WARNING, "%s/%s/%s is not a kho file and is ignored", path, shard->name,
-                     text);
+        if (inspecting) /* A node inspects its directory before it opens it. */
+            logger_write(EVENT_WARNING, "%s/%s/%s is not a kho file and is ignored", path,
+                         shard->name, text);
         return 0;
     }
     struct file_found *files =

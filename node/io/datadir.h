@@ -1,7 +1,7 @@
 /* datadir.h: a node's data directory, with its identity, its lock and one subdirectory per shard.
  *
  *      DIR/node         the identity, written once (datadir.c describes the format)
- *      DIR/node-key     the node key, once the node has run with a certificate (node_key.c)
+ *      DIR/node-key     the node key, once the node has a certificate or a master key
  *      DIR/lock         locked with flock() by the running node; contains its pid
  *      DIR/shard-000/   segment-<id>, manifest, map, and temporary files ending in ".new" */
 #ifndef KHO_NODE_IO_DATADIR_H
@@ -47,7 +47,7 @@ int datadir_init(const char *path, const struct identity *identity, char *error)
  * another process has the lock, and -EBADMSG that the identity is invalid. Warnings are logged. */
 int datadir_open(const char *path, struct datadir *ret_datadir, char *error);
 /* Like datadir_open(), but it changes nothing and takes no lock, so a node may be running. It
- * neither checks nor probes the shards' file systems. */
+ * neither checks nor probes the shards' file systems, and it warns of unknown files. */
 int datadir_inspect(const char *path, struct datadir *ret_datadir, char *error);
 void datadir_close(struct datadir *datadir);
 /* Returns the pid of the node that has locked the directory, or 0. It does not touch the lock. */

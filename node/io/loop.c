@@ -6,10 +6,11 @@
  * new ops and logs the events. One system call then submits all requests and waits for the next
  * completion. The loop exits when the shard has stopped and every socket is closed.
  *
- * Other threads send sockets, credentials and the accept, tune and stop commands through the
- * shard's mailbox, whose eventfd the ring polls. The shard publishes each new cluster map there,
- * and adopts newer maps from other shards; if it cannot store one now, it retries later. A stop
- * command during recovery ends the loop immediately, because nothing has been acknowledged yet. */
+ * Other threads send sockets, credentials, master keys and the accept, tune and stop commands
+ * through the shard's mailbox, whose eventfd the ring polls. The shard publishes each new cluster
+ * map there, and adopts newer maps from other shards; if it cannot store one now, it retries later.
+ * A stop command during recovery ends the loop immediately, because nothing has been acknowledged
+ * yet. */
 #include "node/io/loop.h"
 
 #include <errno.h>
@@ -17,6 +18,8 @@
 #include <sys/mman.h>
 #include <time.h>
 #include <unistd.h>
+
+#include <security/openssl_cipher.h>
 
 #include "node/io/disk.h"
 #include "node/io/logger.h"
@@ -41,6 +44,7 @@ struct driver {
     struct sockets *sockets;
     struct acceptor *acceptor;
     struct credentials *credentials; /* NULL if the node has no certificate */
+    struct cipher *cipher;           /* NULL unless the node is encrypted */
     struct queue done;               /* completed ops that the shard has not received yet */
     uint64_t ops_in_flight;          /* ops taken from the shard and not yet returned */
     struct kho_now now;
@@ -81,6 +85,14 @@ static void credentials_update(struct driver *driver)
     credentials_unref(old);
 }
 
+static void keyring_update(struct driver *driver)
+{
+    struct keyring keyring;
+    mailbox_keyring(driver->options->mailboxes, &keyring);
+    shard_set_keyring(driver->shard, &keyring);
+    explicit_bzero(&keyring, sizeof keyring);
+}
+
 static void mailbox_read(struct driver *driver)
 {
     struct mailboxes *mailboxes = driver->options->mailboxes;
@@ -92,6 +104,8 @@ static void mailbox_read(struct driver *driver)
         handshake_accept(driver->acceptor);
     if (commands.tune)
         shard_tune(driver->shard, &commands.tuning);
+    if (commands.new_keys)
+        keyring_update(driver);
     credentials_update(driver);
     while (mailbox_next_socket(mailboxes, shard, &arrival)) {
         if (arrival.tls != NULL) /* its handshake may have used even newer credentials */
@@ -402,7 +416,12 @@ static enum loop_exit driver_open(struct driver *driver)
     driver->credentials = mailbox_credentials(options->mailboxes);
     shard.crypto = driver->credentials != NULL ? credentials_crypto(driver->credentials) : NULL;
     shard.advise_huge_pages = advise_huge_pages;
-    int code = shard_create(&shard, &driver->shard);
+    mailbox_keyring(options->mailboxes, &shard.keyring);
+    int code = shard.keyring.count > 0 ? openssl_cipher_create(&driver->cipher) : 0;
+    shard.cipher = driver->cipher;
+    if (code == 0)
+        code = shard_create(&shard, &driver->shard);
+    explicit_bzero(&shard.keyring, sizeof shard.keyring);
     if (code == 0) {
         driver->disk = disk_create(driver->uring, options->dir, &driver->done);
         driver->sockets = sockets_create(driver->uring, driver->shard,
@@ -446,6 +465,7 @@ enum loop_exit loop_run(const struct loop_options *options)
     handshake_destroy(driver.acceptor);
     sockets_destroy(driver.sockets);
     shard_destroy(driver.shard);
+    openssl_cipher_destroy(driver.cipher);
     credentials_unref(driver.credentials);
     return result;
 }

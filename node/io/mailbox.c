@@ -41,6 +41,7 @@ struct mailboxes {
     size_t map_len;
     _Atomic uint64_t newest_epoch, lowest_epoch; /* epochs; written under the lock */
     struct credentials *credentials;
+    struct keyring keyring;
     _Atomic bool certificate_rejected;
     _Atomic uint64_t failed_handshakes;
     struct mailbox boxes[];
@@ -48,7 +49,7 @@ struct mailboxes {
 
 /* --- Lifecycle -------------------------------------------------------------------------------- */
 
-int mailbox_create(uint32_t shards, struct mailboxes **ret_mailboxes)
+int mailbox_create(uint32_t shards, const struct keyring *keyring, struct mailboxes **ret_mailboxes)
 {
     struct mailboxes *mailboxes =
         calloc(1, sizeof *mailboxes + shards * sizeof mailboxes->boxes[0]);
@@ -56,6 +57,7 @@ int mailbox_create(uint32_t shards, struct mailboxes **ret_mailboxes)
         return -ENOMEM;
     pthread_mutex_init(&mailboxes->lock, NULL);
     mailboxes->shards = shards;
+    mailboxes->keyring = *keyring;
     mailboxes->state_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     int error = mailboxes->state_fd < 0 ? -errno : 0;
     for (uint32_t i = 0; i < shards; i++) {
@@ -90,6 +92,7 @@ void mailbox_destroy(struct mailboxes *mailboxes)
         close(mailboxes->state_fd);
     pthread_mutex_destroy(&mailboxes->lock);
     credentials_unref(mailboxes->credentials);
+    explicit_bzero(&mailboxes->keyring, sizeof mailboxes->keyring);
     free(mailboxes->map);
     free(mailboxes);
 }
@@ -126,7 +129,7 @@ void mailbox_collect(struct mailboxes *mailboxes, uint32_t shard,
     struct mailbox *box = mailbox_of(mailboxes, shard);
     pthread_mutex_lock(&mailboxes->lock);
     *ret_commands = box->commands;
-    box->commands.accept = box->commands.tune = false;
+    box->commands.accept = box->commands.new_keys = box->commands.tune = false;
     pthread_mutex_unlock(&mailboxes->lock);
 }
 
@@ -310,6 +313,26 @@ void mailbox_count_failed_handshake(struct mailboxes *mailboxes)
 uint64_t mailbox_failed_handshakes(const struct mailboxes *mailboxes)
 {
     return atomic_load(&mailboxes->failed_handshakes);
+}
+
+/* --- Encryption ------------------------------------------------------------------------------- */
+
+void mailbox_publish_keyring(struct mailboxes *mailboxes, const struct keyring *keyring)
+{
+    pthread_mutex_lock(&mailboxes->lock);
+    mailboxes->keyring = *keyring;
+    for (uint32_t i = 0; i < mailboxes->shards; i++)
+        mailboxes->boxes[i].commands.new_keys = true;
+    pthread_mutex_unlock(&mailboxes->lock);
+    for (uint32_t i = 0; i < mailboxes->shards; i++)
+        wake(mailboxes->boxes[i].event_fd);
+}
+
+void mailbox_keyring(struct mailboxes *mailboxes, struct keyring *ret_keyring)
+{
+    pthread_mutex_lock(&mailboxes->lock);
+    *ret_keyring = mailboxes->keyring;
+    pthread_mutex_unlock(&mailboxes->lock);
 }
 
 /* --- Shard states ----------------------------------------------------------------------------- */

@@ -1,5 +1,5 @@
 /* mailbox.h: communication between the shard threads of a node: one mailbox per shard, the newest
- * cluster map, the credentials, and the state of each shard.
+ * cluster map, the credentials, the master keys, and the state of each shard.
  *
  * Every function may be called from any thread. None is on the path of a request: a socket is
  * handed over once, maps change rarely, and a step only loads the epochs without a lock. A shard
@@ -21,7 +21,8 @@ enum mailbox_state { MAILBOX_STARTING, MAILBOX_SERVING, MAILBOX_ENDED };
 struct mailbox_commands {
     bool accept; /* all shards are serving, so this shard must start accepting connections */
     bool stop;
-    bool tune; /* the shard must apply `tuning` */
+    bool new_keys; /* the shard must switch to mailbox_keyring() */
+    bool tune;     /* the shard must apply `tuning` */
     struct shard_tuning tuning;
 };
 
@@ -33,8 +34,9 @@ struct arrival {
     struct wire_hello_client hello;
 };
 
-/* Returns 0, -ENOMEM, or the -errno of eventfd(). */
-int mailbox_create(uint32_t shards, struct mailboxes **ret_mailboxes);
+/* Copies the first master keys. Returns 0, -ENOMEM, or the -errno of eventfd(). */
+int mailbox_create(uint32_t shards, const struct keyring *keyring,
+                   struct mailboxes **ret_mailboxes);
 /* NULL is allowed. Sockets that are still in a mailbox are closed. */
 void mailbox_destroy(struct mailboxes *mailboxes);
 uint32_t mailbox_shards(const struct mailboxes *mailboxes);
@@ -87,6 +89,14 @@ void mailbox_reject_certificate(struct mailboxes *mailboxes);
 bool mailbox_certificate_rejected(const struct mailboxes *mailboxes);
 void mailbox_count_failed_handshake(struct mailboxes *mailboxes);
 uint64_t mailbox_failed_handshakes(const struct mailboxes *mailboxes);
+
+/* --- Encryption ------------------------------------------------------------------------------- */
+
+/* Replaces the node's master keys with a copy, and sends the command new_keys to all shards. */
+void mailbox_publish_keyring(struct mailboxes *mailboxes, const struct keyring *keyring);
+/* Copies the master keys, which the caller must wipe. There are none unless the node is encrypted.
+ */
+void mailbox_keyring(struct mailboxes *mailboxes, struct keyring *ret_keyring);
 
 /* --- Shard states ----------------------------------------------------------------------------- */
 

@@ -5,7 +5,8 @@
  * shard 0 to accept, and logs that the node is serving. The first SIGTERM or SIGINT stops all
  * shards cleanly. A second one exits immediately, like a crash. SIGHUP reloads the configuration.
  * A node with a certificate has one more thread (tls_handshake.c), and the calling thread keeps its
- * credentials current.
+ * credentials current. The master keys are reloaded by a short-lived thread, because their source
+ * may take long to respond.
  *
  * The calling thread also notifies systemd's watchdog, unless a shard is spinning, that is, using
  * the CPU without ending its step. A shard that is blocked uses no CPU and is only logged. It waits
@@ -56,6 +57,10 @@ struct node {
     uint32_t stop_signals;  /* the number of stop signals received */
     bool listening, stopping;
     bool failed; /* a thread could not be started, or listening failed */
+    bool encrypted;
+    pthread_t keys_thread;
+    bool keys_reloading; /* keys_thread has yet to be joined */
+    bool keys_requested; /* a SIGHUP has arrived since the last reload of the keys began */
     uint32_t shard_count;
     struct worker *workers;
 };
@@ -116,6 +121,34 @@ static bool worker_start(struct node *node, uint32_t number)
     return false;
 }
 
+static void *keys_run(void *argument)
+{
+    const struct node *node = argument;
+    struct keyring keyring;
+    pthread_setname_np(pthread_self(), "kho keys");
+    mailbox_keyring(node->mailboxes, &keyring);
+    if (node->options->reload_keys(node->options->reload_argument, &keyring))
+        mailbox_publish_keyring(node->mailboxes, &keyring);
+    explicit_bzero(&keyring, sizeof keyring);
+    return NULL;
+}
+
+/* Starts a requested reload of the master keys, once the previous one has ended. It also waits for
+ * the end of recovery, because a shard may need the old keys until then. */
+static void keys_reload(struct node *node)
+{
+    if (node->keys_reloading && pthread_tryjoin_np(node->keys_thread, NULL) == 0)
+        node->keys_reloading = false;
+    if (!node->keys_requested || node->keys_reloading || !node->listening || node->stopping)
+        return;
+    int code = pthread_create(&node->keys_thread, NULL, keys_run, node);
+    node->keys_requested = false;
+    node->keys_reloading = code == 0;
+    if (code != 0)
+        logger_write(EVENT_ERROR, "cannot start the thread that reloads the master keys: %s",
+                     strerror(code));
+}
+
 /* --- Supervision ------------------------------------------------------------------------------ */
 
 static void stop_begin(struct node *node)
@@ -145,6 +178,7 @@ static void signals_read(struct node *node)
             if (node->options->reload(node->options->reload_argument, &tuning))
                 mailbox_send_tuning(node->mailboxes, &tuning);
             credentials_refresh(node, true);
+            node->keys_requested = node->encrypted;
             continue;
         }
         if (info.ssi_signo != SIGTERM && info.ssi_signo != SIGINT) {
@@ -271,6 +305,7 @@ static void supervise(struct node *node, uint32_t started)
             stop_begin(node);
         else if (summary.serving == node->shard_count && !node->listening && !node->stopping)
             listen_begin(node, &summary);
+        keys_reload(node);
     }
 }
 
@@ -312,6 +347,8 @@ static enum loop_exit node_run(struct node *node)
     supervise(node, started);
     for (uint32_t i = 0; i < started; i++)
         pthread_join(node->workers[i].thread, NULL);
+    if (node->keys_reloading)
+        pthread_join(node->keys_thread, NULL);
     tls_handshake_destroy(node->handshaker);
     mailbox_summary(node->mailboxes, &summary);
     if (summary.result != 0)
@@ -323,6 +360,7 @@ enum loop_exit threads_run(const struct threads_options *options)
 {
     struct node node = {.options = options,
                         .shard_count = options->datadir->identity.shard_count,
+                        .encrypted = options->keyring->count > 0,
                         .started_ns = mono_ns(),
                         .watchdog_ms = kho_watchdog_interval_ms()};
     enum loop_exit result = LOOP_FAILED;
@@ -333,7 +371,10 @@ enum loop_exit threads_run(const struct threads_options *options)
         return LOOP_FAILED;
     }
     node.workers = calloc(node.shard_count, sizeof *node.workers);
-    code = node.workers == NULL ? -ENOMEM : mailbox_create(node.shard_count, &node.mailboxes);
+    code = node.workers == NULL
+               ? -ENOMEM
+               : mailbox_create(node.shard_count, options->keyring, &node.mailboxes);
+    explicit_bzero(options->keyring, sizeof *options->keyring);
     if (code != 0)
         logger_write(EVENT_ERROR, "cannot create the shards: %s", strerror(-code));
     else

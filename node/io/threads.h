@@ -5,7 +5,8 @@
 #include "node/io/loop.h"
 
 struct threads_options {
-    /* A template: the index, count, alignment, seed and secret are set per shard. */
+    /* A template: the index, count, alignment, seed, secret, keyring and cipher are set per shard.
+     */
     struct shard_options shard;
     const struct datadir *datadir;   /* opened and locked; borrowed */
     uint64_t busy_poll_ns;           /* see uring_set_busy_poll() */
@@ -13,13 +14,17 @@ struct threads_options {
     const char *address;             /* the address of listen_fd */
     const char *description;         /* a description of the node for the "serving on" log line */
     struct credentials *credentials; /* the first ones, or NULL; borrowed until a refresh */
+    struct keyring *keyring;         /* the first master keys, or none; wiped once copied */
     /* Runs in the calling thread when SIGHUP arrives. If it returns true, all shards apply
      * *ret_tuning. */
     bool (*reload)(void *argument, struct shard_tuning *ret_tuning);
     /* If there are credentials, this runs in the calling thread once per second, and with
      * `requested` set when SIGHUP arrives. It publishes new credentials in the mailboxes. */
     void (*refresh_credentials)(void *argument, bool requested, struct mailboxes *mailboxes);
-    void *reload_argument; /* for both functions */
+    /* If there are master keys, this runs after SIGHUP in a thread of its own, so it may block. Two
+     * calls never overlap. If it returns true, it has replaced the keys, and all shards switch. */
+    bool (*reload_keys)(void *argument, struct keyring *keyring);
+    void *reload_argument; /* for all three functions */
 };
 
 /* Recovers the shards and serves until SIGTERM or SIGINT arrives. */

@@ -6,6 +6,7 @@
  *      DIR/a/data       the data directory of node a
  *      DIR/a/log        its output, appended at each start
  *      DIR/a/pid        its process id, which is checked against /proc before use
+ *      DIR/a/master-key its key file, if DIR/cluster has the line "encrypt"
  *      DIR/etcd/        the same files for etcd, which is started and stopped like a node
  *      DIR/monitor/     the log and pid of `kho monitor`, if DIR/cluster has a line "monitor PORT"
  *      DIR/pki/         the CA and all certificates, if DIR/cluster has the line "secure"
@@ -26,6 +27,8 @@
 #define LOCAL_MONITOR_CERTS LOCAL_CA "/monitor/" LOCAL_PRINCIPAL
 #define LOCAL_NODE_CERTS    LOCAL_CA "/node" /* has a subdirectory per node */
 
+#define LOCAL_KEY_FILE "master-key" /* in the directory of each node */
+
 enum { LOCAL_NODES_MAX = 9, LOCAL_SHARDS_MAX = 16, LOCAL_PORT_FIRST = 7701 };
 enum { LOCAL_PROCESSES_MAX = LOCAL_NODES_MAX + 2 }; /* with etcd and the monitor */
 
@@ -43,6 +46,7 @@ struct local {
     struct local_node monitor; /* its port is 0 if the cluster has no monitor */
     unsigned shards;           /* shards per node */
     bool secure;               /* the cluster enforces TLS and grants */
+    bool encrypt;              /* the nodes encrypt their data */
     char memory[24];
     char segment_size[24];
     int lock; /* file descriptor that locks the directory, or -1 */

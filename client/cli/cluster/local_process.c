@@ -287,6 +287,15 @@ static int spawn_monitor(uv_loop_t *loop, struct start *start, char *program, ch
     return spawn(loop, start, run, log, UV_PROCESS_DETACHED);
 }
 
+/* `argv` must have room for two more words and the NULL that ends it. */
+static void append_option(char **argv, char *flag, char *value)
+{
+    while (*argv != NULL)
+        argv++;
+    argv[0] = flag;
+    argv[1] = value;
+}
+
 static int start_process(uv_loop_t *loop, struct start *start, const char *program)
 {
     /* uv_spawn() needs writable strings. */
@@ -295,11 +304,17 @@ static int start_process(uv_loop_t *loop, struct start *start, const char *progr
     char size[sizeof start->local->segment_size], shards[16];
     char word_init[] = "init", word_run[] = "run", flag_size[] = "--segment-size";
     char flag_listen[] = "--listen", flag_memory[] = "--memory", flag_shards[] = "--shards";
-    char *init[] = {name, word_init, data, flag_size, size, flag_shards, shards, NULL};
+    char flag_key[] = "--key-file", key[PATH_MAX];
+    char *init[10] = {name, word_init, data, flag_size, size, flag_shards, shards};
     char flag_certs[] = "--certs", certs[PATH_MAX];
-    char *run[] = {name,    word_run,    data,   flag_listen,
-                   address, flag_memory, memory, start->local->secure ? flag_certs : NULL,
-                   certs,   NULL};
+    char *run[12] = {name, word_run, data, flag_listen, address, flag_memory, memory};
+    if (start->local->secure)
+        append_option(run, flag_certs, certs);
+    if (start->local->encrypt) {
+        append_option(init, flag_key, key);
+        append_option(run, flag_key, key);
+    }
+    local_path(start->local, start->node, LOCAL_KEY_FILE, key);
     snprintf(certs, sizeof certs, "%s/" LOCAL_NODE_CERTS "/%s", start->local->dir,
              start->node->name);
     snprintf(name, sizeof name, "%s", program);

@@ -1,14 +1,16 @@
 /* local.c: the commands `local up`, `down`, `status`, `stop`, `kill` and `start`. They manage a
  * cluster of node processes on this machine, for trying kho out.
  *
- * `up` creates only what is missing: the directory, the certificates, the data directories, the
- * processes and the map. It can therefore be run again at any time, even after a failure. */
+ * `up` creates only what is missing: the directory, the certificates, the master keys, the data
+ * directories, the processes and the map. It can therefore be run again at any time, even after a
+ * failure. */
 #include <errno.h>
 #include <fcntl.h>
 #include <ftw.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <security/credentials.h>
@@ -19,6 +21,7 @@
 #include "client/cli/cluster/local_dir.h"
 #include "client/cli/cluster/local_process.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/encryption/key_file.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/security/ca.h"
 #include "client/cli/util/config.h"
@@ -179,6 +182,7 @@ static int create_directory(const struct args *args, struct local *local)
         return EXIT_OTHER;
     local->shards = (unsigned)shards;
     local->secure = args_flag(args, "secure");
+    local->encrypt = args_flag(args, "encrypt");
     if (memory != NULL)
         snprintf(local->memory, sizeof local->memory, "%s", memory);
     else
@@ -196,10 +200,11 @@ static int check_directory(const struct args *args, const struct local *local)
     if (!args_number(args, "shards", 1, LOCAL_SHARDS_MAX, &shards) ||
         !args_number(args, "nodes", 1, LOCAL_NODES_MAX, &nodes))
         return EXIT_USAGE;
-    if (args_flag(args, "secure") && !local->secure) {
-        report_message("the cluster in %s was created without --secure; remove it with 'kho local "
+    bool lacks_secure = args_flag(args, "secure") && !local->secure;
+    if (lacks_secure || (args_flag(args, "encrypt") && !local->encrypt)) {
+        report_message("the cluster in %s was created without --%s; remove it with 'kho local "
                        "down --destroy', or choose a new directory with --dir",
-                       local_dir_option(args));
+                       local_dir_option(args), lacks_secure ? "secure" : "encrypt");
         return EXIT_USAGE;
     }
     if (nodes != local->count) {
@@ -249,6 +254,23 @@ static int create_certificates(const struct local *local)
         rc = issue_once(&ca, KHO_ROLE_NODE, local->nodes[i].name);
     ca_close(&ca);
     return rc == 0 ? 0 : EXIT_OTHER;
+}
+
+/* Creates a master key for each node that has neither one nor any data. Returns 0 or an exit code.
+ */
+static int create_master_keys(const struct local *local)
+{
+    char path[PATH_MAX], key_file[PATH_MAX];
+    for (size_t i = 0; i < local->count; i++) {
+        const struct local_node *node = &local->nodes[i];
+        if (access(local_path(local, node, LOCAL_KEY_FILE, key_file), F_OK) == 0 ||
+            access(local_path(local, node, "data", path), F_OK) == 0)
+            continue;
+        (void)mkdir(local_path(local, node, "", path), 0755); /* The next call reports a failure. */
+        if (key_file_add(key_file) != 0)
+            return EXIT_OTHER;
+    }
+    return 0;
 }
 
 /* Gives the nodes their first map, unless that was done before. Returns 0 or an exit code. */
@@ -389,6 +411,8 @@ static int up_run(const struct args *args)
     }
     if (code == 0 && local.secure)
         code = create_certificates(&local);
+    if (code == 0 && local.encrypt)
+        code = create_master_keys(&local);
     /* The monitor starts last, so that it does not report the start as an outage. */
     size_t count = list_processes(&local, all) - (local.monitor.port != 0);
     if (code != 0)
@@ -544,6 +568,9 @@ static const struct option_spec up_options[] = {
      "Size of the log segments in a new cluster, 32M to 256M (default: 32M)."},
     {"secure", NULL,
      "Make a new cluster enforce TLS and grants, with a CA of its own in DIR/" LOCAL_CA "."},
+    {"encrypt", NULL,
+     "Make the nodes of a new cluster encrypt their data, with the keys in DIR/NODE/" LOCAL_KEY_FILE
+     "."},
     {"etcd", NULL, "Also start etcd (Debian package: etcd-server), and make it the map authority."},
     {"monitor", NULL, "Also start 'kho monitor', and print the URL of its status page."},
     {NULL, NULL, NULL},
@@ -565,7 +592,7 @@ const struct command command_local_up = {
                "KHO_CERTS names another one.",
     .examples = "kho local up\n"
                 "kho local up --monitor\n"
-                "kho local up --secure\n"
+                "kho local up --secure --encrypt\n"
                 "kho local up --nodes 5 --dir /tmp/five",
     .options = up_options,
     .run = up_run,

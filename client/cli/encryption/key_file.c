@@ -15,8 +15,6 @@
 
 #include <openssl/rand.h>
 
-#include <security/key_source.h>
-
 #include "client/cli/util/atomic_file.h"
 #include "client/cli/util/print.h"
 

@@ -16,7 +16,7 @@ _/var/lib/kho/data_
 
 _/var/lib/kho/data/node-key_
 	The private key with which the node signs attestations. The first start
-	with *--certs* creates it.
+	with *--certs* or a master key creates it.
 
 # SEE ALSO
 
@@ -24,4 +24,4 @@ _/var/lib/kho/data/node-key_
 
 The Debian package installs the guides for admins in
 _/usr/share/doc/kho-node/node/doc_. Start with _install.md_.
-_security.md_ explains certificates and grants.
+_security.md_ explains certificates and grants, and _encryption.md_ master keys.

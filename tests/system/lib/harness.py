@@ -270,16 +270,19 @@ class Node:
 
 class Cluster:
     """A three-node cluster that `kho local up` creates in its own directory. If it is `secure`, it
-    enforces TLS and grants, and kho() acts as its admin unless it is given --certs."""
+    enforces TLS and grants, and kho() acts as its admin unless it is given --certs. With
+    `encrypt`, each node has a master key in key_file()."""
 
     names = ("a", "b", "c")
 
-    def __init__(self, collection="records", directory="cluster", shards=1, secure=False):
+    def __init__(self, collection="records", directory="cluster", shards=1, secure=False,
+                 encrypt=False):
         self.dir = path(directory)
         self.ca = os.path.join(self.dir, "pki")
         self.admin = os.path.join(self.ca, "admin", "local")
         _clusters.append(self)
-        self.kho("local", "up", "--shards", str(shards), *(["--secure"] if secure else []))
+        self.kho("local", "up", "--shards", str(shards), *(["--secure"] if secure else []),
+                 *(["--encrypt"] if encrypt else []))
         if collection:
             self.kho("collection", "create", collection)
 
@@ -300,6 +303,9 @@ class Cluster:
 
     def data(self, name):
         return os.path.join(self.dir, name, "data")
+
+    def key_file(self, name):
+        return os.path.join(self.dir, name, "master-key")
 
     def log(self, name):
         try:
