@@ -215,6 +215,9 @@ static void deliver_admin(struct kho *client, const struct client_done *d, struc
     case CLIENT_AUDIT:
         cb.audit(client, d->status, &d->audit, cb.arg);
         break;
+    case CLIENT_ERASE:
+        cb.receipt(client, d->status, d->receipt, cb.arg);
+        break;
     case CLIENT_LEASE:
         cb.lease(client, d->status, &d->lease, cb.arg);
         break;

@@ -26,6 +26,7 @@ struct callback {
         kho_rebalance_status_cb rebalance;
         kho_audit_cb audit;
         kho_lease_cb lease;
+        kho_receipt_cb receipt;
         kho_principals_cb principals;
         void (*init)(const struct client_done *done, void *arg);
     };

@@ -226,11 +226,11 @@ static void cas_check_condition(struct client *client, struct key_op *key_op, st
 {
     struct proposer *proposer = proposer_of(key_op);
     struct version origin = key_op_origin(key_op);
+    key_op->highest_version = version_max(key_op->highest_version, key_op->version);
     if (!cas_condition_holds(key_op)) {
         cas_end_changed(client, key_op, key_op->tombstone ? (struct version){0} : origin, now);
         return;
     }
-    key_op->highest_version = version_max(key_op->highest_version, key_op->version);
     proposer->has_base = key_op_condition(key_op).kind != KHO_ALWAYS;
     proposer->bound = key_op->version;
     proposer->base_origin = origin;

@@ -457,19 +457,26 @@ int kv_call_start_internal(struct client *client, struct kv_call *call, uint32_t
     call->collection = collection_id;
     call->bytes = 0; /* it does not count towards the limit of bytes in flight */
     bool found = kv_call_find(client, call, &collection);
-    KHO_ASSERT(found && !kv_call_is_write(call));
-    if (kv_call_resolve(client, call, &collection) != 0 ||
+    bool writes = kv_call_is_write(call);
+    KHO_ASSERT(found);
+    if ((writes && key_queue_reserve(client, call->count) != 0) ||
+        kv_call_resolve(client, call, &collection) != 0 ||
         !kv_call_grow_replica_ops(client, call) ||
         call_register(client, &call->call, &kv_call_kind, deadline_ns, now) != 0) {
         kv_call_free(client, call);
         return -ENOMEM;
     }
     queue_push(&client->internal_calls, &call->call.link);
+    if (writes) {
+        call->serial = ++client->write_serial;
+        client->unsettled_writes++;
+    }
     /* The key ops start at the end of the step, because the map may be changing right now. */
     for (uint32_t i = 0; i < call->count; i++) {
         kv_call_locate(client, call, &call->key_ops[i]);
         call->key_ops[i].phase = KEY_OP_QUEUED;
-        queue_push(&client->ready_key_ops, &call->key_ops[i].link);
+        if (!writes || key_queue_join(client, &call->key_ops[i]))
+            queue_push(&client->ready_key_ops, &call->key_ops[i].link);
     }
     return 0;
 }

@@ -25,7 +25,7 @@ struct kv_call *kv_call_create(struct client *client, enum client_verb verb, siz
 /* Initialises one key op from an item, whose key and value it copies. Returns 0 or KHO_ETOKEN. */
 int kv_call_set_item(struct client *client, struct kv_call *call, uint32_t index,
                      const struct kho_item *from);
-/* Starts a read for the client's own use, in a collection of the current map. The application sees
+/* Starts a call for the client's own use, in a collection of the current map. The application sees
  * nothing of it. Its key ops start at the end of the step. Returns 0, or -ENOMEM after freeing the
  * call. */
 int kv_call_start_internal(struct client *client, struct kv_call *call, uint32_t collection_id,

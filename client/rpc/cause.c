@@ -222,7 +222,7 @@ static bool has_role(const struct client *client, enum kho_role role)
 static void denial_add_right(const struct client *client, enum client_verb verb,
                              uint32_t collection_id, char text[CLIENT_DENIAL_SIZE])
 {
-    static const struct need needs[CLIENT_SCAN + 1] = {
+    static const struct need needs[] = {
         [CLIENT_PUT] = {KHO_RIGHT_WRITE, KHO_RIGHT_WRITE},
         [CLIENT_DEL] = {KHO_RIGHT_WRITE, KHO_RIGHT_WRITE | KHO_RIGHT_ERASE},
         [CLIENT_APPEND] = {KHO_RIGHT_WRITE, KHO_RIGHT_WRITE},
@@ -231,6 +231,7 @@ static void denial_add_right(const struct client *client, enum client_verb verb,
         [CLIENT_LIST] = {KHO_RIGHT_LIST, KHO_RIGHT_LIST},
         [CLIENT_FEED] = {KHO_RIGHT_LIST, KHO_RIGHT_LIST},
         [CLIENT_SCAN] = {KHO_RIGHT_LIST, KHO_RIGHT_LIST},
+        [CLIENT_ERASE] = {KHO_RIGHT_ERASE, KHO_RIGHT_ERASE},
     };
     struct map_collection collection = {.name = "?"};
     int index = map_collection_by_id(&client->map, collection_id);
@@ -279,7 +280,7 @@ void denial_describe(const struct client *client, enum client_verb verb, uint32_
                              "certificate");
     else if (verb == CLIENT_AUDIT)
         denial_add(ret_text, " lacks the role auditor; use an auditor's certificate");
-    else if (verb > CLIENT_SCAN)
+    else if (verb > CLIENT_SCAN && (verb != CLIENT_ERASE || collection_id == KHO_ALL))
         denial_add_role(client, verb, ret_text);
     else
         denial_add_right(client, verb, collection_id, ret_text);

@@ -42,7 +42,7 @@ struct kho_erasure {
 };
 
 enum kho_receipt_state {
-    KHO_RECEIPT_UNVERIFIED = 0, /* the receipt was read without a CA */
+    KHO_RECEIPT_UNVERIFIED = 0, /* it was read without a CA, or memory ran out */
     KHO_RECEIPT_OPEN = 1,       /* some data directory may still hold an erased value */
     KHO_RECEIPT_COMPLETE = 2    /* no file of any node holds one */
 };
@@ -130,15 +130,15 @@ KHO_API int kho_erase(struct kho *client, const struct kho_erasure *erasure, uin
  * knows. `flags` is 0 or KHO_ERASE_NOW, and the bytes are copied.
  *
  * It needs the right `erase`. An auditor can advance a receipt that waits only for rewrites. The
- * status can be KHO_ERECEIPT, KHO_ECLUSTER (the receipt is from another cluster), KHO_EDENIED or
- * that of a failed delete. */
+ * call can return KHO_ERECEIPT. The status can be KHO_ERECEIPT, KHO_ECLUSTER (the receipt is from
+ * another cluster), KHO_EDENIED or that of a failed delete. */
 KHO_API int kho_receipt_advance(struct kho *client, const void *bytes, size_t len, unsigned flags,
                                 uint32_t deadline_ms, kho_receipt_cb cb, void *arg,
                                 kho_call_id *ret_call);
 
-/* Decodes a receipt, and verifies it against the CA certificates in the PEM file `ca_file`. If that
- * is NULL, nothing is verified. The bytes are copied. The caller frees *ret_receipt with
- * kho_receipt_free.
+/* Decodes a receipt, and verifies it against the CA certificates in the PEM file `ca_file`. That
+ * may also be a certificate directory, whose domain the map's signer must then have. If it is NULL,
+ * nothing is verified. The bytes are copied. The caller frees *ret_receipt with kho_receipt_free.
  *
  * Returns 0, -ENOMEM, KHO_ECERTFILES, or KHO_ERECEIPT if the receipt is damaged, edited or forged.
  * After an error, `ret_error` has a sentence that names the cause. */

@@ -89,12 +89,14 @@ static int crypto_verify(const struct crypto *crypto, struct crypto_bytes chain_
     const struct credentials *credentials = credentials_of(crypto);
     STACK_OF(X509) *chain = NULL;
     struct principal signer;
+    struct certificate_name name = credentials->name;
     const char *cause;
     enter();
     int status = certificate_chain_decode(chain_der, &chain);
+    if (status == 0 && name.domain[0] == '\0')
+        status = certificate_name(sk_X509_value(chain, 0), &name);
     if (status == 0)
-        status = certificate_verify(credentials->cas, chain, credentials->name.domain, time_s,
-                                    &signer, &cause);
+        status = certificate_verify(credentials->cas, chain, name.domain, time_s, &signer, &cause);
     /* A forged signature must not be reported as merely expired. */
     if (status == 0 || status == KHO_ECERTEXPIRED) {
         int error = signature_check(X509_get0_pubkey(sk_X509_value(chain, 0)), message, signature);
@@ -313,8 +315,20 @@ static int load(struct credentials *credentials, const char *directory, const ui
     return status;
 }
 
-int credentials_load(const char *directory, const uint8_t *node_secret, uint64_t time_s,
-                     struct credentials **ret_credentials, char ret_error[CREDENTIALS_ERROR_SIZE])
+static int load_only_cas(struct credentials *credentials, const char *path, char *ret_error)
+{
+    struct paths paths;
+    struct stat info;
+    if (stat(path, &info) != 0 || !S_ISDIR(info.st_mode) || !paths_init(&paths, path))
+        return load_cas(credentials, path, ret_error);
+    int status = stat(paths.certificate, &info) == 0
+                     ? load_chain(credentials, paths.certificate, ret_error)
+                     : 0;
+    return status != 0 ? status : load_cas(credentials, paths.cas, ret_error);
+}
+
+static int create(const char *directory, bool only_cas, const uint8_t *node_secret, uint64_t time_s,
+                  struct credentials **ret_credentials, char *ret_error)
 {
     /* By default, exit() makes OpenSSL free its state, although our threads may still use it. */
     fork_guard_enter();
@@ -333,12 +347,25 @@ int credentials_load(const char *directory, const uint8_t *node_secret, uint64_t
                                           .node_sign = crypto_node_sign,
                                           .node_verify = crypto_node_verify};
     enter();
-    int status = load(credentials, directory, node_secret, time_s, ret_error);
+    int status = only_cas ? load_only_cas(credentials, directory, ret_error)
+                          : load(credentials, directory, node_secret, time_s, ret_error);
     if (status == 0)
         *ret_credentials = credentials;
     else
         credentials_unref(credentials);
     return leave(status);
+}
+
+int credentials_load(const char *directory, const uint8_t *node_secret, uint64_t time_s,
+                     struct credentials **ret_credentials, char ret_error[CREDENTIALS_ERROR_SIZE])
+{
+    return create(directory, false, node_secret, time_s, ret_credentials, ret_error);
+}
+
+int credentials_load_cas(const char *path, struct credentials **ret_credentials,
+                         char ret_error[CREDENTIALS_ERROR_SIZE])
+{
+    return create(path, true, NULL, 0, ret_credentials, ret_error);
 }
 
 struct credentials *credentials_ref(struct credentials *credentials)

@@ -28,6 +28,11 @@ struct credentials;
  * has a sentence that names the file, the cause and the remedy. */
 int credentials_load(const char *directory, const uint8_t *node_secret, uint64_t time_s,
                      struct credentials **ret_credentials, char ret_error[CREDENTIALS_ERROR_SIZE]);
+/* Loads only trusted CAs, from a PEM file or from the ca.pem of a directory. Such credentials can
+ * verify, but cannot sign or connect. They accept the domain of the directory's cert.pem, or any
+ * domain if there is no such file. Returns and describes errors as credentials_load() does. */
+int credentials_load_cas(const char *path, struct credentials **ret_credentials,
+                         char ret_error[CREDENTIALS_ERROR_SIZE]);
 struct credentials *credentials_ref(struct credentials *credentials);
 /* Releases a reference. NULL is allowed. */
 void credentials_unref(struct credentials *credentials);

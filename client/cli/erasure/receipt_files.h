@@ -23,4 +23,11 @@ struct receipt_files {
 int receipt_files_load(struct receipt_files *files, const char *path, const char *ca_file);
 void receipt_files_fini(struct receipt_files *files);
 
+/* Creates the directory unless it exists, and checks that it is writable. Returns 0 or -errno. */
+int receipt_directory_create(const char *directory);
+/* Returns the path for a new receipt, which the caller frees. */
+char *receipt_file_path(const char *directory, const struct kho_receipt *receipt);
+/* Stores a receipt durably. Returns 0 or -errno. */
+int receipt_file_write(const char *path, const struct kho_receipt *receipt);
+
 #endif
