@@ -3,7 +3,7 @@
 # can measure the storage engine without the program.
 kho_sources(KHO_NODE_DRIVER daemon io)
 list(FILTER KHO_NODE_DRIVER EXCLUDE REGEX "/daemon/main\\.c$")
-kho_sources(KHO_NODE_CORE server rpc store base)
+kho_sources(KHO_NODE_CORE server rpc audit store base)
 list(APPEND KHO_NODE_CORE ${CMAKE_CURRENT_SOURCE_DIR}/shard.c)
 
 add_library(kho_node_core STATIC ${KHO_NODE_CORE})

@@ -1,11 +1,14 @@
-/* shard.c: passes the driver's inputs to the store and the server, and returns the ops and log
- * events that they queue in their shared env.
+/* shard.c: passes the driver's inputs to the store, the audit log and the server, and returns the
+ * ops and log events that they queue in their shared env.
  *
- * A shard starts by recovering its store, and then serves. To stop, it completes its requests,
- * closes its connections and ends the log with an empty commit. It can fail only at startup. If the
- * disk fails later, the shard continues to serve reads (R4). */
+ * A shard starts by recovering its store and its audit log, and then serves. To stop, it completes
+ * its requests, closes its connections and ends the log with an empty commit, and then ends the
+ * audit log. It can fail only at startup. If the disk fails later, the shard continues to serve
+ * reads (R4). */
 #include "node/shard.h"
 
+#include "node/audit/audit_log.h"
+#include "node/rpc/auditing.h"
 #include "node/server/admin/handle_admin.h"
 #include "node/server/admin/health.h"
 #include "node/server/server.h"
@@ -17,6 +20,7 @@ struct shard {
     struct shard_env env;
     struct server server;
     struct store *store;
+    struct audit_log *audit; /* NULL without a certificate */
     bool stopping;
     bool store_stopping;
     bool failed;
@@ -40,6 +44,9 @@ int shard_create(const struct shard_options *options, struct shard **ret_shard)
     env_init(&shard->env, options->memory_max, options->seed);
     shard->env.advise_huge_pages = options->advise_huge_pages;
     int status = server_init(&shard->server, &shard->options, &shard->env);
+    if (status == 0 && options->crypto != NULL)
+        status = audit_log_create(&shard->options, &shard->env, &shard->audit);
+    shard->server.auditing.log = shard->audit;
     if (status == 0)
         status = store_create(&shard->options, &shard->env, &shard->store);
     if (status < 0) {
@@ -56,6 +63,7 @@ void shard_destroy(struct shard *shard)
     if (shard == NULL)
         return;
     store_destroy(shard->store);
+    audit_log_destroy(shard->audit);
     server_fini(&shard->server);
     env_wipe(&shard->options.keyring, sizeof shard->options.keyring);
     free(shard);
@@ -68,23 +76,43 @@ void shard_start(struct shard *shard, const struct file_found *files, size_t cou
     shard->server.metrics.started_ns = now.mono_ns;
     health_start(&shard->server.health, now);
     store_start(shard->store, files, count, now);
+    if (shard->audit != NULL)
+        audit_log_start(shard->audit, files, count);
+}
+
+int shard_audit_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id)
+{
+    return audit_state_key_id(bytes, len, ret_id);
+}
+
+static enum audit_phase audit_phase(const struct shard *shard)
+{
+    return shard->audit != NULL ? (enum audit_phase)shard->audit->phase : AUDIT_STOPPED;
+}
+
+static bool store_has_ended(const struct shard *shard)
+{
+    return store_phase(shard->store) == STORE_STOPPED || store_phase(shard->store) == STORE_FAILED;
 }
 
 static bool shard_all_ended(const struct shard *shard)
 {
-    enum store_phase phase = store_phase(shard->store);
     return shard->store_stopping && shard->server.shared.open_count == 0 &&
-           (phase == STORE_STOPPED || phase == STORE_FAILED);
+           store_has_ended(shard) &&
+           (audit_phase(shard) == AUDIT_STOPPED || audit_phase(shard) == AUDIT_UNUSABLE);
 }
 
+/* If either part cannot start, the shard has failed once the other has no op in flight. */
 enum shard_phase shard_phase(const struct shard *shard)
 {
     enum store_phase phase = store_phase(shard->store);
     if (shard->stopping)
         return shard_all_ended(shard) ? SHARD_STOPPED : SHARD_STOPPING;
-    if (phase == STORE_FAILED)
-        return SHARD_FAILED;
-    return phase == STORE_STARTING ? SHARD_STARTING : SHARD_SERVING;
+    if (phase == STORE_STARTING || audit_phase(shard) < AUDIT_IDLE)
+        return SHARD_STARTING;
+    if (audit_phase(shard) == AUDIT_UNUSABLE)
+        return store_has_ended(shard) ? SHARD_FAILED : SHARD_STARTING;
+    return phase == STORE_FAILED ? SHARD_FAILED : SHARD_SERVING;
 }
 
 void shard_progress(const struct shard *shard, uint64_t *ret_done, uint64_t *ret_total)
@@ -130,6 +158,9 @@ void shard_completed(struct shard *shard, struct op *op, struct kho_now now)
     if (op->owner == OP_OWNER_STORE) {
         health_op_completed(op);
         store_completed(shard->store, op, now);
+    } else if (op->owner == OP_OWNER_AUDIT) {
+        health_op_completed(op);
+        audit_log_completed(shard->audit, op, now);
     } else {
         KHO_ASSERT(op->owner == OP_OWNER_CONN);
         server_completed(op);
@@ -148,19 +179,36 @@ void shard_tick(struct shard *shard, struct kho_now now)
     }
 }
 
+/* Stops the store after the server, and the audit log after the store, whose last map it logs. */
+static void shard_stop_step(struct shard *shard, struct kho_now now)
+{
+    bool start_failed =
+        audit_phase(shard) == AUDIT_UNUSABLE && store_phase(shard->store) == STORE_READY;
+    if (!shard->store_stopping &&
+        (shard->stopping ? server_stopped(&shard->server) : start_failed)) {
+        shard->store_stopping = true;
+        if (store_phase(shard->store) != STORE_FAILED)
+            store_stop(shard->store, now);
+    }
+    if (shard->audit != NULL && shard->store_stopping && store_has_ended(shard)) {
+        auditing_apply_map(&shard->server);
+        audit_log_stop(shard->audit, now);
+    }
+}
+
 void shard_step_end(struct shard *shard, struct kho_now now)
 {
     shard->server.shared.now = now;
+    if (shard->audit != NULL) /* first, so that waiting requests get the room that this makes */
+        audit_log_step(shard->audit, now);
     server_step(&shard->server);
     store_step_end(shard->store, now);
     server_flush(&shard->server);
     if (now.mono_ns >= shard->server.health.next_check_ns)
         health_check(&shard->server);
-    if (shard->stopping && !shard->store_stopping && server_stopped(&shard->server)) {
-        shard->store_stopping = true;
-        if (store_phase(shard->store) != STORE_FAILED)
-            store_stop(shard->store, now);
-    }
+    shard_stop_step(shard, now);
+    if (shard->audit != NULL)
+        audit_log_step(shard->audit, now);
 }
 
 void shard_stop(struct shard *shard, struct kho_now now)
@@ -197,6 +245,7 @@ void shard_report_tls(struct shard *shard, uint64_t handshakes_failed, bool cert
 
 void shard_tune(struct shard *shard, const struct shard_tuning *tuning)
 {
+    shard->options.audit_bytes_max = tuning->audit_bytes_max;
     store_tune(shard->store, tuning);
 }
 
@@ -234,7 +283,7 @@ struct op *shard_next_op(struct shard *shard)
     if (link == NULL)
         return NULL;
     struct op *op = KHO_CONTAINER_OF(link, struct op, link);
-    if (op->owner == OP_OWNER_STORE)
+    if (op->owner != OP_OWNER_CONN)
         health_op_started(&shard->server.health, op, shard->server.shared.now);
     return op;
 }
@@ -263,6 +312,8 @@ uint64_t shard_deadline(const struct shard *shard)
 {
     uint64_t deadline = kho_min(store_deadline(shard->store), server_deadline(&shard->server));
     deadline = kho_min(deadline, health_deadline(&shard->server));
+    if (shard->audit != NULL)
+        deadline = kho_min(deadline, audit_log_deadline(shard->audit));
     return kho_min(deadline, shard->stop_deadline_ns);
 }
 

@@ -40,6 +40,10 @@ int shard_create(const struct shard_options *options, struct shard **ret_shard);
  * afterwards. */
 void shard_destroy(struct shard *shard);
 
+/* Inspects a whole file "audit-state" without a key. Returns 1 and stores the id of the master key
+ * that it needs, 0 if it is not encrypted, or KHO_EMALFORMED, KHO_ECHECKSUM or KHO_EVERSION. */
+int shard_audit_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id);
+
 /* Stores the buffers that most file reads and writes use in `ret_areas`, so that a driver can
  * register them with the kernel. Returns their number, at most IO_AREAS_MAX. */
 uint32_t shard_areas(const struct shard *shard, struct io_area *ret_areas);
@@ -76,7 +80,8 @@ void shard_stop(struct shard *shard, struct kho_now now);
 /* Changes options, in any phase. A rate of 0 takes effect once the segment that is being compacted
  * is finished; everything else takes effect in this step. */
 void shard_tune(struct shard *shard, const struct shard_tuning *tuning);
-/* Replaces options.crypto after a reload. The old object is not used after the call. */
+/* Replaces options.crypto after a reload. The shard must have been created with one. The old object
+ * is not used after the call. */
 void shard_set_crypto(struct shard *shard, const struct crypto *crypto);
 /* Replaces the master keys of an encrypted shard; `keyring` is copied and must not be empty. The
  * shard then writes its envelopes again under the first key, and counts those that remain in the

@@ -69,7 +69,7 @@ static int file_key_id(int dir_fd, const struct file_name *name, struct kho_id *
 {
     char text[DATADIR_NAME_MAX];
     struct stat info;
-    if (name->temporary || name->kind != FILE_MANIFEST)
+    if (name->temporary || (name->kind != FILE_MANIFEST && name->kind != FILE_AUDIT_STATE))
         return -1;
     datadir_file_name(name, text);
     int fd = openat(dir_fd, text, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
@@ -77,7 +77,10 @@ static int file_key_id(int dir_fd, const struct file_name *name, struct kho_id *
         return -1;
     uint8_t *bytes = fstat(fd, &info) == 0 ? malloc((size_t)info.st_size + 1) : NULL;
     ssize_t len = bytes != NULL ? read(fd, bytes, (size_t)info.st_size) : -1;
-    int found = len >= 0 ? shard_manifest_key_id(bytes, (size_t)len, ret_id) : -1;
+    int found = -1;
+    if (len >= 0)
+        found = name->kind == FILE_MANIFEST ? shard_manifest_key_id(bytes, (size_t)len, ret_id)
+                                            : shard_audit_key_id(bytes, (size_t)len, ret_id);
     free(bytes);
     close(fd);
     return found;

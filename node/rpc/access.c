@@ -2,11 +2,13 @@
  *
  * A request has a kind of access, and may name a collection. It is allowed if the client's role is
  * enough for that kind, or if the client has one of the kind's rights on the collection. An admin
- * may do everything. Whatever the tables do not mention needs an admin.
+ * may do everything but read the audit log. Whatever the tables do not mention needs an admin.
  *
  * A denial is KHO_EDENIED, and leaves the connection open. A connection is closed once the map or
  * the time no longer allows its certificate. The client learns why when it connects again. */
 #include "node/rpc/access.h"
+
+#include "node/rpc/auditing.h"
 
 #include <stdio.h>
 
@@ -27,6 +29,7 @@ static const struct kind {
     [ACCESS_CONNECT] = {ROLE(SERVICE) | ROLE(MONITOR) | ROLE(AUDITOR), 0, "use the cluster"},
     [ACCESS_OBSERVE] = {ROLE(MONITOR) | ROLE(AUDITOR), 0, "get statistics"},
     [ACCESS_REPORT] = {ROLE(MONITOR), 0, "report on the node's health"},
+    [ACCESS_AUDIT] = {ROLE(AUDITOR), 0, "read the audit log"},
     [ACCESS_DIGEST] = {ROLE(MONITOR) | ROLE(AUDITOR), KHO_RIGHT_LIST, "get digests"},
     [ACCESS_HEADER] = {0, KHO_RIGHTS_ALL, "look up keys"},
     [ACCESS_READ] = {0, KHO_RIGHT_READ, "read records"},
@@ -59,6 +62,7 @@ static const enum access_kind REQUESTS[WIRE_TYPE_END] = {
     [WIRE_STATUS] = ACCESS_OBSERVE,
     [WIRE_DAMAGE_MARKERS] = ACCESS_OBSERVE,
     [WIRE_PRINCIPALS] = ACCESS_OBSERVE,
+    [WIRE_AUDIT] = ACCESS_AUDIT,
 
     [WIRE_MAP_PUSH] = ACCESS_ADMIN,
     [WIRE_FENCE] = ACCESS_ADMIN,
@@ -83,13 +87,12 @@ static enum access_kind request_kind(uint8_t type, const uint8_t *body, uint32_t
     return type < WIRE_TYPE_END ? REQUESTS[type] : ACCESS_ADMIN;
 }
 
-/* Returns the collection that a request names as a whole, or KHO_ALL. */
-static uint32_t request_collection(const struct map *map, uint8_t type, const uint8_t *body,
+uint32_t access_request_collection(const struct server *server, uint8_t type, const uint8_t *body,
                                    uint32_t len)
 {
     uint32_t offset = 0;
     if (type == WIRE_STREAM)
-        offset = WIRE_STREAM_REQUEST + map->partitions;
+        offset = WIRE_STREAM_REQUEST + store_map(server->store)->partitions;
     else if (type != WIRE_LIST && type != WIRE_CHANGES && type != WIRE_DIGEST)
         return KHO_ALL;
     return len >= offset + 4 ? kho_load32(body + offset) : KHO_ALL;
@@ -110,13 +113,16 @@ static bool denial_count(struct server *server, struct account *account)
     return true;
 }
 
-static void denial_log(struct server *server, const struct account *account, const char *what)
+static void denial_log(struct server *server, const struct account *account,
+                       const struct principal *peer, uint32_t collection, const char *what)
 {
-    const struct principal *peer = &account->principal;
+    char text[sizeof(struct event)];
     bool plaintext = peer->role == KHO_ROLE_NONE;
-    env_log(server->env, EVENT_WARNING, "%s %s %s (denial %llu of this client)",
-            plaintext ? "a client without" : kho_role_name(peer->role),
-            plaintext ? "a certificate" : peer->name, what, (unsigned long long)account->denials);
+    snprintf(text, sizeof text, "%s %s %s (denial %llu of this client)",
+             plaintext ? "a client without" : kho_role_name(peer->role),
+             plaintext ? "a certificate" : peer->name, what, (unsigned long long)account->denials);
+    env_log(server->env, EVENT_WARNING, "%s", text);
+    auditing_event(server, peer, AUDIT_ACTION_DENIED, collection, text);
 }
 
 void access_map_refused(struct conn *conn, uint64_t epoch, const char *reason)
@@ -126,7 +132,7 @@ void access_map_refused(struct conn *conn, uint64_t epoch, const char *reason)
         return;
     snprintf(what, sizeof what, "sent a cluster map of epoch %llu, which was refused: %s",
              (unsigned long long)epoch, reason);
-    denial_log(server_of(conn), conn->account, what);
+    denial_log(server_of(conn), conn->account, &conn->peer, 0, what);
 }
 
 static void denial_record(struct conn *conn, uint32_t collection, enum access_kind kind)
@@ -139,12 +145,12 @@ static void denial_record(struct conn *conn, uint32_t collection, enum access_ki
     int index = map != NULL ? map_collection_by_id(map, collection) : -1;
     if (index >= 0)
         map_collection(map, (uint32_t)index, &named);
-    bool enforced = access_level(server) == KHO_SECURITY_ENFORCED;
+    bool enforced = access_level(server) == KHO_SECURITY_ENFORCED || kind == ACCESS_AUDIT;
     char what[224];
     snprintf(what, sizeof what, "%s %s%s%s; see 'kho grant ls'",
              enforced ? "may not" : "will no longer be allowed to", KINDS[kind].action,
              index >= 0 ? " in collection " : "", named.name);
-    denial_log(server, conn->account, what);
+    denial_log(server, conn->account, &conn->peer, named.id, what);
 }
 
 /* --- Connections ------------------------------------------------------------------------------ */
@@ -191,7 +197,7 @@ void access_peer_refused(struct server *server, struct account *account, int sta
     if (!denial_count(server, account))
         return;
     snprintf(what, sizeof what, "was disconnected: %s", kho_error_sentence(status));
-    denial_log(server, account, what);
+    denial_log(server, account, &account->principal, 0, what);
 }
 
 static void close_refused(struct conn *conn, int status)
@@ -210,6 +216,7 @@ void access_close_expired(struct conn *conn)
 
 void access_apply_map(struct server *server)
 {
+    auditing_apply_map(server);
     if (server_epoch(server) == server->access_epoch)
         return;
     server->access_epoch = server_epoch(server);
@@ -259,11 +266,27 @@ static uint32_t rights_on(struct conn *conn, uint32_t collection)
 /* Returns true if an enforcing cluster would allow the access. */
 static bool entitled(struct conn *conn, uint32_t collection, enum access_kind kind)
 {
-    if (conn->peer.role == KHO_ROLE_ADMIN || (KINDS[kind].roles >> conn->peer.role & 1) != 0)
+    if (conn->peer.role == KHO_ROLE_ADMIN)
+        return kind != ACCESS_AUDIT || KHO_MUTATION(audit_admin_reads);
+    if ((KINDS[kind].roles >> conn->peer.role & 1) != 0)
         return true;
     if (kind == ACCESS_COPY && KHO_MUTATION(copy_unattested))
         return true;
     return KINDS[kind].rights != 0 && (rights_on(conn, collection) & KINDS[kind].rights) != 0;
+}
+
+int access_grant(const struct conn *conn, uint32_t collection, enum access_kind kind)
+{
+    const struct map_security *all = &store_map(conn->shared->store)->security;
+    for (uint32_t i = 0; conn->peer.role == KHO_ROLE_SERVICE && i < all->grant_count; i++) {
+        const struct map_security one = {.grant_count = 1,
+                                         .grants = all->grants + (size_t)i * MAP_GRANT};
+        if ((map_granted(&one, conn->peer.name, conn->purpose, collection,
+                         conn->shared->now.wall_ms / 1000) &
+             KINDS[kind].rights) != 0)
+            return (int)i;
+    }
+    return -1;
 }
 
 bool access_permits(struct conn *conn, uint32_t collection, enum access_kind kind)
@@ -280,7 +303,7 @@ bool access_allowed(struct conn *conn, uint32_t collection, enum access_kind kin
     if (!server->frame_denied)
         denial_record(conn, collection, kind);
     server->frame_denied = true;
-    return level == KHO_SECURITY_PERMISSIVE;
+    return level == KHO_SECURITY_PERMISSIVE && kind != ACCESS_AUDIT;
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
@@ -295,7 +318,7 @@ int access_check_request(struct conn *conn, const struct wire_header *header, co
     /* A DATA frame has no response, and is ignored unless it continues an allowed WRITE_LARGE. */
     if (header->type == WIRE_DATA || KHO_MUTATION(requests_unchecked))
         return 0;
-    uint32_t collection = request_collection(store_map(server->store), header->type, body, len);
+    uint32_t collection = access_request_collection(server, header->type, body, len);
     return access_allowed(conn, collection, request_kind(header->type, body, len)) ? 0
                                                                                    : KHO_EDENIED;
 }
@@ -326,6 +349,7 @@ int access_policy_load(const struct server *server, struct access_policy *policy
                                .allowed = KHO_MUTATION(first_entry_decides) ? policy->allowed : 0,
                                .replicas = at[68] != 0 ? at[68] : map->replicas,
                                .cas = at[69] == MAP_MODE_CAS,
+                               .audited = at[93] == 0 && map->security.level != KHO_SECURITY_OFF,
                                .quota_bytes = kho_load64(at + 96),
                                .keys = map_key_scheme(map, collection)};
     return 0;
@@ -338,6 +362,14 @@ int access_policy_check(struct conn *conn, struct access_policy *policy, uint32_
         int status = access_policy_load(server_of(conn), policy, collection);
         if (status != 0)
             return status;
+    }
+    /* A key that cannot be logged is refused before it is denied, because denials are logged too.
+     */
+    struct auditing *auditing = &server_of(conn)->auditing;
+    if (auditing->refusing && policy->audited && kind != ACCESS_OBSERVE) {
+        auditing->refusals += !auditing->key_refused;
+        auditing->key_refused = true;
+        return KHO_EAUDIT;
     }
     if ((policy->allowed >> kind & 1) == 0 && !access_allowed(conn, collection, kind))
         return KHO_EDENIED;

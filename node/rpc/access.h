@@ -17,6 +17,7 @@ enum access_kind {
     ACCESS_CONNECT,   /* what every client needs, such as getting the map */
     ACCESS_OBSERVE,   /* getting statistics */
     ACCESS_REPORT,    /* telling the node the cluster's time and epoch */
+    ACCESS_AUDIT,     /* reading the audit log, which not even an admin may do */
     ACCESS_DIGEST,
     ACCESS_HEADER, /* getting a key's version, or its header without the content hash */
     ACCESS_READ,
@@ -50,6 +51,11 @@ void access_apply_map(struct server *server);
 /* Checks a request against the table of request types. Returns 0 or KHO_EDENIED. */
 int access_check_request(struct conn *conn, const struct wire_header *header, const uint8_t *body,
                          uint32_t len);
+/* Returns the collection that a request names as a whole, or KHO_ALL. */
+uint32_t access_request_collection(const struct server *server, uint8_t type, const uint8_t *body,
+                                   uint32_t len);
+/* Returns the index of the first grant that allows the client this access, or -1. */
+int access_grant(const struct conn *conn, uint32_t collection, enum access_kind kind);
 /* Counts and logs a map that breaks R10 as a denial of the client that has sent it. */
 void access_map_refused(struct conn *conn, uint64_t epoch, const char *reason);
 /* Returns false if the client has lost the right to a running LIST, CHANGES, DIGEST or STREAM. */
@@ -71,6 +77,7 @@ struct access_policy {
     uint32_t allowed;    /* bit i is set if the access_kind i has been checked and is allowed */
     uint32_t replicas;
     bool cas;
+    bool audited; /* its keys must be passed to auditing_key() */
     uint64_t quota_bytes;
     struct key_scheme keys;
 };
@@ -82,7 +89,7 @@ int access_policy_load(const struct server *server, struct access_policy *policy
 int access_policy_check(struct conn *conn, struct access_policy *policy, uint32_t collection,
                         enum access_kind kind);
 /* Checks the access and loads the collection's settings into `policy`. Returns 0, KHO_ENOCOLLECTION
- * or KHO_EDENIED. */
+ * or KHO_EDENIED, or KHO_EAUDIT if the access could not be written to the audit log. */
 static inline int access_policy(struct conn *conn, struct access_policy *policy,
                                 uint32_t collection, enum access_kind kind)
 {

@@ -31,6 +31,8 @@ struct account {
     uint64_t next_log_ns; /* when its next denial may be logged */
     struct token_bucket operations, bytes;
     uint64_t throttled_ns, throttled_until_ns; /* the sum of its pauses, and the last one's end */
+    uint64_t audit_bytes;                      /* its part of the audit log (auditing.c) */
+    bool collecting;                           /* it has an AUDIT request in flight */
     uint64_t memory_bytes;                     /* scratch space for admission_reclaim_memory() */
 };
 

@@ -210,7 +210,8 @@ bool admission_reclaim_memory(struct server *server, const struct account *claim
 static bool lacks_memory(const struct conn *conn)
 {
     return conn->wait_reason == CONN_WAIT_BUDGET || conn->wait_reason == CONN_WAIT_LARGE ||
-           conn->wait_reason == CONN_WAIT_POOL || (conn->starved && !conn_throttled(conn));
+           conn->wait_reason == CONN_WAIT_POOL ||
+           (conn->starved && !conn->awaits_audit && !conn_throttled(conn));
 }
 
 void admission_relieve_waiters(struct server *server)

@@ -5,6 +5,7 @@
 #include "node/rpc/backpressure.h"
 
 #include "node/rpc/access.h"
+#include "node/rpc/auditing.h"
 
 /* The store's capacity is how much it can accept for commits that are not yet durable. User writes
  * must leave this much of it free for repairs and write-backs. */
@@ -95,6 +96,9 @@ bool backpressure_may_resume(struct server *server, const struct conn *conn, boo
     case CONN_WAIT_POOL:
         may_resume = !queue_empty(&server->free_requests) ||
                      server->requests_allocated < SERVER_REQUESTS_MAX;
+        break;
+    case CONN_WAIT_AUDIT:
+        may_resume = auditing_may_resume(server, conn->wait_records);
         break;
     case CONN_WAIT_RATE:
         may_resume = !conn_throttled(conn);

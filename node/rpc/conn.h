@@ -26,7 +26,8 @@ enum {
     CONN_UNSENT_MAX = 1 << 20, /* reading pauses at this many unsent response bytes */
     /* The limit on buffered input, which may still arrive after reading pauses. */
     CONN_INPUT_MAX = 1 << 20,
-    CONN_RIGHTS_CACHED = 8 /* the collections for which a connection remembers its rights */
+    CONN_RIGHTS_CACHED = 8, /* the collections for which a connection remembers its rights */
+    CONN_AUDIT_CACHED = 4   /* the kinds of access for which it remembers its audit entries */
 };
 
 enum conn_phase { CONN_FREE = 0, CONN_OPEN, CONN_DRAINING, CONN_CLOSING };
@@ -41,6 +42,7 @@ enum conn_wait {
     CONN_WAIT_LARGE,      /* there is no memory for another large value */
     CONN_WAIT_SIGNATURES, /* this step has made or checked enough signatures */
     CONN_WAIT_POOL,       /* the pool of requests is exhausted */
+    CONN_WAIT_AUDIT,      /* the audit log is slow, or its buffer is full (auditing.h) */
     CONN_WAIT_RATE        /* its service has exceeded its rate limit (account.h) */
 };
 
@@ -67,6 +69,18 @@ struct conn_rights {
     uint8_t rights[CONN_RIGHTS_CACHED];
 };
 
+/* The client's CLIENT entries in one block of the audit log, in one epoch and one second. */
+struct conn_audit {
+    uint64_t block, epoch, time_s;
+    uint32_t added;
+    struct conn_audit_use {
+        uint32_t collection;
+        int32_t grant; /* its index in the map, or -1 */
+        uint16_t client;
+        uint8_t kind; /* enum access_kind */
+    } uses[CONN_AUDIT_CACHED];
+};
+
 struct request;
 struct read_slot;
 
@@ -86,6 +100,7 @@ struct conn {
     bool admin;           /* it connected as an admin, and has sent no user put or get since */
     /* Its jobs (job.h) wait for a read slot or for memory, so `work_link` is in server->starved. */
     bool starved;
+    bool awaits_audit; /* one of those jobs waits for the audit log instead */
     /* The waiting frame is a repair, write-back or admin request, so it may use the capacity that
      * user requests must leave free. */
     bool wait_may_use_reserve;
@@ -93,6 +108,7 @@ struct conn {
     uint64_t purpose;      /* from the HELLO */
     struct account *account;
     struct conn_rights rights;
+    struct conn_audit audit;
     bool map_served;          /* it has had the one map that a rate limit does not delay */
     struct queue lru_link;    /* in shared->lru */
     struct queue dirty_link;  /* in shared->dirty */

@@ -5,6 +5,8 @@
 #include "node/rpc/conn.h"
 #include "node/rpc/metrics.h"
 
+#include <proto/audit.h>
+
 enum {
     SERVER_READS_MAX = 512,         /* reads in flight per shard */
     SERVER_READS_PER_REQUEST = 128, /* reads in flight per READ request */
@@ -76,6 +78,18 @@ struct quota_shares {
     uint32_t partitions[KHO_MAP_REPLICAS_MAX + 1];
 };
 
+/* The server's part of the audit log (auditing.h). */
+struct auditing {
+    struct audit_log *log; /* NULL if the node has no certificate */
+    bool refusing;         /* the current frame's keys in audited collections must be refused */
+    bool key_refused;      /* and one has been */
+    uint64_t refusals;
+    uint64_t entry;      /* identifies the frame's or the job's last KEYS entry; 0 if it has none */
+    struct request *job; /* the audited listing that is running, or NULL */
+    struct audit_key job_from; /* its cursor at the start of this run */
+    struct request *reading;   /* the AUDIT request that uses the log's reader, or NULL */
+};
+
 struct server {
     struct conn_shared shared; /* must be first, because server_of() casts conn->shared */
     const struct shard_options *options;
@@ -116,6 +130,7 @@ struct server {
     bool more_work;           /* jobs need another step immediately */
     bool slot_freed;          /* a slot was freed since the starved connections last ran */
 
+    struct auditing auditing;
     struct lease lease;
     struct health health;
     struct metrics metrics;

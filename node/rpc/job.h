@@ -26,7 +26,7 @@ struct read_slot {
 enum job_result {
     JOB_DONE,    /* the job has left the connection's list of jobs */
     JOB_BLOCKED, /* it waits for this connection's reads or sends */
-    JOB_STARVED, /* it waits for a read slot, for the buffer budget or for its rate limit */
+    JOB_STARVED, /* it waits for a read slot, the buffer budget, its rate limit or the audit log */
     JOB_YIELD    /* this step's work units are used up */
 };
 
@@ -39,6 +39,13 @@ void job_begin(struct request *request);
 /* Stops issuing reads for the job. The job then responds with `status` once its reads in flight
  * have completed. */
 void job_stop(struct request *request, int32_t status);
+/* Makes a job wait for the audit log. It runs again in every step, and thus after each of the log's
+ * ops. */
+static inline enum job_result job_await_audit(struct request *request)
+{
+    request->conn->awaits_audit = true;
+    return JOB_STARVED;
+}
 /* Ends the job if it was stopped and has nothing in flight. Returns true if it ended. */
 bool job_finish_if_stopped(struct request *request);
 /* Takes a slot for reading one record. `record_bytes` is the record's size, which the read pins in

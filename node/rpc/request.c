@@ -5,6 +5,8 @@
  * returns NULL and the frame waits (backpressure.h). */
 #include "node/rpc/request.h"
 
+#include "node/rpc/auditing.h"
+
 enum { REQUESTS_PER_CHUNK = 64 };
 struct request_chunk {
     struct queue link;
@@ -69,6 +71,8 @@ struct request *request_begin(struct conn *conn, const struct wire_header *heade
 void request_end(struct request *request)
 {
     struct server *server = server_of(request->conn);
+    if (server->auditing.job != NULL)
+        auditing_job_end(request);
     metrics_count(&server->metrics, &request->tally, server->shared.now.mono_ns);
     request_undo(request);
 }

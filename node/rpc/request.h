@@ -41,6 +41,8 @@ struct request {
     uint32_t page_bytes, page_entries;
     uint32_t page_batches; /* CHANGES: the calls of store_changes() so far */
     uint64_t after;        /* CHANGES: the counter above which versions are listed */
+    uint32_t group;        /* LIST: the audit_group_tag() of the only group that is listed, or 0 */
+    bool audited;          /* READ: an accepted entry is in an audited collection */
     uint32_t replicas;     /* LIST, CHANGES: the collection's replica count */
 
     /* If not NULL, request_end() calls this first, so that the handler can release its state. */

@@ -6,16 +6,19 @@
  *
  * A malformed frame is logged and closes the connection, after an error response if it has a
  * request id. A wrong cluster id or epoch gets an error response, which includes the current map if
- * the client is behind. So does a request that the client may not send (access.h). If a resource is
- * short or a rate limit is exceeded, the frame is buffered and reading from the socket pauses. */
+ * the client is behind. So does a request that the client may not send (access.h), or that cannot
+ * be audited (auditing.h). If a resource is short or a rate limit is exceeded, the frame is
+ * buffered and reading from the socket pauses. */
 #include "node/server/dispatch.h"
 
 #include "node/rpc/access.h"
 #include "node/rpc/admission.h"
+#include "node/rpc/auditing.h"
 #include "node/rpc/backpressure.h"
 #include "node/rpc/job.h"
 #include "node/rpc/request.h"
 #include "node/server/admin/handle_admin.h"
+#include "node/server/admin/handle_audit.h"
 #include "node/server/admin/handle_digest.h"
 #include "node/server/admin/handle_lease.h"
 #include "node/server/admin/handle_principals.h"
@@ -199,6 +202,7 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
     case WIRE_PRINCIPALS:
         return handle_principals(conn, header, body, len);
     case WIRE_AUDIT:
+        return handle_audit(conn, header, body, len);
     case WIRE_NOTICE:
     case WIRE_ERASE:
     case WIRE_TYPE_END:
@@ -240,6 +244,10 @@ static enum frame_result serve_frame(struct server *server, struct conn *conn,
     /* The epoch comes first, so that a client which lacks the map with its grant gets that map. */
     if (status == 0)
         status = access_check_request(conn, header, body, len);
+    if (status == 0)
+        status = auditing_frame_begin(conn, header, body, len);
+    if (status == -EAGAIN)
+        return backpressure_wait(conn, CONN_WAIT_AUDIT);
     if (status < 0) {
         request_send_status(conn, header->type, header->request, status);
         return FRAME_DONE;
@@ -248,9 +256,12 @@ static enum frame_result serve_frame(struct server *server, struct conn *conn,
         server->shared.last_user_request_ns = server->shared.now.mono_ns;
         conn->admin = false;
     }
-    if ((header->flags & KHO_FRAME_ATTESTED) != 0)
-        return serve_attested(server, conn, header, body, len);
-    return call_handler(conn, header, body, len);
+    enum frame_result result = (header->flags & KHO_FRAME_ATTESTED) != 0
+                                   ? serve_attested(server, conn, header, body, len)
+                                   : call_handler(conn, header, body, len);
+    if (result == FRAME_DONE)
+        auditing_frame_end(conn, header);
+    return result;
 }
 
 /* Returns the operations that a frame costs under a rate limit, without its attestations. */
@@ -361,6 +372,24 @@ void dispatch_bytes(struct server *server, struct conn *conn, const uint8_t *byt
 
 /* --- Jobs ------------------------------------------------------------------------------------- */
 
+static enum job_result call_job(struct request *request)
+{
+    switch (request->type) {
+    case WIRE_READ:
+        return handle_read_run(request);
+    case WIRE_LIST:
+        return handle_list_run(request);
+    case WIRE_CHANGES:
+        return handle_changes_run(request);
+    case WIRE_STREAM:
+        return handle_stream_run(request);
+    case WIRE_AUDIT:
+        return handle_audit_run(request);
+    default:
+        return handle_digest_run(request);
+    }
+}
+
 static enum job_result job_run(struct request *request)
 {
     if (server_epoch(server_of(request->conn)) != request->epoch) {
@@ -370,19 +399,20 @@ static enum job_result job_run(struct request *request)
     /* A job pauses for a rate limit only while it holds nothing that other clients need. */
     if (request->slots_held == 0 && request->type != WIRE_STREAM && conn_throttled(request->conn))
         return JOB_STARVED;
-    if (request->type == WIRE_READ) /* which checks the right to each record as it delivers it */
-        return handle_read_run(request);
-    if (!access_job_may_continue(request->conn, request->type, request->query.collection)) {
-        job_stop(request, KHO_EDENIED);
+    /* A READ checks the right to each record as it delivers it. */
+    bool allowed = request->type == WIRE_READ ||
+                   access_job_may_continue(request->conn, request->type, request->query.collection);
+    int status = allowed ? auditing_job_begin(request) : KHO_EDENIED;
+    if (status == -EAGAIN)
+        return job_await_audit(request);
+    if (status != 0) {
+        job_stop(request, status);
         return JOB_DONE;
     }
-    if (request->type == WIRE_LIST)
-        return handle_list_run(request);
-    if (request->type == WIRE_CHANGES)
-        return handle_changes_run(request);
-    if (request->type == WIRE_STREAM)
-        return handle_stream_run(request);
-    return handle_digest_run(request);
+    enum job_result result = call_job(request);
+    if (result != JOB_DONE)
+        auditing_job_end(request);
+    return result;
 }
 
 /* Runs each of the connection's jobs once, as far as it can go. */
@@ -421,7 +451,7 @@ void dispatch_jobs(struct server *server)
     queue_append_all(&round, &server->runnable);
     while (server->work_units_left > 0 && (link = queue_pop(&round)) != NULL) {
         struct conn *conn = KHO_CONTAINER_OF(link, struct conn, work_link);
-        conn->starved = false;
+        conn->starved = conn->awaits_audit = false;
         enum job_result result = conn_run_jobs(conn);
         if (result == JOB_STARVED) {
             queue_remove(&conn->work_link);

@@ -11,6 +11,7 @@
 #include "node/server/admin/handle_admin.h"
 
 #include "node/rpc/access.h"
+#include "node/rpc/auditing.h"
 #include "node/rpc/request.h"
 #include "node/server/admin/health.h"
 #include "node/server/admin/map_limits.h"
@@ -41,6 +42,7 @@ void handle_status_stats(const struct server *server, uint64_t *stats)
     stats[STAT_throttled_ms] = server->shared.accounts.throttled_ns / 1000000u;
     stats[STAT_writes_over_quota] = server->writes_over_quota;
     stats[STAT_uptime_ms] = (server->shared.now.mono_ns - server->metrics.started_ns) / 1000000u;
+    auditing_stats(server, stats);
     health_stats(server, stats);
 }
 
@@ -398,6 +400,19 @@ static bool discard_valid(const uint8_t *body, uint32_t len, uint32_t count)
     return true;
 }
 
+/* Logs a discarded version as a delete. */
+static void discard_audit(struct conn *conn, const struct wire_discard_request *query)
+{
+    struct access_policy policy = {0};
+    if (access_policy_load(server_of(conn), &policy, query->collection) != 0 || !policy.audited)
+        return;
+    uint8_t *version =
+        auditing_key(conn, &policy, AUDIT_ACTION_DELETE, ACCESS_ADMIN,
+                     auditing_key_of(&policy, query->partition, query->hash, NULL, 0, AUDIT_OK));
+    kho_store64(version, query->version.counter);
+    kho_store32(version + 8, query->version.writer);
+}
+
 enum frame_result handle_discard(struct conn *conn, const struct wire_header *header,
                                  const uint8_t *body, uint32_t len)
 {
@@ -414,6 +429,8 @@ enum frame_result handle_discard(struct conn *conn, const struct wire_header *he
         wire_discard_request_decode(body + (size_t)i * WIRE_DISCARD_REQUEST, &query);
         int status = store_discard(server->store, query.collection, query.partition, query.hash,
                                    query.version, server->shared.now);
+        if (status == 0)
+            discard_audit(conn, &query);
         accepted += query.accepted && status == 0;
         metrics_note_statuses(&server->metrics.frame, &status, 1);
         kho_store32(to + (size_t)i * WIRE_STATUS_RESPONSE, (uint32_t)status);

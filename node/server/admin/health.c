@@ -4,6 +4,8 @@
  * on elapsed time, then compares each condition with its state at the previous check. */
 #include "node/server/admin/health.h"
 
+#include "node/rpc/auditing.h"
+
 static const uint64_t NS_PER_MS = 1000000;
 static const uint64_t CHECK_INTERVAL_NS = 1000000000;
 /* A series of refused clients ends after this long without a refusal. */
@@ -50,6 +52,10 @@ static const struct condition {
     {STAT_memory_full, UNIT_NONE, "the memory is full",
      ": new keys or large values are refused; raise --memory or add a node",
      "the memory is no longer full: new keys are accepted"},
+    {STAT_audit_full, UNIT_NONE, "the audit log is full or cannot be written",
+     ": audited requests are refused; check the disk, run 'kho audit collect' for every auditor, "
+     "or raise --audit-max",
+     "the audit log can be written again: audited requests are accepted"},
 };
 
 /* --- Inputs ----------------------------------------------------------------------------------- */
@@ -180,6 +186,7 @@ void health_check(struct server *server)
     bool ready = store_phase(server->store) == STORE_READY;
     if (ready)
         store_health_stats(server->store, stats);
+    auditing_stats(server, stats);
     health_stats(server, stats);
     for (uint32_t i = 0; i < KHO_COUNT_OF(conditions); i++) {
         const struct condition *condition = &conditions[i];

@@ -13,6 +13,7 @@
 #include "node/server/data/handle_large.h"
 
 #include "node/rpc/access.h"
+#include "node/rpc/auditing.h"
 #include "node/rpc/request.h"
 #include "node/server/data/attested.h"
 #include "node/server/data/handle_write.h"
@@ -131,6 +132,8 @@ enum frame_result handle_large(struct conn *conn, const struct wire_header *head
     if (status == 0 && large_in_flight(conn) >= LARGE_PER_CONN_MAX)
         status = KHO_EBUSY;
     if (status != 0) {
+        auditing_writes(conn, &(struct access_policy){0}, handle_write_access(header->flags),
+                        &(struct store_entry){.record = record}, &status, 1);
         request_send_statuses(conn, header->type, header->request, 1, &status);
         return FRAME_DONE;
     }

@@ -6,12 +6,15 @@
  * is not its replica, the state is unknown, because "absent" would count as a vote (R2). */
 #include "node/server/data/handle_probe.h"
 
+#include "node/rpc/auditing.h"
+
 /* Overrides the store's result if the collection is unknown, access is denied, or this node is not
- * a replica of the partition. */
+ * a replica of the partition. Then it logs the key. */
 static void probe_check(struct conn *conn, struct access_policy *policy, enum access_kind kind,
                         const struct wire_probe_request *query,
                         struct wire_probe_response *response)
 {
+    enum audit_action action = kind == ACCESS_HEADER ? AUDIT_ACTION_PROBE : AUDIT_ACTION_PREPARE;
     /* No key has a hash of zero, so such a PROBE only tells whether this replica can vote. */
     if (query->hash.high == 0 && query->hash.low == 0 && kind == ACCESS_HEADER)
         kind = ACCESS_OBSERVE;
@@ -20,7 +23,8 @@ static void probe_check(struct conn *conn, struct access_policy *policy, enum ac
     if (status == KHO_ENOCOLLECTION) {
         *response = (struct wire_probe_response){.state = WIRE_ABSENT};
     } else if (status != 0) {
-        *response = (struct wire_probe_response){.state = WIRE_DENIED};
+        *response = (struct wire_probe_response){.state = status == KHO_EAUDIT ? WIRE_UNKNOWN
+                                                                               : WIRE_DENIED};
         metrics_note_error(tally, status);
     } else if (!access_is_replica(server_of(conn), query->partition, policy->replicas)) {
         *response = (struct wire_probe_response){.state = WIRE_UNKNOWN};
@@ -28,6 +32,11 @@ static void probe_check(struct conn *conn, struct access_policy *policy, enum ac
     } else if (response->state == WIRE_UNKNOWN) {
         metrics_note_error(tally, KHO_EUNKNOWN);
     }
+    if (auditing_wants(policy, status) && kind != ACCESS_OBSERVE &&
+        !KHO_MUTATION(audit_probe_unlogged))
+        auditing_key(conn, policy, action, kind,
+                     auditing_key_of(policy, query->partition, query->hash, NULL, 0,
+                                     auditing_outcome(0, response->state)));
 }
 
 void handle_probe_keys(struct conn *conn, struct access_policy *policy, enum access_kind kind,
@@ -71,7 +80,10 @@ enum frame_result handle_probe(struct conn *conn, const struct wire_header *head
         probe_group(conn, &policy, body + (size_t)i * WIRE_PROBE_REQUEST, group,
                     to + (size_t)i * WIRE_PROBE_RESPONSE);
     }
-    conn_frame_added(conn, bytes, header->count);
-    conn_frame_end(conn, 0, 0);
+    /* An entry has no status, so the whole frame must fail for the client to learn the cause. */
+    int status = auditing_frame_status(conn);
+    if (status == 0)
+        conn_frame_added(conn, bytes, header->count);
+    conn_frame_end(conn, 0, status);
     return FRAME_DONE;
 }

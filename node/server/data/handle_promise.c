@@ -11,6 +11,7 @@
  * a newer map is installed during the wait, the response is KHO_EEPOCHOLD (R5). */
 #include "node/server/data/handle_promise.h"
 
+#include "node/rpc/auditing.h"
 #include "node/rpc/request.h"
 #include "node/server/data/attested.h"
 #include "node/server/data/handle_probe.h"
@@ -158,12 +159,13 @@ static void prepare_confirm(const struct request *request, uint8_t *responses, b
 }
 
 /* Sends the encoded responses and ends the request. `status` is 0 if the mark covers them. If the
- * disk is too full for the mark, the whole frame fails, so that the client can name that cause. */
+ * disk is too full for the mark, or a key could not be audited, the whole frame fails, so that the
+ * client can name that cause. */
 static void prepare_finish(struct request *request, uint8_t *responses, int status)
 {
     uint32_t bytes = request->count * prepare_response_size(request);
     prepare_confirm(request, responses, status == 0);
-    if (status == KHO_ENOSPACE) {
+    if (status == KHO_ENOSPACE || status == KHO_EAUDIT) {
         request_respond(request, status);
         request_end(request);
         return;
@@ -191,7 +193,9 @@ enum frame_result handle_prepare(struct conn *conn, const struct wire_header *he
     uint64_t mark = prepare_entries(conn, header, body, responses);
     request->tally = server->metrics.frame; /* which has the errors of the lookups */
     uint32_t bytes = header->count * prepare_response_size(request);
-    int status = store_mark_status(server->store, mark);
+    int status = auditing_frame_status(conn);
+    if (status == 0)
+        status = store_mark_status(server->store, mark);
     if (status == -EAGAIN && request_body_allocate_admitted(request, bytes)) {
         memcpy(request->body, responses, bytes);
         await_mark(request, mark);

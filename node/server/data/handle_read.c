@@ -12,11 +12,15 @@
  *
  * In an attested request, each record is signed when it is written to the response (R11).
  *
+ * An entry is written to the audit log when it is served or refused, or when its read is issued.
+ * That read returns the version which the index has at that moment.
+ *
  * An unreadable record gets an error status, which is not a vote. It is never reported as absent
  * (R2). */
 #include "node/server/data/handle_read.h"
 
 #include "node/rpc/access.h"
+#include "node/rpc/auditing.h"
 #include "node/rpc/request.h"
 #include "node/server/data/attested.h"
 
@@ -35,6 +39,24 @@ static enum access_kind read_kind(uint32_t key_len, uint32_t mode)
     if (key_len == 0 && !KHO_MUTATION(read_by_fingerprint))
         return ACCESS_LIST;
     return mode == KHO_READ_HEADER ? ACCESS_HEADER : ACCESS_READ;
+}
+
+/* Logs an entry that has been located, if its collection is audited. `policy` is only a cache. */
+static void read_audit(struct conn *conn, struct access_policy *policy,
+                       const struct wire_read_request *query, enum audit_outcome outcome)
+{
+    /* A closing connection sends nothing, and its input with the key may have been freed. */
+    if (conn->phase == CONN_CLOSING)
+        return;
+    if ((policy->collection != query->collection &&
+         access_policy_load(server_of(conn), policy, query->collection) != 0) ||
+        !policy->audited)
+        return;
+    auditing_key(conn, policy,
+                 query->mode == KHO_READ_HEADER ? AUDIT_ACTION_STAT : AUDIT_ACTION_READ,
+                 read_kind(query->key_len, query->mode),
+                 auditing_key_of(policy, query->partition, query->hash,
+                                 query->key_len > 0 ? query->key : NULL, query->key_len, outcome));
 }
 
 /* Counts one entry as complete. After the last one, it ends the request and returns true. */
@@ -292,11 +314,12 @@ static int read_locate(struct conn *conn, struct access_policy *policy,
     struct server *server = server_of(conn);
     int status =
         access_policy(conn, policy, query->collection, read_kind(query->key_len, query->mode));
+    /* A denied key is located too, for the audit log. */
+    if (query->key_len > 0 && (status == 0 || status == KHO_EDENIED))
+        query->partition = key_locate(&policy->keys, query->key, query->key_len, &query->hash);
     if (status < 0)
         return status;
-    if (query->key_len > 0)
-        query->partition = key_locate(&policy->keys, query->key, query->key_len, &query->hash);
-    else if (query->partition >= store_map(server->store)->partitions)
+    if (query->key_len == 0 && query->partition >= store_map(server->store)->partitions)
         return KHO_EMALFORMED;
     return access_is_replica(server, query->partition, policy->replicas) ? 0 : KHO_ENOTREPLICA;
 }
@@ -374,9 +397,24 @@ static void read_lookup_deferred(const struct request *request, struct read_grou
     store_lookup(server->store, ret_group->reads, count);
 }
 
+/* Logs an entry whose read is about to start. Only the index knows whether it is a tombstone. */
+static void read_audit_deferred(struct conn *conn, struct access_policy *policy,
+                                const struct wire_read_request *query,
+                                const struct store_read *read)
+{
+    const struct wire_probe_request key = {
+        .collection = query->collection, .partition = query->partition, .hash = query->hash};
+    struct wire_probe_response probe;
+    store_probe(server_of(conn)->store, &key, 1, &probe);
+    /* A read by fingerprint may find a record although the partition's state is unknown. */
+    uint8_t state = probe.state == WIRE_UNKNOWN ? WIRE_PRESENT : probe.state;
+    read_audit(conn, policy, query, auditing_outcome(read->status, state));
+}
+
 enum job_result handle_read_run(struct request *request)
 {
     struct server *server = server_of(request->conn);
+    struct access_policy policy = {0};
     struct read_group group;
     group.count = 0;
     for (uint32_t i = 0; request->body_offset < request->body_len; i++) {
@@ -397,6 +435,8 @@ enum job_result handle_read_run(struct request *request)
         request->body_offset += READ_INDEX_BYTES + WIRE_READ_REQUEST + group.queries[i].key_len;
         slot->index = group.index[i];
         slot->read_started = true;
+        if (request->audited && !KHO_MUTATION(audit_read_unlogged))
+            read_audit_deferred(request->conn, &policy, &group.queries[i], &slot->read);
         if (store_read(server->store, &slot->read, server->shared.now) && handle_read_done(slot))
             return JOB_DONE;
     }
@@ -416,7 +456,8 @@ static bool read_may_write(const struct server *server, const struct conn *conn,
 
 /* Writes the results of the group's entries that can be served immediately. Returns a mask in which
  * bit i is set if entry i must be deferred. */
-static uint32_t read_group_respond(struct request *request, struct read_group *group)
+static uint32_t read_group_respond(struct request *request, struct access_policy *policy,
+                                   struct read_group *group)
 {
     struct conn *conn = request->conn;
     struct server *server = server_of(conn);
@@ -434,10 +475,14 @@ static uint32_t read_group_respond(struct request *request, struct read_group *g
         read_make_response(server, read, group->index[i], group->queries[i].mode, &response);
         if (read_is_large(read, group->queries[i].mode) ||
             !read_may_write(server, conn,
-                            read_entry_size(group->queries[i].mode) + response.record_len))
+                            read_entry_size(group->queries[i].mode) + response.record_len)) {
             deferred_mask |= 1u << i;
-        else
+        } else {
+            if (request->audited)
+                read_audit(conn, policy, &group->queries[i],
+                           auditing_outcome(read->status, read->state));
             read_emit_entry(request, &response, read_has_record(read) ? &read->record : NULL);
+        }
         store_read_end(server->store, read);
     }
     return deferred_mask;
@@ -484,18 +529,21 @@ static bool read_serve_cached(struct request *request, const uint8_t *body, uint
             at += (uint32_t)used;
             int status = read_locate(conn, &policy, query);
             if (status != 0) {
+                if (auditing_wants(&policy, status))
+                    read_audit(conn, &policy, query, auditing_outcome(status, WIRE_UNKNOWN));
                 read_emit_refusal(request, index, query, status);
                 if (conn->phase == CONN_CLOSING)
                     return false;
                 continue;
             }
+            request->audited |= policy.audited;
             group.index[group.count++] = index;
         }
         uint32_t deferred_mask = group.count == 0 ? 0 : UINT32_MAX >> (32 - group.count);
         if (!cache_is_cold && server->work_units_left >= group.count &&
             read_may_write(server, conn, WIRE_READ_RESPONSE)) {
             server->work_units_left -= group.count;
-            deferred_mask = read_group_respond(request, &group);
+            deferred_mask = read_group_respond(request, &policy, &group);
             cache_is_cold = deferred_mask == UINT32_MAX;
         }
         if (conn->phase == CONN_CLOSING ||

@@ -11,6 +11,7 @@
 #include "node/server/data/handle_stream.h"
 
 #include "node/rpc/access.h"
+#include "node/rpc/auditing.h"
 #include "node/rpc/job.h"
 
 /* A backfill forwards each frame as one WRITE_BLOCKS, which allows at most this many blocks. */
@@ -204,8 +205,10 @@ enum job_result handle_stream_run(struct request *request)
     if (!first->begun &&
         store_stream_begin(server->store, request, &first->query, request->body) != 0)
         return stream_finish(request, KHO_EBUSY);
-    if (!first->begun)
+    if (!first->begun) {
         first->begun_ns = server->shared.now.mono_ns;
+        auditing_stream(request->conn, request->query.collection, request->body);
+    }
     first->begun = true;
     uint32_t units = (uint32_t)kho_min(server->work_units_left, STREAM_UNITS);
     server->work_units_left -= units;

@@ -12,6 +12,7 @@
  * it is KHO_EEPOCHOLD, because a write accepted in an older epoch must not be acknowledged (R5). */
 #include "node/server/data/handle_write.h"
 
+#include "node/rpc/auditing.h"
 #include "node/server/data/attested.h"
 #include "node/server/data/quota.h"
 
@@ -110,15 +111,15 @@ int handle_write_record(struct conn *conn, struct access_policy *policy,
 {
     struct store_entry entry = {.record = *record, .purge_generation = preamble->purge_generation};
     bool is_repair = (flags & KHO_FRAME_COPY) != 0;
-    if (write_admit(conn, policy, handle_write_access(flags), &entry, 1) > 0)
-        return entry.status;
-    if ((flags & KHO_FRAME_ATTESTED) != 0 &&
-        !(KHO_MUTATION(attested_large) && record_size(record) > KHO_FRAME_MAX)) {
-        int status = attested_check_write(conn, policy, record, is_repair, preamble->proof);
-        if (status != 0)
-            return status;
-    }
-    return write_store(server_of(conn), &entry, is_repair, ret_sequence);
+    write_admit(conn, policy, handle_write_access(flags), &entry, 1);
+    int status = entry.status;
+    if (status == 0 && (flags & KHO_FRAME_ATTESTED) != 0 &&
+        !(KHO_MUTATION(attested_large) && record_size(record) > KHO_FRAME_MAX))
+        status = attested_check_write(conn, policy, record, is_repair, preamble->proof);
+    if (status == 0)
+        status = write_store(server_of(conn), &entry, is_repair, ret_sequence);
+    auditing_writes(conn, policy, handle_write_access(flags), &entry, &status, 1);
+    return status;
 }
 
 /* Does for the entries of an attested frame what handle_write_entries() does for others. */
@@ -165,12 +166,13 @@ uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, u
     KHO_ASSERT(first + count <= KHO_FRAME_ENTRIES_MAX);
     int32_t *statuses = server->statuses + first;
     uint64_t sequence = 0;
-    uint32_t refused =
-        write_admit(conn, policy, is_repair ? ACCESS_COPY : ACCESS_WRITE, entries, count);
+    enum access_kind kind = is_repair ? ACCESS_COPY : ACCESS_WRITE;
+    uint32_t refused = write_admit(conn, policy, kind, entries, count);
     if (refused == 0 && block != NULL &&
         write_block(server, block, entries, is_repair, &sequence)) {
         *highest_sequence = kho_max(*highest_sequence, sequence);
         memset(statuses, 0, count * sizeof *statuses);
+        auditing_writes(conn, policy, kind, entries, statuses, count);
         return 0;
     }
     for (uint32_t i = 0; i < count; i++) {
@@ -188,6 +190,7 @@ uint32_t handle_write_entries(struct conn *conn, struct access_policy *policy, u
         if (status == 0)
             *highest_sequence = kho_max(*highest_sequence, sequence);
     }
+    auditing_writes(conn, policy, kind, entries, statuses, count);
     return refused;
 }
 

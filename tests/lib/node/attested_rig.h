@@ -84,8 +84,7 @@ static inline struct serving *attested_ready(void)
         fake_crypto_init(&attested_nodes[i], KHO_ROLE_NODE, (char[]){(char)('a' + i), 0}, 0);
     fake_crypto_init(&attested_admin, KHO_ROLE_ADMIN, "admin", 0);
     fake_crypto_init(&attested_reader, KHO_ROLE_SERVICE, "reader", 0);
-    struct serving *s = serving_create();
-    shard_set_crypto(s->shard, &attested_nodes[0].crypto);
+    struct serving *s = serving_create_with(1, &attested_nodes[0].crypto);
     attested_map(s);
     attested_connect(s, 0, &attested_admin);
     uint64_t request = serving_push_map(s, 0, s->map_bytes, s->map.length, false, 0, 0);

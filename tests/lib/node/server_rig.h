@@ -112,6 +112,11 @@ static inline void serving_take_send(struct serving *s, struct op *op)
 
 static inline void serving_op(struct serving *s, struct op *op)
 {
+    if (op->owner == OP_OWNER_AUDIT) { /* its files accept everything, and read as empty */
+        op->result = op->kind == OP_WRITE ? (int32_t)op->len : 0;
+        shard_completed(s->shard, op, s->now);
+        return;
+    }
     struct serving_conn *c = &s->conns[op->conn];
     op->result = 0;
     switch (op->kind) {
@@ -228,13 +233,16 @@ static inline void serving_connect(struct serving *s, int32_t conn)
     assert_true(s->conns[conn].receiving);
 }
 
-static inline struct serving *serving_create_shards(uint32_t shard_count)
+/* `crypto` is NULL for a node without a certificate. */
+static inline struct serving *serving_create_with(uint32_t shard_count, const struct crypto *crypto)
 {
     struct serving *s = calloc(1, sizeof *s);
     struct shard_options options;
     KHO_ASSERT(s != NULL);
     shard_options_init(&options);
     options.shard_count = shard_count;
+    options.crypto = crypto;
+    options.secret = (struct kho_id){{1}};
     options.memory_max = 128u << 20;
     options.connections_max = SERVING_CONNS;
     options.incarnation = fake_incarnation();
@@ -244,6 +252,11 @@ static inline struct serving *serving_create_shards(uint32_t shard_count)
     shard_start(s->shard, NULL, 0, s->now);
     s->next_request = 1;
     return s;
+}
+
+static inline struct serving *serving_create_shards(uint32_t shard_count)
+{
+    return serving_create_with(shard_count, NULL);
 }
 
 static inline struct serving *serving_create(void)

@@ -77,6 +77,7 @@ static const struct row {
     {WIRE_STATUS, PLAIN, "AMU"},
     {WIRE_DAMAGE_MARKERS, PLAIN, "AMU"},
     {WIRE_PRINCIPALS, PLAIN, "AMU"},
+    {WIRE_AUDIT, PLAIN, "U"},
     {WIRE_STATUS, REPORT, "AM"},
     {WIRE_WRITE, COPY, "A"},
     {WIRE_WRITE_BLOCKS, COPY, "A"},
@@ -212,6 +213,8 @@ static struct message build(const struct story *s, const struct row *row)
     case WIRE_PURGE:
         break;
     case WIRE_AUDIT:
+        add_entry(&m, WIRE_AUDIT_REQUEST);
+        break;
     case WIRE_NOTICE:
     case WIRE_ERASE:
     case WIRE_TYPE_END:
@@ -248,6 +251,9 @@ static void check_row(struct story *s, struct raw *raw, const struct row *row, c
     if (row->variant == ATTESTED && (status == KHO_ESIGNATURE || status == KHO_EUNSIGNED))
         status = 0;
     int expected = allowed || level == KHO_SECURITY_PERMISSIVE ? 0 : KHO_EDENIED;
+    /* An unsecured cluster has no audit log, and a permissive one protects it already. */
+    if (row->type == WIRE_AUDIT)
+        expected = level == KHO_SECURITY_OFF ? KHO_EUNSIGNED : allowed ? 0 : KHO_EDENIED;
     if (status != expected || counted == allowed)
         fail_msg("type %u, variant %u, sender %c: status %d instead of %d, and %s denial counted",
                  row->type, row->variant, letter, status, expected, counted ? "a" : "no");

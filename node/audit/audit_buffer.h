@@ -1,0 +1,74 @@
+/* audit_buffer.h: collects entries into blocks (proto/audit.h), which it lays out as the frames of
+ * one write (audit_frame.h). The blocks are signed later, when the log writes them.
+ *
+ * No function fails. The caller checks beforehand that there is room for all that it will add. */
+#ifndef KHO_NODE_AUDIT_AUDIT_BUFFER_H
+#define KHO_NODE_AUDIT_AUDIT_BUFFER_H
+
+#include "node/audit/audit_frame.h"
+
+enum {
+    AUDIT_BUFFER_BYTES = 1 << 20,
+    /* The most that one key or range can take: it may need a CLIENT entry and one of its own. */
+    AUDIT_KEY_BYTES_MAX = 2 * AUDIT_ENTRY_HEADER + AUDIT_CLIENT_SIZE + AUDIT_RANGE_SIZE,
+    AUDIT_EVENT_MAX = 2048 /* longer texts are cut */
+};
+
+/* The frames of one write. */
+struct audit_batch {
+    uint8_t *data; /* AUDIT_BUFFER_BYTES */
+    uint32_t len;
+    uint64_t since_ns; /* the time of its first entry */
+};
+
+struct audit_buffer {
+    struct audit_batch batch;
+    uint64_t next;             /* the sequence of the next block to open */
+    struct audit_header block; /* the open block; its sequence is 0 if there is none */
+    uint32_t block_offset;     /* where its frame starts */
+    uint16_t clients;          /* its CLIENT entries */
+    uint16_t next_flags;       /* the flags of the next block to open */
+    uint32_t entry_offset;     /* where the last entry starts */
+    uint32_t entry_end;        /* the offset up to which that entry may grow; 0 if it may not */
+};
+
+/* Returns true if entries of `bytes` in total fit, however they are divided into blocks. */
+static inline bool audit_buffer_has_room(const struct audit_buffer *buffer, uint32_t bytes)
+{
+    enum { BLOCK_OVERHEADS = 16 << 10 };
+    return (uint64_t)buffer->batch.len + bytes + BLOCK_OVERHEADS <= AUDIT_BUFFER_BYTES;
+}
+
+/* Makes sure that the open block can take a CLIENT entry, and an entry with this body. Call it
+ * before the next two functions, because a client's number is valid only in its block. */
+void audit_buffer_prepare(struct audit_buffer *buffer, uint32_t body_len, struct kho_now now);
+/* Adds a CLIENT entry, and returns its number. */
+uint16_t audit_buffer_add_client(struct audit_buffer *buffer, const struct audit_client *client,
+                                 struct kho_now now);
+/* Adds an entry with the time `now`, and returns where the caller must write its body. */
+uint8_t *audit_buffer_add(struct audit_buffer *buffer, struct audit_entry entry,
+                          struct kho_now now);
+/* Adds an EVENT entry. `client` is NULL if there is none. */
+void audit_buffer_add_event(struct audit_buffer *buffer, enum audit_action action,
+                            const struct audit_client *client, uint32_t collection,
+                            const char *text, struct kho_now now);
+
+/* Extends the last entry by `bytes` if it is a KEYS entry and has room, and returns where to write
+ * them. Otherwise it returns NULL. */
+static inline uint8_t *audit_buffer_extend(struct audit_buffer *buffer, uint32_t bytes)
+{
+    struct audit_batch *batch = &buffer->batch;
+    uint32_t end = batch->len + bytes;
+    if (end > buffer->entry_end)
+        return NULL;
+    batch->len = end;
+    kho_store16(batch->data + buffer->entry_offset + 12,
+                (uint16_t)(end - buffer->entry_offset - AUDIT_ENTRY_HEADER));
+    return batch->data + end - bytes;
+}
+
+/* Closes the open block, and exchanges the buffer's batch with the empty `batch`. Each frame of
+ * the result holds a block whose header has only its flags, length, sequence and time. */
+void audit_buffer_swap(struct audit_buffer *buffer, struct audit_batch *batch);
+
+#endif

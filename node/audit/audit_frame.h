@@ -1,0 +1,68 @@
+/* audit_frame.h: how a block of the audit log (proto/audit.h) is stored in an audit file.
+ *
+ * A file is a series of frames without a header of its own; the state file describes it
+ * (audit_state.h). A frame starts at a multiple of 512 bytes, and zeros fill the gaps, so a reader
+ * can find the frames that follow a damaged one.
+ *
+ *   off len field
+ *     0   8 checksum     XXH3-64 of the rest of the frame, with audit_frame_seed()
+ *     8   4 magic "khoL"
+ *    12   4 length       of the block
+ *    16   8 sequence     of the block
+ *    24   4 flags        AUDIT_FRAME_FIRST
+ *    28   4 reserved
+ *    32  16 tag          zero unless the file is encrypted
+ *    48   … the block
+ *   -32  32 its hash     so that recovery need not compute it
+ *
+ * In an encrypted file, the block and its hash are encrypted with the file's data key. Bytes 8 to
+ * 31 are the associated data, and the nonce is the sequence. A data key is never used for writing
+ * after a restart, so no nonce repeats even if a crash has lost a block. */
+#ifndef KHO_NODE_AUDIT_AUDIT_FRAME_H
+#define KHO_NODE_AUDIT_AUDIT_FRAME_H
+
+#include "node/base/config.h"
+
+#include <proto/audit.h>
+
+enum {
+    AUDIT_FRAME_ALIGNMENT = 512,
+    AUDIT_FRAME_HEADER = 48,
+    AUDIT_FRAME_OVERHEAD = AUDIT_FRAME_HEADER + CRYPTO_DIGEST_SIZE
+};
+
+/* The frame began a write, so all earlier frames were durable before it was written. */
+#define AUDIT_FRAME_FIRST 1u
+/* Higher sequences and file ids are invalid, so that counting on cannot overflow. */
+#define AUDIT_NUMBER_MAX (UINT64_C(1) << 62)
+
+struct audit_frame {
+    uint8_t *bytes; /* where the frame starts */
+    uint32_t length, flags;
+    uint64_t sequence;
+};
+
+static inline uint64_t audit_frame_seed(const struct shard_options *options)
+{
+    return kho_load64(options->incarnation.bytes) + options->shard;
+}
+
+/* Returns the distance from a frame with a block of this length to the next frame. */
+static inline uint32_t audit_frame_span(uint32_t length)
+{
+    return (uint32_t)kho_round_up(AUDIT_FRAME_OVERHEAD + length, AUDIT_FRAME_ALIGNMENT);
+}
+
+/* Completes a frame whose block and hash are in place. `key` is NULL in an unencrypted file. */
+void audit_frame_encode(const struct shard_options *options, const struct cipher_key *key,
+                        const struct audit_frame *frame);
+/* Decodes AUDIT_FRAME_HEADER bytes. Returns false if they cannot start a frame. */
+bool audit_frame_decode(uint8_t *bytes, struct audit_frame *ret_frame);
+/* Returns true if the checksum of a whole frame matches. */
+bool audit_frame_intact(const struct shard_options *options, const struct audit_frame *frame);
+/* Writes the block of an intact frame, followed by its hash, to `ret_block`. Returns 0,
+ * KHO_ECHECKSUM, or KHO_EMALFORMED if it is not the block that the frame announces. */
+int audit_frame_open(const struct shard_options *options, const struct cipher_key *key,
+                     const struct audit_frame *frame, uint8_t *ret_block);
+
+#endif

@@ -1,0 +1,591 @@
+/* audit_log.c: owns the audit log's files, and writes its buffer to them (audit_log.h).
+ *
+ * Entries collect in one batch while the other is being written. A batch is taken once it is large
+ * or FLUSH_NS old. Its blocks are then chained, signed and encrypted, and appended to the last file
+ * with one durable write. A new file is begun at each start and when the last one is large. It is
+ * created first, then listed in the state file, and only then written.
+ *
+ * Nothing is ever written twice to one place. After a failed write, the same bytes go to a new file
+ * with the same data key. The first failure is retried at once. After the second one the log is
+ * failing, and retries once per second. A crash loses the batches, and the next block says so. */
+#include "node/audit/audit_log.h"
+
+#include "node/audit/audit_recovery.h"
+#include "node/audit/audit_retention.h"
+#include "node/base/map_changes.h"
+
+#include <proto/map_signature.h>
+#include <proto/wire.h>
+
+#include <stdio.h>
+
+enum {
+    FLUSH_BYTES = 128 << 10,
+    /* The part of the buffer that requests leave to maps, denials and notes. */
+    EVENT_RESERVE_BYTES = 32 << 10,
+    EVENT_BYTES_MAX = AUDIT_KEY_BYTES_MAX + AUDIT_EVENT_MAX,
+    BLOCK_BUFFER_BYTES = AUDIT_BLOCK_MAX + CRYPTO_DIGEST_SIZE
+};
+
+#define WINDOW_NS (AUDIT_WINDOW_MS * UINT64_C(1000000))
+#define FLUSH_NS  (WINDOW_NS / 2) /* which leaves the other half to the disk */
+#define SECOND_NS UINT64_C(1000000000)
+
+static bool is_active(const struct audit_log *log)
+{
+    return log->phase == AUDIT_RUNNING || log->phase == AUDIT_STOPPING;
+}
+
+static struct audit_file *last_file(struct audit_log *log)
+{
+    KHO_ASSERT(log->state.file_count > 0);
+    return &log->state.files[log->state.file_count - 1];
+}
+
+static void submit(void *log, struct op *op)
+{
+    op->owner = OP_OWNER_AUDIT;
+    op->conn = -1;
+    env_push_op(((struct audit_log *)log)->env, op);
+}
+
+static bool retry_failing(const struct audit_retry *retry)
+{
+    return retry->failures > 1;
+}
+
+static void retry_failed(struct audit_log *log, struct audit_retry *retry, const char *what,
+                         int error, struct kho_now now)
+{
+    char text[96];
+    if (retry->failures < 2)
+        env_log(log->env, EVENT_WARNING, "%s failed, and is tried again: %s", what,
+                env_error_text(error, text, sizeof text));
+    retry->failures += retry->failures < 2;
+    retry->at_ns = now.mono_ns + (retry_failing(retry) ? SECOND_NS : 0);
+}
+
+/* --- The state file --------------------------------------------------------------------------- */
+
+static bool key_is_current(const struct audit_log *log)
+{
+    const struct keyring *keyring = &log->options->keyring;
+    return keyring->count == 0 || kho_id_equal(&log->saved.key_id, &keyring->keys[0].id);
+}
+
+/* Returns true if the durable state file lists the last file, and shows that this process runs. */
+static bool file_is_listed(const struct audit_log *log)
+{
+    const struct audit_state *state = &log->state;
+    return state->file_count > 0 && log->saved.last_file == state->files[state->file_count - 1].id;
+}
+
+static bool state_is_due(const struct audit_log *log)
+{
+    bool awaited = log->saved.next < log->awaited && log->awaited <= log->state.next;
+    /* A file that is being created needs another save anyway. */
+    bool creating = log->write_busy && log->write_op.kind == OP_OPEN;
+    return !atomic_file_busy(&log->state_file) && !creating &&
+           (log->state_dirty || awaited || !key_is_current(log));
+}
+
+static void state_save(struct audit_log *log)
+{
+    const struct shard_options *options = log->options;
+    uint8_t *to = atomic_file_prepare(&log->state_file, audit_state_size(&log->state, options));
+    KHO_ASSERT(to != NULL); /* audit_log_create() has prepared the largest size */
+    audit_state_encode(&log->state, options, to);
+    log->saving =
+        (struct audit_saved){.next = log->state.next,
+                             .last_file = log->state.file_count > 0 ? last_file(log)->id : 0,
+                             .key_id = options->keyring.keys[0].id};
+    log->state_dirty = false;
+    atomic_file_start(&log->state_file);
+}
+
+static void state_completed(struct audit_log *log, struct op *op, struct kho_now now)
+{
+    int status = atomic_file_completed(&log->state_file, op);
+    if (status == 0) {
+        log->saved = log->saving;
+        log->state_retry = (struct audit_retry){0};
+    } else if (status < 0) {
+        log->state_dirty = true;
+        retry_failed(log, &log->state_retry, "replacing the file 'audit-state'", status, now);
+    }
+}
+
+bool audit_log_publish(struct audit_log *log, uint64_t next)
+{
+    if (audit_log_next(log) >= next)
+        return true;
+    /* Waiting for the highest sequence could go on forever, because requests keep raising it. */
+    if (log->awaited <= log->saved.next || next < log->awaited)
+        log->awaited = next;
+    if (!retry_failing(&log->write_retry))
+        return retry_failing(&log->state_retry);
+    log->awaited = kho_min(log->awaited, log->state.next);
+    return log->saved.next == log->state.next || retry_failing(&log->state_retry);
+}
+
+/* --- Writing ---------------------------------------------------------------------------------- */
+
+/* Returns the size at which a file is ended. Recovery reads at most about that much. */
+static uint64_t file_bytes_max(const struct audit_log *log)
+{
+    uint64_t limit = log->options->audit_bytes_max;
+    return kho_max(kho_min(limit / 32, 32u << 20), limit / (AUDIT_FILES_MAX / 2));
+}
+
+static void write_submit(struct audit_log *log, struct op op, uint64_t file)
+{
+    log->write_op = op;
+    log->write_op.file = AUDIT_HANDLE_WRITE;
+    log->write_op.name = (struct file_name){.kind = FILE_AUDIT, .id = file};
+    log->write_busy = true;
+    submit(log, &log->write_op);
+}
+
+static void file_created(struct audit_log *log, uint64_t id)
+{
+    struct audit_state *state = &log->state;
+    struct audit_file file = {.id = id, .first = state->next, .next = state->next};
+    if (log->signed_bytes > 0 || (KHO_MUTATION(audit_key_reused) && state->file_count > 0))
+        file.key = last_file(log)->key;
+    else if (log->options->keyring.count > 0)
+        log->options->cipher->random(log->options->cipher, file.key.bytes, CIPHER_KEY_SIZE);
+    state->files[state->file_count++] = file;
+    log->file_open = log->state_dirty = log->free_due = true;
+    log->file_failed = false;
+}
+
+/* Chains, signs and encrypts the blocks of log->writing. Returns 0, or -ENOMEM, after which it may
+ * be called again. */
+static int batch_sign(struct audit_log *log)
+{
+    const struct shard_options *options = log->options;
+    while (log->signed_bytes < log->writing.len) {
+        uint8_t *bytes = log->writing.data + log->signed_bytes, *block = bytes + AUDIT_FRAME_HEADER;
+        struct audit_header header;
+        int status = audit_header_decode(block, AUDIT_BLOCK_MAX, &header);
+        KHO_ASSERT(status == 0 && header.sequence == log->signed_next);
+        header.shard = options->shard;
+        header.cluster = log->map.cluster;
+        header.incarnation = options->incarnation;
+        header.epoch = log->map.epoch;
+        memcpy(header.previous, log->signed_hash, CRYPTO_DIGEST_SIZE);
+        memcpy(header.node_key, options->crypto->node_key, CRYPTO_NODE_KEY_SIZE);
+        audit_header_encode(&header, block);
+        status = audit_block_sign(options->crypto, block, header.length, log->signed_hash);
+        if (status != 0)
+            return status;
+        memcpy(block + header.length, log->signed_hash, CRYPTO_DIGEST_SIZE);
+        const struct audit_frame frame = {.bytes = bytes,
+                                          .length = header.length,
+                                          .flags = log->signed_bytes == 0 ? AUDIT_FRAME_FIRST : 0,
+                                          .sequence = log->signed_next++};
+        audit_frame_encode(options, audit_file_key(last_file(log)), &frame);
+        log->signed_bytes += audit_frame_span(header.length);
+    }
+    return 0;
+}
+
+static void batch_write(struct audit_log *log, struct kho_now now)
+{
+    struct audit_batch *batch = &log->writing;
+    if (batch->len == 0)
+        audit_buffer_swap(&log->buffer, batch);
+    int status = batch_sign(log);
+    if (status != 0) {
+        retry_failed(log, &log->write_retry, "signing a block of the audit log", status, now);
+        return;
+    }
+    uint32_t padded = (uint32_t)kho_round_up(batch->len, log->options->alignment);
+    memset(batch->data + batch->len, 0, padded - batch->len);
+    const struct op op = {.kind = OP_WRITE,
+                          .flags = KHO_MUTATION(audit_not_synced) ? 0 : OP_WRITE_DURABLE,
+                          .offset = last_file(log)->bytes,
+                          .data = batch->data,
+                          .len = padded};
+    write_submit(log, op, last_file(log)->id);
+}
+
+static void batch_written(struct audit_log *log, uint32_t bytes)
+{
+    struct audit_file *file = last_file(log);
+    file->next = log->state.next = log->signed_next;
+    memcpy(log->state.hash, log->signed_hash, CRYPTO_DIGEST_SIZE);
+    file->bytes += bytes;
+    log->bytes += bytes;
+    log->writing.len = log->signed_bytes = 0;
+    log->write_retry = (struct audit_retry){0};
+    log->free_due |= log->state.auditor_count == 0;
+}
+
+static void write_completed(struct audit_log *log, const struct op *op, struct kho_now now)
+{
+    log->write_busy = false;
+    if (op->kind == OP_CLOSE_FILE) {
+        log->file_open = false;
+    } else if (op->kind == OP_OPEN && op->result < 0) {
+        retry_failed(log, &log->write_retry, "creating an audit file", op->result, now);
+    } else if (op->kind == OP_OPEN) {
+        file_created(log, op->name.id);
+        if (log->writing.len == 0)
+            log->write_retry = (struct audit_retry){0};
+    } else if (op->result == (int32_t)op->len) {
+        batch_written(log, op->len);
+    } else {
+        log->file_failed = true;
+        retry_failed(log, &log->write_retry, "writing to the audit log",
+                     op->result < 0 ? op->result : -EIO, now);
+    }
+}
+
+static bool is_drained(const struct audit_log *log)
+{
+    return log->writing.len == 0 && log->buffer.batch.len == 0;
+}
+
+/* Returns true if a stopping log has no more blocks to write, or has given up on them. */
+static bool writing_has_ended(const struct audit_log *log)
+{
+    return log->phase == AUDIT_STOPPING && (is_drained(log) || audit_log_failing(log));
+}
+
+static bool file_must_close(const struct audit_log *log)
+{
+    const struct audit_state *state = &log->state;
+    return log->file_failed || writing_has_ended(log) ||
+           (state->files[state->file_count - 1].bytes >= file_bytes_max(log) &&
+            state->file_count < AUDIT_FILES_MAX && log->phase == AUDIT_RUNNING);
+}
+
+/* Returns when write_step() has something to do, or UINT64_MAX. */
+static uint64_t write_deadline(const struct audit_log *log)
+{
+    const struct audit_batch *filling = &log->buffer.batch;
+    if (log->write_busy)
+        return UINT64_MAX;
+    if (!log->file_open)
+        return writing_has_ended(log) ? UINT64_MAX : log->write_retry.at_ns;
+    if (file_must_close(log))
+        return 0;
+    if (!file_is_listed(log) || is_drained(log))
+        return UINT64_MAX;
+    if (log->writing.len > 0 || filling->len >= FLUSH_BYTES || log->phase == AUDIT_STOPPING)
+        return log->write_retry.at_ns;
+    return filling->since_ns + FLUSH_NS;
+}
+
+static void write_step(struct audit_log *log, struct kho_now now)
+{
+    const struct op create = {.kind = OP_OPEN, .flags = OP_OPEN_CREATE | OP_OPEN_DIRECT};
+    if (log->file_open && file_must_close(log))
+        write_submit(log, (struct op){.kind = OP_CLOSE_FILE}, last_file(log)->id);
+    else if (log->file_open)
+        batch_write(log, now);
+    else if (log->state.file_count < AUDIT_FILES_MAX)
+        write_submit(log, create, log->state.next_file++);
+    else
+        retry_failed(log, &log->write_retry, "creating one more audit file", KHO_EAUDIT, now);
+}
+
+bool audit_log_failing(const struct audit_log *log)
+{
+    return retry_failing(&log->write_retry) ||
+           (retry_failing(&log->state_retry) && !file_is_listed(log));
+}
+
+bool audit_log_ready(const struct audit_log *log, uint32_t keys, struct kho_now now)
+{
+    const struct audit_batch *oldest = log->writing.len > 0 ? &log->writing : &log->buffer.batch;
+    bool stalled = oldest->len > 0 && now.mono_ns >= oldest->since_ns + WINDOW_NS &&
+                   !KHO_MUTATION(audit_window_ignored);
+    /* Until the state file shows that this process runs, a crash would look like a clean stop. */
+    return log->phase == AUDIT_RUNNING && log->saved.last_file != 0 && !stalled &&
+           audit_buffer_has_room(&log->buffer, keys * AUDIT_KEY_BYTES_MAX + EVENT_RESERVE_BYTES);
+}
+
+uint64_t audit_log_space(const struct audit_log *log)
+{
+    uint64_t limit = log->options->audit_bytes_max;
+    uint64_t used = log->bytes + log->writing.len + log->buffer.batch.len;
+    return log->state.auditor_count > 0 ? limit - kho_min(limit, used) : UINT64_MAX;
+}
+
+/* --- Events and maps -------------------------------------------------------------------------- */
+
+bool audit_log_event(struct audit_log *log, enum audit_action action,
+                     const struct audit_client *client, uint32_t collection, const char *text,
+                     struct kho_now now)
+{
+    if (log->phase != AUDIT_RUNNING || !audit_buffer_has_room(&log->buffer, EVENT_BYTES_MAX))
+        return false;
+    audit_buffer_add_event(&log->buffer, action, client, collection, text, now);
+    log->entries++;
+    return true;
+}
+
+static void note(struct audit_log *log, const char *text, struct kho_now now)
+{
+    audit_log_event(log, AUDIT_ACTION_NOTE, NULL, 0, text, now);
+}
+
+static void activate(struct audit_log *log, struct kho_now now)
+{
+    struct audit_state *state = &log->state;
+    bool crashed = state->running && !KHO_MUTATION(audit_gap_hidden);
+    log->phase = AUDIT_RUNNING;
+    log->buffer.next = log->signed_next = state->next;
+    log->buffer.next_flags = crashed ? AUDIT_BLOCK_GAP : 0;
+    memcpy(log->signed_hash, state->hash, CRYPTO_DIGEST_SIZE);
+    state->running = true;
+    for (uint32_t i = 0; i < state->file_count; i++)
+        log->bytes += state->files[i].bytes;
+    note(log,
+         crashed ? "the shard started after a crash, so the last entries before it may be missing"
+                 : "the shard started",
+         now);
+}
+
+static void map_log(struct audit_log *log, const struct map *map, struct kho_now now)
+{
+    char changes[MAP_CHANGES_TEXT_SIZE], text[MAP_CHANGES_TEXT_SIZE + 128];
+    struct principal signer = {0};
+    bool known = map_signer(log->options->crypto, map, map->changed_ms / 1000, &signer) == 0;
+    struct audit_client client = {.role = signer.role};
+    memcpy(client.name, signer.name, sizeof client.name);
+    memcpy(client.fingerprint, signer.fingerprint, sizeof client.fingerprint);
+    map_changes_describe(log->map.bytes != NULL ? &log->map : NULL, map, changes);
+    snprintf(text, sizeof text, "map of epoch %llu (hash %016llx), signed by %s: %s",
+             (unsigned long long)map->epoch, (unsigned long long)map->hash,
+             known ? signer.name : "an admin who cannot be verified now", changes);
+    if (!KHO_MUTATION(audit_map_unlogged))
+        audit_log_event(log, AUDIT_ACTION_MAP, known ? &client : NULL, 0, text, now);
+}
+
+/* Keeps a copy of the map, to describe the next one against. */
+static void map_keep(struct audit_log *log, const struct map *map)
+{
+    env_release(log->env, log->map_bytes, log->map.length);
+    log->map_bytes = env_allocate(log->env, map->length, 0);
+    log->map = (struct map){.cluster = map->cluster, .epoch = map->epoch};
+    if (log->map_bytes == NULL)
+        return;
+    memcpy(log->map_bytes, map->bytes, map->length);
+    int status = map_decode(log->map_bytes, map->length, &log->map);
+    KHO_ASSERT(status == 0);
+}
+
+void audit_log_apply_map(struct audit_log *log, const struct map *map, struct kho_now now)
+{
+    if (log->phase == AUDIT_IDLE)
+        activate(log, now);
+    if (log->phase != AUDIT_RUNNING || !audit_buffer_has_room(&log->buffer, EVENT_BYTES_MAX))
+        return;
+    map_log(log, map, now);
+    map_keep(log, map);
+    log->free_due = true;
+    log->state_dirty |=
+        audit_retention_apply_map(&log->state, &map->security, log->buffer.next - 1, now.wall_ms);
+}
+
+/* --- Freeing ---------------------------------------------------------------------------------- */
+
+static void unlink_submit(struct audit_log *log, uint64_t id)
+{
+    log->unlink_op =
+        (struct op){.kind = OP_UNLINK, .file = -1, .name = {.kind = FILE_AUDIT, .id = id}};
+    log->unlink_busy = true;
+    submit(log, &log->unlink_op);
+}
+
+/* Without an auditor, a quarter of the limit stays free, so that adding the first one does not make
+ * the log full at once. */
+static bool file_is_unnecessary(const struct audit_log *log, const struct audit_file *file)
+{
+    if (file->first == file->next)
+        return true;
+    if (log->state.auditor_count > 0)
+        return audit_retention_held(&log->state, file) == 0;
+    return log->bytes > log->options->audit_bytes_max / 4 * 3 ||
+           log->state.file_count > AUDIT_FILES_MAX / 4 * 3;
+}
+
+/* Removes the file before the state is saved, because that also works on a full disk. */
+static void file_free(struct audit_log *log, uint32_t index, struct kho_now now)
+{
+    struct audit_state *state = &log->state;
+    struct audit_file *file = &state->files[index];
+    if (state->auditor_count == 0 && file->first < file->next) {
+        char text[128];
+        snprintf(text, sizeof text,
+                 "blocks %llu to %llu were dropped, because no auditor is listed",
+                 (unsigned long long)file->first, (unsigned long long)file->next - 1);
+        note(log, text, now);
+        log->dropped_blocks += file->next - file->first;
+    }
+    unlink_submit(log, file->id);
+    log->bytes -= file->bytes;
+    log->freed_bytes += file->bytes;
+    memmove(file, file + 1, (--state->file_count - index) * sizeof *file);
+    log->state_dirty = true;
+}
+
+/* Frees one file. The last one always stays, because recovery looks there for the chain's head. */
+static void free_step(struct audit_log *log, struct kho_now now)
+{
+    const struct audit_state *state = &log->state;
+    if (log->found_count > 0) {
+        unlink_submit(log, log->found[--log->found_count].name.id);
+        return;
+    }
+    for (uint32_t i = 0; i + 1 < state->file_count; i++) {
+        if (!file_is_unnecessary(log, &state->files[i]))
+            continue;
+        if (!log->reader.busy || log->reader.name.id != state->files[i].id)
+            file_free(log, i, now);
+        return;
+    }
+    log->free_due = false;
+}
+
+/* --- Lifecycle -------------------------------------------------------------------------------- */
+
+int audit_log_create(const struct shard_options *options, struct shard_env *env,
+                     struct audit_log **ret_log)
+{
+    struct audit_log *log = env_allocate(env, sizeof *log, 0);
+    if (log == NULL)
+        return -ENOMEM;
+    memset(log, 0, sizeof *log);
+    log->options = options;
+    log->env = env;
+    log->state.next = log->state.next_file = 1;
+    const struct atomic_file_owner owner = {
+        .env = env, .alignment = options->alignment, .submit = submit, .argument = log};
+    atomic_file_init(&log->state_file, owner, FILE_AUDIT_STATE, AUDIT_HANDLE_STATE);
+    int status = audit_reader_init(&log->reader, options, env);
+    log->buffer.batch.data = env_allocate(env, AUDIT_BUFFER_BYTES, options->alignment);
+    log->writing.data = env_allocate(env, AUDIT_BUFFER_BYTES, options->alignment);
+    log->block = env_allocate(env, BLOCK_BUFFER_BYTES, 0);
+    if (status != 0 || log->buffer.batch.data == NULL || log->writing.data == NULL ||
+        log->block == NULL || atomic_file_prepare(&log->state_file, AUDIT_STATE_MAX) == NULL) {
+        audit_log_destroy(log);
+        return -ENOMEM;
+    }
+    *ret_log = log;
+    return 0;
+}
+
+void audit_log_destroy(struct audit_log *log)
+{
+    if (log == NULL)
+        return;
+    struct shard_env *env = log->env;
+    atomic_file_fini(&log->state_file);
+    audit_reader_fini(&log->reader);
+    env_release(env, log->buffer.batch.data, AUDIT_BUFFER_BYTES);
+    env_release(env, log->writing.data, AUDIT_BUFFER_BYTES);
+    env_release(env, log->block, BLOCK_BUFFER_BYTES);
+    env_release(env, log->map_bytes, log->map.length);
+    env_release(env, log->found, log->found_capacity * sizeof *log->found);
+    env_wipe(log->state.files, sizeof log->state.files);
+    env_release(env, log, sizeof *log);
+}
+
+void audit_log_start(struct audit_log *log, const struct file_found *files, size_t count)
+{
+    audit_recovery_start(log, files, count);
+}
+
+void audit_log_completed(struct audit_log *log, struct op *op, struct kho_now now)
+{
+    if (op == &log->write_op) {
+        write_completed(log, op, now);
+    } else if (op == &log->state_file.op) {
+        state_completed(log, op, now);
+    } else if (op == &log->unlink_op) {
+        log->unlink_busy = false; /* after a failure, the next start removes the file */
+    } else {
+        KHO_ASSERT(op == &log->reader.op);
+        audit_reader_completed(&log->reader);
+        if (!log->reader.busy)
+            audit_recovery_continue(log);
+    }
+}
+
+/* Records a clean stop once all blocks are durable, and ends the stop once that is durable or has
+ * failed. */
+static void stop_step(struct audit_log *log)
+{
+    if (!writing_has_ended(log) || log->write_busy || log->file_open)
+        return;
+    if (log->state.running && is_drained(log)) {
+        log->state.running = false;
+        log->state_dirty = true;
+    }
+    if (!atomic_file_busy(&log->state_file) && !log->unlink_busy && !log->reader.busy &&
+        (!log->state_dirty || retry_failing(&log->state_retry)))
+        log->phase = AUDIT_STOPPED;
+}
+
+void audit_log_step(struct audit_log *log, struct kho_now now)
+{
+    if (log->phase == AUDIT_STOPPING)
+        stop_step(log);
+    if (!is_active(log))
+        return;
+    if (now.mono_ns >= log->expiry_check_ns) {
+        log->expiry_check_ns = now.mono_ns + SECOND_NS;
+        log->state_dirty |= audit_retention_expire(&log->state, now.wall_ms);
+        log->free_due = true; /* also because the limit may have changed */
+    }
+    if (log->free_due && !log->unlink_busy && log->phase == AUDIT_RUNNING)
+        free_step(log, now);
+    if (write_deadline(log) <= now.mono_ns)
+        write_step(log, now);
+    if (state_is_due(log) && log->state_retry.at_ns <= now.mono_ns)
+        state_save(log);
+}
+
+uint64_t audit_log_deadline(const struct audit_log *log)
+{
+    if (!is_active(log))
+        return UINT64_MAX;
+    return kho_min(write_deadline(log), state_is_due(log) ? log->state_retry.at_ns : UINT64_MAX);
+}
+
+void audit_log_stop(struct audit_log *log, struct kho_now now)
+{
+    if (log->phase == AUDIT_IDLE)
+        log->phase = AUDIT_STOPPED;
+    if (log->phase != AUDIT_RUNNING)
+        return;
+    note(log, "the shard stopped", now);
+    log->buffer.block.flags |= AUDIT_BLOCK_STOP;
+    log->phase = AUDIT_STOPPING;
+}
+
+void audit_log_stats(const struct audit_log *log, uint64_t *stats)
+{
+    const struct audit_state *state = &log->state;
+    bool encrypted = log->options->keyring.count > 0;
+    if (!is_active(log))
+        return;
+    stats[STAT_audit_entries] = log->entries;
+    stats[STAT_audit_bytes] = log->bytes;
+    stats[STAT_audit_limit_bytes] = log->options->audit_bytes_max;
+    stats[STAT_audit_dropped_blocks] = log->dropped_blocks;
+    for (const struct audit_file *f = state->files; f < state->files + state->file_count; f++) {
+        /* The sizes of a file's blocks are not known, so this uses their average. */
+        uint64_t held = audit_retention_held(state, f);
+        if (held > 0)
+            stats[STAT_audit_backlog_bytes] +=
+                f->bytes - f->bytes / (f->next - f->first) * (f->next - f->first - held);
+        stats[STAT_plaintext_files] += encrypted && audit_file_key(f) == NULL;
+    }
+    if (!key_is_current(log) && !kho_id_is_zero(&log->saved.key_id))
+        stats[STAT_old_key_files]++;
+}

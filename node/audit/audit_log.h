@@ -1,0 +1,149 @@
+/* audit_log.h: the audit log of one shard (R13). It makes the entries in its buffer durable, keeps
+ * them until the auditors have them, and reads them back. It knows nothing about connections;
+ * rpc/auditing.h decides what is logged.
+ *
+ * The log queues its ops with the owner OP_OWNER_AUDIT. It writes nothing until it is given a
+ * signed map. */
+#ifndef KHO_NODE_AUDIT_AUDIT_LOG_H
+#define KHO_NODE_AUDIT_AUDIT_LOG_H
+
+#include "node/audit/audit_buffer.h"
+#include "node/audit/audit_reader.h"
+#include "node/audit/audit_state.h"
+#include "node/base/atomic_file.h"
+
+#include <proto/map.h>
+
+enum audit_phase {
+    AUDIT_LOADING,  /* the state file is being read */
+    AUDIT_SCANNING, /* the blocks that it does not cover are being read */
+    AUDIT_IDLE,     /* it has had no signed map yet */
+    AUDIT_RUNNING,
+    AUDIT_STOPPING,
+    AUDIT_STOPPED,
+    AUDIT_UNUSABLE /* recovery has failed, and has logged why */
+};
+
+/* The consecutive failures of one kind of write. */
+struct audit_retry {
+    uint32_t failures;
+    uint64_t at_ns; /* when the next attempt may begin */
+};
+
+/* A place at which a reader has left off. All blocks before it have a lower sequence. */
+struct audit_position {
+    uint64_t file, offset, sequence;
+};
+
+struct audit_log {
+    const struct shard_options *options; /* which reloads change */
+    struct shard_env *env;
+    uint8_t phase; /* enum audit_phase */
+    struct audit_buffer buffer;
+    /* The last map that was logged. Without memory for a copy, it has only its cluster and epoch.
+     */
+    struct map map;
+    uint8_t *map_bytes;
+
+    /* The batch that is being written, and the head of the chain after its signed blocks. */
+    struct audit_batch writing;
+    uint32_t signed_bytes;
+    uint64_t signed_next;
+    uint8_t signed_hash[CRYPTO_DIGEST_SIZE];
+    struct op write_op;
+    bool write_busy;
+    bool file_open;   /* the last file of `state` is open */
+    bool file_failed; /* a write to it has failed, so it must not be written again */
+    struct audit_retry write_retry;
+
+    struct atomic_file state_file;
+    bool state_dirty;
+    /* What the state file has that is being written, and the last one that is durable. */
+    struct audit_saved {
+        uint64_t next;      /* auditors may get the blocks below it */
+        uint64_t last_file; /* 0 until the state file shows that this process runs */
+        struct kho_id key_id;
+    } saving, saved;
+    uint64_t awaited; /* an auditor waits for the blocks below this sequence */
+    struct audit_retry state_retry;
+
+    struct file_found *found; /* the audit files at the start that are not yet accounted for */
+    size_t found_count, found_capacity;
+    uint64_t scan_end; /* the offset up to which recovery reads the last file */
+    struct op unlink_op;
+    bool unlink_busy;
+    bool free_due; /* a file may have become unnecessary */
+    uint64_t expiry_check_ns;
+
+    struct audit_reader reader;
+    uint8_t *block; /* the block that was read last, and its hash */
+    struct audit_position positions[2 * KHO_AUDITORS_MAX];
+    uint32_t positions_taken;
+    /* The search in progress: for which block, from which position, and how far it has come. */
+    uint64_t search_sequence, search_offset;
+    struct audit_position *search_position;
+
+    uint64_t bytes;       /* of all files */
+    uint64_t freed_bytes; /* since the caller has last reset it */
+    uint64_t entries, dropped_blocks;
+    /* The files, and the head of the chain after the durable blocks. */
+    struct audit_state state;
+};
+
+/* --- Lifecycle -------------------------------------------------------------------------------- */
+
+/* `options` must have credentials, and is borrowed. Returns 0 or -ENOMEM. */
+int audit_log_create(const struct shard_options *options, struct shard_env *env,
+                     struct audit_log **ret_log);
+/* NULL is allowed. */
+void audit_log_destroy(struct audit_log *log);
+/* Starts recovery; see shard_start(). It ends in AUDIT_IDLE or AUDIT_UNUSABLE. */
+void audit_log_start(struct audit_log *log, const struct file_found *files, size_t count);
+void audit_log_completed(struct audit_log *log, struct op *op, struct kho_now now);
+/* Starts the writes that are due, and frees files. */
+void audit_log_step(struct audit_log *log, struct kho_now now);
+uint64_t audit_log_deadline(const struct audit_log *log);
+/* Ends the chain with a block that has AUDIT_BLOCK_STOP, and then reaches AUDIT_STOPPED. It has no
+ * effect during recovery. */
+void audit_log_stop(struct audit_log *log, struct kho_now now);
+/* Adds the log's statistics to `stats`, except audit_full and audit_refusals. */
+void audit_log_stats(const struct audit_log *log, uint64_t *stats);
+
+/* --- Writing ---------------------------------------------------------------------------------- */
+
+/* Logs a signed map whose epoch differs from log->map.epoch, and applies its list of auditors. The
+ * first one starts the log. If the buffer is full, nothing happens, and the caller must repeat the
+ * call. */
+void audit_log_apply_map(struct audit_log *log, const struct map *map, struct kho_now now);
+/* Logs an event; see audit_buffer_add_event(). Returns false if the buffer is full, or if the log
+ * does not run. */
+bool audit_log_event(struct audit_log *log, enum audit_action action,
+                     const struct audit_client *client, uint32_t collection, const char *text,
+                     struct kho_now now);
+/* Returns true while entries cannot be made durable because of an error. */
+bool audit_log_failing(const struct audit_log *log);
+/* Returns true if `keys` keys or ranges and one event may be added to the buffer now: they fit, and
+ * no entry has waited for the disk for AUDIT_WINDOW_MS. If it is false and the log is not failing,
+ * it becomes true after one of the log's ops has completed. */
+bool audit_log_ready(const struct audit_log *log, uint32_t keys, struct kho_now now);
+/* Returns the bytes that the log may grow by, or UINT64_MAX if it drops old blocks instead. */
+uint64_t audit_log_space(const struct audit_log *log);
+
+/* --- Reading ---------------------------------------------------------------------------------- */
+
+/* Records that the auditor of this name has stored the blocks up to `sequence`. */
+void audit_log_acknowledge(struct audit_log *log, const char *name, uint64_t sequence);
+/* Makes the blocks below `next` readable, which must be at most log->buffer.next. Returns false
+ * while that is in progress, and true once it is done or has failed. */
+bool audit_log_publish(struct audit_log *log, uint64_t next);
+/* Returns the sequence after the last readable block. */
+uint64_t audit_log_next(const struct audit_log *log);
+/* Returns the first of the consecutive blocks that include `sequence`, or that follow it if it has
+ * been freed. */
+uint64_t audit_log_oldest(const struct audit_log *log, uint64_t sequence);
+/* Reads a block, which is valid until the next call. Returns 1, 0 if it is not readable or has been
+ * freed, -EAGAIN until an op has completed, KHO_EDAMAGED, or KHO_EBUSY if its file cannot be opened
+ * now. */
+int audit_log_read(struct audit_log *log, uint64_t sequence, struct crypto_bytes *ret_block);
+
+#endif

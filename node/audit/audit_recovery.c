@@ -1,0 +1,165 @@
+/* audit_recovery.c: finds the head of the chain at the start. It changes no file.
+ *
+ * It reads the state file. After a crash it also syncs and reads the part of the last audit file
+ * that the state file does not cover, which is all that it reads of the log. A damaged frame there
+ * is a torn tail, unless a later write follows it. No auditor has seen such a frame, because
+ * auditors get only what the state file covers, so its sequence may be used again.
+ *
+ * The shard does not start without its state file, since it could not continue the chain. */
+#include "node/audit/audit_recovery.h"
+
+#define DISK_REMEDY "repair the disk, or reinitialise the data directory and run 'kho node readmit'"
+
+static void fail(struct audit_log *log, const char *what, int error)
+{
+    char text[160];
+    const char *remedy = "; " DISK_REMEDY;
+    if (error == KHO_EWRONGKEY)
+        remedy = "";
+    else if (error == KHO_EVERSION)
+        remedy = "; run the version of kho-node that wrote it, or a newer one";
+    else if (env_open_error_transient(error) || error == -EACCES || error == -EPERM)
+        remedy = "; give the node the missing permissions, file descriptors or memory";
+    env_log(log->env, EVENT_ERROR, "cannot start: %s: %s%s", what,
+            env_error_text(error, text, sizeof text), remedy);
+    log->phase = AUDIT_UNUSABLE;
+}
+
+/* Removes a file from log->found, and stores its size. Returns false if it is not there. */
+static bool found_take(struct audit_log *log, uint64_t id, uint64_t *ret_size)
+{
+    for (size_t i = 0; i < log->found_count; i++) {
+        if (log->found[i].name.id != id)
+            continue;
+        *ret_size = log->found[i].size;
+        log->found[i] = log->found[--log->found_count];
+        return true;
+    }
+    return false;
+}
+
+/* Compares the directory with the state. A listed file is missing if a crash came between freeing
+ * it and saving the state. An unlisted one was being freed, or is new and still empty; it stays in
+ * log->found, to be removed. The last file keeps its entry in any case. */
+static void files_match(struct audit_log *log)
+{
+    struct audit_state *state = &log->state;
+    uint32_t count = state->file_count;
+    uint64_t size = 0, next_file = state->next_file;
+    state->file_count = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        size = 0;
+        if (found_take(log, state->files[i].id, &size) || i + 1 == count)
+            state->files[state->file_count++] = state->files[i];
+    }
+    for (size_t i = 0; i < log->found_count; i++) {
+        const struct file_found *stray = &log->found[i];
+        if (stray->name.id >= AUDIT_NUMBER_MAX ||
+            (stray->name.id >= next_file && stray->size > 0)) {
+            fail(log, "the file 'audit-state' is missing, or older than the audit files",
+                 KHO_EDAMAGED);
+            return;
+        }
+        state->next_file = kho_max(state->next_file, stray->name.id + 1);
+    }
+    log->saved.next = state->next; /* the store syncs the directory before the shard serves */
+    log->phase = AUDIT_SCANNING;
+    log->reader.sync_first = true;
+    log->search_offset = count > 0 ? state->files[state->file_count - 1].bytes : 0;
+    log->scan_end = state->running ? size : 0;
+}
+
+static void state_loaded(struct audit_log *log)
+{
+    const struct shard_options *options = log->options;
+    struct audit_reader *reader = &log->reader;
+    int status = reader->error != 0 ? reader->error : reader->result;
+    if (status < 0) {
+        fail(log, "the file 'audit-state' cannot be read", status);
+        return;
+    }
+    int encrypted = audit_state_key_id(reader->window, (size_t)status, &log->saved.key_id);
+    status = audit_state_decode(&log->state, options, reader->window, (size_t)status);
+    env_wipe(reader->window, (size_t)reader->result);
+    if (status != 0) {
+        fail(log, "the file 'audit-state' cannot be used", status);
+    } else if (encrypted == 0 && options->keyring.count > 0 && !options->encrypt_existing) {
+        env_log(log->env, EVENT_ERROR,
+                "cannot start: the file 'audit-state' is not encrypted, but the node has a master "
+                "key; start it with --encrypt-existing");
+        log->phase = AUDIT_UNUSABLE;
+    } else {
+        files_match(log);
+    }
+}
+
+/* Extends the last file by a frame, if that continues the chain. A frame that began a write may
+ * skip blocks: those were durable, and have been damaged since. */
+static void frame_adopt(struct audit_log *log, const struct audit_frame *frame)
+{
+    struct audit_state *state = &log->state;
+    struct audit_file *file = &state->files[state->file_count - 1];
+    bool follows = frame->sequence == state->next ||
+                   (frame->sequence > state->next && (frame->flags & AUDIT_FRAME_FIRST) != 0);
+    if (!follows || audit_frame_open(log->options, audit_file_key(file), frame, log->block) != 0)
+        return;
+    if (frame->sequence > state->next)
+        env_log(log->env, EVENT_WARNING,
+                "blocks %llu to %llu of the audit log are damaged; check the disk",
+                (unsigned long long)state->next, (unsigned long long)frame->sequence - 1);
+    memcpy(state->hash, log->block + frame->length, CRYPTO_DIGEST_SIZE);
+    state->next = file->next = frame->sequence + 1;
+    file->bytes = log->search_offset + audit_frame_span(frame->length);
+}
+
+static void scan(struct audit_log *log)
+{
+    struct audit_state *state = &log->state;
+    uint64_t file = state->file_count > 0 ? state->files[state->file_count - 1].id : 0;
+    struct audit_frame frame;
+    int status;
+    while ((status = audit_reader_next(&log->reader, file, &log->search_offset, log->scan_end,
+                                       &frame)) == 1) {
+        frame_adopt(log, &frame);
+        log->search_offset += audit_frame_span(frame.length);
+    }
+    if (status == 0) {
+        log->reader.sync_first = false;
+        log->phase = AUDIT_IDLE;
+    } else if (status != -EAGAIN) {
+        fail(log, "the last audit file cannot be read", status);
+    }
+}
+
+void audit_recovery_continue(struct audit_log *log)
+{
+    if (log->phase == AUDIT_LOADING)
+        state_loaded(log);
+    if (log->phase == AUDIT_SCANNING)
+        scan(log);
+}
+
+void audit_recovery_start(struct audit_log *log, const struct file_found *files, size_t count)
+{
+    const struct file_found *state_file = NULL;
+    for (size_t i = 0; i < count; i++)
+        log->found_capacity += files[i].name.kind == FILE_AUDIT;
+    if (log->found_capacity > 0)
+        log->found = env_allocate(log->env, log->found_capacity * sizeof *log->found, 0);
+    if (log->found_capacity > 0 && log->found == NULL) {
+        fail(log, "listing the audit files", -ENOMEM);
+        return;
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (files[i].name.kind == FILE_AUDIT && !files[i].name.temporary)
+            log->found[log->found_count++] = files[i];
+        if (files[i].name.kind == FILE_AUDIT_STATE && !files[i].name.temporary)
+            state_file = &files[i];
+    }
+    if (state_file != NULL) {
+        audit_reader_load(&log->reader, state_file->name, 0, AUDIT_STATE_MAX);
+        return;
+    }
+    files_match(log);
+    audit_recovery_continue(log);
+}

@@ -1,0 +1,11 @@
+/* audit_recovery.h: the part of audit_log.c that runs at the start. */
+#ifndef KHO_NODE_AUDIT_AUDIT_RECOVERY_H
+#define KHO_NODE_AUDIT_AUDIT_RECOVERY_H
+
+#include "node/audit/audit_log.h"
+
+void audit_recovery_start(struct audit_log *log, const struct file_found *files, size_t count);
+/* Continues after the reader has finished a load. */
+void audit_recovery_continue(struct audit_log *log);
+
+#endif

@@ -1,0 +1,27 @@
+/* audit_retention.h: decides which audit files must be kept for the auditors (R13).
+ *
+ * An auditor that the map lists holds back every block that it has not acknowledged. Removing it
+ * must not let an admin destroy those blocks, so it still holds them for AUDIT_REMOVAL_MS. If other
+ * auditors are listed, they answer for the blocks after its removal. Otherwise it holds those
+ * too. */
+#ifndef KHO_NODE_AUDIT_AUDIT_RETENTION_H
+#define KHO_NODE_AUDIT_AUDIT_RETENTION_H
+
+#include "node/audit/audit_state.h"
+
+#include <proto/map_security.h>
+
+#define AUDIT_REMOVAL_MS (UINT64_C(30) * 24 * 3600 * 1000)
+
+/* Adds the auditors that a map lists, and marks the others as removed. `sequence` is that of the
+ * block which records the map. Returns true if anything has changed. */
+bool audit_retention_apply_map(struct audit_state *state, const struct map_security *security,
+                               uint64_t sequence, uint64_t wall_ms);
+/* Forgets the auditors that were removed long enough ago. Returns true if there were any. */
+bool audit_retention_expire(struct audit_state *state, uint64_t wall_ms);
+/* Records that an auditor has stored the blocks up to `sequence`, if the map lists it. */
+void audit_retention_acknowledge(struct audit_state *state, const char *name, uint64_t sequence);
+/* Returns the number of blocks at the end of a file that some auditor holds back. */
+uint64_t audit_retention_held(const struct audit_state *state, const struct audit_file *file);
+
+#endif

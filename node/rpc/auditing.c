@@ -1,0 +1,370 @@
+/* auditing.c: owns the table of what is audited, and divides the audit log's space (auditing.h).
+ *
+ * An audited request waits while the log is slow, so that a crash loses at most AUDIT_WINDOW_MS of
+ * entries. A frame of keys waits even if its collections turn out to be unaudited.
+ *
+ * It is refused with KHO_EAUDIT while the log is failing or short of space. The last eighth of the
+ * space is for admins and auditors. Before the rest is used up, the principals that have used the
+ * most are refused, so that one of them cannot lock out the others. Maps are never refused, because
+ * a new map may be the remedy. */
+#include "node/rpc/auditing.h"
+
+#include <stdio.h>
+
+/* A principal is refused once it has used this many times the space that is left. */
+enum { SHARE_FACTOR = 8 };
+
+/* AS_EVENT is 0, so that a type which the table lacks is logged. */
+enum treatment { AS_EVENT = 0, EXEMPT, BY_KEY, BY_RANGE };
+
+static const struct request_type {
+    enum treatment treatment;
+    const char *name; /* for AS_EVENT */
+} TYPES[WIRE_TYPE_END] = {
+    [WIRE_PROBE] = {BY_KEY, NULL},
+    [WIRE_PREPARE] = {BY_KEY, NULL},
+    [WIRE_READ] = {BY_KEY, NULL},
+    [WIRE_WRITE] = {BY_KEY, NULL},
+    [WIRE_WRITE_BLOCKS] = {BY_KEY, NULL},
+    [WIRE_WRITE_LARGE] = {BY_KEY, NULL},
+    [WIRE_DATA] = {BY_KEY, NULL},
+
+    [WIRE_LIST] = {BY_RANGE, NULL},
+    [WIRE_CHANGES] = {BY_RANGE, NULL},
+    [WIRE_STREAM] = {BY_RANGE, NULL},
+
+    [WIRE_FENCE] = {AS_EVENT, "FENCE"},
+    [WIRE_MARKER_CLEAR] = {AS_EVENT, "MARKER_CLEAR"},
+    [WIRE_DISCARD] = {AS_EVENT, "DISCARD"},
+    [WIRE_PURGE] = {AS_EVENT, "PURGE"},
+
+    /* These reveal and change nothing about a record. A map is logged when it takes effect. */
+    [WIRE_MAP] = {EXEMPT, NULL},
+    [WIRE_MAP_PUSH] = {EXEMPT, NULL},
+    [WIRE_STATUS] = {EXEMPT, NULL},
+    [WIRE_FLUSH] = {EXEMPT, NULL},
+    [WIRE_LEASE] = {EXEMPT, NULL},
+    [WIRE_DIGEST] = {EXEMPT, NULL},
+    [WIRE_TOMBSTONES] = {EXEMPT, NULL},
+    [WIRE_PRINCIPALS] = {EXEMPT, NULL},
+    [WIRE_DAMAGE_MARKERS] = {EXEMPT, NULL},
+    [WIRE_AUDIT] = {EXEMPT, NULL},
+};
+
+/* --- Admission -------------------------------------------------------------------------------- */
+
+void auditing_apply_map(struct server *server)
+{
+    struct audit_log *log = server->auditing.log;
+    struct accounts *accounts = &server->shared.accounts;
+    const struct map *map = store_map(server->store);
+    if (log == NULL || map == NULL || map->epoch == log->map.epoch ||
+        map->security.level == KHO_SECURITY_OFF ||
+        (log->phase == AUDIT_IDLE && store_phase(server->store) != STORE_READY))
+        return;
+    for (uint32_t i = 0; log->state.auditor_count == 0 && i < accounts->count; i++)
+        accounts->table[i].audit_bytes = 0; /* what could be dropped does not count */
+    audit_log_apply_map(log, map, server->shared.now);
+}
+
+/* Credits the files that the log has freed to all principals, in proportion to their use. */
+static void credit_freed(struct accounts *accounts, struct audit_log *log)
+{
+    double total = 0;
+    for (uint32_t i = 0; i < accounts->count; i++)
+        total += (double)accounts->table[i].audit_bytes;
+    double kept = total > (double)log->freed_bytes ? 1 - (double)log->freed_bytes / total : 0;
+    for (uint32_t i = 0; i < accounts->count; i++)
+        accounts->table[i].audit_bytes = (uint64_t)((double)accounts->table[i].audit_bytes * kept);
+    log->freed_bytes = 0;
+}
+
+static bool is_refused(const struct audit_log *log, const struct account *account)
+{
+    uint64_t space = audit_log_space(log), reserve = log->options->audit_bytes_max / 8;
+    uint8_t role = account->principal.role;
+    if (audit_log_failing(log))
+        return true;
+    if (KHO_MUTATION(audit_fails_open))
+        return false;
+    if (role == KHO_ROLE_ADMIN || role == KHO_ROLE_AUDITOR || KHO_MUTATION(audit_no_reserve))
+        return space == 0;
+    return space <= reserve ||
+           (account->audit_bytes / SHARE_FACTOR > space - reserve && !KHO_MUTATION(audit_unfair));
+}
+
+/* Decides on work that may log this many keys. Returns 0, -EAGAIN or KHO_EAUDIT. A node without a
+ * certificate has no log, but its driver does not let it serve a signed map. */
+static int admit(struct conn *conn, uint32_t keys)
+{
+    struct server *server = server_of(conn);
+    struct audit_log *log = server->auditing.log;
+    server->auditing.entry = 0;
+    if (log != NULL && log->freed_bytes > 0)
+        credit_freed(&server->shared.accounts, log);
+    if (log == NULL || is_refused(log, conn->account))
+        return KHO_EAUDIT;
+    return audit_log_ready(log, keys, server->shared.now) ? 0 : -EAGAIN;
+}
+
+bool auditing_may_resume(const struct server *server, uint32_t entries)
+{
+    const struct audit_log *log = server->auditing.log;
+    return audit_log_failing(log) || audit_log_ready(log, entries, server->shared.now);
+}
+
+static bool is_auditing(const struct server *server)
+{
+    const struct map *map = store_map(server->store);
+    return map != NULL && map->security.level != KHO_SECURITY_OFF;
+}
+
+/* Returns true unless the id is that of an unaudited collection. It may stand for all of them. */
+static bool is_audited(const struct server *server, uint32_t collection)
+{
+    struct access_policy policy = {0};
+    return access_policy_load(server, &policy, collection) != 0 || policy.audited;
+}
+
+int auditing_frame_begin(struct conn *conn, const struct wire_header *header, const uint8_t *body,
+                         uint32_t len)
+{
+    struct server *server = server_of(conn);
+    enum treatment treatment = TYPES[header->type].treatment;
+    if (!is_auditing(server))
+        return 0;
+    server->auditing.refusing = server->auditing.key_refused = false;
+    if (treatment == EXEMPT || (header->type == WIRE_PROBE && header->count == 0))
+        return 0;
+    if (treatment == BY_RANGE &&
+        !is_audited(server, access_request_collection(server, header->type, body, len)))
+        return 0;
+    conn->wait_records = (uint32_t)kho_min(header->count + 1u, KHO_FRAME_ENTRIES_MAX);
+    int status = admit(conn, conn->wait_records);
+    if (status == KHO_EAUDIT && treatment == BY_KEY) {
+        server->auditing.refusing = true;
+        return 0;
+    }
+    server->auditing.refusals += status == KHO_EAUDIT;
+    return status;
+}
+
+void auditing_frame_end(struct conn *conn, const struct wire_header *header)
+{
+    const struct request_type *type = &TYPES[header->type];
+    char text[80];
+    if (type->treatment != AS_EVENT || !is_auditing(server_of(conn)))
+        return;
+    snprintf(text, sizeof text, "sent the request %s (type %u) with %u entries",
+             type->name != NULL ? type->name : "without a name", header->type, header->count);
+    auditing_event(server_of(conn), &conn->peer, AUDIT_ACTION_ADMIN, 0, text);
+}
+
+void auditing_stats(const struct server *server, uint64_t *stats)
+{
+    const struct audit_log *log = server->auditing.log;
+    const struct accounts *accounts = &server->shared.accounts;
+    if (log == NULL || log->phase != AUDIT_RUNNING)
+        return;
+    audit_log_stats(log, stats);
+    stats[STAT_audit_refusals] = server->auditing.refusals;
+    bool full = is_refused(log, &(struct account){0});
+    for (uint32_t i = 0; i < accounts->count && log->freed_bytes == 0; i++)
+        full |= is_refused(log, &accounts->table[i]);
+    stats[STAT_audit_full] = full;
+}
+
+/* --- Entries ---------------------------------------------------------------------------------- */
+
+static struct audit_client client_of(const struct principal *peer)
+{
+    struct audit_client client = {.role = peer->role};
+    memcpy(client.name, peer->name, sizeof client.name);
+    memcpy(client.fingerprint, peer->fingerprint, sizeof client.fingerprint);
+    return client;
+}
+
+static uint16_t client_add(struct conn *conn, int grant_index)
+{
+    struct server *server = server_of(conn);
+    struct audit_client client = client_of(&conn->peer);
+    client.purpose_id = conn->purpose;
+    if (grant_index >= 0) {
+        struct kho_grant grant;
+        map_grant(&store_map(server->store)->security, (uint32_t)grant_index, &grant);
+        memcpy(client.purpose, grant.purpose, sizeof client.purpose);
+    }
+    conn->account->audit_bytes += AUDIT_ENTRY_HEADER + AUDIT_CLIENT_SIZE;
+    return audit_buffer_add_client(&server->auditing.log->buffer, &client, server->shared.now);
+}
+
+/* Returns the number, in the open block, of the CLIENT entry with the purpose that allows this
+ * access. The connection remembers a few, until the block, the map or the second changes. */
+static uint16_t client_number(struct conn *conn, uint32_t collection, enum access_kind kind)
+{
+    struct server *server = server_of(conn);
+    struct conn_audit *cache = &conn->audit;
+    uint64_t block = server->auditing.log->buffer.block.sequence, epoch = server_epoch(server);
+    uint64_t time_s = server->shared.now.wall_ms / 1000;
+    if (cache->block != block || cache->epoch != epoch || cache->time_s != time_s)
+        *cache = (struct conn_audit){.block = block, .epoch = epoch, .time_s = time_s};
+    uint32_t count = (uint32_t)kho_min(cache->added, CONN_AUDIT_CACHED);
+    for (uint32_t i = 0; i < count; i++)
+        if (cache->uses[i].collection == collection && cache->uses[i].kind == kind)
+            return cache->uses[i].client;
+    int grant = access_grant(conn, collection, kind);
+    uint32_t same = 0;
+    while (same < count && cache->uses[same].grant != grant)
+        same++;
+    uint16_t client = same < count ? cache->uses[same].client : client_add(conn, grant);
+    cache->uses[cache->added++ % CONN_AUDIT_CACHED] = (struct conn_audit_use){
+        .collection = collection, .grant = grant, .client = client, .kind = (uint8_t)kind};
+    return client;
+}
+
+static uint8_t *entry_add(struct conn *conn, struct audit_entry entry, enum access_kind kind)
+{
+    struct audit_buffer *buffer = &server_of(conn)->auditing.log->buffer;
+    audit_buffer_prepare(buffer, entry.body_len, conn->shared->now);
+    entry.client = client_number(conn, entry.collection, kind);
+    conn->account->audit_bytes += AUDIT_ENTRY_HEADER;
+    return audit_buffer_add(buffer, entry, conn->shared->now);
+}
+
+uint8_t *auditing_entry_begin(struct conn *conn, uint32_t collection, enum audit_action action,
+                              enum access_kind kind)
+{
+    const struct audit_entry entry = {.kind = AUDIT_KEYS,
+                                      .action = (uint8_t)action,
+                                      .collection = collection,
+                                      .body_len = (uint16_t)audit_key_stride((uint8_t)action)};
+    return entry_add(conn, entry, kind);
+}
+
+static void write_add(struct conn *conn, struct access_policy *policy, enum access_kind kind,
+                      const struct store_entry *entry, int status)
+{
+    const struct record *record = &entry->record;
+    if ((policy->collection != record->collection &&
+         access_policy_load(server_of(conn), policy, record->collection) != 0) ||
+        !auditing_wants(policy, status) || KHO_MUTATION(audit_write_unlogged))
+        return;
+    struct key_hash hash = {0};
+    uint32_t partition = status == 0
+                             ? entry->partition
+                             : key_locate(&policy->keys, record->key, record->key_len, &hash);
+    enum audit_action action = kind == ACCESS_WRITE ? AUDIT_ACTION_PUT : AUDIT_ACTION_COPY;
+    if (kind == ACCESS_WRITE && record_is_tombstone(record)) {
+        action = AUDIT_ACTION_DELETE;
+        kind = ACCESS_DELETE;
+    }
+    struct audit_key key =
+        auditing_key_of(policy, partition, status == 0 ? entry->hash : hash, record->key,
+                        record->key_len, auditing_outcome(status, WIRE_PRESENT));
+    uint8_t *version = auditing_key(conn, policy, action, kind, key);
+    kho_store64(version, record->version.counter);
+    kho_store32(version + 8, record->version.writer);
+}
+
+void auditing_writes(struct conn *conn, struct access_policy *policy, enum access_kind kind,
+                     const struct store_entry *entries, const int32_t *statuses, uint32_t count)
+{
+    /* While keys are refused, none has been written to an audited collection. */
+    if (!is_auditing(server_of(conn)) || server_of(conn)->auditing.refusing)
+        return;
+    for (uint32_t i = 0; i < count; i++)
+        write_add(conn, policy, kind, &entries[i], statuses[i]);
+}
+
+void auditing_event(struct server *server, const struct principal *peer, enum audit_action action,
+                    uint32_t collection, const char *text)
+{
+    struct audit_log *log = server->auditing.log;
+    struct audit_client client = client_of(peer);
+    /* Denials are not admitted like requests, so they must leave the reserve alone. */
+    if (log != NULL && !(action == AUDIT_ACTION_DENIED && is_refused(log, &(struct account){0})))
+        audit_log_event(log, action, &client, collection, text, server->shared.now);
+}
+
+/* --- Ranges ----------------------------------------------------------------------------------- */
+
+static const struct key_fingerprint LAST_FINGERPRINT = {UINT64_MAX, UINT8_MAX};
+
+static void range_add(struct conn *conn, uint32_t collection, enum audit_action action,
+                      struct audit_key first, struct audit_key last)
+{
+    const struct audit_entry entry = {.kind = AUDIT_RANGE,
+                                      .action = (uint8_t)action,
+                                      .collection = collection,
+                                      .body_len = AUDIT_RANGE_SIZE};
+    if (KHO_MUTATION(audit_range_unlogged))
+        return;
+    uint8_t *to = entry_add(conn, entry, ACCESS_LIST);
+    first.outcome = AUDIT_OK;
+    audit_key_encode(&first, to);
+    audit_key_encode(&last, to + AUDIT_KEY_SIZE);
+    server_of(conn)->auditing.log->entries++;
+    conn->account->audit_bytes += AUDIT_RANGE_SIZE;
+}
+
+void auditing_stream(struct conn *conn, uint32_t collection, const uint8_t *wanted)
+{
+    struct server *server = server_of(conn);
+    uint32_t from = 0, to = store_map(server->store)->partitions;
+    if (!is_auditing(server) || !is_audited(server, collection))
+        return;
+    while (from < to && wanted[from] == KHO_STREAM_NOTHING)
+        from++;
+    while (from < to && wanted[to - 1] == KHO_STREAM_NOTHING)
+        to--;
+    if (from < to)
+        range_add(
+            conn, collection != 0 ? collection : KHO_ALL, AUDIT_ACTION_EXPORT,
+            (struct audit_key){.partition = (uint16_t)from},
+            (struct audit_key){.partition = (uint16_t)(to - 1), .fingerprint = LAST_FINGERPRINT});
+}
+
+static struct audit_key cursor_of(const struct request *request)
+{
+    return (struct audit_key){.partition = (uint16_t)request->query.partition_from,
+                              .fingerprint = request->query.fingerprint,
+                              .group = request->group};
+}
+
+int auditing_job_begin(struct request *request)
+{
+    struct server *server = server_of(request->conn);
+    enum treatment treatment = TYPES[request->type].treatment;
+    if (!is_auditing(server) || treatment == EXEMPT ||
+        (treatment == BY_KEY ? !request->audited : !is_audited(server, request->query.collection)))
+        return 0;
+    int status = admit(request->conn, treatment == BY_KEY ? request->count : 1);
+    server->auditing.refusing = false;
+    server->auditing.refusals += status == KHO_EAUDIT;
+    if (status == 0 && treatment == BY_RANGE) {
+        server->auditing.job = request;
+        server->auditing.job_from = cursor_of(request);
+    }
+    return status;
+}
+
+void auditing_job_end(struct request *request)
+{
+    struct auditing *auditing = &server_of(request->conn)->auditing;
+    if (auditing->job != request)
+        return;
+    auditing->job = NULL;
+    struct audit_key first = auditing->job_from, last = cursor_of(request);
+    if (first.partition == last.partition &&
+        key_fingerprint_compare(first.fingerprint, last.fingerprint) == 0)
+        return;
+    /* The cursor is the first key that has not been passed. */
+    last.group = 0;
+    if (last.fingerprint.low-- == 0 && last.fingerprint.high-- == 0)
+        last.partition--;
+    bool values =
+        request->query.mode == KHO_LIST_RECORDS || request->query.mode == KHO_LIST_FROM_DISK;
+    enum audit_action action = values ? AUDIT_ACTION_EXPORT : AUDIT_ACTION_LIST;
+    range_add(request->conn, request->query.collection,
+              request->type == WIRE_CHANGES ? AUDIT_ACTION_CHANGES : action, first, last);
+}

@@ -1,0 +1,110 @@
+/* auditing.h: decides what the shard writes to its audit log, and who must wait for the log or is
+ * refused (R13).
+ *
+ * The dispatcher passes every frame and every run of a job through this module first. That makes
+ * room for all the entries that it can cause, so adding them cannot fail. They are added in the
+ * step that produces the response, and the driver gets the response only after that step.
+ *
+ * - A handler of keys gets KHO_EAUDIT from access_policy() if it must not serve a key. It passes
+ *   each key that it serves or denies to auditing_key().
+ * - A job that moves request->query through a range needs no call. Its progress is logged for it.
+ * - A request of any other type is logged as an event, unless auditing.c lists it as exempt. */
+#ifndef KHO_NODE_RPC_AUDITING_H
+#define KHO_NODE_RPC_AUDITING_H
+
+#include "node/audit/audit_log.h"
+#include "node/rpc/access.h"
+#include "node/rpc/request.h"
+
+/* --- The dispatcher --------------------------------------------------------------------------- */
+
+/* Logs the current map if it is new. Call it before any work is done for a client. */
+void auditing_apply_map(struct server *server);
+/* Returns 0 if an allowed frame may be handled now, -EAGAIN if it must wait, or KHO_EAUDIT. */
+int auditing_frame_begin(struct conn *conn, const struct wire_header *header, const uint8_t *body,
+                         uint32_t len);
+/* Call it after the frame's handler has consumed it. */
+void auditing_frame_end(struct conn *conn, const struct wire_header *header);
+/* Returns true if a frame of this many entries would no longer have to wait. */
+bool auditing_may_resume(const struct server *server, uint32_t entries);
+/* Like auditing_frame_begin(), for one run of a job. */
+int auditing_job_begin(struct request *request);
+/* Logs the range that the job has passed in this run. request_end() calls it too. */
+void auditing_job_end(struct request *request);
+/* Sets the statistics of the audit log. */
+void auditing_stats(const struct server *server, uint64_t *stats);
+
+/* --- Handlers --------------------------------------------------------------------------------- */
+
+/* Returns a key as the log has it. `key` is NULL if the request has only its hash. */
+static inline struct audit_key auditing_key_of(const struct access_policy *policy,
+                                               uint32_t partition, struct key_hash hash,
+                                               const void *key, size_t key_len,
+                                               enum audit_outcome outcome)
+{
+    return (struct audit_key){.partition = (uint16_t)partition,
+                              .outcome = (uint8_t)outcome,
+                              .fingerprint = key_fingerprint(hash),
+                              .group =
+                                  key != NULL ? audit_group_tag(&policy->keys, key, key_len) : 0};
+}
+
+/* Returns the outcome of a status, and for the status 0 that of a state (enum wire_state). */
+static inline enum audit_outcome auditing_outcome(int status, uint8_t state)
+{
+    if (status == KHO_EDENIED || state == WIRE_DENIED)
+        return AUDIT_DENIED;
+    if (status != 0 || state == WIRE_UNKNOWN)
+        return AUDIT_FAILED;
+    return state == WIRE_ABSENT || state == WIRE_TOMBSTONE ? AUDIT_ABSENT : AUDIT_OK;
+}
+
+/* Returns true if a key that got this status from access_policy() or later must be logged. */
+static inline bool auditing_wants(const struct access_policy *policy, int status)
+{
+    return policy->audited && status != KHO_ENOCOLLECTION && status != KHO_EAUDIT;
+}
+
+/* Returns KHO_EAUDIT if access_policy() has returned that for a key of this frame, else 0. */
+static inline int auditing_frame_status(const struct conn *conn)
+{
+    return server_of(conn)->auditing.key_refused ? KHO_EAUDIT : 0;
+}
+
+/* The part of auditing_key() that begins a new entry. */
+uint8_t *auditing_entry_begin(struct conn *conn, uint32_t collection, enum audit_action action,
+                              enum access_kind kind);
+
+/* Logs a key of the collection that `policy` has just checked for access of this `kind`, which
+ * selects the grant whose purpose is logged. Call it only if auditing_wants() is true, and at most
+ * once per entry of the frame. Returns where the version goes, if the action has one. */
+static inline uint8_t *auditing_key(struct conn *conn, const struct access_policy *policy,
+                                    enum audit_action action, enum access_kind kind,
+                                    struct audit_key key)
+{
+    struct auditing *auditing = &server_of(conn)->auditing;
+    uint64_t entry = (uint64_t)policy->collection << 32 | (uint32_t)action << 8 | kind;
+    uint32_t stride = audit_key_stride((uint8_t)action);
+    uint8_t *to =
+        entry == auditing->entry ? audit_buffer_extend(&auditing->log->buffer, stride) : NULL;
+    if (to == NULL) {
+        to = auditing_entry_begin(conn, policy->collection, action, kind);
+        auditing->entry = entry;
+    }
+    audit_key_encode(&key, to);
+    auditing->log->entries++;
+    conn->account->audit_bytes += stride;
+    return to + AUDIT_KEY_SIZE;
+}
+
+/* Logs records that were written or refused. An entry with the status 0 must have its partition
+ * and hash. `policy` is only a cache. */
+void auditing_writes(struct conn *conn, struct access_policy *policy, enum access_kind kind,
+                     const struct store_entry *entries, const int32_t *statuses, uint32_t count);
+/* Logs that a STREAM exports the wanted partitions; see wire.h for `wanted`. */
+void auditing_stream(struct conn *conn, uint32_t collection, const uint8_t *wanted);
+/* Logs a sentence about a client, if the shard audits and the log has space. */
+void auditing_event(struct server *server, const struct principal *peer, enum audit_action action,
+                    uint32_t collection, const char *text);
+
+#endif

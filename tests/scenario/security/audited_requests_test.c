@@ -1,0 +1,507 @@
+/* audited_requests_test.c: a node logs every access, and serves none that it cannot log (R13). */
+#include "tests/scenario/security/access_rig.h"
+
+#include <proto/audit.h>
+
+enum { LIMIT = 1 << 20, FLOOD_KEYS = 250 };
+
+/* The blocks that an auditor has collected from the first node, one after another. */
+struct chain {
+    uint8_t *bytes;
+    size_t len;
+    uint64_t next;
+    uint8_t hash[CRYPTO_DIGEST_SIZE];
+    uint32_t gaps, stops;
+};
+
+struct scene {
+    struct story *s;
+    struct fake_crypto tax_certificate, other_certificate, auditor_certificate;
+    struct raw tax, other, auditor, admin;
+    struct chain chain;
+};
+
+/* What a test looks for. Zero and NULL match everything. */
+struct wanted {
+    uint8_t action, outcome;
+    uint32_t collection;
+    const char *key, *name, *purpose, *text;
+    uint64_t counter;
+};
+
+static void scene_connect(struct scene *t)
+{
+    open_as(t->s, &t->tax, &t->tax_certificate);
+    open_as(t->s, &t->other, &t->other_certificate);
+    open_as(t->s, &t->auditor, &t->auditor_certificate);
+    open_as(t->s, &t->admin, &t->s->cluster->admin);
+}
+
+/* The service "tax" may list RECORDS for one purpose and write it for another. */
+static struct scene *scene_begin(void)
+{
+    struct scene *t = calloc(1, sizeof *t);
+    struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
+    assert_non_null(t);
+    options.has_separator = true;
+    t->s = story_begin(&options, 1);
+    t->chain.next = 1;
+    change(t->s, (struct kho_security_change){
+                     .action = KHO_SECURITY_GRANT,
+                     .grant = {"tax", "assess", RECORDS, KHO_RIGHT_LIST, FAKE_FOREVER_S / 256}});
+    change(t->s, (struct kho_security_change){
+                     .action = KHO_SECURITY_GRANT,
+                     .grant = {"tax", "correct", RECORDS, KHO_RIGHT_WRITE, FAKE_FOREVER_S / 256}});
+    story_grant(t->s, "tax", EVENTS, KHO_RIGHTS_ALL);
+    story_grant(t->s, "other", RECORDS, KHO_RIGHT_READ);
+    change(t->s,
+           (struct kho_security_change){.action = KHO_SECURITY_ADD_AUDITOR, .auditor = "court"});
+    story_put(t->s, "ann/address", "secret");
+    story_flush(t->s);
+    story_run_ms(t->s, 100);
+    fake_crypto_init(&t->tax_certificate, KHO_ROLE_SERVICE, "tax", 0);
+    fake_crypto_init(&t->other_certificate, KHO_ROLE_SERVICE, "other", 0);
+    fake_crypto_init(&t->auditor_certificate, KHO_ROLE_AUDITOR, "court", 0);
+    scene_connect(t);
+    return t;
+}
+
+static void scene_disconnect(struct scene *t)
+{
+    raw_close(&t->tax);
+    raw_close(&t->other);
+    raw_close(&t->auditor);
+    raw_close(&t->admin);
+}
+
+static void scene_end(struct scene *t)
+{
+    scene_disconnect(t);
+    story_end(t->s);
+    free(t->chain.bytes);
+    free(t);
+}
+
+static void scene_restart(struct scene *t, void (*stop)(struct node *node))
+{
+    stop(&t->s->nodes[0]);
+    scene_disconnect(t);
+    story_run_ms(t->s, 1000);
+    story_start(t->s, 0);
+    scene_connect(t);
+}
+
+static void limit_log(struct scene *t)
+{
+    shard_tune(t->s->nodes[0].shards[0].shard, &(struct shard_tuning){.audit_bytes_max = LIMIT});
+}
+
+/* --- Collecting ------------------------------------------------------------------------------- */
+
+static struct message audit_of(uint64_t first, uint64_t acknowledged)
+{
+    struct message m = {.type = WIRE_AUDIT};
+    uint8_t *at = add_entry(&m, WIRE_AUDIT_REQUEST);
+    kho_store64(at, first);
+    kho_store64(at + 8, acknowledged);
+    return m;
+}
+
+static void chain_append(struct scene *t, const uint8_t *bytes, size_t len)
+{
+    const struct crypto *node = t->s->nodes[0].crypto;
+    struct chain *chain = &t->chain;
+    struct audit_header header = {0};
+    for (size_t at = 0; at < len; at += header.length) {
+        assert_int_equal(audit_header_decode(bytes + at, len - at, &header), 0);
+        assert_int_equal(header.sequence, chain->next++);
+        assert_memory_equal(header.previous, chain->hash, CRYPTO_DIGEST_SIZE);
+        assert_memory_equal(header.node_key, node->node_key, CRYPTO_NODE_KEY_SIZE);
+        assert_int_equal(audit_block_verify(node, bytes + at, &header, chain->hash), 0);
+        chain->gaps += (header.flags & AUDIT_BLOCK_GAP) != 0;
+        chain->stops += (header.flags & AUDIT_BLOCK_STOP) != 0;
+    }
+    chain->bytes = realloc(chain->bytes, chain->len + len + 1);
+    assert_non_null(chain->bytes);
+    memcpy(chain->bytes + chain->len, bytes, len);
+    chain->len += len;
+}
+
+/* Collects and acknowledges all new blocks, and checks their chain. */
+static void collect(struct scene *t)
+{
+    for (uint64_t before = 0; before != t->chain.next;) {
+        struct message m = audit_of(before = t->chain.next, t->chain.next - 1);
+        struct reply reply;
+        post(&t->auditor, &m);
+        do {
+            reply = next_frame(&t->auditor);
+            assert_int_equal(reply.header.status, 0);
+            chain_append(t, reply.body + WIRE_AUDIT_HEADER,
+                         reply.header.length - KHO_FRAME_HEADER - WIRE_AUDIT_HEADER);
+        } while ((reply.header.flags & KHO_FRAME_MORE) != 0);
+    }
+}
+
+static int key_compare(struct audit_key a, struct wire_probe_request b)
+{
+    if (a.partition != b.partition)
+        return a.partition < b.partition ? -1 : 1;
+    return key_fingerprint_compare(a.fingerprint, key_fingerprint(b.hash));
+}
+
+/* Returns how often an entry's body matches. A key of a READ or a write must have its group. */
+static uint32_t body_count(const struct scene *t, const struct audit_entry *entry, struct wanted w)
+{
+    if (entry->kind == AUDIT_EVENT)
+        return w.text != NULL &&
+               memmem(entry->body, entry->body_len, w.text, strlen(w.text)) != NULL;
+    if (w.key == NULL)
+        return w.text == NULL;
+    uint32_t collection = w.collection != 0 ? w.collection : RECORDS, count = 0;
+    struct wire_probe_request at = locate(t->s, collection, w.key);
+    struct key_scheme scheme = map_key_scheme(first_map(t->s->cluster), collection);
+    if (entry->kind == AUDIT_RANGE)
+        return key_compare(audit_key_decode(entry->body), at) <= 0 &&
+               key_compare(audit_key_decode(entry->body + AUDIT_KEY_SIZE), at) >= 0;
+    for (uint32_t i = 0; i < entry->body_len; i += audit_key_stride(entry->action)) {
+        struct audit_key key = audit_key_decode(entry->body + i);
+        if (key_compare(key, at) != 0 || (w.outcome != 0 && key.outcome != w.outcome) ||
+            (w.counter != 0 && kho_load64(entry->body + i + AUDIT_KEY_SIZE) != w.counter))
+            continue;
+        if (entry->action > AUDIT_ACTION_PREPARE)
+            assert_int_equal(key.group, audit_group_tag(&scheme, w.key, strlen(w.key)));
+        count++;
+    }
+    return count;
+}
+
+static uint32_t block_count(const struct scene *t, const uint8_t *block,
+                            const struct audit_header *header, struct wanted w)
+{
+    struct audit_client clients[64], nobody = {0};
+    struct audit_entry entry;
+    uint32_t offset = AUDIT_HEADER, client_count = 0, count = 0;
+    int status;
+    while ((status = audit_entry_next(block, header, &offset, &entry)) == 1) {
+        if (entry.kind == AUDIT_CLIENT) {
+            assert_true(client_count < KHO_COUNT_OF(clients));
+            audit_client_decode(entry.body, &clients[client_count++]);
+            continue;
+        }
+        assert_true(entry.client == AUDIT_NO_CLIENT || entry.client < client_count);
+        const struct audit_client *client =
+            entry.client == AUDIT_NO_CLIENT ? &nobody : &clients[entry.client];
+        if ((w.action == 0 || entry.action == w.action) &&
+            (w.collection == 0 || entry.collection == w.collection) &&
+            (w.name == NULL || strcmp(client->name, w.name) == 0) &&
+            (w.purpose == NULL || strcmp(client->purpose, w.purpose) == 0))
+            count += body_count(t, &entry, w);
+    }
+    assert_int_equal(status, 0);
+    return count;
+}
+
+/* Returns the number of matching keys, ranges and events in the whole log. */
+static uint32_t logged(struct scene *t, struct wanted w)
+{
+    struct audit_header header = {0};
+    uint32_t count = 0;
+    collect(t);
+    for (size_t at = 0; at < t->chain.len; at += header.length) {
+        assert_int_equal(audit_header_decode(t->chain.bytes + at, t->chain.len - at, &header), 0);
+        count += block_count(t, t->chain.bytes + at, &header, w);
+    }
+    return count;
+}
+#define LOGGED(t, what, ...) logged(t, (struct wanted){.action = AUDIT_ACTION_##what, __VA_ARGS__})
+
+/* --- What is logged --------------------------------------------------------------------------- */
+
+static int read_key(struct scene *t, struct raw *raw, uint32_t collection, const char *key,
+                    uint16_t mode)
+{
+    struct message m = {.type = WIRE_READ};
+    add_read(&m, t->s, collection, key, mode, false);
+    return status_of(ask(raw, &m), 0);
+}
+
+static int read_ann(struct scene *t, struct raw *raw)
+{
+    return read_key(t, raw, RECORDS, "ann/address", KHO_READ_RECORD);
+}
+
+/* A client that bypasses the quorum and asks one replica leaves the same trace as any other. */
+static void a_lookup_on_one_replica_is_logged(void **state)
+{
+    struct scene *t = scene_begin();
+    struct message m = {.type = WIRE_PROBE};
+    (void)state;
+    add_probe(&m, t->s, RECORDS, "ann/address");
+    add_probe(&m, t->s, OTHER, "forbidden");
+    add_probe(&m, t->s, RECORDS, "bob/address");
+    assert_int_equal(status_of(ask(&t->tax, &m), 0), 0);
+    assert_int_equal(LOGGED(t, PROBE, .name = "tax"), 3);
+    assert_int_equal(LOGGED(t, PROBE, .key = "ann/address", .name = "tax", .outcome = AUDIT_OK), 1);
+    assert_int_equal(LOGGED(t, PROBE, .key = "bob/address", .outcome = AUDIT_ABSENT), 1);
+    assert_int_equal(LOGGED(t, PROBE, .collection = OTHER, .key = "forbidden", .purpose = "",
+                            .outcome = AUDIT_DENIED),
+                     1);
+    assert_int_equal(LOGGED(t, DENIED, .name = "tax", .text = "may not look up keys"), 1);
+
+    /* After a restart, the first read waits for the disk, and the second one finds the cache. */
+    scene_restart(t, node_stop);
+    for (uint32_t i = 1; i <= 2; i++) {
+        assert_int_equal(read_ann(t, &t->tax), 0);
+        assert_int_equal(LOGGED(t, READ, .key = "ann/address", .name = "tax", .purpose = "assess",
+                                .outcome = AUDIT_OK),
+                         i);
+    }
+    assert_int_equal(read_key(t, &t->other, RECORDS, "ann/address", KHO_READ_HEADER), 0);
+    assert_int_equal(LOGGED(t, STAT, .key = "ann/address", .name = "other", .purpose = "test"), 1);
+    assert_int_equal(read_key(t, &t->other, EVENTS, "k", KHO_READ_RECORD), KHO_EDENIED);
+    assert_int_equal(LOGGED(t, READ, .collection = EVENTS, .key = "k", .outcome = AUDIT_DENIED), 1);
+    scene_end(t);
+}
+
+/* Each kind of write is logged with its version, and with the purpose of the grant to write. */
+static void writes_are_logged(void **state)
+{
+    struct scene *t = scene_begin();
+    struct record put = make_record(t->s, RECORDS, "bob/name", "Bob");
+    struct record large = make_record(t->s, RECORDS, "bob/photo", "large");
+    struct message m = {.type = WIRE_WRITE}, head = large_head(large);
+    (void)state;
+    add_record(&m, put);
+    add_record(&m, make_record(t->s, RECORDS, "ann/address", NULL));
+    assert_int_equal(status_of(ask(&t->tax, &m), 1), 0);
+    assert_int_equal(status_of(ask(&t->other, &m), 0), KHO_EDENIED);
+    post(&t->tax, &head);
+    post_data(&t->tax, "large", 5, false);
+    assert_int_equal(status_of(next_reply(&t->tax), 0), 0);
+    assert_int_equal(raw_write(&t->s->nodes[0], "copied", "v", put.version.counter, true), 0);
+    m = (struct message){.type = WIRE_PREPARE};
+    const struct wire_prepare_request prepare = {
+        .key = locate(t->s, EVENTS, "k"), .ballot = next_version(t->s), .bound = KHO_COUNTER_MAX};
+    wire_prepare_request_encode(&prepare, add_entry(&m, WIRE_PREPARE_REQUEST));
+    assert_int_equal(status_of(ask(&t->tax, &m), 0), 0);
+
+    assert_int_equal(LOGGED(t, PUT, .key = "bob/name", .name = "tax", .purpose = "correct",
+                            .outcome = AUDIT_OK, .counter = put.version.counter),
+                     1);
+    assert_int_equal(LOGGED(t, PUT, .key = "bob/name", .name = "other", .outcome = AUDIT_DENIED),
+                     1);
+    assert_int_equal(LOGGED(t, DELETE, .key = "ann/address", .purpose = "correct"), 1);
+    assert_int_equal(LOGGED(t, PUT, .key = "bob/photo", .outcome = AUDIT_OK), 1);
+    assert_int_equal(LOGGED(t, COPY, .key = "copied", .outcome = AUDIT_OK), 1);
+    assert_int_equal(LOGGED(t, PREPARE, .collection = EVENTS, .key = "k", .name = "tax"), 1);
+    scene_end(t);
+}
+
+/* A listing is logged as the range that it has covered, and not as all that it has asked for. */
+static void listings_are_logged(void **state)
+{
+    struct scene *t = scene_begin();
+    struct message m = list_of(t->s, RECORDS, 0);
+    struct wire_list_request query;
+    (void)state;
+    story_put(t->s, "ann/name", "Ann");
+    story_flush(t->s);
+    wire_list_request_decode(m.body, &query);
+    query.limit = 1;
+    wire_list_request_encode(&query, m.body);
+    assert_int_equal(ask(&t->tax, &m).header.count, 1);
+    assert_int_equal(LOGGED(t, LIST, .key = "ann/address", .purpose = "assess") +
+                         LOGGED(t, LIST, .key = "ann/name", .purpose = "assess"),
+                     1);
+    m = list_of(t->s, RECORDS, KHO_LIST_RECORDS);
+    assert_int_equal(ask(&t->tax, &m).header.status, 0);
+    assert_int_equal(LOGGED(t, EXPORT, .key = "ann/name", .name = "tax"), 1);
+    m = stream_of(t->s, 0, (struct wire_stream_position){0});
+    assert_int_equal(ask(&t->admin, &m).header.status, 0);
+    assert_int_equal(LOGGED(t, EXPORT, .collection = KHO_ALL), 1);
+    m = list_of(t->s, EVENTS, 0);
+    m.type = WIRE_CHANGES;
+    add_bytes(&m, WIRE_CHANGES_REQUEST - WIRE_LIST_REQUEST);
+    assert_int_equal(ask(&t->tax, &m).header.status, 0);
+    assert_int_equal(LOGGED(t, CHANGES, .collection = EVENTS, .key = "any", .name = "tax"), 1);
+    scene_end(t);
+}
+
+/* An admin leaves a trace of each map and of each request that changes something, and cannot read
+ * the log. */
+static void an_admin_is_audited(void **state)
+{
+    struct scene *t = scene_begin();
+    const char *admin = t->s->cluster->admin.crypto.self.name;
+    struct message m = {.type = WIRE_PURGE};
+    (void)state;
+    assert_int_equal(LOGGED(t, MAP, .name = admin, .text = "court"), 1);
+    assert_int_equal(ask(&t->admin, &m).header.status, 0);
+    assert_int_equal(LOGGED(t, ADMIN, .name = admin, .text = "PURGE"), 1);
+    m = audit_of(1, 0);
+    assert_int_equal(ask(&t->admin, &m).header.status, KHO_EDENIED);
+    assert_int_equal(LOGGED(t, DENIED, .name = admin, .text = "read the audit log"), 1);
+    scene_end(t);
+}
+
+/* --- Failing closed --------------------------------------------------------------------------- */
+
+/* Sends PROBEs until one is refused. Returns the number of those that were served. */
+static uint32_t flood(struct scene *t, struct raw *raw)
+{
+    struct message m = {.type = WIRE_PROBE};
+    uint32_t served = 0;
+    for (int i = 0; i < FLOOD_KEYS; i++)
+        add_probe(&m, t->s, RECORDS, "flood");
+    for (struct reply reply; (reply = ask(raw, &m)).header.status != KHO_EAUDIT; served++) {
+        assert_int_equal(reply.header.count, FLOOD_KEYS);
+        assert_true(served < LIMIT / (FLOOD_KEYS * AUDIT_KEY_SIZE));
+    }
+    return served;
+}
+
+static void unaudit_other(struct scene *t)
+{
+    const struct kho_collection_info info = {.name = "ballast-0", .unaudited = 1};
+    struct call_result result = {0};
+    int submitted = submit_collection_set(&result, t->s->client, &info, KHO_SET_AUDIT, 0);
+    assert_int_equal(wait_status(t->s->client, &result, submitted), 0);
+    story_grant(t->s, "tax", OTHER, KHO_RIGHT_READ);
+    story_run_ms(t->s, 100);
+}
+
+static void expect_only_unaudited(struct scene *t)
+{
+    struct message write = {.type = WIRE_WRITE}, list = list_of(t->s, RECORDS, 0);
+    struct message stream = stream_of(t->s, RECORDS, (struct wire_stream_position){0});
+    add_record(&write, make_record(t->s, RECORDS, "refused", "value"));
+    uint64_t records = first_stat(t->s, STAT_records);
+    assert_int_equal(read_ann(t, &t->tax), KHO_EAUDIT);
+    assert_int_equal(status_of(ask(&t->tax, &write), 0), KHO_EAUDIT);
+    assert_int_equal(status_of(ask(&t->tax, &list), 0), KHO_EAUDIT);
+    assert_int_equal(status_of(ask(&t->tax, &stream), 0), KHO_EAUDIT);
+    assert_int_equal(first_stat(t->s, STAT_records), records);
+    assert_int_equal(first_stat(t->s, STAT_audit_full), 1);
+    assert_int_equal(read_key(t, &t->tax, OTHER, "k", KHO_READ_RECORD), 0);
+    list = list_of(t->s, OTHER, 0);
+    assert_int_equal(status_of(ask(&t->admin, &list), 0), 0);
+}
+
+/* While nobody collects the log, its largest user is refused first, then every service, and last
+ * the admin. All that was served is in the log, and collecting it ends the refusals. */
+static void a_full_log_serves_nothing_audited(void **state)
+{
+    struct scene *t = scene_begin();
+    struct fake_crypto certificate;
+    struct raw raw;
+    (void)state;
+    unaudit_other(t);
+    limit_log(t);
+    uint32_t served = flood(t, &t->tax);
+    expect_only_unaudited(t);
+    assert_int_equal(read_ann(t, &t->other), 0);
+    served += flood(t, &t->other);
+    for (char name[] = "a"; name[0] <= 'c'; name[0]++) { /* denied keys take space too */
+        fake_crypto_init(&certificate, KHO_ROLE_SERVICE, name, 0);
+        open_as(t->s, &raw, &certificate);
+        served += flood(t, &raw);
+        raw_close(&raw);
+    }
+    uint32_t by_admin = flood(t, &t->admin);
+    assert_true(by_admin * FLOOD_KEYS * AUDIT_KEY_SIZE > LIMIT / 12);
+    assert_int_equal(first_stat(t->s, STAT_audit_refusals), 10);
+    story_run_ms(t->s, 1100);
+    assert_false(shard_healthy(t->s->nodes[0].shards[0].shard));
+    assert_true(first_stat(t->s, STAT_audit_backlog_bytes) >= LIMIT);
+
+    assert_int_equal(LOGGED(t, PROBE, .key = "flood"), (served + by_admin) * FLOOD_KEYS);
+    assert_int_equal(LOGGED(t, READ, .collection = OTHER), 0);
+    story_run_ms(t->s, 1100);
+    assert_int_equal(first_stat(t->s, STAT_audit_backlog_bytes), 0);
+    assert_true(first_stat(t->s, STAT_audit_bytes) < LIMIT / 8);
+    assert_int_equal(read_ann(t, &t->tax), 0);
+    assert_int_equal(first_stat(t->s, STAT_audit_full), 0);
+    scene_end(t);
+}
+
+/* On a full disk, a node refuses audited requests, and the other replicas serve the client. The
+ * entries that were waiting are written once there is space. */
+static void a_full_disk_serves_nothing_audited(void **state)
+{
+    struct scene *t = scene_begin();
+    struct vdisk_faults *faults = vdisk_faults(t->s->nodes[0].disk);
+    uint64_t space = faults->space_max;
+    (void)state;
+    unaudit_other(t);
+    faults->space_max = vdisk_space_used(t->s->nodes[0].disk);
+    assert_int_equal(read_ann(t, &t->tax), 0);
+    story_run_ms(t->s, AUDIT_WINDOW_MS);
+    expect_only_unaudited(t);
+    assert_int_equal(read_ann(t, &t->admin), KHO_EAUDIT);
+    story_expect(t->s, "ann/address", "secret");
+    assert_int_equal(LOGGED(t, READ, .name = "tax"), 0);
+    faults->space_max = space;
+    story_run_ms(t->s, 2100);
+    assert_int_equal(LOGGED(t, READ, .name = "tax"), 1);
+    assert_int_equal(read_ann(t, &t->tax), 0);
+    scene_end(t);
+}
+
+/* While the disk hangs, a node serves cached records only for the window that a crash may lose. */
+static void a_hung_disk_does_not_widen_the_window(void **state)
+{
+    struct scene *t = scene_begin();
+    struct message m = {.type = WIRE_READ};
+    (void)state;
+    assert_int_equal(read_ann(t, &t->tax), 0);
+    story_run_ms(t->s, 2 * AUDIT_WINDOW_MS);
+    vdisk_faults(t->s->nodes[0].disk)->hung_until_ns = t->s->sim.now_ns + 2 * SIM_S;
+    assert_int_equal(read_ann(t, &t->tax), 0);
+    story_run_ms(t->s, AUDIT_WINDOW_MS);
+    add_read(&m, t->s, RECORDS, "ann/address", KHO_READ_RECORD, false);
+    post(&t->tax, &m);
+    story_run_ms(t->s, 1500);
+    assert_false(has_reply(&t->tax));
+    assert_int_equal(status_of(next_reply(&t->tax), 0), 0);
+    assert_int_equal(LOGGED(t, READ, .name = "tax"), 3);
+    scene_end(t);
+}
+
+/* A power cut loses only the entries of the window, and the chain says so. A clean stop loses
+ * nothing. */
+static void a_crash_leaves_a_declared_gap(void **state)
+{
+    struct scene *t = scene_begin();
+    (void)state;
+    assert_int_equal(read_ann(t, &t->tax), 0);
+    scene_restart(t, node_stop);
+    assert_int_equal(LOGGED(t, READ, .name = "tax"), 1);
+    assert_int_equal(t->chain.stops, 1);
+    assert_int_equal(t->chain.gaps, 0);
+    for (uint32_t i = 1; i <= 8; i++) {
+        assert_int_equal(read_ann(t, &t->tax), 0);
+        story_run_ms(t->s, AUDIT_WINDOW_MS);
+        assert_int_equal(read_ann(t, &t->other), 0);
+        scene_restart(t, node_power_cut);
+        assert_int_equal(LOGGED(t, READ, .name = "tax"), 1 + i);
+        assert_int_equal(t->chain.gaps, i);
+    }
+    assert_int_equal(LOGGED(t, READ, .name = "other"), 0);
+    scene_end(t);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_lookup_on_one_replica_is_logged),
+        cmocka_unit_test(writes_are_logged),
+        cmocka_unit_test(listings_are_logged),
+        cmocka_unit_test(an_admin_is_audited),
+        cmocka_unit_test(a_full_log_serves_nothing_audited),
+        cmocka_unit_test(a_full_disk_serves_nothing_audited),
+        cmocka_unit_test(a_hung_disk_does_not_widen_the_window),
+        cmocka_unit_test(a_crash_leaves_a_declared_gap),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
