@@ -39,7 +39,10 @@ static int read_point(FILE *in, FILE *out, uint64_t *ret_hash)
 {
     struct point_reader reader;
     struct point_writer writer = {.out = NULL};
-    int rc = point_reader_init(&reader, in);
+    KHO_ASSERT(fseeko(in, 0, SEEK_END) == 0);
+    uint64_t size = (uint64_t)ftello(in);
+    KHO_ASSERT(fseeko(in, 0, SEEK_SET) == 0);
+    int rc = point_reader_init(&reader, in, size);
     if (rc == 0 && out != NULL)
         KHO_ASSERT(point_writer_init(&writer, out, &reader.point) == 0);
     *ret_hash = 0;

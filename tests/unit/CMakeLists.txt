@@ -55,8 +55,10 @@ target_sources(unit_findings_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/healt
 target_sources(unit_job_record_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/health/job_record.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)
 
-# The file format of a backup point.
+# The file formats of a backup point, and of its encryption.
 target_sources(unit_point_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/backup/point.c)
+target_sources(unit_encrypted_file_test PRIVATE
+  ${PROJECT_SOURCE_DIR}/client/cli/encryption/encrypted_file.c)
 
 # The expiry pass runs on a stand-in for the library.
 target_sources(unit_expiry_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/expiry.c

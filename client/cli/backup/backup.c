@@ -17,6 +17,7 @@
 #include "client/cli/backup/catalog.h"
 #include "client/cli/backup/copy.h"
 #include "client/cli/backup/pages.h"
+#include "client/cli/encryption/key_options.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/atomic_file.h"
 #include "client/cli/util/daemon_config.h"
@@ -27,6 +28,7 @@
 struct backup {
     struct catalog catalog;
     struct remote remote;
+    struct keyring keyring;   /* if it is not empty, new points are encrypted */
     const char *const *names; /* the collections that the user has named */
     size_t name_count;
     bool full;
@@ -44,13 +46,15 @@ static json_t *point_json(const struct point *point)
     member_set_count(json, "started_at_ms", point->started_ms);
     member_set_count(json, "records", point->records);
     member_set_count(json, "bytes", point->size);
+    json_object_set_new(json, "key",
+                        point->encrypted ? json_sprintf("%08x", point->key_id) : json_null());
     return json;
 }
 
 static void print_points(const json_t *points)
 {
-    static const char *const titles[] = {"COLLECTION", ">POINT",   "KIND",
-                                         "STARTED",    ">RECORDS", ">SIZE"};
+    static const char *const titles[] = {"COLLECTION", ">POINT", "KIND", "STARTED",
+                                         ">RECORDS",   ">SIZE",  "KEY"};
     const json_t *point;
     struct small_text text;
     struct table table;
@@ -63,6 +67,8 @@ static void print_points(const json_t *points)
         table_add(&table, clock_time(member_count(point, "started_at_ms"), true, &text));
         table_add(&table, human_count(member_count(point, "records"), &text));
         table_add(&table, human_bytes(member_count(point, "bytes"), &text));
+        table_add(&table,
+                  json_is_string(json_object_get(point, "key")) ? member_text(point, "key") : "-");
     }
     if (table.count > 0)
         table_print(&table);
@@ -113,29 +119,44 @@ static int check_same_collection(struct backup *backup, const struct point *poin
     return rc == 0 && now.id != point->settings.id ? KHO_ECOLLECTIONGONE : rc;
 }
 
+/* Writes the point to `out`, and completes *point. Returns like write_records(). */
+static int write_contents(struct backup *backup, FILE *out, struct point *point,
+                          bool *ret_unwritable)
+{
+    struct point_writer writer;
+    int rc = point_writer_init(&writer, out, point);
+    if (rc == 0) {
+        *ret_unwritable = false;
+        rc = write_records(backup, &writer, ret_unwritable);
+    }
+    if (rc == 0)
+        rc = check_same_collection(backup, point);
+    if (rc == 0) {
+        *ret_unwritable = true;
+        rc = point_writer_end(&writer);
+    }
+    *point = writer.point;
+    point_writer_fini(&writer);
+    return rc;
+}
+
 /* Writes the point's file, and completes *point. Prints any error but KHO_ECURSOR. */
 static int write_point(struct backup *backup, struct point *point)
 {
     char *path = catalog_path(&backup->catalog, point);
-    struct point_writer writer;
+    struct encrypted_writer *encrypter = NULL;
     struct atomic_file file;
     bool unwritable = true;
     int rc = atomic_file_open(&file, path);
     if (rc == 0) {
-        rc = point_writer_init(&writer, file.out, point);
-        if (rc == 0) {
-            unwritable = false;
-            rc = write_records(backup, &writer, &unwritable);
-        }
+        if (point->encrypted)
+            rc = encrypted_writer_create(&backup->keyring, file.out, ENCRYPTED_HEADER_LAST,
+                                         &encrypter);
         if (rc == 0)
-            rc = check_same_collection(backup, point);
-        if (rc == 0) {
-            unwritable = true;
-            rc = point_writer_end(&writer);
-        }
-        *point = writer.point;
-        point_writer_fini(&writer);
-        rc = atomic_file_close(&file, rc);
+            rc = write_contents(backup,
+                                encrypter != NULL ? encrypted_writer_stream(encrypter) : file.out,
+                                point, &unwritable);
+        rc = atomic_file_close(&file, encrypted_writer_destroy(encrypter, rc));
     }
     if (rc != 0 && unwritable)
         report_error(rc, "cannot write %s: %s; the earlier points are intact", path,
@@ -165,7 +186,9 @@ static int continue_chain(const struct backup *backup, const struct catalog_entr
         report_message("%s: point %u is of another collection with this name, so this backup is a "
                        "full one",
                        point->collection, last->number);
-    if (same && !due) {
+    /* A chain has one master key, so that an old key can be removed together with its chains. */
+    bool same_key = chain.encrypted == point->encrypted && chain.point.key_id == point->key_id;
+    if (same && same_key && !due) {
         point->parent = chain.point.id;
         point->from = chain.point.to;
     }
@@ -193,8 +216,11 @@ static int back_up(struct backup *backup, const struct kho_collection_info *coll
     const struct catalog_entry *last = catalog_find(&backup->catalog, collection->name, 0);
     struct point point = {.number = last != NULL ? last->number + 1 : 1,
                           .settings = *collection,
-                          .started_ms = health_now_ms()};
+                          .started_ms = health_now_ms(),
+                          .encrypted = backup->keyring.count > 0};
     int rc = 0;
+    if (point.encrypted)
+        point.key_id = key_id_short(&backup->keyring.keys[0].id);
     arc4random_buf(&point.id, sizeof point.id);
     point.id |= 1;
     memcpy(point.cluster, backup->remote.cluster, sizeof point.cluster);
@@ -256,7 +282,7 @@ static int back_up_all(struct backup *backup)
 static int run_backup(struct backup *backup, const struct args *args, const char *dir)
 {
     signal(SIGXFSZ, SIG_IGN); /* the write that raises it also returns an error */
-    int code = exit_code_for_status(catalog_init_locked(&backup->catalog, dir));
+    int code = exit_code_for_status(catalog_init_locked(&backup->catalog, dir, &backup->keyring));
     if (code == EXIT_OK)
         code = remote_open(&backup->remote, args);
     if (code == EXIT_OK)
@@ -293,7 +319,7 @@ static int check_points(struct backup *backup)
 
 static int run_check(struct backup *backup, const char *dir)
 {
-    int code = exit_code_for_status(catalog_init(&backup->catalog, dir));
+    int code = exit_code_for_status(catalog_init(&backup->catalog, dir, &backup->keyring));
     if (code == EXIT_OK && backup->catalog.count == 0)
         code = report_error(KHO_ENOCOLLECTION, "%s holds no backup", dir);
     for (size_t i = 0; code == EXIT_OK && i < backup->name_count; i++)
@@ -316,9 +342,12 @@ static int run_with(const struct args *args, const struct args *words)
                             .full = args_flag(args, "full")};
     if (!args_long_duration(args, "full-every", &backup.full_every_ms))
         return EXIT_USAGE;
+    int code = key_options_load(args, &backup.keyring);
+    if (code != EXIT_OK)
+        return code;
     backup.points = exit_if_null(json_array());
-    int code = args_flag(args, "check") ? run_check(&backup, words->words[0])
-                                        : run_backup(&backup, args, words->words[0]);
+    code = args_flag(args, "check") ? run_check(&backup, words->words[0])
+                                    : run_backup(&backup, args, words->words[0]);
     if (args_flag(args, "json")) {
         print_set_json_stream(stdout); /* the option may come from the file */
         print_json_result(json_pack("{s:O}", "points", backup.points), true);
@@ -343,6 +372,7 @@ static const struct option_spec backup_options[] = {
     {"check", NULL, "Verify the files and list the points. This needs no cluster."},
     {"full", NULL, "Take a full backup, which starts a new chain."},
     {"full-every", "TIME", "Take a full backup if the last full one is older than this."},
+    KEY_OPTIONS("Encrypt new points, and read older ones, with"),
     {"config", "FILE", "Read KHO_CLUSTER, KHO_ETCD and KHO_BACKUP (further arguments) from FILE."},
     {NULL, NULL, NULL},
 };
@@ -357,7 +387,7 @@ const struct command command_backup = {
         "mode is register or the changes are no longer known.\n\n"
         "A point has every write that was acknowledged before its backup began. It may have later "
         "ones, so it is not a snapshot. A backup that fails or is killed leaves the earlier points "
-        "intact. The files are compressed, but not encrypted.",
+        "intact. The files are compressed. With a master key, they are also encrypted.",
     .examples = "kho backup /srv/backup\n"
                 "kho backup /srv/backup people orders --full-every 7d\n"
                 "kho backup /srv/backup --check",

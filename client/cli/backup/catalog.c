@@ -83,6 +83,7 @@ static int list_points(struct catalog *catalog)
             (void)unlink(path); /* if it stays, it only wastes space */
         if (name_parse(files[i]->d_name, "", &entry)) {
             entry.path = path;
+            entry.keyring = catalog->keyring;
             catalog->entries[catalog->count++] = entry;
         } else {
             free(path);
@@ -94,9 +95,9 @@ static int list_points(struct catalog *catalog)
     return 0;
 }
 
-int catalog_init(struct catalog *catalog, const char *dir)
+int catalog_init(struct catalog *catalog, const char *dir, const struct keyring *keyring)
 {
-    *catalog = (struct catalog){.dir = dir, .lock = -1};
+    *catalog = (struct catalog){.dir = dir, .keyring = keyring, .lock = -1};
     return list_points(catalog);
 }
 
@@ -133,9 +134,9 @@ static int lock_directory(struct catalog *catalog)
     return rc;
 }
 
-int catalog_init_locked(struct catalog *catalog, const char *dir)
+int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring)
 {
-    *catalog = (struct catalog){.dir = dir, .lock = -1};
+    *catalog = (struct catalog){.dir = dir, .keyring = keyring, .lock = -1};
     int rc = create_directory(dir);
     if (rc == 0)
         rc = lock_directory(catalog);
@@ -180,7 +181,13 @@ const struct catalog_entry *catalog_find(const struct catalog *catalog, const ch
 /* Prints the reader's error if `rc` is one, and returns `rc`. */
 static int report_read(const struct catalog_file *file, int rc)
 {
-    const char *path = file->entry->path;
+    const char *path = file->entry->path, *problem;
+    int refusal =
+        rc < 0 && file->decrypter != NULL ? encrypted_reader_error(file->decrypter, &problem) : 0;
+    if (refusal != 0) {
+        report_error(refusal, "%s: %s", path, problem);
+        return refusal;
+    }
     if (rc == KHO_ECHECKSUM)
         report_error(rc, "%s is damaged at offset %llu: %s; replace it with an intact copy", path,
                      (unsigned long long)file->reader.offset, file->reader.problem);
@@ -189,12 +196,53 @@ static int report_read(const struct catalog_file *file, int rc)
     return rc;
 }
 
+static ssize_t read_stored(void *arg, uint8_t *to, size_t space)
+{
+    FILE *stored = arg;
+    size_t got = fread(to, 1, space, stored);
+    return ferror(stored) ? -EIO : (ssize_t)got;
+}
+
+/* report_read() gets the cause of a failure from the decrypter. */
+static ssize_t read_decrypted(void *decrypter, char *to, size_t space)
+{
+    ssize_t got = encrypted_reader_read(decrypter, (uint8_t *)to, space);
+    if (got >= 0)
+        return got;
+    errno = EIO;
+    return -1;
+}
+
+/* Opens the file, and reads the point's header. */
+static int open_point(struct catalog_file *file)
+{
+    const cookie_io_functions_t functions = {.read = read_decrypted};
+    uint8_t start[ENCRYPTED_HEADER] = {0};
+    struct stat status;
+    file->stored = fopen(file->entry->path, "re");
+    if (file->stored == NULL || fstat(fileno(file->stored), &status) != 0 ||
+        pread(fileno(file->stored), start, sizeof start, 0) < 0)
+        return -errno;
+    uint32_t key_id;
+    if (!encrypted_key_id(start, &key_id))
+        return point_reader_init(&file->reader, file->stored, (uint64_t)status.st_size);
+    int rc =
+        encrypted_reader_create(file->entry->keyring, read_stored, file->stored, &file->decrypter);
+    if (rc != 0)
+        return rc;
+    rc =
+        point_reader_init(&file->reader, exit_if_null(fopencookie(file->decrypter, "r", functions)),
+                          encrypted_contents_size((uint64_t)status.st_size));
+    file->reader.point.encrypted = true;
+    file->reader.point.key_id = key_id;
+    return rc;
+}
+
 int catalog_file_open(struct catalog_file *file, const struct catalog_entry *entry)
 {
     const struct point *point = &file->reader.point;
     *file = (struct catalog_file){.entry = entry};
-    FILE *in = fopen(entry->path, "re");
-    int rc = report_read(file, in != NULL ? point_reader_init(&file->reader, in) : -errno);
+    int rc = report_read(file, open_point(file));
     if (rc != 0 || (strcmp(point->collection, entry->collection) == 0 &&
                     point->number == entry->number && (point->parent == 0) == entry->full))
         return rc;
@@ -211,8 +259,11 @@ int catalog_file_next(struct catalog_file *file, struct point_block *block)
 void catalog_file_close(struct catalog_file *file)
 {
     point_reader_fini(&file->reader);
-    if (file->reader.in != NULL)
+    if (file->decrypter != NULL)
         fclose(file->reader.in);
+    encrypted_reader_destroy(file->decrypter);
+    if (file->stored != NULL)
+        fclose(file->stored);
 }
 
 int catalog_verify(const struct catalog_entry *entry, struct point *ret_point)
@@ -226,7 +277,8 @@ int catalog_verify(const struct catalog_entry *entry, struct point *ret_point)
         while ((rc = point_reader_next(&file.reader, block)) > 0)
             progress_draw(&progress, file.reader.records, file.reader.offset, file.reader.offset);
         progress_clear(&progress);
-        if (report_read(&file, rc) == 0)
+        rc = report_read(&file, rc);
+        if (rc == 0)
             *ret_point = file.reader.point;
     }
     catalog_file_close(&file);
@@ -280,12 +332,17 @@ int catalog_chain(const struct catalog *catalog, const struct catalog_entry *las
     int rc = read_header(last, &point);
     if (rc != 0)
         return rc;
-    struct chain chain = {.first = last, .last = last, .point = point, .records = point.records};
+    struct chain chain = {.first = last,
+                          .last = last,
+                          .point = point,
+                          .records = point.records,
+                          .encrypted = point.encrypted};
     for (; !chain.first->full; chain.first--) {
         rc = catalog_previous(catalog, chain.first, &point, &point);
         if (rc != 0)
             return rc;
         chain.records += point.records;
+        chain.encrypted &= point.encrypted;
     }
     chain.full_started_ms = point.started_ms;
     *ret_chain = chain;

@@ -10,26 +10,30 @@
 #define KHO_CLIENT_CLI_BACKUP_CATALOG_H
 
 #include "client/cli/backup/point.h"
+#include "client/cli/encryption/encrypted_file.h"
 
 struct catalog_entry {
     char collection[COLLECTION_NAME_SIZE];
     uint32_t number;
     bool full;
     char *path;
+    const struct keyring *keyring; /* that of the catalog */
 };
 
 struct catalog {
     const char *dir;
+    const struct keyring *keyring;
     struct catalog_entry *entries; /* sorted by collection, and then by number */
     size_t count;
     int lock; /* the file descriptor of the lock file, or -1 */
 };
 
-/* Lists the directory, whose name is borrowed. Call catalog_fini() in any case. */
-int catalog_init(struct catalog *catalog, const char *dir);
+/* Lists the directory. Its name and the keyring, which may be empty, are borrowed. Call
+ * catalog_fini() in any case. */
+int catalog_init(struct catalog *catalog, const char *dir, const struct keyring *keyring);
 /* Like catalog_init(), for a backup. It creates the directory if necessary, locks it against other
  * backups (-EBUSY), and removes the files that an interrupted backup has left. */
-int catalog_init_locked(struct catalog *catalog, const char *dir);
+int catalog_init_locked(struct catalog *catalog, const char *dir, const struct keyring *keyring);
 void catalog_fini(struct catalog *catalog);
 
 /* Returns the path for a point. The caller frees it. */
@@ -43,6 +47,8 @@ const struct catalog_entry *catalog_find(const struct catalog *catalog, const ch
 /* A point's file that is open for reading. */
 struct catalog_file {
     const struct catalog_entry *entry;
+    FILE *stored;                       /* the file as it is on the disk */
+    struct encrypted_reader *decrypter; /* NULL if the file is not encrypted */
     struct point_reader reader;
 };
 /* Reads the header into file->reader.point. Call catalog_file_close() in any case. */
@@ -63,6 +69,7 @@ struct chain {
     struct point point;                       /* the header of `last` */
     uint64_t full_started_ms;                 /* when `first` began */
     uint64_t records;                         /* in all points */
+    bool encrypted;                           /* all points are encrypted */
 };
 /* Finds the chain that ends with `last`. It checks the headers and the sizes of the files, but does
  * not read their blocks. */

@@ -213,19 +213,16 @@ static int read_bytes(struct point_reader *reader, uint8_t *to, size_t len)
     return ferror(reader->in) ? stream_error() : damaged(reader, "the file is truncated");
 }
 
-static int check_size(struct point_reader *reader)
+static int check_size(struct point_reader *reader, uint64_t size)
 {
-    off_t size = fseeko(reader->in, 0, SEEK_END) == 0 ? ftello(reader->in) : -1;
-    if (size < 0 || fseeko(reader->in, POINT_HEADER, SEEK_SET) != 0)
-        return stream_error();
-    if ((uint64_t)size == reader->point.size)
+    if (size == reader->point.size)
         return 0;
-    reader->offset = kho_min((uint64_t)size, reader->point.size);
-    return damaged(reader, (uint64_t)size < reader->point.size ? "the file is truncated"
-                                                               : "data follows the last block");
+    reader->offset = kho_min(size, reader->point.size);
+    return damaged(reader, size < reader->point.size ? "the file is truncated"
+                                                     : "data follows the last block");
 }
 
-int point_reader_init(struct point_reader *reader, FILE *in)
+int point_reader_init(struct point_reader *reader, FILE *in, uint64_t size)
 {
     uint8_t header[POINT_HEADER];
     *reader = (struct point_reader){.in = in};
@@ -243,7 +240,7 @@ int point_reader_init(struct point_reader *reader, FILE *in)
     if (!header_decode(header, &reader->point))
         return damaged(reader, "the header is invalid");
     reader->offset = POINT_HEADER;
-    return check_size(reader);
+    return check_size(reader, size);
 }
 
 /* Returns the length of the record that starts the `len` bytes, or 0 if it is invalid. */

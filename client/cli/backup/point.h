@@ -1,7 +1,8 @@
 /* point.h: writes and reads the file of one backup point. A point holds either all records of a
  * collection (a full point), or the changes since the previous point (an incremental point).
  *
- * Numbers are little-endian. The file is a header, followed by blocks up to its end.
+ * Numbers are little-endian. The file is a header, followed by blocks up to its end. If the backup
+ * has a master key, all of this is the contents of an encrypted file (encrypted_file.h).
  *
  *   off len header
  *     0   4 magic           "khoB"
@@ -72,6 +73,9 @@ struct point {
     struct kho_collection_info settings; /* its `name` is not used */
     uint64_t started_ms, records, size;
     struct kho_feed_cursor from, to;
+    /* Not part of the header: the file is encrypted, and this is the short id of its master key. */
+    bool encrypted;
+    uint32_t key_id;
 };
 
 /* Returns true if `point` holds the changes since `previous`. */
@@ -113,9 +117,10 @@ struct point_reader {
     const char *problem; /* after KHO_ECHECKSUM or KHO_EVERSION: what is wrong at `offset` */
 };
 
-/* Reads the header, and compares the file's size with it. `in` is borrowed. Returns 0, KHO_EVERSION
- * (a newer format), KHO_ECHECKSUM (any damage) or -errno. Call point_reader_fini() in any case. */
-int point_reader_init(struct point_reader *reader, FILE *in);
+/* Reads the header, and compares the file's `size` with it. `in` is borrowed. Returns 0,
+ * KHO_EVERSION (a newer format), KHO_ECHECKSUM (any damage) or -errno. Call point_reader_fini() in
+ * any case. */
+int point_reader_init(struct point_reader *reader, FILE *in, uint64_t size);
 /* Reads and verifies the next block. Returns 1, 0 at the end, KHO_ECHECKSUM or -errno. */
 int point_reader_next(struct point_reader *reader, struct point_block *block);
 void point_reader_fini(struct point_reader *reader);

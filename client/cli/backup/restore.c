@@ -14,6 +14,7 @@
 #include "client/cli/backup/backup.h"
 #include "client/cli/backup/catalog.h"
 #include "client/cli/backup/copy.h"
+#include "client/cli/encryption/key_options.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"
@@ -29,6 +30,7 @@ struct slot {
 struct restore {
     const char *name; /* the name that the collection gets */
     bool take_over;
+    struct keyring keyring;
     struct chain chain;
     struct kho_collection_info settings;
     struct remote remote;
@@ -242,6 +244,11 @@ static int select_chain(struct restore *restore, const struct catalog *catalog,
             KHO_ENOCOLLECTION, "%s holds no %s of %s; 'kho backup %s --check' lists its points",
             catalog->dir, number != 0 ? "such point" : "backup", collection, catalog->dir);
     int rc = catalog_chain(catalog, last, &restore->chain);
+    if (rc == 0 && restore->keyring.count > 0 && !restore->chain.encrypted)
+        return report_error(KHO_ECHECKSUM,
+                            "the chain of %s is not encrypted, so it could be forged; if you trust "
+                            "it, repeat the command without a key",
+                            last->path);
     restore->settings = restore->chain.point.settings;
     if (args_flag(args, "to-cas"))
         restore->settings.mode = KHO_MODE_CAS;
@@ -261,7 +268,9 @@ static int restore_run(const struct args *args)
     struct restore *restore = exit_if_null(calloc(1, sizeof *restore));
     restore->name = name;
     restore->take_over = args_flag(args, "take-over");
-    int code = exit_code_for_status(catalog_init(&catalog, args->words[0]));
+    int code = exit_code_for_status(catalog_init(&catalog, args->words[0], &restore->keyring));
+    if (code == EXIT_OK)
+        code = key_options_load(args, &restore->keyring);
     if (code == EXIT_OK)
         code = select_chain(restore, &catalog, args);
     if (code == EXIT_OK)
@@ -285,6 +294,7 @@ static const struct option_spec restore_options[] = {
      "If a collection has the name, rename that one to NAME.ID at the moment when the restored one "
      "is complete."},
     {"to-cas", NULL, "Give the restored collection the mode cas, even if the original had not."},
+    KEY_OPTIONS("Decrypt the backup with"),
     {NULL, NULL, NULL},
 };
 

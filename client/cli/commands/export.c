@@ -11,6 +11,8 @@
 
 #include "client/cli/cluster/connect.h"
 #include "client/cli/commands/commands.h"
+#include "client/cli/encryption/encrypted_file.h"
+#include "client/cli/encryption/key_options.h"
 #include "client/cli/transfer/csv_layout.h"
 #include "client/cli/transfer/format.h"
 #include "client/cli/transfer/format_json_text.h"
@@ -27,6 +29,7 @@ struct exporting {
     struct csv_layout layout;  /* what to write for csv and tsv */
     char key_column[24];       /* the validator's key field for csv and tsv */
     struct progress progress;
+    struct keyring keyring; /* if it is not empty, the output is encrypted */
     FILE *out;
     struct kho_scan *scan;    /* NULL if a listing is used instead */
     struct kho_cursor cursor; /* where the listing continues */
@@ -221,6 +224,32 @@ static int export_pages(struct exporting *ex, struct connection *connection)
     return more_serious_exit_code(ex->exit, exit_code_for_status(ex->status));
 }
 
+/* Like export_pages(), but it encrypts the output if there is a master key. */
+static int export_stream(struct exporting *ex, struct connection *connection)
+{
+    struct encrypted_writer *writer;
+    if (ex->keyring.count == 0)
+        return export_pages(ex, connection);
+    int code = EXIT_OTHER;
+    int rc = encrypted_writer_create(&ex->keyring, ex->out, ENCRYPTED_SEQUENTIAL, &writer);
+    if (rc == 0) {
+        ex->out = encrypted_writer_stream(writer);
+        code = export_pages(ex, connection);
+        rc = encrypted_writer_destroy(writer, ex->write_error != 0 ? -ex->write_error : ex->status);
+    }
+    if (rc != ex->status)
+        ex->write_error = -rc;
+    return code;
+}
+
+static int export_to_stdout(struct exporting *ex, struct connection *connection)
+{
+    int code = export_stream(ex, connection);
+    if (ex->write_error == 0)
+        return code;
+    return report_error(-ex->write_error, "cannot write the output: %s", strerror(ex->write_error));
+}
+
 /* Exports the collection to `file`, and returns an exit code. Sets *ret_kept to true if the output
  * was kept: as `file`, or as FILE.part if the export is incomplete. */
 static int export_to_file(struct exporting *ex, struct connection *connection, const char *file,
@@ -235,7 +264,7 @@ static int export_to_file(struct exporting *ex, struct connection *connection, c
     static char buffer[256 << 10]; /* large enough to write a page of records in one system call */
     ex->out = atomic.out;
     setvbuf(ex->out, buffer, _IOFBF, sizeof buffer);
-    int code = export_pages(ex, connection);
+    int code = export_stream(ex, connection);
     int error = ex->write_error != 0 ? -ex->write_error : ex->status;
     if (error != 0 || is_complete(ex) || atomic.part == NULL) {
         rc = atomic_file_close(&atomic, error);
@@ -394,6 +423,9 @@ static int export_run(const struct args *args)
     if (!args_size(args, "memory", &ex.memory) ||
         !parse_delimiter_option(args, &validator.csv.delimiter))
         return EXIT_USAGE;
+    code = key_options_load(args, &ex.keyring);
+    if (code != EXIT_OK)
+        return code;
     struct connection *connection = connection_open(args, &code);
     if (connection == NULL)
         return code;
@@ -403,8 +435,8 @@ static int export_run(const struct args *args)
     progress_init(&ex.progress, "export", 0);
     bool kept = code == 0 && !to_file;
     if (code == 0)
-        code =
-            to_file ? export_to_file(&ex, connection, file, &kept) : export_pages(&ex, connection);
+        code = to_file ? export_to_file(&ex, connection, file, &kept)
+                       : export_to_stdout(&ex, connection);
     splitter_fini(&ex.validator);
     free(ex.layout.header);
     connection_close(connection);
@@ -429,6 +461,7 @@ static const struct option_spec export_options[] = {
     {"memory", "SIZE",
      "Memory limit (default: 512M). The export slows down if this is less than 30 bytes times the "
      "number of records in one shard of a node."},
+    KEY_OPTIONS("Encrypt the output with the first of"),
     {NULL, NULL, NULL},
 };
 

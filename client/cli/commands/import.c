@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "client/cli/commands/commands.h"
+#include "client/cli/encryption/key_options.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/transfer/csv_layout.h"
 #include "client/cli/transfer/format_reader.h"
@@ -246,7 +247,9 @@ static int import_command(const struct args *args)
     options.store_all = args_flag(args, "all");
     options.drop_expiry = args_flag(args, "no-expiry");
     options.allow_duplicates = args_flag(args, "allow-duplicates");
-    int code = open_source(&options);
+    int code = key_options_load(args, &options.keyring);
+    if (code == 0)
+        code = open_source(&options);
     if (code == 0 && args_flag(args, "dry-run")) {
         code = import_dry_run(&options, &result);
         print_result(args, &result);
@@ -275,6 +278,7 @@ static const struct option_spec import_options_table[] = {
     {"rate", "N", "Import at most N records per second."},
     {"batch", "N", "Records per call (default: 1000)."},
     {"all", NULL, "Store every record without checking whether the cluster already has it."},
+    KEY_OPTIONS("Decrypt an encrypted export with"),
     {NULL, NULL, NULL},
 };
 

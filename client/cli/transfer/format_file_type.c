@@ -93,6 +93,7 @@ const char *detect_signature(const uint8_t *sample, size_t len)
         {0, "7z\xBC\xAF", true, "a 7-Zip archive; extract it first"},
         {0, "Rar!\x1A", true, "a RAR archive; extract it first"},
         {257, "ustar", false, "a tar archive; extract it first"},
+        {0, "khoE\x01", true, "encrypted; give its master key with --key-file"},
         {0, "%PDF-", true, "a PDF document" CONVERT},
         {0, "PAR1", false, "a Parquet file" CONVERT},
         {0, "ARROW1", false, "an Arrow file" CONVERT},

@@ -50,6 +50,8 @@ static int refill(struct format_reader *reader, struct reader_buffer *buffer, st
 static ssize_t read_file(struct format_reader *reader, uint8_t *to, size_t space)
 {
     ssize_t got = reader->read(reader->read_arg, to, space);
+    if (got < 0 && reader->read_problem != NULL)
+        return fail(reader, "%s", reader->read_problem);
     if (got < 0 && got != -EAGAIN)
         return fail(reader, "cannot read the file: %s", strerror((int)-got));
     return got;

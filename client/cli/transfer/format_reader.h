@@ -25,6 +25,7 @@ struct format_reader {
     struct splitter splitter; /* its `message` also explains the reader's errors */
     format_reader_read_fn read;
     void *read_arg;
+    const char *read_problem;   /* the callback may set this to describe its error */
     struct reader_buffer file;  /* as read */
     struct reader_buffer plain; /* decompressed, in the file's encoding */
     enum { READER_UNKNOWN, READER_UNCOMPRESSED, READER_GZIP } compression;

@@ -37,6 +37,7 @@ struct import {
     struct connection *connection;
     const struct import_options *options;
     struct import_counts counts;
+    struct encrypted_reader *decrypter; /* NULL without a master key */
     struct format_reader reader;
     struct progress progress;
     struct key_set key_set;
@@ -337,10 +338,34 @@ static ssize_t read_cb(void *arg, uint8_t *to, size_t space)
     }
 }
 
+/* The reader's callback for an encrypted file. */
+static ssize_t decrypt_cb(void *arg, uint8_t *to, size_t space)
+{
+    struct import *im = arg;
+    const char *problem;
+    if (im->decrypter == NULL) {
+        int rc = encrypted_reader_create(&im->options->keyring, read_cb, im, &im->decrypter);
+        if (rc != 0)
+            return rc;
+    }
+    ssize_t got = encrypted_reader_read(im->decrypter, to, space);
+    if (encrypted_reader_error(im->decrypter, &problem) != 0)
+        im->reader.read_problem = problem;
+    return got;
+}
+
 static void start_reader(struct import *im)
 {
     im->read_bytes = 0;
-    format_reader_init(&im->reader, &im->options->splitter, im->options->encoding, read_cb, im);
+    format_reader_init(&im->reader, &im->options->splitter, im->options->encoding,
+                       im->options->keyring.count > 0 ? decrypt_cb : read_cb, im);
+}
+
+static void end_reader(struct import *im)
+{
+    format_reader_fini(&im->reader);
+    encrypted_reader_destroy(im->decrypter);
+    im->decrypter = NULL;
 }
 
 static void readable_cb(uv_poll_t *poll, int status, int events)
@@ -488,7 +513,7 @@ static void look_ahead(struct import *im)
         }
     }
     im->looked_ahead = true;
-    format_reader_fini(&im->reader);
+    end_reader(im);
     start_reader(im);
     if (lseek(im->options->fd, 0, SEEK_SET) != 0) {
         report_message("cannot seek to the start of %s: %s", source, strerror(errno));
@@ -523,7 +548,7 @@ static struct import *import_create(const struct import_options *options)
 
 static void import_destroy(struct import *im)
 {
-    format_reader_fini(&im->reader);
+    end_reader(im);
     key_set_fini(&im->key_set);
     free(im);
 }

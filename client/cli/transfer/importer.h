@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 #include "client/cli/cluster/connect.h"
+#include "client/cli/encryption/encrypted_file.h"
 #include "client/cli/transfer/csv_layout.h"
 #include "client/cli/transfer/format.h"
 #include "client/cli/util/progress.h"
@@ -14,7 +15,8 @@
 struct import_options {
     const char *collection;
     struct splitter_options splitter;
-    const char *encoding; /* as for format_reader_init */
+    const char *encoding;   /* as for format_reader_init */
+    struct keyring keyring; /* if it is not empty, the file must be encrypted */
     int fd;
     bool regular;          /* a file that can be read twice */
     uint64_t size;         /* size of a regular file */

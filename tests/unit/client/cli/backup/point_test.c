@@ -72,7 +72,7 @@ static long read_file(uint8_t *bytes, size_t len, const struct kho_result *recor
     struct point_reader reader;
     size_t count = 0;
     FILE *in = fmemopen(bytes, len, "r");
-    int rc = point_reader_init(&reader, in);
+    int rc = point_reader_init(&reader, in, len);
     while (rc == 0 && (rc = point_reader_next(&reader, &g_block)) > 0) {
         for (size_t i = 0; i < g_block.count; i++)
             assert_record(&g_block.records[i], &records[count++ % distinct]);
@@ -91,7 +91,7 @@ static void test_header(void **state)
     const struct point *point = &reader.point;
     (void)state;
     FILE *in = fmemopen(file.bytes, file.len, "r");
-    assert_int_equal(point_reader_init(&reader, in), 0);
+    assert_int_equal(point_reader_init(&reader, in, file.len), 0);
     assert_string_equal(point->collection, HEADER.collection);
     assert_true(point->id == 77 && point->parent == 76 && point->number == 4);
     assert_true(point->settings.id == 9 && point->settings.mode == KHO_MODE_CAS);
