@@ -15,6 +15,7 @@
 #include "client/cli/backup/catalog.h"
 #include "client/cli/backup/copy.h"
 #include "client/cli/encryption/key_options.h"
+#include "client/cli/erasure/erased.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"
@@ -32,6 +33,8 @@ struct restore {
     bool take_over;
     struct keyring keyring;
     struct chain chain;
+    struct erased erased;
+    uint64_t erased_count; /* records that were left out */
     struct kho_collection_info settings;
     struct remote remote;
     uint32_t replaced_id; /* of the collection that has the name now, or 0 */
@@ -91,6 +94,18 @@ static void slot_start(struct restore *restore, struct slot *slot)
     progress_draw(&restore->progress, restore->records, restore->bytes, restore->records);
 }
 
+static void leave_out_erased(struct restore *restore, struct point_block *block)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < block->count; i++) {
+        const struct kho_result *record = &block->records[i];
+        if (!erased_contains(&restore->erased, record->key, record->key_len, record->version))
+            block->records[kept++] = *record;
+    }
+    restore->erased_count += block->count - kept;
+    block->count = kept;
+}
+
 static int copy_point(struct restore *restore, const struct catalog_entry *entry)
 {
     struct catalog_file file;
@@ -100,6 +115,7 @@ static int copy_point(struct restore *restore, const struct catalog_entry *entry
         rc = slot_finish(restore, slot);
         if (rc != 0 || (rc = catalog_file_next(&file, &slot->block)) <= 0)
             break;
+        leave_out_erased(restore, &slot->block);
         slot_start(restore, slot);
         rc = 0;
     }
@@ -220,12 +236,15 @@ static void print_restored(const struct restore *restore, bool json)
         member_set_count(result, "point", point->number);
         member_set_count(result, "started_at_ms", point->started_ms);
         member_set_count(result, "records", restore->records);
+        member_set_count(result, "erased", restore->erased_count);
         print_json_result(result, false);
         return;
     }
     printf("restored %s to point %u of %s; %s record%s applied\n", restore->name, point->number,
            clock_time(point->started_ms, true, &time), human_count(restore->records, &records),
            plural(restore->records));
+    if (restore->erased_count > 0)
+        printf("left out %s erased record%s\n", human_count(restore->erased_count, &records), plural(restore->erased_count));
     if (restore->replaced_id != 0)
         printf("the previous collection is now named %s\n", replaced);
 }
@@ -252,7 +271,10 @@ static int select_chain(struct restore *restore, const struct catalog *catalog,
     restore->settings = restore->chain.point.settings;
     if (args_flag(args, "to-cas"))
         restore->settings.mode = KHO_MODE_CAS;
-    return exit_code_for_status(rc);
+    if (rc != 0 || !args_flag(args, "erased"))
+        return exit_code_for_status(rc);
+    const struct erased_collection source = {collection, restore->chain.point.cluster, restore->settings.id};
+    return erased_load(&restore->erased, args_text(args, "erased"), &source);
 }
 
 static int restore_run(const struct args *args)
@@ -282,6 +304,7 @@ static int restore_run(const struct args *args)
     if (code == EXIT_OK)
         print_restored(restore, args_flag(args, "json"));
     remote_fini(&restore->remote);
+    erased_fini(&restore->erased);
     catalog_fini(&catalog);
     free(restore);
     return code;
@@ -294,6 +317,7 @@ static const struct option_spec restore_options[] = {
      "If a collection has the name, rename that one to NAME.ID at the moment when the restored one "
      "is complete."},
     {"to-cas", NULL, "Give the restored collection the mode cas, even if the original had not."},
+    {"erased", "DIR", "Leave out the records that the receipts in DIR have erased."},
     KEY_OPTIONS("Decrypt the backup with"),
     {NULL, NULL, NULL},
 };

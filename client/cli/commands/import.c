@@ -176,6 +176,7 @@ static void print_result_json(const struct import_result *result, bool dry_run)
                   "stored", (json_int_t)counts->stored, "skipped", (json_int_t)counts->skipped,
                   "repeated", (json_int_t)counts->repeated, "failed", (json_int_t)counts->failed,
                   "bytes", (json_int_t)counts->bytes, "seconds", counts->seconds));
+    json_object_set_new(json, "erased", json_integer((json_int_t)counts->erased));
     if (layout->dialect.columns > 0)
         json_object_set_new(json, "delimiter",
                             has_delimiter(&layout->dialect)
@@ -199,6 +200,7 @@ static void print_result_json(const struct import_result *result, bool dry_run)
 static void print_result(const struct args *args, const struct import_result *result)
 {
     bool dry_run = args_flag(args, "dry-run");
+    struct small_text erased;
     if (args_flag(args, "json")) {
         print_result_json(result, dry_run);
         return;
@@ -209,6 +211,8 @@ static void print_result(const struct args *args, const struct import_result *re
         print_preview(result);
     else
         print_counts(&result->counts);
+    if (result->counts.erased > 0)
+        printf("left out %s erased record%s\n", human_count(result->counts.erased, &erased), plural(result->counts.erased));
 }
 
 /* Connects to the cluster, imports the file and prints the result. Returns an exit code. */
@@ -235,6 +239,16 @@ static int import_into_cluster(const struct args *args, struct import_options *o
     return code;
 }
 
+/* Reads the receipts that --erased names. Returns an exit code. */
+static int load_erased(const struct args *args, struct import_options *options)
+{
+    const char *path = args_text(args, "erased"), *name = args_text(args, "erased-from");
+    if (path == NULL)
+        return name == NULL ? EXIT_OK : report_error(CLI_EUSAGE, "--erased-from needs --erased DIR");
+    const struct erased_collection source = {.name = name != NULL ? name : options->collection};
+    return erased_load(&options->erased, path, &source);
+}
+
 static int import_command(const struct args *args)
 {
     struct import_options options = {.collection = args->words[0], .batch = 1000};
@@ -249,6 +263,8 @@ static int import_command(const struct args *args)
     options.allow_duplicates = args_flag(args, "allow-duplicates");
     int code = key_options_load(args, &options.keyring);
     if (code == 0)
+        code = load_erased(args, &options);
+    if (code == 0)
         code = open_source(&options);
     if (code == 0 && args_flag(args, "dry-run")) {
         code = import_dry_run(&options, &result);
@@ -257,6 +273,7 @@ static int import_command(const struct args *args)
         code = import_into_cluster(args, &options, &result);
     }
     free(result.layout.header);
+    erased_fini(&options.erased);
     if (options.fd > STDIN_FILENO)
         close(options.fd);
     return code;
@@ -278,6 +295,8 @@ static const struct option_spec import_options_table[] = {
     {"rate", "N", "Import at most N records per second."},
     {"batch", "N", "Records per call (default: 1000)."},
     {"all", NULL, "Store every record without checking whether the cluster already has it."},
+    {"erased", "DIR", "Leave out the keys that the receipts in DIR have erased."},
+    {"erased-from", "NAME", "Use the receipts of this collection (default: COLLECTION)."},
     KEY_OPTIONS("Decrypt an encrypted export with"),
     {NULL, NULL, NULL},
 };

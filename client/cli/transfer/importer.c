@@ -289,10 +289,18 @@ static size_t batch_capacity(const struct import *im)
     return (size_t)capacity;
 }
 
-/* Adds the current record to a batch, or skips it as a duplicate. Returns false if it must wait. */
+/* Returns true, and counts the current record, if a receipt has erased it. */
+static bool skip_erased(struct import *im)
+{
+    bool erased = erased_contains(&im->options->erased, im->record.key, im->record.key_len, (struct kho_version){0});
+    im->counts.erased += erased;
+    return erased;
+}
+
+/* Adds the current record to a batch, or skips it as erased or as a duplicate. Returns false if it must wait. */
 static bool add_to_batch(struct import *im)
 {
-    int decision = resolve_duplicate(im);
+    int decision = skip_erased(im) ? 0 : resolve_duplicate(im);
     if (decision < 0) {
         im->waits_for_batches = true;
         send_current(im);
@@ -654,7 +662,7 @@ int import_dry_run(const struct import_options *options, struct import_result *r
         if (entry->number != UINT64_MAX)
             count_duplicate(im, "an earlier");
         entry->number = im->counts.records++;
-        if (ret_result->key_count < IMPORT_PREVIEW_KEYS) {
+        if (!skip_erased(im) && ret_result->key_count < IMPORT_PREVIEW_KEYS) {
             size_t i = ret_result->key_count++;
             memcpy(ret_result->keys[i].bytes, im->record.key, im->record.key_len);
             ret_result->keys[i].len = im->record.key_len;

@@ -1,0 +1,36 @@
+/* erased.h: the records that receipts have erased, which a restore or an import must leave out.
+ *
+ * The receipts are not verified. A forged one could only make the command skip records, and the
+ * admin has chosen it. */
+#ifndef KHO_CLIENT_CLI_ERASURE_ERASED_H
+#define KHO_CLIENT_CLI_ERASURE_ERASED_H
+
+#include <stdbool.h>
+
+#include "client/cli/erasure/receipt_files.h"
+
+/* The collection whose receipts count. It matches by name, or by cluster and id. */
+struct erased_collection {
+    const char *name;
+    const uint8_t *cluster; /* 16 bytes, or NULL if it and the id are unknown */
+    uint32_t id;
+};
+
+/* A zeroed struct erases nothing. */
+struct erased {
+    struct receipt_files files;
+    struct erased_entry *entries; /* the keys and groups of the matching receipts, sorted */
+    size_t count;
+    bool separators[256]; /* the bytes that end a group of some receipt */
+};
+
+/* Reads the receipt in the file `path`, or those in the directory `path`, into a zeroed struct.
+ * Returns an exit code, after printing any error. Call erased_fini() in any case. */
+int erased_load(struct erased *erased, const char *path,
+                const struct erased_collection *collection);
+/* Returns true if a receipt erases this record. Pass the version zero if it is unknown. */
+bool erased_contains(const struct erased *erased, const void *key, size_t key_len,
+                     struct kho_version version);
+void erased_fini(struct erased *erased);
+
+#endif
