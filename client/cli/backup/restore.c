@@ -244,7 +244,8 @@ static void print_restored(const struct restore *restore, bool json)
            clock_time(point->started_ms, true, &time), human_count(restore->records, &records),
            plural(restore->records));
     if (restore->erased_count > 0)
-        printf("left out %s erased record%s\n", human_count(restore->erased_count, &records), plural(restore->erased_count));
+        printf("left out %s erased record%s\n", human_count(restore->erased_count, &records),
+               plural(restore->erased_count));
     if (restore->replaced_id != 0)
         printf("the previous collection is now named %s\n", replaced);
 }
@@ -273,7 +274,8 @@ static int select_chain(struct restore *restore, const struct catalog *catalog,
         restore->settings.mode = KHO_MODE_CAS;
     if (rc != 0 || !args_flag(args, "erased"))
         return exit_code_for_status(rc);
-    const struct erased_collection source = {collection, restore->chain.point.cluster, restore->settings.id};
+    const struct erased_collection source = {collection, restore->chain.point.cluster,
+                                             restore->settings.id};
     return erased_load(&restore->erased, args_text(args, "erased"), &source);
 }
 

@@ -212,7 +212,8 @@ static void print_result(const struct args *args, const struct import_result *re
     else
         print_counts(&result->counts);
     if (result->counts.erased > 0)
-        printf("left out %s erased record%s\n", human_count(result->counts.erased, &erased), plural(result->counts.erased));
+        printf("left out %s erased record%s\n", human_count(result->counts.erased, &erased),
+               plural(result->counts.erased));
 }
 
 /* Connects to the cluster, imports the file and prints the result. Returns an exit code. */
@@ -244,7 +245,8 @@ static int load_erased(const struct args *args, struct import_options *options)
 {
     const char *path = args_text(args, "erased"), *name = args_text(args, "erased-from");
     if (path == NULL)
-        return name == NULL ? EXIT_OK : report_error(CLI_EUSAGE, "--erased-from needs --erased DIR");
+        return name == NULL ? EXIT_OK
+                            : report_error(CLI_EUSAGE, "--erased-from needs --erased DIR");
     const struct erased_collection source = {.name = name != NULL ? name : options->collection};
     return erased_load(&options->erased, path, &source);
 }

@@ -292,12 +292,14 @@ static size_t batch_capacity(const struct import *im)
 /* Returns true, and counts the current record, if a receipt has erased it. */
 static bool skip_erased(struct import *im)
 {
-    bool erased = erased_contains(&im->options->erased, im->record.key, im->record.key_len, (struct kho_version){0});
+    bool erased = erased_contains(&im->options->erased, im->record.key, im->record.key_len,
+                                  (struct kho_version){0});
     im->counts.erased += erased;
     return erased;
 }
 
-/* Adds the current record to a batch, or skips it as erased or as a duplicate. Returns false if it must wait. */
+/* Adds the current record to a batch, or skips it as erased or as a duplicate. Returns false if it
+ * must wait. */
 static bool add_to_batch(struct import *im)
 {
     int decision = skip_erased(im) ? 0 : resolve_duplicate(im);

@@ -18,7 +18,7 @@ struct import_options {
     struct splitter_options splitter;
     const char *encoding;   /* as for format_reader_init */
     struct keyring keyring; /* if it is not empty, the file must be encrypted */
-    struct erased erased; /* the records to leave out */
+    struct erased erased;   /* the records to leave out */
     int fd;
     bool regular;          /* a file that can be read twice */
     uint64_t size;         /* size of a regular file */
@@ -34,7 +34,7 @@ struct import_counts {
     uint64_t records; /* valid records in the input */
     uint64_t stored;
     uint64_t skipped;
-    uint64_t erased; /* records that were left out because a receipt has erased them */
+    uint64_t erased;   /* records that were left out because a receipt has erased them */
     uint64_t repeated; /* records replaced by a later one with the same key */
     uint64_t failed;   /* invalid records, and records that could not be stored */
     uint64_t bytes;    /* total size of the values stored */

@@ -1,0 +1,108 @@
+"""Encrypted backups and exports hide their records, need their key, and are refused after any change.
+A restore or an import leaves out the records that a receipt has erased."""
+
+import json
+import os
+import shutil
+
+from copies import check_equal, collections, records, refused
+from harness import KHO, Cluster, check, done, path, run, say
+
+HEADER, CHUNK = 104, 65536 + 16
+DIR, KEYS, OTHER_KEYS, RECEIPTS = path("backup"), path("keys"), path("other-keys"), path("receipts")
+KEY = ("--key-file", KEYS)
+for file in (KEYS, OTHER_KEYS):
+    run(KHO, "key", "add", file)
+cluster = Cluster(collection=None, secure=True)
+cluster.kho("collection", "create", "people", "--separator", "/")
+# Random text does not compress, so it would be visible in a backup that is not encrypted.
+rows = [{"id": "citizen%d/%s" % (n, part), "text": os.urandom(300).hex()} for n in range(200) for part in "ab"]
+cluster.kho("import", "people", "-", "--format", "jsonl", stdin="".join(json.dumps(row) + "\n" for row in rows).encode())
+
+
+def read(file):
+    with open(file, "rb") as opened:
+        return opened.read()
+
+
+def write(file, data):
+    with open(file, "wb") as opened:
+        opened.write(data)
+
+
+def visible(file):
+    data = read(file)
+    return sum(row["text"][:24].encode() in data for row in rows)
+
+
+def back_up(*args):
+    return cluster.kho("backup", DIR, "people", "--json", *args).json()["points"][0]
+
+
+say("a key starts a new chain, whose files reveal no record")
+check(back_up()["key"] is None and visible(path("backup", "people.000001.full")) > 100, "a plain backup shows records")
+first_key = back_up(*KEY)["key"]
+FULL = path("backup", "people.000002.full")
+check(first_key is not None and visible(FULL) == 0 and b"citizen" not in read(FULL), "an encrypted one shows none")
+cluster.kho("put", "people", "citizen0/a", "changed")
+check(not back_up(*KEY)["full"], "the next point continues the chain")
+expected = records(cluster, "people")
+cluster.kho("restore", DIR, "people", "--as", "restored", *KEY)
+check_equal(records(cluster, "restored"), expected, "the chain is restored")
+
+say("an export is encrypted in a file and in a pipe")
+EXPORT = path("people.kho")
+cluster.kho("export", "people", EXPORT, *KEY)
+piped = cluster.kho("export", "people", "-", "--format", "records", *KEY).out
+check(visible(EXPORT) == 0 and b"citizen" not in piped, "neither shows a record")
+cluster.kho("import", "from-file", EXPORT, "--create", *KEY)
+cluster.kho("import", "from-pipe", "-", "--format", "records", "--create", *KEY, stdin=piped)
+for name in ("from-file", "from-pipe"):
+    check_equal(records(cluster, name, False), records(cluster, "people", False), name + " equals the source")
+
+say("a missing or wrong key, a plain file and a changed file are refused, and nothing is written")
+before = collections(cluster).keys()
+for key in ((), ("--key-file", OTHER_KEYS)):
+    refused(cluster.kho("restore", DIR, "people", "--as", "x", "--json", *key, expect=6), "EWRONGKEY", first_key)
+    check("--key-file" in cluster.kho("import", "x", EXPORT, "--create", *key, expect=6).text, "the remedy is named")
+refused(cluster.kho("backup", DIR, "people", "--json", expect=6), "EWRONGKEY", "--full")
+refused(cluster.kho("restore", DIR, "people", "--point", "1", "--as", "x", "--json", *KEY, expect=5), "ECHECKSUM",
+        "not encrypted")
+shutil.copytree(DIR, path("bad"))
+for change in (lambda data: data[:HEADER + 2 * CHUNK],
+               lambda data: data[:-1],
+               lambda data: data[:-1] + bytes([data[-1] ^ 1]),
+               lambda data: data[:HEADER + CHUNK] + data[HEADER + 2 * CHUNK:HEADER + 3 * CHUNK] +
+               data[HEADER + CHUNK:HEADER + 2 * CHUNK] + data[HEADER + 3 * CHUNK:]):
+    write(path("bad", "people.000002.full"), change(read(FULL)))
+    write(path("bad.kho"), change(read(EXPORT)))
+    refused(cluster.kho("restore", path("bad"), "people", "--as", "x", "--json", *KEY, expect=5), "ECHECKSUM", "truncated")
+    check("truncated" in cluster.kho("import", "x", path("bad.kho"), "--create", *KEY, expect=6).text, "so is the export")
+check(collections(cluster).keys() == before, "no collection was created")
+
+say("after a rotation, the next backup starts a new chain, and the old one stays readable")
+run(KHO, "key", "add", KEYS)
+point = back_up(*KEY)
+check(point["full"] and point["key"] != first_key, "the new chain has the new key: %s" % point)
+listed = run(KHO, "backup", DIR, "--check", "--json", *KEY).json()["points"]
+check([entry["key"] for entry in listed] == [None, first_key, first_key, point["key"]], "--check shows the keys")
+
+say("receipts keep erased records out of a restore and an import")
+cluster.kho("del", "people", "citizen2/b")  # The backups still have it.
+cluster.kho("erase", "people", "citizen1/a", "citizen3/a", "--receipt", RECEIPTS)
+cluster.kho("erase", "people", "citizen2", "--group", "--receipt", RECEIPTS)
+cluster.kho("erase", "restored", "citizen4/a", "--receipt", RECEIPTS)
+cluster.kho("put", "people", "citizen3/a", "registered again")
+back_up(*KEY)
+result = cluster.kho("restore", DIR, "people", "--point", "3", "--as", "old", "--erased", RECEIPTS, "--json", *KEY)
+left = {key: row for key, row in expected.items() if key not in ("citizen1/a", "citizen2/a", "citizen2/b", "citizen3/a")}
+check_equal(records(cluster, "old"), left, "exactly the collection's erased records are missing")
+check(result.json()["erased"] == 4, "they are counted: %s" % result)
+cluster.kho("restore", DIR, "people", "--as", "new", "--erased", RECEIPTS, *KEY)
+check_equal(records(cluster, "new"), records(cluster, "people"), "a record from after the erasure is restored")
+result = cluster.kho("import", "imported", EXPORT, "--create", "--erased", RECEIPTS, "--erased-from", "people", "--json", *KEY)
+check(records(cluster, "imported").keys() == left.keys() and result.json()["erased"] == 4, "the import leaves them out")
+write(path("receipts", "damaged.receipt"), b"not a receipt")
+refused(cluster.kho("restore", DIR, "people", "--as", "x", "--erased", RECEIPTS, "--json", *KEY, expect=None), "ERECEIPT",
+        "damaged.receipt")
+done()
