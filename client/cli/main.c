@@ -16,6 +16,7 @@
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/encryption/key.h"
+#include "client/cli/erasure/commands.h"
 #include "client/cli/security/cert.h"
 #include "client/cli/security/policy.h"
 #include "client/cli/util/config.h"
@@ -76,6 +77,8 @@ static const struct {
     {&command_key_add, "Encryption at rest"},
     {&command_key_ls, NULL},
     {&command_key_rm, NULL},
+    {&command_erase, "Erasure"},
+    {&command_receipt_check, NULL},
     {&command_local_up, "Local test cluster"},
     {&command_local_down, NULL},
     {&command_local_status, NULL},
@@ -110,7 +113,8 @@ static void print_overview(void)
          "  2  usage error               7  no such collection or node\n"
          "  3  unavailable               8  the cluster is degraded\n"
          "  4  a write is in doubt       9  the condition of a write is false\n"
-         "                              10  access is denied, or a certificate is refused\n");
+         "                              10  access is denied, or a certificate is refused\n"
+         "                              11  a receipt is still open\n");
     help_print_text(
         "A TIME is written as 500ms, 10s, 5m, 2h, 14d or 5y, and a SIZE as 64K, 32M or 4G "
         "(powers of 1,024). 'kho help get' explains how keys are written.");

@@ -6,6 +6,9 @@
 
 #include <string.h>
 
+#include "client/cli/cluster/node_erase.h"
+#include "client/cli/cluster/topology.h"
+
 static void changed_cb(struct kho *client, int status, const struct kho_node_change_result *result,
                        void *arg)
 {
@@ -16,7 +19,7 @@ static void changed_cb(struct kho *client, int status, const struct kho_node_cha
     rebalance->done = true;
 }
 
-int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *wanted)
+static int commit(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
     rebalance->done = false;
     if (rebalance->stop)
@@ -27,6 +30,22 @@ int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *
         connection_wait(rebalance->connection, &rebalance->done);
         rc = rebalance->status;
     }
+    return rc;
+}
+
+int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *wanted)
+{
+    struct kho *client = rebalance->connection->client;
+    struct kho_node_change removal = *wanted;
+    struct kho_map_node node;
+    if (!rebalance->erases || wanted->verb != KHO_NODE_REMOVE || wanted->plan ||
+        !topology_find(client, wanted->name, &node))
+        return commit(rebalance, wanted);
+    int rc = node_erase(rebalance->connection, &removal);
+    if (rc == 0)
+        rc = commit(rebalance, &removal);
+    if (rc == 0)
+        node_report_lost(client, node.incarnation);
     return rc;
 }
 

@@ -10,6 +10,7 @@ struct rebalance {
     struct connection *connection;
     uint64_t max_rate; /* bytes per second, as in struct kho_repair_options */
     bool quiet;        /* do not show a progress line */
+    bool erases;       /* erase a node before it is removed, and print warnings (node_erase.h) */
     bool stop;         /* if set, the next commit or repair fails with KHO_ECANCELED */
 
     /* The results. */

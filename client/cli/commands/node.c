@@ -14,6 +14,7 @@
 #include <base/units.h>
 
 #include "client/cli/cluster/connect.h"
+#include "client/cli/cluster/node_erase.h"
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/cluster/rebalance.h"
@@ -634,7 +635,7 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
 /* Checks the options, connects and applies the change. Returns an exit code. */
 static int run(const struct args *args, struct kho_node_change *wanted, const char *outcome)
 {
-    struct rebalance rebalance = {.connection = NULL};
+    struct rebalance rebalance = {.erases = true};
     int code;
     if (!parse_max_rate(args, &rebalance.max_rate) ||
         (wanted->address != NULL && !check_address(wanted->address)))
@@ -869,6 +870,7 @@ const struct command command_node_remove = {
     .words = "node remove",
     .arguments = "NAME",
     .summary = "Remove a drained node, or cancel a join in progress.",
+    .details = NODE_ERASE_HELP,
     .examples = "kho node remove d",
     .options = plan_options,
     .words_min = 1,

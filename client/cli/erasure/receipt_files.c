@@ -80,6 +80,20 @@ int receipt_files_load(struct receipt_files *files, const char *path, const char
     return 0;
 }
 
+int receipt_files_require(struct receipt_files *files, const char *path, const char *ca_file)
+{
+    size_t first = files->count;
+    int status = receipt_files_load(files, path, ca_file);
+    if (status != 0)
+        return report_error(status, "cannot read the receipts in %s: %s", path, strerror(-status));
+    if (files->count == first)
+        return report_error(-ENOENT, "%s has no file whose name ends with " SUFFIX, path);
+    for (size_t i = first; i < files->count; i++)
+        if (files->files[i].status == KHO_ECERTFILES)
+            return report_error(KHO_ECERTFILES, "%s", files->files[i].error);
+    return 0;
+}
+
 void receipt_files_fini(struct receipt_files *files)
 {
     for (size_t i = 0; i < files->count; i++) {

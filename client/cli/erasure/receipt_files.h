@@ -21,6 +21,9 @@ struct receipt_files {
  * zeroed. They are verified unless `ca_file` is NULL. The caller must check the status of each
  * file. Returns 0, or -errno if `path` cannot be listed. It prints nothing. */
 int receipt_files_load(struct receipt_files *files, const char *path, const char *ca_file);
+/* Like receipt_files_load(), but prints an error if `path` cannot be listed or has no receipt, or
+ * if the CAs cannot be read. Returns an exit code. */
+int receipt_files_require(struct receipt_files *files, const char *path, const char *ca_file);
 void receipt_files_fini(struct receipt_files *files);
 
 /* Creates the directory unless it exists, and checks that it is writable. Returns 0 or -errno. */

@@ -109,6 +109,8 @@ const char *status_code_name(int status)
         return "ENOLOCAL";
     case CLI_EUNHEALTHY:
         return "EUNHEALTHY";
+    case CLI_EOPEN:
+        return "EOPEN";
     default:
         break;
     }
@@ -186,6 +188,7 @@ int exit_code_for_status(int status)
         return EXIT_DENIED;
     case CLI_EUNHEALTHY:
         return EXIT_DEGRADED;
+    case KHO_ERECEIPT:
     case KHO_EDAMAGED:
     case KHO_EUNKNOWN:
     case KHO_ECHECKSUM:
@@ -200,9 +203,9 @@ int exit_code_for_status(int status)
 
 int more_serious_exit_code(int a, int b)
 {
-    static const int order[] = {EXIT_DAMAGE,  EXIT_IN_DOUBT, EXIT_UNAVAILABLE, EXIT_DENIED,
-                                EXIT_OTHER,   EXIT_DEGRADED, EXIT_USAGE,       EXIT_NO_TARGET,
-                                EXIT_CHANGED, EXIT_NO_RECORD};
+    static const int order[] = {EXIT_DAMAGE,  EXIT_IN_DOUBT,  EXIT_UNAVAILABLE, EXIT_DENIED,
+                                EXIT_OTHER,   EXIT_DEGRADED,  EXIT_USAGE,       EXIT_NO_TARGET,
+                                EXIT_CHANGED, EXIT_NO_RECORD, EXIT_OPEN};
     for (size_t i = 0; i < sizeof order / sizeof order[0]; i++)
         if (a == order[i] || b == order[i])
             return order[i];
@@ -739,12 +742,17 @@ void print_set_json_stream(FILE *file)
 /* Returns the status to report for a command that exits with `code`. */
 static int final_status(int code)
 {
-    static const int defaults[] = {
-        [EXIT_NO_RECORD] = KHO_ENOTFOUND,      [EXIT_USAGE] = CLI_EUSAGE,
-        [EXIT_UNAVAILABLE] = KHO_EUNAVAILABLE, [EXIT_IN_DOUBT] = KHO_EINDOUBT,
-        [EXIT_DAMAGE] = KHO_EDAMAGED,          [EXIT_OTHER] = CLI_EFAILED,
-        [EXIT_NO_TARGET] = KHO_ENOCOLLECTION,  [EXIT_DEGRADED] = CLI_EUNHEALTHY,
-        [EXIT_CHANGED] = KHO_ECHANGED,         [EXIT_DENIED] = KHO_EDENIED};
+    static const int defaults[] = {[EXIT_NO_RECORD] = KHO_ENOTFOUND,
+                                   [EXIT_USAGE] = CLI_EUSAGE,
+                                   [EXIT_UNAVAILABLE] = KHO_EUNAVAILABLE,
+                                   [EXIT_IN_DOUBT] = KHO_EINDOUBT,
+                                   [EXIT_DAMAGE] = KHO_EDAMAGED,
+                                   [EXIT_OTHER] = CLI_EFAILED,
+                                   [EXIT_NO_TARGET] = KHO_ENOCOLLECTION,
+                                   [EXIT_DEGRADED] = CLI_EUNHEALTHY,
+                                   [EXIT_CHANGED] = KHO_ECHANGED,
+                                   [EXIT_DENIED] = KHO_EDENIED,
+                                   [EXIT_OPEN] = CLI_EOPEN};
     return code != EXIT_OK && final_report.status != 0 ? final_report.status : defaults[code];
 }
 

@@ -31,6 +31,7 @@ enum cli_error {
     CLI_ENONODE = -2002,    /* there is no node of that name */
     CLI_ENOLOCAL = -2003,   /* the directory holds no local cluster */
     CLI_EUNHEALTHY = -2004, /* the cluster is degraded, or a node has a condition */
+    CLI_EOPEN = -2011,      /* a receipt is still open */
     CLI_EFAILED = -2005     /* a failure without a more specific code */
 };
 /* Like kho_strerror(), but names the `kho` commands that help if a collection is missing. */

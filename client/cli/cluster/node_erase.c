@@ -1,0 +1,139 @@
+/* node_erase.c: erases a node before its removal (node_erase.h).
+ *
+ * The erasure is a receipt for this one node, which is advanced until it is complete and is not
+ * stored. A node that is unreachable from the start, or cannot rewrite its files, is removed
+ * without it and becomes a lost data directory. One that fails later stops the command instead,
+ * because it may only be restarting. */
+#include "client/cli/cluster/node_erase.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "client/cli/cluster/node_table.h"
+#include "client/cli/cluster/receipt_call.h"
+#include "client/cli/util/print.h"
+#include "client/cli/util/progress.h"
+
+enum { POLL_MIN_MS = 50, POLL_MAX_MS = 2000, STATUS_MS = 1000, COLLECT_POLLS = 20 };
+
+static bool current_map(struct kho *client, struct kho_map *ret_map,
+                        struct kho_map_security *ret_security)
+{
+    const void *bytes;
+    size_t len;
+    if (kho_map_export(client, &bytes, &len) != 0 || kho_map_decode(bytes, len, ret_map) != 0)
+        return false;
+    kho_map_security(ret_map, ret_security);
+    return true;
+}
+
+struct stat_query {
+    const char *node, *stat;
+    uint64_t value;
+    bool done;
+};
+
+static void stat_cb(struct kho *client, int status, const struct kho_node_status *nodes,
+                    size_t count, void *arg)
+{
+    struct stat_query *query = arg;
+    (void)client;
+    for (size_t i = 0; status == 0 && i < count; i++)
+        if (strcmp(nodes[i].name, query->node) == 0)
+            query->value = node_stat(&nodes[i], query->stat);
+    query->done = true;
+}
+
+/* Returns a statistic of one node, or 0 if it is unknown. */
+static uint64_t query_stat(struct connection *connection, const char *node, const char *stat)
+{
+    struct stat_query query = {.node = node, .stat = stat};
+    if (kho_status(connection->client, STATUS_MS, stat_cb, &query) == 0)
+        connection_wait(connection, &query.done);
+    return query.value;
+}
+
+/* Gives a running collector two seconds to fetch the entries of the erasure itself. */
+static void check_audit_log(struct connection *connection, const char *node, bool has_auditor)
+{
+    struct small_text size;
+    const char *stat = has_auditor ? "audit_backlog_bytes" : "audit_bytes";
+    uint64_t bytes = query_stat(connection, node, stat);
+    for (int i = 0; has_auditor && bytes > 0 && i < COLLECT_POLLS; i++) {
+        connection_sleep(connection, 100);
+        bytes = query_stat(connection, node, stat);
+    }
+    if (bytes > 0)
+        report_message("%s of node %s's audit log have not been collected, and are now only in its "
+                       "data directory; keep that directory if the auditors need them",
+                       human_bytes(bytes, &size), node);
+}
+
+/* Advances the receipt until the node has finished its rewrite, or waits for something else. */
+static int await_rewrite(struct connection *connection, const char *node, struct receipt_call *call)
+{
+    struct progress progress;
+    int status = 0;
+    progress_init(&progress, "erase", 0);
+    for (uint32_t pause_ms = POLL_MIN_MS;
+         status == 0 && call->receipt->state == KHO_RECEIPT_OPEN && call->nodes[0].cause == 0;
+         pause_ms = pause_ms < POLL_MAX_MS ? pause_ms + POLL_MIN_MS : pause_ms) {
+        if (progress.active) {
+            uint64_t left = query_stat(connection, node, "erasure_pending_bytes");
+            progress.total = left > progress.total ? left : progress.total;
+            progress_draw(&progress, 0, progress.total - left, progress.total - left);
+        }
+        connection_sleep(connection, pause_ms);
+        status = receipt_call_advance(connection, call->receipt, KHO_ERASE_NOW, call);
+    }
+    progress_clear(&progress);
+    if (status == 0 && call->receipt->state == KHO_RECEIPT_UNVERIFIED)
+        return -ENOMEM;
+    return status == 0 && call->nodes[0].wait == KHO_WAIT_UNREACHABLE ? KHO_EUNAVAILABLE : status;
+}
+
+int node_erase(struct connection *connection, struct kho_node_change *change)
+{
+    struct kho_map map;
+    struct kho_map_security security;
+    struct receipt_call call = {0};
+    if (!current_map(connection->client, &map, &security) || security.level == KHO_SECURITY_OFF)
+        return 0;
+    const struct kho_erasure erasure = {.node = change->name, .flags = KHO_ERASE_NOW};
+    int status = receipt_call_erase(connection, &erasure, &call);
+    if (call.receipt == NULL) {
+        if (status == KHO_EUNAVAILABLE || status == -EOPNOTSUPP)
+            report_message("node %s cannot be erased, because it is %s", change->name,
+                           status == KHO_EUNAVAILABLE ? "unreachable" : "too old");
+        return status == KHO_EDEADLINE || status == -ENOMEM ? status : 0;
+    }
+    if (status == 0)
+        status = await_rewrite(connection, change->name, &call);
+    if (status == 0 && call.receipt->state == KHO_RECEIPT_COMPLETE) {
+        memcpy(change->erased, call.nodes[0].incarnation, sizeof change->erased);
+        fprintf(stderr, "kho: node %s is erased: its files hold no records\n", change->name);
+    } else if (status == 0) {
+        report_message("node %s cannot be erased: %s", change->name,
+                       kho_strerror(call.nodes[0].cause));
+    }
+    if (status == 0)
+        check_audit_log(connection, change->name, security.auditor_count > 0);
+    receipt_call_fini(&call);
+    return status;
+}
+
+void node_report_lost(struct kho *client, const uint8_t incarnation[16])
+{
+    struct kho_map map;
+    struct kho_map_security security = {0};
+    current_map(client, &map, &security);
+    for (uint32_t i = 0; i < security.lost_count; i++) {
+        struct kho_lost_directory lost;
+        kho_map_lost_directory(&map, i, &lost);
+        if (memcmp(lost.incarnation, incarnation, sizeof lost.incarnation) == 0)
+            report_message(
+                "the data directory of node %s may still hold records, so it keeps "
+                "every new receipt open; destroy it, and then run 'kho node destroyed %s'",
+                lost.node, lost.node);
+    }
+}

@@ -1,0 +1,69 @@
+/* receipt_call.c: waits for an erasure's call, and copies its receipt, which the library frees
+ * after the callback (receipt_call.h). */
+#include "client/cli/cluster/receipt_call.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/cli/util/print.h"
+
+/* A call takes up to six steps, one after the other, and --deadline is the limit for one. */
+static uint32_t call_deadline_ms(const struct connection *connection)
+{
+    return 6 * connection->deadline_ms;
+}
+
+void receipt_call_fini(struct receipt_call *call)
+{
+    kho_receipt_free(call->receipt);
+    free(call->nodes);
+    *call = (struct receipt_call){0};
+}
+
+static void receipt_cb(struct kho *client, int status, const struct kho_receipt *receipt, void *arg)
+{
+    struct receipt_call *call = arg;
+    if (status == KHO_EDENIED)
+        print_set_denial(kho_denial(client));
+    if (receipt != NULL) {
+        char error[KHO_RECEIPT_ERROR_SIZE];
+        size_t size = receipt->node_count * sizeof *receipt->nodes;
+        receipt_call_fini(call);
+        kho_receipt_read(receipt->bytes, receipt->len, NULL, &call->receipt, error);
+        exit_if_null(call->receipt);
+        /* The client has verified these bytes. The copy of the signer follows that of the nodes. */
+        call->nodes = exit_if_null(malloc(size + strlen(receipt->signer) + 1));
+        call->receipt->nodes = memcpy(call->nodes, receipt->nodes, size);
+        call->receipt->signer = strcpy((char *)call->nodes + size, receipt->signer);
+        call->receipt->node_count = receipt->node_count;
+        call->receipt->state = receipt->state;
+        call->updated = true;
+    }
+    call->status = status;
+    call->done = true;
+}
+
+static int call_wait(struct connection *connection, struct receipt_call *call, int status)
+{
+    call->done = call->updated = false;
+    if (status != 0)
+        return status;
+    connection_wait(connection, &call->done);
+    return call->status;
+}
+
+int receipt_call_erase(struct connection *connection, const struct kho_erasure *erasure,
+                       struct receipt_call *call)
+{
+    return call_wait(connection, call,
+                     kho_erase(connection->client, erasure, call_deadline_ms(connection),
+                               receipt_cb, call, NULL));
+}
+
+int receipt_call_advance(struct connection *connection, const struct kho_receipt *receipt,
+                         unsigned flags, struct receipt_call *call)
+{
+    return call_wait(connection, call,
+                     kho_receipt_advance(connection->client, receipt->bytes, receipt->len, flags,
+                                         call_deadline_ms(connection), receipt_cb, call, NULL));
+}

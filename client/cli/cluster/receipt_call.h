@@ -1,0 +1,26 @@
+/* receipt_call.h: runs the calls of kho/erasure.h to their end. */
+#ifndef KHO_CLIENT_CLI_CLUSTER_RECEIPT_CALL_H
+#define KHO_CLIENT_CLI_CLUSTER_RECEIPT_CALL_H
+
+#include <kho/erasure.h>
+
+#include "client/cli/cluster/connect.h"
+
+/* The result of a call. It starts zeroed, and may be reused for the next call. */
+struct receipt_call {
+    /* A copy of the latest receipt, or NULL. A call without a receipt leaves it unchanged. */
+    struct kho_receipt *receipt;
+    struct kho_receipt_node *nodes;
+    bool updated; /* the latest call has replaced the receipt */
+    bool done;
+    int status;
+};
+
+/* Each of these returns the status of its call. */
+int receipt_call_erase(struct connection *connection, const struct kho_erasure *erasure,
+                       struct receipt_call *call);
+int receipt_call_advance(struct connection *connection, const struct kho_receipt *receipt,
+                         unsigned flags, struct receipt_call *call);
+void receipt_call_fini(struct receipt_call *call);
+
+#endif

@@ -1,0 +1,122 @@
+/* check.c: `kho receipt check`, which verifies receipts, and with --online advances the open ones.
+ *
+ * Every file is verified before anything else is done with it. A receipt that is invalid or cannot
+ * be advanced does not stop the others, and the exit code is the most serious one. */
+#include <errno.h>
+#include <string.h>
+
+#include "client/cli/cluster/receipt_call.h"
+#include "client/cli/erasure/commands.h"
+#include "client/cli/erasure/receipt_files.h"
+#include "client/cli/erasure/receipt_report.h"
+#include "client/cli/util/print.h"
+
+struct check {
+    const struct args *args;
+    bool online;                   /* false again if the cluster cannot be opened */
+    struct connection *connection; /* opened for the first open receipt */
+    struct receipt_report report;
+};
+
+static int report_advance_error(const char *path, int status)
+{
+    const char *cause = kho_strerror(status);
+    if (status == KHO_ECLUSTER)
+        cause = "it is from another cluster; give that cluster's address with --cluster";
+    else if (status == KHO_ERECEIPT)
+        cause = "its groups have more keys, but no node has signed it; run 'kho erase' again";
+    else if (status == -E2BIG)
+        cause = "its groups have more keys than fit into it; run 'kho erase' again";
+    return report_error(status, "cannot advance %s: %s", path, cause);
+}
+
+/* Advances one receipt, stores it and reports it. Returns an exit code. */
+static int advance(struct check *check, const struct receipt_file *file)
+{
+    struct receipt_call call = {0};
+    unsigned flags = args_flag(check->args, "now") ? KHO_ERASE_NOW : 0;
+    int status = receipt_call_advance(check->connection, file->receipt, flags, &call);
+    int code = status != 0 ? report_advance_error(file->path, status) : EXIT_OK;
+    status = call.updated ? receipt_file_write(file->path, call.receipt) : 0;
+    if (status != 0)
+        code = more_serious_exit_code(
+            code, report_error(status, "cannot write %s: %s", file->path, strerror(-status)));
+    receipt_report_add(&check->report, file->path,
+                       call.updated && status == 0 ? call.receipt : file->receipt);
+    receipt_call_fini(&call);
+    return code;
+}
+
+static int check_file(struct check *check, const struct receipt_file *file)
+{
+    int code = EXIT_OK;
+    if (file->status != 0)
+        return receipt_report_invalid(&check->report, file->path, file->status, file->error);
+    bool open = file->receipt->state != KHO_RECEIPT_COMPLETE;
+    if (open && check->online && check->connection == NULL) {
+        check->connection = connection_open(check->args, &code);
+        check->online = check->connection != NULL;
+    }
+    if (open && check->online)
+        return advance(check, file);
+    receipt_report_add(&check->report, file->path, file->receipt);
+    return code;
+}
+
+static int check_files(const struct args *args, const struct receipt_files *files)
+{
+    struct check check = {.args = args,
+                          .online = args_flag(args, "online") || args_flag(args, "now")};
+    int code = EXIT_OK;
+    receipt_report_init(&check.report, args);
+    for (size_t i = 0; i < files->count; i++)
+        code = more_serious_exit_code(code, check_file(&check, &files->files[i]));
+    connection_close(check.connection);
+    receipt_report_fini(&check.report);
+    if (code != EXIT_OK || check.report.open == 0)
+        return code;
+    if (!check.online)
+        report_message("this is the stored state; add --online to ask the nodes again");
+    print_set_error(CLI_EOPEN, "a receipt is still open");
+    return EXIT_OPEN;
+}
+
+static int check_run(const struct args *args)
+{
+    struct receipt_files files = {0};
+    const char *ca = receipt_ca(args);
+    int code = ca != NULL ? EXIT_OK : EXIT_USAGE;
+    for (size_t i = 0; i < args->word_count && code == EXIT_OK; i++)
+        code = receipt_files_require(&files, args->words[i], ca);
+    if (code == EXIT_OK)
+        code = check_files(args, &files);
+    receipt_files_fini(&files);
+    return code;
+}
+
+static const struct option_spec check_options[] = {
+    {"online", NULL, "Ask the nodes for what the open receipts lack, and store the result."},
+    {"now", NULL, "Like --online, and start the nodes' rewrites at once (admins only)."},
+    RECEIPT_CA_OPTION,
+    {"show-keys", NULL, "List the erased keys and groups."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_receipt_check = {
+    .words = "receipt check",
+    .arguments = "DIR...",
+    .summary = "Verify receipts, and show what open ones wait for.",
+    .details =
+        "Each argument is a directory of receipts, or one receipt. Without --online, the command "
+        "needs only the certificate of the cluster's CA, and changes nothing. With --online it "
+        "needs the right 'erase', and may be repeated at any time.\n\n"
+        "A receipt is complete when every node has signed that none of its files holds an erased "
+        "value. The exit code is 0 if all receipts are complete, 11 if one is open, and 5 if one "
+        "is invalid.",
+    .examples = "kho receipt check receipts --online\n"
+                "kho receipt check receipts --ca ca.pem --show-keys",
+    .options = check_options,
+    .words_min = 1,
+    .words_max = -1,
+    .run = check_run,
+};

@@ -1,0 +1,355 @@
+/* erase.c: `kho erase`, which erases keys or groups and stores their receipts.
+ *
+ * It reads all keys and checks the receipts' directory before it deletes anything. It then erases
+ * as many keys per call as fit into a receipt, and stores each receipt before it goes on, even if
+ * the call has failed after the deletion. The first error stops the command, which is safe to
+ * repeat. */
+#include <errno.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "client/cli/cluster/receipt_call.h"
+#include "client/cli/erasure/commands.h"
+#include "client/cli/erasure/receipt_files.h"
+#include "client/cli/erasure/receipt_report.h"
+#include "client/cli/util/input.h"
+#include "client/cli/util/print.h"
+
+enum { PARTS_MAX = 1 << 15 };
+
+struct erase {
+    const struct args *args;
+    const char *collection, *directory;
+    struct kho_item *items; /* each owns its key */
+    size_t count, capacity;
+    struct connection *connection;
+    struct receipt_report report;
+};
+
+/* --- The keys --------------------------------------------------------------------------------- */
+
+static struct kho_item *add_item(struct erase *erase, const void *key, size_t key_len)
+{
+    if (erase->count == erase->capacity) {
+        erase->capacity = 2 * erase->capacity + 16;
+        erase->items =
+            exit_if_null(reallocarray(erase->items, erase->capacity, sizeof *erase->items));
+    }
+    erase->items[erase->count] = (struct kho_item){
+        .key = memcpy(exit_if_null(malloc(key_len)), key, key_len), .key_len = key_len};
+    return &erase->items[erase->count++];
+}
+
+static void clear_items(struct erase *erase)
+{
+    while (erase->count > 0)
+        free((void *)(uintptr_t)erase->items[--erase->count].key);
+}
+
+/* A UUID may name a text key or a key of 16 bytes. An erasure must not miss, so it takes both. */
+static int add_key(struct erase *erase, const char *text)
+{
+    struct input key;
+    int code = input_key(erase->args, text, &key);
+    if (code != EXIT_OK)
+        return code;
+    add_item(erase, key.bytes, key.len);
+    if (key.owned != NULL && !args_flag(erase->args, "escaped"))
+        add_item(erase, text, strlen(text));
+    input_fini(&key);
+    return EXIT_OK;
+}
+
+static int add_key_file(struct erase *erase, const char *path)
+{
+    FILE *in = strcmp(path, "-") == 0 ? stdin : fopen(path, "re");
+    if (in == NULL)
+        return report_error(-errno, "cannot open %s: %s", path, strerror(errno));
+    char *line = NULL;
+    size_t capacity = 0;
+    int code = EXIT_OK;
+    for (ssize_t len; code == EXIT_OK && (len = getline(&line, &capacity, in)) > 0;) {
+        len -= line[len - 1] == '\n';
+        len -= len > 0 && line[len - 1] == '\r';
+        line[len] = '\0';
+        if (strlen(line) != (size_t)len)
+            code = report_error(
+                CLI_EUSAGE, "%s contains a zero byte; write it as %%00, and add --escaped", path);
+        else if (len > 0)
+            code = add_key(erase, line);
+    }
+    if (code == EXIT_OK && ferror(in))
+        code = report_error(-errno, "cannot read %s: %s", path, strerror(errno));
+    free(line);
+    if (in != stdin)
+        fclose(in);
+    return code;
+}
+
+static int add_keys(struct erase *erase)
+{
+    const struct args *args = erase->args;
+    int code = args_flag(args, "keys") ? add_key_file(erase, args_text(args, "keys")) : EXIT_OK;
+    for (size_t i = 1; i < args->word_count && code == EXIT_OK; i++)
+        code = add_key(erase, args->words[i]);
+    if (code == EXIT_OK && erase->count == 0)
+        return report_error(CLI_EUSAGE, "there is nothing to erase; give keys as arguments, or in "
+                                        "a file with --keys");
+    return code;
+}
+
+/* --- Erasing ---------------------------------------------------------------------------------- */
+
+static int report_failure(const struct erase *erase, int status, bool has_receipt)
+{
+    const char *name = erase->collection;
+    if (has_receipt)
+        return report_error(status,
+                            "the keys are deleted, but some statements are missing: %s; continue "
+                            "with 'kho receipt check %s --online'",
+                            kho_strerror(status), erase->directory);
+    switch (status) {
+    case KHO_ENOCOLLECTION:
+        return report_no_collection(name);
+    case KHO_EHELD:
+        return report_error(status,
+                            "the collection '%s' is under a legal hold, so its records cannot be "
+                            "erased; an admin can lift the hold with 'kho collection set %s "
+                            "--hold off'",
+                            name, name);
+    case KHO_EUNSIGNED:
+        return report_error(status, "nothing was deleted, because only the nodes of a secured "
+                                    "cluster can sign a receipt; see 'kho help cluster secure'");
+    case -EOPNOTSUPP:
+        return report_error(status, "the nodes are too old to erase records; upgrade them");
+    case KHO_EDENIED:
+        return report_error(status, "%s: %s", name, kho_strerror(status));
+    default:
+        return report_error(status == KHO_EINDOUBT ? KHO_EUNAVAILABLE : status,
+                            "%s: %s; some records may have been deleted without a receipt, so run "
+                            "the same command again",
+                            name, cli_strerror(status == KHO_EINDOUBT ? KHO_EUNAVAILABLE : status));
+    }
+}
+
+static int store_receipt(struct erase *erase, const struct kho_receipt *receipt)
+{
+    char *path = receipt_file_path(erase->directory, receipt);
+    int status = receipt_file_write(path, receipt), code = EXIT_OK;
+    if (status == 0)
+        receipt_report_add(&erase->report, path, receipt);
+    else
+        code = report_error(status,
+                            "the keys are deleted, but %s cannot be written: %s; run the same "
+                            "command again to get a receipt",
+                            path, strerror(-status));
+    free(path);
+    return code;
+}
+
+/* Erases the parts of one batch. Those that have too many keys are halved, depth first. */
+static int erase_batch(struct erase *erase, struct kho_erasure erasure)
+{
+    int code = EXIT_OK;
+    erasure.parts = 1;
+    while (code == EXIT_OK) {
+        struct receipt_call call = {0};
+        int status = receipt_call_erase(erase->connection, &erasure, &call);
+        if (status == -E2BIG && erasure.parts < PARTS_MAX) {
+            erasure.parts *= 2;
+            continue;
+        }
+        if (call.updated)
+            code = store_receipt(erase, call.receipt);
+        if (code == EXIT_OK && status != 0)
+            code = report_failure(erase, status, call.updated);
+        receipt_call_fini(&call);
+        while (erasure.parts > 1 && erasure.part >= erasure.parts / 2) {
+            erasure.parts /= 2;
+            erasure.part -= erasure.parts;
+        }
+        if (erasure.parts == 1)
+            break;
+        erasure.part += erasure.parts / 2;
+    }
+    return code;
+}
+
+static int erase_items(struct erase *erase)
+{
+    bool groups = args_flag(erase->args, "group");
+    size_t limit = groups ? KHO_RECEIPT_GROUPS_MAX : KHO_RECEIPT_KEYS_MAX;
+    struct kho_erasure erasure = {.collection = erase->collection,
+                                  .flags = (groups ? KHO_ERASE_GROUPS : 0u) |
+                                           (args_flag(erase->args, "now") ? KHO_ERASE_NOW : 0u)};
+    int code = EXIT_OK;
+    for (size_t at = 0; at < erase->count && code == EXIT_OK; at += limit) {
+        erasure.items = erase->items + at;
+        erasure.count = erase->count - at < limit ? erase->count - at : limit;
+        code = erase_batch(erase, erasure);
+    }
+    return code;
+}
+
+/* Returns the collection as the client's map has it, or zeros, and the cluster's id. */
+static struct kho_collection_info find_collection(const struct erase *erase,
+                                                  uint8_t ret_cluster[16])
+{
+    struct kho_cluster_info info = {0};
+    connection_refresh_if_missing(erase->connection, erase->collection);
+    kho_cluster(erase->connection->client, &info);
+    memcpy(ret_cluster, info.cluster, sizeof info.cluster);
+    for (size_t i = 0; i < info.collection_count; i++)
+        if (strcmp(info.collections[i].name, erase->collection) == 0)
+            return info.collections[i];
+    return (struct kho_collection_info){0};
+}
+
+/* Both mistakes would give a receipt that erases less than its owner believes. */
+static int erase_given_keys(struct erase *erase)
+{
+    uint8_t cluster[16];
+    struct kho_collection_info collection = find_collection(erase, cluster);
+    bool groups = args_flag(erase->args, "group"), has_groups = collection.separator >= 0;
+    if (collection.id != 0 && groups && !has_groups)
+        return report_error(CLI_EUSAGE,
+                            "the collection '%s' has no separator, so it has no groups; name each "
+                            "key, without --group",
+                            erase->collection);
+    const struct kho_item *first = &erase->items[0];
+    if (collection.id != 0 && !groups && has_groups &&
+        memchr(first->key, collection.separator, first->key_len) == NULL)
+        report_message("only the given keys are erased; add --group to erase their groups too");
+    return erase_items(erase);
+}
+
+/* --- Repeating an erasure --------------------------------------------------------------------- */
+
+/* In a cas collection, the copy of a record that was written after the erasure is kept. */
+static void add_receipt_keys(struct erase *erase, const struct kho_receipt *receipt,
+                             enum kho_mode mode)
+{
+    for (size_t i = 0; i < receipt->key_count; i++) {
+        const struct kho_receipt_key *key = &receipt->keys[i];
+        struct kho_item *item = add_item(erase, key->key, key->key_len);
+        if (mode != KHO_MODE_CAS)
+            continue;
+        item->condition = KHO_IF_NEWER;
+        item->version = key->version;
+        item->version.counter -= key->superseded && key->version.counter > 1;
+    }
+}
+
+static int erase_from_receipts(struct erase *erase, const struct receipt_files *files)
+{
+    const char *source =
+        args_flag(erase->args, "source") ? args_text(erase->args, "source") : erase->collection;
+    uint8_t cluster[16];
+    struct kho_collection_info target = find_collection(erase, cluster);
+    int code = EXIT_OK;
+    size_t used = 0;
+    for (size_t i = 0; i < files->count && code == EXIT_OK; i++) {
+        const struct kho_receipt *receipt = files->files[i].receipt;
+        if (strcmp(receipt->collection, source) != 0 ||
+            (receipt->collection_id == target.id && memcmp(receipt->cluster, cluster, 16) == 0))
+            continue;
+        used++;
+        add_receipt_keys(erase, receipt, target.mode);
+        code = erase_items(erase);
+        clear_items(erase);
+    }
+    if (used == 0)
+        return report_error(CLI_EUSAGE,
+                            "%s has no receipt for another collection named '%s'; give the name "
+                            "of the original collection with --source",
+                            args_text(erase->args, "from-receipt"), source);
+    return code;
+}
+
+static int load_receipts(const struct args *args, struct receipt_files *files)
+{
+    if (args->word_count > 1 || args_flag(args, "keys") || args_flag(args, "group"))
+        return report_error(CLI_EUSAGE, "--from-receipt supplies the keys, so give no others, and "
+                                        "omit --group");
+    const char *ca = receipt_ca(args);
+    int code =
+        ca != NULL ? receipt_files_require(files, args_text(args, "from-receipt"), ca) : EXIT_USAGE;
+    for (size_t i = 0; i < files->count && code == EXIT_OK; i++)
+        if (files->files[i].status != 0)
+            code = receipt_report_invalid(&(struct receipt_report){0}, files->files[i].path,
+                                          files->files[i].status, files->files[i].error);
+    return code;
+}
+
+/* --- The command ------------------------------------------------------------------------------ */
+
+static int erase_connected(struct erase *erase, const struct receipt_files *files)
+{
+    int status = receipt_directory_create(erase->directory);
+    if (status != 0)
+        return report_error(status,
+                            "nothing was deleted, because no receipt can be stored in %s: %s",
+                            erase->directory, strerror(-status));
+    receipt_report_init(&erase->report, erase->args);
+    int code = files->count > 0 ? erase_from_receipts(erase, files) : erase_given_keys(erase);
+    receipt_report_fini(&erase->report);
+    if (code == EXIT_OK && erase->report.open > 0 && !args_flag(erase->args, "json"))
+        printf("The records are deleted. Follow their erasure with:\n"
+               "  kho receipt check %s --online\n",
+               erase->directory);
+    return code;
+}
+
+static int erase_run(const struct args *args)
+{
+    struct erase erase = {
+        .args = args, .collection = args->words[0], .directory = args_text(args, "receipt")};
+    struct receipt_files files = {0};
+    if (erase.directory == NULL)
+        return report_error(CLI_EUSAGE, "name the directory for the receipt with --receipt DIR");
+    int code = args_flag(args, "from-receipt") ? load_receipts(args, &files) : add_keys(&erase);
+    if (code == EXIT_OK)
+        erase.connection = connection_open(args, &code);
+    if (erase.connection != NULL)
+        code = erase_connected(&erase, &files);
+    connection_close(erase.connection);
+    receipt_files_fini(&files);
+    clear_items(&erase);
+    free(erase.items);
+    return code;
+}
+
+static const struct option_spec erase_options[] = {
+    {"receipt", "DIR", "Store the receipt in this directory, which may hold others (required)."},
+    {"group", NULL, "Erase the whole group of each key, such as all records of one person."},
+    {"keys", "FILE", "Read keys from FILE, one per line; '-' is standard input."},
+    {"now", NULL, "Start the nodes' rewrites at once, instead of within a day (admins only)."},
+    {"from-receipt", "DIR", "Erase the keys of these receipts in a mirror or a restored copy."},
+    {"source", "NAME", "With --from-receipt: the original collection (default: COLLECTION)."},
+    RECEIPT_CA_OPTION,
+    {"escaped", NULL, "In keys, %XX stands for one byte."},
+    {"literal", NULL, "A key in the form of a UUID is only that text."},
+    {"show-keys", NULL, "List the erased keys and groups."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_erase = {
+    .words = "erase",
+    .arguments = "COLLECTION [KEY...]",
+    .summary = "Erase records from all disks, with a receipt.",
+    .details =
+        "The records are deleted at once. Each node then rewrites the files that may hold their "
+        "values, which starts within a day. 'kho receipt check' shows when all nodes have "
+        "finished. The command needs a secured cluster and the right 'erase', and works while a "
+        "node is down. A legal hold blocks it.\n\n"
+        "A receipt holds up to 4,096 keys in clear, and more keys get several receipts. A key in "
+        "the form of a UUID erases both that text and its 16 bytes. The command is safe to repeat, "
+        "but it then also erases what has been written to the keys since.",
+    .examples = "kho erase citizens 001099012345 --group --receipt receipts\n"
+                "kho erase citizens --keys keys.txt --receipt receipts --now\n"
+                "kho erase citizens --from-receipt receipts --receipt mirror-receipts",
+    .options = erase_options,
+    .words_min = 1,
+    .words_max = -1,
+    .run = erase_run,
+};

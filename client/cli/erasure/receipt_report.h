@@ -1,0 +1,36 @@
+/* receipt_report.h: what `kho erase` and `kho receipt check` print about receipts. */
+#ifndef KHO_CLIENT_CLI_ERASURE_RECEIPT_REPORT_H
+#define KHO_CLIENT_CLI_ERASURE_RECEIPT_REPORT_H
+
+#include <jansson.h>
+#include <kho/erasure.h>
+
+#include "client/cli/util/args.h"
+
+#define RECEIPT_CA_OPTION                                                                          \
+    {                                                                                              \
+        "ca", "FILE",                                                                              \
+            "Verify receipts with the CA certificates in FILE (default: those of --certs)."        \
+    }
+
+struct receipt_report {
+    json_t *receipts; /* NULL without --json */
+    bool show_keys;
+    size_t complete, open, invalid;
+};
+
+void receipt_report_init(struct receipt_report *report, const struct args *args);
+/* Prints a verified receipt, or adds it to the JSON result. */
+void receipt_report_add(struct receipt_report *report, const char *path,
+                        const struct kho_receipt *receipt);
+/* Reports a file that is not a valid receipt. Returns an exit code. */
+int receipt_report_invalid(struct receipt_report *report, const char *path, int status,
+                           const char *error);
+/* Prints the totals, or sets the JSON result. */
+void receipt_report_fini(struct receipt_report *report);
+
+/* Returns the file or directory with the CAs that verify receipts, or NULL after printing an
+ * error. */
+const char *receipt_ca(const struct args *args);
+
+#endif
