@@ -56,6 +56,7 @@ void call_result_fini(struct call_result *result)
     free(result->verify);
     free(result->checks);
     free(result->conflicts);
+    free(result->receipt);
     free(result->digests);
     free(result->principals);
     free(result->nodes);
@@ -83,6 +84,18 @@ static void copy_records(struct call_result *result, const struct client_done *d
         result->results[i].key = r->key != NULL ? copy_bytes(r->key, r->key_len) : NULL;
         result->results[i].value = r->value != NULL ? copy_bytes(r->value, r->value_len) : NULL;
     }
+}
+
+static void copy_receipt(struct call_result *result, const struct kho_receipt *receipt)
+{
+    struct fake_crypto verifier;
+    const char *reason;
+    if (receipt == NULL)
+        return;
+    fake_crypto_init(&verifier, KHO_ROLE_AUDITOR, "verifier", 0);
+    int status = receipt_verify(&verifier.crypto, NULL, receipt->bytes, receipt->len,
+                                &result->receipt, &reason);
+    KHO_ASSERT(status == 0 && result->receipt->state == receipt->state);
 }
 
 static void copy_completion(struct call_result *result, const struct client_done *done)
@@ -170,6 +183,9 @@ static void copy_completion(struct call_result *result, const struct client_done
             snprintf(result->rebalance_node, sizeof result->rebalance_node, "%s",
                      result->rebalance.node);
         result->rebalance.node = result->rebalance.node != NULL ? result->rebalance_node : NULL;
+        break;
+    case CLIENT_ERASE:
+        copy_receipt(result, done->receipt);
         break;
     case CLIENT_LEASE:
         result->lease = done->lease;
@@ -526,6 +542,25 @@ int submit_security_change(struct call_result *result, struct sim_client *sim_cl
     call_result_reset(result, sim_client, CLIENT_SECURITY_CHANGE);
     return finish_submit(result, sim_client,
                          client_security_change(sim_client->client, change, deadline_ms, result,
+                                                sim_client_now(sim_client), &result->call));
+}
+
+int submit_erase(struct call_result *result, struct sim_client *sim_client,
+                 const struct kho_erasure *erasure, uint32_t deadline_ms)
+{
+    call_result_reset(result, sim_client, CLIENT_ERASE);
+    return finish_submit(result, sim_client,
+                         client_erase(sim_client->client, erasure, deadline_ms, result,
+                                      sim_client_now(sim_client), &result->call));
+}
+
+int submit_receipt_advance(struct call_result *result, struct sim_client *sim_client,
+                           const struct kho_receipt *receipt, unsigned flags, uint32_t deadline_ms)
+{
+    call_result_reset(result, sim_client, CLIENT_ERASE);
+    return finish_submit(result, sim_client,
+                         client_receipt_advance(sim_client->client, receipt->bytes, receipt->len,
+                                                flags, deadline_ms, result,
                                                 sim_client_now(sim_client), &result->call));
 }
 

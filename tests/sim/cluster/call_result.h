@@ -37,7 +37,8 @@ struct call_result {
     struct kho_node_change_result node_change;
     struct kho_loss loss; /* the first loss that a repair reported */
     struct kho_rebalance_status rebalance;
-    char rebalance_node[33]; /* storage for rebalance.node */
+    char rebalance_node[33];     /* storage for rebalance.node */
+    struct kho_receipt *receipt; /* verified again from its bytes; NULL if there is none */
     struct kho_lease lease;
     char lease_name[KHO_LEASE_NAME + 1]; /* storage for lease.name */
     /* Completion callback; it may free the result. */
@@ -91,6 +92,10 @@ int submit_set_authority(struct call_result *result, struct sim_client *sim_clie
                          const char *authority, uint32_t deadline_ms);
 int submit_security_change(struct call_result *result, struct sim_client *sim_client,
                            const struct kho_security_change *change, uint32_t deadline_ms);
+int submit_erase(struct call_result *result, struct sim_client *sim_client,
+                 const struct kho_erasure *erasure, uint32_t deadline_ms);
+int submit_receipt_advance(struct call_result *result, struct sim_client *sim_client,
+                           const struct kho_receipt *receipt, unsigned flags, uint32_t deadline_ms);
 int submit_rebalance_status(struct call_result *result, struct sim_client *sim_client,
                             uint32_t deadline_ms);
 int submit_lease(struct call_result *result, struct sim_client *sim_client, const char *name,
