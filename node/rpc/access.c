@@ -113,8 +113,8 @@ static bool denial_count(struct server *server, struct account *account)
     return true;
 }
 
-static void denial_log(struct server *server, const struct account *account,
-                       const struct principal *peer, uint32_t collection, const char *what)
+static void denial_log(struct server *server, struct account *account, const struct principal *peer,
+                       uint32_t collection, const char *what)
 {
     char text[sizeof(struct event)];
     bool plaintext = peer->role == KHO_ROLE_NONE;
@@ -122,7 +122,7 @@ static void denial_log(struct server *server, const struct account *account,
              plaintext ? "a client without" : kho_role_name(peer->role),
              plaintext ? "a certificate" : peer->name, what, (unsigned long long)account->denials);
     env_log(server->env, EVENT_WARNING, "%s", text);
-    auditing_event(server, peer, AUDIT_ACTION_DENIED, collection, text);
+    auditing_denial(server, account, peer, collection, text);
 }
 
 void access_map_refused(struct conn *conn, uint64_t epoch, const char *reason)

@@ -28,7 +28,8 @@ struct account {
     bool limited;         /* one of the buckets has a rate */
     uint64_t used_ns;     /* when it last connected or was denied something */
     uint64_t denials, denied_ns;
-    uint64_t next_log_ns; /* when its next denial may be logged */
+    uint64_t denials_audited; /* those that the audit log has shown or counted */
+    uint64_t next_log_ns;     /* when its next denial may be logged */
     struct token_bucket operations, bytes;
     uint64_t throttled_ns, throttled_until_ns; /* the sum of its pauses, and the last one's end */
     uint64_t audit_bytes;                      /* its part of the audit log (auditing.c) */

@@ -279,11 +279,37 @@ void auditing_writes(struct conn *conn, struct access_policy *policy, enum acces
 void auditing_event(struct server *server, const struct principal *peer, enum audit_action action,
                     uint32_t collection, const char *text)
 {
+    struct audit_client client = client_of(peer);
+    audit_log_event(server->auditing.log, action, &client, collection, text, server->shared.now);
+}
+
+void auditing_denial(struct server *server, struct account *account, const struct principal *peer,
+                     uint32_t collection, const char *text)
+{
     struct audit_log *log = server->auditing.log;
     struct audit_client client = client_of(peer);
     /* Denials are not admitted like requests, so they must leave the reserve alone. */
-    if (log != NULL && !(action == AUDIT_ACTION_DENIED && is_refused(log, &(struct account){0})))
-        audit_log_event(log, action, &client, collection, text, server->shared.now);
+    if (log != NULL && !is_refused(log, &(struct account){0}) &&
+        audit_log_event(log, AUDIT_ACTION_DENIED, &client, collection, text, server->shared.now))
+        account->denials_audited++;
+}
+
+void auditing_count_denials(struct server *server)
+{
+    struct accounts *accounts = &server->shared.accounts;
+    if (!is_auditing(server))
+        return;
+    for (struct account *a = accounts->table; a < accounts->table + accounts->count; a++) {
+        uint64_t before = a->denials_audited;
+        char text[80];
+        if (a->denials == before || server->shared.now.mono_ns < a->next_log_ns)
+            continue;
+        snprintf(text, sizeof text, "%llu more denials of this client were left out",
+                 (unsigned long long)(a->denials - before));
+        auditing_denial(server, a, &a->principal, 0, text);
+        if (a->denials_audited > before)
+            a->denials_audited = a->denials;
+    }
 }
 
 /* --- Ranges ----------------------------------------------------------------------------------- */

@@ -31,6 +31,8 @@ bool auditing_may_resume(const struct server *server, uint32_t entries);
 int auditing_job_begin(struct request *request);
 /* Logs the range that the job has passed in this run. request_end() calls it too. */
 void auditing_job_end(struct request *request);
+/* Logs how many denials of each principal were left out. Call it periodically. */
+void auditing_count_denials(struct server *server);
 /* Sets the statistics of the audit log. */
 void auditing_stats(const struct server *server, uint64_t *stats);
 
@@ -103,7 +105,10 @@ void auditing_writes(struct conn *conn, struct access_policy *policy, enum acces
                      const struct store_entry *entries, const int32_t *statuses, uint32_t count);
 /* Logs that a STREAM exports the wanted partitions; see wire.h for `wanted`. */
 void auditing_stream(struct conn *conn, uint32_t collection, const uint8_t *wanted);
-/* Logs a sentence about a client, if the shard audits and the log has space. */
+/* Logs one of an account's denials, if the shard audits and the log has space. */
+void auditing_denial(struct server *server, struct account *account, const struct principal *peer,
+                     uint32_t collection, const char *text);
+/* Logs a sentence about a frame that auditing_frame_begin() has admitted. */
 void auditing_event(struct server *server, const struct principal *peer, enum audit_action action,
                     uint32_t collection, const char *text);
 

@@ -8,6 +8,7 @@
 
 #include "node/rpc/access.h"
 #include "node/rpc/admission.h"
+#include "node/rpc/auditing.h"
 #include "node/rpc/job.h"
 #include "node/rpc/request.h"
 #include "node/server/admin/handle_admin.h"
@@ -338,6 +339,7 @@ void server_tick(struct server *server)
     }
     if (sender_stalled)
         server_reverse_large_waiters(server);
+    auditing_count_denials(server);
     handle_stream_preempt(server);
     admission_relieve_waiters(server);
     sweep_again |= admission_restore_reserve(server);

@@ -39,6 +39,7 @@ foreach(name ${programs})
 endforeach()
 target_sources(mutated_encrypted_store_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/store_rig.c
   ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)
+target_sources(mutated_audit_log_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)
 
 # Every mutation must be detected (its known seed is tried first), and unmutated runs must pass.
 add_test(NAME mutation.found COMMAND kho-mutations --known --jobs 2)

@@ -13,6 +13,7 @@ foreach(source ${KHO_SCENARIOS})
   set_tests_properties(scenario.${name} PROPERTIES LABELS scenario TIMEOUT 120)
 endforeach()
 
-# This scenario drives a store on an in-memory disk instead.
+# These scenarios drive a store or an audit log on an in-memory disk instead.
 target_sources(scenario_encrypted_store_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/store_rig.c
   ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)
+target_sources(scenario_audit_log_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)

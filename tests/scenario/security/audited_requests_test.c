@@ -154,8 +154,9 @@ static int key_compare(struct audit_key a, struct wire_probe_request b)
 static uint32_t body_count(const struct scene *t, const struct audit_entry *entry, struct wanted w)
 {
     if (entry->kind == AUDIT_EVENT)
-        return w.text != NULL &&
-               memmem(entry->body, entry->body_len, w.text, strlen(w.text)) != NULL;
+        return w.text == NULL
+                   ? w.key == NULL
+                   : memmem(entry->body, entry->body_len, w.text, strlen(w.text)) != NULL;
     if (w.key == NULL)
         return w.text == NULL;
     uint32_t collection = w.collection != 0 ? w.collection : RECORDS, count = 0;
@@ -342,6 +343,11 @@ static void an_admin_is_audited(void **state)
     m = audit_of(1, 0);
     assert_int_equal(ask(&t->admin, &m).header.status, KHO_EDENIED);
     assert_int_equal(LOGGED(t, DENIED, .name = admin, .text = "read the audit log"), 1);
+    for (int i = 0; i < 3; i++)
+        assert_int_equal(ask(&t->admin, &m).header.status, KHO_EDENIED);
+    story_run_ms(t->s, 11000);
+    assert_int_equal(LOGGED(t, DENIED, .name = admin), 2);
+    assert_int_equal(LOGGED(t, DENIED, .name = admin, .text = "3 more denials"), 1);
     scene_end(t);
 }
 
