@@ -10,6 +10,7 @@
 
 #include "node/rpc/auditing.h"
 
+#include <proto/erasure.h>
 #include <stdio.h>
 
 #define ROLE(name) (1u << KHO_ROLE_##name)
@@ -37,6 +38,9 @@ static const struct kind {
     [ACCESS_WRITE] = {0, KHO_RIGHT_WRITE, "put records"},
     [ACCESS_DELETE] = {0, KHO_RIGHT_WRITE | KHO_RIGHT_ERASE, "change records"},
     [ACCESS_COPY] = {0, 0, "copy records without an attestation"},
+    [ACCESS_GROUP] = {0, KHO_RIGHT_LIST | KHO_RIGHT_ERASE, "list the keys of a group"},
+    [ACCESS_ERASE] = {0, KHO_RIGHT_ERASE, "erase records"},
+    [ACCESS_PROGRESS] = {ROLE(AUDITOR), KHO_RIGHT_ERASE, "check erasures"},
 };
 
 /* The kind of each request type. request_kind() has the exceptions. */
@@ -58,6 +62,7 @@ static const enum access_kind REQUESTS[WIRE_TYPE_END] = {
     [WIRE_CHANGES] = ACCESS_LIST,
     [WIRE_STREAM] = ACCESS_LIST,
     [WIRE_DIGEST] = ACCESS_DIGEST,
+    [WIRE_ERASE] = ACCESS_ERASE,
 
     [WIRE_STATUS] = ACCESS_OBSERVE,
     [WIRE_DAMAGE_MARKERS] = ACCESS_OBSERVE,
@@ -84,6 +89,13 @@ static enum access_kind request_kind(uint8_t type, const uint8_t *body, uint32_t
     /* This mode empties the cache that all collections share. */
     if (type == WIRE_LIST && len == WIRE_LIST_REQUEST && body[13] == KHO_LIST_FROM_DISK)
         return ACCESS_ADMIN;
+    if (type == WIRE_LIST && len >= WIRE_LIST_REQUEST && body[13] == KHO_LIST_GROUP)
+        return ACCESS_GROUP;
+    /* A rewrite loads the disk, so only an admin may start one ahead of its period. */
+    if (type == WIRE_ERASE && len >= 2 && body[1] != 0 && !KHO_MUTATION(erase_now_by_anyone))
+        return ACCESS_ADMIN;
+    if (type == WIRE_ERASE && len >= 2 && body[0] == ERASURE_PROGRESS)
+        return ACCESS_PROGRESS;
     return type < WIRE_TYPE_END ? REQUESTS[type] : ACCESS_ADMIN;
 }
 
@@ -93,6 +105,8 @@ uint32_t access_request_collection(const struct server *server, uint8_t type, co
     uint32_t offset = 0;
     if (type == WIRE_STREAM)
         offset = WIRE_STREAM_REQUEST + store_map(server->store)->partitions;
+    else if (type == WIRE_ERASE)
+        offset = 4;
     else if (type != WIRE_LIST && type != WIRE_CHANGES && type != WIRE_DIGEST)
         return KHO_ALL;
     return len >= offset + 4 ? kho_load32(body + offset) : KHO_ALL;
@@ -350,6 +364,7 @@ int access_policy_load(const struct server *server, struct access_policy *policy
                                .replicas = at[68] != 0 ? at[68] : map->replicas,
                                .cas = at[69] == MAP_MODE_CAS,
                                .audited = at[93] == 0 && map->security.level != KHO_SECURITY_OFF,
+                               .held = at[94] != 0,
                                .quota_bytes = kho_load64(at + 96),
                                .keys = map_key_scheme(map, collection)};
     return 0;

@@ -23,8 +23,11 @@ enum access_kind {
     ACCESS_READ,
     ACCESS_LIST,
     ACCESS_WRITE,
-    ACCESS_DELETE, /* writing a tombstone, or asking for the promise that precedes any write */
-    ACCESS_COPY,   /* storing an existing version without an attestation (R11) */
+    ACCESS_DELETE,   /* writing a tombstone, or asking for the promise that precedes any write */
+    ACCESS_COPY,     /* storing an existing version without an attestation (R11) */
+    ACCESS_GROUP,    /* listing the keys of one group */
+    ACCESS_ERASE,    /* asking for an erasure boundary (R14) */
+    ACCESS_PROGRESS, /* asking how far an erasure has come */
     ACCESS_KINDS
 };
 
@@ -78,6 +81,7 @@ struct access_policy {
     uint32_t replicas;
     bool cas;
     bool audited; /* its keys must be passed to auditing_key() */
+    bool held;    /* the collection is under a legal hold */
     uint64_t quota_bytes;
     struct key_scheme keys;
 };

@@ -28,6 +28,7 @@ static const struct request_type {
     [WIRE_WRITE_BLOCKS] = {BY_KEY, NULL},
     [WIRE_WRITE_LARGE] = {BY_KEY, NULL},
     [WIRE_DATA] = {BY_KEY, NULL},
+    [WIRE_ERASE] = {BY_KEY, NULL},
 
     [WIRE_LIST] = {BY_RANGE, NULL},
     [WIRE_CHANGES] = {BY_RANGE, NULL},
@@ -317,7 +318,7 @@ void auditing_count_denials(struct server *server)
 static const struct key_fingerprint LAST_FINGERPRINT = {UINT64_MAX, UINT8_MAX};
 
 static void range_add(struct conn *conn, uint32_t collection, enum audit_action action,
-                      struct audit_key first, struct audit_key last)
+                      enum access_kind kind, struct audit_key first, struct audit_key last)
 {
     const struct audit_entry entry = {.kind = AUDIT_RANGE,
                                       .action = (uint8_t)action,
@@ -325,7 +326,7 @@ static void range_add(struct conn *conn, uint32_t collection, enum audit_action 
                                       .body_len = AUDIT_RANGE_SIZE};
     if (KHO_MUTATION(audit_range_unlogged))
         return;
-    uint8_t *to = entry_add(conn, entry, ACCESS_LIST);
+    uint8_t *to = entry_add(conn, entry, kind);
     first.outcome = AUDIT_OK;
     audit_key_encode(&first, to);
     audit_key_encode(&last, to + AUDIT_KEY_SIZE);
@@ -345,7 +346,7 @@ void auditing_stream(struct conn *conn, uint32_t collection, const uint8_t *want
         to--;
     if (from < to)
         range_add(
-            conn, collection != 0 ? collection : KHO_ALL, AUDIT_ACTION_EXPORT,
+            conn, collection != 0 ? collection : KHO_ALL, AUDIT_ACTION_EXPORT, ACCESS_LIST,
             (struct audit_key){.partition = (uint16_t)from},
             (struct audit_key){.partition = (uint16_t)(to - 1), .fingerprint = LAST_FINGERPRINT});
 }
@@ -353,8 +354,17 @@ void auditing_stream(struct conn *conn, uint32_t collection, const uint8_t *want
 static struct audit_key cursor_of(const struct request *request)
 {
     return (struct audit_key){.partition = (uint16_t)request->query.partition_from,
-                              .fingerprint = request->query.fingerprint,
-                              .group = request->group};
+                              .fingerprint = request->query.fingerprint};
+}
+
+void auditing_group(const struct request *request, const struct access_policy *policy)
+{
+    struct audit_key first = cursor_of(request), last = first;
+    if (!policy->audited || first.partition >= request->query.partition_to)
+        return;
+    first.group = audit_group_tag(&policy->keys, request->body, request->body_len);
+    last.fingerprint = (struct key_fingerprint){request->last_high, UINT8_MAX};
+    range_add(request->conn, policy->collection, AUDIT_ACTION_LIST, ACCESS_GROUP, first, last);
 }
 
 int auditing_job_begin(struct request *request)
@@ -367,7 +377,8 @@ int auditing_job_begin(struct request *request)
     int status = admit(request->conn, treatment == BY_KEY ? request->count : 1);
     server->auditing.refusing = false;
     server->auditing.refusals += status == KHO_EAUDIT;
-    if (status == 0 && treatment == BY_RANGE) {
+    bool logged = request->type == WIRE_LIST && request->query.mode == KHO_LIST_GROUP;
+    if (status == 0 && treatment == BY_RANGE && !logged) {
         server->auditing.job = request;
         server->auditing.job_from = cursor_of(request);
     }
@@ -385,12 +396,12 @@ void auditing_job_end(struct request *request)
         key_fingerprint_compare(first.fingerprint, last.fingerprint) == 0)
         return;
     /* The cursor is the first key that has not been passed. */
-    last.group = 0;
     if (last.fingerprint.low-- == 0 && last.fingerprint.high-- == 0)
         last.partition--;
     bool values =
         request->query.mode == KHO_LIST_RECORDS || request->query.mode == KHO_LIST_FROM_DISK;
     enum audit_action action = values ? AUDIT_ACTION_EXPORT : AUDIT_ACTION_LIST;
     range_add(request->conn, request->query.collection,
-              request->type == WIRE_CHANGES ? AUDIT_ACTION_CHANGES : action, first, last);
+              request->type == WIRE_CHANGES ? AUDIT_ACTION_CHANGES : action, ACCESS_LIST, first,
+              last);
 }

@@ -105,6 +105,9 @@ void auditing_writes(struct conn *conn, struct access_policy *policy, enum acces
                      const struct store_entry *entries, const int32_t *statuses, uint32_t count);
 /* Logs that a STREAM exports the wanted partitions; see wire.h for `wanted`. */
 void auditing_stream(struct conn *conn, uint32_t collection, const uint8_t *wanted);
+/* Logs the whole remaining range of a group's listing before its job begins. The request's body is
+ * the placement key. */
+void auditing_group(const struct request *request, const struct access_policy *policy);
 /* Logs one of an account's denials, if the shard audits and the log has space. */
 void auditing_denial(struct server *server, struct account *account, const struct principal *peer,
                      uint32_t collection, const char *text);

@@ -109,8 +109,9 @@ struct server {
     uint32_t store_waiters; /* how many of those wait for capacity in the store */
     bool resuming;          /* the current frame is being retried after a wait */
 
-    struct queue awaiting_mark;  /* requests that wait for the promise mark to be durable (R8) */
-    struct queue awaiting_fence; /* CHANGES requests that may not list yet (R9) */
+    struct queue awaiting_mark;     /* requests that wait for the promise mark to be durable (R8) */
+    struct queue awaiting_boundary; /* ERASE requests whose boundary is not durable yet (R14) */
+    struct queue awaiting_fence;    /* CHANGES requests that may not list yet (R9) */
     uint64_t promises_given, promises_refused, writes_outbid; /* the statistics of these names */
     uint64_t attestations;                                    /* likewise */
 

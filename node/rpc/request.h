@@ -39,9 +39,9 @@ struct request {
     /* LIST, CHANGES, DIGEST: the range. partition_from and the fingerprint are the cursor. */
     struct wire_list_request query;
     uint32_t page_bytes, page_entries;
-    uint32_t page_batches; /* CHANGES: the calls of store_changes() so far */
+    uint32_t page_batches; /* CHANGES: the calls of store_changes(); a group's LIST: the reads */
+    uint64_t last_high;    /* a group's LIST: the highest fingerprint_high of its range */
     uint64_t after;        /* CHANGES: the counter above which versions are listed */
-    uint32_t group;        /* LIST: the audit_group_tag() of the only group that is listed, or 0 */
     bool audited;          /* READ: an accepted entry is in an audited collection */
     uint32_t replicas;     /* LIST, CHANGES: the collection's replica count */
 

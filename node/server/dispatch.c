@@ -33,6 +33,8 @@
 #include "node/server/data/handle_read.h"
 #include "node/server/data/handle_stream.h"
 #include "node/server/data/handle_write.h"
+#include "node/server/erasure/handle_erase.h"
+#include "node/server/erasure/handle_group.h"
 
 /* --- Waiting ---------------------------------------------------------------------------------- */
 
@@ -172,6 +174,8 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
     case WIRE_READ:
         return handle_read(conn, header, body, len);
     case WIRE_LIST:
+        if (len >= WIRE_LIST_REQUEST && body[13] == KHO_LIST_GROUP)
+            return handle_group(conn, header, body, len);
         return handle_list(conn, header, body, len);
     case WIRE_CHANGES:
         return handle_changes(conn, header, body, len);
@@ -199,12 +203,13 @@ static enum frame_result call_handler(struct conn *conn, const struct wire_heade
         return handle_map_push(conn, header, body, len);
     case WIRE_FLUSH:
         return handle_flush(conn, header, body, len);
+    case WIRE_ERASE:
+        return handle_erase(conn, header, body, len);
     case WIRE_PRINCIPALS:
         return handle_principals(conn, header, body, len);
     case WIRE_AUDIT:
         return handle_audit(conn, header, body, len);
     case WIRE_NOTICE:
-    case WIRE_ERASE:
     case WIRE_TYPE_END:
         break;
     }
@@ -372,13 +377,23 @@ void dispatch_bytes(struct server *server, struct conn *conn, const uint8_t *byt
 
 /* --- Jobs ------------------------------------------------------------------------------------- */
 
+static bool job_allowed(const struct request *request)
+{
+    if (request->type == WIRE_READ) /* which checks the right to each record as it delivers it */
+        return true;
+    if (request->type == WIRE_LIST && request->query.mode == KHO_LIST_GROUP)
+        return access_still_allowed(request->conn, request->query.collection, ACCESS_GROUP);
+    return access_job_may_continue(request->conn, request->type, request->query.collection);
+}
+
 static enum job_result call_job(struct request *request)
 {
     switch (request->type) {
     case WIRE_READ:
         return handle_read_run(request);
     case WIRE_LIST:
-        return handle_list_run(request);
+        return request->query.mode == KHO_LIST_GROUP ? handle_group_run(request)
+                                                     : handle_list_run(request);
     case WIRE_CHANGES:
         return handle_changes_run(request);
     case WIRE_STREAM:
@@ -399,10 +414,7 @@ static enum job_result job_run(struct request *request)
     /* A job pauses for a rate limit only while it holds nothing that other clients need. */
     if (request->slots_held == 0 && request->type != WIRE_STREAM && conn_throttled(request->conn))
         return JOB_STARVED;
-    /* A READ checks the right to each record as it delivers it. */
-    bool allowed = request->type == WIRE_READ ||
-                   access_job_may_continue(request->conn, request->type, request->query.collection);
-    int status = allowed ? auditing_job_begin(request) : KHO_EDENIED;
+    int status = job_allowed(request) ? auditing_job_begin(request) : KHO_EDENIED;
     if (status == -EAGAIN)
         return job_await_audit(request);
     if (status != 0) {

@@ -20,6 +20,7 @@
 #include "node/server/data/handle_stream.h"
 #include "node/server/data/handle_write.h"
 #include "node/server/dispatch.h"
+#include "node/server/erasure/handle_erase.h"
 
 #include <proto/value_codec.h>
 
@@ -42,11 +43,11 @@ int server_init(struct server *server, const struct shard_options *options, stru
     memset(server, 0, sizeof *server);
     server->options = options;
     server->env = env;
-    struct queue *queues[] = {&server->free_requests,   &server->request_chunks,
-                              &server->awaiting_commit, &server->paused,
-                              &server->runnable,        &server->starved,
-                              &server->free_slots,      &server->map_pushes,
-                              &server->awaiting_mark,   &server->awaiting_fence};
+    struct queue *queues[] = {
+        &server->free_requests,  &server->request_chunks,   &server->awaiting_commit,
+        &server->paused,         &server->runnable,         &server->starved,
+        &server->free_slots,     &server->map_pushes,       &server->awaiting_mark,
+        &server->awaiting_fence, &server->awaiting_boundary};
     for (size_t i = 0; i < KHO_COUNT_OF(queues); i++)
         queue_init(queues[i]);
     queue_init(&server->health.disk_ops);
@@ -283,6 +284,7 @@ void server_step(struct server *server)
     handle_promise_acknowledge(server);
     dispatch_resume(server);
     handle_changes_resume(server);
+    handle_erase_resume(server);
     dispatch_jobs(server);
     /* Collect what the store has just completed without disk I/O. */
     server_store_done(server);

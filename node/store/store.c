@@ -319,6 +319,7 @@ static void handle_recovery_result(struct store *store, int state, struct kho_no
                     "%u damaged ranges were found in the log; run 'kho repair' to restore their "
                     "records from the other replicas",
                     store->recovery.replay.new_losses);
+        state_handle_new_partitions(shared, &shared->map);
         state_handle_readmission(shared, &shared->map, now, &error);
         if (error == 0)
             error = damage_ensure_markers(shared, now);
@@ -737,6 +738,7 @@ void store_tick(struct store *store, struct kho_now now)
 void store_tune(struct store *store, const struct shard_tuning *tuning)
 {
     store->shared.options.reserve_bytes = tuning->reserve_bytes;
+    store->shared.options.erasure_period_ms = tuning->erasure_period_ms;
     compaction_set_rates(&store->compaction, tuning->compact_rate, tuning->recluster_rate);
     scrub_set_period(&store->scrub, tuning->scrub_ms);
 }
@@ -746,6 +748,7 @@ void store_step_end(struct store *store, struct kho_now now)
     /* Record damage before a segment is reclaimed, so that a damaged file is not reused. */
     damage_record_list(&store->shared, &store->reader.damaged);
     if (store->phase == STORE_READY) {
+        store_erasure_step(store, now);
         rewrite_step(&store->rewrite, now);
         compaction_step(&store->compaction, now);
         scrub_step(&store->scrub, now);

@@ -20,6 +20,7 @@
 #include "node/base/env.h"
 #include "node/store/state/types.h"
 
+struct erasure_key;
 struct store;
 
 /* --- Lifecycle -------------------------------------------------------------------------------- */
@@ -86,11 +87,16 @@ void store_capacity_awaited(struct store *store, struct kho_now now);
  * - KHO_ETOOFAR: the version counter is too far in the future (R6).
  * - KHO_ESTALE (for an original write), KHO_EPURGED (for a copy): the write could undo a purged
  *   delete (R7).
- * - KHO_EBUSY: there is no memory until the large values in flight have been read or written.
+ * - KHO_EDAMAGED: the record is a value below a tombstone that is damaged (R14).
+ * - KHO_EBUSY: there is no memory until the large values in flight have been read or written, or
+ *   the record is below a damaged value and the erasure generation is not durable yet.
  * - KHO_EFULL, KHO_ENOSPACE, KHO_EREADONLY: no memory, no disk space, or a failed disk. */
 int store_write(struct store *store, uint32_t partition, struct key_hash hash,
                 const struct record *record, bool copy, uint64_t purge_generation,
                 struct kho_now now, uint64_t *ret_sequence);
+/* Returns 0 if the entry's record would replace no live record, durable or in flight, and else
+ * KHO_EHELD. It returns KHO_EUNKNOWN if the partition may have lost such a record. */
+int store_check_legal_hold(const struct store *store, const struct store_entry *entry);
 /* Prefetches the partition's replica set in the map, and the header of its index table. */
 void store_prefetch_partition(const struct store *store, uint32_t collection, uint32_t partition);
 /* Prefetches what store_write() will touch for the entries with status 0. `count` is at most
@@ -273,7 +279,7 @@ int store_marker_clear(struct store *store, uint64_t id, uint32_t partition, voi
  *
  * Returns 0, or one of:
  * - -ENOENT: the key has another version, or its value is intact.
- * - KHO_EBUSY: a write of the key is in flight.
+ * - KHO_EBUSY: a write of the key is in flight, or the erasure generation is not durable yet.
  * - KHO_EDAMAGEMARKER: the partition has no marker from an earlier epoch, so the version may have
  *   been acknowledged in this one.
  * - KHO_EFULL or KHO_EREADONLY. */
@@ -296,6 +302,36 @@ void store_tombstones(const struct store *store, uint32_t collection, uint32_t p
  *   log.
  * - KHO_ENOMAP or KHO_ESTOPPING. */
 int store_purge(struct store *store, uint32_t partition, uint64_t counter, struct kho_now now);
+
+/* --- Erasure (R14) ---------------------------------------------------------------------------- */
+
+/* Returns true if the store accepts no version of the key below its tombstone, as long as the
+ * erasure generation stays the same. The partition must exist. */
+bool store_is_deleted(struct store *store, uint32_t collection, const struct erasure_key *key);
+
+struct store_boundary {
+    uint64_t generation;
+    uint64_t segment; /* 0 until it is known */
+    /* Private to the store: the commit and the generation of the manifest that are awaited. */
+    uint64_t sequence, manifest;
+};
+/* Begins a boundary for all keys that are deleted at this moment. The store must have a map.
+ * Returns 0, KHO_ESTOPPING, KHO_EREADONLY, or KHO_EBUSY while a map is being installed. The caller
+ * may abandon a boundary at any time. */
+int store_boundary_begin(struct store *store, struct store_boundary *ret_boundary);
+/* Returns 0 once the boundary is durable and its rewrite is scheduled, or -EAGAIN; ask again in the
+ * next step. The errors are KHO_ESTOPPING, KHO_EREADONLY, KHO_ENOSPACE and -ENOMEM. */
+int store_boundary_advance(struct store *store, struct store_boundary *boundary,
+                           struct kho_now now);
+/* Starts the rewrite for all boundaries that wait for one, without regard to the period. */
+void store_erasure_start(struct store *store, struct kho_now now);
+
+/* The fields of a PROGRESS statement (proto/erasure.h). */
+struct store_erasure_progress {
+    uint64_t generation, oldest, due_ms;
+};
+void store_erasure_progress(struct store *store, struct kho_now now,
+                            struct store_erasure_progress *ret_progress);
 
 /* --- The map (R5) ----------------------------------------------------------------------------- */
 

@@ -72,7 +72,7 @@ int store_discard(struct store *store, uint32_t collection, uint32_t partition,
         entry.location != LOCATION_UNKNOWN || version_compare(entry.version, version) != 0)
         return -ENOENT;
     log_lookup(&store->log, collection, partition, fingerprint, &record, &lookup);
-    if (lookup.found || lookup.same_version)
+    if (lookup.found || lookup.same_version || !state_erasure_generation_durable(shared))
         return KHO_EBUSY;
     if (!has_earlier_marker(shared, partition))
         return KHO_EDAMAGEMARKER;

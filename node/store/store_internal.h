@@ -58,6 +58,10 @@ struct store {
         uint64_t durable, writing; /* in the manifest on disk, and in the one being written */
         int error;                 /* why the last write of the manifest failed, or 0 */
     } mark;                        /* the promise mark (store_promise.c) */
+    struct {
+        uint64_t check_ns; /* when to look at the schedule again */
+        bool overdue, strays_logged;
+    } erasure; /* store_erase.c */
     struct op *close_ops;
     uint32_t close_count;
 };
@@ -89,6 +93,8 @@ void store_promises_restore(struct store *store);
 void store_promises_allocate(struct store *store, struct kho_now now);
 /* Lowers the promise mark as far as the promises allow. The store must be stopping. */
 void store_mark_lower(struct store *store);
+/* Starts, paces and ends the rewrites for erasures. */
+void store_erasure_step(struct store *store, struct kho_now now);
 /* Ends a map installation. If `status` is 0, the new map becomes current. */
 void store_finish_map_install(struct store *store, int status);
 

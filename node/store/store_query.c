@@ -295,6 +295,7 @@ void store_stats(const struct store *store, uint64_t *stats)
     stats[STAT_footer_bytes] += store->log.footer_bytes_written;
     stats[STAT_scrubbed_bytes] += store->scrub.bytes;
     stats[STAT_scrub_age] = kho_max(stats[STAT_scrub_age], scrub_age(&store->scrub));
+    stats[STAT_erasure_pending_bytes] += rewrite_bytes_below(shared, manifest->erasure.boundary);
     store_health_stats(store, stats);
 }
 
@@ -309,6 +310,7 @@ void store_health_stats(const struct store *store, uint64_t *stats)
     int refused = store_copy_refusal_error(store);
     stats[STAT_damage_markers] += shared->manifest.markers.count;
     stats[STAT_suspect] += manifest_suspect(&shared->manifest);
+    stats[STAT_erasure_overdue] += store->erasure.overdue;
     stats[STAT_readonly] += shared->read_only;
     stats[STAT_disk_full] += refused == KHO_ENOSPACE;
     stats[STAT_memory_full] += refused == KHO_EFULL || shared->memory_full_ns != 0;

@@ -4,7 +4,8 @@
  * then appended, or acknowledged without storing because an equal or newer version exists (R1), or
  * refused. The reasons for refusal are a different value under the same version (R6), a counter too
  * far in the future (R6), a version that could undo a purged delete (R7), a ballot below the key's
- * promise (R8), and a lack of memory or disk space (R4). A refusal changes nothing.
+ * promise (R8), a value below a damaged tombstone (R14), and a lack of memory or disk space (R4). A
+ * refusal changes nothing.
  *
  * Most records have a higher version counter than everything in their table (the index of one
  * collection in one partition). Such a record is first checked as if its key were absent, which
@@ -143,6 +144,20 @@ static struct version promise_for(const struct store *store, struct key_fingerpr
     return promises_get(&store->promises, record->collection, fingerprint);
 }
 
+/* Checks a record that is older than its key's durable version, which is damaged. That version
+ * cannot stand in for the record, because repair may discard it (R2). The record must therefore be
+ * stored or refused. It may be a value that was erased, so it is never stored below a tombstone,
+ * and otherwise only once the damage has durably raised the erasure generation (R14). */
+static int check_below_damaged(const struct store_state *shared, const struct index_entry *durable,
+                               const struct record *record)
+{
+    if (record_is_tombstone(record))
+        return 0;
+    if (durable->tombstone && !KHO_MUTATION(stored_below_tombstone))
+        return KHO_EDAMAGED;
+    return state_erasure_generation_durable(shared) ? 0 : KHO_EBUSY;
+}
+
 /* The results of check_write() other than a negative error. */
 enum verdict {
     /* An equal or newer version is durable or in flight; wait for *ret_sequence (R1). */
@@ -179,8 +194,7 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
     if (order != 0 && version_compare(record->version, promise) < 0)
         return KHO_EPROMISED;
     /* A version that is not newer than the durable one is normally not stored. If the durable value
-     * is damaged, it is stored anyway, even if it is older. The damaged value may exist on no other
-     * replica, and then cannot stand in for this write (R2). */
+     * is damaged, it is stored anyway (check_below_damaged()). */
     if (order <= 0 && durable->location != LOCATION_UNKNOWN && !KHO_MUTATION(lower_replaces)) {
         *ret_sequence = store->log.durable;
         return VERDICT_COVERED;
@@ -195,6 +209,8 @@ static int check_write(struct store *store, uint32_t partition, struct key_finge
         return VERDICT_COVERED;
     }
     int error = watermark_check(shared, partition, record, *ret_new_key, copy, purge_generation);
+    if (error == 0 && order < 0 && !KHO_MUTATION(lower_replaces))
+        error = check_below_damaged(shared, durable, record);
     if (error != 0)
         return error;
     bool privileged = copy || record_is_tombstone(record);
@@ -272,6 +288,22 @@ int store_write(struct store *store, uint32_t partition, struct key_hash hash,
     if (error != 0 && new_key)
         index_unreserve(shared->index, 1);
     return error == KHO_EFULL ? out_of_memory_error(store, now) : error;
+}
+
+int store_check_legal_hold(const struct store *store, const struct store_entry *entry)
+{
+    const struct record *record = &entry->record;
+    struct key_fingerprint fingerprint = key_fingerprint(entry->hash);
+    struct index_entry newest = {.tombstone = true};
+    struct log_lookup lookup;
+    if (manifest_unknown_marker(&store->shared.manifest, entry->partition) != 0)
+        return KHO_EUNKNOWN;
+    index_get(store->shared.index, record->collection, entry->partition, fingerprint, &newest);
+    log_lookup(&store->log, record->collection, entry->partition, fingerprint, record, &lookup);
+    if (lookup.found && version_compare(lookup.version, newest.version) > 0)
+        newest = (struct index_entry){.version = lookup.version, .tombstone = lookup.tombstone};
+    bool replaces = !newest.tombstone && version_compare(record->version, newest.version) > 0;
+    return replaces && !KHO_MUTATION(held_overwritten) ? KHO_EHELD : 0;
 }
 
 void store_prefetch_partition(const struct store *store, uint32_t collection, uint32_t partition)

@@ -56,6 +56,10 @@ static const struct condition {
      ": audited requests are refused; check the disk, run 'kho audit collect' for every auditor, "
      "or raise --audit-max",
      "the audit log can be written again: audited requests are accepted"},
+    {STAT_erasure_overdue, UNIT_NONE, "an erasure has not finished within 72 hours",
+     "; free some disk space if it is low, run 'kho repair', and look for warnings about stray "
+     "files",
+     "no erasure is overdue any more"},
 };
 
 /* --- Inputs ----------------------------------------------------------------------------------- */

@@ -73,6 +73,22 @@ static const char *collections_refusal(const struct map *current, const struct m
     return NULL;
 }
 
+/* Refuses a map that drops a collection under a legal hold. A map that skips epochs passes unless
+ * it is a proposal, because one of the skipped maps may have lifted the hold. */
+static const char *legal_hold_refusal(const struct map *current, const struct map *next,
+                                      enum map_trust trust)
+{
+    if ((next->epoch != current->epoch + 1 && trust != MAP_PROPOSED) || KHO_MUTATION(held_dropped))
+        return NULL;
+    for (uint32_t i = 0; i < current->collection_count; i++) {
+        struct map_collection collection;
+        map_collection(current, i, &collection);
+        if (collection.held && map_collection_by_id(next, collection.id) < 0)
+            return "it drops a collection that is under a legal hold";
+    }
+    return NULL;
+}
+
 /* Refuses a map that gives an existing replica a new `since`, the epoch in which it became a
  * replica of a partition. A node discards the partition's records if `since` rises. That is correct
  * only if the node stopped being a replica in between, which cannot happen between two consecutive
@@ -108,6 +124,8 @@ static const char *fields_refusal(const struct map *current, const struct map *n
                                            next->watermark, trust, wall_ms);
     if (reason == NULL)
         reason = collections_refusal(current, next);
+    if (reason == NULL && current != NULL)
+        reason = legal_hold_refusal(current, next, trust);
     if (reason != NULL || current == NULL)
         return reason;
     if (next->replicas != current->replicas || next->width != current->width ||

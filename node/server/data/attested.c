@@ -32,15 +32,27 @@ static int subject_of(struct conn *conn, const struct record *record,
 /* A copy of a data directory includes the node key. If another machine signed with it, one replica
  * could promise a ballot twice. A node therefore signs only if its certificate has the name that
  * the map lists for its data directory. */
+int attested_check_signer(const struct server *server)
+{
+    const struct map *map = store_map(server->store);
+    struct map_node entry;
+    int self = store_map_self(server->store);
+    if (map->security.level == KHO_SECURITY_OFF || server->options->crypto == NULL)
+        return KHO_EUNSIGNED;
+    if (self < 0)
+        return KHO_EINCARNATION;
+    map_node(map, (uint32_t)self, &entry);
+    if (strcmp(entry.name, server->options->crypto->self.name) != 0 && !KHO_MUTATION(clone_signs))
+        return KHO_ENODENAME;
+    return 0;
+}
+
 static int sign(struct server *server, enum attestation_kind kind,
                 const struct attestation_subject *subject, uint8_t *ret_attestation)
 {
-    struct map_node entry;
-    int self = store_map_self(server->store);
-    KHO_ASSERT(self >= 0);
-    map_node(store_map(server->store), (uint32_t)self, &entry);
-    if (strcmp(entry.name, server->options->crypto->self.name) != 0 && !KHO_MUTATION(clone_signs))
-        return KHO_ENODENAME;
+    int self = store_map_self(server->store), status = attested_check_signer(server);
+    if (status != 0)
+        return status;
     server->attestations++;
     return attestation_sign(server->options->crypto, store_map(server->store), (uint32_t)self, kind,
                             subject, ret_attestation);

@@ -26,5 +26,8 @@ int attested_check_prepare(struct conn *conn, const struct access_policy *policy
  * that of its collection. Returns 0, KHO_EDENIED (the wrong mode), KHO_ESIGNATURE or -ENOMEM. */
 int attested_check_write(struct conn *conn, const struct access_policy *policy,
                          const struct record *record, bool copy, struct attestations proof);
+/* Returns 0 if the node may sign statements under its map. Otherwise it returns KHO_EUNSIGNED,
+ * KHO_EINCARNATION or KHO_ENODENAME. */
+int attested_check_signer(const struct server *server);
 
 #endif

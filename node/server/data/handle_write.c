@@ -65,6 +65,18 @@ static int write_decode(struct server *server, const struct wire_header *header,
                                                                    : KHO_EMALFORMED;
 }
 
+/* Checks a first-hand write to a collection under a legal hold. A read may have to rewrite a record
+ * of a cas collection, and the node cannot tell a rewrite from a new value by its lineage. A
+ * restricted client must therefore attest its rewrites, and those do not come here. Any other
+ * client could also send a copy, so it is believed. */
+static int check_legal_hold(struct conn *conn, const struct store_entry *entry)
+{
+    const struct record *record = &entry->record;
+    if (version_compare(record_origin(record), record->version) != 0 && !access_restricted(conn))
+        return 0;
+    return store_check_legal_hold(conn->shared->store, entry);
+}
+
 /* Finds each record's partition, and sets its status if it may not be stored here. Returns the
  * number of refused records. The first loop prefetches the partition data that the second loop and
  * the store read. */
@@ -83,6 +95,8 @@ static uint32_t write_admit(struct conn *conn, struct access_policy *policy, enu
         if (policy->quota_bytes != 0 && kind == ACCESS_WRITE &&
             access_is_replica(server, e->partition, e->replicas))
             e->status = quota_check(server, policy, e);
+        if (policy->held && kind == ACCESS_WRITE && e->status == 0)
+            e->status = check_legal_hold(conn, e);
         store_prefetch_partition(server->store, e->record.collection, e->partition);
     }
     for (struct store_entry *e = entries; e < entries + count; e++) {

@@ -57,6 +57,7 @@ void log_lookup(const struct log *log, uint32_t collection, uint32_t partition,
         uint64_t sequence = pending_sequence(log, handle);
         if (!lookup.found || version_compare(p->version, lookup.version) > 0) {
             lookup.version = p->version;
+            lookup.tombstone = p->tombstone;
             lookup.sequence = sequence;
         }
         lookup.found = true;

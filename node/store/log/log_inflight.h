@@ -11,6 +11,7 @@ struct log_lookup {
     bool found;
     bool same_version;  /* a record with exactly the requested version is in flight */
     bool same_conflict; /* that record has a different value */
+    bool tombstone;     /* `version` is that of a tombstone */
     struct version version;
     uint64_t sequence;      /* of the commit that holds `version`, the highest version in flight */
     uint64_t same_sequence; /* of the commit that holds the requested version */

@@ -146,6 +146,22 @@ void state_handle_cas(struct store_state *shared, const struct map *map)
     shared->manifest_dirty = true;
 }
 
+void state_handle_new_partitions(struct store_state *shared, const struct map *map)
+{
+    struct manifest *manifest = &shared->manifest;
+    if (manifest->erasure.generation == 0 || KHO_MUTATION(generation_ignores_gain))
+        return;
+    for (uint32_t p = 0; p < map->partitions; p++) {
+        if (!state_holds_partition(shared, map, p) ||
+            state_replica_since(shared, map, p) <= manifest->erasure.gained_epoch)
+            continue;
+        manifest_raise_erasure_generation(manifest);
+        manifest->erasure.gained_epoch = map->epoch;
+        shared->manifest_dirty = true;
+        return;
+    }
+}
+
 /* --- Damage markers --------------------------------------------------------------------------- */
 
 int state_mark_all_partitions(struct store_state *shared, const struct map *map, uint8_t kind,

@@ -147,6 +147,16 @@ bool state_handle_empty_directory(struct store_state *shared, const struct map *
 /* If the map has a cas collection, gives the manifest a promise mark unless it has one. Older
  * programs then refuse the directory, whose log they could no longer read (manifest.h). */
 void state_handle_cas(struct store_state *shared, const struct map *map);
+/* Raises the erasure generation if the map gives this shard a partition that the generation does
+ * not cover yet. The manifest must be durable before the shard serves that map (R14). */
+void state_handle_new_partitions(struct store_state *shared, const struct map *map);
+/* Returns true if a restart would keep the erasure generation. Until then, the store must not
+ * accept a version that it would have refused before the generation rose. */
+static inline bool state_erasure_generation_durable(const struct store_state *shared)
+{
+    return shared->durable_generation >= shared->manifest.erasure.raised_in ||
+           KHO_MUTATION(stored_before_generation);
+}
 /* Returns true if the partition belongs to this shard and this node is one of its replicas. A node
  * that is not in the map at all counts as a replica of every partition. */
 bool state_holds_partition(const struct store_state *shared, const struct map *map,

@@ -5,6 +5,8 @@
 
 #include "tests/scenario/lib/story.h"
 
+#include <proto/erasure.h>
+
 /* The ids of "records" (register), "events" (cas) and "ballast-0" (register). */
 enum { RECORDS = 1, EVENTS = 2, OTHER = 3 };
 
@@ -201,6 +203,22 @@ static inline struct message list_of(const struct story *s, uint32_t collection,
     struct wire_list_request query = {
         .collection = collection, .partition_to = s->cluster->options.partitions, .mode = mode};
     wire_list_request_encode(&query, add_entry(&m, WIRE_LIST_REQUEST));
+    return m;
+}
+
+static inline struct message group_of(const struct story *s, uint32_t collection, const char *group,
+                                      uint32_t limit)
+{
+    struct message m = list_of(s, collection, KHO_LIST_GROUP);
+    kho_store32(m.body + 24, limit);
+    memcpy(add_bytes(&m, strlen(group)), group, strlen(group));
+    return m;
+}
+
+static inline struct message erase_of(struct erasure_request request)
+{
+    struct message m = {.type = WIRE_ERASE};
+    erasure_request_encode(&request, add_bytes(&m, ERASURE_REQUEST_SIZE));
     return m;
 }
 

@@ -36,6 +36,9 @@ enum variant {
     COPY,
     WITH_RECORDS,
     FROM_DISK,
+    GROUP,
+    PROGRESS,
+    AT_ONCE,
     ALL_COLLECTIONS,
     REPORT,
     COMMIT,
@@ -62,6 +65,11 @@ static const struct row {
     {WIRE_READ, HEADER_BY_FINGERPRINT, "Al"},
     {WIRE_LIST, PLAIN, "Al"},
     {WIRE_LIST, WITH_RECORDS, "Al"},
+    {WIRE_LIST, GROUP, "Ale"},
+    {WIRE_ERASE, PLAIN, "Ae"},
+    {WIRE_ERASE, PROGRESS, "AUe"},
+    {WIRE_ERASE, AT_ONCE, "A"},
+    {WIRE_ERASE, ALL_COLLECTIONS, "A"},
     {WIRE_CHANGES, PLAIN, "Al"},
     {WIRE_STREAM, PLAIN, "Al"},
     {WIRE_PREPARE, PLAIN, "Awe"},
@@ -173,7 +181,14 @@ static struct message build(const struct story *s, const struct row *row)
     case WIRE_DATA:
         build_write(&m, s, variant);
         break;
+    case WIRE_ERASE:
+        return erase_of((struct erasure_request){
+            .kind = variant == PROGRESS ? ERASURE_PROGRESS : ERASURE_BOUNDARY,
+            .now = variant == AT_ONCE,
+            .collection = variant == ALL_COLLECTIONS ? KHO_ALL : RECORDS});
     case WIRE_LIST:
+        if (variant == GROUP)
+            return group_of(s, RECORDS, "k", 0);
         return list_of(s, RECORDS,
                        variant == FROM_DISK      ? KHO_LIST_FROM_DISK
                        : variant == WITH_RECORDS ? KHO_LIST_RECORDS
@@ -216,7 +231,6 @@ static struct message build(const struct story *s, const struct row *row)
         add_entry(&m, WIRE_AUDIT_REQUEST);
         break;
     case WIRE_NOTICE:
-    case WIRE_ERASE:
     case WIRE_TYPE_END:
         fail();
     }
@@ -249,6 +263,8 @@ static void check_row(struct story *s, struct raw *raw, const struct row *row, c
     bool counted = first_stat(s, STAT_requests_denied) > denials;
     /* The attestations of this test are invalid, which shows only once the right is established. */
     if (row->variant == ATTESTED && (status == KHO_ESIGNATURE || status == KHO_EUNSIGNED))
+        status = 0;
+    if (row->type == WIRE_ERASE && level == KHO_SECURITY_OFF && status == KHO_EUNSIGNED)
         status = 0;
     int expected = allowed || level == KHO_SECURITY_PERMISSIVE ? 0 : KHO_EDENIED;
     /* An unsecured cluster has no audit log, and a permissive one protects it already. */

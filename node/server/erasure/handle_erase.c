@@ -1,0 +1,184 @@
+/* handle_erase.c: ERASE, which signs an erasure boundary or the progress of the rewrite (R14).
+ * proto/erasure.h has the formats.
+ *
+ * PROGRESS is answered at once. For a BOUNDARY, the keys are checked when the request arrives, and
+ * the statement has the generation of that moment. The request then waits in
+ * server->awaiting_boundary until the store has made the boundary durable.
+ *
+ * Nothing is signed if a key may not be deleted here, if the collection is under a legal hold, or
+ * if the request cannot be audited, or if the boundary cannot be stored. If a newer map is
+ * installed during the wait, the response is KHO_EEPOCHOLD (R5). */
+#include "node/server/erasure/handle_erase.h"
+
+#include "node/rpc/auditing.h"
+#include "node/server/data/attested.h"
+
+#include <errno.h>
+#include <proto/erasure.h>
+#include <stdio.h>
+
+/* The body of a request from the pool. */
+struct erase {
+    struct erasure_request asked;
+    uint8_t subject[CRYPTO_DIGEST_SIZE];
+    struct store_boundary boundary;
+};
+
+static struct erase *erase_of(const struct request *request)
+{
+    return (struct erase *)(void *)request->body;
+}
+
+/* Returns 0 if no key can be stored here again in an older version, and logs the keys that it has
+ * checked. A collection that the map lacks
+ * has been dropped, so its keys are as good as deleted. */
+static int check_keys(struct conn *conn, uint32_t collection, const uint8_t *keys, uint32_t count)
+{
+    struct server *server = server_of(conn);
+    struct access_policy policy = {0};
+    if (access_policy_load(server, &policy, collection) != 0)
+        return collection == KHO_ALL && count > 0 ? KHO_EMALFORMED : 0;
+    if (policy.held && !KHO_MUTATION(held_erased))
+        return KHO_EHELD;
+    for (uint32_t i = 0; i < count; i++) {
+        struct erasure_key key = erasure_key_decode(keys + (size_t)i * ERASURE_KEY_SIZE);
+        if (key.partition >= policy.keys.partitions || key.tombstone.counter == 0)
+            return KHO_EMALFORMED;
+        if (!access_is_replica(server, key.partition, policy.replicas))
+            continue;
+        bool deleted = store_is_deleted(server->store, collection, &key);
+        if (policy.audited)
+            auditing_key(conn, &policy, AUDIT_ACTION_ERASE, ACCESS_ERASE,
+                         auditing_key_of(&policy, key.partition, key.hash, NULL, 0,
+                                         deleted ? AUDIT_OK : AUDIT_FAILED));
+        if (!deleted)
+            return KHO_ENOTDELETED;
+    }
+    return 0;
+}
+
+static int statement_sign(const struct request *request, uint8_t to[ERASURE_STATEMENT_SIZE])
+{
+    struct server *server = server_of(request->conn);
+    const struct map *map = store_map(server->store);
+    const struct erase *erase = erase_of(request);
+    bool boundary = erase->asked.kind == ERASURE_BOUNDARY;
+    struct store_erasure_progress progress;
+    store_erasure_progress(server->store, server->shared.now, &progress);
+    struct erasure_statement statement = {
+        .kind = erase->asked.kind,
+        .shard = server->options->shard,
+        .cluster = map->cluster,
+        .incarnation = server->options->incarnation,
+        .epoch = map->epoch,
+        .map_hash = map->hash,
+        .generation = boundary ? erase->boundary.generation : progress.generation,
+        .segment = boundary ? erase->boundary.segment : progress.oldest,
+        .time_ms = server->shared.now.wall_ms,
+        .due_ms = progress.due_ms};
+    memcpy(statement.subject, erase->subject, sizeof statement.subject);
+    return erasure_statement_sign(server->options->crypto, &statement, to);
+}
+
+/* Responds with `status`, or with the statement if that is 0, and ends the request. */
+static void erase_finish(struct request *request, int status)
+{
+    struct conn *conn = request->conn;
+    uint8_t statement[ERASURE_STATEMENT_SIZE], *to = NULL;
+    if (status == 0 && erase_of(request)->asked.now)
+        store_erasure_start(conn->shared->store, conn->shared->now);
+    if (status == 0)
+        status = statement_sign(request, statement);
+    if (status != 0)
+        request_respond(request, status);
+    else
+        to = conn_frame_reserve(conn, NULL, WIRE_ERASE, request->id, 0, sizeof statement);
+    if (to != NULL) {
+        memcpy(to, statement, sizeof statement);
+        conn_frame_added(conn, sizeof statement, 1);
+        conn_frame_end(conn, 0, 0);
+    }
+    request_end(request);
+}
+
+/* Logs a request that starts or schedules a rewrite, even for an unaudited collection. Returns 0 or
+ * KHO_EAUDIT. */
+static int log_request(const struct request *request, const struct erasure_request *asked)
+{
+    struct server *server = server_of(request->conn);
+    char text[96];
+    if (asked->kind != ERASURE_BOUNDARY && !asked->now)
+        return 0;
+    if (server->auditing.refusing) {
+        server->auditing.refusals++;
+        return KHO_EAUDIT;
+    }
+    snprintf(text, sizeof text, "asked for %s with %u keys%s",
+             asked->kind == ERASURE_BOUNDARY ? "an erasure boundary" : "an erasure's progress",
+             request->count, asked->now ? ", and for the rewrite to start at once" : "");
+    auditing_event(server, &request->conn->peer, AUDIT_ACTION_ADMIN,
+                   asked->collection != KHO_ALL ? asked->collection : 0, text);
+    return 0;
+}
+
+/* Checks the request, and begins its boundary if it asks for one. */
+static int erase_begin(struct request *request, const struct erasure_request *asked,
+                       const uint8_t *body, uint32_t len)
+{
+    struct server *server = server_of(request->conn);
+    int status = attested_check_signer(server);
+    if (status == 0)
+        status = log_request(request, asked);
+    if (status != 0)
+        return status;
+    if (!request_body_allocate_admitted(request, sizeof(struct erase)))
+        return -ENOMEM;
+    struct erase *erase = erase_of(request);
+    *erase = (struct erase){.asked = *asked};
+    status = erasure_subject(server->options->crypto, body, len, erase->subject);
+    if (status != 0 || asked->kind != ERASURE_BOUNDARY)
+        return status;
+    status =
+        check_keys(request->conn, asked->collection, body + ERASURE_REQUEST_SIZE, request->count);
+    return status != 0 ? status : store_boundary_begin(server->store, &erase->boundary);
+}
+
+enum frame_result handle_erase(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len)
+{
+    struct erasure_request asked;
+    if (erasure_request_decode(body, len, header->count, &asked) != 0)
+        return FRAME_MALFORMED;
+    if (!backpressure_check_signatures(conn))
+        return FRAME_WAIT;
+    struct request *request = request_begin(conn, header);
+    if (request == NULL)
+        return backpressure_wait(conn, CONN_WAIT_POOL);
+    attested_charge(conn, 1);
+    int status = erase_begin(request, &asked, body, len);
+    if (status == 0 && asked.kind == ERASURE_BOUNDARY)
+        queue_push(&server_of(conn)->awaiting_boundary, &request->link);
+    else
+        erase_finish(request, status);
+    return FRAME_DONE;
+}
+
+/* Returns 0 if the boundary may be signed, -EAGAIN if it must wait, or the error for the client. */
+static int boundary_ready(struct server *server, const struct request *request)
+{
+    if (request->conn->phase == CONN_CLOSING)
+        return KHO_ECLOSED;
+    if (server_epoch(server) != request->epoch)
+        return KHO_EEPOCHOLD;
+    return store_boundary_advance(server->store, &erase_of(request)->boundary, server->shared.now);
+}
+
+void handle_erase_resume(struct server *server)
+{
+    QUEUE_FOREACH_SAFE (link, &server->awaiting_boundary) {
+        struct request *request = KHO_CONTAINER_OF(link, struct request, link);
+        int status = boundary_ready(server, request);
+        if (status != -EAGAIN)
+            erase_finish(request, status);
+    }
+}

@@ -1,0 +1,244 @@
+/* handle_group.c: LIST with KHO_LIST_GROUP, which returns the keys of one group, so that a client
+ * can erase them without the right to read or list anything else (R14).
+ *
+ * The index has no keys, so a job reads each record that may belong to the group, and compares its
+ * placement key. Those are the records in one short range of fingerprints, or in the whole
+ * partition if the keys of a group are not adjacent (key.h).
+ *
+ * The client must learn nothing about other groups, and a short key can be found from its
+ * fingerprint. The cursor therefore never follows another group's entry. A page ends after a key
+ * of the group, or at one of 256 fixed points. A record that cannot be read may belong to any
+ * group. It ends the listing with an entry that has neither a fingerprint nor a version. */
+#include "node/server/erasure/handle_group.h"
+
+#include "node/rpc/auditing.h"
+
+#include <errno.h>
+
+/* After this many records, a page ends at the next fixed point, so that the client sees progress.
+ */
+enum { GROUP_PAGE_READS = 4096 };
+#define FIXED_POINT_MASK (UINT64_C(0xFF) << 56)
+
+/* Restricts the query to the group's partition and fingerprints, and returns the highest of those.
+ * A cursor that has left the range makes it empty. */
+static uint64_t restrict_range(struct wire_list_request *query, const struct key_scheme *keys,
+                               const uint8_t *group, uint32_t group_len)
+{
+    struct key_hash hash;
+    uint32_t partition = key_locate(keys, group, group_len, &hash);
+    bool adjacent = keys->grouped || keys->separator == KHO_NO_SEPARATOR;
+    struct key_fingerprint first = {.high = adjacent ? hash.high & KHO_GROUP_MASK : 0};
+    if (query->partition_from < partition || query->fingerprint.high < first.high)
+        query->fingerprint = first;
+    uint64_t last_high = adjacent ? hash.high | ~KHO_GROUP_MASK : UINT64_MAX;
+    bool past = query->partition_from > partition || query->fingerprint.high > last_high;
+    query->partition_from = past ? partition + 1 : partition;
+    query->partition_to = partition + 1;
+    return last_high;
+}
+
+enum frame_result handle_group(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len)
+{
+    struct access_policy policy = {0};
+    const uint8_t *group = body + WIRE_LIST_REQUEST;
+    uint32_t group_len = len - WIRE_LIST_REQUEST;
+    if (group_len > KHO_KEY_MAX || kho_load16(body + 14) != 0 || kho_load32(body + 28) != 0)
+        return FRAME_MALFORMED;
+    struct request *request = request_begin(conn, header);
+    if (request == NULL)
+        return backpressure_wait(conn, CONN_WAIT_POOL);
+    struct wire_list_request *query = &request->query;
+    wire_list_request_decode(body, query);
+    int status = access_policy_load(server_of(conn), &policy, query->collection);
+    if (status == 0 && key_placement_len(policy.keys.separator, group, group_len) != group_len)
+        status = KHO_EMALFORMED;
+    if (status == 0) {
+        request->last_high = restrict_range(query, &policy.keys, group, group_len);
+        if (!access_is_replica(server_of(conn), query->partition_to - 1, policy.replicas))
+            status = KHO_ENOTREPLICA;
+    }
+    if (status == 0 && !request_body_allocate_admitted(request, group_len))
+        status = -ENOMEM;
+    if (status != 0) {
+        job_stop(request, status);
+        return FRAME_DONE;
+    }
+    memcpy(request->body, group, group_len);
+    request->body_len = group_len;
+    if (query->limit == 0 || query->limit > KHO_FRAME_ENTRIES_MAX)
+        query->limit = KHO_FRAME_ENTRIES_MAX;
+    auditing_group(request, &policy);
+    job_begin(request);
+    return FRAME_DONE;
+}
+
+/* --- Responding ------------------------------------------------------------------------------- */
+
+static uint8_t *group_reserve(struct request *request, uint32_t bytes)
+{
+    return conn_frame_reserve(request->conn, request, WIRE_LIST, request->id, WIRE_LIST_HEADER,
+                              bytes);
+}
+
+/* Appends an entry, followed by the header and the key of `record` unless that is NULL. */
+static void group_write(struct request *request, struct wire_list_entry entry,
+                        const struct record *record)
+{
+    bool whole = KHO_MUTATION(group_lists_values);
+    entry.record_len =
+        record == NULL ? 0 : (uint32_t)(whole ? record_size(record) : record_prefix_size(record));
+    uint8_t *to = group_reserve(request, WIRE_LIST_ENTRY + entry.record_len);
+    if (to == NULL)
+        return;
+    wire_list_entry_encode(&entry, to);
+    if (record != NULL && whole) {
+        record_encode(record, to + WIRE_LIST_ENTRY);
+    } else if (record != NULL) {
+        struct record without_hash = *record; /* which would confirm a guessed value */
+        without_hash.hash = (struct kho_id){{0}};
+        record_encode_header(&without_hash, to + WIRE_LIST_ENTRY);
+    }
+    conn_frame_added(request->conn, WIRE_LIST_ENTRY + entry.record_len, 1);
+    request->tally.entries++;
+}
+
+static bool in_group(const struct request *request, const struct record *record)
+{
+    const struct map *map = store_map(request->conn->shared->store);
+    uint16_t separator = map_key_scheme(map, request->query.collection).separator;
+    size_t len = key_placement_len(separator, record->key, record->key_len);
+    return (len == request->body_len && memcmp(record->key, request->body, len) == 0) ||
+           KHO_MUTATION(group_lists_others);
+}
+
+static void cursor_end(struct wire_list_request *cursor)
+{
+    cursor->partition_from = cursor->partition_to;
+    cursor->fingerprint = (struct key_fingerprint){0};
+}
+
+static void cursor_after(struct wire_list_request *cursor, const struct wire_list_entry *entry)
+{
+    cursor->partition_from = entry->partition;
+    cursor->fingerprint = entry->fingerprint;
+    if (++cursor->fingerprint.low == 0 && ++cursor->fingerprint.high == 0)
+        cursor_end(cursor);
+}
+
+/* Handles a completed read. If that fills the page, the cursor moves back to this entry, and the
+ * later reads are ignored. */
+static void group_deliver(struct request *request, const struct read_slot *slot)
+{
+    const struct store_read *read = &slot->read;
+    struct wire_list_entry entry = {.partition = read->partition, .state = WIRE_VALUE_UNKNOWN};
+    if (read->status != 0) {
+        metrics_note_error(&request->tally, KHO_EDAMAGED);
+        group_write(request, entry, NULL);
+        request->page_entries = request->query.limit;
+        request->done = true;
+        cursor_end(&request->query);
+    } else if (read->state != WIRE_ABSENT && in_group(request, &read->record)) {
+        entry.fingerprint = slot->entry.fingerprint;
+        entry.version = read->record.version;
+        entry.state = read->state;
+        group_write(request, entry, &read->record);
+        if (++request->page_entries < request->query.limit)
+            return;
+        request->done = true;
+        cursor_after(&request->query, &entry);
+    }
+}
+
+static void group_deliver_completed(struct request *request)
+{
+    while (!queue_empty(&request->queued_slots)) {
+        struct read_slot *slot =
+            KHO_CONTAINER_OF(request->queued_slots.next, struct read_slot, link);
+        if (!slot->completed)
+            return;
+        if (request->page_entries < request->query.limit)
+            group_deliver(request, slot);
+        slot_end(slot);
+    }
+}
+
+static enum job_result group_finish(struct request *request)
+{
+    const struct wire_list_request *cursor = &request->query;
+    struct wire_list_header header = {.next_partition = cursor->partition_from,
+                                      .next_fingerprint = cursor->fingerprint,
+                                      .done = cursor->partition_from >= cursor->partition_to};
+    bool damaged =
+        store_unknown_marker(request->conn->shared->store, cursor->partition_to - 1) != 0;
+    if (group_reserve(request, 0) != NULL) {
+        wire_list_header_encode(&header, conn_frame_body(request->conn, request));
+        conn_frame_end(request->conn, damaged ? KHO_FRAME_DAMAGED : 0, 0);
+    }
+    request_end(request);
+    return JOB_DONE;
+}
+
+/* --- Reading ---------------------------------------------------------------------------------- */
+
+/* Finds the next entry to read. Returns false if the page ends, and then sets the cursor. */
+static bool group_next(struct request *request, struct wire_list_entry *ret_entry)
+{
+    struct wire_list_request *cursor = &request->query;
+    if (cursor->partition_from >= cursor->partition_to ||
+        !store_next(request->conn->shared->store, cursor->collection, cursor->partition_from,
+                    cursor->fingerprint, ret_entry) ||
+        ret_entry->fingerprint.high > request->last_high) {
+        cursor_end(cursor);
+        return false;
+    }
+    uint64_t point = ret_entry->fingerprint.high & FIXED_POINT_MASK;
+    if (request->page_batches < GROUP_PAGE_READS || point <= cursor->fingerprint.high)
+        return true;
+    cursor->fingerprint = (struct key_fingerprint){.high = point};
+    return false;
+}
+
+static bool group_read(struct request *request, const struct wire_list_entry *entry,
+                       enum job_result *ret_why)
+{
+    struct server *server = server_of(request->conn);
+    struct read_slot *slot = slot_begin(request, store_record_size_max(entry->record_len),
+                                        KHO_RECORD_PREFIX_MAX, ret_why);
+    if (slot == NULL)
+        return false;
+    slot->entry = *entry;
+    slot->read.collection = request->query.collection;
+    slot->read.partition = entry->partition;
+    slot->read.hash = (struct key_hash){.high = entry->fingerprint.high,
+                                        .low = (uint64_t)entry->fingerprint.low << 56};
+    slot->read.sequential = true;
+    slot->read_started = true;
+    queue_push(&request->queued_slots, &slot->link);
+    /* The records of other groups cost a read too, although the response does not show them. */
+    conn_charge(request->conn, 1, 0);
+    if (store_read(server->store, &slot->read, server->shared.now))
+        slot_completed(slot);
+    return true;
+}
+
+enum job_result handle_group_run(struct request *request)
+{
+    struct server *server = server_of(request->conn);
+    for (group_deliver_completed(request); !request->done; group_deliver_completed(request)) {
+        struct wire_list_entry entry;
+        enum job_result why = JOB_BLOCKED;
+        if (server->work_units_left == 0)
+            return JOB_YIELD;
+        server->work_units_left--;
+        request->done = !group_next(request, &entry);
+        if (request->done)
+            break;
+        if (!group_read(request, &entry, &why))
+            return why;
+        request->page_batches++;
+        cursor_after(&request->query, &entry);
+    }
+    return queue_empty(&request->queued_slots) ? group_finish(request) : JOB_BLOCKED;
+}

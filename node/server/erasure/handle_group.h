@@ -1,0 +1,14 @@
+/* handle_group.h: the handler for a LIST with the mode KHO_LIST_GROUP. Its reads complete through
+ * handle_list_done(). */
+#ifndef KHO_NODE_SERVER_ERASURE_HANDLE_GROUP_H
+#define KHO_NODE_SERVER_ERASURE_HANDLE_GROUP_H
+
+#include "node/rpc/backpressure.h"
+#include "node/rpc/job.h"
+
+/* The body must be at least as long as a plain LIST's. */
+enum frame_result handle_group(struct conn *conn, const struct wire_header *header,
+                               const uint8_t *body, uint32_t len);
+enum job_result handle_group_run(struct request *request);
+
+#endif

@@ -1,0 +1,223 @@
+/* store_erase.c: sets erasure boundaries, and schedules the rewrites that follow them (store.h,
+ * R14).
+ *
+ * Once the index has a key's tombstone, the store accepts no older version of that key. Such a
+ * version can still reach the disk in two ways: in a commit that was accepted earlier, and from
+ * compaction's buffers. A boundary therefore makes compaction check its buffers again, and waits
+ * for those commits. It is then the first segment that has not been written to.
+ *
+ * A boundary waits until a rewrite (rewrite.h) starts that covers it. One rewrite serves all
+ * boundaries that have arrived by then. It starts when the previous one has ended and
+ * options.erasure_period_ms has passed since that one started. The times are in the manifest, so a
+ * restart neither resets the period nor extends the deadline.
+ *
+ * If the manifest cannot be written, the boundary is not reported, but its rewrite may still run.
+ * A rewrite that cannot end makes the erasure overdue. */
+#include "node/store/state/damage.h"
+#include "node/store/store_internal.h"
+
+#include <proto/erasure.h>
+
+static const uint64_t HOUR_MS = 3600000;
+static const uint64_t CHECK_NS = 1000000000;
+/* A rewrite aims to end this long before the deadline. */
+static const uint64_t MARGIN_MS = 12 * 3600000;
+/* A slowed compaction charges its throttle up to this many times the size of a segment. */
+enum { THROTTLE_COST = 3 };
+
+/* --- Boundaries ------------------------------------------------------------------------------- */
+
+bool store_is_deleted(struct store *store, uint32_t collection, const struct erasure_key *key)
+{
+    struct store_state *shared = &store->shared;
+    struct index_entry entry;
+    KHO_ASSERT(key->partition < shared->manifest.partitions);
+    damage_record_list(shared, &store->reader.damaged);
+    if (manifest_marker_of(&shared->manifest, key->partition) != 0 &&
+        !KHO_MUTATION(boundary_despite_damage))
+        return false;
+    if (KHO_MUTATION(boundary_without_tombstone))
+        return true;
+    if (!index_get(shared->index, collection, key->partition, key_fingerprint(key->hash), &entry))
+        return shared->manifest.watermarks[key->partition].counter >= key->tombstone.counter;
+    int order = version_compare(entry.version, key->tombstone);
+    return entry.location != LOCATION_UNKNOWN && (order > 0 || (order == 0 && entry.tombstone));
+}
+
+int store_boundary_begin(struct store *store, struct store_boundary *ret_boundary)
+{
+    struct store_state *shared = &store->shared;
+    struct manifest_erasure *erasure = &shared->manifest.erasure;
+    if (store->phase != STORE_READY)
+        return KHO_ESTOPPING;
+    if (shared->read_only || shared->metadata_failed)
+        return KHO_EREADONLY;
+    /* The partitions that this map brings would not raise the generation any more. */
+    if (store->map_install.busy)
+        return KHO_EBUSY;
+    erasure->generation = kho_max(erasure->generation, 1);
+    erasure->gained_epoch = shared->epoch;
+    compaction_drop_dead_copies(&store->compaction);
+    *ret_boundary =
+        (struct store_boundary){.generation = erasure->generation, .sequence = store->log.sequence};
+    return 0;
+}
+
+/* Returns the lowest id of a segment that is, or is going to be, empty. */
+static uint64_t first_unwritten_segment(const struct store *store)
+{
+    const struct manifest *manifest = &store->shared.manifest;
+    if (store->log.next != LOG_NO_SEGMENT)
+        return manifest_segment(manifest, store->log.next)->id;
+    if (prealloc_busy(&store->prealloc) || store->prealloc.awaiting_manifest)
+        return store->prealloc.id;
+    return manifest->next_segment;
+}
+
+static void boundary_set(struct store *store, struct store_boundary *boundary, struct kho_now now)
+{
+    struct store_state *shared = &store->shared;
+    struct manifest_erasure *erasure = &shared->manifest.erasure;
+    boundary->segment = first_unwritten_segment(store);
+    boundary->manifest = shared->manifest.generation + 1;
+    shared->manifest_dirty = true;
+    if (boundary->segment <= erasure->boundary)
+        return;
+    erasure->boundary = boundary->segment;
+    if (erasure->waiting_ms == 0)
+        erasure->waiting_ms = kho_max(now.wall_ms, 1);
+    store->erasure.check_ns = 0;
+}
+
+int store_boundary_advance(struct store *store, struct store_boundary *boundary, struct kho_now now)
+{
+    const struct store_state *shared = &store->shared;
+    if (store->phase != STORE_READY)
+        return KHO_ESTOPPING;
+    if (shared->read_only || shared->metadata_failed)
+        return KHO_EREADONLY;
+    if (store->log.durable < boundary->sequence && !KHO_MUTATION(boundary_before_commits))
+        return -EAGAIN;
+    if (boundary->segment == 0)
+        boundary_set(store, boundary, now);
+    if (shared->durable_generation >= boundary->manifest || KHO_MUTATION(boundary_not_durable))
+        return 0;
+    return store->mark.error != 0 ? store->mark.error : -EAGAIN;
+}
+
+/* --- The schedule ----------------------------------------------------------------------------- */
+
+/* Returns the earliest start of the next rewrite. If the clock was set back, that is now. */
+static uint64_t next_start_ms(const struct store_state *shared, struct kho_now now)
+{
+    uint64_t started_ms = shared->manifest.erasure.started_ms;
+    if (started_ms == 0 || started_ms > now.wall_ms + HOUR_MS ||
+        KHO_MUTATION(erasure_period_ignored))
+        return now.wall_ms;
+    return kho_max(started_ms + shared->options.erasure_period_ms, now.wall_ms);
+}
+
+void store_erasure_start(struct store *store, struct kho_now now)
+{
+    struct store_state *shared = &store->shared;
+    struct manifest_erasure *erasure = &shared->manifest.erasure;
+    if (erasure->waiting_ms == 0)
+        return;
+    rewrite_extend(&store->rewrite, erasure->boundary);
+    if (erasure->running_ms == 0)
+        erasure->running_ms = erasure->waiting_ms;
+    erasure->waiting_ms = 0;
+    erasure->started_ms = kho_max(now.wall_ms, 1);
+    shared->manifest_dirty = true;
+    env_log(shared->env, EVENT_INFO,
+            "shard %u: erasure started: rewriting %llu bytes below segment-%016llx",
+            shared->options.shard,
+            (unsigned long long)rewrite_bytes_below(shared, erasure->boundary),
+            (unsigned long long)erasure->boundary);
+}
+
+/* Notices the end of the running rewrite, and that compaction has made a waiting one needless. */
+static void notice_end(struct store_state *shared)
+{
+    struct manifest_erasure *erasure = &shared->manifest.erasure;
+    uint64_t oldest = rewrite_oldest_file(shared);
+    bool all = oldest >= erasure->boundary;
+    if (!all && (erasure->running_ms == 0 || oldest < shared->manifest.rewrite_below))
+        return;
+    erasure->running_ms = 0;
+    if (all)
+        erasure->waiting_ms = 0;
+    shared->manifest_dirty = true;
+    env_log(shared->env, EVENT_INFO,
+            "shard %u: erasure finished: no file holds data from before segment-%016llx",
+            shared->options.shard, (unsigned long long)oldest);
+}
+
+/* Returns the rate at which `bytes` are rewritten in time for a boundary from `requested_ms`. */
+static uint64_t rate_for(uint64_t bytes, uint64_t requested_ms, struct kho_now now)
+{
+    uint64_t target_ms = requested_ms + ERASURE_DEADLINE_MS - MARGIN_MS;
+    uint64_t left_ms = kho_max(target_ms - kho_min(target_ms, now.wall_ms), HOUR_MS);
+    return bytes / (left_ms / 1000) * THROTTLE_COST;
+}
+
+/* A waiting boundary needs the running rewrite to end, and then a whole one of its own. */
+static uint64_t rate_needed(const struct store_state *shared, struct kho_now now)
+{
+    const struct manifest_erasure *erasure = &shared->manifest.erasure;
+    if (erasure->running_ms == 0)
+        return 0;
+    uint64_t bytes = rewrite_bytes_below(shared, shared->manifest.rewrite_below);
+    uint64_t rate = rate_for(bytes, erasure->running_ms, now);
+    if (erasure->waiting_ms == 0)
+        return rate;
+    bytes += rewrite_bytes_below(shared, UINT64_MAX);
+    return kho_max(rate, rate_for(bytes, erasure->waiting_ms, now));
+}
+
+static void warn_of_stray_files(struct store *store)
+{
+    const struct store_state *shared = &store->shared;
+    if (shared->stray_files == 0 || store->erasure.strays_logged)
+        return;
+    store->erasure.strays_logged = true;
+    env_log(shared->env, EVENT_WARNING,
+            "shard %u: an erasure cannot finish, because %u segment files are not in the manifest; "
+            "run 'kho repair', delete the files that earlier warnings name, and restart the node",
+            shared->options.shard, shared->stray_files);
+}
+
+static bool erasure_pending(const struct manifest_erasure *erasure)
+{
+    return erasure->running_ms != 0 || erasure->waiting_ms != 0;
+}
+
+void store_erasure_step(struct store *store, struct kho_now now)
+{
+    struct store_state *shared = &store->shared;
+    const struct manifest_erasure *erasure = &shared->manifest.erasure;
+    shared->manifest_dirty |= erasure->raised_in > shared->manifest.generation;
+    if (!erasure_pending(erasure) || now.mono_ns < store->erasure.check_ns)
+        return;
+    store->erasure.check_ns = now.mono_ns + CHECK_NS;
+    warn_of_stray_files(store);
+    notice_end(shared);
+    if (erasure->running_ms == 0 && now.wall_ms >= next_start_ms(shared, now))
+        store_erasure_start(store, now);
+    shared->erasure_rate = rate_needed(shared, now);
+    uint64_t first_ms = erasure->running_ms != 0 ? erasure->running_ms : erasure->waiting_ms;
+    store->erasure.overdue = first_ms != 0 && now.wall_ms >= first_ms + ERASURE_DEADLINE_MS;
+}
+
+void store_erasure_progress(struct store *store, struct kho_now now,
+                            struct store_erasure_progress *ret_progress)
+{
+    struct store_state *shared = &store->shared;
+    const struct manifest_erasure *erasure = &shared->manifest.erasure;
+    damage_record_list(shared, &store->reader.damaged);
+    *ret_progress = (struct store_erasure_progress){.generation = erasure->generation,
+                                                    .oldest = rewrite_oldest_file(shared)};
+    if (ret_progress->oldest < erasure->boundary)
+        ret_progress->due_ms =
+            erasure->waiting_ms != 0 ? next_start_ms(shared, now) : erasure->started_ms;
+}
