@@ -22,9 +22,9 @@
 #define STATES_MAX 30000000u
 
 static const struct model *const models[] = {
-    &model_register,      &model_limits,          &model_damage,  &model_watermarks,
-    &model_mapchange,     &model_authority,       &model_ballots, &model_ballots_large,
-    &model_attested_copy, &model_attested_rewrite};
+    &model_register,      &model_limits,           &model_damage,  &model_watermarks,
+    &model_mapchange,     &model_authority,        &model_ballots, &model_ballots_large,
+    &model_attested_copy, &model_attested_rewrite, &model_erasure};
 
 static struct {
     const char *model, *disabled, *json;
