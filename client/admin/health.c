@@ -78,7 +78,8 @@ static unsigned shard_abilities(const struct status_query *shard, uint64_t epoch
     unsigned lacks = 0;
     bool bad_disk =
         stats[STAT_disk_stalled_ms] != 0 || stats[STAT_readonly] != 0 || stats[STAT_disk_full] != 0;
-    if (!shard->served || (stats[STAT_epoch] < epoch && stats[STAT_epochs_behind] != 0 && bad_disk))
+    if (!shard->served || stats[STAT_audit_full] != 0 ||
+        (stats[STAT_epoch] < epoch && stats[STAT_epochs_behind] != 0 && bad_disk))
         return 0;
     if (stats[STAT_suspect] != 0)
         lacks |= ABILITY_VOTE | ABILITY_INTACT;
@@ -117,7 +118,8 @@ static bool node_is_healthy(const struct kho_node_status *node)
     static const enum wire_stat conditions[] = {
         STAT_disk_stalled_ms,    STAT_suspect,       STAT_readonly,        STAT_damage_markers,
         STAT_disk_full,          STAT_memory_full,   STAT_disk_low,        STAT_writes_stalled_ms,
-        STAT_clients_refused_ms, STAT_epochs_behind, STAT_clock_behind_ms, STAT_clock_ahead_ms};
+        STAT_clients_refused_ms, STAT_epochs_behind, STAT_clock_behind_ms, STAT_clock_ahead_ms,
+        STAT_audit_full};
     for (uint32_t i = 0; i < KHO_COUNT_OF(conditions); i++)
         if (node->stats[conditions[i]] != 0)
             return false;

@@ -38,6 +38,7 @@ int kho_error_is_retryable(int code)
     case KHO_EBUSY:
     case KHO_ECONNLIMIT:
     case KHO_ENODEBUSY:
+    case KHO_EAUDIT:
     case KHO_ESTOPPING:
     case KHO_EEPOCHOLD:
     case KHO_EBEHIND:

@@ -21,7 +21,14 @@ struct outage {
     uint64_t quiet_until_ns; /* the next outage is not reported before this time */
 };
 
-enum node_incident { NODE_FULL, NODE_NO_SPACE, NODE_READ_ONLY, NODE_DAMAGED, NODE_INCIDENTS };
+enum node_incident {
+    NODE_FULL,
+    NODE_NO_SPACE,
+    NODE_READ_ONLY,
+    NODE_DAMAGED,
+    NODE_NO_AUDIT,
+    NODE_INCIDENTS
+};
 
 struct node_observations {
     uint64_t reconnects;
@@ -72,6 +79,7 @@ static inline void node_observe_error(struct node_observations *node, int error)
     node->incidents[NODE_FULL].count += error == KHO_EFULL;
     node->incidents[NODE_NO_SPACE].count += error == KHO_ENOSPACE;
     node->incidents[NODE_READ_ONLY].count += error == KHO_EREADONLY;
+    node->incidents[NODE_NO_AUDIT].count += error == KHO_EAUDIT;
     node->incidents[NODE_DAMAGED].count +=
         error == KHO_EDAMAGED || error == KHO_EUNKNOWN || error == KHO_ECHECKSUM;
 }

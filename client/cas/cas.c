@@ -5,6 +5,8 @@
  * whether it is a tombstone. If that does not prove the condition, a read decides (chosen.c), so a
  * write never fails against a version that is not chosen.
  *
+ * Under a legal hold, every write begins with that read, and ends there if the key has a record.
+ *
  * A proposal that may be stored but is not known to be chosen is never sent again. The write reads
  * a record at or above the proposal's ballot, whose lineage gives the verdict. If the proposal can
  * never be applied, the write starts again with a new ballot. A write with a token asks only for
@@ -231,7 +233,11 @@ static void cas_check_condition(struct client *client, struct key_op *key_op, st
         cas_end_changed(client, key_op, key_op->tombstone ? (struct version){0} : origin, now);
         return;
     }
-    proposer->has_base = key_op_condition(key_op).kind != KHO_ALWAYS;
+    if (key_op_held(key_op, !key_op->tombstone)) {
+        key_op_abort(client, key_op, KHO_EHELD, now);
+        return;
+    }
+    proposer->has_base = key_op_condition(key_op).kind != KHO_ALWAYS || key_op->call->held;
     proposer->bound = key_op->version;
     proposer->base_origin = origin;
     proposer->must_read = false;
@@ -365,6 +371,7 @@ static void cas_start(struct client *client, struct key_op *key_op, struct kho_n
         return;
     proposer_of(key_op)->step = PROPOSER_IDLE;
     proposer_of(key_op)->far_replicas = 0;
+    proposer_of(key_op)->must_read |= key_op->call->held;
     if (key_op->has_token && key_op->ballot_epoch == 0) /* from a register collection */
         key_op_abort(client, key_op, KHO_ETOKEN, now);
     else

@@ -165,9 +165,11 @@ static void key_op_end_write(struct client *client, struct key_op *key_op, int s
     bool doubt = key_op_in_doubt(key_op) && !KHO_MUTATION(in_doubt_as_not_applied);
     /* A write in doubt normally reports KHO_EINDOUBT, which invites a retry. Some errors are passed
      * on, because a retry cannot help. KHO_ESTALE is one of them if the token is at or below the
-     * purge watermark: no replica accepts that write any more, although one may have earlier. */
+     * purge watermark: no replica accepts that write any more, although one may have earlier. A
+     * legal hold has the same effect. */
     bool reportable = status == KHO_ECONFLICT || status == KHO_EUNDECIDABLE ||
-                      status == KHO_ETOKEN || (status == KHO_ESTALE && key_op->has_token);
+                      status == KHO_ETOKEN ||
+                      ((status == KHO_ESTALE || status == KHO_EHELD) && key_op->has_token);
     result->status = doubt && !reportable ? KHO_EINDOUBT : status;
     result->outcome = doubt ? KHO_IN_DOUBT : KHO_NOT_APPLIED;
     result->detail = key_op_detail(client, key_op, status);
@@ -200,7 +202,8 @@ void key_op_end_read(struct client *client, struct key_op *key_op, int status)
 }
 
 /* The modes only find that they lack a quorum or an intact copy. This returns the cause if it is a
- * denial, or if refusals (cause.h) alone prevent the quorum. Otherwise it returns `status`. */
+ * denial, or if refusals (cause.h) and failed audit logs alone prevent the quorum. Otherwise it
+ * returns `status`. */
 static int key_op_precise_status(const struct client *client, const struct key_op *key_op,
                                  int status)
 {
@@ -215,7 +218,9 @@ static int key_op_precise_status(const struct client *client, const struct key_o
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
         if (r->error == KHO_EDENIED)
             return KHO_EDENIED;
-        if (session_refusal(r->session) != 0)
+        if (r->error == KHO_EAUDIT)
+            refusal = KHO_EAUDIT;
+        else if (session_refusal(r->session) != 0)
             refusal = session_refusal(r->session);
         else
             accepted |= replica_op_bit(r);
@@ -301,6 +306,8 @@ static bool key_op_refusal_is_certain(int status)
     case KHO_ECHECKSUM:
     case KHO_EDENIED:
     case KHO_EQUOTA:
+    case KHO_EHELD:
+    case KHO_EAUDIT:
     case KHO_ENOCOLLECTION:
     case KHO_EKEYSIZE:
     case KHO_EVALUESIZE:

@@ -42,6 +42,13 @@ static inline bool key_op_in_doubt(const struct key_op *key_op)
 {
     return key_op->has_token || key_op->sent_before;
 }
+/* Returns true if a legal hold forbids the write (R14). `live` says whether the key has a record.
+ * The modes ask this only after a round trip, because the hold may have been lifted in a newer map.
+ */
+static inline bool key_op_held(const struct key_op *key_op, bool live)
+{
+    return key_op->call->held && (live || key_op->call->verb == CLIENT_DEL);
+}
 static inline bool key_op_running(const struct key_op *key_op)
 {
     return key_op->phase >= KEY_OP_QUERY && key_op->phase < KEY_OP_ENDED;

@@ -335,9 +335,10 @@ static bool kv_call_find(const struct client *client, const struct kv_call *call
     return index >= 0;
 }
 
-static void kv_call_set_quorums(const struct client *client, struct kv_call *call,
-                                const struct map_collection *collection)
+static void kv_call_apply_settings(const struct client *client, struct kv_call *call,
+                                   const struct map_collection *collection)
 {
+    call->held = collection->held;
     call->replicas = collection->replicas;
     call->write_quorum =
         KHO_MUTATION(write_quorum_one) ? 1 : quorum_write(&client->map, collection->replicas);
@@ -357,7 +358,7 @@ static int kv_call_resolve(struct client *client, struct kv_call *call,
     call->collection = collection->id;
     call->key_scheme = map_key_scheme(&client->map, collection->id);
     call->resolved = true;
-    kv_call_set_quorums(client, call, collection);
+    kv_call_apply_settings(client, call, collection);
     return 0;
 }
 
@@ -591,7 +592,7 @@ static void kv_call_restart(struct client *client, struct kv_call *call, struct 
         kv_call_lost_collection(client, call, found ? &collection : NULL, now);
         return;
     }
-    kv_call_set_quorums(client, call, &collection);
+    kv_call_apply_settings(client, call, &collection);
     bool has_replica_ops = kv_call_grow_replica_ops(client, call);
     /* If the call's result was already delivered, the call is freed when its last retained key op
      * ends. For an ended call, the loop therefore counts the retained key ops and stops after the

@@ -115,6 +115,7 @@ struct key_op {
     /* Append with a generated key: the version comes from node clocks, without a version query. */
     bool skips_query : 1;
     bool sent_before : 1;    /* an earlier attempt may have been stored */
+    bool live : 1;           /* the version query has found a record that is not a tombstone */
     bool have_record : 1;    /* read: the value or header of `version` has arrived */
     bool want_value : 1;     /* read: a get, or a stat that must write back */
     bool confirming : 1;     /* read: a probe checks that the source still has `version` */
@@ -168,6 +169,7 @@ struct kv_call {
     bool settled;          /* nothing is left to write, and flushes have been notified */
     bool in_retained_list; /* in client->retained */
     bool needs_cas;        /* some item has a condition or an expiry time */
+    bool held;             /* the collection is under a legal hold in the current map */
     int unresolved_error;  /* why the current map does not resolve the call */
     uint32_t collection;
     struct key_scheme key_scheme;

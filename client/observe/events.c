@@ -93,7 +93,8 @@ static bool next_node_event(struct client *client, struct endpoint *endpoint,
         [NODE_FULL] = {"node_refuses_writes", "refuses writes", KHO_EFULL},
         [NODE_NO_SPACE] = {"node_refuses_writes", "refuses writes", KHO_ENOSPACE},
         [NODE_READ_ONLY] = {"node_refuses_writes", "refuses writes", KHO_EREADONLY},
-        [NODE_DAMAGED] = {"replica_damaged", "cannot supply a record", KHO_EDAMAGED}};
+        [NODE_DAMAGED] = {"replica_damaged", "cannot supply a record", KHO_EDAMAGED},
+        [NODE_NO_AUDIT] = {"node_cannot_audit", "refuses audited requests", KHO_EAUDIT}};
     struct node_observations *observed = &endpoint->observed;
     uint64_t now_ns = client->observed.now.mono_ns;
     const char *name = endpoint->name;

@@ -13,6 +13,9 @@
  * as a write-back, which is exempt from this check (R6). Otherwise a single far-future version on
  * one replica would make the key unwritable. A restricted client may not do this (R11).
  *
+ * Under a legal hold, a write ends after the version query if any replica reports a record. That
+ * replica would refuse the write while another might store it, which would leave it in doubt.
+ *
  * The response of a suspect replica raises the highest version but is not a vote. Responses from
  * all R replicas count as a quorum even if some are suspect (R3). A replica that answers unknown
  * has neither voted nor responded (R2).
@@ -39,7 +42,7 @@ static void register_query_begin(struct client *client, struct key_op *key_op, s
 {
     key_op->phase = KEY_OP_QUERY;
     key_op->votes = key_op->responded = 0;
-    key_op->has_version = false;
+    key_op->has_version = key_op->live = false;
     key_op->watermark = 0;
     key_op->lowest_wall_ms = UINT64_MAX;
     for (struct replica_op *r = replica_ops_begin(key_op); r < replica_ops_end(key_op); r++) {
@@ -98,7 +101,8 @@ static uint64_t register_estimate_node_time(const struct key_op *key_op, struct 
 
 static void register_write_start(struct client *client, struct key_op *key_op, struct kho_now now)
 {
-    if (key_op->has_version) {
+    /* A version from before a legal hold is dropped, unless a replica may have it. */
+    if (key_op->has_version && (!key_op->call->held || key_op_in_doubt(key_op))) {
         register_write_begin(client, key_op, now);
         return;
     }
@@ -121,11 +125,12 @@ static void register_query_done(struct client *client, struct key_op *key_op, st
 {
     uint64_t wall_ms =
         KHO_MUTATION(version_from_client_clock) ? now.wall_ms : key_op->lowest_wall_ms;
-    if (!register_choose_version(client, key_op, wall_ms)) {
+    if (key_op_held(key_op, key_op->live))
+        key_op_abort(client, key_op, KHO_EHELD, now);
+    else if (!register_choose_version(client, key_op, wall_ms))
         key_op_abort(client, key_op, KHO_ETOOFAR, now);
-        return;
-    }
-    register_write_begin(client, key_op, now);
+    else
+        register_write_begin(client, key_op, now);
 }
 
 /* Returns false if no correct node can have sent this response. Either its version is so high that
@@ -151,6 +156,7 @@ static void register_query_response(struct client *client, struct replica_op *re
     if (plausible) {
         key_op->highest_version = version_max(key_op->highest_version, response->version);
         key_op->watermark = kho_max(key_op->watermark, response->watermark);
+        key_op->live |= response->state == WIRE_PRESENT || response->state == WIRE_VALUE_UNKNOWN;
     } else {
         replica_op_note_error(replica_op, KHO_EMALFORMED);
     }

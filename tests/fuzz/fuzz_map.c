@@ -12,7 +12,14 @@
 #include "node/store/state/state.h"
 #include "tests/lib/fake_crypto.h"
 
-enum { PLACED_MAX = 1 << 14, SIGNED_SEED = 3, SEED_MAX = 4096, NOW_S = 1700000000 };
+enum {
+    PLACED_MAX = 1 << 14,
+    SIGNED_SEED = 3,
+    PRIVACY_SEED = 4,
+    HELD_SEED = 5,
+    SEED_MAX = 4096,
+    NOW_S = 1700000000
+};
 
 static volatile uint64_t g_sink;
 static struct map_node g_nodes[KHO_MAP_NODES_MAX];
@@ -134,6 +141,18 @@ static void read_security(const struct map_security *s)
         map_revocation(s, i, &revocation);
         KHO_ASSERT(map_revocation_find(s, revocation.fingerprint) >= 0);
     }
+    for (uint32_t i = 0; i < s->auditor_count; i++) {
+        char name[KHO_PRINCIPAL_NAME_MAX + 1];
+        map_auditor(s, i, name);
+        KHO_ASSERT(name[0] != '\0' && i < KHO_AUDITORS_MAX);
+    }
+    for (uint32_t i = 0; i < s->lost_count; i++) {
+        struct kho_lost_directory lost;
+        uint8_t again[MAP_LOST];
+        map_lost_directory(s, i, &lost);
+        map_lost_directory_encode(&lost, again);
+        KHO_ASSERT(memcmp(again, s->lost + (size_t)i * MAP_LOST, MAP_LOST) == 0);
+    }
 }
 
 static void check_succession(const struct map *map)
@@ -194,15 +213,18 @@ int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
     return 0;
 }
 
-/* Encodes and signs a map with one grant, one limit and one revocation. */
-static size_t seed_signed(struct map_parts parts, uint8_t *to, size_t max)
+/* Encodes and signs a map with one grant, one limit and one revocation. With `privacy`, it also has
+ * an auditor and a lost data directory. */
+static size_t seed_signed(struct map_parts parts, bool privacy, uint8_t *to, size_t max)
 {
     struct fake_crypto admin;
     uint8_t grant[MAP_GRANT], limit[MAP_LIMIT], revocation[MAP_REVOCATION];
+    uint8_t auditor[MAP_AUDITOR] = "inspectorate", lost[MAP_LOST];
     fake_crypto_init(&admin, KHO_ROLE_ADMIN, "admin", 0);
     map_grant_encode(&(struct kho_grant){"tax", "audit", 1, KHO_RIGHT_LIST, NOW_S + 1}, grant);
     map_limit_encode(&(struct kho_limit){"tax", 1000, 1 << 20}, limit);
     map_revocation_encode(&(struct kho_revocation){{7}, NOW_S + 1}, revocation);
+    map_lost_directory_encode(&(struct kho_lost_directory){{9}, "n1", NOW_S}, lost);
     parts.changed_ms = NOW_S * UINT64_C(1000);
     parts.security = (struct map_security){.level = KHO_SECURITY_ENFORCED,
                                            .grant_count = 1,
@@ -210,19 +232,25 @@ static size_t seed_signed(struct map_parts parts, uint8_t *to, size_t max)
                                            .revocation_count = 1,
                                            .grants = grant,
                                            .limits = limit,
-                                           .revocations = revocation};
+                                           .revocations = revocation,
+                                           .auditor_count = privacy,
+                                           .lost_count = privacy,
+                                           .auditors = auditor,
+                                           .lost = lost};
     map_parts_set_signer(&parts, &admin.crypto);
     size_t length = map_size(&parts);
     if (length > max)
         return 0;
     map_encode(&parts, to);
-    KHO_ASSERT(map_sign(&admin.crypto, to, length) == 0);
+    /* Only one seed may be genuine; check_succession() signs the other one itself. */
+    KHO_ASSERT(privacy || map_sign(&admin.crypto, to, length) == 0);
     return length;
 }
 
 size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
 {
-    static const uint8_t replicas[] = {1, 3, 2, [SIGNED_SEED] = 3};
+    static const uint8_t replicas[] = {
+        1, 3, 2, [SIGNED_SEED] = 3, [PRIVACY_SEED] = 3, [HELD_SEED] = 1};
     if (n >= KHO_COUNT_OF(replicas))
         return 0;
     struct map_node nodes[3] = {0};
@@ -261,8 +289,9 @@ size_t fuzz_seed(unsigned n, uint8_t *to, size_t max)
                               .table = table,
                               .since = since};
     collections[0].replicas = collections[1].replicas = width;
-    if (n == SIGNED_SEED)
-        return seed_signed(parts, to, max);
+    collections[0].held = collections[1].unaudited = n >= PRIVACY_SEED;
+    if (n == SIGNED_SEED || n == PRIVACY_SEED)
+        return seed_signed(parts, n == PRIVACY_SEED, to, max);
     size_t length = map_size(&parts);
     if (length > max)
         return 0;

@@ -48,6 +48,7 @@ static const struct known_scenario {
     {MUTATION_verdict_above, "ballot_test"},
     {MUTATION_verdict_parent, "ballot_test"},
     {MUTATION_verdict_watermark, "ballot_test"},
+    {MUTATION_lost_not_listed, "signed_map_test"},
     {MUTATION_map_unsigned_follows, "signed_map_test"},
     {MUTATION_map_unsigned_first, "signed_map_test"},
     {MUTATION_map_first_from_anyone, "signed_map_test"},

@@ -674,22 +674,126 @@ static void test_reserve_for_revocations(void **state)
     story_end(s);
 }
 
+static int change_auditor(struct story *s, enum kho_security_action action, unsigned number)
+{
+    struct kho_security_change change = {.action = action};
+    snprintf(change.auditor, sizeof change.auditor, "auditor%u", number);
+    return story_security_change(s->client, change);
+}
+
+/* The list of auditors is bounded and survives other changes. Only it needs the newest format. */
+static void test_auditors(void **state)
+{
+    (void)state;
+    struct story *s = begin_with(enforcing(), 65);
+    char name[KHO_PRINCIPAL_NAME_MAX + 1];
+    node_kill(&s->nodes[2]);
+    for (unsigned i = 0; i < KHO_AUDITORS_MAX; i++)
+        assert_int_equal(change_auditor(s, KHO_SECURITY_ADD_AUDITOR, i), 0);
+    assert_int_equal(change_auditor(s, KHO_SECURITY_ADD_AUDITOR, 0), 0);
+    assert_int_equal(change_auditor(s, KHO_SECURITY_ADD_AUDITOR, 99), KHO_ETOOLARGE);
+    assert_int_equal(revoke_key(s->client, &other), 0);
+    for (unsigned i = 0; i < KHO_AUDITORS_MAX; i++) {
+        assert_int_equal(kho_load16(node_map(s, 0)->bytes + 6), 8);
+        map_auditor(&node_map(s, 0)->security, 0, name);
+        assert_int_equal(name[strlen("auditor")], '0' + i);
+        assert_int_equal(change_auditor(s, KHO_SECURITY_REMOVE_AUDITOR, i), 0);
+    }
+    assert_int_equal(kho_load16(node_map(s, 0)->bytes + 6), 7);
+    story_end(s);
+}
+
+static struct kho_id incarnation_of(const struct story *s, const char *name)
+{
+    struct map_node node;
+    map_node(node_map(s, 0), (uint32_t)map_node_by_name(node_map(s, 0), name), &node);
+    return node.incarnation;
+}
+
+/* Checks that the map lists exactly this data directory as lost. */
+static void expect_lost(const struct story *s, const char *name, struct kho_id incarnation)
+{
+    struct kho_lost_directory lost;
+    assert_int_equal(node_map(s, 0)->security.lost_count, 1);
+    map_lost_directory(&node_map(s, 0)->security, 0, &lost);
+    assert_string_equal(lost.node, name);
+    assert_memory_equal(lost.incarnation, incarnation.bytes, sizeof lost.incarnation);
+    assert_true(lost.since_s + 60 > now_s(s));
+}
+
+static void readmit_wiped(struct story *s, unsigned node)
+{
+    struct call_result r = {0};
+    const char *name = s->nodes[node].name;
+    node_kill(&s->nodes[node]);
+    node_wipe(&s->nodes[node]);
+    fake_crypto_init(&s->nodes[node].credentials, KHO_ROLE_NODE, name, 1);
+    story_start(s, node);
+    story_run_ms(s, 3000);
+    assert_int_equal(wait_status(s->client, &r, submit_readmit(&r, s->client, name, 0)), 0);
+}
+
+/* A node is readmitted even if the map is full. Its old directory is lost until it is destroyed. */
+static void test_readmission_loses_directory(void **state)
+{
+    (void)state;
+    struct cluster_options options = enforcing();
+    options.nodes = options.replicas = 5;
+    options.write_quorum = options.read_quorum = 3;
+    options.partitions = 8192;
+    options.filler_collections = 80;
+    struct story *s = begin_with(options, 66);
+    struct kho_id old = incarnation_of(s, "n2");
+    fill_with_grants(s);
+    for (unsigned i = 0; change_auditor(s, KHO_SECURITY_ADD_AUDITOR, i) == 0; i++)
+        assert_true(i < 3);
+    readmit_wiped(s, 2);
+    assert_int_equal(revoke_key(s->client, &other), 0);
+    struct kho_security_change destroyed = {.action = KHO_SECURITY_DESTROYED};
+    assert_int_equal(story_security_change(s->client, destroyed), 0);
+    expect_lost(s, "n2", old);
+    memcpy(destroyed.incarnation, old.bytes, sizeof old.bytes);
+    assert_int_equal(story_security_change(s->client, destroyed), 0);
+    assert_int_equal(node_map(s, 0)->security.lost_count, 0);
+    story_end(s);
+}
+
+/* A removed directory is lost until it returns, unless it was erased after it had been drained. */
+static void test_removal_loses_directory(void **state)
+{
+    (void)state;
+    struct cluster_options options = enforcing();
+    options.nodes = 4;
+    options.standbys = 1;
+    struct story *s = begin_with(options, 67);
+    const struct kho_node_change add = {.verb = KHO_NODE_ADD, .name = "n3", .address = "n3:7003"};
+    struct kho_node_change removal = {.verb = KHO_NODE_REMOVE, .name = "n3"};
+    assert_int_equal(change_node(s->client, add), 0);
+    struct kho_id incarnation = incarnation_of(s, "n3");
+    memcpy(removal.erased, incarnation.bytes, sizeof removal.erased);
+    assert_int_equal(change_node(s->client, removal), 0);
+    expect_lost(s, "n3", incarnation);
+    assert_int_equal(change_node(s->client, add), 0);
+    assert_int_equal(node_map(s, 0)->security.lost_count, 0);
+    assert_int_equal(story_repair(s, NULL), 0);
+    const struct kho_node_change drain = {.verb = KHO_NODE_DRAIN, .name = "n3"};
+    assert_int_equal(change_node(s->client, drain), 0);
+    assert_int_equal(story_repair(s, NULL), 0);
+    assert_int_equal(change_node(s->client, removal), 0);
+    assert_int_equal(node_map(s, 0)->security.lost_count, 0);
+    story_end(s);
+}
+
 /* A readmitted node's new key is recorded, and a node joins only under its certificate's name. */
 static void test_membership(void **state)
 {
     (void)state;
     struct cluster_options options = enforcing();
-    struct call_result r = {0};
     options.nodes = 4;
     options.standbys = 1;
     struct story *s = begin_with(options, 63);
     story_put(s, "key", "value");
-    node_kill(&s->nodes[2]);
-    node_wipe(&s->nodes[2]);
-    fake_crypto_init(&s->nodes[2].credentials, KHO_ROLE_NODE, "n2", 1);
-    story_start(s, 2);
-    story_run_ms(s, 3000);
-    assert_int_equal(wait_status(s->client, &r, submit_readmit(&r, s->client, "n2", 0)), 0);
+    readmit_wiped(s, 2);
     expect_key_recorded(s, 2);
     struct kho_node_change add = {.verb = KHO_NODE_ADD, .name = "n9", .address = "n3:7003"};
     assert_int_equal(change_node(s->client, add), KHO_ENODENAME);
@@ -724,6 +828,9 @@ int main(void)
         cmocka_unit_test(test_entries),
         cmocka_unit_test(test_grants_are_bounded),
         cmocka_unit_test(test_reserve_for_revocations),
+        cmocka_unit_test(test_auditors),
+        cmocka_unit_test(test_readmission_loses_directory),
+        cmocka_unit_test(test_removal_loses_directory),
         cmocka_unit_test(test_membership),
     };
     return cmocka_run_group_tests_name("signed_map", tests, NULL, NULL);

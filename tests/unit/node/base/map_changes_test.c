@@ -157,6 +157,31 @@ static void security(void **state)
            "certificate has signed the map");
 }
 
+/* Auditors, audit settings, holds and lost directories are named before all other changes. */
+static void privacy(void **state)
+{
+    uint8_t auditor[MAP_AUDITOR] = "lan", lost[MAP_LOST];
+    const struct map_security empty = {.level = KHO_SECURITY_ENFORCED,
+                                       .auditors = auditor,
+                                       .lost = lost,
+                                       .chain = auditor,
+                                       .chain_len = 1,
+                                       .signature_len = 1};
+    (void)state;
+    map_lost_directory_encode(&(struct kho_lost_directory){{0xAB}, "n1", 9}, lost);
+    before.parts.security = after.parts.security = empty;
+    after.parts.security.auditor_count = after.parts.security.lost_count = 1;
+    after.collections[0].held = true;
+    expect("legal hold on 'notes' placed; data directory ab000000 of node n1 listed as lost; "
+           "auditor lan added");
+    before.parts.security = after.parts.security = empty;
+    before.parts.security.auditor_count = before.parts.security.lost_count = 1;
+    after.collections[1].unaudited = true;
+    after.nodes[1].weight = 50;
+    expect("auditor lan removed; auditing of 'drafts' turned off; data directory ab000000 of node "
+           "n1 declared destroyed; node n1 has weight 50 (was 100)");
+}
+
 /* The changes that do not fit in a line are counted. */
 static void too_many(void **state)
 {
@@ -175,9 +200,9 @@ static void too_many(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup(nodes, reset),    cmocka_unit_test_setup(collections, reset),
-        cmocka_unit_test_setup(cluster, reset),  cmocka_unit_test_setup(security, reset),
-        cmocka_unit_test_setup(too_many, reset),
+        cmocka_unit_test_setup(nodes, reset),   cmocka_unit_test_setup(collections, reset),
+        cmocka_unit_test_setup(cluster, reset), cmocka_unit_test_setup(security, reset),
+        cmocka_unit_test_setup(privacy, reset), cmocka_unit_test_setup(too_many, reset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -123,16 +123,20 @@ static void test_refused_moves(void **state)
     fake_destroy(cluster);
 }
 
-static int create_cas(struct fake_cluster *cluster)
+static int create(struct fake_cluster *cluster, struct kho_collection_info settings)
 {
-    const struct kho_collection_info settings = {
-        .name = "young", .separator = -1, .mode = KHO_MODE_CAS};
     struct fake_done done = {0};
     assert_int_equal(
         client_collection_create_with(cluster->client, &settings, 0, &done, cluster->now, NULL), 0);
     fake_run(cluster, 20000, &done);
     assert_true(done.completed);
     return done.done.status;
+}
+
+static int create_cas(struct fake_cluster *cluster)
+{
+    return create(cluster, (struct kho_collection_info){
+                               .name = "young", .separator = -1, .mode = KHO_MODE_CAS});
 }
 
 /* A cas collection cannot be created while one node is too old for it. Once it exists, a node that
@@ -152,6 +156,25 @@ static void test_old_nodes(void **state)
     assert_int_equal(move(cluster, "b", "node-b:7001"), -EOPNOTSUPP);
     cluster->features = KHO_FEATURE_CAS;
     assert_int_equal(move(cluster, "b", "node-b:7001"), 0);
+    fake_destroy(cluster);
+}
+
+/* The same applies to a legal hold, which an older node would ignore. */
+static void test_old_nodes_and_hold(void **state)
+{
+    const struct kho_collection_info held = {
+        .name = "young", .separator = -1, .mode = KHO_MODE_REGISTER, .held = 1};
+    struct fake_cluster *cluster = open_cluster();
+    (void)state;
+    cluster->features = KHO_FEATURE_PRIVACY;
+    fake_disconnect(cluster, 0);
+    fake_disconnect(cluster, 1);
+    fake_run(cluster, 1000, NULL);
+    assert_int_equal(create(cluster, held), -EOPNOTSUPP);
+    fake_disconnect(cluster, 2);
+    assert_int_equal(create(cluster, held), 0);
+    cluster->features = 0;
+    assert_int_equal(move(cluster, "b", "node-b:7001"), -EOPNOTSUPP);
     fake_destroy(cluster);
 }
 
@@ -201,6 +224,7 @@ int main(void)
         cmocka_unit_test(test_all_move),
         cmocka_unit_test(test_refused_moves),
         cmocka_unit_test(test_old_nodes),
+        cmocka_unit_test(test_old_nodes_and_hold),
         cmocka_unit_test(test_default_mode_with_old_nodes),
         cmocka_unit_test(test_no_memory),
     };
