@@ -311,7 +311,8 @@ class Nodes:
     """The cluster, with one method per fault. Asking it for process ids is slow while a node is
     paused, so they are remembered."""
 
-    FAULTS = {"kill", "start", "pause", "resume", "fail_disk", "fail_large_writes"}
+    FAULTS = {"kill", "start", "pause", "resume", "fail_disk", "fail_large_writes",
+              "fail_audit_log"}
 
     def __init__(self):
         self.cluster = Cluster(collection=None)
@@ -347,21 +348,30 @@ class Nodes:
         """Works like fail_disk, but spares the manifest, which a promise may need."""
         resource.prlimit(self.pids[name], resource.RLIMIT_FSIZE, (SMALL_FILE_MAX, SMALL_FILE_MAX))
 
+    def start_secured(self):
+        """Starts a cluster of one node. The service `tax` may read the collection `people` for the
+        purpose `assessment`, and may write `evidence`, which is under a legal hold. Returns the
+        node's address."""
+        ca = CA("pki")
+        admin = ca.issue("admin", "lan")
+        ca.issue("service", "tax")
+        self.secured = Node("secured", "--certs", ca.issue("node", "a"))
+        self.secured.start()
+        address = f"127.0.0.1:{self.secured.port}"
+        self.admin = (KHO, "--cluster", address, "--certs", admin)
+        run(KHO, "cluster", "init", address, "--partitions", "4", "--certs", admin)
+        for command in ("collection create people --mode cas", "put people an Hanoi",
+                        "grant add tax people read --purpose assessment --until 1d",
+                        "collection create evidence --hold on",
+                        "grant add tax evidence write --purpose assessment --until 1d"):
+            run(*self.admin, *command.split())
+        return address
 
-def secured_cluster():
-    """Starts a cluster of one node. The service `tax` may read the collection `people` for the
-    purpose `assessment`. Returns the node's address."""
-    ca = CA("pki")
-    admin = ca.issue("admin", "lan")
-    ca.issue("service", "tax")
-    node = Node("secured", "--certs", ca.issue("node", "a"))
-    node.start()
-    address = f"127.0.0.1:{node.port}"
-    run(KHO, "cluster", "init", address, "--partitions", "4", "--certs", admin)
-    for command in ("collection create people --mode cas", "put people an Hanoi",
-                    "grant add tax people read --purpose assessment --until 1d"):
-        run(KHO, "--cluster", address, "--certs", admin, *command.split())
-    return address
+    def fail_audit_log(self, _name):
+        """Makes the secured node's next write to its audit log fail, and waits for that."""
+        resource.prlimit(self.secured.process.pid, resource.RLIMIT_FSIZE, (0, 0))
+        wait_for("the node refuses audited requests",
+                 lambda: "EAUDIT" in run(*self.admin, "stat", "people", "an", "--json", expect=None).text)
 
 
 def run_together(steps):
@@ -401,7 +411,7 @@ def run_suite(drivers, large=True):
         if case.get("large") and not large:
             continue
         started = time.monotonic()
-        seeds = secured_cluster() if case.get("secured") else nodes.seeds
+        seeds = nodes.start_secured() if case.get("secured") else nodes.seeds
         defaults = {"in": case.get("in", "records.{me}"), "cluster": seeds}
         distances = range(len(drivers)) if case.get("every_peer") else [1]
         for distance, step in itertools.product(distances, case["steps"]):

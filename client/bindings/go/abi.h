@@ -77,7 +77,9 @@ enum {
     ABI_ENOTLS = -1087,
     ABI_ETLS = -1088,
     ABI_EUNSIGNED = -1090,
-    ABI_EQUOTA = -1091
+    ABI_EQUOTA = -1091,
+    ABI_EAUDIT = -1092,
+    ABI_EHELD = -1095
 };
 
 struct abi_options;
@@ -131,7 +133,9 @@ struct abi_collection_info {
     int expiry;
     uint32_t reserved_32;
     uint64_t quota_bytes;
-    uint64_t reserved[2];
+    int unaudited;
+    int held;
+    uint64_t reserved[1];
 };
 
 struct abi_counter {
@@ -166,7 +170,9 @@ struct abi_request {
     uint32_t retention_s;
     uint32_t keep_deletes_s;
     uint64_t quota_bytes;
-    uint64_t reserved[2];
+    int unaudited;
+    int held;
+    uint64_t reserved[1];
 };
 
 struct abi_completion {

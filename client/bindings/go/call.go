@@ -141,6 +141,8 @@ func (c *call) complete(from *C.struct_abi_completion) {
 				Retention:   time.Duration(info.retention_s) * time.Second,
 				KeepDeletes: time.Duration(info.keep_deletes_s) * time.Second,
 				QuotaBytes:  uint64(info.quota_bytes),
+				Unaudited:   info.unaudited != 0,
+				Held:        info.held != 0,
 			}
 			if info.separator >= 0 {
 				collection.Separator = string([]byte{byte(info.separator)})

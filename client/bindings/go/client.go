@@ -136,6 +136,11 @@ type Collection struct {
 	// QuotaBytes is the approximate size of the records at which puts begin to fail with
 	// [ErrQuota]. It applies in both modes, and 0 means no quota.
 	QuotaBytes uint64
+	// Unaudited leaves accesses to the records out of a secured cluster's audit log.
+	Unaudited bool
+	// Held is a legal hold: new keys can be added, but replacing or deleting a record fails with
+	// [ErrHeld], and no record expires.
+	Held bool
 
 	// These need ModeCAS. The periods are rounded up to seconds.
 	Expiry      bool          // whether an Item may set Expires

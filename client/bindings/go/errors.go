@@ -58,6 +58,8 @@ const (
 	ErrTLS         Code = C.ABI_ETLS         // TLS failed for another reason.
 	ErrUnsigned    Code = C.ABI_EUNSIGNED    // No admin has signed the cluster map.
 	ErrQuota       Code = C.ABI_EQUOTA       // The collection's quota is used up.
+	ErrAudit       Code = C.ABI_EAUDIT       // Too many nodes cannot write their audit logs.
+	ErrHeld        Code = C.ABI_EHELD        // The collection is under a legal hold.
 )
 
 // Error returns the general description of the code.

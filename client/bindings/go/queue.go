@@ -388,6 +388,12 @@ func setSettings(request *C.struct_shim_request, from *Collection) {
 	if from.Expiry {
 		request.expiry = 1
 	}
+	if from.Unaudited {
+		request.unaudited = 1
+	}
+	if from.Held {
+		request.held = 1
+	}
 	if from.Separator != "" {
 		request.has_separator, request.separator = true, C.char(from.Separator[0])
 	}

@@ -95,6 +95,8 @@ struct shim_request {
     uint32_t retention_s;
     uint32_t keep_deletes_s;
     uint64_t quota_bytes;
+    int unaudited;
+    int held;
     bool has_separator;
     char separator;
 };
@@ -129,7 +131,9 @@ static inline int shim_submit(struct abi_queue *queue, const struct shim_request
                                   .expiry = from->expiry,
                                   .retention_s = from->retention_s,
                                   .keep_deletes_s = from->keep_deletes_s,
-                                  .quota_bytes = from->quota_bytes};
+                                  .quota_bytes = from->quota_bytes,
+                                  .unaudited = from->unaudited,
+                                  .held = from->held};
     memcpy(request.cursor, from->cursor, sizeof request.cursor);
     if (from->item_count == 0)
         return shim_queue_submit(queue, &request);

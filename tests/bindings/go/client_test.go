@@ -201,3 +201,14 @@ func TestCollectionReportsItsQuota(t *testing.T) {
 		t.Fatalf("the quotas are %v", quotas)
 	}
 }
+
+func TestCollectionReportsAuditAndHold(t *testing.T) {
+	client, name := setUp(t)
+	expect(t, client.CreateCollection(background, kho.Collection{Name: name + ".u", Unaudited: true}), nil)
+	expect(t, client.CreateCollection(background, kho.Collection{Name: name + ".h", Held: true}), nil)
+	for _, c := range must(client.Collections(background)) {
+		if c.Unaudited != (c.Name == name+".u") && c.Name != "kho.health" || c.Held != (c.Name == name+".h") {
+			t.Fatalf("the settings are %+v", c)
+		}
+	}
+}

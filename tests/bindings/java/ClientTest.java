@@ -77,6 +77,7 @@ final class ClientTest {
         run("an interrupt cancels a blocking call", ClientTest::interruptedCall);
         run("listings and scans continue where they stopped", ClientTest::iterators);
         run("a collection reports its quota", ClientTest::quota);
+        run("a collection reports auditing and its hold", ClientTest::auditAndHold);
         run("concurrent updates are each applied once", ClientTest::concurrentUpdates);
         run("an update starts again only after a conflict", ClientTest::updateAttempts);
         run("an update can end in doubt", ClientTest::updateInDoubt);
@@ -304,6 +305,15 @@ final class ClientTest {
         String collection = COLLECTION + ".quota";
         client.createCollection(collection, CollectionSettings.DEFAULT.withQuotaBytes(20L << 30));
         check(client.collections().get(collection).quotaBytes() == 20L << 30, "the quota is reported");
+    }
+
+    private static void auditAndHold() {
+        client.createCollection(COLLECTION + ".u", CollectionSettings.DEFAULT.withAudit(false));
+        client.createCollection(COLLECTION + ".h", CollectionSettings.DEFAULT.withHold(true));
+        CollectionSettings unaudited = client.collections().get(COLLECTION + ".u");
+        CollectionSettings held = client.collections().get(COLLECTION + ".h");
+        check(!unaudited.isAudited() && !unaudited.isHeld(), "auditing is off: " + unaudited);
+        check(held.isAudited() && held.isHeld(), "the hold is on: " + held);
     }
 
     private static void iterators() {

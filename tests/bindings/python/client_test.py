@@ -327,6 +327,12 @@ class ClientTest(Checks, unittest.TestCase):
         self.assertEqual(sorted(values), list(range(1, 41)))
         self.assertEqual(self.client.get(CAS, "counter"), b"40")
 
+    def test_a_collection_reports_auditing_and_its_hold(self):
+        self.client.create_collection("unaudited", audit=False)
+        self.client.create_collection("held", hold=True)
+        found = {c.name: (c.audit, c.hold) for c in self.client.collections()}
+        self.assertEqual((found["unaudited"], found["held"]), ((False, False), (True, True)))
+
     def test_a_collection_reports_its_quota(self):
         self.client.create_collection("limited", quota_bytes=20 << 30)
         quotas = {c.name: c.quota_bytes for c in self.client.collections()}

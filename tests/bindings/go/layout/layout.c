@@ -68,6 +68,8 @@ CONSTANT(ENOTLS);
 CONSTANT(ETLS);
 CONSTANT(EUNSIGNED);
 CONSTANT(EQUOTA);
+CONSTANT(EAUDIT);
+CONSTANT(EHELD);
 CONSTANT(ECHANGED);
 CONSTANT(EMODE);
 CONSTANT(ECURSOR);
@@ -118,6 +120,8 @@ MEMBER(collection_info, keep_deletes_s);
 MEMBER(collection_info, expiry);
 MEMBER(collection_info, reserved_32);
 MEMBER(collection_info, quota_bytes);
+MEMBER(collection_info, unaudited);
+MEMBER(collection_info, held);
 MEMBER(collection_info, reserved);
 
 SIZE(counter);
@@ -150,6 +154,8 @@ MEMBER(request, expiry);
 MEMBER(request, retention_s);
 MEMBER(request, keep_deletes_s);
 MEMBER(request, quota_bytes);
+MEMBER(request, unaudited);
+MEMBER(request, held);
 MEMBER(request, reserved);
 
 SIZE(completion);

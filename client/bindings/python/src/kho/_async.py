@@ -376,6 +376,8 @@ class AsyncClient:
         retention: float | None = None,
         keep_deletes: float | None = None,
         quota_bytes: int | None = None,
+        audit: bool = True,
+        hold: bool = False,
         exist_ok: bool = False,
         timeout: float | None = None,
     ) -> None:
@@ -390,6 +392,8 @@ class AsyncClient:
                 retention,
                 keep_deletes,
                 quota_bytes,
+                audit,
+                hold,
                 exist_ok,
                 timeout,
             )

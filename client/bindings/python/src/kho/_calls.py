@@ -357,6 +357,8 @@ class CreateCollection(Command):
         retention: float | None,
         keep_deletes: float | None,
         quota_bytes: int | None,
+        audit: bool,
+        hold: bool,
         exist_ok: bool,
         timeout: float | None,
     ) -> None:
@@ -373,6 +375,9 @@ class CreateCollection(Command):
         self.request.quota_bytes = unsigned(
             quota_bytes or 0, "quota_bytes", 64
         )
+        # Only False turns auditing off, so that None selects the default.
+        self.request.unaudited = audit is False
+        self.request.held = bool(hold)
         if separator is not None:
             self._separator = to_sized_bytes(separator, "a separator", 1)
             self.request.separator = ffi.from_buffer(self._separator)
@@ -396,6 +401,8 @@ class ListCollections(_GeneralCall[list[Collection]]):
                 info.retention_s or None,
                 info.keep_deletes_s or None,
                 info.quota_bytes or None,
+                not info.unaudited,
+                bool(info.held),
             )
             for info in completion.collections[0:completion.count]
         ]

@@ -63,7 +63,9 @@ struct kho_collection_info {
     int expiry;
     uint32_t reserved_32;
     uint64_t quota_bytes;
-    uint64_t reserved[2];
+    int unaudited;
+    int held;
+    uint64_t reserved[1];
 };
 
 struct kho_counter {
@@ -98,7 +100,9 @@ struct kho_request {
     uint32_t retention_s;
     uint32_t keep_deletes_s;
     uint64_t quota_bytes;
-    uint64_t reserved[2];
+    int unaudited;
+    int held;
+    uint64_t reserved[1];
 };
 
 struct kho_completion {

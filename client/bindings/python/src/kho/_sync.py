@@ -302,6 +302,8 @@ class Client:
         retention: float | None = None,
         keep_deletes: float | None = None,
         quota_bytes: int | None = None,
+        audit: bool = True,
+        hold: bool = False,
         exist_ok: bool = False,
         timeout: float | None = None,
     ) -> None:
@@ -323,6 +325,9 @@ class Client:
                 None is the minimum of one day.
             quota_bytes: Puts fail with EQUOTA once the records take about this
                 size. It applies in both modes. None or 0 means no quota.
+            audit: Whether a secured cluster logs each access to a record.
+            hold: A legal hold. New keys can be added, but replacing or deleting
+                a record fails with EHELD, and no record expires.
             exist_ok: Accept an existing collection, whatever its settings,
                 instead of failing with ECOLLECTIONEXISTS.
         """
@@ -336,6 +341,8 @@ class Client:
                 retention,
                 keep_deletes,
                 quota_bytes,
+                audit,
+                hold,
                 exist_ok,
                 timeout,
             )

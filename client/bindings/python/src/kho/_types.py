@@ -83,6 +83,8 @@ class Collection:
     retention: int | None
     keep_deletes: int | None
     quota_bytes: int | None
+    audit: bool
+    hold: bool
 
 
 def to_bytes(data: Data, what: str) -> bytes:

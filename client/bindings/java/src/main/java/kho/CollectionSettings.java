@@ -18,9 +18,9 @@ public final class CollectionSettings {
         CAS
     }
 
-    /** The default mode and number of replicas, with no separator, no expiry and no quota. */
+    /** The default mode and number of replicas, audited, with no separator, expiry, quota or hold. */
     public static final CollectionSettings DEFAULT =
-            new CollectionSettings(-1, 0, Mode.DEFAULT, false, 0, 0, 0);
+            new CollectionSettings(-1, 0, Mode.DEFAULT, false, 0, 0, 0, true, false);
 
     private final int separator;
     private final int replicas;
@@ -29,9 +29,11 @@ public final class CollectionSettings {
     private final long retentionS;
     private final long keepDeletesS;
     private final long quotaBytes;
+    private final boolean audit;
+    private final boolean hold;
 
     CollectionSettings(int separator, int replicas, Mode mode, boolean expiry, long retentionS,
-            long keepDeletesS, long quotaBytes) {
+            long keepDeletesS, long quotaBytes, boolean audit, boolean hold) {
         this.separator = separator;
         this.replicas = replicas;
         this.mode = requireNonNull(mode, "the mode is null");
@@ -39,6 +41,8 @@ public final class CollectionSettings {
         this.retentionS = retentionS;
         this.keepDeletesS = keepDeletesS;
         this.quotaBytes = quotaBytes;
+        this.audit = audit;
+        this.hold = hold;
     }
 
     /**
@@ -52,7 +56,7 @@ public final class CollectionSettings {
             throw new IllegalArgumentException("a separator is from 0 to 255, not " + separator);
         }
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes);
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
     }
 
     /**
@@ -65,7 +69,7 @@ public final class CollectionSettings {
             throw new IllegalArgumentException("replicas must not be negative, but is " + replicas);
         }
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes);
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
     }
 
     /**
@@ -79,19 +83,34 @@ public final class CollectionSettings {
             throw new IllegalArgumentException("a quota must not be negative, but is " + quotaBytes);
         }
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes);
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
+    }
+
+    /** Returns settings in which a secured cluster logs each access to a record, or does not. */
+    public CollectionSettings withAudit(boolean audit) {
+        return new CollectionSettings(
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
+    }
+
+    /**
+     * Returns settings with or without a legal hold. Under a hold, new keys can be added, but
+     * replacing or deleting a record fails with {@code EHELD}, and no record expires.
+     */
+    public CollectionSettings withHold(boolean hold) {
+        return new CollectionSettings(
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
     }
 
     /** Returns settings with this mode. The three settings below need {@link Mode#CAS}. */
     public CollectionSettings withMode(Mode mode) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes);
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
     }
 
     /** Returns settings that allow or forbid {@link Item#expiringAt}. */
     public CollectionSettings withExpiry(boolean expiry) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes);
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
     }
 
     /**
@@ -101,7 +120,7 @@ public final class CollectionSettings {
      */
     public CollectionSettings withRetention(Duration period) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, seconds(period), keepDeletesS, quotaBytes);
+                separator, replicas, mode, expiry, seconds(period), keepDeletesS, quotaBytes, audit, hold);
     }
 
     /**
@@ -111,7 +130,7 @@ public final class CollectionSettings {
      */
     public CollectionSettings withKeepDeletes(Duration period) {
         return new CollectionSettings(
-                separator, replicas, mode, expiry, retentionS, seconds(period), quotaBytes);
+                separator, replicas, mode, expiry, retentionS, seconds(period), quotaBytes, audit, hold);
     }
 
     private static long seconds(Duration period) {
@@ -156,6 +175,16 @@ public final class CollectionSettings {
         return quotaBytes;
     }
 
+    /** Returns whether a secured cluster logs each access to a record. */
+    public boolean isAudited() {
+        return audit;
+    }
+
+    /** Returns whether the collection is under a legal hold. */
+    public boolean isHeld() {
+        return hold;
+    }
+
     @Override
     public boolean equals(Object other) {
         return other instanceof CollectionSettings that
@@ -165,18 +194,22 @@ public final class CollectionSettings {
                 && expiry == that.expiry
                 && retentionS == that.retentionS
                 && keepDeletesS == that.keepDeletesS
-                && quotaBytes == that.quotaBytes;
+                && quotaBytes == that.quotaBytes
+                && audit == that.audit
+                && hold == that.hold;
     }
 
     @Override
     public int hashCode() {
-        return Objects.hash(separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes);
+        return Objects.hash(
+                separator, replicas, mode, expiry, retentionS, keepDeletesS, quotaBytes, audit, hold);
     }
 
     @Override
     public String toString() {
         return "CollectionSettings[separator=" + separator + ", replicas=" + replicas + ", mode=" + mode
                 + ", expiry=" + expiry + ", retention=" + retention() + ", keepDeletes=" + keepDeletes()
-                + ", quotaBytes=" + Long.toUnsignedString(quotaBytes) + "]";
+                + ", quotaBytes=" + Long.toUnsignedString(quotaBytes) + ", audit=" + audit
+                + ", hold=" + hold + "]";
     }
 }

@@ -118,7 +118,9 @@ record Completion(Request request, long struct) {
                     CMemory.getInt(info + CCollectionInfo.EXPIRY) != 0,
                     unsignedAt(info + CCollectionInfo.RETENTION_S),
                     unsignedAt(info + CCollectionInfo.KEEP_DELETES_S),
-                    CMemory.getLong(info + CCollectionInfo.QUOTA_BYTES)));
+                    CMemory.getLong(info + CCollectionInfo.QUOTA_BYTES),
+                    CMemory.getInt(info + CCollectionInfo.UNAUDITED) == 0,
+                    CMemory.getInt(info + CCollectionInfo.HELD) != 0));
         }
         return Collections.unmodifiableMap(collections);
     }

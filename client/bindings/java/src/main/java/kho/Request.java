@@ -130,6 +130,8 @@ final class Request {
         CMemory.putInt(struct + CRequest.RETENTION_S, (int) settings.retention().getSeconds());
         CMemory.putInt(struct + CRequest.KEEP_DELETES_S, (int) settings.keepDeletes().getSeconds());
         CMemory.putLong(struct + CRequest.QUOTA_BYTES, settings.quotaBytes());
+        CMemory.putInt(struct + CRequest.UNAUDITED, settings.isAudited() ? 0 : 1);
+        CMemory.putInt(struct + CRequest.HELD, settings.isHeld() ? 1 : 0);
         settings.separator().ifPresent(
                 separator -> attach(struct + CRequest.SEPARATOR, free, new byte[] {(byte) separator}));
     }
