@@ -176,6 +176,57 @@ groups:
           summary: Security has been permissive for a day, so it protects nothing yet.
           runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khosecuritypermissive
 
+      - alert: KhoAuditBacklog
+        expr: kho_node_audit_backlog_bytes / kho_node_audit_limit_bytes >= 0.25
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The audit log of node {{ $labels.node }} is not being collected. Once it is full, the node refuses requests.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoauditbacklog
+
+      - alert: KhoNoAuditor
+        expr: kho_cluster_auditors == 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: No auditor is listed, so the nodes drop their oldest audit entries.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khonoauditor
+
+      - alert: KhoErasureOverdue
+        expr: kho_node_erasure_overdue_shards > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Node {{ $labels.node }} has not completed an erasure within 72 hours.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoerasureoverdue
+
+      - alert: KhoDirectoryLost
+        expr: kho_cluster_lost_directories > 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: A data directory has left the cluster without being erased, so all receipts stay open.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khodirectorylost
+
+      - alert: KhoEncryptionIncomplete
+        expr: >-
+          kho_node_plaintext_files > 0
+          or kho_node_encrypted_shards == 0
+          and ignoring (node, zone) max without (node, zone) (kho_node_encrypted_shards) > 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.node }} has had unencrypted data for a day.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoencryptionincomplete
+
+      - alert: KhoKeyRotationStuck
+        expr: kho_node_old_key_files > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Node {{ $labels.node }} still needs an old master key.
+          runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khokeyrotationstuck
+
       - alert: KhoMonitorDown
         expr: up{job=~"kho.*"} == 0 or kho_monitor_stale == 1
         for: 2m

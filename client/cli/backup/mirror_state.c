@@ -34,6 +34,7 @@ static char *state_encode(const struct mirror_state *state, const char *holder)
     json_t *json = exit_if_null(json_pack(
         "{s:i, s:s, s:s, s:s, s:s, s:b}", "format", STATE_FORMAT, "holder", holder, "source",
         source, "staging", state->staging, "cursor", cursor, "expiry", state->settings.expiry));
+    json_object_set_new(json, "held", json_boolean(state->settings.held));
     member_set_count(json, "named_id", state->named_id);
     member_set_count(json, "copied_until_ms", state->copied_until_ms);
     member_set_count(json, "staging_id", state->staging_id);
@@ -60,7 +61,8 @@ static int state_decode(const struct kho_result *record, const char *name,
         .settings = {.mode = KHO_MODE_CAS,
                      .retention_s = (uint32_t)member_count(json, "retention_s"),
                      .keep_deletes_s = (uint32_t)member_count(json, "keep_deletes_s"),
-                     .expiry = member_flag(json, "expiry")},
+                     .expiry = member_flag(json, "expiry"),
+                     .held = member_flag(json, "held")},
     };
     snprintf(state.holder, sizeof state.holder, "%s", member_text(json, "holder"));
     snprintf(state.staging, sizeof state.staging, "%s", staging);

@@ -187,7 +187,8 @@ int remote_enable_expiry(struct remote *remote, const char *name,
     if (settings->mode != KHO_MODE_CAS)
         return 0;
     named.name = name;
-    const unsigned which = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY;
+    const unsigned which = KHO_SET_RETENTION | KHO_SET_KEEP_DELETES | KHO_SET_EXPIRY |
+                           (settings->held ? KHO_SET_HOLD : 0);
     int rc = kho_collection_set(admin_client(remote), &named, which, 0, waited_status_cb, &waited);
     return admin_wait(remote, rc, &waited);
 }

@@ -48,7 +48,8 @@ bool remote_is_staging_name(const char *text, const char *name, const char *purp
  *
  * Expiry and retention stay off until remote_enable_expiry(). If the copy deleted an expired record
  * by itself, that deletion would get a new version. It would then shadow a later change from the
- * source, such as one that has extended the record's life. */
+ * source, such as one that has extended the record's life. That call also places the source's legal
+ * hold. A copy is always audited, because a backup or another cluster must not decide that. */
 int remote_create_copy(struct remote *remote, const char *name,
                        const struct kho_collection_info *settings);
 int remote_enable_expiry(struct remote *remote, const char *name,

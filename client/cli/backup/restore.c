@@ -205,6 +205,8 @@ static int check_before_writing(struct restore *restore)
     int rc = remote_find(&restore->remote, restore->name, &existing);
     if (rc == 0 && existing.id != 0 && !restore->take_over)
         rc = KHO_ECOLLECTIONEXISTS;
+    if (rc == 0 && existing.id != 0 && existing.held)
+        rc = KHO_EHELD;
     if (rc != 0)
         return report_failure(restore, rc);
     restore->replaced_id = existing.id;

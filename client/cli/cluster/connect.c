@@ -459,10 +459,24 @@ uint32_t connection_collection_id(struct connection *connection, const char *nam
     return 0;
 }
 
+bool connection_collection_held(struct connection *connection, const char *collection)
+{
+    struct kho_cluster_info info;
+    size_t count = kho_cluster(connection->client, &info) == 0 ? info.collection_count : 0;
+    for (size_t i = 0; i < count; i++)
+        if (strcmp(info.collections[i].name, collection) == 0)
+            return info.collections[i].held != 0;
+    return false;
+}
+
 int connection_create_collection(struct connection *connection, const char *collection,
                                  enum kho_mode mode)
 {
-    const struct kho_collection_info settings = {.name = collection, .separator = -1, .mode = mode};
+    const struct kho_collection_info settings = {.name = collection,
+                                                 .separator = -1,
+                                                 .mode = mode,
+                                                 .unaudited =
+                                                     strcmp(collection, HEALTH_COLLECTION) == 0};
     struct waited_status waited = {.done = false};
     int rc = kho_collection_create_with(connection->client, &settings, connection->deadline_ms,
                                         waited_status_cb, &waited);

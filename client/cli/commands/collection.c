@@ -47,18 +47,32 @@ static bool parse_quota(const struct args *args, uint64_t *ret_bytes)
     return true;
 }
 
+/* Stores 1 if the option has the value `set_by`, and 0 if it has the other one or is absent. */
+static bool parse_switch(const struct args *args, const char *name, const char *set_by,
+                         int *ret_set)
+{
+    const char *text = args_text(args, name);
+    if (text != NULL && strcmp(text, "on") != 0 && strcmp(text, "off") != 0) {
+        report_message("--%s takes 'on' or 'off', not '%s'", name, text);
+        return false;
+    }
+    *ret_set = text != NULL && strcmp(text, set_by) == 0;
+    return true;
+}
+
 /* Reads the options that can be changed later, and stores in *ret_which those that are given. */
 static bool parse_settings(const struct args *args, struct kho_collection_info *settings,
                            unsigned *ret_which)
 {
-    const char *retention = args_text(args, "retention"), *expiry = args_text(args, "expiry");
-    if (expiry != NULL && strcmp(expiry, "on") != 0 && strcmp(expiry, "off") != 0) {
-        report_message("--expiry takes 'on' or 'off', not '%s'", expiry);
+    const char *retention = args_text(args, "retention");
+    if (!parse_switch(args, "expiry", "on", &settings->expiry) ||
+        !parse_switch(args, "audit", "off", &settings->unaudited) ||
+        !parse_switch(args, "hold", "on", &settings->held))
         return false;
-    }
-    settings->expiry = expiry != NULL && strcmp(expiry, "on") == 0;
     *ret_which = (retention != NULL ? KHO_SET_RETENTION : 0) |
-                 (expiry != NULL ? KHO_SET_EXPIRY : 0) |
+                 (args_flag(args, "expiry") ? KHO_SET_EXPIRY : 0) |
+                 (args_flag(args, "audit") ? KHO_SET_AUDIT : 0) |
+                 (args_flag(args, "hold") ? KHO_SET_HOLD : 0) |
                  (args_flag(args, "keep-deletes") ? KHO_SET_KEEP_DELETES : 0) |
                  (args_flag(args, "quota") ? KHO_SET_QUOTA : 0);
     bool keeps_records = retention != NULL && strcmp(retention, "off") == 0;
@@ -104,6 +118,8 @@ static bool map_has_mode(struct kho *client, const char *name, enum kho_mode mod
     return false;
 }
 
+#define HOLD_UNSUPPORTED "a node runs a release that lacks legal holds; upgrade all nodes"
+
 static void report_create_error(int rc, const struct kho_collection_info *settings, bool has_cas)
 {
     const char *name = settings->name;
@@ -111,6 +127,8 @@ static void report_create_error(int rc, const struct kho_collection_info *settin
         report_error(
             rc, "%s: --replicas %u exceeds the cluster's replica count, which 'kho status' shows",
             name, settings->replicas);
+    else if (rc == -EOPNOTSUPP && settings->held)
+        report_error(rc, "%s: " HOLD_UNSUPPORTED, name);
     else if (rc == -EOPNOTSUPP)
         report_error(rc,
                      "%s: a node runs a release that lacks the mode cas; upgrade all nodes, or add "
@@ -175,10 +193,14 @@ static int set_run(const struct args *args)
     struct kho_collection_info settings = {.name = args->words[0]};
     unsigned which;
     int code;
-    if (refuse_reserved_collection(settings.name) || !parse_settings(args, &settings, &which))
+    if (!parse_settings(args, &settings, &which))
+        return EXIT_USAGE;
+    /* An older release has created kho.health with auditing. */
+    if (which != KHO_SET_AUDIT && refuse_reserved_collection(settings.name))
         return EXIT_USAGE;
     if (which == 0) {
-        report_message("nothing to set; give --quota, --retention, --expiry or --keep-deletes");
+        report_message("nothing to set; give --quota, --audit, --hold, --retention, --expiry or "
+                       "--keep-deletes");
         return EXIT_USAGE;
     }
     struct connection *connection = connection_open_admin(args, &code);
@@ -194,7 +216,8 @@ static int set_run(const struct args *args)
     rc = connection_final_status(connection, rc);
     connection_close(connection);
     if (rc != 0)
-        return report_error(rc, "%s: %s", settings.name, cli_strerror(rc));
+        return report_error(rc, "%s: %s", settings.name,
+                            rc == -EOPNOTSUPP ? HOLD_UNSUPPORTED : cli_strerror(rc));
     if (args_flag(args, "json"))
         print_json_result(json_pack("{s:s}", "collection", settings.name), false);
     return EXIT_OK;
@@ -264,7 +287,8 @@ static int rename_run(const struct args *args)
             "the way",
             to);
     else if (rc != 0)
-        report_error(rc, "%s: %s", rc == KHO_ECOLLECTIONNAME ? to : name, kho_strerror(rc));
+        report_error(rc, "%s: %s", rc == KHO_ECOLLECTIONNAME || rc == KHO_EHELD ? to : name,
+                     kho_strerror(rc));
     else if (args_flag(args, "json"))
         print_json_result(json_pack("{s:s, s:b}", "collection", to, "changed", !unchanged), false);
     return exit_code_for_status(rc);
@@ -358,8 +382,10 @@ static int drop_run(const struct args *args)
     struct connection *connection = connection_open_admin(args, &code);
     if (connection == NULL)
         return code;
-    int rc =
-        kho_verify(connection->client, name, connection->deadline_ms, size_cb, &collection_size);
+    int rc = connection_collection_held(connection, name)
+                 ? KHO_EHELD
+                 : kho_verify(connection->client, name, connection->deadline_ms, size_cb,
+                              &collection_size);
     if (rc == 0) {
         connection_wait(connection, &collection_size.done);
         rc = collection_size.status;
@@ -417,6 +443,8 @@ static json_t *collection_json(const struct kho_collection_info *info)
     json_object_set_new(json, "quota_bytes",
                         info->quota_bytes == 0 ? json_null()
                                                : json_integer((json_int_t)info->quota_bytes));
+    json_object_set_new(json, "audit", json_boolean(!info->unaudited));
+    json_object_set_new(json, "hold", json_boolean(info->held));
     return json;
 }
 
@@ -432,37 +460,69 @@ static void table_add_settings(struct table *table, const struct kho_collection_
     table_add(table, !cas ? "-" : period_text(keep_deletes_s(info), &text));
 }
 
-static void print_collections(const struct kho_cluster_info *info, bool json)
+/* The last three columns appear only if some collection differs from the default. Without them, the
+ * table fits into 80 characters. */
+struct optional_columns {
+    bool quota, audit, hold;
+};
+
+static struct optional_columns collection_table_init(struct table *table,
+                                                     const struct kho_cluster_info *info)
 {
-    static const char *const titles[] = {"COLLECTION", ">ID",          ">REPLICAS",
-                                         "SEPARATOR",  "MODE",         "RETENTION",
-                                         "EXPIRY",     "KEEP-DELETES", ">QUOTA"};
-    json_t *list = json ? exit_if_null(json_array()) : NULL;
-    struct table table;
-    bool quotas = false; /* without the last column, the table fits into 80 characters */
-    for (size_t i = 0; i < info->collection_count; i++)
-        quotas = quotas || info->collections[i].quota_bytes != 0;
-    table_init(&table, titles, sizeof titles / sizeof titles[0] - !quotas);
+    const char *titles[TABLE_COLUMNS_MAX] = {"COLLECTION", ">ID",         ">REPLICAS",
+                                             "SEPARATOR",  "MODE",        "RETENTION",
+                                             "EXPIRY",     "KEEP-DELETES"};
+    size_t count = 8;
+    struct optional_columns shown = {false};
     for (size_t i = 0; i < info->collection_count; i++) {
         const struct kho_collection_info *one = &info->collections[i];
-        uint8_t byte = (uint8_t)one->separator;
-        struct key_text separator;
-        struct small_text quota;
+        shown.quota |= one->quota_bytes != 0;
+        shown.audit |= one->unaudited && !collection_is_reserved(one->name);
+        shown.hold |= one->held != 0;
+    }
+    if (shown.quota)
+        titles[count++] = ">QUOTA";
+    if (shown.audit)
+        titles[count++] = "AUDIT";
+    if (shown.hold)
+        titles[count++] = "HOLD";
+    table_init(table, titles, count);
+    return shown;
+}
+
+static void table_add_collection(struct table *table, const struct kho_collection_info *info,
+                                 struct optional_columns shown)
+{
+    uint8_t byte = (uint8_t)info->separator;
+    struct key_text separator;
+    struct small_text quota;
+    table_add(table, info->name);
+    table_addf(table, "%u", info->id);
+    table_addf(table, "%u", info->replicas);
+    table_add(table, info->separator < 0 ? "-" : key_escape(&byte, 1, &separator));
+    table_add(table, mode_names[info->mode]);
+    table_add_settings(table, info);
+    if (shown.quota)
+        table_add(table, info->quota_bytes == 0 ? "off" : human_bytes(info->quota_bytes, &quota));
+    if (shown.audit)
+        table_add(table, info->unaudited ? "off" : "on");
+    if (shown.hold)
+        table_add(table, info->held ? "on" : "off");
+}
+
+static void print_collections(const struct kho_cluster_info *info, bool json)
+{
+    json_t *list = json ? exit_if_null(json_array()) : NULL;
+    struct table table;
+    struct optional_columns shown = collection_table_init(&table, info);
+    for (size_t i = 0; i < info->collection_count; i++) {
+        const struct kho_collection_info *one = &info->collections[i];
         if (collection_is_reserved(one->name))
             continue;
-        if (json) {
+        if (json)
             json_array_append_new(list, collection_json(one));
-            continue;
-        }
-        table_add(&table, one->name);
-        table_addf(&table, "%u", one->id);
-        table_addf(&table, "%u", one->replicas);
-        table_add(&table, one->separator < 0 ? "-" : key_escape(&byte, 1, &separator));
-        table_add(&table, mode_names[one->mode]);
-        table_add_settings(&table, one);
-        if (quotas)
-            table_add(&table,
-                      one->quota_bytes == 0 ? "off" : human_bytes(one->quota_bytes, &quota));
+        else
+            table_add_collection(&table, one, shown);
     }
     if (json)
         print_json_result(json_pack("{s:o}", "collections", list), true);
@@ -503,6 +563,10 @@ static const struct option_spec create_options[] = {
     {"quota", "SIZE",
      "Refuse puts once the records take this much, such as 20G, or 'off'. Values count "
      "uncompressed and once, however many replicas there are."},
+    {"audit", "on|off", "Whether a secured cluster logs each access to the records (default: on)."},
+    {"hold", "on|off",
+     "A legal hold: new keys can be added, but no record can be replaced, deleted or erased, none "
+     "expires, and the collection cannot be dropped."},
     {"if-missing", NULL, "Succeed if the collection already exists."},
     {NULL, NULL, NULL},
 };
@@ -531,6 +595,10 @@ static const struct option_spec set_options[] = {
     {"quota", "SIZE",
      "Refuse puts once the records take this much, such as 20G, or 'off'. Values count "
      "uncompressed and once, however many replicas there are."},
+    {"audit", "on|off", "Whether a secured cluster logs each access to the records (default: on)."},
+    {"hold", "on|off",
+     "A legal hold: new keys can be added, but no record can be replaced, deleted or erased, none "
+     "expires, and the collection cannot be dropped."},
     {"retention", "TIME",
      "Delete records this long after they were written, such as 90d or 5y, or 'off'."},
     {"expiry", "on|off", "Whether a record may have its own expiry time ('kho put --expires')."},
@@ -545,12 +613,13 @@ const struct command command_collection_set = {
     .arguments = "NAME",
     .summary = "Change the settings of a collection.",
     .details = "Settings that are not given keep their values; 'kho collection ls' shows them. "
-               "All but --quota need the mode cas. A "
+               "--retention, --expiry and --keep-deletes need the mode cas. A "
                "retention also applies to the records that already exist. The repair daemon "
                "deletes expired records once per hour. A year has 365.25 days.",
     .examples = "kho collection set permits --retention 5y\n"
                 "kho collection set sessions --expiry on --keep-deletes 7d\n"
-                "kho collection set notes --quota 20G",
+                "kho collection set notes --quota 20G\n"
+                "kho collection set permits --hold on",
     .options = set_options,
     .words_min = 1,
     .words_max = 1,

@@ -88,10 +88,11 @@ static const char *mode_name(const struct kho_map_collection *collection)
 
 static void print_collections(const struct kho_map *map)
 {
-    static const char *const titles[] = {"COLLECTION", ">ID",  ">REPLICAS",
-                                         "SEPARATOR",  "MODE", ">SINCE"};
+    static const char *const titles[] = {"COLLECTION", ">ID",    ">REPLICAS", "SEPARATOR",
+                                         "MODE",       ">SINCE", "AUDIT",     "HOLD"};
     struct table table;
     struct key_text text;
+    bool secured = rules_counts(map).level != KHO_SECURITY_OFF;
     table_init(&table, titles, sizeof titles / sizeof titles[0]);
     for (uint32_t i = 0; i < map->collection_count; i++) {
         struct kho_map_collection collection;
@@ -102,6 +103,8 @@ static void print_collections(const struct kho_map *map)
         table_add(&table, separator_text(collection.separator, &text));
         table_add(&table, mode_name(&collection));
         table_addf(&table, "%llu", (unsigned long long)collection.since);
+        table_add(&table, !secured ? "-" : collection.unaudited ? "off" : "on");
+        table_add(&table, collection.held ? "on" : "off");
     }
     if (table.count > 0) {
         putchar('\n');
@@ -161,10 +164,11 @@ static json_t *collections_json(const struct kho_map *map)
         uint8_t byte = (uint8_t)collection.separator;
         json_array_append_new(
             list, exit_if_null(json_pack(
-                      "{s:s, s:I, s:i, s:o, s:s, s:I}", "name", collection.name, "id",
+                      "{s:s, s:I, s:i, s:o, s:s, s:I, s:b, s:b}", "name", collection.name, "id",
                       (json_int_t)collection.id, "replicas", collection.replicas, "separator",
                       collection.separator < 0 ? json_null() : text_json(&byte, 1), "mode",
-                      mode_name(&collection), "since", (json_int_t)collection.since)));
+                      mode_name(&collection), "since", (json_int_t)collection.since, "audit",
+                      !collection.unaudited, "hold", collection.held)));
     }
     return list;
 }
@@ -285,7 +289,8 @@ const struct command command_cluster_map = {
     .summary = "Show the cluster map, or a saved copy of it.",
     .details = "The map lists the nodes, the collections and the map authority, which commits map "
                "changes. Its epoch is a number that every change raises. In a secured cluster, it "
-               "also has the grants, the limits and the revoked keys.\n"
+               "also has the grants, the limits, the auditors, the lost data directories and the "
+               "revoked keys.\n"
                "SINCE\tThe epoch in which the node or collection was added.\n"
                "PARTITIONS\tThe number of partitions of which the node is a replica.\n\n"
                "--json adds the replicas of each partition, as indexes into the list of nodes.\n\n"

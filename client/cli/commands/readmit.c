@@ -47,7 +47,7 @@ static int readmit_run(const struct args *args)
     else if (rc == -EOPNOTSUPP)
         report_error(
             rc,
-            "node %s runs a release that lacks the mode cas, which a collection has; upgrade it",
+            "node %s, or another node, runs a release that is too old for the new map; upgrade it",
             name);
     else if (rc == KHO_EUNAVAILABLE)
         report_error(

@@ -135,6 +135,8 @@ static int expire_wait(struct connection *connection, struct expiry *expiry)
     struct waited_status waited = {.done = false};
     if (expiry->only != NULL && !connection_has_collection(connection, expiry->only))
         return KHO_ENOCOLLECTION;
+    if (expiry->only != NULL && connection_collection_held(connection, expiry->only))
+        return KHO_EHELD;
     /* The responses carry the nodes' time. */
     int rc = kho_status(connection->client, connection->deadline_ms, nodes_responded, &waited);
     if (rc != 0)
@@ -185,8 +187,11 @@ static int expire_command(const struct args *args)
     connection_close(connection);
     if (rc == KHO_ENOCOLLECTION)
         return report_no_collection(expiry.only);
+    if (rc == KHO_EHELD)
+        return report_error(rc, "%s: %s", expiry.only, kho_strerror(rc));
     if (rc == -ENOENT)
-        report_message("no record can expire without a retention or expiry times; see 'kho help "
+        report_message("no record can expire without a retention or expiry times, or under a legal "
+                       "hold; see 'kho help "
                        "collection set'");
     else if (rc != 0)
         return report_error(rc, "cannot get the time from a majority of the nodes: %s",

@@ -150,8 +150,8 @@ static int status_run(const struct args *args)
 
 static const struct option_spec status_options[] = {
     {"details", NULL,
-     "Also show each node's address, records, log, compaction and scrub, and the principals and "
-     "quotas."},
+     "Also show each node's address, records, log, compaction, scrub, master key and audit log, "
+     "and the principals, quotas and legal holds."},
     {"why", NULL, "Explain what blocks a rebalancing: the partition, node, record or error."},
     {"watch", NULL, "Refresh every 2 s. With --json, print one line per refresh."},
     {"no-probe", NULL, "Do not write and read test records."},

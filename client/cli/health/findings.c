@@ -10,10 +10,13 @@
 enum {
     /* Twice the default of --scrub-days. Nodes do not report their setting. */
     SCRUB_OVERDUE_SECONDS = 28 * 86400,
-    /* When the warnings about certificates, grants and quotas begin. */
+    /* When the warnings about certificates, grants, quotas and the audit log begin. */
     CERTIFICATE_LIFE_PARTS = 5,
     GRANT_NOTICE_MS = 14 * 86400 * 1000,
     QUOTA_PERCENT = 90,
+    /* Each shard has its own share of the limit, so one may fill long before the node's sum does.
+     */
+    AUDIT_BACKLOG_PERCENT = 25,
     COPY_BYTES_PER_SECOND = 64 << 20 /* the default of --max-rate */
 };
 
@@ -211,11 +214,16 @@ static const json_t *security_of(const json_t *snapshot, const char *name)
     return json_object_get(json_object_get(snapshot, "security"), name);
 }
 
+static json_t *latest_warning(const json_t *snapshot)
+{
+    const json_t *warnings = json_object_get(snapshot, "warnings");
+    return json_array_get(warnings, json_array_size(warnings) - 1);
+}
+
 /* Adds its subject, and the number of similar cases, to the latest warning. */
 static void describe_warning(json_t *snapshot, json_t *subject, size_t others)
 {
-    const json_t *warnings = json_object_get(snapshot, "warnings");
-    json_t *warning = json_array_get(warnings, json_array_size(warnings) - 1);
+    json_t *warning = latest_warning(snapshot);
     json_object_set(warning, "subject", subject);
     member_set_count(warning, "others", others);
     if (others > 0)
@@ -332,6 +340,90 @@ static void warn_security(json_t *snapshot)
         warn(snapshot, "probe_denied", NULL, "The test write was not allowed.");
 }
 
+/* --- Warnings about the audit log, encryption and erasure ------------------------------------- */
+
+static bool has_auditor(const json_t *snapshot)
+{
+    return json_array_size(json_object_get(security_of(snapshot, "audit"), "auditors")) > 0;
+}
+
+static bool audit_lags(const json_t *stats)
+{
+    double limit = member_number(stats, "audit_limit_bytes");
+    return limit > 0 && member_count(stats, "audit_full") == 0 &&
+           100 * member_number(stats, "audit_backlog_bytes") >= AUDIT_BACKLOG_PERCENT * limit;
+}
+
+static bool erasure_is_overdue(const json_t *stats)
+{
+    return member_count(stats, "erasure_overdue") > 0;
+}
+
+static bool is_unencrypted(const json_t *stats)
+{
+    return member_count(stats, "encrypted") == 0;
+}
+
+static bool has_plaintext(const json_t *stats)
+{
+    return member_count(stats, "plaintext_files") > 0;
+}
+
+static bool needs_old_key(const json_t *stats)
+{
+    return member_count(stats, "old_key_files") > 0;
+}
+
+/* Adds one warning for all nodes to which it applies. It names the first, and counts the others. */
+static void warn_nodes(json_t *snapshot, const char *code, bool (*applies)(const json_t *stats),
+                       const char *predicate)
+{
+    const json_t *node, *first = NULL;
+    size_t i, others = 0;
+    json_array_foreach (json_object_get(snapshot, "nodes"), i, node) {
+        if (!member_flag(node, "reachable") || !applies(json_object_get(node, "stats")))
+            continue;
+        others += first != NULL;
+        first = first != NULL ? first : node;
+    }
+    if (first == NULL)
+        return;
+    const char *name = member_text(first, "name");
+    if (others == 0)
+        warn(snapshot, code, name, "Node %s %s.", name, predicate);
+    else
+        warn(snapshot, code, name, "Node %s %s. The same applies to %zu more node%s.", name,
+             predicate, others, plural(others));
+    member_set_count(latest_warning(snapshot), "other_nodes", others);
+}
+
+static void warn_privacy(json_t *snapshot)
+{
+    const json_t *lost = json_object_get(security_of(snapshot, "erasure"), "lost_directories");
+    size_t lost_count = json_array_size(lost);
+    warn_nodes(
+        snapshot, "audit_backlog", audit_lags,
+        "has a large backlog of audit entries, and will refuse requests if its log fills up");
+    warn_nodes(snapshot, "erasure_overdue", erasure_is_overdue,
+               "has not completed an erasure within 72 hours");
+    if (lost_count > 0) {
+        warn(snapshot, "directory_lost", NULL,
+             "%zu data director%s left the cluster without being erased, so no receipt of an "
+             "erasure can be complete. %s belonged to node %s.",
+             lost_count, lost_count == 1 ? "y has" : "ies have",
+             lost_count == 1 ? "It" : "The first", member_text(json_array_get(lost, 0), "node"));
+        describe_warning(snapshot, json_array_get(lost, 0), 0);
+    }
+    if (member_count(security_of(snapshot, "encryption"), "encrypted_nodes") > 0)
+        warn_nodes(snapshot, "encryption_mixed", is_unencrypted,
+                   "is not encrypted, although other nodes are");
+    warn_nodes(snapshot, "encryption_incomplete", has_plaintext, "still has unencrypted files");
+    warn_nodes(snapshot, "key_rotating", needs_old_key, "still needs an old master key");
+    if (json_is_object(security_of(snapshot, "audit")) && !has_auditor(snapshot))
+        warn(snapshot, "no_auditor", NULL,
+             "No auditor is listed, so the nodes drop their oldest audit entries.");
+}
+
 static void add_warnings(json_t *snapshot)
 {
     json_object_set_new(snapshot, "warnings", json_array());
@@ -340,6 +432,7 @@ static void add_warnings(json_t *snapshot)
     warn_versions_mixed(snapshot);
     warn_scrub_overdue(snapshot);
     warn_security(snapshot);
+    warn_privacy(snapshot);
 }
 
 /* --- The next step ---------------------------------------------------------------------------- */
@@ -400,6 +493,15 @@ static const struct {
     {"sign_map", "Sign the map with an admin's certificate that lasts longer."},
     {"extend_grant", "If the service still needs the grant, add it again with a later end."},
     {"raise_quota", "Raise the quota, or delete records."},
+    {"check_collector", "Check that 'kho audit collect' runs for each listed auditor."},
+    {"add_auditor",
+     "Run 'kho audit collect' with an auditor's certificate, and list that auditor."},
+    {"check_erasure",
+     "Check the free disk space, the option --compact-rate and the log of node {node}."},
+    {"destroy_directory", "Destroy or wipe the old disk, and then declare that you have."},
+    {"encrypt_node", "Restart node {node} with a master key and --encrypt-existing."},
+    {"await_encryption", "Wait until node {node} has encrypted its existing files."},
+    {"keep_old_key", "Keep the old master key on node {node} until no file needs it."},
     {"enforce", "When all clients have certificates and grants, enforce security."},
     {"allow_probe", "Run 'kho status' once as an admin, which creates kho.health. An auditor may "
                     "not write it, and should give --no-probe."},
@@ -611,6 +713,30 @@ static json_t *step_for_rebalance(const json_t *snapshot)
     return next;
 }
 
+/* Returns NULL if the warning is not from warn_privacy(). */
+static json_t *step_for_privacy(const json_t *warning)
+{
+    static const struct {
+        const char *code, *advice, *command;
+    } steps[] = {
+        {"audit_backlog", "check_collector", "kho auditor ls"},
+        {"no_auditor", "add_auditor", "kho auditor add NAME"},
+        {"erasure_overdue", "check_erasure", NULL},
+        {"encryption_mixed", "encrypt_node", NULL},
+        {"encryption_incomplete", "await_encryption", NULL},
+        {"key_rotating", "keep_old_key", NULL},
+    };
+    if (member_is(warning, "code", "directory_lost"))
+        return step(warning, "destroy_directory",
+                    json_sprintf("kho node destroyed %.8s",
+                                 member_text(json_object_get(warning, "subject"), "incarnation")));
+    for (size_t i = 0; i < sizeof steps / sizeof steps[0]; i++)
+        if (member_is(warning, "code", steps[i].code))
+            return step(warning, steps[i].advice,
+                        steps[i].command != NULL ? json_string(steps[i].command) : NULL);
+    return NULL;
+}
+
 /* Returns NULL if the warning is not about security. */
 static json_t *step_for_security(const json_t *snapshot, const json_t *warning)
 {
@@ -636,7 +762,7 @@ static json_t *step_for_security(const json_t *snapshot, const json_t *warning)
         return step(warning, "enforce", json_string("kho cluster secure"));
     if (member_is(warning, "code", "probe_denied"))
         return step(warning, "allow_probe", NULL);
-    return NULL;
+    return step_for_privacy(warning);
 }
 
 /* Returns NULL if the warning has no step. */

@@ -63,6 +63,10 @@ static void add_response(json_t *json, const struct kho_node_status *node)
     for (size_t i = 0; i < node->stat_count; i++)
         member_set_count(stats, node->stat_names[i], node->stats[i]);
     json_object_set_new(json, "stats", stats);
+    json_object_set_new(json, "key_id",
+                        node_stat(node, "encrypted") == 0
+                            ? json_null()
+                            : json_sprintf("%08x", (unsigned)node_stat(node, "key_id")));
 }
 
 /* A node for which the client has recorded no connection error has been silent. */

@@ -16,7 +16,6 @@
 
 #include "client/cli/cluster/connect.h"
 
-#define HEALTH_COLLECTION     "kho.health"
 #define HEALTH_KEY_DOWN       "nodes/down"
 #define HEALTH_KEY_REPAIR_JOB "job/repair"
 #define HEALTH_PREFIX_BACKUP  "backup/"

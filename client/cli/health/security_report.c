@@ -1,6 +1,7 @@
-/* security_report.c: owns the figures on certificates, grants and quotas. findings.c judges them.
+/* security_report.c: owns the figures on certificates, grants, quotas, the audit log, encryption
+ * and erasure. findings.c judges them.
  *
- * The level, the grants, the limits and the quotas come from the client's map, the totals from the
+ * The settings come from the client's map, the totals from the
  * nodes' statistics, and the principals from kho_principals(). If that call fails, "principals" is
  * null.
  */
@@ -108,14 +109,65 @@ static json_t *quotas_json(struct kho *client, const json_t *snapshot)
     return list;
 }
 
-static void set_total(json_t *security, const json_t *snapshot, const char *stat)
+/* Sets the member `name` to the sum of a statistic over the nodes that have responded. */
+static void set_total(json_t *object, const char *name, const json_t *snapshot, const char *stat)
 {
     const json_t *node;
     uint64_t sum = 0;
     size_t i;
     json_array_foreach (json_object_get(snapshot, "nodes"), i, node)
         sum += member_count(json_object_get(node, "stats"), stat);
-    member_set_count(security, stat, sum);
+    member_set_count(object, name, sum);
+}
+
+/* Returns the collections that are under a legal hold, or those that are not audited. */
+static json_t *collections_json(const struct kho_map *map, bool held)
+{
+    json_t *list = exit_if_null(json_array());
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct kho_map_collection collection;
+        kho_map_collection(map, i, &collection);
+        if (held ? collection.held
+                 : collection.unaudited && strcmp(collection.name, HEALTH_COLLECTION) != 0)
+            json_array_append_new(list, json_pack("{s:s}", "collection", collection.name));
+    }
+    return list;
+}
+
+static json_t *audit_json(const struct kho_map *map, const json_t *snapshot)
+{
+    if (rules_counts(map).level == KHO_SECURITY_OFF)
+        return json_null();
+    json_t *json = exit_if_null(json_pack("{s:o, s:o}", "auditors", rules_auditors_json(map),
+                                          "unaudited", collections_json(map, false)));
+    set_total(json, "backlog_bytes", snapshot, "audit_backlog_bytes");
+    set_total(json, "dropped_blocks", snapshot, "audit_dropped_blocks");
+    return json;
+}
+
+static json_t *encryption_json(const json_t *snapshot)
+{
+    json_t *json = exit_if_null(json_object());
+    const json_t *node;
+    size_t i, reachable = 0, encrypted = 0;
+    json_array_foreach (json_object_get(snapshot, "nodes"), i, node) {
+        reachable += member_flag(node, "reachable");
+        encrypted += member_known(node, "key_id");
+    }
+    member_set_count(json, "encrypted_nodes", encrypted);
+    member_set_count(json, "unencrypted_nodes", reachable - encrypted);
+    set_total(json, "plaintext_files", snapshot, "plaintext_files");
+    set_total(json, "old_key_files", snapshot, "old_key_files");
+    return json;
+}
+
+static json_t *erasure_json(const struct kho_map *map, const json_t *snapshot)
+{
+    json_t *json = exit_if_null(json_pack("{s:o, s:o}", "holds", collections_json(map, true),
+                                          "lost_directories", rules_lost_json(map)));
+    set_total(json, "pending_bytes", snapshot, "erasure_pending_bytes");
+    set_total(json, "overdue_shards", snapshot, "erasure_overdue");
+    return json;
 }
 
 void security_report_add(struct connection *connection, json_t *snapshot, uint32_t deadline_ms)
@@ -132,8 +184,11 @@ void security_report_add(struct connection *connection, json_t *snapshot, uint32
                                grants_json(&map, member_count(snapshot, "taken_at_ms")), "quotas",
                                quotas_json(connection->client, snapshot)));
     json_object_set_new(security, "limits", limits_json(&map));
-    set_total(security, snapshot, "plaintext_connections");
-    set_total(security, snapshot, "requests_denied");
+    set_total(security, "plaintext_connections", snapshot, "plaintext_connections");
+    set_total(security, "requests_denied", snapshot, "requests_denied");
+    json_object_set_new(security, "audit", audit_json(&map, snapshot));
+    json_object_set_new(security, "encryption", encryption_json(snapshot));
+    json_object_set_new(security, "erasure", erasure_json(&map, snapshot));
     /* This call comes last, because it can replace the map. */
     json_object_set_new(security, "principals",
                         level != KHO_SECURITY_OFF ? principals_json(connection, deadline_ms)

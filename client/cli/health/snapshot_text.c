@@ -535,6 +535,109 @@ static void print_quotas(const json_t *quotas, bool all)
     }
 }
 
+/* Prints nothing for an unsecured cluster. */
+static void print_audit(const json_t *audit)
+{
+    size_t auditors = json_array_size(json_object_get(audit, "auditors"));
+    size_t unaudited = json_array_size(json_object_get(audit, "unaudited"));
+    uint64_t dropped = member_count(audit, "dropped_blocks");
+    struct small_text figure;
+    char listed[96] = "no auditor is listed", lost[96] = "", exempt[64] = "";
+    if (!json_is_object(audit))
+        return;
+    if (auditors > 0)
+        snprintf(listed, sizeof listed, "%zu auditor%s; %s not yet collected", auditors,
+                 plural(auditors), human_bytes(member_count(audit, "backlog_bytes"), &figure));
+    if (dropped > 0)
+        snprintf(lost, sizeof lost, "; %s block%s dropped", human_count(dropped, &figure),
+                 plural(dropped));
+    if (unaudited > 0)
+        snprintf(exempt, sizeof exempt, "; %zu collection%s not audited", unaudited,
+                 plural(unaudited));
+    printf("%-*s", LABEL_WIDTH, "Audit");
+    print_wrapped(stdout, LABEL_WIDTH, LABEL_WIDTH, "%s%s%s", listed, lost, exempt);
+}
+
+/* Prints nothing unless a node is encrypted. */
+static void print_encryption(const json_t *snapshot, const json_t *encryption)
+{
+    uint64_t encrypted = member_count(encryption, "encrypted_nodes");
+    uint64_t plain = member_count(encryption, "plaintext_files");
+    uint64_t old = member_count(encryption, "old_key_files");
+    size_t nodes = json_array_size(json_object_get(snapshot, "nodes"));
+    struct small_text count;
+    char to_encrypt[96] = "", to_rotate[96] = "";
+    if (encrypted == 0)
+        return;
+    if (plain > 0)
+        snprintf(to_encrypt, sizeof to_encrypt, "; %s file%s left to encrypt",
+                 human_count(plain, &count), plural(plain));
+    if (old > 0)
+        snprintf(to_rotate, sizeof to_rotate, "; %s file%s with an old master key",
+                 human_count(old, &count), plural(old));
+    printf("%-*s", LABEL_WIDTH, "Encrypted");
+    print_wrapped(stdout, LABEL_WIDTH, LABEL_WIDTH, "%llu of %zu node%s%s%s%s",
+                  (unsigned long long)encrypted, nodes, plural(nodes),
+                  encrypted + member_count(encryption, "unencrypted_nodes") < nodes
+                      ? ", without those that are down"
+                      : "",
+                  to_encrypt, to_rotate);
+}
+
+/* Prints the pending erasures, and the first legal hold or all of them. */
+static void print_erasure(const json_t *erasure, bool all)
+{
+    const json_t *holds = json_object_get(erasure, "holds");
+    size_t count = json_array_size(holds);
+    struct small_text bytes, others = {""};
+    if (member_count(erasure, "pending_bytes") > 0)
+        printf("%-*s%s of segments left to rewrite%s\n", LABEL_WIDTH, "Erasure",
+               human_bytes(member_count(erasure, "pending_bytes"), &bytes),
+               member_count(erasure, "overdue_shards") > 0 ? "; overdue" : "");
+    if (!all && count > 1)
+        snprintf(others.text, sizeof others.text, " and %zu more", count - 1);
+    for (size_t i = 0; i < (all ? count : kho_min(count, 1)); i++) {
+        printf("%-*s", LABEL_WIDTH, i == 0 ? "Hold" : "");
+        print_wrapped(stdout, LABEL_WIDTH, LABEL_WIDTH, "legal hold on %s%s",
+                      member_text(json_array_get(holds, i), "collection"), others.text);
+    }
+}
+
+static void add_privacy_cells(struct table *table, const json_t *node)
+{
+    const json_t *stats = json_object_get(node, "stats");
+    struct small_text text;
+    table_add(table, member_text(node, "name"));
+    table_add(table, member_known(node, "key_id") ? member_text(node, "key_id") : "-");
+    table_add(table, human_count(member_count(stats, "old_key_files"), &text));
+    table_add(table, human_count(member_count(stats, "plaintext_files"), &text));
+    table_add(table, human_bytes(member_count(stats, "audit_bytes"), &text));
+    table_add(table, human_bytes(member_count(stats, "audit_backlog_bytes"), &text));
+    table_add(table, human_bytes(member_count(stats, "erasure_pending_bytes"), &text));
+}
+
+/* Prints nothing if the cluster is neither secured nor encrypted. */
+static void print_privacy_table(const json_t *snapshot, const json_t *security)
+{
+    static const char *const titles[] = {"NODE",       "MASTER KEY", ">OLD KEY",   ">UNENCRYPTED",
+                                         ">AUDIT LOG", ">BACKLOG",   ">TO REWRITE"};
+    const json_t *node;
+    struct table table;
+    size_t i;
+    if (!member_known(security, "audit") &&
+        member_count(json_object_get(security, "encryption"), "encrypted_nodes") == 0)
+        return;
+    table_init(&table, titles, sizeof titles / sizeof titles[0]);
+    json_array_foreach (json_object_get(snapshot, "nodes"), i, node)
+        if (member_flag(node, "reachable"))
+            add_privacy_cells(&table, node);
+    if (table.count > 0) {
+        putchar('\n');
+        table_print(&table);
+    }
+    table_fini(&table);
+}
+
 static void print_principals(const json_t *principals)
 {
     static const char *const titles[] = {"PRINCIPAL", "CERTIFICATE EXPIRES", ">CONNECTIONS",
@@ -594,11 +697,15 @@ void snapshot_print(const json_t *snapshot, bool details, bool why)
     print_backups(snapshot);
     print_mirrors(snapshot, details);
     print_security(security);
+    print_audit(json_object_get(security, "audit"));
+    print_encryption(snapshot, json_object_get(security, "encryption"));
+    print_erasure(json_object_get(security, "erasure"), details);
     print_throttled(security);
     print_quotas(json_object_get(security, "quotas"), details);
     print_settings(snapshot);
     if (details) {
         print_details(snapshot);
+        print_privacy_table(snapshot, security);
         print_principals(json_object_get(security, "principals"));
     }
 }

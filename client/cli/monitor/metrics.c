@@ -409,6 +409,12 @@ static void write_node_info(struct family *family, struct labels labels, const j
     write_sample(family, labels_with(labels, "version", *version != '\0' ? version : "unknown"), 1);
 }
 
+static void write_key_info(struct family *family, struct labels labels, const json_t *node)
+{
+    if (member_known(node, "key_id"))
+        write_sample(family, labels_with(labels, "key_id", member_text(node, "key_id")), 1);
+}
+
 static void write_conditions(struct family *family, struct labels labels, const json_t *node)
 {
     if (!member_flag(node, "reachable"))
@@ -450,6 +456,8 @@ static const struct composite_metric {
     bool is_histogram;
 } composite_metrics[] = {
     {"kho_node_info", "The node's role and version.", write_node_info, false, false},
+    {"kho_node_master_key_info", "The id of an encrypted node's current master key.",
+     write_key_info, false, false},
     {"kho_node_condition", "1 while the node has the condition.", write_conditions, false, false},
     {"kho_node_commit_duration_seconds", "The time that a commit takes to become durable.",
      write_commit_latency, false, true},
@@ -496,6 +504,28 @@ static struct labels grant_labels(const json_t *grant)
     return labels_with(labels, "purpose", member_text(grant, "purpose"));
 }
 
+static void write_privacy(FILE *out, const json_t *security)
+{
+    const json_t *holds = follow_path(security, "erasure.holds");
+    const json_t *unaudited = follow_path(security, "audit.unaudited");
+    struct family family = family_of(out, "kho_collection_legal_hold",
+                                     "1 for a collection that is under a legal hold.");
+    for (size_t i = 0; i < json_array_size(holds); i++)
+        write_sample(&family, of_collection_labels(json_array_get(holds, i)), 1);
+    family = family_of(out, "kho_collection_unaudited", "1 for a collection that is not audited.");
+    for (size_t i = 0; i < json_array_size(unaudited); i++)
+        write_sample(&family, of_collection_labels(json_array_get(unaudited, i)), 1);
+    if (!member_known(security, "audit"))
+        return;
+    family = family_of(out, "kho_cluster_auditors", "The auditors that the map lists.");
+    write_sample(&family, no_labels,
+                 (double)json_array_size(follow_path(security, "audit.auditors")));
+    family = family_of(out, "kho_cluster_lost_directories",
+                       "Data directories that have left the cluster without being erased.");
+    write_sample(&family, no_labels,
+                 (double)json_array_size(follow_path(security, "erasure.lost_directories")));
+}
+
 static void write_security(FILE *out, const json_t *security)
 {
     static const char *const levels[] = {"off", "permissive", "enforced", NULL};
@@ -508,6 +538,7 @@ static void write_security(FILE *out, const json_t *security)
         write_each(out, &principal_metrics[i], principals, principal_labels);
     write_each(out, &grant_metric, json_object_get(security, "grants"), grant_labels);
     write_each(out, &quota_metric, json_object_get(security, "quotas"), of_collection_labels);
+    write_privacy(out, security);
 }
 
 void metrics_write_snapshot(FILE *out, const json_t *snapshot)

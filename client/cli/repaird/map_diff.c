@@ -92,8 +92,16 @@ static void diff_collections(FILE *line, const struct kho_map *before, const str
     }
     for (uint32_t i = 0; i < after->collection_count; i++) {
         kho_map_collection(after, i, &collection);
-        if (!find_collection(before, collection.id, &old))
+        if (!find_collection(before, collection.id, &old)) {
             add(line, "collection '%s' created", collection.name);
+            old = (struct kho_map_collection){0};
+        }
+        if (collection.unaudited != old.unaudited)
+            add(line, "auditing of '%s' turned %s", collection.name,
+                collection.unaudited ? "off" : "on");
+        if (collection.held != old.held)
+            add(line, "legal hold on '%s' %s", collection.name,
+                collection.held ? "placed" : "lifted");
     }
 }
 
@@ -158,6 +166,37 @@ static void diff_revocations(FILE *line, const struct kho_map *before, const str
     }
 }
 
+/* Reports the auditors of `map` that `other` lacks. */
+static void diff_auditors(FILE *line, const struct kho_map *map, const struct kho_map *other,
+                          const char *verb)
+{
+    for (uint32_t i = 0; i < rules_counts(map).auditor_count; i++) {
+        char name[KHO_PRINCIPAL_NAME_MAX + 1];
+        kho_map_auditor(map, i, name);
+        if (!rules_has_auditor(other, name))
+            add(line, "auditor %s %s", name, verb);
+    }
+}
+
+/* Reports the lost data directories of `map` that `other` does not list. */
+static void diff_lost(FILE *line, const struct kho_map *map, const struct kho_map *other,
+                      const char *verb)
+{
+    for (uint32_t i = 0; i < rules_counts(map).lost_count; i++) {
+        struct kho_lost_directory lost, same;
+        char prefix[2 * 4 + 1];
+        bool known = false;
+        kho_map_lost_directory(map, i, &lost);
+        for (uint32_t k = 0; !known && k < rules_counts(other).lost_count; k++) {
+            kho_map_lost_directory(other, k, &same);
+            known = memcmp(same.incarnation, lost.incarnation, sizeof lost.incarnation) == 0;
+        }
+        hex_encode(lost.incarnation, 4, prefix);
+        if (!known)
+            add(line, "data directory %s of node %s %s", prefix, lost.node, verb);
+    }
+}
+
 char *map_diff(const struct kho_map *before, const struct kho_map *after)
 {
     char *text = NULL;
@@ -173,6 +212,10 @@ char *map_diff(const struct kho_map *before, const struct kho_map *after)
     diff_grants(line, after, before, "added", true);
     diff_grants(line, before, after, "removed", false);
     diff_limits(line, before, after);
+    diff_auditors(line, after, before, "added");
+    diff_auditors(line, before, after, "removed");
+    diff_lost(line, after, before, "listed as lost");
+    diff_lost(line, before, after, "no longer listed as lost");
     if (after->partitions_rebalancing == 0 && before->partitions_rebalancing > 0)
         add(line, "the round of rebalancing has ended");
     else if (after->partitions_rebalancing != before->partitions_rebalancing)

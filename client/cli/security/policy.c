@@ -61,8 +61,11 @@ static const char *policy_strerror(const struct connection *connection,
                          : "the first signature needs every node; start all of them with --certs, "
                            "and check them with 'kho status'";
     case -EOPNOTSUPP:
-        return "a kho-node is too old for a signed map; upgrade all nodes";
+        return "a kho-node is too old for the new map; upgrade all nodes";
     case KHO_ETOOLARGE:
+        if (change->action == KHO_SECURITY_ADD_AUDITOR &&
+            rules_counts(&map).auditor_count == KHO_AUDITORS_MAX)
+            return "the map already lists 8 auditors; remove one with 'kho auditor rm'";
         return "the cluster map is full, or its grants and limits would exceed 64 KiB; remove "
                "unused grants with 'kho grant rm'";
     case -EPERM:
@@ -250,6 +253,36 @@ json_t *policy_limits_json(const struct kho_map *map, const char *service)
     return list;
 }
 
+void policy_print_auditors(const struct kho_map *map, bool separate)
+{
+    static const char *const titles[] = {"AUDITOR"};
+    struct table table;
+    table_init(&table, titles, KHO_COUNT_OF(titles));
+    for (uint32_t i = 0; i < rules_counts(map).auditor_count; i++) {
+        char name[KHO_PRINCIPAL_NAME_MAX + 1];
+        kho_map_auditor(map, i, name);
+        table_add(&table, name);
+    }
+    table_finish(&table, separate);
+}
+
+static void print_lost_directories(const struct kho_map *map)
+{
+    static const char *const titles[] = {"LOST DATA DIRECTORY", "NODE", "SINCE"};
+    struct table table;
+    table_init(&table, titles, KHO_COUNT_OF(titles));
+    for (uint32_t i = 0; i < rules_counts(map).lost_count; i++) {
+        struct kho_lost_directory lost;
+        struct small_text text;
+        kho_map_lost_directory(map, i, &lost);
+        hex_encode(lost.incarnation, sizeof lost.incarnation, text.text);
+        table_add(&table, text.text);
+        table_add(&table, lost.node);
+        table_add(&table, until_text(lost.since_s, &text));
+    }
+    table_finish(&table, true);
+}
+
 void policy_print(const struct kho_map *map)
 {
     struct kho_map_security security = rules_counts(map);
@@ -258,6 +291,8 @@ void policy_print(const struct kho_map *map)
     printf("\nsecurity is %s\n", rules_level_name(security.level));
     policy_print_grants(map, NULL, true);
     policy_print_limits(map, NULL, true);
+    policy_print_auditors(map, true);
+    print_lost_directories(map);
     if (security.revocation_count > 0)
         printf("\n%-64s  UNTIL\n", "REVOKED KEY");
     for (uint32_t i = 0; i < security.revocation_count; i++) {
@@ -283,7 +318,9 @@ json_t *policy_json(const struct kho_map *map)
                               json_pack("{s:s, s:I}", "fingerprint", fingerprint, "until_s",
                                         json_number_of(revocation.until_s)));
     }
-    return exit_if_null(json_pack("{s:s, s:o, s:o, s:o}", "level", rules_level_name(security.level),
-                                  "grants", policy_grants_json(map, NULL), "limits",
-                                  policy_limits_json(map, NULL), "revocations", revocations));
+    return exit_if_null(
+        json_pack("{s:s, s:o, s:o, s:o, s:o, s:o}", "level", rules_level_name(security.level),
+                  "grants", policy_grants_json(map, NULL), "limits", policy_limits_json(map, NULL),
+                  "revocations", revocations, "auditors", rules_auditors_json(map),
+                  "lost_directories", rules_lost_json(map)));
 }

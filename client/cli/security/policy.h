@@ -15,6 +15,10 @@ extern const struct command command_grant_add;
 extern const struct command command_grant_rm;
 extern const struct command command_grant_ls;
 extern const struct command command_limit;
+extern const struct command command_auditor_add;
+extern const struct command command_auditor_rm;
+extern const struct command command_auditor_ls;
+extern const struct command command_node_destroyed;
 
 /* Returns a view of the client's map, which is valid until the event loop runs again. */
 struct kho_map policy_map(const struct connection *connection);
@@ -43,6 +47,8 @@ void policy_print_grants(const struct kho_map *map, const char *service, bool se
 void policy_print_limits(const struct kho_map *map, const char *service, bool separate);
 json_t *policy_grants_json(const struct kho_map *map, const char *service);
 json_t *policy_limits_json(const struct kho_map *map, const char *service);
+
+void policy_print_auditors(const struct kho_map *map, bool separate);
 
 /* These show the whole section. policy_print() prints nothing for an unsigned map. */
 void policy_print(const struct kho_map *map);

@@ -158,6 +158,7 @@ int exit_code_for_status(int status)
     case KHO_ESTOPPING:
     case KHO_ECONNLIMIT:
     case KHO_ENODEBUSY:
+    case KHO_EAUDIT:
     case KHO_EETCDUNREACHABLE:
     case KHO_EAUTHORITYUNREACHABLE:
     case KHO_ERESOLVE:

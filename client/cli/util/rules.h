@@ -8,6 +8,8 @@
 
 #include <kho/admin.h>
 
+#include "client/cli/util/print.h"
+
 static inline struct kho_map_security rules_counts(const struct kho_map *map)
 {
     struct kho_map_security security;
@@ -60,6 +62,43 @@ static inline struct kho_limit rules_limit_of(const struct kho_map *map, const c
     limit = (struct kho_limit){0};
     snprintf(limit.service, sizeof limit.service, "%s", service);
     return limit;
+}
+
+static inline bool rules_has_auditor(const struct kho_map *map, const char *name)
+{
+    char listed[KHO_PRINCIPAL_NAME_MAX + 1];
+    for (uint32_t i = 0; i < rules_counts(map).auditor_count; i++) {
+        kho_map_auditor(map, i, listed);
+        if (strcmp(listed, name) == 0)
+            return true;
+    }
+    return false;
+}
+
+static inline json_t *rules_auditors_json(const struct kho_map *map)
+{
+    json_t *list = exit_if_null(json_array());
+    char name[KHO_PRINCIPAL_NAME_MAX + 1];
+    for (uint32_t i = 0; i < rules_counts(map).auditor_count; i++) {
+        kho_map_auditor(map, i, name);
+        json_array_append_new(list, json_string(name));
+    }
+    return list;
+}
+
+static inline json_t *rules_lost_json(const struct kho_map *map)
+{
+    json_t *list = exit_if_null(json_array());
+    for (uint32_t i = 0; i < rules_counts(map).lost_count; i++) {
+        struct kho_lost_directory lost;
+        char id[2 * sizeof lost.incarnation + 1];
+        kho_map_lost_directory(map, i, &lost);
+        hex_encode(lost.incarnation, sizeof lost.incarnation, id);
+        uint64_t since_ms = lost.since_s < INT64_MAX / 1000 ? lost.since_s * 1000 : INT64_MAX;
+        json_array_append_new(list, json_pack("{s:s, s:s, s:I}", "node", lost.node, "incarnation",
+                                              id, "since_at_ms", (json_int_t)since_ms));
+    }
+    return list;
 }
 
 #endif

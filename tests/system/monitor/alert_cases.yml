@@ -350,6 +350,95 @@ tests:
               summary: Security has been permissive for a day, so it protects nothing yet.
               runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khosecuritypermissive
 
+  - name: KhoAuditBacklog
+    interval: 1m
+    input_series:
+      - {series: 'kho_node_audit_backlog_bytes{node="a", instance="m"}', values: 24+0x9 25+0x10}
+      - {series: 'kho_node_audit_limit_bytes{node="a", instance="m"}', values: 100+0x20}
+      - {series: 'kho_node_audit_backlog_bytes{node="a", instance="unsecured"}', values: 0+0x20}
+      - {series: 'kho_node_audit_limit_bytes{node="a", instance="unsecured"}', values: 0+0x20}
+    alert_rule_test:
+      - {alertname: KhoAuditBacklog, eval_time: 14m}
+      - alertname: KhoAuditBacklog
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: critical, node: a, instance: m}
+            exp_annotations:
+              summary: The audit log of node a is not being collected. Once it is full, the node refuses requests.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoauditbacklog
+
+  - name: KhoNoAuditor
+    interval: 1m
+    input_series:
+      - {series: 'kho_cluster_auditors', values: 1+0x9 0+0x1500}
+    alert_rule_test:
+      - {alertname: KhoNoAuditor, eval_time: 1441m}
+      - alertname: KhoNoAuditor
+        eval_time: 1451m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: No auditor is listed, so the nodes drop their oldest audit entries.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khonoauditor
+
+  - name: KhoErasureOverdue
+    interval: 1m
+    input_series:
+      - {series: 'kho_node_erasure_overdue_shards{node="a"}', values: 0+0x9 1+0x10}
+    alert_rule_test:
+      - {alertname: KhoErasureOverdue, eval_time: 14m}
+      - alertname: KhoErasureOverdue
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: critical, node: a}
+            exp_annotations:
+              summary: Node a has not completed an erasure within 72 hours.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoerasureoverdue
+
+  - name: KhoDirectoryLost
+    interval: 1m
+    input_series:
+      - {series: 'kho_cluster_lost_directories', values: 0+0x9 1+0x1500}
+    alert_rule_test:
+      - {alertname: KhoDirectoryLost, eval_time: 1441m}
+      - alertname: KhoDirectoryLost
+        eval_time: 1451m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: A data directory has left the cluster without being erased, so all receipts stay open.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khodirectorylost
+
+  - name: KhoEncryptionIncomplete
+    interval: 1m
+    input_series:
+      - {series: 'kho_node_encrypted_shards{node="a", instance="m"}', values: 0+0x9 2+0x1500}
+      - {series: 'kho_node_encrypted_shards{node="b", instance="m"}', values: 0+0x1510}
+      - {series: 'kho_node_encrypted_shards{node="a", instance="p"}', values: 0+0x1510}
+    alert_rule_test:
+      - {alertname: KhoEncryptionIncomplete, eval_time: 1441m}
+      - alertname: KhoEncryptionIncomplete
+        eval_time: 1451m
+        exp_alerts:
+          - exp_labels: {severity: warning, node: b, instance: m}
+            exp_annotations:
+              summary: Node b has had unencrypted data for a day.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khoencryptionincomplete
+
+  - name: KhoKeyRotationStuck
+    interval: 1m
+    input_series:
+      - {series: 'kho_node_old_key_files{node="a"}', values: 0+0x9 1+0x20}
+    alert_rule_test:
+      - {alertname: KhoKeyRotationStuck, eval_time: 24m}
+      - alertname: KhoKeyRotationStuck
+        eval_time: 26m
+        exp_alerts:
+          - exp_labels: {severity: warning, node: a}
+            exp_annotations:
+              summary: Node a still needs an old master key.
+              runbook_url: file:///usr/share/doc/kho-tools/node/doc/runbook.md#khokeyrotationstuck
+
   - name: KhoMonitorDown fires if the scrape fails
     interval: 1m
     input_series:

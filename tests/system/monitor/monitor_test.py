@@ -203,7 +203,7 @@ secured = Cluster(None, "secured", secure=True)  # Only a secured cluster has ce
 secured_monitor = secured.kho_background("monitor", "--listen", instances["secured"])
 for panel in json.loads(source("client/dist/grafana-dashboard.json"))["panels"]:
     for target in panel["targets"] if panel["type"] != "row" else []:
-        job = "secured" if "kho_certificate_" in target["expr"] else "kho"
+        job = "secured" if re.search("kho_certificate_|_lost_", target["expr"]) else "kho"
         expression = (target["expr"].replace("$job", job).replace("$__rate_interval", "5m")
                       .replace("$instance", instances[job]))
         wait_for("data for " + expression, lambda: query(expression), WAIT)

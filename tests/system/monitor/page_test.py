@@ -147,6 +147,23 @@ def secured(level="enforced"):
     return status
 
 
+def private():
+    status = secured()
+    lost = {"node": "dn2", "incarnation": "5f2c9a1e" * 4}
+    status["snapshot"]["security"].update(
+        quotas=[], audit={"auditors": ["inspectorate"], "backlog_bytes": 3 * GIB},
+        encryption={"encrypted_nodes": 4, "unencrypted_nodes": 1, "plaintext_files": 310,
+                    "old_key_files": 1},
+        erasure={"pending_bytes": 420 * GIB, "holds": [{"collection": "permits"}],
+                 "lost_directories": [lost]})
+    status["snapshot"].update(
+        warnings=[{"code": "audit_backlog", "node": "hn1", "other_nodes": 2},
+                  {"code": "directory_lost", "node": None, "subject": lost},
+                  {"code": "encryption_mixed", "node": "hcm1", "other_nodes": 0}],
+        next={"advice": "check_collector", "command": "kho auditor ls"})
+    return status
+
+
 def silent_cluster():
     status = troubled("node_down", range(5))
     status["snapshot"] = {"health": "unavailable", "taken_at_ms": NOW,
@@ -220,6 +237,9 @@ for name, status, query, phrases in (
           "people uses 93 % of its quota", "Requests without permission 1,520", "Quota of people")),
         ("permissive", secured("permissive"), "?lang=vi&theme=dark",
          ("Chứng thư số của nút hn2", "Kết nối không mã hóa 7")),
+        ("private", private(), "?lang=en",
+         ("hn1 has a large backlog", "2 more nodes", "directory of dn2", "GiB to collect", "4 of 5",
+          "310 files left", "1 file left", "GiB to rewrite", "Legal hold permits")),
         ("no-response", silent_cluster(), "?lang=en", ("No node responds", "Not measured")),
         ("zone-down", troubled("node_down", range(0, 48, 3), zones=MANY), "?lang=en",
          ("13 more are listed", "0 of 16 respond")),
@@ -249,6 +269,10 @@ for key in (kind + "." + code for code in conditions for kind in ("problem", "ne
 table = source("client/cli/health/findings.c").split("advices[] = {")[1].split("};")[0]
 advices = re.findall(r'{"(\w+)",\s*((?:"[^"]*"\s*)+)}', table)
 check(len(advices) > 20, "the advice of kho status was found")
+warnings = re.findall(r"^\| `(\w+)` \|", source("client/doc/status-json.md").split("| warning |")[1]
+                      .split("\n#")[0], re.M)
+check("no_auditor" in warnings and all("warning." + code in strings for code in warnings),
+      "the page has a string for each of %s" % warnings)
 for code, literals in advices:
     check(strings["next." + code][0] == "".join(re.findall(r'"([^"]*)"', literals)),
           "the page gives the same advice as kho status for " + code)

@@ -103,6 +103,8 @@ const TEXT = {
   "problem.read_only": ["{node} is read-only because a disk write failed",
     "Nút {node} chỉ còn đọc được do lỗi ghi đĩa"],
   "problem.damaged": ["{node} has damaged data", "Nút {node} có dữ liệu bị hỏng"],
+  "problem.audit_full": ["{node} cannot write its audit log and refuses requests",
+    "Nút {node} không ghi được nhật ký kiểm toán nên từ chối yêu cầu"],
   "problem.disk_full": ["The disk of {node} is full", "Ổ đĩa của nút {node} đã đầy"],
   "problem.memory_full": ["{node} is out of memory and refuses new keys",
     "Nút {node} hết bộ nhớ nên từ chối khóa mới"],
@@ -141,6 +143,22 @@ const TEXT = {
   "warning.security_permissive": ["Security is not yet enforced.",
     "Bảo mật chưa được áp dụng bắt buộc."],
   "warning.probe_denied": ["The test write was not allowed.", "Phép ghi thử bị từ chối quyền."],
+  "warning.audit_backlog": ["{node} has a large backlog of audit entries.",
+    "Nút {node} tồn đọng nhiều nhật ký kiểm toán chưa thu thập."],
+  "warning.no_auditor": ["No auditor is listed, so old audit entries are dropped.",
+    "Chưa đăng ký kiểm toán viên nên nhật ký kiểm toán cũ sẽ bị xóa."],
+  "warning.erasure_overdue": ["{node} has not completed an erasure within 72 hours.",
+    "Nút {node} chưa xóa vĩnh viễn xong dữ liệu sau 72 giờ."],
+  "warning.directory_lost": ["An old data directory of {node} has not been erased.",
+    "Thư mục dữ liệu cũ của nút {node} chưa được xóa vĩnh viễn."],
+  "warning.encryption_mixed": ["{node} is not encrypted, although other nodes are.",
+    "Nút {node} chưa mã hóa dữ liệu như các nút khác."],
+  "warning.encryption_incomplete": ["{node} still has unencrypted files.",
+    "Nút {node} vẫn còn tệp chưa mã hóa."],
+  "warning.key_rotating": ["{node} still needs an old master key.",
+    "Nút {node} vẫn cần khóa chủ cũ."],
+  "warning.other_nodes": ["The same applies to {n} more node.|The same applies to {n} more nodes.",
+    "Còn {n} nút khác cũng như vậy."],
   "warning.others": ["{n} more will follow soon.", "Còn {n} trường hợp khác sắp hết hạn."],
 
   "next": ["Next:", "Việc cần làm:"],
@@ -274,6 +292,27 @@ const TEXT = {
     "If the service still needs the grant, add it again with a later end.",
     "Nếu dịch vụ vẫn cần quyền này, hãy cấp lại với thời hạn dài hơn."],
   "next.raise_quota": ["Raise the quota, or delete records.", "Tăng hạn mức hoặc xóa bớt bản ghi."],
+  "next.check_collector": [
+    "Check that 'kho audit collect' runs for each listed auditor.",
+    "Kiểm tra rằng 'kho audit collect' đang chạy cho từng kiểm toán viên đã đăng ký."],
+  "next.add_auditor": [
+    "Run 'kho audit collect' with an auditor's certificate, and list that auditor.",
+    "Chạy 'kho audit collect' bằng chứng thư số của kiểm toán viên, rồi đăng ký kiểm toán viên đó."],
+  "next.check_erasure": [
+    "Check the free disk space, the option --compact-rate and the log of node {node}.",
+    "Kiểm tra dung lượng đĩa trống, tùy chọn --compact-rate và nhật ký của nút {node}."],
+  "next.destroy_directory": [
+    "Destroy or wipe the old disk, and then declare that you have.",
+    "Tiêu hủy hoặc xóa sạch ổ đĩa cũ, rồi xác nhận việc đó."],
+  "next.encrypt_node": [
+    "Restart node {node} with a master key and --encrypt-existing.",
+    "Khởi động lại nút {node} với khóa chủ và tùy chọn --encrypt-existing."],
+  "next.await_encryption": [
+    "Wait until node {node} has encrypted its existing files.",
+    "Chờ nút {node} mã hóa xong các tệp hiện có."],
+  "next.keep_old_key": [
+    "Keep the old master key on node {node} until no file needs it.",
+    "Giữ khóa chủ cũ trên nút {node} cho đến khi không còn tệp nào cần đến."],
   "next.enforce": [
     "When all clients have certificates and grants, enforce security.",
     "Khi mọi máy khách đã có chứng thư số và quyền, hãy áp dụng bảo mật bắt buộc."],
@@ -284,6 +323,11 @@ const TEXT = {
     "Kiểm tra ổ đĩa và nhật ký kernel của nút {node}."],
   "next.read_only": ["Check the disk of {node}, then restart or replace the node.",
     "Kiểm tra ổ đĩa của nút {node}, rồi khởi động lại hoặc thay nút."],
+  "next.audit_full": [
+    "Check the disk of {node}, and run 'kho audit collect' for each listed auditor, or raise" +
+      " --audit-max.",
+    "Kiểm tra ổ đĩa của nút {node}, chạy 'kho audit collect' cho từng kiểm toán viên đã đăng ký," +
+      " hoặc tăng --audit-max."],
   "next.disk_full": ["Enlarge the file system of {node}, or remove files that are not kho's.",
     "Mở rộng ổ đĩa của nút {node}, hoặc xóa các tệp không thuộc kho."],
   "next.memory_full": ["Raise --memory on {node}, and restart it.",
@@ -355,6 +399,7 @@ const TEXT = {
   "state.connections_full": ["connections full", "hết chỗ kết nối"],
   "state.map_outdated": ["outdated map", "sơ đồ cũ"],
   "state.clock_behind": ["clock behind", "đồng hồ chậm"],
+  "state.audit_full": ["audit full", "đầy nhật ký"],
   "state.clock_ahead": ["clock ahead", "đồng hồ nhanh"],
 
   "chart.rate": ["Records per second", "Số bản ghi mỗi giây"],
@@ -404,6 +449,21 @@ const TEXT = {
   "security.would_deny": ["Would have been denied", "Yêu cầu lẽ ra bị từ chối"],
   "security.certificate": ["Next certificate expires", "Chứng thư số hết hạn sớm nhất"],
   "security.quota": ["Quota of {collection}", "Hạn mức {collection}"],
+  "audit": ["Audit log", "Nhật ký kiểm toán"],
+  "audit.backlog": ["{bytes} to collect", "còn {bytes} cần thu thập"],
+  "audit.none": ["no auditor", "chưa có kiểm toán viên"],
+  "audit.full": ["full", "đã đầy"],
+  "encryption": ["Encrypted nodes", "Nút đã mã hóa"],
+  "encryption.nodes": ["{n} of {total}", "{n} trên {total}"],
+  "encryption.existing": ["Encryption", "Mã hóa dữ liệu cũ"],
+  "encryption.rotation": ["Key rotation", "Đổi khóa chủ"],
+  "encryption.files": ["{n} file left|{n} files left", "còn {n} tệp"],
+  "erasure": ["Erasure", "Xóa vĩnh viễn"],
+  "erasure.pending": ["{bytes} to rewrite", "còn {bytes} cần ghi lại"],
+  "erasure.overdue": ["overdue", "quá hạn"],
+  "erasure.lost": ["Lost data directories", "Thư mục dữ liệu thất lạc"],
+  "hold": ["Legal hold", "Lưu giữ pháp lý"],
+  "hold.many": ["{n} collections", "{n} bộ dữ liệu"],
   "role.node": ["node {name}", "nút {name}"],
   "role.service": ["service {name}", "dịch vụ {name}"],
   "role.monitor": ["monitor {name}", "trình giám sát {name}"],
@@ -640,7 +700,7 @@ const date = atMs => new Date(atMs).toLocaleDateString(language, {dateStyle: "me
 const quotaShare = quota => ratio(quota.used_bytes, quota.quota_bytes);
 
 function warningText(warning) {
-  const {subject = {}, others} = warning;
+  const {subject = {}, others, other_nodes} = warning;
   const values = {
     ...warning,
     ...subject,
@@ -650,6 +710,7 @@ function warningText(warning) {
   };
   const sentence = text("warning." + warning.code, values, null);
   if (sentence === null) return warning.message;
+  if (other_nodes) return sentence + " " + text("warning.other_nodes", {n: other_nodes});
   return others ? sentence + " " + text("warning.others", {n: others}) : sentence;
 }
 
@@ -1163,6 +1224,19 @@ function ageRows(key, ageKey, seconds, limit) {
   return [jobRow(key, seconds > limit ? stateLabel("warn", age) : html("small", "", age))];
 }
 
+/* Returns the rows of the work for encryption and erasure that the nodes have yet to do. */
+function rewriteRows({encryption = {}, erasure = {}} = {}) {
+  const files = (key, n) => n > 0 && jobRow(key, html("small", "", text("encryption.files", {n})));
+  const pending = text("erasure.pending", {bytes: bytes(erasure.pending_bytes)});
+  return [
+    files("encryption.existing", encryption.plaintext_files),
+    files("encryption.rotation", encryption.old_key_files),
+    erasure.overdue_shards > 0
+      ? jobRow("erasure", stateLabel("warn", text("erasure.overdue")))
+      : erasure.pending_bytes > 0 && jobRow("erasure", html("small", "", pending)),
+  ];
+}
+
 function renderJobs(snapshot) {
   fill(
     "jobs",
@@ -1172,6 +1246,7 @@ function renderJobs(snapshot) {
           repairElement(snapshot.jobs.repair),
           ...ageRows("backup", "backup.age", snapshot.jobs.backups?.[0]?.age_seconds, 26 * 3600),
           ...ageRows("mirror", "mirror.lag", snapshot.jobs.mirrors?.[0]?.lag_seconds, 300),
+          ...rewriteRows(snapshot.security),
         ]
       : [html("small", "", text("unmeasured"))],
   );
@@ -1192,6 +1267,28 @@ function securityRows({level, plaintext_connections, requests_denied, principals
   ];
 }
 
+function auditFigure(audit, has) {
+  if (has("audit_full")) return stateLabel("bad", text("audit.full"));
+  if (audit.auditors.length === 0) return stateLabel("warn", text("audit.none"));
+  const backlog = text("audit.backlog", {bytes: bytes(audit.backlog_bytes)});
+  return has("audit_backlog") ? stateLabel("warn", backlog) : html("small", "", backlog);
+}
+
+/* Each row appears only if its feature is in use. */
+function privacyRows({audit, encryption = {}, erasure = {}} = {}, findings) {
+  const has = code => findings.some(one => one.code === code);
+  const {encrypted_nodes: n, unencrypted_nodes: plain} = encryption;
+  const {holds = [], lost_directories: lost = []} = erasure;
+  const nodes = text("encryption.nodes", {n, total: n + plain});
+  const held = holds.length === 1 ? holds[0].collection : text("hold.many", {n: holds.length});
+  return [
+    audit && jobRow("audit", auditFigure(audit, has)),
+    n > 0 && jobRow("encryption", plain > 0 ? stateLabel("warn", nodes) : html("small", "", nodes)),
+    holds.length > 0 && jobRow("hold", html("small", "", held)),
+    lost.length > 0 && jobRow("erasure.lost", stateLabel("warn", number(lost.length))),
+  ];
+}
+
 function quotaElement(quota) {
   const figures = {used: bytes(quota.used_bytes), total: bytes(quota.quota_bytes)};
   return html("div", "", [
@@ -1204,13 +1301,14 @@ function quotaElement(quota) {
 }
 
 /* Of the quotas, only the fullest is shown. */
-function renderSecurity({security, warnings = []}, stale) {
+function renderSecurity({security, problems = [], warnings = []}, stale) {
   const level = security?.level;
   const tone = (!stale && SECURITY_TONES[level]) || "none";
   const [fullest] = [...(security?.quotas ?? [])].sort((a, b) => quotaShare(b) - quotaShare(a));
   fill("security-level", [stateLabel(tone, text("security." + level, {}, text("state.unknown")))]);
   fill("security", [
     ...(level && level !== "off" ? securityRows(security, warnings) : []),
+    ...privacyRows(security, [...problems, ...warnings]),
     fullest && quotaElement(fullest),
   ]);
 }

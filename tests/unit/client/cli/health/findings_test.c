@@ -266,6 +266,36 @@ static void test_endings(void **state)
     expect(snapshot, "healthy", "signer_expiring", "kho cluster secure --permissive");
 }
 
+/* Returns a secured cluster with an auditor. Each node is encrypted, and node b has one more
+ * statistic. */
+static json_t *audited(const char *stat, int value)
+{
+    json_t *snapshot = healthy(), *node;
+    size_t i;
+    json_object_set_new(snapshot, "security",
+                        json_pack("{s:{s:[s]}, s:{s:i}}", "audit", "auditors", "lan", "encryption",
+                                  "encrypted_nodes", 2));
+    json_array_foreach (json_object_get(snapshot, "nodes"), i, node)
+        json_object_set_new(node, "stats",
+                            json_pack("{s:i, s:i}", "encrypted", 1, "audit_limit_bytes", 100));
+    json_object_set_new(json_object_get(node_of(snapshot, "b"), "stats"), stat,
+                        json_integer(value));
+    return snapshot;
+}
+
+/* The audit log, encryption and erasure cause warnings, which leave the cluster healthy. */
+static void test_privacy(void **state)
+{
+    (void)state;
+    expect(audited("audit_backlog_bytes", 24), "healthy", "", "");
+    expect(audited("audit_backlog_bytes", 25), "healthy", "audit_backlog", "kho auditor ls");
+    expect(audited("erasure_pending_bytes", 1), "healthy", "", "");
+    expect(audited("erasure_overdue", 1), "healthy", "erasure_overdue", "");
+    expect(audited("encrypted", 0), "healthy", "encryption_mixed", "");
+    expect(audited("plaintext_files", 1), "healthy", "encryption_incomplete", "");
+    expect(audited("old_key_files", 1), "healthy", "key_rotating", "");
+}
+
 /* A node that is refused for its certificate is not one to replace. */
 static void test_expired_node(void **state)
 {
@@ -286,6 +316,7 @@ int main(void)
         cmocka_unit_test(test_downtime),        cmocka_unit_test(test_advice_for_down),
         cmocka_unit_test(test_other_cluster),   cmocka_unit_test(test_advice_details),
         cmocka_unit_test(test_endings),         cmocka_unit_test(test_expired_node),
+        cmocka_unit_test(test_privacy),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -127,8 +127,16 @@ static void test_security(void **state)
     map_limit_encode(&(struct kho_limit){"tax", 1, 0}, limit);
     before.security = (struct map_security){
         .level = KHO_SECURITY_PERMISSIVE, .chain = grant, .chain_len = 1, .signature_len = 1};
-    after.security = (struct map_security){
-        KHO_SECURITY_ENFORCED, 1, 1, 1, 1, 1, grant, limit, revocation, grant};
+    after.security = (struct map_security){.level = KHO_SECURITY_ENFORCED,
+                                           .grant_count = 1,
+                                           .limit_count = 1,
+                                           .revocation_count = 1,
+                                           .chain_len = 1,
+                                           .signature_len = 1,
+                                           .grants = grant,
+                                           .limits = limit,
+                                           .revocations = revocation,
+                                           .chain = grant};
     expect(&before, &after,
            "security is now enforced; key ab00000000000000 revoked; grant of tax on 'x' for "
            "'audit' added; limit of tax set");
@@ -137,10 +145,34 @@ static void test_security(void **state)
     expect(&after, &after, "");
 }
 
+static void test_privacy(void **state)
+{
+    struct fixture before, after;
+    uint8_t auditor[MAP_AUDITOR] = "lan", lost[MAP_LOST];
+    (void)state;
+    make(&before);
+    make(&after);
+    map_lost_directory_encode(&(struct kho_lost_directory){{0xAB}, "c", 9}, lost);
+    before.security = after.security = (struct map_security){
+        .level = KHO_SECURITY_ENFORCED, .chain = lost, .chain_len = 1, .signature_len = 1};
+    after.security.auditors = auditor;
+    after.security.lost = lost;
+    after.security.auditor_count = after.security.lost_count = 1;
+    after.collections[0].unaudited = after.collections[0].held = true;
+    expect(&before, &after,
+           "auditing of 'x' turned off; legal hold on 'x' placed; auditor lan added; data "
+           "directory ab000000 of node c listed as lost");
+    expect(&after, &before,
+           "auditing of 'x' turned on; legal hold on 'x' lifted; auditor lan removed; data "
+           "directory ab000000 of node c no longer listed as lost");
+    expect(&after, &after, "");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_nodes), cmocka_unit_test(test_collections),
-        cmocka_unit_test(test_rebalancing), cmocka_unit_test(test_security)};
+        cmocka_unit_test(test_rebalancing), cmocka_unit_test(test_security),
+        cmocka_unit_test(test_privacy)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,119 @@
+/* destroyed.c: the command `node destroyed`, which removes a lost data directory from the map.
+ *
+ * Receipts of erasures rely on this declaration, and it cannot be undone. The command therefore
+ * needs an argument that selects exactly one directory, and a confirmation. */
+#include <unistd.h>
+
+#include "client/cli/security/policy.h"
+#include "client/cli/util/print.h"
+
+enum { ID_DIGITS_MIN = 8, ID_TEXT_SIZE = 33 };
+
+/* Returns how many lost directories have this node name or id prefix, and stores the last one. */
+static unsigned lost_find(const struct kho_map *map, const char *word,
+                          struct kho_lost_directory *ret_lost)
+{
+    unsigned count = 0;
+    for (uint32_t i = 0; i < rules_counts(map).lost_count; i++) {
+        struct kho_lost_directory lost;
+        char id[ID_TEXT_SIZE];
+        kho_map_lost_directory(map, i, &lost);
+        hex_encode(lost.incarnation, sizeof lost.incarnation, id);
+        if (strcmp(lost.node, word) != 0 &&
+            (strlen(word) < ID_DIGITS_MIN || strncmp(id, word, strlen(word)) != 0))
+            continue;
+        *ret_lost = lost;
+        count++;
+    }
+    return count;
+}
+
+/* Returns true if the user confirms at the terminal, or has given --yes. */
+static bool confirm_destroyed(const struct args *args, const char *id, const char *node)
+{
+    char reply[8];
+    if (args_flag(args, "yes"))
+        return true;
+    if (!isatty(STDIN_FILENO)) {
+        report_message("receipts of erasures will rely on this; add --yes if nobody can read data "
+                       "directory %s of node %s any more",
+                       id, node);
+        return false;
+    }
+    fprintf(stderr,
+            "Receipts of erasures will rely on this declaration, and it cannot be undone.\n"
+            "Has data directory %s of node %s been destroyed? [y/N] ",
+            id, node);
+    if (fgets(reply, sizeof reply, stdin) != NULL && (*reply == 'y' || *reply == 'Y'))
+        return true;
+    report_message("nothing was changed");
+    return false;
+}
+
+/* Returns an exit code. */
+static int destroyed_commit(const struct args *args, struct connection *connection)
+{
+    const char *word = args->words[0];
+    struct kho_map map = policy_map(connection);
+    struct kho_security_change change = {.action = KHO_SECURITY_DESTROYED};
+    struct kho_lost_directory lost;
+    char id[ID_TEXT_SIZE];
+    bool changed;
+    unsigned count = lost_find(&map, word, &lost);
+    if (count == 0)
+        return report_error(
+            CLI_ENONODE, "'%s' names no lost data directory; 'kho cluster map' lists them", word);
+    if (count > 1)
+        return report_error(CLI_EUSAGE,
+                            "'%s' matches %u lost data directories; give the id of one, which 'kho "
+                            "cluster map' shows",
+                            word, count);
+    hex_encode(lost.incarnation, sizeof lost.incarnation, id);
+    if (!confirm_destroyed(args, id, lost.node))
+        return EXIT_USAGE;
+    memcpy(change.incarnation, lost.incarnation, sizeof change.incarnation);
+    int rc = policy_commit(connection, change, "declare the data directory destroyed", &changed);
+    if (rc == 0 && args_flag(args, "json"))
+        policy_json_result(connection,
+                           json_pack("{s:s, s:s}", "node", lost.node, "incarnation", id), changed);
+    else if (rc == 0)
+        printf("data directory %s of node %s is declared destroyed\n", id, lost.node);
+    return exit_code_for_status(rc);
+}
+
+static int destroyed_run(const struct args *args)
+{
+    int code;
+    struct connection *connection = connection_open_admin(args, &code);
+    if (connection == NULL)
+        return code;
+    code = destroyed_commit(args, connection);
+    connection_close(connection);
+    return code;
+}
+
+static const struct option_spec destroyed_options[] = {
+    {"yes", NULL, "Do not ask for confirmation. Required if standard input is not a terminal."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_node_destroyed = {
+    .words = "node destroyed",
+    .arguments = "NAME|ID",
+    .summary = "Declare that a lost data directory has been destroyed.",
+    .details =
+        "If a data directory leaves a secured cluster without being erased, the map lists it as "
+        "lost. That happens if a node is readmitted, or is replaced or removed while it is down. "
+        "The directory may still hold records, so no receipt of an erasure is complete while it is "
+        "listed.\n\n"
+        "Destroy or wipe the disk, or destroy every copy of its master keys, and then run this "
+        "command. kho cannot check that you have. The audit log records who made the declaration. "
+        "Give the name that the node had, or at least 8 digits of the id that 'kho cluster map' "
+        "shows.",
+    .examples = "kho node destroyed c\n"
+                "kho node destroyed 5f2c9a1e --yes",
+    .options = destroyed_options,
+    .words_min = 1,
+    .words_max = 1,
+    .run = destroyed_run,
+};
