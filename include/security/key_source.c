@@ -110,7 +110,7 @@ static int credential_read(struct reader *reader, const char *name)
 static int command_spawn(const char *command, int output_fd, pid_t *ret_pid)
 {
     char shell[] = "/bin/sh", option[] = "-c";
-    char *const arguments[] = {shell, option, (char *)(uintptr_t)command, NULL};
+    char *const arguments[] = {shell, option, (char *)command, NULL};
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
     sigset_t none, all;

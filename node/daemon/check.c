@@ -166,15 +166,24 @@ static void certificate_check(struct check *check)
     credentials_unref(credentials);
 }
 
+static bool key_file_is_beside_data(const struct options *options)
+{
+    struct stat key, data;
+    return stat(options->key_file, &key) == 0 && stat(options->data, &data) == 0 &&
+           key.st_dev == data.st_dev;
+}
+
 /* Returns false if the files cannot be decrypted. */
 static bool master_keys_report(struct check *check)
 {
     const struct options *options = check->options;
     const char *name = "master_keys";
     char text[MASTER_KEYS_TEXT_MAX];
-    if (options->key_credential[0] != '\0' && getenv("CREDENTIALS_DIRECTORY") == NULL) {
-        report(check, name, RESULT_WARNING,
-               "not checked, because only a systemd unit can read the credential %s",
+    /* systemd hides the credentials from the commands of ExecReload=. */
+    if (options->key_credential[0] != '\0' &&
+        (options->config_only || getenv("CREDENTIALS_DIRECTORY") == NULL)) {
+        report(check, name, options->config_only ? RESULT_OK : RESULT_WARNING,
+               "not checked, because only the node can read the credential %s",
                options->key_credential);
         return false;
     }
@@ -184,7 +193,12 @@ static bool master_keys_report(struct check *check)
     else if (status == 0)
         snprintf(text, sizeof text, "the current master key is %08x",
                  key_id_short(&check->keyring.keys[0].id));
-    if (status != 0 || check->keyring.count > 0)
+    if (status == 0 && !options->config_only && key_file_is_beside_data(options))
+        report(check, name, RESULT_WARNING,
+               "%s; but the key file is on the same volume as the data, so a stolen disk has both; "
+               "move it",
+               text);
+    else if (status != 0 || check->keyring.count > 0)
         report(check, name, status == 0 ? RESULT_OK : RESULT_FAILURE, "%s", text);
     return status == 0;
 }

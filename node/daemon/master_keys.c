@@ -10,6 +10,7 @@
  * reload fails, the old keys stay in use. */
 #include "node/daemon/master_keys.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
@@ -26,6 +27,7 @@ struct survey {
     const struct keyring *keyring;
     uint32_t needed; /* bit i is set if a file needs key i */
     bool plain;      /* a file has yet to get an envelope */
+    bool incomplete; /* a file is damaged or unreadable */
     char *error;
 };
 
@@ -64,23 +66,22 @@ int master_keys_load(const struct options *options, struct keyring *ret_keyring,
 /* --- The check -------------------------------------------------------------------------------- */
 
 /* Returns 1 and the key id if a shard's file has an envelope, 0 if it would have one on an
- * encrypted node, and a negative number otherwise. */
+ * encrypted node, -ENOENT if there is nothing to check, or another error. */
 static int file_key_id(int dir_fd, const struct file_name *name, struct kho_id *ret_id)
 {
     char text[DATADIR_NAME_MAX];
     struct stat info;
     if (name->temporary || (name->kind != FILE_MANIFEST && name->kind != FILE_AUDIT_STATE))
-        return -1;
+        return -ENOENT;
     datadir_file_name(name, text);
     int fd = openat(dir_fd, text, O_RDONLY | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK);
     if (fd < 0)
-        return -1;
+        return -errno;
     uint8_t *bytes = fstat(fd, &info) == 0 ? malloc((size_t)info.st_size + 1) : NULL;
     ssize_t len = bytes != NULL ? read(fd, bytes, (size_t)info.st_size) : -1;
-    int found = -1;
-    if (len >= 0)
-        found = name->kind == FILE_MANIFEST ? shard_manifest_key_id(bytes, (size_t)len, ret_id)
-                                            : shard_audit_key_id(bytes, (size_t)len, ret_id);
+    int found = len < 0                       ? -EIO
+                : name->kind == FILE_MANIFEST ? shard_manifest_key_id(bytes, (size_t)len, ret_id)
+                                              : shard_audit_key_id(bytes, (size_t)len, ret_id);
     free(bytes);
     close(fd);
     return found;
@@ -92,6 +93,8 @@ static bool survey_add(struct survey *survey, const char *file, int found, const
     const struct keyring *keyring = survey->keyring;
     const char *data = survey->options->data;
     struct id_list supplied;
+    if (found < 0 && found != -ENOENT)
+        survey->incomplete = true;
     if (found < 0 || (found == 0 && keyring->count == 0))
         return true;
     if (found == 0) {
@@ -146,7 +149,9 @@ int master_keys_check(const struct options *options, const struct datadir *datad
         return KHO_EWRONGKEY;
     snprintf(ret_text, MASTER_KEYS_TEXT_MAX, "the current master key is %s, and %s%s%s",
              ids_text(keyring, 1, &current),
-             survey.needed > 1 ? "files still need " : "no file needs another one",
+             survey.needed > 1   ? "files still need "
+             : survey.incomplete ? "a file that cannot be read may need another one"
+                                 : "no file needs another one",
              ids_text(keyring, survey.needed & ~1u, &old),
              survey.plain ? "; the existing data has yet to be encrypted" : "");
     return 0;

@@ -7,7 +7,7 @@ import re
 import signal
 import socket
 
-from harness import KHO, NODE, STATUS, Cluster, Node, check, done, path, run, say, wait_for
+from harness import KHO, NODE, STATUS, Cluster, Node, Program, check, done, path, run, say, wait_for
 
 
 def key(*args, **options):
@@ -86,7 +86,7 @@ check_refused(data, "failed with exit code 1", "--key-command", "false", code=1)
 check(snapshot(data) == before, "no file has changed")
 
 say("every file with an envelope is checked")
-for name in "node-key", "shard-000/manifest":
+for name in "node-key", "shard-000/manifest", "shard-000/audit-state":
     own, foreign = os.path.join(data, name), os.path.join(cluster.data("b"), name)
     os.rename(own, path("saved"))
     with open(own, "wb") as file:
@@ -99,6 +99,15 @@ for name in "node-key", "shard-000/manifest":
 cluster.start("a")
 cluster.stop("b")
 check(cluster.kho("get", "records", "name").out == b"value", "the node serves with its own key")
+
+say("when the status shows that a rotation has ended, no envelope needs the old key")
+new = key("add", cluster.key_file("a"), "--json").json()["keys"][0]["id"]
+cluster.signal("a", signal.SIGHUP)
+wait_for("the rotation ends", lambda: (stats := cluster.status()["a"]["stats"])["key_id"] ==
+         int(new, 16) and stats["old_key_files"] == 0)
+cluster.kill("a")
+key("rm", cluster.key_file("a"), needed, "--yes")
+cluster.start("a")
 
 say("init ties a directory to its key, and unencrypted data needs --encrypt-existing")
 check(run(NODE, "init", path("none"), "--key-file", path("absent"), "--json", expect=1).json()["code"] ==
@@ -121,6 +130,10 @@ address = "127.0.0.1:%d" % node.port
 run(KHO, "cluster", "init", address)
 node.signal(signal.SIGTERM)
 node.wait()
+
+# The check before a reload must pass, although systemd hides the credential from it.
+Program(NODE, "check", node.data, "--config-only", "--key-credential", "other-key",
+        environment={"CREDENTIALS_DIRECTORY": path("hidden")}).wait()
 
 say("the node serves and notifies the watchdog while its key command waits")
 watchdog = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
@@ -169,6 +182,13 @@ wait_for("no file needs the old key", lambda: "no file needs another one" in
          run(NODE, "check", node.data, "--key-file", other, "--json", expect=None).text)
 check("lacks the master key " + second in node.log(), "the node has warned")
 node.end()
+manifest = os.path.join(node.data, "shard-000", "manifest")
+os.rename(manifest, path("saved"))
+open(manifest, "wb").close()
+text = run(NODE, "check", node.data, "--key-file", other, "--json", expect=None).text
+check("may need another one" in text, "check makes no promise about a damaged file: " + text)
+check("same volume as the data" in text, "check warns of a key file beside the data: " + text)
+os.rename(path("saved"), manifest)
 node.start()
 check(run(KHO, "--cluster", address, "get", "records", "name").out == b"value", "the record is intact")
 check(read(other)[:16].decode() not in node.log(), "the log has no key")
