@@ -151,7 +151,7 @@ const struct command command_key_ls = {
     .arguments = "FILE",
     .summary = "List the ids of the master keys in a file.",
     .details =
-        "An id reveals nothing about its key. 'kho status' and the nodes' logs show the same "
+        "An id reveals nothing about its key. 'kho status --details' and the logs show the same "
         "ids. The command fails if a node would refuse the file.",
     .examples = "kho key ls /etc/kho/master-key",
     .words_min = 1,
