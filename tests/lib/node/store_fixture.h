@@ -18,6 +18,14 @@ static inline int setup(void **state)
     return 0;
 }
 
+/* Like setup(), but the store will be encrypted. */
+static inline int setup_encrypted(void **state)
+{
+    setup(state);
+    rig_encrypt(*state);
+    return 0;
+}
+
 static inline int teardown(void **state)
 {
     rig_fini(*state);

@@ -3,6 +3,7 @@
 
 #include "node/store/state/usage.h"
 #include "node/store/store_internal.h"
+#include "tests/lib/fake_cipher.h"
 
 #include <proto/map.h>
 #include <proto/value_codec.h>
@@ -31,6 +32,14 @@ void rig_init(struct rig *rig)
     };
     rig->now = (struct kho_now){.mono_ns = 1000000000, .wall_ms = 1700000000000};
     rig->crash_at = UINT64_MAX;
+}
+
+void rig_encrypt(struct rig *rig)
+{
+    static struct fake_cipher fake;
+    fake_cipher_init(&fake, 100);
+    rig->options.cipher = &fake.cipher;
+    fake_keyring_add(&rig->options.keyring, 1);
 }
 
 static void rig_destroy_store(struct rig *rig)

@@ -40,6 +40,8 @@ struct rig {
 };
 
 void rig_init(struct rig *rig);
+/* Gives the options a master key and a fake cipher, which all rigs share. */
+void rig_encrypt(struct rig *rig);
 void rig_fini(struct rig *rig);
 /* Creates a store from the contents of the disk, and starts it. */
 void rig_start(struct rig *rig);

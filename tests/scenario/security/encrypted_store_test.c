@@ -31,7 +31,7 @@ static int setup_plain(void **state)
     return 0;
 }
 
-static int setup_encrypted(void **state)
+static int setup_with_key(void **state)
 {
     setup_plain(state);
     ((struct rig *)*state)->options.keyring = keyring_of(OLD_KEY, 0);
@@ -281,6 +281,24 @@ static void plain_data_needs_the_option(void **state)
     expect_refusal(rig, keyring_of(OLD_KEY, 0), "--encrypt-existing");
 }
 
+static bool removes_a_file(const struct op *op)
+{
+    return op->kind == OP_UNLINK;
+}
+
+static void an_unused_plain_segment_stays_unused(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    rig->options.keyring = keyring_of(OLD_KEY, 0);
+    rig->options.encrypt_existing = true;
+    rig->holds = removes_a_file;
+    rig_crash(rig);
+    put_all(rig, 1);
+    assert_int_equal(traces(rig, 1), 0);
+    assert_true(rig_stat(rig, STAT_plaintext_files) > 0);
+}
+
 /* New writes are encrypted at once. The rewrite of the old ones survives a crash, and no longer
  * needs the option then. */
 static void existing_data_is_encrypted(void **state)
@@ -480,18 +498,19 @@ static void a_changed_manifest_is_refused(void **state)
 }
 
 #define PLAIN(test)     cmocka_unit_test_setup_teardown(test, setup_plain, teardown)
-#define ENCRYPTED(test) cmocka_unit_test_setup_teardown(test, setup_encrypted, teardown)
+#define ENCRYPTED(test) cmocka_unit_test_setup_teardown(test, setup_with_key, teardown)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         ENCRYPTED(the_disk_reveals_nothing),        ENCRYPTED(no_nonce_repeats),
         ENCRYPTED(a_wrong_key_changes_no_file),     ENCRYPTED(the_master_key_is_rotated),
-        PLAIN(plain_data_needs_the_option),         PLAIN(existing_data_is_encrypted),
-        ENCRYPTED(a_read_finds_a_changed_value),    ENCRYPTED(a_read_finds_a_changed_header),
-        ENCRYPTED(a_read_refuses_a_plain_block),    ENCRYPTED(the_scrub_finds_a_changed_value),
-        ENCRYPTED(recovery_finds_a_changed_value),  ENCRYPTED(recovery_finds_a_changed_commit),
-        ENCRYPTED(recovery_finds_a_changed_footer), ENCRYPTED(a_changed_manifest_is_refused),
+        PLAIN(plain_data_needs_the_option),         PLAIN(an_unused_plain_segment_stays_unused),
+        PLAIN(existing_data_is_encrypted),          ENCRYPTED(a_read_finds_a_changed_value),
+        ENCRYPTED(a_read_finds_a_changed_header),   ENCRYPTED(a_read_refuses_a_plain_block),
+        ENCRYPTED(the_scrub_finds_a_changed_value), ENCRYPTED(recovery_finds_a_changed_value),
+        ENCRYPTED(recovery_finds_a_changed_commit), ENCRYPTED(recovery_finds_a_changed_footer),
+        ENCRYPTED(a_changed_manifest_is_refused),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,19 +4,27 @@
 
 enum { PASS_MS = 10000, OLD = 5, DELETED = 10 };
 
-static int begin(void **state)
+static int begin_with(struct rig *rig)
 {
-    struct rig *rig = malloc(sizeof *rig);
-    assert_non_null(rig);
-    rig_init(rig);
     rig->options.segment_bytes = 1u << 20;
     rig->options.scrub_ms = PASS_MS;
     rig->options.compact_rate = 64u << 20;
     rig->options.compact_dead_percent = 90;
     rig->options.tombstone_ms = 1000;
     rig_ready(rig);
-    *state = rig;
     return 0;
+}
+
+static int begin(void **state)
+{
+    setup(state);
+    return begin_with(*state);
+}
+
+static int begin_encrypted(void **state)
+{
+    setup_encrypted(state);
+    return begin_with(*state);
 }
 
 static int end(void **state)
@@ -191,6 +199,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(older_versions_go, begin, end),
+        {"older_versions_go_encrypted", older_versions_go, begin_encrypted, end, NULL},
         cmocka_unit_test_setup_teardown(young_ones_stay, begin, end),
         cmocka_unit_test_setup_teardown(purged_permanently, begin, end),
         cmocka_unit_test_setup_teardown(written_meanwhile, begin, end),

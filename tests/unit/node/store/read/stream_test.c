@@ -334,11 +334,16 @@ static void imitated_block(void **state)
 int main(void)
 {
 #define STREAM_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+#define ENCRYPTED_TEST(name)                                                                       \
+    {                                                                                              \
+#name "_encrypted", name, setup_encrypted, teardown, NULL                                  \
+    }
     const struct CMUnitTest tests[] = {
         STREAM_TEST(every_record_once), STREAM_TEST(one_collection),
         STREAM_TEST(as_stored),         STREAM_TEST(beside_compaction),
         STREAM_TEST(failing_reads),     STREAM_TEST(arbitrary_position),
-        STREAM_TEST(imitated_block),
+        STREAM_TEST(imitated_block),    ENCRYPTED_TEST(every_record_once),
+        ENCRYPTED_TEST(as_stored),      ENCRYPTED_TEST(arbitrary_position),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
