@@ -20,6 +20,7 @@ enum {
     TWICE_EVERY = 16,      /* in one state of this many, the power also fails during recovery */
     SECOND_EVERY = 16,     /* in one state of this many, the recovered shard writes and restarts */
     KILL_EVERY = 4,        /* at one moment of this many, the process is killed */
+    AUDIT_BYTES = 256 << 10,    /* with this limit, an audit file ends after 8 KiB */
     EXTRA_KEY = ORACLE_KEYS - 1 /* the key that is written only after a recovery */
 };
 
@@ -161,7 +162,7 @@ static bool state_new(struct hunt *hunt, uint64_t hash)
 {
     if (hash == 0)
         hash = 1;
-    uint64_t level = hunt->at.round << 32 | hunt->oracle.acknowledged;
+    uint64_t level = hunt->at.round << 32 | (hunt->oracle.acknowledged + hunt->trail.durable);
     uint64_t at = hash & (hunt->known_capacity - 1);
     while (hunt->known[at] != 0 && hunt->known[at] != hash)
         at = (at + 1) & (hunt->known_capacity - 1);
@@ -199,6 +200,9 @@ static bool store_check(struct hunt *hunt, struct runner *runner, bool may_suspe
         violation(hunt, "the shard did not start", store_phase(runner->store));
         return false;
     }
+    const char *audit_wrong = auditor_check_head(&runner->auditor, &hunt->trail);
+    if (audit_wrong != NULL)
+        violation(hunt, audit_wrong, 0);
     uint32_t open = store_markers(runner->store, markers, KHO_COUNT_OF(markers));
     for (uint32_t i = 0; i < kho_min(open, KHO_COUNT_OF(markers)); i++)
         if (markers[i].kind != WIRE_MARKER_SUSPECT)
@@ -232,13 +236,22 @@ static bool store_check(struct hunt *hunt, struct runner *runner, bool may_suspe
     return true;
 }
 
+static void run_all(void *runner)
+{
+    runner_run(runner);
+}
+
 static void image_check(struct hunt *hunt, const struct image *image, bool may_suspect)
 {
     struct runner runner;
     runner_start(&runner, &hunt->options, image, true, 1);
     runner.verbose = hunt->replay;
     runner_recover(&runner);
-    store_check(hunt, &runner, may_suspect);
+    if (store_check(hunt, &runner, may_suspect)) {
+        const char *wrong = auditor_check_chain(&runner.auditor, &hunt->trail, run_all, &runner);
+        if (wrong != NULL)
+            violation(hunt, wrong, 0);
+    }
     runner_fini(&runner);
 }
 
@@ -449,13 +462,18 @@ static void round_run(struct hunt *hunt, hunt_story_fn *body)
     oracle_init(&hunt->oracle);
     runner_options(&hunt->options, hunt->at.round % 2 == 0 ? 512 : 4096,
                    hunt->at.round / 2 % 2 == 0 ? 3 : 1);
-    if (hunt->encrypted || hunt->at.round % 3 == 2)
+    bool encrypted = hunt->encrypted || hunt->at.round % 3 == 2;
+    if (encrypted)
         fake_keyring_add(&hunt->options.keyring, 1);
+    if (encrypted || hunt->at.round % 6 == 1)
+        hunt->options.audit_bytes_max = AUDIT_BYTES;
+    memset(&hunt->trail, 0, sizeof hunt->trail);
     kho_random_init(&rng, seed);
     runner_start(&runner, &hunt->options, &nothing, false, seed);
     runner.disk.lies = hunt->lies;
     runner.slow = slow[hunt->at.round / 4 % KHO_COUNT_OF(slow)];
     runner.oracle = &hunt->oracle;
+    runner.auditor.trail = &hunt->trail;
     runner.moment = hunt_moment;
     runner.argument = hunt;
     body(hunt, &runner, &rng);

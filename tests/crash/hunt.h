@@ -31,7 +31,7 @@ struct hunt {
     uint64_t seed;
     uint64_t wanted; /* number of distinct states to try */
     bool lies;       /* the disk sometimes reports data as stable that is not */
-    bool encrypted;  /* the store is encrypted in every round, instead of in every third */
+    bool encrypted;  /* every round is encrypted and audited, instead of every third */
     bool replay;
     struct hunt_id only; /* the state to replay */
 
@@ -40,6 +40,7 @@ struct hunt {
     bool reads_acknowledge; /* whatever a read returns counts as acknowledged from then on */
     bool dry;               /* moments are counted but not tested */
     struct oracle oracle;
+    struct trail trail;
     struct shard_options options; /* for recovery */
     struct hunt_id at;
     uint64_t mandatory; /* mandatory choices of all moments of the round */

@@ -5,7 +5,7 @@
  *   kho-crash-states --story NAME     run one story
  *   kho-crash-states --states N       try N distinct states per story
  *   kho-crash-states --seed S         use another random seed
- *   kho-crash-states --encrypted      encrypt the store in every round, not only in every third
+ *   kho-crash-states --encrypted      encrypt and audit in every round, not only in every third
  *   kho-crash-states --lies           the disk ignores some syncs; every story must detect that
  *   kho-crash-states --replay ID      check one state and print the store's events
  *   kho-crash-states --json FILE      also write the table as JSON lines

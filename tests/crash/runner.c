@@ -44,7 +44,9 @@ static void begin(struct runner *runner, const struct shard_options *options)
     env_init(&runner->env, options->memory_max, options->seed);
     int error = store_create(&runner->options, &runner->env, &runner->store);
     KHO_ASSERT(error == 0);
-    store_start(runner->store, files, disk_list(&runner->disk, files), runner->now);
+    size_t count = disk_list(&runner->disk, files);
+    store_start(runner->store, files, count, runner->now);
+    auditor_start(&runner->auditor, &runner->options, &runner->env, files, count);
 }
 
 void runner_start_on(struct runner *runner, const struct shard_options *options, struct disk *disk,
@@ -70,6 +72,7 @@ void runner_start(struct runner *runner, const struct shard_options *options,
 static void destroy_store(struct runner *runner)
 {
     store_destroy(runner->store);
+    auditor_fini(&runner->auditor);
     runner->store = NULL;
     runner->in_flight_count = 0;
     KHO_ASSERT(runner->env.memory_bytes == 0);
@@ -86,6 +89,11 @@ void runner_fini(struct runner *runner)
 static void ended(struct runner *runner, struct op *op)
 {
     struct store_done done;
+    if (op->owner == OP_OWNER_AUDIT) {
+        auditor_completed(&runner->auditor, op, runner->now);
+        moment(runner); /* a block may have become durable */
+        return;
+    }
     store_completed(runner->store, op, runner->now);
     while (runner->map_busy && store_next_done(runner->store, &done)) {
         KHO_ASSERT(done.kind == STORE_DONE_MAP && done.status == 0);
@@ -100,7 +108,9 @@ static void ended(struct runner *runner, struct op *op)
 static void pump(struct runner *runner)
 {
     struct queue *link;
+    bool serves = store_phase(runner->store) == STORE_READY;
     store_step_end(runner->store, runner->now);
+    auditor_step(&runner->auditor, serves ? store_map(runner->store) : NULL, runner->now);
     while (!runner->over && (link = queue_pop(&runner->env.outbox)) != NULL) {
         struct op *op = KHO_CONTAINER_OF(link, struct op, link);
         if (disk_submit(&runner->disk, op)) {
@@ -119,6 +129,10 @@ bool runner_step(struct runner *runner)
     if (runner->over)
         return false;
     pump(runner);
+    /* An op that completed at once may have left the audit log with more to do. */
+    if (!runner->over && runner->in_flight_count == 0 && runner->auditor.log != NULL &&
+        runner->auditor.log->phase == AUDIT_STOPPING)
+        pump(runner);
     if (runner->over || runner->in_flight_count == 0)
         return false;
     uint64_t at = kho_random_next(&runner->rng) % runner->in_flight_count;
@@ -145,7 +159,8 @@ void runner_run(struct runner *runner)
 
 void runner_recover(struct runner *runner)
 {
-    while (store_phase(runner->store) == STORE_STARTING && runner_step(runner))
+    while ((store_phase(runner->store) == STORE_STARTING || auditor_starting(&runner->auditor)) &&
+           runner_step(runner))
         ;
     events(runner);
 }
@@ -165,6 +180,8 @@ void runner_restart(struct runner *runner)
     if (runner->over)
         return;
     store_stop(runner->store, runner->now);
+    runner_run(runner);
+    auditor_stop(&runner->auditor, runner->now);
     runner_run(runner);
     if (runner->over)
         return;

@@ -1,8 +1,9 @@
-/* runner.h: runs a store on the simulated disk of disk.h, one op at a time. The start and the
- * completion of each op are moments at which the power may fail. */
+/* runner.h: runs a store, and perhaps an audit log, on the simulated disk of disk.h, one op at a
+ * time. The start and the completion of each op are moments at which the power may fail. */
 #ifndef KHO_TESTS_CRASH_RUNNER_H
 #define KHO_TESTS_CRASH_RUNNER_H
 
+#include "tests/crash/auditor.h"
 #include "tests/crash/disk.h"
 #include "tests/crash/oracle.h"
 #include "tests/lib/fake_cipher.h"
@@ -15,6 +16,7 @@ struct runner {
     struct fake_cipher cipher; /* used if the options have a master key */
     struct shard_env env;
     struct store *store;
+    struct auditor auditor;
     struct oracle *oracle; /* borrowed; NULL if acknowledgements are not tracked */
     struct kho_now now;
     struct kho_random rng;
@@ -39,7 +41,7 @@ void runner_start_on(struct runner *runner, const struct shard_options *options,
 void runner_fini(struct runner *runner);
 /* Runs until no op is in flight. */
 void runner_run(struct runner *runner);
-/* Runs until the store is serving or has failed. */
+/* Runs until the store and the audit log have recovered or failed. */
 void runner_recover(struct runner *runner);
 /* Submits the queued ops and completes one op. Returns false if none was in flight. */
 bool runner_step(struct runner *runner);

@@ -18,6 +18,7 @@ static uint32_t below(struct kho_random *rng, uint32_t bound)
 
 static void put(struct hunt *hunt, struct runner *runner, uint32_t key, uint32_t len)
 {
+    auditor_access(&runner->auditor, runner->now);
     for (uint32_t i = 0; i < 1000 && !runner->over; i++) {
         if (oracle_put(&hunt->oracle, runner->store, runner->now, key, len))
             return;
@@ -259,8 +260,10 @@ static void new_key(struct hunt *hunt, struct runner *runner, struct kho_random 
     runner_restart(runner);
     for (uint32_t i = 0; i < 100 && !runner->over; i++) {
         burst(hunt, runner, rng);
-        if (i == 1)
+        if (i == 1) {
             store_set_keyring(runner->store, &rotated);
+            runner->auditor.options.keyring = rotated;
+        }
         runner_advance(runner, 200);
         if (i >= 1 && stat_of(runner, STAT_plaintext_files) == 0)
             break;
