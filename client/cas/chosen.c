@@ -109,7 +109,10 @@ static bool chosen_want_record(struct client *client, struct key_op *key_op,
 {
     uint32_t collection = key_op->call->collection;
     if (!version_is_zero(view->highest)) {
-        if (!client_has_right(client, collection, KHO_RIGHT_WRITE, now))
+        /* Under a legal hold, a node cannot tell a service's rewrite from a new value, unless it is
+         * attested. */
+        if (!client_has_right(client, collection, KHO_RIGHT_WRITE, now) ||
+            (key_op->call->held && client_is_restricted(client)))
             return reader_want_attestation(client, key_op, now);
         reader_want_value(client, key_op, now);
         return true;

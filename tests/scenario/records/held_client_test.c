@@ -29,28 +29,39 @@ static void expect_write(struct story *s, const char *key, const char *value, in
 }
 
 /* One replica lacks the record and would store a write. None is sent, so none is in doubt. */
-static void run_writes(bool cas)
+static void run_writes(bool cas, bool secured)
 {
     struct cluster_options options;
+    struct fake_crypto service;
     cluster_options_init(&options);
     options.clients = 2;
     options.cas[0] = cas;
+    options.certificates = secured;
+    options.level = secured ? KHO_SECURITY_ENFORCED : KHO_SECURITY_OFF;
+    fake_crypto_init(&service, KHO_ROLE_SERVICE, "tax", 0);
     struct story *s = story_begin(&options, 1);
+    if (secured)
+        story_grant(s, "tax", 1, KHO_RIGHT_WRITE);
     story_put(s, "deleted", "old");
     expect_write(s, "deleted", NULL, 0);
     story_flush(s);
     node_kill(&s->nodes[2]);
     story_put(s, "k", "evidence");
     story_put(s, "other", "evidence");
+    story_put(s, "read", "evidence");
+    story_put(s, "written", "evidence");
     set_hold(s, 1);
-    sim_client_restart_as(s->client, NULL);
+    sim_client_restart_as(s->client, secured ? &service.crypto : NULL);
     story_start(s, 2);
     expect_write(s, "k", "forged", KHO_EHELD);
     expect_write(s, "other", NULL, KHO_EHELD);
     expect_write(s, "new", "value", 0);
     expect_write(s, "new", "again", KHO_EHELD);
     expect_write(s, "deleted", "new", 0);
+    /* The two remaining replicas disagree, so each of these needs a rewrite or a write-back. */
     node_kill(&s->nodes[1]);
+    story_expect(s, "read", "evidence");
+    expect_write(s, "written", "forged", KHO_EHELD);
     story_expect(s, "k", "evidence");
     story_expect(s, "other", "evidence");
     set_hold(s, 0);
@@ -61,13 +72,15 @@ static void run_writes(bool cas)
 static void test_register_writes(void **state)
 {
     (void)state;
-    run_writes(false);
+    run_writes(false, false);
+    run_writes(false, true);
 }
 
 static void test_cas_writes(void **state)
 {
     (void)state;
-    run_writes(true);
+    run_writes(true, false);
+    run_writes(true, true);
 }
 
 /* A false condition is reported as usual, so that a mirror can skip what it has already copied. A
