@@ -1,9 +1,10 @@
 """Auditors, legal holds and lost data directories can be set from the command line, and `kho status`
 reports them with their next steps."""
 
+import resource
 import shutil
 
-from harness import NODE, Cluster, check, done, run, say
+from harness import NODE, Cluster, check, done, run, say, wait_for
 
 cluster = Cluster(secure=True)
 kho = cluster.kho
@@ -59,4 +60,20 @@ kho("node", "destroyed", "c", expect=2)
 kho("node", "destroyed", "b", "--yes", expect=7)
 kho("node", "destroyed", old[:8], "--yes")
 check(status()["warnings"] == [], "the warning has ended")
+
+say("a node that cannot write its audit log does not count as serving")
+
+
+def fail_audit_log(name):
+    resource.prlimit(cluster.pid(name), resource.RLIMIT_FSIZE, (0, 0))
+    wait_for("the condition", lambda: kho("verify", "--deep", "records", expect=None) and
+             "audit_full" in cluster.status()[name]["conditions"])
+
+
+fail_audit_log("c")
+check(not cluster.status(expect=8)["c"]["can_read"], "the node has no vote")
+check(kho("get", "records", "k").out == b"evidence", "the other two serve")
+fail_audit_log("b")
+check(code("stat", "records", "k", expect=3) == "EAUDIT", "the cause is named")
+cluster.status(expect=3)
 done()

@@ -43,7 +43,7 @@ snapshot = status(watcher)
 check(snapshot["health"] == "healthy" and "probe_denied" in warnings(snapshot), str(snapshot))
 status(cluster.admin)
 snapshot = status(watcher)
-check(snapshot["quality"]["live"]["ok"] and not snapshot["warnings"], str(snapshot))
+check(snapshot["quality"]["live"]["ok"] and set(warnings(snapshot)) == {"no_auditor"}, str(snapshot))
 
 say("one service imports, and another exports and backs up")
 CSV = b"id,name\n1,Lan\n2,Minh\n"

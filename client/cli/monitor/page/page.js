@@ -461,7 +461,6 @@ const TEXT = {
   "erasure": ["Erasure", "Xóa vĩnh viễn"],
   "erasure.pending": ["{bytes} to rewrite", "còn {bytes} cần ghi lại"],
   "erasure.overdue": ["overdue", "quá hạn"],
-  "erasure.lost": ["Lost data directories", "Thư mục dữ liệu thất lạc"],
   "hold": ["Legal hold", "Lưu giữ pháp lý"],
   "hold.many": ["{n} collections", "{n} bộ dữ liệu"],
   "role.node": ["node {name}", "nút {name}"],
@@ -1278,14 +1277,13 @@ function auditFigure(audit, has) {
 function privacyRows({audit, encryption = {}, erasure = {}} = {}, findings) {
   const has = code => findings.some(one => one.code === code);
   const {encrypted_nodes: n, unencrypted_nodes: plain} = encryption;
-  const {holds = [], lost_directories: lost = []} = erasure;
+  const {holds = []} = erasure;
   const nodes = text("encryption.nodes", {n, total: n + plain});
   const held = holds.length === 1 ? holds[0].collection : text("hold.many", {n: holds.length});
   return [
     audit && jobRow("audit", auditFigure(audit, has)),
     n > 0 && jobRow("encryption", plain > 0 ? stateLabel("warn", nodes) : html("small", "", nodes)),
     holds.length > 0 && jobRow("hold", html("small", "", held)),
-    lost.length > 0 && jobRow("erasure.lost", stateLabel("warn", number(lost.length))),
   ];
 }
 
