@@ -9,11 +9,16 @@
  *   absent or older, unless its partition has a damage marker (R2, R3).
  * - The store keeps working: it accepts a write, restarts, and still has the write.
  *
+ * The target `encrypted` is built from this file too, and uses an encrypted store. Its edits stand
+ * for an attacker who has the disk but no master key. Even with all checksums fixed, every value
+ * must then be what was written. A key that the manifest proves durable must not be absent or older
+ * without a damage marker, unless the map was forged, which is not authenticated.
+ *
  * Input: the mode (1 byte), then edits, each with a kind (1 byte), a position (4 bytes) and a
  * value. */
 #include "tests/fuzz/lib/fuzz.h"
 
-#include "tests/fuzz/recover_image.h"
+#include "tests/fuzz/lib/recover_image.h"
 
 #include <errno.h>
 
@@ -21,7 +26,7 @@
 #include "node/store/format/segment.h"
 
 #ifndef ENCRYPTED
-#define ENCRYPTED false /* fuzz_encrypted.c sets it */
+#define ENCRYPTED false
 #endif
 
 enum {

@@ -1,7 +1,7 @@
 /* recover_image.h: an in-memory copy of a shard's directory, as the production store wrote it. It
  * can be corrupted, used by a store, and reset. A reset copies only the pages that changed. */
-#ifndef KHO_TESTS_FUZZ_RECOVER_IMAGE_H
-#define KHO_TESTS_FUZZ_RECOVER_IMAGE_H
+#ifndef KHO_TESTS_FUZZ_LIB_RECOVER_IMAGE_H
+#define KHO_TESTS_FUZZ_LIB_RECOVER_IMAGE_H
 
 #include "node/store/format/block.h"
 #include "tests/lib/fake_cipher.h"

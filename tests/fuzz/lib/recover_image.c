@@ -1,6 +1,6 @@
 /* recover_image.c: builds an image with the store rig, and executes a store's file ops on it (see
  * recover_image.h). */
-#include "tests/fuzz/recover_image.h"
+#include "tests/fuzz/lib/recover_image.h"
 
 #include "node/store/format/footer.h"
 #include "node/store/format/manifest.h"
