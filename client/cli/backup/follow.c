@@ -18,13 +18,13 @@
 #include <base/address.h>
 #include <base/base.h>
 #include <base/notify.h>
-#include <base/signals.h>
 
 #include "client/cli/backup/copy.h"
 #include "client/cli/backup/mirror_state.h"
 #include "client/cli/backup/pages.h"
 #include "client/cli/health/health_store.h"
 #include "client/cli/util/command.h"
+#include "client/cli/util/daemon_config.h"
 #include "client/cli/util/logger.h"
 #include "client/cli/util/member.h"
 #include "client/cli/util/print.h"
@@ -62,42 +62,10 @@ struct mirror {
 
 /* --- Signals, systemd and failures ------------------------------------------------------------ */
 
-static volatile sig_atomic_t signals_received[NSIG];
-
-static void on_signal(int number)
-{
-    signals_received[number] = 1;
-}
-
-static void signals_watch(void)
-{
-    const struct sigaction action = {.sa_handler = on_signal, .sa_flags = SA_RESTART};
-    sigset_t watched;
-    kho_signals_init();
-    kho_signals_ignored(&watched);
-    sigaddset(&watched, SIGTERM);
-    sigaddset(&watched, SIGINT);
-    for (int number = 1; number < NSIG; number++)
-        if (sigismember(&watched, number) == 1)
-            sigaction(number, &action, NULL);
-}
-
-/* Returns KHO_ECANCELED if the mirror must stop. Otherwise it tells systemd that it is alive. */
+/* Returns KHO_ECANCELED if the mirror must stop. */
 static int supervise(void)
 {
-    if (signals_received[SIGTERM] || signals_received[SIGINT])
-        return KHO_ECANCELED;
-    for (int number = 1; number < NSIG; number++) {
-        if (!signals_received[number])
-            continue;
-        signals_received[number] = 0;
-        struct kho_signal_name name = kho_signal_name(number);
-        logger_event(LEVEL_WARNING, "signal_ignored", 0, json_pack("{s:s}", "signal", name.text),
-                     KHO_SIGNAL_IGNORED_FORMAT, name.text);
-    }
-    if (kho_watchdog_interval_ms() != 0)
-        kho_notify("WATCHDOG=1");
-    return 0;
+    return daemon_supervise() ? 0 : KHO_ECANCELED;
 }
 
 static int refuse(struct mirror *mirror, int status, const char *cause)
@@ -554,7 +522,7 @@ int follow_run(const struct args *args, const char *name)
     target_args_init(&target_args, args);
     mirror_claim_init(&mirror.claim, &mirror.target.remote, name);
     progress_init(&mirror.progress, "mirror", 0);
-    signals_watch();
+    daemon_signals_watch();
     kho_notify("READY=1");
     logger_event(LEVEL_INFO, "started", 0, json_pack("{s:s}", "version", kho_version_string()),
                  "mirroring %s from %s to %s", name, addresses, mirror.target.addresses);

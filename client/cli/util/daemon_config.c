@@ -11,8 +11,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include <base/notify.h>
+#include <base/signals.h>
+
 #include "client/cli/util/command.h"
 #include "client/cli/util/config.h"
+#include "client/cli/util/logger.h"
 #include "client/cli/util/print.h"
 
 enum { WORDS_MAX = 2 * ARGS_OPTIONS_MAX };
@@ -89,7 +93,7 @@ bool daemon_config_read(const struct args *command_line, struct daemon_config *r
     char *rest = ret_config->text, variable[32];
     snprintf(variable, sizeof variable, "KHO_%s", args->command->words);
     for (char *at = variable; *at != '\0'; at++)
-        *at = (char)toupper((unsigned char)*at);
+        *at = *at == ' ' ? '_' : (char)toupper((unsigned char)*at);
     for (int number = 1; rest != NULL; number++) {
         int rc = line_parse(strsep(&rest, "\n"), variable, &words);
         if (rc == -EINVAL)
@@ -161,4 +165,43 @@ char *daemon_config_changes(const struct args *before, const struct args *after,
         change_print(list, "the ", "collection", before->words[0], after->words[0]);
     fclose(list);
     return exit_if_null(text);
+}
+
+/* --- Signals ---------------------------------------------------------------------------------- */
+
+static volatile sig_atomic_t signals_received[NSIG];
+
+static void on_signal(int number)
+{
+    signals_received[number] = 1;
+}
+
+void daemon_signals_watch(void)
+{
+    const struct sigaction action = {.sa_handler = on_signal, .sa_flags = SA_RESTART};
+    sigset_t watched;
+    kho_signals_init();
+    kho_signals_ignored(&watched);
+    sigaddset(&watched, SIGTERM);
+    sigaddset(&watched, SIGINT);
+    for (int number = 1; number < NSIG; number++)
+        if (sigismember(&watched, number) == 1)
+            sigaction(number, &action, NULL);
+}
+
+bool daemon_supervise(void)
+{
+    if (signals_received[SIGTERM] || signals_received[SIGINT])
+        return false;
+    for (int number = 1; number < NSIG; number++) {
+        if (!signals_received[number])
+            continue;
+        signals_received[number] = 0;
+        struct kho_signal_name name = kho_signal_name(number);
+        logger_event(LEVEL_WARNING, "signal_ignored", 0, json_pack("{s:s}", "signal", name.text),
+                     KHO_SIGNAL_IGNORED_FORMAT, name.text);
+    }
+    if (kho_watchdog_interval_ms() != 0)
+        kho_notify("WATCHDOG=1");
+    return true;
 }

@@ -1,5 +1,5 @@
 /* daemon_config.h: the options of a command that systemd runs, from its command line and from
- * the file of --config. */
+ * the file of --config, and its signals. */
 #ifndef KHO_CLIENT_CLI_UTIL_DAEMON_CONFIG_H
 #define KHO_CLIENT_CLI_UTIL_DAEMON_CONFIG_H
 
@@ -21,5 +21,11 @@ void daemon_config_fini(struct daemon_config *config);
  * frees the result. */
 char *daemon_config_changes(const struct args *before, const struct args *after,
                             const char *const *names, bool among);
+
+/* Installs the signal handlers of a daemon that does not reload its options (base/signals.h). */
+void daemon_signals_watch(void);
+/* Returns false once SIGTERM or SIGINT has arrived. Otherwise it logs the signals that are ignored,
+ * and tells systemd that the process is alive. */
+bool daemon_supervise(void);
 
 #endif
