@@ -82,12 +82,13 @@ if(KHO_CLI)
   configure_file(dist/kho-repair.service.in kho-repair.service @ONLY)
   install(FILES ${CMAKE_CURRENT_BINARY_DIR}/kho-repair.service DESTINATION lib/systemd/system)
   kho_install_conf(kho-repair.conf)
-  # The units of the backup and of the mirrors.
-  foreach(unit kho-backup.service kho-mirror@.service)
+  # The units of the audit collector, of the backup and of the mirrors.
+  foreach(unit kho-audit.service kho-backup.service kho-mirror@.service)
     configure_file(dist/${unit}.in ${unit} @ONLY)
     install(FILES ${CMAKE_CURRENT_BINARY_DIR}/${unit} DESTINATION lib/systemd/system)
   endforeach()
   install(FILES dist/kho-backup.timer DESTINATION lib/systemd/system)
+  kho_install_conf(kho-audit.conf)
   kho_install_conf(kho-backup.conf)
   kho_install_conf(kho-mirror.conf)
   # The monitor's unit, and the files for Prometheus and Grafana.

@@ -12,6 +12,7 @@
 
 #include <base/std_fds.h>
 
+#include "client/cli/audit/commands.h"
 #include "client/cli/backup/backup.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/commands/commands.h"
@@ -81,6 +82,10 @@ static const struct {
     {&command_key_add, "Encryption at rest"},
     {&command_key_ls, NULL},
     {&command_key_rm, NULL},
+    {&command_audit_collect, "Audit log"},
+    {&command_audit_verify, NULL},
+    {&command_audit_who, NULL},
+    {&command_audit_events, NULL},
     {&command_erase, "Erasure"},
     {&command_receipt_check, NULL},
     {&command_local_up, "Local test cluster"},

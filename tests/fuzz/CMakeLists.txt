@@ -38,6 +38,7 @@ foreach(line ${KHO_FUZZ_TARGETS})
 endforeach()
 target_sources(fuzz_words PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/util/args.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/help.c)
+target_link_libraries(fuzz_archive PRIVATE kho_test_archive)
 target_sources(fuzz_point PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/backup/point.c)
 target_compile_definitions(fuzz_encrypted PRIVATE ENCRYPTED=true)
 # These targets reuse large allocations between starts of a store.

@@ -21,6 +21,9 @@ target_link_libraries(system_queue PRIVATE kho_flags kho Threads::Threads)
 # Lets separate clients compete for one key with conditional writes.
 add_executable(system_contend lib/contend.c)
 target_link_libraries(system_contend PRIVATE kho_flags kho Threads::Threads)
+# Generates a large audit archive, and times `kho audit` on it.
+add_executable(audit_bench privacy/audit_bench.c)
+target_link_libraries(audit_bench PRIVATE kho_flags kho_test_archive kho_test_lib)
 # These programs record the histories of real clients and check them with the simulator's checker.
 add_library(system_history STATIC history/history_file.c)
 target_link_libraries(system_history PRIVATE kho_flags PkgConfig::XXHASH)

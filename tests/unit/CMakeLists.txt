@@ -60,6 +60,10 @@ target_sources(unit_point_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/backup/p
 target_sources(unit_encrypted_file_test PRIVATE
   ${PROJECT_SOURCE_DIR}/client/cli/encryption/encrypted_file.c)
 
+# The audit archive.
+target_link_libraries(unit_archive_test PRIVATE kho_test_archive)
+target_link_libraries(unit_search_test PRIVATE kho_test_archive)
+
 # The expiry pass runs on a stand-in for the library.
 target_sources(unit_expiry_test PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/repaird/expiry.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/print.c ${PROJECT_SOURCE_DIR}/client/api/strings.c)

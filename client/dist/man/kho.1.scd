@@ -21,6 +21,9 @@ _/etc/kho/kho-repair.conf_
 _/etc/kho/kho-monitor.conf_
 	The options of *kho-monitor.service*, which runs *kho monitor*.
 
+_/etc/kho/kho-audit.conf_
+	The arguments of *kho-audit.service*, which runs *kho audit collect*.
+
 _/etc/kho/kho-backup.conf_
 	The arguments of *kho-backup.service*, which *kho-backup.timer* starts.
 

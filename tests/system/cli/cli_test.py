@@ -71,7 +71,7 @@ check("Exit codes" in overview and "1  no such record or grant" in overview and
       "7  no such collection or node" in overview,
       "help lists the exit codes")
 commands = re.findall(r"^  ([a-z-]+(?: [a-z-]+)?)(?:  |$)", overview.split("\nOther:")[0], re.M)
-check(len(commands) == 61, "help lists all commands: %s" % commands)
+check(len(commands) == 65, "help lists all commands: %s" % commands)
 for topic in ["", "collection", "cluster", "node", "cert", "local"] + commands:
     text = run(KHO, "help", *topic.split()).out.decode()
     check(max(map(len, text.splitlines())) <= 80, "the help fits in 80 columns: %s" % text)

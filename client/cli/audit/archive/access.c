@@ -1,0 +1,156 @@
+/* access.c: decides which entries belong to one access (access.h).
+ *
+ * Nodes share no id of a request, so entries are matched by their client, their key and their time.
+ * A get leaves a read on one replica and probes on others. A put leaves a probe or a prepare, and
+ * then a put, on each replica. The first pass joins the replicas' entries with the same action. The
+ * second adds each prepare to the nearest write, and each probe to the nearest access that has none
+ * from its shard.
+ *
+ * In doubt, entries stay apart. Two reads are never merged, and neither is a denial with a request
+ * that was served. A wrong match can therefore only misplace a probe. */
+#include "client/cli/audit/archive/access.h"
+
+#include "client/cli/audit/archive/array.h"
+
+enum {
+    SAME_ACCESS_MS = 2000,
+    SAME_ACTIVITY_MS = 60000, /* for a write of one version, and between the rounds of a feed */
+    NEIGHBOURS_MAX = 64       /* bounds the work for a key that is read very often */
+};
+
+/* Orders by everything in which the entries of one access agree. */
+static int subject_compare(const struct access *a, const struct access *b)
+{
+    const uint64_t pairs[][2] = {{(uintptr_t)a->client, (uintptr_t)b->client},
+                                 {(uintptr_t)a->text, (uintptr_t)b->text},
+                                 {a->kind, b->kind},
+                                 {a->collection, b->collection},
+                                 {a->fingerprint.high, b->fingerprint.high},
+                                 {a->fingerprint.low, b->fingerprint.low},
+                                 {a->outcome == AUDIT_DENIED, b->outcome == AUDIT_DENIED},
+                                 {a->uncertain, b->uncertain},
+                                 {a->unverified, b->unverified}};
+    for (size_t i = 0; i < KHO_COUNT_OF(pairs); i++)
+        if (pairs[i][0] != pairs[i][1])
+            return compare_numbers(pairs[i][0], pairs[i][1]);
+    return 0;
+}
+
+static int by_time(const void *left, const void *right)
+{
+    const struct access *a = left, *b = right;
+    return a->time_ms != b->time_ms ? compare_numbers(a->time_ms, b->time_ms)
+                                    : compare_numbers(a->place, b->place);
+}
+
+static int by_subject(const void *left, const void *right)
+{
+    int order = subject_compare(left, right);
+    return order != 0 ? order : by_time(left, right);
+}
+
+static bool is_query(const struct access *access)
+{
+    return access->action == AUDIT_ACTION_PROBE || access->action == AUDIT_ACTION_PREPARE;
+}
+
+static bool has_source(const struct access *access, struct access_source source)
+{
+    for (size_t i = 0; i < access->source_count; i++)
+        if (access->sources[i].chain == source.chain && access->sources[i].lookup == source.lookup)
+            return true;
+    return false;
+}
+
+static uint64_t distance_ms(const struct access *access, uint64_t time_ms)
+{
+    return time_ms < access->time_ms ? access->time_ms - time_ms
+                                     : time_ms - kho_min(time_ms, access->until_ms);
+}
+
+/* Returns true if `entry` is what another replica has logged for the same step of `access`. */
+static bool repeats(const struct access *access, const struct access *entry)
+{
+    if (entry->action != access->action || entry->action == AUDIT_ACTION_READ ||
+        entry->action == AUDIT_ACTION_STAT)
+        return false;
+    uint64_t distance = distance_ms(access, entry->time_ms);
+    if (entry->action == AUDIT_ACTION_CHANGES)
+        return distance <= SAME_ACTIVITY_MS;
+    bool same_version = access->version.counter == entry->version.counter &&
+                        access->version.writer == entry->version.writer;
+    return same_version && !has_source(access, entry->sources[0]) &&
+           distance <= (action_stores(entry->action) ? SAME_ACTIVITY_MS : SAME_ACCESS_MS);
+}
+
+/* Returns true if the probe or prepare `entry` may be a step of `access`. A write prepares again if
+ * its first ballot is refused. */
+static bool precedes(const struct access *access, const struct access *entry)
+{
+    if (is_query(access) || distance_ms(access, entry->time_ms) > SAME_ACCESS_MS)
+        return false;
+    return entry->action == AUDIT_ACTION_PREPARE ? action_stores(access->action)
+                                                 : !has_source(access, entry->sources[0]);
+}
+
+/* Returns the access nearest in time that accepts the entry at `at`, or NULL. */
+static struct access *partner_find(struct access *accesses, size_t at, size_t end,
+                                   bool (*accepts)(const struct access *, const struct access *))
+{
+    const struct access *entry = &accesses[at];
+    struct access *best = NULL;
+    for (size_t i = at - kho_min(at, NEIGHBOURS_MAX); i < kho_min(end, at + NEIGHBOURS_MAX); i++) {
+        struct access *access = &accesses[i];
+        if (i == at || access->entries == 0 || !accepts(access, entry) ||
+            subject_compare(access, entry) != 0)
+            continue;
+        if (best == NULL || distance_ms(access, entry->time_ms) < distance_ms(best, entry->time_ms))
+            best = access;
+    }
+    return best;
+}
+
+/* Moves a single entry into an access, which leaves the entry empty. */
+static void absorb(struct access *access, struct access *entry)
+{
+    if (entry->action == access->action)
+        access->outcome = (uint8_t)kho_min(access->outcome, entry->outcome);
+    access->time_ms = kho_min(access->time_ms, entry->time_ms);
+    access->until_ms = kho_max(access->until_ms, entry->time_ms);
+    if (access->source_count < ACCESS_SOURCES_MAX && !has_source(access, entry->sources[0]))
+        access->sources[access->source_count++] = entry->sources[0];
+    access->entries++;
+    entry->entries = 0;
+}
+
+/* Joins the replicas' entries of either the queries or all other actions, and removes the empty
+ * entries. Returns the new count. */
+static size_t repetitions_merge(struct access *accesses, size_t count, bool queries)
+{
+    size_t kept = 0;
+    for (size_t i = 0; i < count; i++) {
+        struct access *entry = &accesses[kept], *partner = NULL;
+        *entry = accesses[i];
+        if (entry->entries > 0 && is_query(entry) == queries)
+            partner = partner_find(accesses, kept, kept, repeats);
+        if (partner != NULL)
+            absorb(partner, entry);
+        kept += entry->entries > 0;
+    }
+    return kept;
+}
+
+size_t accesses_merge(struct access *accesses, size_t count)
+{
+    array_sort(accesses, count, sizeof *accesses, by_subject);
+    count = repetitions_merge(accesses, count, false);
+    for (size_t i = 0; i < count; i++) {
+        struct access *partner =
+            is_query(&accesses[i]) ? partner_find(accesses, i, count, precedes) : NULL;
+        if (partner != NULL)
+            absorb(partner, &accesses[i]);
+    }
+    count = repetitions_merge(accesses, count, true);
+    array_sort(accesses, count, sizeof *accesses, by_time);
+    return count;
+}

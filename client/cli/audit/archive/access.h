@@ -1,0 +1,40 @@
+/* access.h: merges the entries that several replicas have logged for one access. */
+#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_ACCESS_H
+#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_ACCESS_H
+
+#include <kho/kho.h>
+
+#include "client/cli/audit/archive/format.h"
+
+enum { ACCESS_SOURCES_MAX = 16 };
+
+/* One entry about a key, a range or an event, or several that have been merged. */
+struct access {
+    uint64_t time_ms, until_ms; /* of the first and the last entry */
+    uint64_t place;             /* identifies the first entry, and rises through the archive */
+    uint64_t entries;
+    /* Equal contents have equal addresses. `client` is the body of a CLIENT entry, or NULL. `text`
+     * is that of an event, or NULL. Both come from a node, and must be escaped. */
+    const struct crypto_bytes *client, *text;
+    uint32_t collection;
+    struct key_fingerprint fingerprint; /* zero unless `kind` is AUDIT_KEYS */
+    struct kho_version version;         /* zero unless the action stores a record */
+    uint8_t kind, action, outcome;      /* see proto/audit.h; a node may send any outcome */
+    bool uncertain;                     /* it may concern another group */
+    bool unverified;                    /* its block is not signed with the node's key */
+    uint8_t source_count;
+    struct access_source {
+        uint32_t chain; /* the position in the head */
+        bool lookup;    /* the shard has reported its version, and has not stored a record */
+    } sources[ACCESS_SOURCES_MAX];
+};
+
+static inline bool action_stores(uint8_t action)
+{
+    return audit_key_stride(action) > AUDIT_KEY_SIZE;
+}
+
+/* Merges single entries in place, and sorts the result by time. Returns the new count. */
+size_t accesses_merge(struct access *accesses, size_t count);
+
+#endif

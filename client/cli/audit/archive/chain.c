@@ -1,0 +1,145 @@
+/* chain.c: the rules for a shard's chain of audit blocks (chain.h).
+ *
+ * A block must be signed with a node key that an admin's map lists for its data directory, must
+ * have the next sequence, and must name the hash of its predecessor. A block that breaks a rule
+ * still becomes the end of the chain, so that one flaw does not hide all later blocks. */
+#include "client/cli/audit/archive/chain.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <time.h>
+
+/* Stores the block's hash. Returns 0, KHO_ESIGNATURE or -ENOMEM. */
+static int block_authenticate(const struct crypto *crypto, const struct kho_id *cluster,
+                              const struct maps *maps, const struct item *item,
+                              uint8_t ret_hash[CRYPTO_DIGEST_SIZE])
+{
+    const struct audit_header *header = &item->header;
+    struct kho_id key_id;
+    if (crypto_node_key_id(crypto, header->node_key, &key_id) != 0)
+        return -ENOMEM;
+    int status = KHO_ESIGNATURE;
+    if (kho_id_equal(&header->cluster, cluster) && header->shard == item->shard &&
+        kho_id_equal(&header->incarnation, &item->incarnation) &&
+        maps_have_key(maps, &item->incarnation, &key_id))
+        status = audit_block_verify(crypto, item->block, header, ret_hash);
+    if (status != KHO_ESIGNATURE)
+        return status;
+    struct audit_statement statement;
+    if (audit_block_hash(crypto, item->block, header->length, &statement) != 0)
+        return -ENOMEM;
+    memcpy(ret_hash, statement.hash, CRYPTO_DIGEST_SIZE);
+    return KHO_ESIGNATURE;
+}
+
+static bool entries_valid(const struct item *item)
+{
+    struct audit_entry entry;
+    uint32_t offset = AUDIT_HEADER;
+    int status = 1;
+    while (status > 0)
+        status = audit_entry_next(item->block, &item->header, &offset, &entry);
+    return status == 0;
+}
+
+static uint16_t succession_flaws(const struct chain *chain, const struct audit_header *header)
+{
+    if (header->sequence > chain->sequence + 1)
+        return chain->sequence == 0 ? FLAW_LATE : FLAW_HOLE;
+    bool follows = header->sequence == chain->sequence + 1 &&
+                   memcmp(header->previous, chain->hash, CRYPTO_DIGEST_SIZE) == 0;
+    return follows ? 0 : FLAW_FORK;
+}
+
+int chain_extend(struct chain *chain, const struct crypto *crypto, const struct kho_id *cluster,
+                 const struct maps *maps, struct item *item)
+{
+    uint8_t hash[CRYPTO_DIGEST_SIZE];
+    item->incarnation = chain->incarnation;
+    item->shard = chain->shard;
+    item->expected = chain->sequence + 1;
+    item->previous_ms = chain->time_ms;
+    int status = block_authenticate(crypto, cluster, maps, item, hash);
+    if (status != 0 && status != KHO_ESIGNATURE)
+        return status;
+    item->flaws = succession_flaws(chain, &item->header);
+    item->flaws |= status != 0 ? FLAW_FORGED : 0;
+    item->flaws |= entries_valid(item) ? 0 : FLAW_MALFORMED;
+    item->flaws |= (item->header.flags & AUDIT_BLOCK_GAP) != 0 ? FLAW_CRASH : 0;
+
+    memcpy(chain->hash, hash, sizeof hash);
+    chain->sequence = item->header.sequence;
+    chain->time_ms = item_time_ms(item, 0);
+    /* After a fork, the sequences that were committed name other blocks. */
+    chain->committed = kho_min(chain->committed, chain->sequence - 1);
+    if ((item->flaws & FLAWS_BROKEN) != 0 && chain->breaks < UINT32_MAX)
+        chain->breaks++;
+    return 0;
+}
+
+/* --- Gaps ------------------------------------------------------------------------------------- */
+
+struct gap gap_of(const struct checkpoint *head, const struct item *item)
+{
+    const struct chain *chain = checkpoint_find(head, &item->incarnation, item->shard);
+    struct gap gap = {.node = "?",
+                      .shard = item->shard,
+                      .flaws = item->flaws,
+                      .expected = item->expected,
+                      .sequence = item->header.sequence,
+                      .from_ms = kho_min(item->previous_ms, item_time_ms(item, 0)),
+                      .until_ms = kho_max(item->previous_ms, item_time_ms(item, 0))};
+    if (chain != NULL)
+        memcpy(gap.node, chain->node, sizeof gap.node);
+    return gap;
+}
+
+/* The most serious flaw comes first. */
+static const struct flaw {
+    uint16_t flag;
+    const char *kind, *problem;
+} flaws[] = {
+    {FLAW_FORGED, "forged", "is not signed with this node's key"},
+    {FLAW_FORK, "fork", "does not continue the block before it"},
+    {FLAW_HOLE, "hole", "follows missing blocks"},
+    {FLAW_MALFORMED, "malformed", "has an entry that cannot be decoded"},
+    {FLAW_LATE, "late_start", "is the first one in the archive"},
+    {FLAW_CRASH, "crash", "follows a crash, which may have lost the last 100 ms of entries"},
+    {0, "changed", "is not the block that was collected"},
+};
+
+static const struct flaw *worst_flaw(const struct gap *gap)
+{
+    const struct flaw *flaw = flaws;
+    while (flaw->flag != 0 && (gap->flaws & flaw->flag) == 0)
+        flaw++;
+    return flaw;
+}
+
+const char *gap_kind(const struct gap *gap)
+{
+    return worst_flaw(gap)->kind;
+}
+
+const char *gap_describe(const struct gap *gap, struct gap_text *text)
+{
+    struct utc_text from, until;
+    char expected[64] = "", since[64] = "before ";
+    if (gap->expected != gap->sequence)
+        snprintf(expected, sizeof expected, "; block %" PRIu64 " was expected", gap->expected);
+    if (gap->from_ms != 0)
+        snprintf(since, sizeof since, "%s to ", utc_text(gap->from_ms, &from));
+    snprintf(text->text, sizeof text->text, "node %s, shard %u: block %" PRIu64 " %s%s (%s%s UTC)",
+             gap->node, gap->shard, gap->sequence, worst_flaw(gap)->problem, expected, since,
+             utc_text(gap->until_ms, &until));
+    return text->text;
+}
+
+const char *utc_text(uint64_t time_ms, struct utc_text *text)
+{
+    time_t seconds = (time_t)(kho_min(time_ms, ARCHIVE_TIME_MAX_MS) / 1000);
+    struct tm fields;
+    gmtime_r(&seconds, &fields);
+    strftime(text->text, sizeof text->text, "%Y-%m-%d %H:%M:%S", &fields);
+    return text->text;
+}

@@ -1,0 +1,38 @@
+/* chain.h: judges whether a block continues a shard's chain, and describes what is wrong with it.
+ * The collector and the verification use the same rules. */
+#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_CHAIN_H
+#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_CHAIN_H
+
+#include "client/cli/audit/archive/maps.h"
+
+/* A block with flaws. The archive may lack entries of its shard from `from_ms` to `until_ms`. */
+struct gap {
+    char node[KHO_PRINCIPAL_NAME_MAX + 1];
+    uint16_t shard, flaws;
+    uint64_t expected, sequence;
+    uint64_t from_ms, until_ms;
+};
+
+struct gap_text {
+    char text[320];
+};
+
+/* Judges the block of an item, of which the caller has set `block` and `header`. Sets the other
+ * members, and makes the block the chain's last one, even if it has flaws. Returns 0 or -ENOMEM. */
+int chain_extend(struct chain *chain, const struct crypto *crypto, const struct kho_id *cluster,
+                 const struct maps *maps, struct item *item);
+
+/* Returns the gap of an item. `head` supplies the node's name. */
+struct gap gap_of(const struct checkpoint *head, const struct item *item);
+/* Returns the stable name of the gap's most serious flaw, such as "hole". */
+const char *gap_kind(const struct gap *gap);
+/* Returns a sentence that names the node, the shard, the block and that flaw. */
+const char *gap_describe(const struct gap *gap, struct gap_text *text);
+
+struct utc_text {
+    char text[32];
+};
+/* Formats a time of an archive in UTC: "2026-01-31 12:00:00". */
+const char *utc_text(uint64_t time_ms, struct utc_text *text);
+
+#endif

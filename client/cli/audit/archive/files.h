@@ -1,0 +1,41 @@
+/* files.h: names and reads the files of an archive. Readers take no lock, because the collector
+ * never changes the bytes that a head has committed. */
+#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_FILES_H
+#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_FILES_H
+
+#include <limits.h>
+
+#include "client/cli/audit/archive/maps.h"
+
+struct path {
+    char text[PATH_MAX + 32];
+};
+
+const char *archive_path(const char *dir, const char *name, struct path *path);
+const char *volume_path(const char *dir, uint32_t number, struct path *path);
+const char *index_path(const char *dir, uint32_t number, struct path *path);
+
+/* Maps at most the first `limit` bytes of a file into memory. Returns 0 or -errno. *ret_bytes is
+ * empty after an error. */
+int file_map(const char *path, uint64_t limit, struct crypto_bytes *ret_bytes);
+/* Tells the kernel not to read ahead, because only a few places of the file will be used. */
+void file_expect_random_reads(struct crypto_bytes bytes);
+/* Releases a mapping, which may be empty. */
+void file_unmap(struct crypto_bytes *bytes);
+
+/* Reads the head. If `crypto` is not NULL, checks its signature and stores the signer. Returns 0,
+ * -errno, or an error of checkpoint_decode() or checkpoint_verify(). */
+int archive_read_head(const char *dir, const struct crypto *crypto, struct checkpoint *ret_head,
+                      struct principal *ret_signer);
+/* Reads the file `maps`. Returns -errno or the result of maps_load(). */
+int archive_read_maps(const char *dir, const struct checkpoint *head, const struct crypto *crypto,
+                      struct maps *maps);
+/* Maps the committed part of a volume. Returns 0, -errno, or KHO_ENOTFOUND if the retention period
+ * has removed the volume since `head` was read. */
+int archive_map_volume(const char *dir, const struct checkpoint *head, uint32_t number,
+                       struct crypto_bytes *ret_volume);
+/* Returns true if blocks follow the volume that the head names as the last one. No crash leaves
+ * that state, so the head has been replaced with an older one. */
+bool archive_head_is_outdated(const char *dir, const struct checkpoint *head);
+
+#endif

@@ -1,0 +1,83 @@
+/* index.h: the index of a volume, which says where the entries about one partition are.
+ *
+ * An index is a function of its volume. It can therefore be rebuilt, and it is verified by building
+ * it again. It only selects entries, and everything that a search reports comes from the blocks.
+ *
+ * Header (40 bytes)
+ *   off len field
+ *     0   4 magic "khoI"
+ *     4   2 format       1
+ *     6   2 reserved
+ *     8   4 volume       its number
+ *    12   4 length       of the volume
+ *    16   8 from_ms      the earliest time of an entry or a gap
+ *    24   8 until_ms     the latest one
+ *    32   8 checksum     XXH3-64 of the bytes above
+ *
+ * Buckets (INDEX_BUCKETS entries of 12 bytes): one per partition, and those of enum index_bucket
+ *     0   4 first        the number of its first row
+ *     4   4 count
+ *     8   4 checksum     the low half of the XXH3-64 of its rows, seeded with `count`
+ *
+ * Rows (16 bytes), by bucket and then in the order of the volume
+ *     0   4 key          For a key: the low half of its fingerprint's `high`. For a range: its
+ *                        first and last position, with the first in the high half. A position is a
+ *                        partition in BUCKET_WIDE, and else the first 16 bits of a fingerprint
+ *     4   4 owner        index_owner() of the entry
+ *     8   8 place        bits 0 to 25: the item's offset in the volume
+ *                        bits 26 to 43: the entry's offset in the block, or 0 in BUCKET_GAPS
+ *                        bits 44 to 61: the offset of its CLIENT entry, or 0 if it has none
+ *                        bit 62: the entry is a range */
+#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_INDEX_H
+#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_INDEX_H
+
+#include "client/cli/audit/archive/format.h"
+
+enum index_bucket {
+    BUCKET_WIDE = KHO_PARTITIONS_MAX, /* the ranges that span partitions */
+    BUCKET_EVENTS,
+    BUCKET_GAPS, /* the items with flaws */
+    INDEX_BUCKETS
+};
+
+enum { INDEX_HEADER = 40, INDEX_BUCKET = 12, INDEX_ROW = 16 };
+
+struct index_row {
+    uint32_t key, owner;
+    uint32_t item, entry, client;
+    uint16_t bucket;
+    bool is_range;
+};
+
+/* A period of time. Both ends are inclusive. */
+struct period {
+    uint64_t from_ms, until_ms;
+};
+
+static inline bool periods_overlap(struct period a, struct period b)
+{
+    return a.from_ms <= b.until_ms && b.from_ms <= a.until_ms;
+}
+
+/* Returns an odd number that stands for a group, or else an even one for the collection. */
+static inline uint32_t index_owner(uint32_t collection, uint32_t group)
+{
+    return group != 0 ? group | 1 : collection << 1;
+}
+
+typedef void (*index_row_fn)(const struct index_row *row, void *arg);
+
+/* Passes each row of a volume of at most VOLUME_MAX bytes to `fn`, without an index. Returns false
+ * if the end of the volume cannot be decoded. `ret_period` may be NULL. */
+bool volume_scan(struct crypto_bytes volume, index_row_fn fn, void *arg, struct period *ret_period);
+/* Returns the index of a volume, which the caller frees. */
+uint8_t *index_build(struct crypto_bytes volume, uint32_t number, size_t *ret_len);
+
+/* Returns false unless the header of an index is intact and belongs to this volume. */
+bool index_open(struct crypto_bytes index, uint32_t number, size_t *ret_volume_len,
+                struct period *ret_period);
+/* Passes the rows of a bucket to `fn`. Returns false, without any row, if the bucket is damaged.
+ * index_open() must have accepted the index. */
+bool index_lookup(struct crypto_bytes index, uint16_t bucket, index_row_fn fn, void *arg);
+
+#endif

@@ -1,0 +1,97 @@
+/* maps.c: collects the node keys and the collections' names from an archive's maps (maps.h). It
+ * does no I/O. A map that no admin has signed adds nothing. */
+#include "client/cli/audit/archive/maps.h"
+
+#include <proto/map_signature.h>
+
+#include "client/cli/audit/archive/array.h"
+
+bool maps_have_key(const struct maps *maps, const struct kho_id *incarnation,
+                   const struct kho_id *key_id)
+{
+    for (size_t i = 0; i < maps->key_count; i++)
+        if (kho_id_equal(&maps->keys[i].incarnation, incarnation) &&
+            kho_id_equal(&maps->keys[i].key_id, key_id))
+            return true;
+    return false;
+}
+
+static bool maps_have_collection(const struct maps *maps, const struct map_collection *collection)
+{
+    for (size_t i = 0; i < maps->collection_count; i++)
+        if (maps->collections[i].scheme.collection == collection->id &&
+            strcmp(maps->collections[i].name, collection->name) == 0)
+            return true;
+    return false;
+}
+
+bool maps_add(struct maps *maps, const struct map *map)
+{
+    size_t before = maps->key_count + maps->collection_count;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct map_node node;
+        map_node(map, i, &node);
+        if (maps_have_key(maps, &node.incarnation, &node.key_id))
+            continue;
+        maps->keys = array_extend(maps->keys, maps->key_count, sizeof *maps->keys);
+        maps->keys[maps->key_count++] = (struct known_key){node.incarnation, node.key_id};
+    }
+    for (uint32_t i = 0; i < map->collection_count; i++) {
+        struct map_collection collection;
+        map_collection(map, i, &collection);
+        if (maps_have_collection(maps, &collection))
+            continue;
+        maps->collections =
+            array_extend(maps->collections, maps->collection_count, sizeof *maps->collections);
+        struct known_collection *known = &maps->collections[maps->collection_count++];
+        memcpy(known->name, collection.name, sizeof known->name);
+        known->scheme = map_key_scheme(map, collection.id);
+    }
+    return maps->key_count + maps->collection_count > before;
+}
+
+int maps_hash_add(const struct crypto *crypto, const struct map *map,
+                  uint8_t hash[CRYPTO_DIGEST_SIZE])
+{
+    const struct crypto_bytes parts[] = {{hash, CRYPTO_DIGEST_SIZE}, {map->bytes, map->length}};
+    return crypto->digest(parts, KHO_COUNT_OF(parts), hash);
+}
+
+static int map_trust(const struct crypto *crypto, const struct map *map,
+                     const struct kho_id *cluster)
+{
+    struct map_judgement judgement;
+    if (!map_is_signed(map) || !kho_id_equal(&map->cluster, cluster))
+        return KHO_EUNSIGNED;
+    return crypto != NULL ? map_may_follow(crypto, NULL, map, MAP_NO_CLOCK, &judgement) : 0;
+}
+
+int maps_load(struct maps *maps, struct crypto_bytes file, const struct checkpoint *head,
+              const struct crypto *crypto)
+{
+    uint8_t hash[CRYPTO_DIGEST_SIZE] = {0};
+    size_t end = kho_min(file.len, head->maps_length);
+    struct map map;
+    int refusal = 0;
+    for (size_t at = 0; at < end; at += map.length) {
+        size_t length = end - at >= KHO_MAP_HEADER ? kho_load32(file.data + at + 76) : SIZE_MAX;
+        if (length > end - at || map_decode(file.data + at, length, &map) != 0)
+            return KHO_ECHECKSUM;
+        int status = map_trust(crypto, &map, &head->cluster);
+        if (status == -ENOMEM || (crypto != NULL && maps_hash_add(crypto, &map, hash) != 0))
+            return -ENOMEM;
+        if (status == 0)
+            maps_add(maps, &map);
+        else
+            refusal = status;
+    }
+    bool changed = crypto != NULL && memcmp(hash, head->maps_hash, sizeof hash) != 0;
+    return changed || end < head->maps_length ? KHO_ECHECKSUM : refusal;
+}
+
+void maps_fini(struct maps *maps)
+{
+    free(maps->keys);
+    free(maps->collections);
+    *maps = (struct maps){0};
+}

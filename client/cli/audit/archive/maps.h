@@ -1,0 +1,38 @@
+/* maps.h: what an archive knows from its signed maps: the nodes' keys, and the names that the
+ * collections have had. Both outlive the node and the collection. */
+#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_MAPS_H
+#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_MAPS_H
+
+#include <proto/map.h>
+
+#include "client/cli/audit/archive/format.h"
+
+/* A zeroed struct is empty. */
+struct maps {
+    struct known_key {
+        struct kho_id incarnation, key_id;
+    } * keys;
+    size_t key_count;
+    struct known_collection {
+        char name[KHO_NAME_MAX + 1];
+        struct key_scheme scheme;
+    } * collections;
+    size_t collection_count;
+};
+
+/* Adds the keys and the names of a map. Returns true if one of them is new. */
+bool maps_add(struct maps *maps, const struct map *map);
+/* Adds the committed maps of the file `maps`. If `crypto` is not NULL, an admin must have signed
+ * each, and they must be those that `head` names. Returns 0, -ENOMEM, KHO_ECHECKSUM if the file has
+ * been changed, or the error of a signature. The maps that are valid are added in any case. */
+int maps_load(struct maps *maps, struct crypto_bytes file, const struct checkpoint *head,
+              const struct crypto *crypto);
+bool maps_have_key(const struct maps *maps, const struct kho_id *incarnation,
+                   const struct kho_id *key_id);
+void maps_fini(struct maps *maps);
+
+/* Adds a map to a checkpoint's maps_hash. Returns 0 or -ENOMEM. */
+int maps_hash_add(const struct crypto *crypto, const struct map *map,
+                  uint8_t hash[CRYPTO_DIGEST_SIZE]);
+
+#endif

@@ -1,0 +1,411 @@
+/* search.c: answers a question from an archive (search.h).
+ *
+ * A search has three steps. It selects candidates from the rows of each volume, reads their entries
+ * from the blocks, and merges those into accesses. The rows come from a few buckets of the index.
+ * A volume is scanned instead if it is the last one, or if its index is missing or damaged.
+ *
+ * An entry has no group tag if its request contained only the fingerprint. In the search for a
+ * group, such an entry is attributed through the tagged entries with the same fingerprint. It is
+ * uncertain if there are none.
+ *
+ * A volume that cannot be read is counted, so that the caller can say that entries may be missing.
+ */
+#include "client/cli/audit/archive/search.h"
+
+#include <search.h>
+
+#include <proto/wire.h>
+
+#include "client/cli/audit/archive/array.h"
+#include "client/cli/audit/archive/files.h"
+
+enum { DAMAGED_VOLUMES_MAX = 1000 };
+
+/* A key or a group in one collection. Its keys have fingerprints from `first` to `last`. */
+struct target {
+    uint32_t collection, tag;
+    uint16_t partition;
+    struct key_fingerprint first, last;
+    bool is_group;
+};
+
+struct candidate {
+    struct index_row row;
+    uint32_t volume, target;
+};
+
+int search_open(struct search *search, const char *dir)
+{
+    *search = (struct search){.dir = dir, .period = {0, UINT64_MAX}};
+    int status = archive_read_head(dir, NULL, &search->head, NULL);
+    if (status == 0 && archive_head_is_outdated(dir, &search->head))
+        search->damaged_volumes++;
+    return status == 0 ? archive_read_maps(dir, &search->head, NULL, &search->maps) : status;
+}
+
+static struct target target_make(const struct key_scheme *scheme, struct crypto_bytes key,
+                                 bool group)
+{
+    struct key_hash hash;
+    struct target target = {.collection = scheme->collection,
+                            .tag = audit_group_tag(scheme, key.data, key.len),
+                            .partition = (uint16_t)key_locate(scheme, key.data, key.len, &hash),
+                            .is_group = group};
+    target.first = target.last = key_fingerprint(hash);
+    if (group) {
+        uint64_t shared = scheme->grouped ? KHO_GROUP_MASK : 0;
+        target.first = (struct key_fingerprint){hash.high & shared, 0};
+        target.last = (struct key_fingerprint){hash.high | ~shared, UINT8_MAX};
+    }
+    return target;
+}
+
+int search_add(struct search *search, const char *collection, struct crypto_bytes key, bool group)
+{
+    int status = KHO_ENOCOLLECTION;
+    for (size_t i = 0; i < search->maps.collection_count; i++) {
+        const struct known_collection *known = &search->maps.collections[i];
+        if (strcmp(known->name, collection) != 0)
+            continue;
+        if (group && known->scheme.separator == KHO_NO_SEPARATOR) {
+            status = status == 0 ? 0 : KHO_EMODE;
+            continue;
+        }
+        struct target target = target_make(&known->scheme, key, group);
+        search->targets = array_extend(search->targets, search->target_count, sizeof target);
+        search->targets[search->target_count++] = target;
+        search->wanted[target.partition] = search->wanted[BUCKET_WIDE] = true;
+        status = 0;
+    }
+    return status;
+}
+
+/* --- Candidates ------------------------------------------------------------------------------- */
+
+static bool row_matches(const struct index_row *row, const struct target *target)
+{
+    bool tagged = (row->owner & 1) != 0;
+    bool in_collection =
+        row->owner == index_owner(target->collection, 0) || row->owner == index_owner(KHO_ALL, 0);
+    if (row->bucket != BUCKET_WIDE && row->bucket != target->partition)
+        return false;
+    if (!row->is_range) /* The tags of other groups are needed to rule out their probes. */
+        return target->is_group ? tagged || in_collection
+                                : row->key == (uint32_t)target->first.high;
+    if (tagged ? row->owner != index_owner(target->collection, target->tag) : !in_collection)
+        return false;
+    uint64_t first = row->key >> 16, last = row->key & UINT16_MAX;
+    if (row->bucket == BUCKET_WIDE)
+        return first <= target->partition && target->partition <= last;
+    return first <= target->last.high >> 48 && target->first.high >> 48 <= last;
+}
+
+static void candidate_add(struct search *search, const struct index_row *row, size_t target)
+{
+    search->candidates =
+        array_extend(search->candidates, search->candidate_count, sizeof *search->candidates);
+    search->candidates[search->candidate_count++] =
+        (struct candidate){.row = *row, .volume = search->volume, .target = (uint32_t)target};
+}
+
+static void row_consider(const struct index_row *row, void *arg)
+{
+    struct search *search = arg;
+    if (!search->wanted[row->bucket])
+        return;
+    if (row->bucket > BUCKET_WIDE)
+        candidate_add(search, row, 0);
+    for (size_t i = 0; i < search->target_count; i++)
+        if (row_matches(row, &search->targets[i]))
+            candidate_add(search, row, i);
+}
+
+/* Returns false, and selects nothing, if the volume has no usable index. */
+static bool index_select(struct search *search, size_t volume_len)
+{
+    struct path path;
+    struct crypto_bytes index;
+    struct period period;
+    size_t before = search->candidate_count, indexed_len;
+    (void)file_map(index_path(search->dir, search->volume, &path), UINT64_MAX, &index);
+    file_expect_random_reads(index);
+    bool usable = index_open(index, search->volume, &indexed_len, &period);
+    search->damaged_volumes += usable && indexed_len != volume_len;
+    for (uint16_t bucket = 0; usable && bucket < INDEX_BUCKETS; bucket++)
+        if (search->wanted[bucket] && periods_overlap(period, search->period))
+            usable = index_lookup(index, bucket, row_consider, search);
+    if (!usable)
+        search->candidate_count = before;
+    file_unmap(&index);
+    return usable;
+}
+
+static void volume_select(struct search *search)
+{
+    struct crypto_bytes volume;
+    bool last = search->volume == search->head.volume;
+    int status = archive_map_volume(search->dir, &search->head, search->volume, &volume);
+    if (status != 0)
+        search->damaged_volumes += status != KHO_ENOTFOUND;
+    else if (last || !index_select(search, volume.len))
+        search->damaged_volumes += !volume_scan(volume, row_consider, search, NULL) ||
+                                   (last && volume.len != search->head.length);
+    file_unmap(&volume);
+}
+
+static bool is_key(const struct candidate *candidate)
+{
+    return candidate->row.bucket < BUCKET_WIDE && !candidate->row.is_range;
+}
+
+static int by_key(const void *left, const void *right)
+{
+    const struct candidate *a = left, *b = right;
+    if (is_key(a) != is_key(b))
+        return is_key(a) - is_key(b);
+    return a->target != b->target ? compare_numbers(a->target, b->target)
+                                  : compare_numbers(a->row.key, b->row.key);
+}
+
+/* Drops the candidates that belong to other groups, so that their blocks need not be read. */
+static void other_groups_drop(struct search *search)
+{
+    struct candidate *all = search->candidates;
+    size_t kept = 0;
+    array_sort(all, search->candidate_count, sizeof *all, by_key);
+    for (size_t start = 0, end; start < search->candidate_count; start = end) {
+        const struct target *target =
+            is_key(&all[start]) ? &search->targets[all[start].target] : NULL;
+        bool own = target == NULL || !target->is_group, other = false;
+        for (end = start; end < search->candidate_count && by_key(&all[start], &all[end]) == 0;
+             end++) {
+            own = own || all[end].row.owner == index_owner(target->collection, target->tag);
+            other = other || (all[end].row.owner & 1) != 0;
+        }
+        for (size_t i = start; i < end && (own || !other); i++)
+            all[kept++] = all[i];
+    }
+    search->candidate_count = kept;
+}
+
+/* --- Entries ---------------------------------------------------------------------------------- */
+
+static int bytes_compare(const void *left, const void *right)
+{
+    const struct crypto_bytes *a = left, *b = right;
+    return a->len != b->len ? compare_numbers(a->len, b->len) : memcmp(a->data, b->data, a->len);
+}
+
+/* Returns a copy of an entry's body that lives as long as the search. */
+static const struct crypto_bytes *body_intern(struct search *search,
+                                              const struct audit_entry *entry)
+{
+    const struct crypto_bytes body = {entry->body, entry->body_len};
+    void *const *node = tfind(&body, &search->texts, bytes_compare);
+    if (node != NULL)
+        return *node;
+    struct crypto_bytes *copy = exit_if_null(malloc(sizeof *copy + body.len));
+    *copy = (struct crypto_bytes){memcpy(copy + 1, body.data, body.len), body.len};
+    exit_if_null(tsearch(copy, &search->texts, bytes_compare));
+    return copy;
+}
+
+static bool entry_at(const struct item *item, uint32_t offset, struct audit_entry *ret_entry)
+{
+    return offset >= AUDIT_HEADER && offset <= item->header.length - CRYPTO_NODE_SIGNATURE_SIZE &&
+           audit_entry_next(item->block, &item->header, &offset, ret_entry) > 0;
+}
+
+static void access_add(struct search *search, const struct access *access)
+{
+    search->accesses = array_extend(search->accesses, search->access_count, sizeof *access);
+    search->accesses[search->access_count++] = *access;
+}
+
+static void keys_read(struct search *search, const struct candidate *candidate,
+                      const struct audit_entry *entry, struct access access)
+{
+    const struct target *target = &search->targets[candidate->target];
+    uint32_t stride = audit_key_stride(entry->action);
+    for (uint32_t at = 0; at < entry->body_len; at += stride, access.place += stride) {
+        const uint8_t *from = entry->body + at;
+        struct audit_key key = audit_key_decode(from);
+        if ((uint32_t)key.fingerprint.high != candidate->row.key ||
+            entry->collection != target->collection || key.partition != target->partition ||
+            key_fingerprint_compare(key.fingerprint, target->first) < 0 ||
+            key_fingerprint_compare(key.fingerprint, target->last) > 0 ||
+            (target->is_group && key.group != 0 && key.group != target->tag))
+            continue;
+        access.fingerprint = key.fingerprint;
+        access.outcome = key.outcome;
+        access.uncertain = target->is_group && key.group == 0;
+        if (action_stores(entry->action))
+            access.version = (struct kho_version){.counter = kho_load64(from + AUDIT_KEY_SIZE),
+                                                  .writer = kho_load32(from + AUDIT_KEY_SIZE + 8)};
+        access_add(search, &access);
+    }
+}
+
+static int position_compare(struct audit_key key, uint16_t partition,
+                            struct key_fingerprint fingerprint)
+{
+    return key.partition != partition ? compare_numbers(key.partition, partition)
+                                      : key_fingerprint_compare(key.fingerprint, fingerprint);
+}
+
+static void range_read(struct search *search, const struct target *target,
+                       const struct audit_entry *entry, struct access access)
+{
+    struct audit_key first = audit_key_decode(entry->body);
+    struct audit_key last = audit_key_decode(entry->body + AUDIT_KEY_SIZE);
+    if ((entry->collection != target->collection && entry->collection != KHO_ALL) ||
+        (first.group != 0 && first.group != target->tag) ||
+        position_compare(first, target->partition, target->last) > 0 ||
+        position_compare(last, target->partition, target->first) < 0)
+        return;
+    access.outcome = first.outcome;
+    access.uncertain =
+        first.group == 0 && (position_compare(first, target->partition, target->first) > 0 ||
+                             position_compare(last, target->partition, target->last) < 0);
+    access_add(search, &access);
+}
+
+static bool entry_read(struct search *search, const struct candidate *candidate,
+                       const struct item *item)
+{
+    const struct index_row *row = &candidate->row;
+    const struct chain *chain = checkpoint_find(&search->head, &item->incarnation, item->shard);
+    struct audit_entry entry, client;
+    uint8_t kind = row->bucket == BUCKET_EVENTS ? AUDIT_EVENT
+                   : row->is_range              ? AUDIT_RANGE
+                                                : AUDIT_KEYS;
+    if (chain == NULL || !entry_at(item, row->entry, &entry) || entry.kind != kind)
+        return false;
+    uint64_t time_ms = item_time_ms(item, entry.after_ms);
+    struct access access = {
+        .time_ms = time_ms,
+        .until_ms = time_ms,
+        .place = (uint64_t)candidate->volume * VOLUME_MAX + row->item + row->entry,
+        .entries = 1,
+        .collection = entry.collection,
+        .kind = kind,
+        .action = entry.action,
+        .unverified = (item->flaws & FLAW_FORGED) != 0,
+        .source_count = 1,
+        .sources = {{(uint32_t)(chain - search->head.chains), entry.action <= AUDIT_ACTION_READ}}};
+    if (entry_at(item, row->client, &client) && client.kind == AUDIT_CLIENT)
+        access.client = body_intern(search, &client);
+    if (kind == AUDIT_KEYS) {
+        keys_read(search, candidate, &entry, access);
+    } else if (kind == AUDIT_RANGE) {
+        range_read(search, &search->targets[candidate->target], &entry, access);
+    } else {
+        access.text = body_intern(search, &entry);
+        access_add(search, &access);
+    }
+    return true;
+}
+
+/* Returns false if the volume does not have what the row points to. */
+static bool candidate_read(struct search *search, const struct candidate *candidate,
+                           struct crypto_bytes volume)
+{
+    struct item item;
+    if (!item_decode(volume, candidate->row.item, &item))
+        return false;
+    if (candidate->row.bucket != BUCKET_GAPS)
+        return entry_read(search, candidate, &item);
+    struct gap gap = gap_of(&search->head, &item);
+    if (periods_overlap((struct period){gap.from_ms, gap.until_ms}, search->period)) {
+        search->gaps = array_extend(search->gaps, search->gap_count, sizeof gap);
+        search->gaps[search->gap_count++] = gap;
+    }
+    return true;
+}
+
+static int by_position(const void *left, const void *right)
+{
+    const struct candidate *a = left, *b = right;
+    if (a->volume != b->volume)
+        return compare_numbers(a->volume, b->volume);
+    if (a->row.item != b->row.item)
+        return compare_numbers(a->row.item, b->row.item);
+    if (a->row.entry != b->row.entry)
+        return compare_numbers(a->row.entry, b->row.entry);
+    return by_key(a, b);
+}
+
+static void candidates_read(struct search *search)
+{
+    const struct candidate *all = search->candidates;
+    array_sort(search->candidates, search->candidate_count, sizeof *all, by_position);
+    for (size_t i = 0; i < search->candidate_count;) {
+        struct crypto_bytes volume;
+        uint32_t number = all[i].volume;
+        bool intact = true;
+        int status = archive_map_volume(search->dir, &search->head, number, &volume);
+        file_expect_random_reads(volume);
+        for (; i < search->candidate_count && all[i].volume == number; i++)
+            if (i == 0 || by_position(&all[i - 1], &all[i]) != 0)
+                intact &= candidate_read(search, &all[i], volume);
+        search->damaged_volumes += !intact && status != KHO_ENOTFOUND;
+        file_unmap(&volume);
+    }
+}
+
+/* --- The result ------------------------------------------------------------------------------- */
+
+static int by_fingerprint(const void *left, const void *right)
+{
+    const struct access *a = left, *b = right;
+    int order = key_fingerprint_compare(a->fingerprint, b->fingerprint);
+    if (order != 0)
+        return order;
+    return a->uncertain != b->uncertain ? a->uncertain - b->uncertain
+                                        : compare_numbers(a->place, b->place);
+}
+
+/* Attributes the entries without a tag. Then drops the entries outside the period, and a range that
+ * several targets have found. */
+static void entries_settle(struct search *search)
+{
+    struct access *all = search->accesses, previous = {0};
+    size_t kept = 0;
+    array_sort(all, search->access_count, sizeof *all, by_fingerprint);
+    for (size_t i = 0; i < search->access_count; i++) {
+        struct access entry = all[i];
+        if (entry.kind == AUDIT_KEYS && previous.kind == AUDIT_KEYS && !previous.uncertain &&
+            key_fingerprint_compare(entry.fingerprint, previous.fingerprint) == 0)
+            entry.uncertain = false;
+        if (entry.place != previous.place &&
+            periods_overlap((struct period){entry.time_ms, entry.time_ms}, search->period))
+            all[kept++] = entry;
+        previous = entry;
+    }
+    search->access_count = kept;
+}
+
+void search_run(struct search *search)
+{
+    search->wanted[BUCKET_GAPS] = true;
+    search->wanted[BUCKET_EVENTS] = search->events;
+    for (search->volume = search->head.first_volume;
+         search->volume <= search->head.volume && search->damaged_volumes < DAMAGED_VOLUMES_MAX;
+         search->volume++)
+        volume_select(search);
+    other_groups_drop(search);
+    candidates_read(search);
+    entries_settle(search);
+    search->access_count = accesses_merge(search->accesses, search->access_count);
+}
+
+void search_fini(struct search *search)
+{
+    checkpoint_fini(&search->head);
+    maps_fini(&search->maps);
+    free(search->accesses);
+    free(search->gaps);
+    free(search->targets);
+    free(search->candidates);
+    tdestroy(search->texts, free);
+}

@@ -1,0 +1,45 @@
+/* search.h: finds the accesses to keys or groups in an archive, or its events. A search checks no
+ * signature; verification.h does that. */
+#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_SEARCH_H
+#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_SEARCH_H
+
+#include "client/cli/audit/archive/access.h"
+#include "client/cli/audit/archive/chain.h"
+#include "client/cli/audit/archive/index.h"
+
+struct search {
+    /* The caller may change these after search_open(). */
+    struct period period;
+    bool events; /* find the events too */
+
+    /* The results. */
+    struct checkpoint head;
+    struct access *accesses; /* merged, and sorted by time */
+    size_t access_count;
+    struct gap *gaps; /* those that overlap the period */
+    size_t gap_count;
+    uint32_t damaged_volumes; /* missing or not fully readable, so entries may be missing */
+
+    /* Private. */
+    const char *dir;
+    struct maps maps;
+    struct target *targets;
+    size_t target_count;
+    struct candidate *candidates;
+    size_t candidate_count;
+    uint32_t volume; /* the one that is being read */
+    bool wanted[INDEX_BUCKETS];
+    void *texts; /* a tree of tsearch() with the clients and the texts */
+};
+
+/* Reads the head and the maps. `dir` is borrowed. Returns 0, -errno, KHO_ECHECKSUM or KHO_EVERSION.
+ * Call search_fini() in any case. */
+int search_open(struct search *search, const char *dir);
+/* Adds a key, or the group of a key, in every collection that has ever had this name. Returns 0,
+ * KHO_ENOCOLLECTION, or KHO_EMODE for a group if none of those collections has a separator. */
+int search_add(struct search *search, const char *collection, struct crypto_bytes key, bool group);
+/* Fills in the results. Call it once. */
+void search_run(struct search *search);
+void search_fini(struct search *search);
+
+#endif

@@ -1,0 +1,40 @@
+/* verification.h: checks every signature, chain and index of an archive. */
+#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_VERIFICATION_H
+#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_VERIFICATION_H
+
+#include "client/cli/audit/archive/chain.h"
+
+/* The verification ends early after this many changes. It also lists only this many gaps. */
+enum { FINDINGS_MAX = 1000 };
+
+/* Something that has happened to the archive since it was collected. */
+struct change {
+    char file[16];                         /* the name within the directory */
+    char node[KHO_PRINCIPAL_NAME_MAX + 1]; /* empty unless the change breaks a chain */
+    uint16_t shard;
+    uint64_t sequence; /* of the first block that is affected */
+    struct gap_text message;
+};
+
+struct verification {
+    /* The caller sets these, and zeroes the rest. */
+    const char *dir;
+    const struct crypto *crypto;                                   /* supplies the trusted CAs */
+    void (*progress)(const struct verification *state, void *arg); /* after each volume, or NULL */
+    void *progress_arg;
+
+    struct checkpoint head;
+    struct principal signer; /* of the head; zero if its signature is invalid */
+    uint64_t volumes, blocks, bytes;
+    struct change *changes;
+    size_t change_count;
+    struct gap *gaps; /* the flaws that the blocks already had when they were collected */
+    size_t gap_count;
+};
+
+/* Returns 0 if the archive has been checked, whatever the findings are. Otherwise it returns
+ * -ENOMEM, or the error with which the head cannot be read. */
+int verification_run(struct verification *verification);
+void verification_fini(struct verification *verification);
+
+#endif

@@ -1,0 +1,395 @@
+/* writer.c: owns the order of the writes to an archive (writer.h).
+ *
+ * Blocks and maps are appended to their files. A commit syncs those, and then replaces the head,
+ * which names their lengths and hashes. To end a volume, the writer commits, writes the volume's
+ * index, starts the next volume with the checkpoint, and commits again. A volume is removed only
+ * after a head has recorded that.
+ *
+ * A crash or an error at any point leaves the previous head, and at most some bytes that it does
+ * not cover. writer_open() discards those. The hashes always continue from the head and are never
+ * recomputed from the files, so the writer never signs a change that somebody else has made. */
+#include "client/cli/audit/archive/writer.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "client/cli/audit/archive/index.h"
+#include "client/cli/util/atomic_file.h"
+
+#define DAY_MS UINT64_C(86400000)
+
+static int failed(struct writer *writer, int status, const char *problem)
+{
+    if (status != 0)
+        writer->problem = problem;
+    return status;
+}
+
+static int write_at(int fd, const uint8_t *bytes, size_t len, uint64_t offset)
+{
+    for (size_t done = 0; done < len;) {
+        ssize_t written = pwrite(fd, bytes + done, len - done, (off_t)(offset + done));
+        if (written < 0 && errno != EINTR)
+            return -errno;
+        done += written > 0 ? (size_t)written : 0;
+    }
+    return 0;
+}
+
+static int sync_fd(int fd)
+{
+    return fsync(fd) == 0 ? 0 : -errno;
+}
+
+static int sync_parent(const char *dir)
+{
+    struct path path;
+    int fd = open(archive_path(dir, "..", &path), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int status = fd >= 0 ? sync_fd(fd) : -errno;
+    if (fd >= 0)
+        close(fd);
+    return status;
+}
+
+int writer_lock(const char *dir)
+{
+    struct path path;
+    int status = mkdir(dir, 0700) == 0 ? sync_parent(dir) : -errno;
+    if (status != 0 && status != -EEXIST)
+        return status;
+    int fd = open(archive_path(dir, "lock", &path), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return -errno;
+    if (flock(fd, LOCK_EX | LOCK_NB) == 0)
+        return fd;
+    status = -errno;
+    close(fd);
+    return status;
+}
+
+/* --- Commits ---------------------------------------------------------------------------------- */
+
+static int head_write(struct writer *writer)
+{
+    struct path path;
+    uint8_t *bytes;
+    size_t len;
+    writer->head.time_ms = writer->now_ms;
+    int status = checkpoint_sign(&writer->head, writer->crypto, &bytes, &len);
+    if (status != 0)
+        return status;
+    status = atomic_file_write(archive_path(writer->dir, "head", &path), bytes, len);
+    free(bytes);
+    return status == 0 ? sync_fd(writer->dir_fd) : status;
+}
+
+int writer_commit(struct writer *writer)
+{
+    const struct principal *self = &writer->crypto->self;
+    /* Nobody could verify the head, and the archive could not be opened again. */
+    if (writer->now_ms / 1000 < self->not_before_s || writer->now_ms / 1000 > self->not_after_s)
+        return failed(writer, KHO_ECERTEXPIRED, "cannot sign the file 'head'");
+    if (writer->dirty && writer->volume_fd >= 0 && fdatasync(writer->volume_fd) != 0)
+        return failed(writer, -errno, "cannot sync the last volume");
+    int status = head_write(writer);
+    if (status != 0)
+        return failed(writer, status, "cannot write the file 'head'");
+    for (uint32_t i = 0; i < writer->head.chain_count; i++)
+        writer->head.chains[i].committed = writer->head.chains[i].sequence;
+    writer->dirty = false;
+    return 0;
+}
+
+/* --- Volumes ---------------------------------------------------------------------------------- */
+
+static int index_write(const struct writer *writer, uint32_t number)
+{
+    struct path path;
+    struct crypto_bytes volume;
+    size_t len;
+    int status = archive_map_volume(writer->dir, &writer->head, number, &volume);
+    if (status != 0)
+        return status;
+    uint8_t *index = index_build(volume, number, &len);
+    file_unmap(&volume);
+    status = atomic_file_write(index_path(writer->dir, number, &path), index, len);
+    free(index);
+    return status;
+}
+
+/* Reads the size and the time of the checkpoint with which a volume starts. */
+static bool volume_read_start(const struct writer *writer, uint32_t number, uint32_t *ret_length,
+                              uint64_t *ret_time_ms)
+{
+    struct crypto_bytes volume;
+    struct checkpoint start;
+    struct principal signer;
+    bool decoded = archive_map_volume(writer->dir, &writer->head, number, &volume) == 0 &&
+                   checkpoint_decode(volume, &start) == 0;
+    /* A false time would make the writer remove a volume too early, and sign that. */
+    int status = decoded ? checkpoint_verify(writer->crypto, volume, &signer) : KHO_ECHECKSUM;
+    bool valid = status == 0 && start.volume == number - 1 &&
+                 kho_id_equal(&start.cluster, &writer->head.cluster);
+    if (valid) {
+        *ret_length = (uint32_t)checkpoint_size(volume);
+        *ret_time_ms = start.time_ms;
+    }
+    if (decoded)
+        checkpoint_fini(&start);
+    file_unmap(&volume);
+    return valid;
+}
+
+static void volume_close(struct writer *writer)
+{
+    if (writer->volume_fd >= 0)
+        close(writer->volume_fd);
+    writer->volume_fd = -1;
+}
+
+static int volume_create(struct writer *writer, struct crypto_bytes checkpoint)
+{
+    struct checkpoint *head = &writer->head;
+    struct path path;
+    writer->volume_fd = open(volume_path(writer->dir, ++head->volume, &path),
+                             O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (writer->volume_fd < 0)
+        return -errno;
+    head->length = writer->start_length = (uint32_t)checkpoint.len;
+    writer->started_ms = head->time_ms;
+    writer->dirty = true;
+    int status = write_at(writer->volume_fd, checkpoint.data, checkpoint.len, 0);
+    if (status == 0)
+        status = volume_hash_start(writer->crypto, checkpoint, head->volume_hash);
+    return status == 0 ? sync_fd(writer->dir_fd) : status;
+}
+
+/* Ends the last volume, if there is one, and starts the next. */
+static int volume_advance(struct writer *writer)
+{
+    uint8_t *bytes;
+    size_t len;
+    int status = writer_commit(writer);
+    if (status != 0)
+        return status;
+    if (writer->volume_fd >= 0 && (status = index_write(writer, writer->head.volume)) != 0)
+        return failed(writer, status, "cannot write an index");
+    volume_close(writer);
+    status = checkpoint_sign(&writer->head, writer->crypto, &bytes, &len);
+    if (status == 0) {
+        status = volume_create(writer, (struct crypto_bytes){bytes, len});
+        free(bytes);
+    }
+    return status != 0 ? failed(writer, status, "cannot create a volume") : writer_commit(writer);
+}
+
+/* Opens the last volume at its committed length. If it is incomplete, it stays as it is for the
+ * verification to report, and the next block starts a new volume. */
+static int volume_resume(struct writer *writer)
+{
+    const struct checkpoint *head = &writer->head;
+    struct path path;
+    struct stat info;
+    if (head->volume == 0)
+        return 0;
+    volume_path(writer->dir, head->volume, &path);
+    if (stat(path.text, &info) != 0) {
+        if (errno != ENOENT)
+            return -errno;
+        info.st_size = 0;
+    }
+    writer->truncated = info.st_size < head->length;
+    if (writer->truncated)
+        return 0;
+    writer->volume_fd = open(path.text, O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
+    if (writer->volume_fd < 0 || ftruncate(writer->volume_fd, head->length) != 0)
+        return -errno;
+    (void)volume_read_start(writer, head->volume, &writer->start_length, &writer->started_ms);
+    return sync_fd(writer->volume_fd);
+}
+
+/* Returns true if the volume existed. */
+static bool volume_remove(const struct writer *writer, uint32_t number)
+{
+    struct path path;
+    (void)unlink(index_path(writer->dir, number, &path));
+    return unlink(volume_path(writer->dir, number, &path)) == 0;
+}
+
+/* --- Opening ---------------------------------------------------------------------------------- */
+
+static int head_open(struct writer *writer, const struct kho_id *cluster)
+{
+    struct path path;
+    struct principal signer;
+    int status = archive_read_head(writer->dir, writer->crypto, &writer->head, &signer);
+    if (status == -ENOENT && access(archive_path(writer->dir, "maps", &path), F_OK) != 0) {
+        writer->head = (struct checkpoint){.cluster = *cluster, .first_volume = 1};
+        if (!archive_head_is_outdated(writer->dir, &writer->head))
+            return writer_commit(writer);
+    }
+    if (status != 0)
+        return failed(writer, status, "cannot use the file 'head'");
+    if (!kho_id_equal(&writer->head.cluster, cluster))
+        return failed(writer, KHO_ECLUSTER, "it is the archive of another cluster");
+    if (archive_head_is_outdated(writer->dir, &writer->head))
+        return failed(writer, KHO_ECHECKSUM, "the file 'head' is older than the volumes");
+    /* The process that wrote this head may have died before its name was durable. */
+    return failed(writer, sync_fd(writer->dir_fd), "cannot sync the directory");
+}
+
+/* Finishes a removal that a crash has interrupted, and rebuilds missing indexes. A search does not
+ * need an index, so an error here is no reason to stop collecting. */
+static void volumes_tidy(const struct writer *writer)
+{
+    struct path path;
+    (void)volume_remove(writer, writer->head.first_volume - 1);
+    for (uint32_t number = writer->head.first_volume; number < writer->head.volume; number++)
+        if (access(index_path(writer->dir, number, &path), F_OK) != 0)
+            (void)index_write(writer, number);
+}
+
+int writer_open(struct writer *writer, const struct kho_id *cluster)
+{
+    *writer = (struct writer){.dir = writer->dir,
+                              .crypto = writer->crypto,
+                              .now_ms = writer->now_ms,
+                              .volume_max = writer->volume_max,
+                              .volume_fd = -1};
+    KHO_ASSERT(writer->volume_max <= VOLUME_MAX);
+    writer->dir_fd = open(writer->dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (writer->dir_fd < 0)
+        return failed(writer, -errno, "cannot open the directory");
+    int status = head_open(writer, cluster);
+    if (status != 0)
+        return status;
+    /* The head vouches for the maps. One that a retired CA has signed is only left out, and the
+     * current map then supplies the keys again. */
+    status = archive_read_maps(writer->dir, &writer->head, writer->crypto, &writer->maps);
+    if (status != 0 && status != KHO_EUNSIGNED)
+        return failed(writer, status, "cannot use the file 'maps'");
+    status = volume_resume(writer);
+    if (status == 0)
+        volumes_tidy(writer);
+    return failed(writer, status, "cannot open the last volume");
+}
+
+void writer_close(struct writer *writer)
+{
+    volume_close(writer);
+    if (writer->dir_fd >= 0)
+        close(writer->dir_fd);
+    writer->dir_fd = -1;
+    checkpoint_fini(&writer->head);
+    maps_fini(&writer->maps);
+}
+
+/* --- Appending -------------------------------------------------------------------------------- */
+
+static int map_append(struct writer *writer, const struct map *map)
+{
+    struct path path;
+    int fd = open(archive_path(writer->dir, "maps", &path),
+                  O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (fd < 0)
+        return -errno;
+    int status = write_at(fd, map->bytes, map->length, writer->head.maps_length);
+    if (status == 0)
+        status = sync_fd(fd);
+    close(fd);
+    if (status == 0)
+        status = sync_fd(writer->dir_fd);
+    writer->head.maps_length += map->length;
+    return status == 0 ? maps_hash_add(writer->crypto, map, writer->head.maps_hash) : status;
+}
+
+int writer_add_map(struct writer *writer, const struct map *map)
+{
+    struct checkpoint *head = &writer->head;
+    for (uint32_t i = 0; i < head->chain_count; i++)
+        head->chains[i].departed = true;
+    for (uint32_t i = 0; i < map->node_count; i++) {
+        struct map_node node;
+        map_node(map, i, &node);
+        for (uint16_t shard = 0; shard < node.shards; shard++) {
+            struct chain *chain = checkpoint_chain(head, &node.incarnation, shard);
+            memcpy(chain->node, node.name, sizeof chain->node);
+            chain->departed = false;
+        }
+    }
+    if (head->chain_count > CHAINS_MAX)
+        return failed(writer, -E2BIG, "it has seen too many shards");
+    writer->dirty = true;
+    int status = maps_add(&writer->maps, map) ? map_append(writer, map) : 0;
+    return failed(writer, status, "cannot write the file 'maps'");
+}
+
+int writer_add_block(struct writer *writer, uint32_t chain, struct item *item)
+{
+    struct checkpoint *head = &writer->head;
+    uint8_t header[ITEM_HEADER];
+    int status;
+    KHO_ASSERT(chain < head->chain_count);
+    bool full = head->length + item_size(item) > writer->volume_max;
+    if ((writer->volume_fd < 0 || full) && (status = volume_advance(writer)) != 0)
+        return status;
+    status =
+        chain_extend(&head->chains[chain], writer->crypto, &head->cluster, &writer->maps, item);
+    item_encode(item, header);
+    if (status == 0)
+        status = volume_hash_add(writer->crypto, header, item, head->chains[chain].hash,
+                                 head->volume_hash);
+    if (status == 0)
+        status = write_at(writer->volume_fd, header, sizeof header, head->length);
+    if (status == 0)
+        status = write_at(writer->volume_fd, item->block, item->header.length,
+                          head->length + sizeof header);
+    head->length += (uint32_t)item_size(item);
+    writer->dirty = true;
+    return failed(writer, status, "cannot write to the last volume");
+}
+
+/* --- Retention -------------------------------------------------------------------------------- */
+
+/* Returns a time by which the first volume had ended, or UINT64_MAX. A later volume answers in
+ * place of a damaged one. */
+static uint64_t first_volume_end_ms(const struct writer *writer)
+{
+    uint64_t time_ms = UINT64_MAX;
+    uint32_t length;
+    for (uint32_t next = writer->head.first_volume + 1; next <= writer->head.volume; next++)
+        if (volume_read_start(writer, next, &length, &time_ms))
+            break;
+    return time_ms;
+}
+
+static int first_volume_expire(struct writer *writer, uint64_t end_ms, uint32_t retention_s)
+{
+    struct path path;
+    uint32_t number = writer->head.first_volume++;
+    writer->head.expired_ms = end_ms;
+    writer->head.retention_s = retention_s;
+    /* On a full disk, this makes room for the head. */
+    (void)unlink(index_path(writer->dir, number, &path));
+    int status = writer_commit(writer);
+    if (status == 0)
+        (void)volume_remove(writer, number);
+    return status;
+}
+
+int writer_expire(struct writer *writer, uint32_t retention_s)
+{
+    uint64_t retention_ms = (uint64_t)retention_s * 1000, end_ms;
+    int status = 0;
+    while (status == 0 && retention_s != 0 &&
+           (end_ms = first_volume_end_ms(writer)) < writer->now_ms &&
+           writer->now_ms - end_ms >= retention_ms)
+        status = first_volume_expire(writer, end_ms, retention_s);
+    if (status == 0 && writer->head.length > writer->start_length &&
+        writer->now_ms / DAY_MS > writer->started_ms / DAY_MS)
+        status = volume_advance(writer);
+    return status;
+}

@@ -1,0 +1,51 @@
+/* writer.h: appends to an archive, and commits it. Only the holder of the archive's lock may use a
+ * writer.
+ *
+ * Each function returns 0, -errno or a code of kho/error.h. After an error, `problem` says what has
+ * failed, and only writer_close() may be called. Opening the archive again then discards what has
+ * not been committed. */
+#ifndef KHO_CLIENT_CLI_AUDIT_ARCHIVE_WRITER_H
+#define KHO_CLIENT_CLI_AUDIT_ARCHIVE_WRITER_H
+
+#include "client/cli/audit/archive/chain.h"
+#include "client/cli/audit/archive/files.h"
+
+struct writer {
+    /* The caller sets these, and may change the last three between two calls. */
+    const char *dir;
+    const struct crypto *crypto; /* an auditor's */
+    uint64_t now_ms;
+    uint32_t volume_max; /* at most VOLUME_MAX */
+
+    /* The state that the next commit signs. The caller may set the chains' collected_ms. */
+    struct checkpoint head;
+    struct maps maps;
+    int dir_fd, volume_fd; /* -1 if not open */
+    uint32_t start_length; /* of the checkpoint with which the last volume starts */
+    uint64_t started_ms;   /* the time of that checkpoint */
+    bool dirty;            /* blocks or maps wait for a commit */
+    bool truncated;        /* writer_open() has found that the last volume is incomplete */
+    const char *problem;   /* static; the start of a sentence that the error's text completes */
+};
+
+/* Creates the directory if necessary, and locks it. Returns a file descriptor that holds the lock,
+ * -EWOULDBLOCK if another process has it, or another -errno. */
+int writer_lock(const char *dir);
+
+/* Opens the archive of a cluster, or creates it. Call writer_close() even after an error. */
+int writer_open(struct writer *writer, const struct kho_id *cluster);
+void writer_close(struct writer *writer);
+
+/* Follows a signed map that the caller has verified. Each of its shards gets a chain, and the other
+ * chains are marked as departed. */
+int writer_add_map(struct writer *writer, const struct map *map);
+/* Judges a block and appends it to the chain at this position, whatever its flaws are. The caller
+ * has set the item's `block` and `header`, and this function sets the rest. */
+int writer_add_block(struct writer *writer, uint32_t chain, struct item *item);
+/* Makes everything durable, and raises the chains' `committed`. */
+int writer_commit(struct writer *writer);
+/* Ends the last volume if it began on an earlier day, and removes the volumes that ended more than
+ * `retention_s` ago. With 0, it removes none. */
+int writer_expire(struct writer *writer, uint32_t retention_s);
+
+#endif

@@ -1,0 +1,154 @@
+/* report.c: says how complete an archive is, as text and as JSON (report.h). */
+#include "client/cli/audit/report.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <unistd.h>
+
+#include "client/cli/audit/archive/files.h"
+#include "client/cli/util/args.h"
+#include "client/cli/util/print.h"
+
+char *node_text_escape(const void *bytes, size_t len)
+{
+    const uint8_t *from = bytes;
+    char *text = exit_if_null(malloc(3 * len + 1)), *to = text;
+    for (size_t i = 0; i < len; i++) {
+        if (from[i] < ' ' || from[i] > '~' || from[i] == '%')
+            to += snprintf(to, sizeof "%XX", "%%%02X", from[i]);
+        else
+            *to++ = (char)from[i];
+    }
+    *to = '\0';
+    return text;
+}
+
+json_t *gap_json(const struct gap *gap)
+{
+    struct gap_text message;
+    return exit_if_null(json_pack(
+        "{s:s, s:s, s:i, s:I, s:I, s:I, s:I, s:s}", "kind", gap_kind(gap), "node", gap->node,
+        "shard", gap->shard, "block", (json_int_t)gap->sequence, "expected_block",
+        (json_int_t)gap->expected, "from_ms", (json_int_t)gap->from_ms, "until_ms",
+        (json_int_t)gap->until_ms, "description", gap_describe(gap, &message)));
+}
+
+uint64_t archive_breaks(const struct checkpoint *head)
+{
+    uint64_t breaks = 0;
+    for (uint32_t i = 0; i < head->chain_count; i++)
+        breaks += head->chains[i].breaks;
+    return breaks;
+}
+
+/* Returns the chain of the cluster's present shards that is furthest behind, or NULL. */
+static const struct chain *slowest_chain(const struct checkpoint *head)
+{
+    const struct chain *slowest = NULL;
+    for (uint32_t i = 0; i < head->chain_count; i++) {
+        const struct chain *chain = &head->chains[i];
+        if (!chain->departed && (slowest == NULL || chain->collected_ms < slowest->collected_ms))
+            slowest = chain;
+    }
+    return slowest;
+}
+
+static json_t *chain_json(const struct chain *chain)
+{
+    char incarnation[2 * sizeof chain->incarnation + 1];
+    hex_encode(chain->incarnation.bytes, sizeof chain->incarnation, incarnation);
+    return json_pack("{s:s, s:s, s:i, s:I, s:I, s:I, s:b}", "node", chain->node, "incarnation",
+                     incarnation, "shard", chain->shard, "last_block", (json_int_t)chain->sequence,
+                     "complete_until_ms", (json_int_t)chain->collected_ms, "breaks",
+                     (json_int_t)chain->breaks, "departed", chain->departed);
+}
+
+void coverage_json(json_t *json, const struct checkpoint *head, const struct gap *gaps,
+                   size_t gap_count)
+{
+    const struct chain *slowest = slowest_chain(head);
+    json_t *chains = exit_if_null(json_array()), *list = exit_if_null(json_array());
+    for (uint32_t i = 0; i < head->chain_count; i++)
+        json_array_append_new(chains, exit_if_null(chain_json(&head->chains[i])));
+    for (size_t i = 0; i < gap_count; i++)
+        json_array_append_new(list, gap_json(&gaps[i]));
+    json_object_update_new(
+        json, exit_if_null(json_pack(
+                  "{s:I, s:I, s:I, s:I, s:o, s:o}", "complete_until_ms",
+                  (json_int_t)(slowest != NULL ? slowest->collected_ms : 0), "expired_until_ms",
+                  (json_int_t)head->expired_ms, "retention_s", (json_int_t)head->retention_s,
+                  "breaks", (json_int_t)archive_breaks(head), "gaps", list, "shards", chains)));
+}
+
+static void recency_print(const struct checkpoint *head)
+{
+    const struct chain *slowest = slowest_chain(head);
+    struct utc_text time;
+    struct small_text period;
+    if (head->first_volume > 1)
+        print_wrapped(stdout, 0, 2,
+                      "The retention period of %s has removed what was collected before %s UTC.",
+                      period_text(head->retention_s, &period), utc_text(head->expired_ms, &time));
+    if (slowest == NULL)
+        puts("Nothing has been collected yet.");
+    else if (slowest->collected_ms == 0)
+        print_wrapped(stdout, 0, 2,
+                      "The archive is incomplete: it has not caught up with node %s yet.",
+                      slowest->node);
+    else if (slowest->collected_ms + 60000 < head->time_ms)
+        print_wrapped(stdout, 0, 2,
+                      "The archive is up to date only as of %s UTC; node %s is behind.",
+                      utc_text(slowest->collected_ms, &time), slowest->node);
+    else
+        printf("The archive is up to date as of %s UTC.\n", utc_text(slowest->collected_ms, &time));
+}
+
+static void chain_print(const struct checkpoint *head, const struct chain *chain)
+{
+    struct utc_text time;
+    if (chain->breaks > 0)
+        print_wrapped(stdout, 0, 2,
+                      "The chain of node %s, shard %u has been broken %" PRIu32 " time%s.",
+                      chain->node, chain->shard, chain->breaks, plural(chain->breaks));
+    if (!chain->departed || (chain->collected_ms != 0 && chain->collected_ms < head->expired_ms))
+        return;
+    if (chain->collected_ms == 0)
+        print_wrapped(stdout, 0, 2, "Node %s has left the cluster before shard %u was collected.",
+                      chain->node, chain->shard);
+    else
+        print_wrapped(stdout, 0, 2,
+                      "Node %s has left the cluster; shard %u was collected until %s UTC.",
+                      chain->node, chain->shard, utc_text(chain->collected_ms, &time));
+}
+
+void coverage_print(const struct checkpoint *head, const struct gap *gaps, size_t gap_count,
+                    size_t shown_max)
+{
+    struct gap_text text;
+    recency_print(head);
+    for (uint32_t i = 0; i < head->chain_count; i++)
+        chain_print(head, &head->chains[i]);
+    if (gap_count == 0)
+        puts("No gap was found.");
+    else
+        printf("Entries may be missing in %zu gap%s:\n", gap_count, plural(gap_count));
+    for (size_t i = 0; i < kho_min(gap_count, shown_max); i++)
+        print_wrapped(stdout, (size_t)printf("  "), 4, "%s", gap_describe(&gaps[i], &text));
+    if (gap_count > shown_max)
+        printf("  and %zu more, which --json lists\n", gap_count - shown_max);
+}
+
+int report_unreadable_archive(const char *dir, int status)
+{
+    struct path path;
+    if (status == -ENOENT && access(archive_path(dir, "maps", &path), F_OK) != 0 &&
+        access(archive_path(dir, "head", &path), F_OK) != 0)
+        return report_error(
+            status, "%s is not an audit archive; 'kho audit collect %s' creates one", dir, dir);
+    if (status == -ENOENT || status == KHO_ECHECKSUM || status == KHO_EUNSIGNED)
+        return report_error(KHO_ECHECKSUM,
+                            "the file 'head' or 'maps' in %s is missing or has been changed; "
+                            "restore the archive from a copy",
+                            dir);
+    return report_error(status, "cannot read the archive %s: %s", dir, kho_strerror(status));
+}

@@ -1,0 +1,375 @@
+/* who.c: the commands `kho audit who` and `kho audit events`, which print the results of search.c.
+ *
+ * Every text in an entry comes from a node, and is escaped. If a volume cannot be read, the other
+ * results are printed, and the command fails. */
+#include <inttypes.h>
+#include <time.h>
+
+#include <base/units.h>
+
+#include "client/cli/audit/archive/search.h"
+#include "client/cli/audit/commands.h"
+#include "client/cli/audit/report.h"
+#include "client/cli/util/input.h"
+#include "client/cli/util/print.h"
+
+enum { GAPS_SHOWN_MAX = 5, FINGERPRINT_DIGITS = 18 };
+
+/* --- The fields of an access ------------------------------------------------------------------ */
+
+struct sender {
+    char *name, *purpose; /* escaped; empty if there is none */
+    const char *role;
+    char certificate[2 * KHO_FINGERPRINT_SIZE + 1];
+};
+
+static struct sender sender_of(const struct access *access)
+{
+    struct audit_client client = {0};
+    struct sender sender = {0};
+    if (access->client != NULL)
+        audit_client_decode(access->client->data, &client);
+    if (client.purpose[0] == '\0' && client.purpose_id != 0)
+        snprintf(client.purpose, sizeof client.purpose, "#%016" PRIx64, client.purpose_id);
+    sender.name = node_text_escape(client.name, strlen(client.name));
+    sender.purpose = node_text_escape(client.purpose, strlen(client.purpose));
+    sender.role = kho_role_name(client.role);
+    if (client.role != KHO_ROLE_NONE)
+        hex_encode(client.fingerprint, sizeof client.fingerprint, sender.certificate);
+    return sender;
+}
+
+static void sender_fini(struct sender *sender)
+{
+    free(sender->name);
+    free(sender->purpose);
+}
+
+static const char *action_name(const struct access *access)
+{
+#define ACTION_NAME(name, text) [AUDIT_ACTION_##name] = text,
+    static const char *const names[AUDIT_ACTION_END] = {AUDIT_ACTIONS(ACTION_NAME)};
+#undef ACTION_NAME
+    return names[access->action];
+}
+
+static const char *outcome_name(const struct access *access)
+{
+    static const char *const names[AUDIT_OUTCOME_END] = {"unknown", "ok", "absent", "denied",
+                                                         "failed"};
+    return names[access->outcome < AUDIT_OUTCOME_END ? access->outcome : 0];
+}
+
+static const char *fingerprint_text(const struct access *access, struct small_text *text)
+{
+    snprintf(text->text, sizeof text->text, "%016" PRIx64 "%02x", access->fingerprint.high,
+             access->fingerprint.low);
+    return access->kind == AUDIT_KEYS ? text->text : "-";
+}
+
+/* Returns the names of the nodes that have logged an access, each once. */
+static json_t *nodes_json(const struct search *search, const struct access *access)
+{
+    json_t *nodes = exit_if_null(json_array());
+    for (size_t i = 0; i < access->source_count; i++) {
+        const char *name = search->head.chains[access->sources[i].chain].node;
+        size_t first = 0;
+        while (strcmp(search->head.chains[access->sources[first].chain].node, name) != 0)
+            first++;
+        if (first == i)
+            json_array_append_new(nodes, exit_if_null(json_string(name)));
+    }
+    return nodes;
+}
+
+/* --- Output ----------------------------------------------------------------------------------- */
+
+static json_t *details_json(const struct access *access)
+{
+    struct small_text fingerprint, version;
+    if (access->kind == AUDIT_EVENT) {
+        char *text = node_text_escape(access->text->data, access->text->len);
+        json_t *json = json_pack("{s:s}", "text", text);
+        free(text);
+        return json;
+    }
+    bool has_key = access->kind == AUDIT_KEYS;
+    return json_pack(
+        "{s:s, s:I, s:s*, s:s*, s:b}", "outcome", outcome_name(access), "collection_id",
+        (json_int_t)access->collection, "fingerprint",
+        has_key ? fingerprint_text(access, &fingerprint) : NULL, "version",
+        has_key && action_stores(access->action) ? version_text(access->version, &version) : NULL,
+        "uncertain", access->uncertain);
+}
+
+static json_t *access_json(const struct search *search, const struct access *access)
+{
+    struct sender sender = sender_of(access);
+    struct utc_text time;
+    json_t *json = exit_if_null(
+        json_pack("{s:s, s:I, s:I, s:s, s:s, s:s, s:s, s:s, s:o, s:I, s:b}", "time",
+                  utc_text(access->time_ms, &time), "time_ms", (json_int_t)access->time_ms,
+                  "until_ms", (json_int_t)access->until_ms, "service", sender.name, "role",
+                  sender.role, "certificate", sender.certificate, "purpose", sender.purpose,
+                  "action", action_name(access), "nodes", nodes_json(search, access), "entries",
+                  (json_int_t)access->entries, "unverified", access->unverified));
+    json_object_update_new(json, exit_if_null(details_json(access)));
+    sender_fini(&sender);
+    return json;
+}
+
+static void result_print_json(const struct search *search)
+{
+    json_t *list = exit_if_null(json_array());
+    for (size_t i = 0; i < search->access_count; i++)
+        json_array_append_new(list, access_json(search, &search->accesses[i]));
+    json_t *json = exit_if_null(json_pack("{s:o}", search->events ? "events" : "accesses", list));
+    coverage_json(json, &search->head, search->gaps, search->gap_count);
+    print_json_result(json, true);
+}
+
+static const char *or_dash(const char *text)
+{
+    return text[0] != '\0' ? text : "-";
+}
+
+static void access_print(const struct access *access, const int widths[2], bool group)
+{
+    struct sender sender = sender_of(access);
+    struct utc_text time;
+    struct small_text fingerprint;
+    printf("%s  ", utc_text(access->time_ms, &time));
+    if (group)
+        printf("%-*s  ", FINGERPRINT_DIGITS, fingerprint_text(access, &fingerprint));
+    printf("%-*s  %-7s  %-*s  %-7s  %s", widths[0], or_dash(sender.name), sender.role, widths[1],
+           or_dash(sender.purpose), action_name(access), outcome_name(access));
+    if (access->until_ms - access->time_ms >= 5000)
+        printf(" (until %s)", utc_text(access->until_ms, &time));
+    printf("%s%s\n", access->uncertain ? " (uncertain)" : "",
+           access->unverified ? " (unverified)" : "");
+    sender_fini(&sender);
+}
+
+/* A `struct table` would be split if it is wide, which would tear the lines of an access apart. */
+static void accesses_print(const struct search *search, bool group)
+{
+    int widths[2] = {sizeof "SERVICE" - 1, sizeof "PURPOSE" - 1};
+    for (size_t i = 0; i < search->access_count; i++) {
+        struct sender sender = sender_of(&search->accesses[i]);
+        widths[0] = (int)kho_max((size_t)widths[0], strlen(sender.name));
+        widths[1] = (int)kho_max((size_t)widths[1], strlen(sender.purpose));
+        sender_fini(&sender);
+    }
+    printf("%-19s  ", "TIME (UTC)");
+    if (group)
+        printf("%-*s  ", FINGERPRINT_DIGITS, "KEY FINGERPRINT");
+    printf("%-*s  ROLE     %-*s  ACTION   OUTCOME\n", widths[0], "SERVICE", widths[1], "PURPOSE");
+    for (size_t i = 0; i < search->access_count; i++)
+        access_print(&search->accesses[i], widths, group);
+}
+
+static void event_print(const struct search *search, const struct access *event)
+{
+    struct sender sender = sender_of(event);
+    struct utc_text time;
+    char *text = node_text_escape(event->text->data, event->text->len);
+    json_t *nodes = nodes_json(search, event);
+    printf("%s  %-7s  ", utc_text(event->time_ms, &time), action_name(event));
+    if (sender.name[0] != '\0')
+        printf("%s %s, ", sender.role, sender.name);
+    printf("on node%s", plural(json_array_size(nodes)));
+    for (size_t i = 0; i < json_array_size(nodes); i++)
+        printf(" %s", json_string_value(json_array_get(nodes, i)));
+    puts(event->unverified ? " (unverified)" : "");
+    print_wrapped(stdout, (size_t)printf("    "), 4, "%s", text);
+    json_decref(nodes);
+    free(text);
+    sender_fini(&sender);
+}
+
+static void result_print(const struct search *search, bool group)
+{
+    if (search->access_count == 0)
+        puts(search->events ? "No event was found." : "No access was found.");
+    else if (!search->events)
+        accesses_print(search, group);
+    for (size_t i = 0; search->events && i < search->access_count; i++)
+        event_print(search, &search->accesses[i]);
+    putchar('\n');
+    coverage_print(&search->head, search->gaps, search->gap_count, GAPS_SHOWN_MAX);
+}
+
+/* --- The commands ----------------------------------------------------------------------------- */
+
+/* Parses a time in UTC, or a duration before now. With `last`, a date or a time stands for its last
+ * millisecond. Returns false after printing an error. */
+static bool time_option(const struct args *args, const char *name, bool last, uint64_t *ret_ms)
+{
+    static const struct {
+        const char *format;
+        uint32_t length_ms;
+    } forms[] = {{"%Y-%m-%d", 86400000}, {"%Y-%m-%d %H:%M", 60000}, {"%Y-%m-%d %H:%M:%S", 1000}};
+    const char *text = args_text(args, name);
+    uint64_t ago_ms, now_ms = (uint64_t)time(NULL) * 1000;
+    if (text == NULL)
+        return true;
+    if (units_parse_duration(text, &ago_ms)) {
+        *ret_ms = now_ms - kho_min(ago_ms, now_ms);
+        return true;
+    }
+    for (size_t i = 0; i < KHO_COUNT_OF(forms); i++) {
+        struct tm fields = {0};
+        const char *end = strptime(text, forms[i].format, &fields);
+        int day = fields.tm_mday; /* timegm() moves a day that the month lacks into the next one */
+        time_t seconds = end != NULL && *end == '\0' ? timegm(&fields) : -1;
+        if (seconds >= 0 && fields.tm_mday == day) {
+            *ret_ms = (uint64_t)seconds * 1000 + (last ? forms[i].length_ms - 1 : 0);
+            return true;
+        }
+    }
+    report_message("--%s takes a time in UTC such as 2026-01-31 or '2026-01-31 12:00', or an age "
+                   "such as 7d, not '%s'",
+                   name, text);
+    return false;
+}
+
+/* Adds the key or the group of the command line to the search. Returns an exit code. */
+static int targets_add(struct search *search, const struct args *args)
+{
+    const char *collection = args->words[1], *group = args_text(args, "group");
+    const char *argument = group != NULL ? group : args->words[2];
+    uint8_t uuid[UUID_SIZE];
+    struct input key;
+    int code = input_key(args, argument, &key);
+    if (code != EXIT_OK)
+        return code;
+    int status =
+        search_add(search, collection, (struct crypto_bytes){key.bytes, key.len}, group != NULL);
+    input_fini(&key);
+    /* Without the cluster, it is unknown whether a UUID was stored as bytes or as text. */
+    if (status == 0 && !args_flag(args, "literal") && !args_flag(args, "escaped") &&
+        uuid_parse(argument, uuid))
+        status = search_add(search, collection,
+                            (struct crypto_bytes){(const uint8_t *)argument, strlen(argument)},
+                            group != NULL);
+    if (status == KHO_EMODE)
+        return report_error(status,
+                            "the collection %s has no separator, so it has no groups; give "
+                            "a KEY instead of --group",
+                            collection);
+    if (status != 0)
+        return report_error(status,
+                            "no map in the archive has a collection named %s; 'kho audit "
+                            "events' shows when collections were created",
+                            collection);
+    return EXIT_OK;
+}
+
+static int search_report(struct search *search, const struct args *args)
+{
+    search_run(search);
+    if (args_flag(args, "json"))
+        result_print_json(search);
+    else
+        result_print(search, !search->events && args_flag(args, "group"));
+    if (search->damaged_volumes == 0)
+        return EXIT_OK;
+    fflush(stdout);
+    return report_error(KHO_ECHECKSUM,
+                        "parts of the archive are missing or unreadable, so this answer may be "
+                        "incomplete; run 'kho audit verify %s'",
+                        args->words[0]);
+}
+
+static int search_command(const struct args *args, bool events)
+{
+    struct period period = {0, UINT64_MAX};
+    struct search search;
+    if (!time_option(args, "since", false, &period.from_ms) ||
+        !time_option(args, "until", true, &period.until_ms))
+        return EXIT_USAGE;
+    if (period.from_ms > period.until_ms)
+        return report_error(CLI_EUSAGE, "--since is later than --until");
+    int status = search_open(&search, args->words[0]);
+    int code = status != 0 ? report_unreadable_archive(args->words[0], status) : EXIT_OK;
+    search.period = period;
+    search.events = events;
+    if (code == EXIT_OK && !events)
+        code = targets_add(&search, args);
+    if (code == EXIT_OK)
+        code = search_report(&search, args);
+    search_fini(&search);
+    return code;
+}
+
+static int who_run(const struct args *args)
+{
+    if (args_flag(args, "group") == (args->word_count == 3))
+        return report_error(CLI_EUSAGE, "give either a KEY or --group KEY");
+    return search_command(args, false);
+}
+
+static int events_run(const struct args *args)
+{
+    return search_command(args, true);
+}
+
+#define PERIOD_OPTIONS                                                                             \
+    {"since", "WHEN", "Start at this date or time in UTC, or this long ago, such as 7d."},         \
+    {                                                                                              \
+        "until", "WHEN", "End with this date or time in UTC, or this long ago."                    \
+    }
+
+static const struct option_spec who_options[] = {
+    {"group", "KEY", "Show all keys that equal KEY up to the collection's separator."},
+    PERIOD_OPTIONS,
+    {"escaped", NULL, "Read keys exactly as kho prints them: %XX stands for one byte."},
+    {"literal", NULL, "Read keys as text, even if they look like UUIDs."},
+    {NULL, NULL, NULL},
+};
+
+const struct command command_audit_who = {
+    .words = "audit who",
+    .arguments = "DIR COLLECTION [KEY]",
+    .summary = "Show who has accessed a record, when and why.",
+    .details =
+        "Searches the archive of 'kho audit collect', and needs neither a cluster nor a "
+        "certificate. COLLECTION may be a former name, or that of a dropped collection. The "
+        "entries of the replicas are merged into one line per access. The actions are:\n"
+        "read, stat\tThe value, or only the header, was read.\n"
+        "probe, prepare\tOnly the version was looked up, which shows whether the key exists.\n"
+        "put, delete, erase\tThe record was written, deleted or erased.\n"
+        "copy\tA repair or a reader copied the record to a replica.\n"
+        "list, export, changes\tA listing without or with values, or the change feed, covered the "
+        "key's position, whether or not the key existed.\n\n"
+        "With --group, a line is marked as uncertain if it may concern another group. The last "
+        "lines say how recent the archive is, and which gaps it has in the period. The command "
+        "checks no signatures, so run 'kho audit verify' before you rely on its answer.",
+    .examples = "kho audit who /var/lib/kho-audit people 001099012345\n"
+                "kho audit who /var/lib/kho-audit people --group 001099012345 --since 30d",
+    .options = who_options,
+    .words_min = 2,
+    .words_max = 3,
+    .run = who_run,
+};
+
+static const struct option_spec events_options[] = {PERIOD_OPTIONS, {NULL, NULL, NULL}};
+
+const struct command command_audit_events = {
+    .words = "audit events",
+    .arguments = "DIR",
+    .summary = "Show map changes, denials and admins' requests.",
+    .details =
+        "Lists the events in the archive of 'kho audit collect', and needs neither a cluster "
+        "nor a certificate. The kinds are:\n"
+        "map\tThe cluster map has changed, for example by a new grant.\n"
+        "admin\tAn admin has sent another request that changes something.\n"
+        "denied\tA connection or a request was refused. Nodes log a sample, and count the "
+        "rest.\n"
+        "note\tSomething has happened to the log itself, such as a restart.",
+    .examples = "kho audit events /var/lib/kho-audit --since 2026-01-01 --until 2026-01-31",
+    .options = events_options,
+    .words_min = 1,
+    .words_max = 1,
+    .run = events_run,
+};

@@ -1,0 +1,202 @@
+"""The commands of the auditing guide show who has accessed a record, even through one replica only.
+Nothing audited is served while the logs are full, and no change to a log or to the archive goes
+unnoticed."""
+
+import ctypes
+import glob
+import os
+import resource
+import shutil
+import socket
+import struct
+
+from certs import tls_context
+from guide import Site, blocks
+from harness import KHO, Program, check, connect, done, hello, path, receive, run, say, wait_for
+from members import Member, free_ports
+
+PROBE, READ, EAUDIT = 1, 6, -1092
+KEY, VALUE = "001099012345/id", "An-" + os.urandom(8).hex()
+AUDITOR = "pki/auditor/main"
+
+
+class Hash128(ctypes.Structure):
+    _fields_ = [("low", ctypes.c_uint64), ("high", ctypes.c_uint64)]
+
+
+xxhash = ctypes.CDLL("libxxhash.so.0")
+xxh64, xxh128 = xxhash.XXH3_64bits_withSeed, xxhash.XXH3_128bits_withSeed
+xxh64.restype, xxh128.restype = ctypes.c_uint64, Hash128
+xxh64.argtypes = xxh128.argtypes = [ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64]
+
+
+class Replica:
+    """Sends requests about KEY to one node, as a service that ignores the quorum protocol."""
+
+    def __init__(self, node, service):
+        site.kho("cluster", "map", "--export", path("current.map"))
+        with open(path("current.map"), "rb") as file:
+            self.map = file.read()
+        os.remove(path("current.map"))
+        seed, partitions, nodes = struct.unpack_from("<QI4xH", self.map, 48)
+        self.collection = struct.unpack_from("<I", self.map, 128 + 192 * nodes + 64)[0]
+        whole, group = (xxh128(struct.pack("<I", self.collection) + key, 4 + len(key), seed)
+                        for key in (KEY.encode(), KEY.split("/")[0].encode()))
+        self.partition = group.low % partitions
+        self.hash = struct.pack("<QQ", whole.low, group.high >> 48 << 48 | whole.high % (1 << 48))
+        self.socket = tls_context(path("pki", "service", service)).wrap_socket(
+            connect(int(node.address.split(":")[1])))
+        self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        self.socket.sendall(hello())
+        receive(self.socket, 128)
+
+    def send(self, kind, count, body):
+        """Returns the status and the body of the response (include/proto/wire.h)."""
+        start = struct.pack("<IBBH", 64 + len(body), kind, 0, count)
+        rest = struct.pack("<Q16s16s8x", 1, self.map[24:40], self.map[8:24])
+        checksum = xxh64(body, len(body), xxh64(start + rest, 56, 0))
+        self.socket.sendall(start + struct.pack("<Q", checksum) + rest + body)
+        while True:
+            length, answered, status = struct.unpack("<IB51xi4x", receive(self.socket, 64))
+            response = receive(self.socket, length - 64)
+            if answered == kind:
+                return status, response
+
+    def probe(self, count=1, other=False):
+        entry = struct.pack("<II16s", self.collection, self.partition, b"x" * 16 if other else self.hash)
+        return self.send(PROBE, count, entry * count)[0]
+
+    def read(self):
+        entry = struct.pack("<IHHI4x16s", self.collection, len(KEY), 0, self.partition, self.hash)
+        return self.send(READ, 1, entry + KEY.encode())[1]
+
+
+def collect(archive="audit", **options):
+    return site.kho("audit", "collect", archive, "--once", certs=AUDITOR, **options)
+
+
+def verify(archive="audit", **options):
+    return run(KHO, "audit", "verify", archive, "--ca", "pki/ca.pem", "--json", **options).json()
+
+
+def who(*args, collection="people"):
+    return run(KHO, "audit", "who", "audit", collection, *(args or (KEY,)), "--json").json()
+
+
+def summary(answer):
+    return [(row["service"], row["purpose"], row["action"], row["outcome"]) for row in answer["accesses"]]
+
+
+def collector():
+    return Program(KHO, "--cluster", site.seeds, "audit", "collect", "audit", "--certs", AUDITOR)
+
+
+site = Site()
+site.follow(blocks("security.md", "Create a secured cluster")[0], certs=None)
+for node in site.nodes:
+    node.options = "--certs", path("pki", "node", node.name), "--audit-max", "1M"
+    node.start()
+site.follow(blocks("security.md", "Create a secured cluster")[2], certs=None)
+site.kho("collection", "create", "people", "--separator", "/")
+run(KHO, "cert", "issue", "service", "civil", "reader", "prober", "outsider", "--ca", "pki")
+for service, rights in ("civil", "write,list"), ("reader", "read"), ("prober", "read"):
+    site.kho("grant", "add", service, "people", rights, "--purpose", service + "-work", "--until", "1d")
+
+say("only an auditor collects")
+site.follow("".join(blocks("audit.md", "Set up an auditor")[:3]))
+site.kho("audit", "collect", "stolen", "--once", expect=10)
+check(not os.path.exists(path("stolen")), "an admin gets no archive")
+
+say("each access appears once, also one that goes to a single replica")
+running = collector()
+site.kho("put", "people", KEY, VALUE, certs="pki/service/civil")
+site.kho("get", "people", KEY, certs="pki/service/civil")
+check(VALUE.encode() in Replica(site.nodes[1], "reader").read(), "one replica serves the value")
+check(Replica(site.nodes[2], "prober").probe() == 0, "one replica answers the probe")
+check(VALUE.encode() not in Replica(site.nodes[0], "outsider").read(), "the outsider gets nothing")
+site.kho("put", "people", "001099012345/tax", "1", certs="pki/service/civil")
+site.kho("put", "people", "001099099999/id", "Binh", certs="pki/service/civil")
+site.kho("ls", "people", "--group", "001099012345", certs="pki/service/civil")
+wait_for("the collector to archive the listing", lambda: "list" in [row[2] for row in summary(who())])
+check("another 'kho audit collect'" in collect(expect=6).text, "the archive is locked")
+running.process.kill()
+running.wait(expect=-9)
+collect()
+answer = who()
+for access, nodes in ((("civil", "civil-work", "put", "ok"), None),
+                      (("reader", "reader-work", "read", "ok"), ["b"]),
+                      (("prober", "prober-work", "probe", "ok"), ["c"]),
+                      (("outsider", "", "read", "denied"), ["a"])):
+    check(summary(answer).count(access) == 1, "%s is in %s" % (access, summary(answer)))
+    found = answer["accesses"][summary(answer).index(access)]["nodes"]
+    check(found == nodes if nodes else len(found) >= 2, "%s was logged by %s" % (access, found))
+check(("civil", "civil-work", "read", "ok") in summary(answer), "the get is there")
+check(answer["gaps"] == [] and answer["complete_until_ms"] > 0, "the archive is complete")
+table, group = (site.follow(block) for block in blocks("audit.md", "Who has looked at a record?"))
+check("prober-work" in table.text and "up to date" in table.text, "the table: %s" % table)
+check([row[2] for row in summary(group.json())].count("put") == 2, "the group has two records")
+check(who(KEY, "--until", "2001-01-01")["accesses"] == [], "the period is applied")
+events = site.follow(*blocks("audit.md", "What have the admins done?")).text
+check("admin lan" in events and "reader" in events, "the grants are events: " + events)
+
+say("nothing audited is served while the logs are full")
+for node in site.nodes:
+    replica = Replica(node, "reader")
+    for count in 4000, 300, 20, 1:
+        check(any(replica.probe(count, other=True) == EAUDIT for _ in range(5000)), "the log fills up")
+    check(VALUE.encode() not in replica.read(), "node %s does not serve the value" % node.name)
+refused = site.kho("get", "people", KEY, "--json", "--deadline", "300ms", certs="pki/service/reader",
+                   expect=3)
+check(refused.json()["code"] == "EAUDIT", "the client names the cause: %s" % refused)
+
+say("the collector outlasts a full disk, and then frees the logs")
+running = collector()
+resource.prlimit(running.process.pid, resource.RLIMIT_FSIZE, (200000, resource.RLIM_INFINITY))
+while b"retrying" not in running.process.stderr.readline():
+    check(running.running(), "the collector keeps running")
+resource.prlimit(running.process.pid, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY,) * 2)
+for node in site.nodes:
+    replica = Replica(node, "reader")
+    wait_for("node %s to serve again" % node.name, lambda: VALUE.encode() in replica.read())
+
+say("a renamed and then dropped collection is still found")
+site.kho("collection", "rename", "people", "citizens")
+wait_for("the new name", lambda: run(KHO, "audit", "who", "audit", "citizens", KEY, expect=None).code == 0)
+site.kho("collection", "drop", "citizens", "--yes")
+
+say("the running collector follows a new node")
+run(KHO, "cert", "issue", "node", "d", "--ca", "pki")
+added = Member("d", "127.0.0.1:%d" % free_ports(1)[0], options=("--certs", path("pki", "node", "d")))
+site.kho("node", "add", "d", added.start().address)
+wait_for("a block of d", lambda: any(shard["node"] == "d" and shard["last_block"] > 0
+                                     for shard in who()["shards"]))
+running.stop()
+collect()
+check(summary(who(collection="citizens")) == summary(who()) != [], "both names find the accesses")
+site.follow(*blocks("audit.md", "Is the archive genuine?"))
+check(verify()["gaps"] == [], "nothing was lost")
+
+say("a truncated archive names the block")
+shutil.copytree(path("audit"), path("copy"))
+last = sorted(glob.glob(path("copy", "*.log")))[-1]
+os.truncate(last, os.path.getsize(last) - 1)
+change = verify("copy", expect=5)["changes"][-1]
+blocks_of = {shard["node"]: shard["last_block"] for shard in who()["shards"]}
+check(change["block"] == blocks_of[change["node"]], "the last block is missing: %s" % change)
+
+say("a crash is a gap, and a node that deletes its log stays on record")
+site.nodes[0].kill()
+site.nodes[1].stop()
+for file in glob.glob(os.path.join(site.nodes[1].data, "shard-000", "audit-*")):
+    os.remove(file)
+for node in site.nodes[:2]:
+    node.start()
+check("node b, shard 0" in collect(expect=8).text, "the collector names the node")
+report = verify(expect=8)
+check({(gap["node"], gap["kind"]) for gap in report["gaps"]} == {("a", "crash"), ("b", "fork")}
+      and report["changes"] == [], "the gaps: %s" % report)
+site.kho("collection", "create", "later")
+collect(expect=8)
+events = run(KHO, "audit", "events", "audit", "--json").json()["events"]
+check(any("later" in event["text"] and "b" in event["nodes"] for event in events), "collection goes on")
+done()

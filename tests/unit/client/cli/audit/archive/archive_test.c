@@ -1,0 +1,428 @@
+/* archive_test.c: an archive survives crashes and write errors, and its verification tells a broken
+ * chain, a change and the retention period apart. */
+#include <errno.h>
+#include <signal.h>
+#include <sys/resource.h>
+#include <unistd.h>
+
+#include "client/cli/audit/archive/index.h"
+#include "client/cli/audit/archive/verification.h"
+#include "tests/lib/archive_site.h"
+#include "tests/lib/unit.h"
+
+#define DAY_MS UINT64_C(86400000)
+
+/* The size of each item that block_add() makes. */
+enum {
+    ITEM =
+        ITEM_HEADER + AUDIT_BLOCK_MIN + 2 * AUDIT_ENTRY_HEADER + AUDIT_CLIENT_SIZE + AUDIT_KEY_SIZE
+};
+
+static char dir[64];
+static struct site site;
+static struct verification found;
+
+static int setup(void **state)
+{
+    (void)state;
+    strcpy(dir, "/dev/shm/kho-archive-XXXXXX");
+    assert_non_null(mkdtemp(dir));
+    site_init(&site, dir, NULL);
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    verification_fini(&found);
+    found = (struct verification){0};
+    site_fini(&site);
+    site_remove(dir);
+    return 0;
+}
+
+static void block_make(uint32_t node)
+{
+    site_begin(&site, node);
+    site_key(&site, site_client(&site, "tax", "assessment"), AUDIT_ACTION_READ, SITE_PEOPLE,
+             "an/id");
+}
+
+static uint16_t block_add(uint32_t node)
+{
+    block_make(node);
+    return site_end(&site);
+}
+
+static void next_day(uint32_t retention_s)
+{
+    site.writer.now_ms += DAY_MS;
+    assert_int_equal(writer_expire(&site.writer, retention_s), 0);
+}
+
+/* Makes three volumes. Volume N has the blocks 3N - 2 to 3N of node b, and nothing else. */
+static void fill(void)
+{
+    for (int i = 0; i < 9; i++) {
+        if (i == 3 || i == 6)
+            next_day(0);
+        assert_int_equal(block_add(1), 0);
+    }
+    site_commit(&site);
+    assert_int_equal(site.writer.head.volume, 3);
+}
+
+/* Returns the number of changes. */
+static size_t verify(void)
+{
+    verification_fini(&found);
+    found = (struct verification){.dir = dir, .crypto = site.parties.admin};
+    assert_int_equal(verification_run(&found), 0);
+    return found.change_count;
+}
+
+static void assert_broken_at(uint64_t sequence)
+{
+    size_t i = 0, count = verify();
+    while (i < count && found.changes[i].node[0] == '\0')
+        i++;
+    assert_true(i < count);
+    assert_string_equal(found.changes[i].node, "b");
+    assert_int_equal(found.changes[i].shard, 0);
+    assert_int_equal(found.changes[i].sequence, sequence);
+}
+
+static void assert_only_change(const char *file)
+{
+    assert_int_equal(verify(), 1);
+    assert_string_equal(found.changes[0].file, file);
+}
+
+struct file {
+    struct path path;
+    size_t len;
+    uint8_t bytes[1 << 18];
+};
+
+static void load(struct file *file, const char *name)
+{
+    FILE *in = fopen(archive_path(dir, name, &file->path), "r");
+    assert_non_null(in);
+    file->len = fread(file->bytes, 1, sizeof file->bytes, in);
+    fclose(in);
+}
+
+static void save(const struct file *file)
+{
+    FILE *out = fopen(file->path.text, "w");
+    assert_non_null(out);
+    assert_int_equal(fwrite(file->bytes, 1, file->len, out), file->len);
+    assert_int_equal(fclose(out), 0);
+}
+
+static uint8_t *item_at(struct file *volume, size_t n)
+{
+    return volume->bytes + checkpoint_size((struct crypto_bytes){volume->bytes, volume->len}) +
+           n * ITEM;
+}
+
+static struct file file, saved;
+
+/* --- Changes ---------------------------------------------------------------------------------- */
+
+static void an_untouched_archive_is_valid(void **state)
+{
+    (void)state;
+    site_commit(&site);
+    assert_int_equal(verify(), 0);
+    fill();
+    assert_int_equal(verify(), 0);
+    assert_int_equal(found.blocks, 9);
+    assert_int_equal(found.gap_count, 0);
+    assert_string_equal(found.signer.name, "main");
+}
+
+static void a_change_of_any_byte_of_a_volume_is_found(void **state)
+{
+    (void)state;
+    assert_int_equal(block_add(1), 0);
+    site_commit(&site);
+    load(&file, "0000000001.log");
+    for (size_t i = 0; i < file.len; i++) {
+        file.bytes[i] ^= 1;
+        save(&file);
+        assert_true(verify() > 0);
+        file.bytes[i] ^= 1;
+    }
+}
+
+static void an_edited_block_is_named(void **state)
+{
+    (void)state;
+    fill();
+    load(&file, "0000000002.log");
+    item_at(&file, 1)[ITEM_HEADER + AUDIT_HEADER + AUDIT_ENTRY_HEADER] = 'm';
+    save(&file);
+    assert_broken_at(5);
+}
+
+static void a_dropped_block_is_named(void **state)
+{
+    (void)state;
+    fill();
+    load(&file, "0000000002.log");
+    memcpy(item_at(&file, 1), item_at(&file, 2), ITEM);
+    file.len -= ITEM;
+    save(&file);
+    assert_broken_at(5);
+}
+
+static void reordered_blocks_are_named(void **state)
+{
+    (void)state;
+    fill();
+    load(&file, "0000000001.log");
+    saved = file;
+    memcpy(item_at(&file, 0), item_at(&saved, 1), ITEM);
+    memcpy(item_at(&file, 1), item_at(&saved, 0), ITEM);
+    save(&file);
+    assert_broken_at(1);
+}
+
+static void a_truncated_end_is_named_even_after_more_is_collected(void **state)
+{
+    (void)state;
+    fill();
+    load(&file, "0000000003.log");
+    file.len -= 1;
+    save(&file);
+    assert_broken_at(9);
+    file.len -= 2 * ITEM - 1;
+    save(&file);
+    assert_broken_at(8);
+
+    assert_int_equal(site_reopen(&site), 0);
+    assert_true(site.writer.truncated);
+    assert_int_equal(block_add(1), 0);
+    site_commit(&site);
+    assert_broken_at(8);
+}
+
+static void each_removed_volume_is_named(void **state)
+{
+    (void)state;
+    fill();
+    for (uint32_t number = 1; number <= 3; number++) {
+        struct path name;
+        load(&file, volume_path("", number, &name) + 1);
+        assert_int_equal(unlink(file.path.text), 0);
+        assert_broken_at(3 * number - 2);
+        save(&file);
+    }
+    assert_int_equal(verify(), 0);
+}
+
+static void an_index_that_hides_an_entry_is_found_and_rebuilt(void **state)
+{
+    (void)state;
+    fill();
+    load(&saved, "0000000002.log");
+    load(&file, "0000000002.idx");
+    item_at(&saved, 1)[ITEM - CRYPTO_NODE_SIGNATURE_SIZE - AUDIT_KEY_SIZE] ^= 1; /* partition */
+    uint8_t *forged = index_build((struct crypto_bytes){saved.bytes, saved.len}, 2, &file.len);
+    memcpy(file.bytes, forged, file.len);
+    free(forged);
+    save(&file);
+    assert_only_change("0000000002.idx");
+    assert_int_equal(unlink(file.path.text), 0);
+    assert_only_change("0000000002.idx");
+    assert_int_equal(site_reopen(&site), 0);
+    assert_int_equal(verify(), 0);
+}
+
+/* The attacker even has the auditor's key. */
+static void a_block_with_another_key_needs_an_admins_map(void **state)
+{
+    struct fake_crypto other, service;
+    (void)state;
+    fake_crypto_init(&other, KHO_ROLE_NODE, "b", 2);
+    fake_crypto_init(&service, KHO_ROLE_SERVICE, "lan", 1);
+    site.parties.nodes[1] = &other.crypto;
+    assert_int_equal(block_add(1), FLAW_FORGED);
+
+    assert_int_equal(
+        crypto_node_key_id(&other.crypto, other.crypto.node_key, &site.nodes[1].key_id), 0);
+    site.parties.admin = &service.crypto;
+    site_map(&site);
+    assert_int_equal(block_add(1), 0);
+    site_commit(&site);
+    assert_broken_at(2);
+    assert_string_equal(found.changes[0].file, "maps");
+}
+
+static void the_head_and_the_maps_cannot_be_replaced(void **state)
+{
+    (void)state;
+    assert_int_equal(block_add(0), 0);
+    site_commit(&site);
+    load(&saved, "head");
+    fill();
+    load(&file, "head");
+
+    save(&saved);
+    assert_only_change("head");
+    assert_int_equal(site_reopen(&site), KHO_ECHECKSUM);
+    assert_int_equal(unlink(file.path.text), 0);
+    assert_int_equal(site_reopen(&site), -ENOENT);
+    save(&file);
+
+    load(&saved, "maps");
+    saved.bytes[KHO_MAP_HEADER] ^= 1;
+    save(&saved);
+    assert_true(verify() > 0);
+    assert_string_equal(found.changes[0].file, "maps");
+    saved.bytes[KHO_MAP_HEADER] ^= 1;
+    save(&saved);
+
+    assert_int_equal(site_reopen(&site), 0);
+    site.writer.crypto = site.parties.admin;
+    site_commit(&site);
+    assert_only_change("head");
+    assert_int_equal(site_reopen(&site), KHO_ESIGNATURE);
+}
+
+/* --- Flaws and retention ---------------------------------------------------------------------- */
+
+static void a_nodes_flaws_are_recorded_and_collection_goes_on(void **state)
+{
+    static const char *const kinds[] = {"late_start", "crash",  "hole",     "fork",
+                                        "fork",       "forged", "malformed"};
+    struct audit_header *next = &site.headers[1];
+    (void)state;
+    next->sequence = 10;
+    assert_int_equal(block_add(1), FLAW_LATE);
+    next->flags = AUDIT_BLOCK_GAP;
+    assert_int_equal(block_add(1), FLAW_CRASH);
+    next->sequence++;
+    assert_int_equal(block_add(1), FLAW_HOLE);
+    next->previous[0] ^= 1;
+    assert_int_equal(block_add(1), FLAW_FORK);
+    site_commit(&site);
+    next->sequence = 3;
+    assert_int_equal(block_add(1), FLAW_FORK);
+    assert_int_equal(site.writer.head.chains[1].committed, 2);
+    next->shard = 1;
+    assert_int_equal(block_add(1), FLAW_FORGED);
+    next->shard = 0;
+    block_make(1);
+    site.len--;
+    assert_int_equal(site_end(&site), FLAW_MALFORMED);
+    assert_int_equal(block_add(1), 0);
+    site_commit(&site);
+
+    assert_int_equal(verify(), 0);
+    assert_int_equal(found.gap_count, KHO_COUNT_OF(kinds));
+    for (size_t i = 0; i < KHO_COUNT_OF(kinds); i++)
+        assert_string_equal(gap_kind(&found.gaps[i]), kinds[i]);
+    assert_int_equal(found.gaps[2].expected, 12);
+
+    next_day(86400);
+    next_day(86400);
+    assert_int_equal(verify(), 0);
+    assert_int_equal(found.blocks, 0);
+    assert_int_equal(found.head.chains[1].breaks, 5);
+}
+
+static void retention_removes_only_old_volumes_and_is_no_change(void **state)
+{
+    struct path path;
+    (void)state;
+    fill();
+    assert_int_equal(writer_expire(&site.writer, 86401), 0);
+    assert_int_equal(site.writer.head.first_volume, 1);
+    assert_int_equal(writer_expire(&site.writer, 86400), 0);
+    assert_int_equal(access(volume_path(dir, 1, &path), F_OK), -1);
+    assert_int_equal(verify(), 0);
+    assert_int_equal(found.blocks, 6);
+    assert_int_equal(found.head.expired_ms, SITE_START_MS + DAY_MS);
+
+    assert_int_equal(unlink(volume_path(dir, 2, &path)), 0);
+    assert_only_change("0000000002.log");
+}
+
+/* --- Failures --------------------------------------------------------------------------------- */
+
+static void only_committed_blocks_are_acknowledged_and_kept(void **state)
+{
+    (void)state;
+    fill();
+    struct audit_header next = site.headers[1];
+    assert_int_equal(block_add(1), 0);
+    assert_int_equal(site.writer.head.chains[1].committed, 9);
+    assert_int_equal(verify(), 0);
+    assert_int_equal(site_reopen(&site), 0);
+    assert_int_equal(site.writer.head.chains[1].sequence, 9);
+    site.headers[1] = next;
+    assert_int_equal(block_add(1), 0);
+    site_commit(&site);
+    assert_int_equal(site.writer.head.chains[1].committed, 10);
+    assert_int_equal(verify(), 0);
+    assert_int_equal(found.blocks, 10);
+}
+
+/* A limit on the size of files makes the head, a block and the index fail in turn. */
+static void collection_resumes_after_any_write_has_failed(void **state)
+{
+    struct rlimit unlimited, limit;
+    const char *previous = NULL;
+    int problems = 0;
+    (void)state;
+    signal(SIGXFSZ, SIG_IGN);
+    assert_int_equal(getrlimit(RLIMIT_FSIZE, &unlimited), 0);
+    fill();
+    limit = unlimited;
+    for (limit.rlim_cur = 0; limit.rlim_cur < 6000; limit.rlim_cur += 300) {
+        site.writer.volume_max = limit.rlim_cur % 600 == 0 ? VOLUME_MAX : 1;
+        block_make(1);
+        struct item item = site_sign(&site);
+        assert_int_equal(setrlimit(RLIMIT_FSIZE, &limit), 0);
+        int status = writer_add_block(&site.writer, 1, &item);
+        status = status == 0 ? writer_commit(&site.writer) : status;
+        assert_int_equal(setrlimit(RLIMIT_FSIZE, &unlimited), 0);
+        if (status == 0)
+            continue;
+        problems += site.writer.problem != previous;
+        previous = site.writer.problem;
+        assert_int_equal(verify(), 0);
+        assert_int_equal(site_reopen(&site), 0);
+        assert_int_equal(writer_add_block(&site.writer, 1, &item), 0);
+        assert_int_equal(item.flaws, 0);
+        site_commit(&site);
+    }
+    assert_true(problems >= 3);
+    assert_int_equal(verify(), 0);
+    assert_int_equal(found.blocks, 29);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(an_untouched_archive_is_valid),
+        TEST(a_change_of_any_byte_of_a_volume_is_found),
+        TEST(an_edited_block_is_named),
+        TEST(a_dropped_block_is_named),
+        TEST(reordered_blocks_are_named),
+        TEST(a_truncated_end_is_named_even_after_more_is_collected),
+        TEST(each_removed_volume_is_named),
+        TEST(an_index_that_hides_an_entry_is_found_and_rebuilt),
+        TEST(a_block_with_another_key_needs_an_admins_map),
+        TEST(the_head_and_the_maps_cannot_be_replaced),
+        TEST(a_nodes_flaws_are_recorded_and_collection_goes_on),
+        TEST(retention_removes_only_old_volumes_and_is_no_change),
+        TEST(only_committed_blocks_are_acknowledged_and_kept),
+        TEST(collection_resumes_after_any_write_has_failed),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

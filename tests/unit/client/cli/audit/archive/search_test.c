@@ -1,0 +1,282 @@
+/* search_test.c: a search finds exactly the accesses to a key or a group, with and without an
+ * index, and merges the entries of the replicas. */
+#include <fcntl.h>
+#include <unistd.h>
+
+#include <proto/wire.h>
+
+#include "client/cli/audit/archive/search.h"
+#include "client/cli/audit/report.h"
+#include "tests/lib/archive_site.h"
+#include "tests/lib/unit.h"
+
+static char dir[64];
+static struct site site;
+static struct search search;
+static struct period period;
+
+static int setup(void **state)
+{
+    (void)state;
+    strcpy(dir, "/dev/shm/kho-search-XXXXXX");
+    assert_non_null(mkdtemp(dir));
+    site_init(&site, dir, NULL);
+    period = (struct period){0, UINT64_MAX};
+    return 0;
+}
+
+static int teardown(void **state)
+{
+    (void)state;
+    search_fini(&search);
+    search = (struct search){0};
+    site_fini(&site);
+    site_remove(dir);
+    return 0;
+}
+
+static void log_key(uint32_t node, const char *service, uint8_t action, uint32_t collection,
+                    const char *key)
+{
+    site.writer.now_ms++;
+    site_begin(&site, node);
+    site_client(&site, "bystander", "none");
+    site_key(&site, site_client(&site, service, "test"), action, collection, key);
+    site_end(&site);
+}
+
+static void log_range(const char *service, uint8_t action, uint32_t collection,
+                      struct audit_key first, struct audit_key last)
+{
+    site.writer.now_ms += 3000;
+    site_begin(&site, 0);
+    site_range(&site, site_client(&site, service, "test"), action, collection, first, last);
+    site_end(&site);
+}
+
+static void volume_end(void)
+{
+    site.writer.now_ms += 86400000;
+    assert_int_equal(writer_expire(&site.writer, 0), 0);
+}
+
+/* Returns the accesses as "SERVICE ACTION ENTRIES; ", with a '?' if they are uncertain. */
+static const char *who(const char *collection, const char *key, bool group)
+{
+#define ACTION_NAME(name, text) [AUDIT_ACTION_##name] = text,
+    static const char *const actions[] = {AUDIT_ACTIONS(ACTION_NAME)};
+    static char text[1024];
+    size_t len = 0;
+    site_commit(&site);
+    search_fini(&search);
+    assert_int_equal(search_open(&search, dir), 0);
+    search.period = period;
+    assert_int_equal(search_add(&search, collection,
+                                (struct crypto_bytes){(const uint8_t *)key, strlen(key)}, group),
+                     0);
+    search_run(&search);
+    text[0] = '\0';
+    for (size_t i = 0; i < search.access_count; i++) {
+        const struct access *access = &search.accesses[i];
+        len += (size_t)snprintf(text + len, sizeof text - len, "%s %s %u%s; ",
+                                (const char *)access->client->data, actions[access->action],
+                                (unsigned)access->entries, access->uncertain ? "?" : "");
+    }
+    return text;
+}
+
+/* Checks the answer from the last volume, and then from its index. */
+static void assert_who(const char *collection, const char *key, bool group, const char *expected)
+{
+    assert_string_equal(who(collection, key, group), expected);
+    volume_end();
+    assert_string_equal(who(collection, key, group), expected);
+    assert_int_equal(search.damaged_volumes, 0);
+}
+
+static void the_replicas_entries_are_merged_and_no_read_is_hidden(void **state)
+{
+    (void)state;
+    log_key(0, "civil", AUDIT_ACTION_PREPARE, SITE_PEOPLE, "an/id");
+    for (uint32_t i = 0; i < 2 * SITE_NODES; i++)
+        log_key(i % SITE_NODES, "civil", i < SITE_NODES ? AUDIT_ACTION_PREPARE : AUDIT_ACTION_PUT,
+                SITE_PEOPLE, "an/id");
+    log_key(0, "civil", AUDIT_ACTION_READ, SITE_PEOPLE, "an/id");
+    log_key(1, "civil", AUDIT_ACTION_PROBE, SITE_PEOPLE, "an/id");
+    log_key(1, "tax", AUDIT_ACTION_PROBE, SITE_PEOPLE, "an/id");
+    log_key(0, "tax", AUDIT_ACTION_READ, SITE_PEOPLE, "an/id");
+    log_key(2, "tax", AUDIT_ACTION_READ, SITE_PEOPLE, "an/id");
+    log_key(1, "tax", AUDIT_ACTION_PROBE, SITE_PEOPLE, "an/id");
+    log_key(2, "police", AUDIT_ACTION_PROBE, SITE_PEOPLE, "an/id");
+    log_key(0, "other", AUDIT_ACTION_READ, SITE_PEOPLE, "an/tax");
+    log_key(0, "other", AUDIT_ACTION_READ, SITE_CARS, "an/id");
+    site.writer.now_ms += 5000;
+    log_key(0, "police", AUDIT_ACTION_PROBE, SITE_PEOPLE, "an/id");
+    assert_who(
+        "people", "an/id", false,
+        "civil put 7; civil read 2; tax read 2; tax read 2; police probe 1; police probe 1; ");
+}
+
+static void a_denial_is_not_merged_with_a_served_request(void **state)
+{
+    struct audit_key key = site_locate(&site, SITE_NOTES, "x");
+    (void)state;
+    log_key(0, "tax", AUDIT_ACTION_READ, SITE_NOTES, "x");
+    key.outcome = AUDIT_DENIED;
+    site_begin(&site, 1);
+    site_located(&site, site_client(&site, "tax", "test"), AUDIT_ACTION_PROBE, SITE_NOTES, key);
+    site_end(&site);
+    assert_who("notes", "x", false, "tax read 1; tax probe 1; ");
+    assert_int_equal(search.accesses[1].outcome, AUDIT_DENIED);
+}
+
+/* Finds the key of another group in the partition of "an". */
+static void neighbour_find(uint32_t collection, char ret_key[32])
+{
+    uint16_t partition = site_locate(&site, collection, "an").partition;
+    for (unsigned i = 0; i == 0 || site_locate(&site, collection, ret_key).partition != partition;
+         i++)
+        snprintf(ret_key, 32, "%u/id", i);
+}
+
+static void a_probe_belongs_to_the_group_of_its_fingerprint(void **state)
+{
+    char neighbour[32];
+    (void)state;
+    neighbour_find(SITE_CARS, neighbour);
+    log_key(0, "early", AUDIT_ACTION_PROBE, SITE_CARS, "an/1");
+    log_key(0, "other", AUDIT_ACTION_PROBE, SITE_CARS, neighbour);
+    volume_end();
+    log_key(0, "tax", AUDIT_ACTION_READ, SITE_CARS, "an/1");
+    log_key(0, "tax", AUDIT_ACTION_READ, SITE_CARS, "an/2");
+    log_key(0, "other", AUDIT_ACTION_READ, SITE_CARS, neighbour);
+    log_key(0, "guess", AUDIT_ACTION_PROBE, SITE_CARS, "an/3");
+    assert_who("cars", "an", true, "early probe 1; tax read 1; tax read 1; guess probe 1?; ");
+
+    /* In a cas collection, the start of the fingerprint rules out other groups. */
+    neighbour_find(SITE_PEOPLE, neighbour);
+    log_key(0, "other", AUDIT_ACTION_PROBE, SITE_PEOPLE, neighbour);
+    log_key(0, "guess", AUDIT_ACTION_PROBE, SITE_PEOPLE, "an/3");
+    assert_who("people", "an/any", true, "guess probe 1?; ");
+    assert_int_equal(search_add(&search, "notes", (struct crypto_bytes){site.block, 1}, true),
+                     KHO_EMODE);
+}
+
+static void listings_count_if_they_covered_the_key(void **state)
+{
+    struct audit_key key = site_locate(&site, SITE_PEOPLE, "an/id");
+    struct audit_key start = {0}, end = {SITE_PARTITIONS - 1, 0, {UINT64_MAX, UINT8_MAX}, 0};
+    struct audit_key own = key, foreign = key, before, after;
+    (void)state;
+    key.group = 0;
+    before = after = key;
+    before.fingerprint.high--;
+    after.fingerprint.high++;
+    foreign.group ^= 1;
+    log_range("exact", AUDIT_ACTION_LIST, SITE_PEOPLE, key, key);
+    log_range("before", AUDIT_ACTION_LIST, SITE_PEOPLE, start, before);
+    log_range("after", AUDIT_ACTION_LIST, SITE_PEOPLE, after, end);
+    log_range("group", AUDIT_ACTION_LIST, SITE_PEOPLE, own, after);
+    log_range("foreign", AUDIT_ACTION_LIST, SITE_PEOPLE, foreign, after);
+    log_range("cars", AUDIT_ACTION_LIST, SITE_CARS, start, end);
+    log_range("repair", AUDIT_ACTION_EXPORT, KHO_ALL, start, end);
+    for (int i = 0; i < 100; i++)
+        log_range("mirror", AUDIT_ACTION_CHANGES, SITE_PEOPLE, start, end);
+    assert_who("people", "an/id", false,
+               "exact list 1; group list 1; repair export 1; mirror changes 100; ");
+    assert_string_equal(who("people", "an", true),
+                        "exact list 1?; before list 1?; after list 1?; group list 1; "
+                        "repair export 1; mirror changes 100; ");
+}
+
+static void a_name_stands_for_every_collection_that_had_it(void **state)
+{
+    struct audit_key end = {SITE_PARTITIONS - 1, 0, {UINT64_MAX, UINT8_MAX}, 0};
+    (void)state;
+    log_key(0, "first", AUDIT_ACTION_READ, SITE_NOTES, "x");
+    log_key(0, "second", AUDIT_ACTION_READ, SITE_CARS, "x");
+    log_range("repair", AUDIT_ACTION_EXPORT, KHO_ALL, (struct audit_key){0}, end);
+    site.collection_count--;
+    strcpy(site.collections[1].name, "notes");
+    site_map(&site);
+    assert_who("notes", "x", false, "first read 1; second read 1; repair export 1; ");
+    assert_who("cars", "x", false, "second read 1; repair export 1; ");
+    assert_int_equal(search_add(&search, "boats", (struct crypto_bytes){site.block, 1}, false),
+                     KHO_ENOCOLLECTION);
+}
+
+static void the_period_selects_accesses_and_gaps(void **state)
+{
+    (void)state;
+    log_key(0, "early", AUDIT_ACTION_READ, SITE_NOTES, "x");
+    volume_end();
+    period.from_ms = site.writer.now_ms + 1;
+    log_key(1, "inside", AUDIT_ACTION_READ, SITE_NOTES, "x");
+    period.until_ms = site.writer.now_ms;
+    log_key(1, "late", AUDIT_ACTION_READ, SITE_NOTES, "x");
+    volume_end();
+    site.headers[0].flags = site.headers[1].flags = AUDIT_BLOCK_GAP;
+    log_key(0, "late", AUDIT_ACTION_READ, SITE_NOTES, "x");
+    log_key(1, "late", AUDIT_ACTION_READ, SITE_NOTES, "x");
+    assert_who("notes", "x", false, "inside read 1; ");
+    assert_int_equal(search.gap_count, 1);
+    assert_string_equal(search.gaps[0].node, "a");
+}
+
+static void a_damaged_index_hides_nothing_and_a_missing_volume_is_reported(void **state)
+{
+    struct path path;
+    (void)state;
+    log_key(0, "tax", AUDIT_ACTION_READ, SITE_NOTES, "x");
+    volume_end();
+    int fd = open(index_path(dir, 1, &path), O_WRONLY);
+    assert_int_equal(pwrite(fd, "damage", 6, lseek(fd, -INDEX_ROW, SEEK_END)), 6);
+    close(fd);
+    assert_who("notes", "x", false, "tax read 1; ");
+    assert_int_equal(unlink(volume_path(dir, 1, &path)), 0);
+    assert_string_equal(who("notes", "x", false), "");
+    assert_int_equal(search.damaged_volumes, 1);
+}
+
+static void an_event_is_listed_once_and_can_be_escaped(void **state)
+{
+    static const uint8_t text[] = "\033[2J 100%\n\xff";
+    (void)state;
+    for (uint32_t node = 0; node < SITE_NODES; node++) {
+        site_begin(&site, node);
+        site_entry(&site,
+                   &(struct audit_entry){.kind = AUDIT_EVENT,
+                                         .action = AUDIT_ACTION_MAP,
+                                         .client = (uint16_t)node, /* there is no such client */
+                                         .body = text,
+                                         .body_len = sizeof text});
+        site_end(&site);
+    }
+    volume_end();
+    assert_int_equal(search_open(&search, dir), 0);
+    search.events = true;
+    search_run(&search);
+    assert_int_equal(search.access_count, 1);
+    assert_int_equal(search.accesses[0].source_count, SITE_NODES);
+    assert_null(search.accesses[0].client);
+    char *escaped = node_text_escape(search.accesses[0].text->data, search.accesses[0].text->len);
+    assert_string_equal(escaped, "%1B[2J 100%25%0A%FF%00");
+    free(escaped);
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        TEST(the_replicas_entries_are_merged_and_no_read_is_hidden),
+        TEST(a_denial_is_not_merged_with_a_served_request),
+        TEST(a_probe_belongs_to_the_group_of_its_fingerprint),
+        TEST(listings_count_if_they_covered_the_key),
+        TEST(a_name_stands_for_every_collection_that_had_it),
+        TEST(the_period_selects_accesses_and_gaps),
+        TEST(a_damaged_index_hides_nothing_and_a_missing_volume_is_reported),
+        TEST(an_event_is_listed_once_and_can_be_escaped),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
