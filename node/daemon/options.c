@@ -22,6 +22,7 @@
 #include "node/io/datadir.h"
 #include "node/io/logger.h"
 #include "node/io/sockets.h"
+#include "node/shard.h"
 
 enum kind {
     KIND_TEXT,
@@ -436,6 +437,8 @@ void options_shard(const struct options *options, uint32_t shards, struct shard_
     uint64_t memory = shard_memory(options, shards);
     ret_shard->memory_max = memory - kho_min(tls_memory(options, ret_shard->connections_max),
                                              memory - kho_min(memory, CORE_BYTES_MIN));
+    if (options->certs[0] != '\0')
+        ret_shard->memory_max = kho_max(ret_shard->memory_max, CORE_BYTES_MIN + SHARD_AUDIT_MEMORY);
     ret_shard->insecure = options->insecure != 0;
     ret_shard->encrypt_existing = options->encrypt_existing != 0;
     ret_shard->commits_max = (uint32_t)options->commits;

@@ -219,6 +219,8 @@ static void security_plan(const struct sim *sim, enum run_security security, str
     p->list_ppm = (uint32_t)kho_max(p->list_ppm, 20000);
     o->clients = p->clients + p->admins;
     o->certificates = true;
+    if (p->at_memory_limit)
+        o->memory_max += SHARD_AUDIT_MEMORY;
     o->level = p->security == RUN_SECURITY_ON ? KHO_SECURITY_ENFORCED : KHO_SECURITY_OFF;
 }
 
