@@ -37,8 +37,10 @@ foreach(name ${programs})
   add_test(NAME mutation.control.${name} COMMAND mutated_${name})
   set_tests_properties(mutation.control.${name} PROPERTIES LABELS "mutation;long" TIMEOUT 120)
 endforeach()
-target_sources(mutated_encrypted_store_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/store_rig.c
-  ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)
+foreach(name encrypted_store erased_store)
+  target_sources(mutated_${name}_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/store_rig.c
+    ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)
+endforeach()
 target_sources(mutated_audit_log_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)
 
 # Every mutation must be detected (its known seed is tried first), and unmutated runs must pass.

@@ -14,6 +14,8 @@ foreach(source ${KHO_SCENARIOS})
 endforeach()
 
 # These scenarios drive a store or an audit log on an in-memory disk instead.
-target_sources(scenario_encrypted_store_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/store_rig.c
-  ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)
+foreach(name encrypted_store erased_store)
+  target_sources(scenario_${name}_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/store_rig.c
+    ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)
+endforeach()
 target_sources(scenario_audit_log_test PRIVATE ${PROJECT_SOURCE_DIR}/tests/lib/node/memory_disk.c)

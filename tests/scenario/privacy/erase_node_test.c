@@ -1,0 +1,310 @@
+/* erase_node_test.c: what a node signs for an erasure, what the listing of a group reveals, and
+ * what a legal hold refuses (R14). The requests are hand-made, as an attacker's would be. */
+#include "tests/scenario/cas/cas_story.h"
+#include "tests/scenario/security/access_rig.h"
+
+struct scene {
+    struct story *s;
+    struct fake_crypto tax;
+    struct raw raw; /* of the service "tax" */
+};
+
+/* RECORDS has a separator. All keys share one partition, so that groups are mixed in it. */
+static void scene_begin(struct scene *scene, bool cas, uint32_t rights)
+{
+    struct cluster_options options = secured(KHO_SECURITY_ENFORCED);
+    options.has_separator = true;
+    options.cas[0] = cas;
+    options.partitions = 1;
+    options.clients = 3;
+    scene->s = story_begin(&options, 5);
+    story_grant(scene->s, "tax", RECORDS, rights);
+    story_run_ms(scene->s, 100);
+    fake_crypto_init(&scene->tax, KHO_ROLE_SERVICE, "tax", 0);
+    open_as(scene->s, &scene->raw, &scene->tax);
+}
+
+static void scene_end(struct scene *scene)
+{
+    raw_close(&scene->raw);
+    story_end(scene->s);
+}
+
+static struct version delete_key(struct story *s, const char *key)
+{
+    assert_int_equal(story_write(s, s->client, CLIENT_DEL, key, NULL, NULL, 0).status, 0);
+    story_flush(s);
+    return story_probe(s, 0, key).version;
+}
+
+static void set_hold(struct story *s, bool held)
+{
+    struct call_result call = {0};
+    struct kho_collection_info settings = {.name = "records", .held = held};
+    int submitted = submit_collection_set(&call, s->client, &settings, KHO_SET_HOLD, 0);
+    assert_int_equal(wait_status(s->client, &call, submitted), 0);
+    story_run_ms(s, 100);
+}
+
+/* --- Statements ------------------------------------------------------------------------------- */
+
+static struct message boundary_for(const struct story *s, const char *key, struct version tombstone)
+{
+    struct message m =
+        erase_of((struct erasure_request){.kind = ERASURE_BOUNDARY, .collection = RECORDS});
+    struct wire_probe_request at = locate(s, RECORDS, key);
+    erasure_key_encode(&(struct erasure_key){at.partition, at.hash, tombstone},
+                       add_entry(&m, ERASURE_KEY_SIZE));
+    return m;
+}
+
+/* Returns the statement that answers a request, and checks everything that binds it to that. */
+static struct erasure_statement statement_for(struct scene *scene, const struct message *m)
+{
+    const struct crypto *crypto = &scene->tax.crypto;
+    const struct node *node = &scene->s->nodes[0];
+    const struct map *map = first_map(scene->s->cluster);
+    struct erasure_statement statement;
+    uint8_t subject[CRYPTO_DIGEST_SIZE];
+    struct reply reply = ask(&scene->raw, m);
+    assert_int_equal(reply.header.status, 0);
+    assert_int_equal(reply.header.length, KHO_FRAME_HEADER + ERASURE_STATEMENT_SIZE);
+    assert_int_equal(erasure_statement_verify(crypto, reply.body, &statement), 0);
+    assert_int_equal(erasure_subject(crypto, m->body, m->len, subject), 0);
+    assert_memory_equal(statement.subject, subject, sizeof subject);
+    assert_memory_equal(statement.node_key, node->crypto->node_key, CRYPTO_NODE_KEY_SIZE);
+    assert_true(kho_id_equal(&statement.incarnation, &node->incarnation));
+    assert_true(statement.kind == m->body[0] && statement.epoch == map->epoch &&
+                statement.map_hash == map->hash);
+    return statement;
+}
+
+/* A node signs a boundary only for deleted keys, and its progress then reaches that boundary. */
+static void a_node_signs_what_is_true(void **state)
+{
+    struct scene scene;
+    (void)state;
+    scene_begin(&scene, false, KHO_RIGHT_ERASE);
+    struct message progress = erase_of((struct erasure_request){
+        .kind = ERASURE_PROGRESS, .collection = RECORDS, .challenge = {7}});
+    story_put(scene.s, "k", "secret");
+    story_flush(scene.s);
+    struct message m = boundary_for(scene.s, "k", story_probe(scene.s, 0, "k").version);
+    assert_int_equal(ask(&scene.raw, &m).header.status, KHO_ENOTDELETED);
+    assert_int_equal(statement_for(&scene, &progress).generation, 0);
+    m = boundary_for(scene.s, "k", delete_key(scene.s, "k"));
+    struct erasure_statement boundary = statement_for(&scene, &m);
+    assert_true(boundary.generation == 1 && boundary.due_ms != 0);
+    assert_true(statement_for(&scene, &progress).segment < boundary.segment);
+    story_run_ms(scene.s, 5000);
+    struct erasure_statement done = statement_for(&scene, &progress);
+    assert_true(done.generation == 1 && done.segment >= boundary.segment && done.due_ms == 0);
+    kho_store32(m.body + ERASURE_REQUEST_SIZE, 1); /* a partition that does not exist */
+    assert_int_equal(ask(&scene.raw, &m).header.status, KHO_EMALFORMED);
+    scene_end(&scene);
+}
+
+/* --- Groups ----------------------------------------------------------------------------------- */
+
+/* Checks an entry of the group "ann", and returns it. */
+static struct wire_list_entry check_entry(const uint8_t *at)
+{
+    struct wire_list_entry entry;
+    struct record record;
+    wire_list_entry_decode(at, &entry);
+    assert_true(record_decode_header(at + WIRE_LIST_ENTRY, entry.record_len, &record) > 0);
+    assert_int_equal(entry.record_len, record_prefix_size(&record));
+    assert_true(kho_id_is_zero(&record.hash));
+    assert_memory_equal(record.key, "ann", 3);
+    assert_true(record.key_len == 3 || record.key[3] == '/');
+    assert_int_equal(entry.state == WIRE_TOMBSTONE, record.key[record.key_len - 1] == 'x');
+    return entry;
+}
+
+/* Checks a page, and returns the number of its entries. The request gets the next cursor. */
+static uint32_t check_page(struct scene *scene, struct message *m, bool *ret_done)
+{
+    struct wire_list_header header;
+    struct wire_list_entry entry = {0};
+    struct reply reply;
+    uint32_t count = 0;
+    post(&scene->raw, m);
+    do {
+        reply = next_frame(&scene->raw);
+        assert_int_equal(reply.header.status, 0);
+        const uint8_t *at = reply.body + WIRE_LIST_HEADER;
+        for (uint32_t i = 0; i < reply.header.count; i++, count++) {
+            entry = check_entry(at);
+            at += WIRE_LIST_ENTRY + entry.record_len;
+        }
+    } while ((reply.header.flags & KHO_FRAME_MORE) != 0);
+    /* The cursor reveals only a fingerprint that the page has shown. */
+    wire_list_header_decode(reply.body, &header);
+    assert_int_equal(header.next_fingerprint.high, header.done ? 0 : entry.fingerprint.high);
+    kho_store32(m->body + 4, header.next_partition);
+    m->body[12] = header.next_fingerprint.low;
+    kho_store64(m->body + 16, header.next_fingerprint.high);
+    *ret_done = header.done;
+    return count;
+}
+
+/* In both modes and with any page size, a listing has the group's keys and nothing else. */
+static void a_group_reveals_only_its_keys(void **state)
+{
+    static const char *const keys[] = {"ann", "ann/a", "ann/b", "ann/x", "anna/a", "an/n", "bob/a"};
+    (void)state;
+    for (int cas = 0; cas < 2; cas++) {
+        struct scene scene;
+        scene_begin(&scene, cas, KHO_RIGHT_ERASE);
+        story_fill(scene.s, "other", 100);
+        for (size_t i = 0; i < KHO_COUNT_OF(keys); i++)
+            story_put(scene.s, keys[i], "secret");
+        delete_key(scene.s, "ann/x");
+        for (uint32_t limit = 0; limit < 4; limit++) {
+            struct message m = group_of(scene.s, RECORDS, "ann", limit);
+            uint32_t count = 0;
+            for (bool done = false; !done;)
+                count += check_page(&scene, &m, &done);
+            assert_int_equal(count, 4);
+        }
+        struct message m = group_of(scene.s, RECORDS, "ann/a", 0);
+        assert_int_equal(ask(&scene.raw, &m).header.status, KHO_EMALFORMED);
+        scene_end(&scene);
+    }
+}
+
+/* In a large partition, a page ends at a point that is no record's fingerprint. */
+static void a_long_listing_has_pages(void **state)
+{
+    struct scene scene;
+    struct wire_list_header header;
+    (void)state;
+    scene_begin(&scene, false, KHO_RIGHT_ERASE);
+    for (char prefix[] = "a"; prefix[0] < 'j'; prefix[0]++)
+        story_fill(scene.s, prefix, 500);
+    struct message m = group_of(scene.s, RECORDS, "ann", 0);
+    wire_list_header_decode(ask(&scene.raw, &m).body, &header);
+    assert_false(header.done);
+    assert_true(header.next_fingerprint.high != 0 && header.next_fingerprint.high << 8 == 0 &&
+                header.next_fingerprint.low == 0);
+    scene_end(&scene);
+}
+
+/* A record that cannot be read may belong to the group. The listing says so, but not which it is.
+ */
+static void an_unreadable_record_is_reported(void **state)
+{
+    static const uint8_t nothing[WIRE_LIST_ENTRY] = {[25] = WIRE_VALUE_UNKNOWN};
+    struct scene scene;
+    (void)state;
+    scene_begin(&scene, false, KHO_RIGHT_ERASE);
+    story_put(scene.s, "bob/a", "Qw3rTy9zXcV7");
+    story_flush(scene.s);
+    assert_true(damage_corrupt_bytes(&scene.s->sim, scene.s->nodes[0].disk, "Qw3rTy9zXcV7", 12));
+    struct message m = group_of(scene.s, RECORDS, "ann", 0);
+    for (int known = 0; known < 2; known++) {
+        struct reply reply = ask(&scene.raw, &m);
+        assert_int_equal(reply.header.count, 1);
+        assert_memory_equal(reply.body + WIRE_LIST_HEADER, nothing, sizeof nothing);
+    }
+    scene_end(&scene);
+}
+
+/* --- Legal holds ------------------------------------------------------------------------------ */
+
+static int write_status(struct scene *scene, struct record record)
+{
+    struct message m = {.type = WIRE_WRITE};
+    add_record(&m, record);
+    return status_of(ask(&scene->raw, &m), 0);
+}
+
+/* A hold protects live records, also those in flight, and lets new keys in. */
+static void a_hold_protects_records(void **state)
+{
+    struct scene scene;
+    (void)state;
+    scene_begin(&scene, false, KHO_RIGHTS_ALL);
+    struct story *s = scene.s;
+    story_put(s, "k", "evidence");
+    struct message boundary = boundary_for(s, "gone", delete_key(s, "gone"));
+    set_hold(s, true);
+    assert_int_equal(write_status(&scene, make_record(s, RECORDS, "k", "forged")), KHO_EHELD);
+    assert_int_equal(write_status(&scene, make_record(s, RECORDS, "k", NULL)), KHO_EHELD);
+    assert_int_equal(ask(&scene.raw, &boundary).header.status, KHO_EHELD);
+    struct message put = {.type = WIRE_WRITE}, overwrite = put;
+    add_record(&put, make_record(s, RECORDS, "gone", "new"));
+    add_record(&overwrite, make_record(s, RECORDS, "gone", "newer"));
+    post(&scene.raw, &put);
+    post(&scene.raw, &overwrite);
+    int first = status_of(next_reply(&scene.raw), 0), second = status_of(next_reply(&scene.raw), 0);
+    assert_true(first + second == KHO_EHELD && (first == 0 || second == 0));
+    assert_int_equal(status_of(ask(&scene.raw, &put), 0), 0); /* a retry */
+    story_expect(s, "k", "evidence");
+    set_hold(s, false);
+    assert_int_equal(write_status(&scene, make_record(s, RECORDS, "k", NULL)), 0);
+    statement_for(&scene, &boundary);
+    scene_end(&scene);
+}
+
+/* A service cannot pass a new value off as a rewrite. Its reads can still finish a write. */
+static void a_hold_allows_only_true_rewrites(void **state)
+{
+    struct scene scene;
+    uint8_t lineage[KHO_LINEAGE_SIZE];
+    (void)state;
+    scene_begin(&scene, true, KHO_RIGHTS_ALL);
+    struct story *s = scene.s;
+    assert_int_equal(write_item(s, 1, item_of("old")).status, 0);
+    leave_in_doubt(s, 1, item_of("evidence"), N0);
+    set_hold(s, true);
+    struct record forged = make_record(s, RECORDS, "k", "tampered");
+    lineage_encode((struct lineage){.origin = story_probe(s, 0, "k").version}, lineage);
+    forged.flags = KHO_RECORD_LINEAGE;
+    forged.lineage = lineage;
+    assert_int_equal(write_status(&scene, forged), KHO_EHELD);
+    sim_client_restart_as(client_of(s, 2), &scene.tax.crypto);
+    expect_get(s, 2, N0 | N1, "evidence");
+    assert_int_equal(observed(s, 2)->cas_rewrites, 1);
+    scene_end(&scene);
+}
+
+/* Returns the status of a map that replaces "records" by another collection. */
+static int push_without_records(struct story *s, uint64_t epochs_ahead)
+{
+    const struct map *map = first_map(s->cluster);
+    uint8_t *bytes = raw_map_forge(map, map->epoch + epochs_ahead, 0);
+    uint8_t *collections = bytes + (map->collections - map->bytes);
+    memmove(collections, collections + KHO_MAP_COLLECTION, KHO_MAP_COLLECTION);
+    memcpy(collections + KHO_MAP_COLLECTION, map->collections, KHO_MAP_COLLECTION);
+    kho_store32(collections + KHO_MAP_COLLECTION + 64, EVENTS + 1);
+    memcpy(bytes + 32, map_hash(bytes, map->length).bytes, 16);
+    int status = raw_map_push(&s->nodes[0], bytes, map->length);
+    free(bytes);
+    return status;
+}
+
+/* The next map cannot drop a held collection. A node that has missed maps accepts their result. */
+static void a_hold_prevents_a_drop(void **state)
+{
+    (void)state;
+    struct story *s = story_begin(NULL, 5);
+    set_hold(s, true);
+    assert_int_equal(push_without_records(s, 1), KHO_EMAPLIMIT);
+    assert_int_equal(push_without_records(s, 2), 0);
+    story_end(s);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_node_signs_what_is_true),
+        cmocka_unit_test(a_group_reveals_only_its_keys),
+        cmocka_unit_test(a_long_listing_has_pages),
+        cmocka_unit_test(an_unreadable_record_is_reported),
+        cmocka_unit_test(a_hold_protects_records),
+        cmocka_unit_test(a_hold_allows_only_true_rewrites),
+        cmocka_unit_test(a_hold_prevents_a_drop),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

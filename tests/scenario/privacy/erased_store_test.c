@@ -1,0 +1,501 @@
+/* erased_store_test.c: a store's oldest file never reaches an erasure boundary while any file holds
+ * the erased value, unless its generation has changed (R14). The store runs on an in-memory disk.
+ */
+#include "node/store/format/location.h"
+#include "tests/lib/node/overwrite_rig.h"
+
+#include <errno.h>
+#include <proto/erasure.h>
+
+enum { SECRET_SEED = 4242, SECRET_BYTES = 300, HOUR_MS = 3600 * 1000 };
+
+/* The erased key. Its value has the counter T0, and its tombstone T0 + 1. */
+static struct rig_key secret_key(void)
+{
+    return rig_key(2, 1000);
+}
+
+static int put_secret(struct rig *rig, uint32_t len, bool copy)
+{
+    struct rig_key key = secret_key();
+    return rig_put(rig, &key, T0, SECRET_SEED, len, copy, NULL);
+}
+
+static void write_newer(struct rig *rig, uint64_t counter, uint32_t len)
+{
+    struct rig_key key = secret_key();
+    assert_int_equal(rig_put(rig, &key, counter, 1, len, false, NULL), 0);
+    rig_run(rig);
+}
+
+static void put_and_delete_secret(struct rig *rig)
+{
+    assert_int_equal(put_secret(rig, SECRET_BYTES, false), 0);
+    rig_run(rig);
+    write_newer(rig, T0 + 1, RIG_TOMBSTONE);
+}
+
+static bool secret_is_deleted(struct rig *rig)
+{
+    struct rig_key key = secret_key();
+    struct erasure_key erased = {key.partition, key.hash, {T0 + 1, 5}};
+    return store_is_deleted(rig->store, key.collection, &erased);
+}
+
+/* Returns true if a file with at least this id holds the value, now or after a power cut. It looks
+ * for random bytes, which compression leaves as they are. */
+static bool disk_has_secret(const struct rig *rig, uint64_t from_id)
+{
+    uint8_t *value = rig_value(SECRET_SEED, 64);
+    bool found = false;
+    for (const struct memory_file *f = rig->disk.files; f < rig->disk.files + MEMORY_FILES; f++) {
+        if (f->named && f->name.id >= from_id && f->used > 0)
+            found |= memmem(f->data, f->used, value + 40, 16) != NULL;
+        if (f->stable_named && f->stable_name.id >= from_id && f->stable_used > 0)
+            found |= memmem(f->stable, f->stable_used, value + 40, 16) != NULL;
+    }
+    free(value);
+    return found;
+}
+
+static struct store_erasure_progress progress_of(struct rig *rig)
+{
+    struct store_erasure_progress progress;
+    store_erasure_progress(rig->store, rig->now, &progress);
+    return progress;
+}
+
+static struct store_boundary boundary_begin(struct rig *rig)
+{
+    struct store_boundary boundary;
+    assert_int_equal(store_boundary_begin(rig->store, &boundary), 0);
+    return boundary;
+}
+
+/* Returns as soon as the store would sign. */
+static struct store_boundary boundary_await(struct rig *rig, struct store_boundary boundary)
+{
+    int status;
+    for (int i = 0; (status = store_boundary_advance(rig->store, &boundary, rig->now)) == -EAGAIN;
+         i++) {
+        assert_true(i < 10);
+        rig_run(rig);
+    }
+    assert_int_equal(status, 0);
+    return boundary;
+}
+
+static struct store_boundary boundary_of(struct rig *rig)
+{
+    return boundary_await(rig, boundary_begin(rig));
+}
+
+/* Returns true if the store's progress completes the erasure, and then checks that it is right. */
+static bool is_erased(struct rig *rig, struct store_boundary boundary)
+{
+    struct store_erasure_progress progress = progress_of(rig);
+    if (progress.generation != boundary.generation || progress.oldest < boundary.segment)
+        return false;
+    assert_false(disk_has_secret(rig, 0));
+    return true;
+}
+
+static void await_erased(struct rig *rig, struct store_boundary boundary)
+{
+    for (int i = 0; !rig->crashed && !is_erased(rig, boundary); i++) {
+        assert_true(i < 2000);
+        rig_pass(rig, 100);
+    }
+}
+
+/* Corrupts the block of the key's newest version, and lets a read find that. */
+static void corrupt_newest(struct rig *rig)
+{
+    struct rig_key key = secret_key();
+    struct store_state *shared = &rig->store->shared;
+    struct index_entry entry;
+    assert_true(
+        index_get(shared->index, key.collection, key.partition, key_fingerprint(key.hash), &entry));
+    uint64_t id = manifest_segment(&shared->manifest, location_slot(entry.location))->id;
+    memory_disk_flip(memory_disk_file(&rig->disk, FILE_SEGMENT, id),
+                     location_offset(entry.location) + BLOCK_HEADER + 8, 1);
+    assert_int_equal(rig_check(rig, &key, entry.version.counter, 0, 0), KHO_EDAMAGED);
+}
+
+static void enter_epoch(struct rig *rig, uint64_t epoch)
+{
+    rig_map_build(rig, epoch, 0, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+}
+
+static bool is_commit(const struct op *op)
+{
+    return op->purpose == PURPOSE_COMMIT;
+}
+
+static bool is_metadata(const struct op *op)
+{
+    return op->purpose == PURPOSE_ATOMIC_FILE;
+}
+
+static bool is_removal_sync(const struct op *op)
+{
+    return op->purpose == PURPOSE_RECLAIM && op->kind == OP_SYNC_DIR;
+}
+
+static void release(struct rig *rig)
+{
+    rig->holds = NULL;
+    rig_release(rig);
+    rig_run(rig);
+}
+
+/* Keeps rewrites for erasures from starting by themselves for a day. */
+static void use_up_period(struct rig *rig)
+{
+    rig->options.erasure_period_ms = rig->store->shared.options.erasure_period_ms = 24 * HOUR_MS;
+    await_erased(rig, boundary_of(rig));
+    rig_pass(rig, 1000);
+}
+
+/* --- The boundary ----------------------------------------------------------------------------- */
+
+/* A key counts as deleted only with its tombstone or a higher version. */
+static void a_key_needs_its_tombstone(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    assert_false(secret_is_deleted(rig));
+    assert_int_equal(put_secret(rig, SECRET_BYTES, false), 0);
+    rig_run(rig);
+    assert_false(secret_is_deleted(rig));
+    rig->holds = is_commit;
+    write_newer(rig, T0 + 1, RIG_TOMBSTONE);
+    assert_false(secret_is_deleted(rig));
+    release(rig);
+    assert_true(secret_is_deleted(rig));
+    write_newer(rig, T0 + 2, 100);
+    assert_true(secret_is_deleted(rig));
+}
+
+/* A replica that has purged up to the tombstone needs none, and refuses the old value. */
+static void a_purged_key_is_deleted(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    rig_pass(rig, 1000);
+    rig->watermark = T0 + 1;
+    enter_epoch(rig, 2);
+    assert_false(secret_is_deleted(rig));
+    assert_int_equal(store_purge(rig->store, secret_key().partition, T0 + 1, rig->now), 0);
+    assert_true(secret_is_deleted(rig));
+    assert_int_equal(put_secret(rig, SECRET_BYTES, false), KHO_ESTALE);
+}
+
+/* A partition with a damage marker vouches for no key, even if it has the tombstone. */
+static void damage_prevents_a_boundary(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    put_and_delete_secret(rig);
+    rig_map_build(rig, 2, 2, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+    assert_false(secret_is_deleted(rig));
+    assert_int_equal(progress_of(rig).generation, 0);
+    rig_map_build(rig, 3, 2, 1);
+    assert_int_equal(rig_map_set(rig), 0);
+    assert_int_equal(rig_clear_markers(rig), 0);
+    assert_true(secret_is_deleted(rig));
+}
+
+/* A commit that was accepted earlier goes below the boundary, although it starts a new segment. */
+static void it_waits_for_commits(void **state)
+{
+    struct rig *rig = *state;
+    struct model model = {0};
+    rig->options.commits_max = 1;
+    rig_ready(rig);
+    put(rig, &model, 1, 0, 600000);
+    settle(rig);
+    rig->holds = is_commit;
+    put(rig, &model, 1, 1, 100);
+    rig_run(rig);
+    assert_int_equal(put_secret(rig, 600000, false), 0);
+    rig->one_collection = true;
+    enter_epoch(rig, 2);
+    struct store_boundary boundary = boundary_begin(rig);
+    assert_int_equal(store_boundary_advance(rig->store, &boundary, rig->now), -EAGAIN);
+    release(rig);
+    boundary = boundary_await(rig, boundary);
+    assert_false(disk_has_secret(rig, boundary.segment));
+    await_erased(rig, boundary);
+}
+
+/* Compaction has buffered the value when it is deleted. A stream of boundaries neither lets that
+ * copy through nor keeps compaction from ending. */
+static void buffered_copies_are_dropped(void **state)
+{
+    struct rig *rig = *state;
+    struct model model = {0};
+    rig_ready(rig);
+    assert_int_equal(put_secret(rig, SECRET_BYTES, false), 0);
+    fill(rig, &model, 3);
+    rig->store->shared.options.compact_rate = 256 << 10;
+    rig->store->shared.options.compact_dead_percent = 99;
+    settle(rig);
+    rewrite_extend(&rig->store->rewrite, 2);
+    for (int i = 0; rig->store->compaction.recluster.used == 0; i++) {
+        assert_true(i < 100);
+        rig_pass(rig, 100);
+    }
+    write_newer(rig, T0 + 1, RIG_TOMBSTONE);
+    struct store_boundary first = boundary_of(rig);
+    for (int i = 0; !is_erased(rig, first); i++) {
+        assert_true(i < 1000);
+        rig_pass(rig, 100);
+        boundary_of(rig);
+    }
+    check_all(rig, &model);
+}
+
+/* --- Progress --------------------------------------------------------------------------------- */
+
+/* The power fails right after the boundary, or at any later point. The erasure still ends. */
+static void crashes_do_not_lose_it(void **state)
+{
+    bool crashed = true;
+    for (uint64_t at = 0; crashed; at += 1 + at / 16) {
+        struct model model = {0};
+        teardown(state);
+        setup(state);
+        struct rig *rig = *state;
+        rig_ready(rig);
+        put_and_delete_secret(rig);
+        fill(rig, &model, 1);
+        struct store_boundary boundary = boundary_of(rig);
+        assert_true(disk_has_secret(rig, 0));
+        rig->crash_at = rig->disk.executed + at;
+        await_erased(rig, boundary);
+        crashed = rig->crashed;
+        rig_crash(rig);
+        await_erased(rig, boundary);
+        check_all(rig, &model);
+    }
+}
+
+/* A file counts until its removal is durable. */
+static void it_waits_for_the_directory(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    put_and_delete_secret(rig);
+    rig->holds = is_removal_sync;
+    struct store_boundary boundary = boundary_of(rig);
+    settle(rig);
+    assert_int_equal(rig->held_count, 1);
+    assert_false(is_erased(rig, boundary));
+    release(rig);
+    await_erased(rig, boundary);
+}
+
+/* A corrupt block, and the records of a partition that the node no longer has, are erased too. */
+static void unreachable_bytes_are_erased(void **state)
+{
+    for (int corrupt = 0; corrupt < 2; corrupt++) {
+        teardown(state);
+        setup(state);
+        struct rig *rig = *state;
+        rig_ready(rig);
+        assert_int_equal(put_secret(rig, SECRET_BYTES, false), 0);
+        rig_run(rig);
+        if (corrupt)
+            corrupt_newest(rig);
+        rig_map_build(rig, 3, 0, corrupt ? 1 : 3);
+        assert_int_equal(rig_map_set(rig), 0);
+        assert_true(disk_has_secret(rig, 0));
+        await_erased(rig, boundary_of(rig));
+    }
+}
+
+static void copy_segment(struct rig *rig, uint64_t from, uint64_t to)
+{
+    const struct memory_file *source = memory_disk_file(&rig->disk, FILE_SEGMENT, from);
+    struct op ops[] = {
+        {.kind = OP_OPEN, .flags = OP_OPEN_CREATE, .name = {.kind = FILE_SEGMENT, .id = to}},
+        {.kind = OP_WRITE, .flags = OP_WRITE_DURABLE, .data = source->data, .len = 16384},
+        {.kind = OP_CLOSE_FILE},
+        {.kind = OP_SYNC_DIR}};
+    for (size_t i = 0; i < KHO_COUNT_OF(ops); i++) {
+        ops[i].file = MEMORY_HANDLES - 1;
+        memory_disk_execute(&rig->disk, &ops[i]);
+        assert_true(ops[i].result >= 0);
+    }
+}
+
+/* A file that the manifest does not list keeps the erasure open, and makes it overdue. */
+static void a_stray_file_keeps_it_open(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    put_and_delete_secret(rig);
+    rig_stop(rig);
+    copy_segment(rig, 1, 99);
+    rig_kill(rig);
+    struct store_boundary boundary = boundary_of(rig);
+    assert_non_null(strstr(rig->last_event, "an erasure cannot finish"));
+    settle(rig);
+    assert_false(is_erased(rig, boundary));
+    rig_pass(rig, ERASURE_DEADLINE_MS - HOUR_MS);
+    assert_int_equal(rig_stat(rig, STAT_erasure_overdue), 0);
+    rig_crash(rig);
+    rig_pass(rig, HOUR_MS);
+    assert_int_equal(rig_stat(rig, STAT_erasure_overdue), 1);
+    rig_stop(rig);
+    memory_disk_remove(memory_disk_file(&rig->disk, FILE_SEGMENT, 99));
+    rig_kill(rig);
+    await_erased(rig, boundary);
+    rig_pass(rig, 1000);
+    assert_int_equal(rig_stat(rig, STAT_erasure_overdue), 0);
+}
+
+/* --- The generation --------------------------------------------------------------------------- */
+
+/* A replayed value is not stored below its tombstone, whether or not that is intact. */
+static void a_replay_is_never_stored(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    put_and_delete_secret(rig);
+    struct store_boundary boundary = boundary_of(rig);
+    await_erased(rig, boundary);
+    for (int damaged = 0; damaged < 2; damaged++) {
+        if (damaged)
+            corrupt_newest(rig);
+        rig_run(rig);
+        assert_int_equal(put_secret(rig, SECRET_BYTES, true), damaged ? KHO_EDAMAGED : 0);
+        assert_int_equal(put_secret(rig, SECRET_BYTES, false), damaged ? KHO_EDAMAGED : 0);
+        rig_run(rig);
+        assert_false(disk_has_secret(rig, 0));
+    }
+    write_newer(rig, T0 + 1, RIG_TOMBSTONE);
+    assert_int_equal(rig_probe(rig, (struct rig_key[]){secret_key()}, NULL), WIRE_TOMBSTONE);
+}
+
+/* A damaged value lets an older one in (R2), but only once a restart would show that. */
+static void damage_raises_it_first(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    put_and_delete_secret(rig);
+    write_newer(rig, T0 + 2, 100);
+    struct store_boundary boundary = boundary_of(rig);
+    await_erased(rig, boundary);
+    rig_pass(rig, 1000);
+    rig->holds = is_metadata;
+    corrupt_newest(rig);
+    assert_int_equal(put_secret(rig, SECRET_BYTES, true), KHO_EBUSY);
+    release(rig);
+    assert_int_equal(put_secret(rig, SECRET_BYTES, true), 0);
+    rig_run(rig);
+    rig_crash(rig);
+    assert_true(disk_has_secret(rig, 0));
+    assert_false(is_erased(rig, boundary));
+}
+
+/* A partition that the node gains may bring the value. Other maps and restarts change nothing. */
+static void a_new_partition_raises_it(void **state)
+{
+    struct rig *rig = *state;
+    struct store_boundary refused;
+    bool done;
+    rig_ready(rig);
+    struct store_boundary boundary = boundary_of(rig);
+    enter_epoch(rig, 2);
+    rig_crash(rig);
+    await_erased(rig, boundary);
+    rig_map_build(rig, 4, 0, 4);
+    assert_int_equal(store_map_set(rig->store, rig->map, rig->map_bytes, rig, 0, rig->now, &done),
+                     0);
+    assert_int_equal(store_boundary_begin(rig->store, &refused), KHO_EBUSY);
+    rig_run(rig);
+    assert_int_equal(put_secret(rig, SECRET_BYTES, true), 0);
+    rig_run(rig);
+    rig_crash(rig);
+    assert_false(is_erased(rig, boundary));
+    assert_int_equal(progress_of(rig).generation, boundary.generation + 1);
+}
+
+/* --- The schedule ----------------------------------------------------------------------------- */
+
+/* A second rewrite waits for the period, also across a restart, unless it is started at once. */
+static void one_rewrite_per_period(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    uint64_t began_ms = rig->now.wall_ms;
+    use_up_period(rig);
+    put_and_delete_secret(rig);
+    struct store_boundary boundary = boundary_of(rig);
+    assert_int_equal(progress_of(rig).due_ms, began_ms + 24 * HOUR_MS);
+    rig_crash(rig);
+    rig_pass(rig, 23 * HOUR_MS);
+    settle(rig);
+    assert_false(is_erased(rig, boundary));
+    assert_true(rig_stat(rig, STAT_erasure_pending_bytes) > 0);
+    rig_pass(rig, HOUR_MS);
+    await_erased(rig, boundary);
+    assert_int_equal(rig_stat(rig, STAT_erasure_pending_bytes), 0);
+    assert_int_equal(progress_of(rig).due_ms, 0);
+    boundary = boundary_of(rig);
+    settle(rig);
+    assert_false(is_erased(rig, boundary));
+    store_erasure_start(rig->store, rig->now);
+    await_erased(rig, boundary);
+}
+
+/* Returns the bytes that a rewrite reads in 100 s, while clients look up 200 keys per second. */
+static uint64_t read_under_load(struct rig *rig)
+{
+    struct rig_key absent = secret_key();
+    uint64_t before = rig_stat(rig, STAT_compaction_read_bytes);
+    for (uint32_t i = 0; i < 1000; i++) {
+        for (uint32_t k = 0; k < 20; k++)
+            assert_int_equal(rig_check(rig, &absent, T0, 0, 0), KHO_ENOTFOUND);
+        rig_pass(rig, 100);
+    }
+    return rig_stat(rig, STAT_compaction_read_bytes) - before;
+}
+
+/* A rewrite is slow while clients are active, and speeds up as its deadline comes near. */
+static void the_deadline_sets_the_pace(void **state)
+{
+    enum { RATE = 4096 };
+    struct rig *rig = *state;
+    rig_ready(rig);
+    for (uint32_t i = 0; i < 1200; i++) {
+        struct rig_key key = rig_key(1, i);
+        assert_int_equal(rig_put(rig, &key, T0, i, 17000, false, NULL), 0);
+        rig_run(rig);
+    }
+    rig->store->shared.options.compact_rate = RATE;
+    read_under_load(rig);
+    boundary_of(rig);
+    assert_in_range(read_under_load(rig), 1, 100 * RATE / 4);
+    rig->now.wall_ms += 60 * HOUR_MS;
+    assert_in_range(read_under_load(rig), 100 * RATE, 100 * RATE * 5);
+}
+
+int main(void)
+{
+#define ERASED_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
+    const struct CMUnitTest tests[] = {
+        ERASED_TEST(a_key_needs_its_tombstone),   ERASED_TEST(a_purged_key_is_deleted),
+        ERASED_TEST(damage_prevents_a_boundary),  ERASED_TEST(it_waits_for_commits),
+        ERASED_TEST(buffered_copies_are_dropped), ERASED_TEST(crashes_do_not_lose_it),
+        ERASED_TEST(it_waits_for_the_directory),  ERASED_TEST(unreachable_bytes_are_erased),
+        ERASED_TEST(a_stray_file_keeps_it_open),  ERASED_TEST(a_replay_is_never_stored),
+        ERASED_TEST(damage_raises_it_first),      ERASED_TEST(a_new_partition_raises_it),
+        ERASED_TEST(one_rewrite_per_period),      ERASED_TEST(the_deadline_sets_the_pace),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
