@@ -210,6 +210,23 @@ static void an_unreadable_record_is_reported(void **state)
     scene_end(&scene);
 }
 
+/* A boundary is logged with its key, and a listing as one range. Progress reveals nothing. */
+static void the_requests_are_audited(void **state)
+{
+    struct scene scene;
+    (void)state;
+    scene_begin(&scene, false, KHO_RIGHT_ERASE);
+    const struct message requests[] = {
+        erase_of((struct erasure_request){.kind = ERASURE_PROGRESS, .collection = RECORDS}),
+        group_of(scene.s, RECORDS, "k", 0), boundary_for(scene.s, "k", delete_key(scene.s, "k"))};
+    for (uint64_t i = 0; i < KHO_COUNT_OF(requests); i++) {
+        uint64_t before = first_stat(scene.s, STAT_audit_entries);
+        assert_int_equal(ask(&scene.raw, &requests[i]).header.status, 0);
+        assert_int_equal(first_stat(scene.s, STAT_audit_entries), before + i);
+    }
+    scene_end(&scene);
+}
+
 /* --- Legal holds ------------------------------------------------------------------------------ */
 
 static int write_status(struct scene *scene, struct record record)
@@ -305,6 +322,7 @@ int main(void)
         cmocka_unit_test(a_hold_protects_records),
         cmocka_unit_test(a_hold_allows_only_true_rewrites),
         cmocka_unit_test(a_hold_prevents_a_drop),
+        cmocka_unit_test(the_requests_are_audited),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
