@@ -227,12 +227,13 @@ static enum kho_outcome cas_verdict(const struct client *client, const struct ke
 static void cas_check_condition(struct client *client, struct key_op *key_op, struct kho_now now)
 {
     struct proposer *proposer = proposer_of(key_op);
-    struct version origin = key_op_origin(key_op);
-    key_op->highest_version = version_max(key_op->highest_version, key_op->version);
+    struct version origin = key_op_origin(key_op), ballot = key_op->version;
     if (!cas_condition_holds(key_op)) {
         cas_end_changed(client, key_op, key_op->tombstone ? (struct version){0} : origin, now);
+        key_op->version = ballot; /* an erasure needs the version that the replicas have */
         return;
     }
+    key_op->highest_version = version_max(key_op->highest_version, key_op->version);
     if (key_op_held(key_op, !key_op->tombstone)) {
         key_op_abort(client, key_op, KHO_EHELD, now);
         return;

@@ -19,6 +19,15 @@ enum {
     FIRST_KEYS_MAX = KHO_RECEIPT_KEYS_MAX * 3 / 4
 };
 
+/* Notes that a newer record of this version is kept. A replica that has exactly the version in a
+ * receipt must have it as a tombstone, so the entry gets the version just below. */
+static void supersede(struct kho_receipt_key *entry, struct version kept)
+{
+    entry->superseded = 1;
+    entry->version = (struct kho_version){kept.counter - (kept.writer == 0 && kept.counter > 1),
+                                          kept.writer - 1};
+}
+
 /* --- Listing ---------------------------------------------------------------------------------- */
 
 static uint32_t group_partition(const struct receipt_claim *claim, uint32_t group)
@@ -181,12 +190,10 @@ int erasure_list_end(struct client *client, struct erasure_call *call)
         const struct key_notes *notes = key_notes_of(entry);
         if (KHO_MUTATION(receipt_deletes_newer))
             continue;
-        if (!notes->old || KHO_MUTATION(receipt_late_keys)) {
+        if (!notes->old || KHO_MUTATION(receipt_late_keys))
             key_list_remove(client, keys, i);
-        } else if (!receipt_follows(claim, notes->origin)) {
-            entry->superseded = 1;
-            entry->version = (struct kho_version){notes->origin.counter, notes->origin.writer};
-        }
+        else if (!receipt_follows(claim, notes->origin))
+            supersede(entry, notes->origin);
     }
     if (keys->count > 0 && !call->authentic && !KHO_MUTATION(receipt_unsigned_deletes))
         return KHO_ERECEIPT;
@@ -201,15 +208,14 @@ static int delete_result(const struct key_op *key_op, const struct kho_result *r
                          struct kho_receipt_key *entry)
 {
     struct version version = {result->version.counter, result->version.writer};
-    if (result->status == KHO_ECHANGED) {
-        entry->superseded = !version_is_zero(version);
-        version = key_op->highest_version;
-    } else if (result->status != 0) {
+    if (result->status != 0 && result->status != KHO_ECHANGED)
         return result->status;
-    } else if (key_op_condition(key_op).kind != KHO_ALWAYS) {
+    bool kept = result->status == KHO_ECHANGED && !version_is_zero(version);
+    if (key_op_condition(key_op).kind != KHO_ALWAYS)
         version = key_op->version;
-    }
     entry->version = (struct kho_version){version.counter, version.writer};
+    if (kept)
+        supersede(entry, version);
     return 0;
 }
 

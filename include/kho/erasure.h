@@ -72,8 +72,8 @@ struct kho_receipt_key {
     size_t key_len;
     /* The version of the key's tombstone. All lower versions are erased. It is zero for a group. */
     struct kho_version version;
-    /* 1 if `version` is not that of a tombstone, but of a record that is newer than the erasure.
-     * That record was kept. */
+    /* 1 if the key has no tombstone, because its record is newer than the erasure and was kept.
+     * `version` is then just below that record's. */
     int superseded;
     uint32_t reserved;
 };

@@ -236,7 +236,6 @@ static void add_receipt_keys(struct erase *erase, const struct kho_receipt *rece
             continue;
         item->condition = KHO_IF_NEWER;
         item->version = key->version;
-        item->version.counter -= key->superseded && key->version.counter > 1;
     }
 }
 

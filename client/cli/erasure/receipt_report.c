@@ -94,7 +94,7 @@ static void print_subject(const struct kho_receipt *receipt)
     size_t superseded = count_superseded(receipt);
     if (receipt->collection[0] == '\0') {
         printf("  erases:   only the data directory of the drained node %s\n",
-               receipt->nodes[0].name);
+               receipt->node_count > 0 ? receipt->nodes[0].name : "");
         return;
     }
     printf("  erases:   %s key%s", human_count(receipt->key_count, &count),
