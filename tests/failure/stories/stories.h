@@ -25,6 +25,7 @@ void story_cluster_damage(void);
 void story_cluster_feed(void);
 void story_cluster_members(void);
 void story_cluster_security(void);
+void story_cluster_erasure(void);
 void story_store_starts(void);
 void story_store_compacts(void);
 void story_store_corruption(void);

@@ -86,14 +86,28 @@ static void copy_records(struct call_result *result, const struct client_done *d
     }
 }
 
+static void *plain_allocate(size_t size, void *arg)
+{
+    (void)arg;
+    return malloc(size);
+}
+
+static void plain_release(void *memory, void *arg)
+{
+    (void)arg;
+    free(memory);
+}
+
+/* The heap is that of this file, in which no failures are injected. */
 static void copy_receipt(struct call_result *result, const struct kho_receipt *receipt)
 {
+    const struct kho_heap heap = {.allocate = plain_allocate, .release = plain_release};
     struct fake_crypto verifier;
     const char *reason;
     if (receipt == NULL)
         return;
     fake_crypto_init(&verifier, KHO_ROLE_AUDITOR, "verifier", 0);
-    int status = receipt_verify(&verifier.crypto, NULL, receipt->bytes, receipt->len,
+    int status = receipt_verify(&verifier.crypto, &heap, receipt->bytes, receipt->len,
                                 &result->receipt, &reason);
     KHO_ASSERT(status == 0 && result->receipt->state == receipt->state);
 }

@@ -1,0 +1,381 @@
+/* A client erases keys and groups, and advances their receipt until it is complete, although nodes
+ * are away and the map changes. It never deletes what was written after the erasure. */
+#include "client/erasure/receipt.h"
+#include "tests/scenario/lib/story.h"
+
+enum { RECORDS = 1, REWRITE_MS = 3000 };
+
+static struct story *s;
+static struct sim_client *officer; /* a service with only the right `erase` */
+static struct fake_crypto officer_keys, other_keys;
+static struct kho_receipt *receipt; /* the latest one */
+
+static void begin(bool cas, uint32_t nodes)
+{
+    struct cluster_options options;
+    cluster_options_init(&options);
+    options.nodes = nodes;
+    options.shards = 2;
+    options.clients = 2;
+    options.certificates = options.has_separator = true;
+    options.level = KHO_SECURITY_ENFORCED;
+    options.cas[0] = cas;
+    s = story_begin(&options, 1);
+    story_grant(s, "officer", RECORDS, KHO_RIGHT_ERASE);
+    fake_crypto_init(&officer_keys, KHO_ROLE_SERVICE, "officer", 1);
+    officer = &s->cluster->clients[1];
+    sim_client_restart_as(officer, &officer_keys.crypto);
+    story_put(s, "42/name", "An");
+    story_put(s, "42/address", "Hue");
+    story_put(s, "421/name", "Binh");
+    story_flush(s);
+}
+
+static void end(void)
+{
+    story_expect(s, "421/name", "Binh");
+    story_end(s);
+    free(receipt);
+    receipt = NULL;
+}
+
+/* Waits for a call, keeps its receipt, and returns its status. */
+static int await(struct call_result *result, struct sim_client *client, int submitted)
+{
+    assert_int_equal(submitted, 0);
+    assert_true(call_result_wait(result, client, 120 * SIM_S));
+    int status = result->status;
+    if (result->receipt != NULL) {
+        free(receipt);
+        receipt = result->receipt;
+        result->receipt = NULL;
+    }
+    call_result_fini(result);
+    return status;
+}
+
+static int erase_with(struct sim_client *client, struct kho_erasure erasure)
+{
+    struct call_result result = {0};
+    return await(&result, client, submit_erase(&result, client, &erasure, 30000));
+}
+
+static int erase(struct sim_client *client, const char *key, unsigned flags)
+{
+    const struct kho_item item = {.key = key, .key_len = strlen(key)};
+    return erase_with(client, (struct kho_erasure){"records", &item, 1, .flags = flags});
+}
+
+static int advance(struct sim_client *client, unsigned flags)
+{
+    struct call_result result = {0};
+    return await(&result, client, submit_receipt_advance(&result, client, receipt, flags, 30000));
+}
+
+/* The admin starts the rewrites, and the officer collects the last statements. */
+static void complete(void)
+{
+    assert_int_equal(advance(s->client, KHO_ERASE_NOW), 0);
+    story_run_ms(s, REWRITE_MS);
+    assert_int_equal(advance(officer, 0), 0);
+    for (size_t i = 0; i < receipt->node_count; i++)
+        assert_int_equal(receipt->nodes[i].wait, KHO_WAIT_NOTHING);
+    assert_int_equal(receipt->state, KHO_RECEIPT_COMPLETE);
+}
+
+static const struct kho_receipt_key *entry(const char *key)
+{
+    return receipt_find(receipt->keys, receipt->key_count, key, strlen(key));
+}
+
+static void bring_back(unsigned node)
+{
+    story_start(s, node);
+    story_run_ms(s, 5000);
+}
+
+static void group_with_a_node_away(bool cas)
+{
+    begin(cas, 3);
+    story_put(s, "42/old", "x");
+    story_flush(s);
+    node_kill(&s->nodes[2]);
+    assert_int_equal(story_write(s, s->client, CLIENT_DEL, "42/old", NULL, NULL, 0).status, 0);
+    sim_client_restart_as(s->client, &s->cluster->admin.crypto);
+    assert_int_equal(erase(officer, "42/anything", KHO_ERASE_GROUPS), 0);
+    assert_true(receipt->key_count == 3 && entry("42/old") != NULL);
+    assert_int_equal(receipt->nodes[2].wait, KHO_WAIT_UNREACHABLE);
+    story_expect(s, "42/name", NULL);
+
+    sim_client_restart_as(officer, &officer_keys.crypto); /* it forgets its retained deletes */
+    story_put(s, "42/name", "An again");
+    bring_back(2);
+    assert_int_equal(advance(s->client, KHO_ERASE_NOW), 0);
+    story_run_ms(s, REWRITE_MS);
+    assert_int_equal(advance(officer, 0), 0);
+    assert_int_equal(receipt->state, KHO_RECEIPT_OPEN);
+    assert_int_equal(receipt->nodes[0].wait, KHO_WAIT_NOTHING);
+    assert_int_equal(receipt->nodes[2].wait, KHO_WAIT_DELETION);
+
+    assert_int_equal(story_repair(s, NULL), 0);
+    complete();
+    story_expect(s, "42/name", "An again");
+    story_expect(s, "42/address", NULL);
+    end();
+}
+
+static void a_service_erases_a_group_with_a_node_away(void **state)
+{
+    (void)state;
+    group_with_a_node_away(false);
+    group_with_a_node_away(true);
+}
+
+static void a_complete_receipt_needs_no_node(void **state)
+{
+    (void)state;
+    begin(true, 3);
+    assert_int_equal(erase(s->client, "42/name", KHO_ERASE_NOW), 0);
+    story_run_ms(s, REWRITE_MS);
+    story_grant(s, "tax", RECORDS, KHO_RIGHT_READ); /* the boundaries outlive their epoch */
+    fake_crypto_init(&other_keys, KHO_ROLE_AUDITOR, "court", 1);
+    sim_client_restart_as(officer, &other_keys.crypto);
+    assert_int_equal(advance(officer, 0), 0);
+    assert_int_equal(receipt->state, KHO_RECEIPT_COMPLETE);
+    uint64_t hash = XXH3_64bits(receipt->bytes, receipt->len);
+    node_kill(&s->nodes[1]);
+    assert_int_equal(advance(officer, 0), 0);
+    assert_int_equal(XXH3_64bits(receipt->bytes, receipt->len), hash);
+    story_expect(s, "42/address", "Hue");
+    end();
+}
+
+/* Stores a record on the third node alone, as a write in doubt may do. */
+static void plant(const char *key)
+{
+    uint8_t body[RAW_WRITE_MAX];
+    uint64_t counter = version_counter_at(node_now(&s->nodes[2]).wall_ms);
+    size_t len = raw_write_encode(s->cluster, key, "late", counter, false, body);
+    assert_int_equal(
+        raw_request(&s->nodes[2], raw_partition(s->cluster, "42"), WIRE_WRITE, 0, body, len), 0);
+    story_run_ms(s, 100);
+}
+
+static void erase_without_the_planted_keys(void)
+{
+    begin(false, 3);
+    plant("42/late");
+    plant("42/rewritten");
+    node_kill(&s->nodes[2]);
+    assert_int_equal(erase(officer, "42", KHO_ERASE_GROUPS), 0);
+    assert_int_equal(receipt->key_count, 2);
+    story_put(s, "42/rewritten", "new");
+    story_put(s, "42/new", "new");
+    sim_client_restart_as(s->client, &s->cluster->admin.crypto);
+    bring_back(2);
+}
+
+static void keys_that_only_the_absent_node_had_are_added(void **state)
+{
+    (void)state;
+    erase_without_the_planted_keys();
+    assert_int_equal(advance(officer, 0), 0);
+    assert_int_equal(receipt->key_count, 4);
+    assert_true(!entry("42/late")->superseded && entry("42/rewritten")->superseded);
+    assert_int_equal(receipt->nodes[2].wait, KHO_WAIT_DELETION);
+    assert_int_equal(story_repair(s, NULL), 0);
+    complete();
+    story_expect(s, "42/late", NULL);
+    story_expect(s, "42/rewritten", "new");
+    story_expect(s, "42/new", "new");
+    end();
+}
+
+/* Anybody can write a receipt without statements, and put it where an admin checks receipts. */
+static void a_receipt_without_statements_deletes_nothing(void **state)
+{
+    struct receipt *real, *forged;
+    (void)state;
+    begin(true, 3);
+    assert_int_equal(erase(officer, "42", KHO_ERASE_GROUPS), 0);
+    assert_int_equal(receipt_decode(NULL, receipt->bytes, receipt->len, &real), 0);
+    real->claim.groups = &(struct kho_receipt_key){.key = "421", .key_len = 3};
+    real->claim.time_ms += 1000;
+    assert_int_equal(receipt_create(NULL, &real->claim, &real->map, &forged), 0);
+    free(real);
+    free(receipt);
+    receipt = &forged->view;
+    assert_int_equal(advance(s->client, 0), KHO_ERECEIPT);
+    end();
+}
+
+static int change_node(enum kho_node_verb verb, const uint8_t *erased)
+{
+    struct call_result result = {0};
+    struct kho_node_change change = {
+        .struct_size = sizeof change, .verb = verb, .name = s->nodes[3].name};
+    if (erased != NULL)
+        memcpy(change.erased, erased, sizeof change.erased);
+    if (verb == KHO_NODE_REBALANCE)
+        change.name = NULL;
+    return await(&result, s->client, submit_node_change(&result, s->client, &change, 0));
+}
+
+static void drain(void)
+{
+    assert_int_equal(change_node(KHO_NODE_DRAIN, NULL), 0);
+    while (client_map(s->client->client)->previous_count > 0) {
+        assert_int_equal(story_repair(s, NULL), 0);
+        assert_int_equal(change_node(KHO_NODE_REBALANCE, NULL), 0);
+    }
+}
+
+static void a_rebalance_and_a_lost_directory_reopen_the_work(void **state)
+{
+    struct kho_security_change destroyed = {.action = KHO_SECURITY_DESTROYED};
+    (void)state;
+    begin(true, 4);
+    assert_int_equal(erase(s->client, "42", KHO_ERASE_GROUPS | KHO_ERASE_NOW), 0);
+    drain();
+    assert_int_equal(change_node(KHO_NODE_REMOVE, NULL), 0);
+    assert_int_equal(advance(s->client, KHO_ERASE_NOW), 0);
+    story_run_ms(s, REWRITE_MS);
+    assert_int_equal(advance(officer, 0), 0);
+    assert_true(receipt->state == KHO_RECEIPT_OPEN && receipt->node_count == 4);
+    assert_int_equal(receipt->nodes[3].wait, KHO_WAIT_LOST_DIRECTORY);
+    memcpy(destroyed.incarnation, receipt->nodes[3].incarnation, 16);
+    assert_int_equal(story_security_change(s->client, destroyed), 0);
+    complete();
+    end();
+}
+
+static void a_drained_node_is_erased_alone(void **state)
+{
+    (void)state;
+    begin(false, 4);
+    const struct kho_erasure erasure = {.node = s->nodes[3].name, .flags = KHO_ERASE_NOW};
+    assert_int_equal(erase_with(s->client, erasure), -EBUSY);
+    assert_int_equal(erase_with(s->client, (struct kho_erasure){.node = "nobody"}), -ENOENT);
+    drain();
+    assert_int_equal(erase_with(officer, (struct kho_erasure){.node = erasure.node}), KHO_EDENIED);
+    assert_int_equal(erase_with(s->client, erasure), 0);
+    story_run_ms(s, REWRITE_MS);
+    assert_int_equal(advance(s->client, 0), 0);
+    assert_true(receipt->state == KHO_RECEIPT_COMPLETE && receipt->node_count == 1);
+    assert_int_equal(change_node(KHO_NODE_REMOVE, receipt->nodes[0].incarnation), 0);
+    assert_int_equal(client_map(s->client->client)->security.lost_count, 0);
+    end();
+}
+
+static void a_refused_erasure_deletes_nothing(void **state)
+{
+    struct call_result result = {0};
+    const struct kho_collection_info held = {.name = "records", .held = 1};
+    (void)state;
+    begin(true, 3);
+    assert_int_equal(erase(officer, "421/name", KHO_ERASE_NOW), KHO_EDENIED);
+    story_grant(s, "writer", RECORDS, KHO_RIGHT_WRITE);
+    fake_crypto_init(&other_keys, KHO_ROLE_SERVICE, "writer", 1);
+    sim_client_restart_as(officer, &other_keys.crypto);
+    assert_int_equal(erase(officer, "421/name", 0), KHO_EDENIED);
+
+    sim_client_restart_as(officer, &officer_keys.crypto);
+    story_run_ms(s, 100); /* it now has the map from before the hold */
+    assert_int_equal(await(&result, s->client,
+                           submit_collection_set(&result, s->client, &held, KHO_SET_HOLD, 0)),
+                     0);
+    assert_int_equal(erase(officer, "421/name", 0), KHO_EHELD);
+    assert_null(receipt);
+    end();
+}
+
+static void a_group_needs_a_quorum(void **state)
+{
+    (void)state;
+    begin(false, 3);
+    node_kill(&s->nodes[1]);
+    node_kill(&s->nodes[2]);
+    assert_int_equal(erase(officer, "7", KHO_ERASE_GROUPS), KHO_EUNAVAILABLE);
+    assert_null(receipt);
+    bring_back(1);
+    end();
+}
+
+static void a_large_group_is_erased_in_parts(void **state)
+{
+    enum { COUNT = 3100 };
+    const struct kho_item group = {.key = "7", .key_len = 1};
+    struct kho_erasure erasure = {"records", &group, 1, .flags = KHO_ERASE_GROUPS};
+    size_t erased = 0;
+    (void)state;
+    begin(false, 3);
+    story_fill(s, "7/", COUNT);
+    assert_int_equal(erase_with(officer, erasure), -E2BIG);
+    for (erasure.parts = 2; erasure.part < 2; erasure.part++) {
+        assert_int_equal(erase_with(officer, erasure), 0);
+        erased += receipt->key_count;
+    }
+    assert_int_equal(erased, COUNT);
+    complete();
+    end();
+}
+
+/* In a mirror, a record's version is its origin, but the nodes compare ballots. */
+static void a_repeated_erasure_keeps_newer_records(void **state)
+{
+    (void)state;
+    begin(true, 3);
+    struct kho_version version = story_read(s, s->client, CLIENT_STAT, "421/name", 0).version;
+    version.counter--;
+    const struct kho_item items[] = {
+        {"42/name", 7, .condition = KHO_IF_NEWER, .version = version},
+        {"421/name", 8, .condition = KHO_IF_NEWER, .version = version}};
+    for (int round = 0; round < 2; round++) {
+        assert_int_equal(erase_with(officer, (struct kho_erasure){"records", items, 2, .flags = 0}),
+                         0);
+        assert_true(!entry("42/name")->superseded && entry("421/name")->superseded);
+        assert_true(entry("42/name")->version.counter > version.counter);
+    }
+    complete();
+    story_expect(s, "42/name", NULL);
+    end();
+}
+
+/* Whenever the map changes during the call, the receipt gets every key and every boundary. */
+static void the_map_may_change_at_any_step(void **state)
+{
+    const struct kho_item group = {.key = "42", .key_len = 2};
+    const struct kho_erasure erasure = {"records", &group, 1, .flags = KHO_ERASE_GROUPS};
+    (void)state;
+    begin(false, 3);
+    for (unsigned delay = 0; delay < 24; delay++) {
+        struct call_result result = {0};
+        int submitted = submit_erase(&result, officer, &erasure, 30000);
+        cluster_run(s->cluster, delay * 250 * SIM_US);
+        story_grant(s, "tax", RECORDS, delay % 2 ? KHO_RIGHT_READ : KHO_RIGHT_LIST);
+        assert_int_equal(await(&result, officer, submitted), 0);
+        assert_int_equal(receipt->key_count, 2);
+        for (size_t i = 0; i < receipt->node_count; i++)
+            assert_in_range(receipt->nodes[i].wait, KHO_WAIT_NOTHING, KHO_WAIT_REWRITE);
+    }
+    complete();
+    end();
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_service_erases_a_group_with_a_node_away),
+        cmocka_unit_test(a_complete_receipt_needs_no_node),
+        cmocka_unit_test(keys_that_only_the_absent_node_had_are_added),
+        cmocka_unit_test(a_receipt_without_statements_deletes_nothing),
+        cmocka_unit_test(a_rebalance_and_a_lost_directory_reopen_the_work),
+        cmocka_unit_test(a_drained_node_is_erased_alone),
+        cmocka_unit_test(a_refused_erasure_deletes_nothing),
+        cmocka_unit_test(a_group_needs_a_quorum),
+        cmocka_unit_test(a_large_group_is_erased_in_parts),
+        cmocka_unit_test(a_repeated_erasure_keeps_newer_records),
+        cmocka_unit_test(the_map_may_change_at_any_step),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

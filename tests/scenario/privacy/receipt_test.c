@@ -1,0 +1,230 @@
+/* A receipt is complete only if an admin's map and every shard's statements prove it. Whoever
+ * edits or forges one gets a receipt that is invalid or open. */
+#include "client/erasure/verify.h"
+#include "tests/lib/fake_receipt.h"
+#include "tests/scenario/lib/story.h"
+
+static struct fake_receipt fake;
+
+static int begin(void **state)
+{
+    (void)state;
+    fake_receipt_init(&fake);
+    return 0;
+}
+
+/* Returns the state of an encoded receipt or KHO_ERECEIPT, and its last node's wait. */
+static int state_of(const void *bytes, size_t len, enum kho_erasure_wait *ret_wait)
+{
+    struct fake_crypto verifier;
+    struct kho_receipt *view;
+    const char *reason;
+    fake_crypto_init(&verifier, KHO_ROLE_AUDITOR, "court", 1);
+    int status = receipt_verify(&verifier.crypto, NULL, bytes, len, &view, &reason);
+    if (status != 0)
+        return status;
+    status = (int)view->state;
+    *ret_wait = view->nodes[view->node_count - 1].wait;
+    free(view);
+    return status;
+}
+
+/* Each of these frees the receipt. */
+static void expect_state(struct receipt *receipt, int state, enum kho_erasure_wait expected)
+{
+    enum kho_erasure_wait wait = KHO_WAIT_NOTHING;
+    assert_int_equal(state_of(receipt->view.bytes, receipt->view.len, &wait), state);
+    assert_int_equal(wait, expected);
+    free(receipt);
+}
+
+static void expect_invalid(struct receipt *receipt)
+{
+    expect_state(receipt, KHO_ERECEIPT, KHO_WAIT_NOTHING);
+}
+
+static struct receipt_slot *last_slot(struct receipt *receipt)
+{
+    return &receipt->slots[receipt->slot_count - 1];
+}
+
+static void any_changed_or_missing_byte_is_detected(void **state)
+{
+    struct receipt *receipt = fake_receipt_build(&fake);
+    size_t len = receipt->view.len, slots_at = len - receipt->slot_count * sizeof *receipt->slots;
+    uint8_t *bytes = memcpy(test_calloc(1, len + 1), receipt->view.bytes, len);
+    enum kho_erasure_wait wait;
+    (void)state;
+    for (size_t at = 0; at < len; at++) {
+        bool is_cause = at >= slots_at && (at - slots_at) % sizeof *receipt->slots < 4;
+        bytes[at] ^= 1;
+        if (state_of(bytes, len, &wait) != (is_cause ? KHO_RECEIPT_COMPLETE : KHO_ERECEIPT))
+            fail_msg("a change of byte %zu is misjudged", at);
+        bytes[at] ^= 1;
+        assert_int_equal(state_of(bytes, at, &wait), KHO_ERECEIPT);
+    }
+    assert_int_equal(state_of(bytes, len + 1, &wait), KHO_ERECEIPT);
+    test_free(bytes);
+    expect_state(receipt, KHO_RECEIPT_COMPLETE, KHO_WAIT_NOTHING);
+}
+
+static void only_an_admin_of_the_ca_vouches_for_the_nodes(void **state)
+{
+    (void)state;
+    fake.admin.certificate.ca = 1;
+    expect_invalid(fake_receipt_build(&fake));
+    fake_crypto_init(&fake.admin, KHO_ROLE_SERVICE, "privacy-office", 1);
+    expect_invalid(fake_receipt_build(&fake));
+    fake.parts.security.level = KHO_SECURITY_OFF;
+    expect_invalid(fake_receipt_build(&fake));
+}
+
+/* With another separator, the nodes would be asked about the hashes of other keys. */
+static void the_claim_must_fit_the_map(void **state)
+{
+    fake.claim.scheme.separator = ':';
+    expect_invalid(fake_receipt_build(&fake));
+    begin(state);
+    fake.claim.cluster.bytes[0]++;
+    expect_invalid(fake_receipt_build(&fake));
+}
+
+static void a_node_cannot_sign_for_another(void **state)
+{
+    (void)state;
+    fake_crypto_init(&fake.nodes[2], KHO_ROLE_NODE, "a", 1);
+    expect_invalid(fake_receipt_build(&fake));
+}
+
+static void a_statement_counts_only_in_its_place(void **state)
+{
+    struct receipt *receipt = fake_receipt_build(&fake);
+    (void)state;
+    memcpy(receipt->slots[1].progress, receipt->slots[0].progress, ERASURE_STATEMENT_SIZE);
+    expect_invalid(receipt);
+}
+
+static void statements_do_not_move_to_other_keys(void **state)
+{
+    struct receipt *real = fake_receipt_build(&fake);
+    (void)state;
+    fake.keys[0].key = "42/note";
+    struct receipt *forged = fake_receipt_build(&fake);
+    memcpy(forged->slots, real->slots, real->slot_count * sizeof *real->slots);
+    expect_invalid(forged);
+    free(real);
+}
+
+static void raise_boundary(struct erasure_statement *statement, uint32_t node)
+{
+    statement->segment += node == 2 && statement->kind == ERASURE_BOUNDARY;
+}
+
+/* The third node's new boundary could have followed damage on another node. */
+static void progress_must_follow_all_boundaries(void **state)
+{
+    struct receipt *receipt = fake_receipt_build(&fake);
+    (void)state;
+    fake.edit = raise_boundary;
+    fake_receipt_sign(&fake, receipt, ERASURE_BOUNDARY);
+    expect_invalid(receipt);
+}
+
+/* An older map could omit a node that has joined since, or a directory that was lost. */
+static void progress_must_be_of_the_maps_epoch(void **state)
+{
+    (void)state;
+    fake.parts.security.lost_count = 1;
+    struct receipt *real = fake_receipt_build(&fake);
+    fake.parts.security.lost_count = 0;
+    fake.parts.epoch--;
+    struct receipt *forged = fake_receipt_build(&fake);
+    memcpy(forged->slots, real->slots, real->slot_count * sizeof *real->slots);
+    expect_invalid(forged);
+    expect_state(real, KHO_RECEIPT_OPEN, KHO_WAIT_LOST_DIRECTORY);
+}
+
+static void an_unfinished_rewrite_keeps_it_open(void **state)
+{
+    (void)state;
+    fake.edit = raise_boundary;
+    expect_state(fake_receipt_build(&fake), KHO_RECEIPT_OPEN, KHO_WAIT_REWRITE);
+}
+
+static void raise_generation(struct erasure_statement *statement, uint32_t node)
+{
+    statement->generation += node == 2 && statement->kind == ERASURE_PROGRESS;
+}
+
+static void a_new_generation_needs_a_new_boundary(void **state)
+{
+    (void)state;
+    fake.edit = raise_generation;
+    expect_state(fake_receipt_build(&fake), KHO_RECEIPT_OPEN, KHO_WAIT_STATEMENT);
+}
+
+static void one_missing_statement_keeps_it_open(void **state)
+{
+    struct receipt *receipt = fake_receipt_build(&fake);
+    (void)state;
+    memset(last_slot(receipt)->progress, 0, ERASURE_STATEMENT_SIZE);
+    kho_store32(last_slot(receipt)->cause, (uint32_t)KHO_EUNAVAILABLE);
+    expect_state(receipt, KHO_RECEIPT_OPEN, KHO_WAIT_UNREACHABLE);
+
+    receipt = fake_receipt_build(&fake);
+    memset(last_slot(receipt)->boundary, 0, ERASURE_STATEMENT_SIZE);
+    kho_store32(last_slot(receipt)->cause, (uint32_t)KHO_ENOTDELETED);
+    fake_receipt_sign(&fake, receipt, ERASURE_PROGRESS);
+    expect_state(receipt, KHO_RECEIPT_OPEN, KHO_WAIT_DELETION);
+}
+
+static void only_a_drained_node_is_erased_alone(void **state)
+{
+    (void)state;
+    fake.claim = (struct receipt_claim){.cluster = fake.parts.cluster,
+                                        .node = fake.map_nodes[2].incarnation,
+                                        .scheme = {.collection = KHO_ALL},
+                                        .parts = 1};
+    expect_state(fake_receipt_build(&fake), KHO_RECEIPT_COMPLETE, KHO_WAIT_NOTHING);
+    fake.claim.node = fake.map_nodes[0].incarnation;
+    expect_invalid(fake_receipt_build(&fake));
+}
+
+static bool erases(const struct receipt *receipt, const char *key, uint64_t at_ms)
+{
+    return receipt_erases(&receipt->view, key, strlen(key),
+                          (struct kho_version){version_counter_at(at_ms), 7});
+}
+
+static void it_covers_older_versions_of_its_keys_and_groups(void **state)
+{
+    (void)state;
+    fake.keys[1].version.counter = version_counter_at(FAKE_RECEIPT_MS - 5);
+    struct receipt *receipt = fake_receipt_build(&fake);
+    assert_true(erases(receipt, "42/name", FAKE_RECEIPT_MS));
+    assert_false(erases(receipt, "42/name", FAKE_RECEIPT_MS + 1));
+    assert_true(erases(receipt, "42", 0) && erases(receipt, "42/tax", FAKE_RECEIPT_MS - 1));
+    assert_false(erases(receipt, "42/tax", FAKE_RECEIPT_MS) || erases(receipt, "421/name", 0));
+    assert_int_equal(receipt->view.before_ms, FAKE_RECEIPT_MS - 5);
+    free(receipt);
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test_setup(any_changed_or_missing_byte_is_detected, begin),
+        cmocka_unit_test_setup(only_an_admin_of_the_ca_vouches_for_the_nodes, begin),
+        cmocka_unit_test_setup(the_claim_must_fit_the_map, begin),
+        cmocka_unit_test_setup(a_node_cannot_sign_for_another, begin),
+        cmocka_unit_test_setup(a_statement_counts_only_in_its_place, begin),
+        cmocka_unit_test_setup(statements_do_not_move_to_other_keys, begin),
+        cmocka_unit_test_setup(progress_must_follow_all_boundaries, begin),
+        cmocka_unit_test_setup(progress_must_be_of_the_maps_epoch, begin),
+        cmocka_unit_test_setup(an_unfinished_rewrite_keeps_it_open, begin),
+        cmocka_unit_test_setup(a_new_generation_needs_a_new_boundary, begin),
+        cmocka_unit_test_setup(one_missing_statement_keeps_it_open, begin),
+        cmocka_unit_test_setup(only_a_drained_node_is_erased_alone, begin),
+        cmocka_unit_test_setup(it_covers_older_versions_of_its_keys_and_groups, begin),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}

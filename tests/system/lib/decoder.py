@@ -1,0 +1,113 @@
+"""Reads what the files of a data directory hold, as somebody with the master key could.
+
+It follows the descriptions of the formats, and shares no code with the node. It ignores the index
+and the list of commits, so it also finds dead records, and blocks in files that the node has
+forgotten."""
+
+import ctypes
+import hmac
+import os
+import struct
+
+from harness import check, fail
+
+_crypto, _lz4 = ctypes.CDLL("libcrypto.so.3"), ctypes.CDLL("liblz4.so.1")
+_crypto.EVP_CIPHER_CTX_new.restype = _crypto.EVP_aes_256_gcm.restype = ctypes.c_void_p
+_SET_TAG = 0x11
+
+
+def _decrypt(key, nonce, associated, tag, text):
+    """Decrypts with AES-256-GCM. Returns None if the tag does not match."""
+    context = ctypes.c_void_p(_crypto.EVP_CIPHER_CTX_new())
+    plain, length = ctypes.create_string_buffer(len(text)), ctypes.byref(ctypes.c_int())
+    _crypto.EVP_DecryptInit_ex(context, ctypes.c_void_p(_crypto.EVP_aes_256_gcm()), None, key, nonce)
+    _crypto.EVP_DecryptUpdate(context, None, length, associated, len(associated))
+    _crypto.EVP_DecryptUpdate(context, plain, length, text, len(text))
+    _crypto.EVP_CIPHER_CTX_ctrl(context, _SET_TAG, len(tag), tag)
+    valid = _crypto.EVP_DecryptFinal_ex(context, plain, length) == 1
+    _crypto.EVP_CIPHER_CTX_free(context)
+    return plain.raw if valid else None
+
+
+def _decompress(packed, size):
+    raw = ctypes.create_string_buffer(size)
+    check(_lz4.LZ4_decompress_safe(packed, raw, len(packed), size) == size, "valid LZ4")
+    return raw.raw
+
+
+def _value(stored, size):
+    """Decodes a value that its writer has compressed in chunks."""
+    value, at = b"", 0
+    while at < len(stored):
+        header, = struct.unpack_from("<I", stored, at)
+        chunk = stored[at + 4:at + 4 + (header & 0x7FFFFFFF)]
+        value += chunk if header >> 31 else _decompress(chunk, min(size - len(value), 1 << 16))
+        at += 4 + len(chunk)
+    return value
+
+
+def _values(body):
+    at = 0
+    while at < len(body):
+        key_len, flags, codec, size, stored = struct.unpack_from("<4xHBB12xII", body, at)
+        at += 48 + key_len + (24 if flags & 2 else 0) + stored
+        yield _value(body[at - stored:at], size) if codec else body[at - stored:at]
+
+
+class Decoder:
+    """Decodes one encrypted node. It remembers the data keys of all manifests that it has seen."""
+
+    def __init__(self, directory, key_file):
+        self.directory, self.data_keys = directory, {}
+        with open(key_file, encoding="ascii") as file:
+            self.master_key = bytes.fromhex(next(line for line in file if line[0] not in "#\n"))
+
+    def _read_manifest(self, shard):
+        with open(os.path.join(self.directory, "shard-%03d" % shard, "manifest"), "rb") as file:
+            manifest = file.read()
+        length, segments = struct.unpack_from("<8xQ100xI", manifest)
+        at = length - 64 - 24 - 32 * segments
+        key = hmac.digest(self.master_key, b"kho envelope\0" + manifest[at + 16:at + 48], "sha256")
+        keys = _decrypt(key, bytes(12), manifest[32:at], manifest[at + 48:at + 64],
+                        manifest[at + 64:length])
+        check(keys, "the master key opens the manifest of " + self.directory)
+        for i in range(segments):
+            segment, = struct.unpack_from("<Q", manifest, 256 + 88 * i)
+            self.data_keys[shard, segment] = keys[24 + 32 * i:56 + 32 * i]
+
+    def _block(self, content, at):
+        """Returns the records of a block, or None if it is still being written."""
+        shard, segment, offset, size, stored, codec = struct.unpack_from("<48xI4xQQII4xB", content, at)
+        if (shard, segment) not in self.data_keys:
+            self._read_manifest(shard)
+        if (shard, segment) not in self.data_keys:
+            raise KeyError(segment)
+        body = _decrypt(self.data_keys[shard, segment],
+                        content[at + 144:at + 152] + struct.pack("<I", offset), content[at:at + 96],
+                        content[at + 152:at + 168], content[at + 192:at + 192 + stored])
+        return _decompress(body, size) if body and codec else body
+
+    def _contents(self, file):
+        """Yields the bytes of a file, and then each value in its blocks."""
+        try:
+            with open(file, "rb") as source:
+                content = source.read()
+        except FileNotFoundError:
+            return
+        yield content
+        at = content.find(b"khoB\2\0\2\0")
+        while at >= 0:
+            try:
+                body = self._block(content, at)
+            except KeyError:
+                if os.path.exists(file):
+                    fail("%s has a block whose data key is unknown" % file)
+                return
+            yield from _values(body or b"")
+            at = content.find(b"khoB\2\0\2\0", at + 192)
+
+    def search(self, pattern):
+        """Returns the matches of a compiled expression in all files, and in their decoded values."""
+        return {match for directory, _, files in os.walk(self.directory) for file in files
+                for content in self._contents(os.path.join(directory, file))
+                for match in pattern.findall(content)}

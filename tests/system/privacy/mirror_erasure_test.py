@@ -1,0 +1,63 @@
+"""The guide's commands erase a person in a cluster and in its mirror, whether or not the mirror has
+repeated the deletion. What was written after the erasure is kept."""
+
+import os
+import re
+
+from copies import check_equal, records
+from decoder import Decoder
+from guide import blocks
+from harness import BIN, Cluster, Program, check, done, path, say, wait_for
+
+MARKER = re.compile(rb"marker-\w+")
+main = Cluster(None, "main", secure=True)
+spare = Cluster(None, "spare", secure=True, encrypt=True)
+decoders = [Decoder(spare.data(name), spare.key_file(name)) for name in spare.names]
+os.symlink(main.ca, path("pki"))
+
+
+def follow(heading, cluster, certs, **options):
+    environment = {"PATH": BIN + os.pathsep + os.environ["PATH"], "KHO_CLUSTER": cluster.seeds(),
+                   "KHO_CERTS": certs}
+    commands = blocks("erasure.md", heading)[0]
+    return Program("bash", "-ec", commands, environment=environment).wait(**options)
+
+
+def mirror():
+    main.kho("mirror", "citizens", "--once", "--to", spare.seeds(), "--to-certs", spare.admin)
+
+
+def complete(cluster, directory):
+    wait_for("complete receipts in " + directory,
+             lambda: cluster.kho("receipt", "check", directory, "--now", expect=None).code == 0)
+
+
+def in_mirror():
+    return set().union(*(decoder.search(MARKER) for decoder in decoders))
+
+
+main.kho("collection", "create", "citizens", "--separator", "/")
+for key, value in ("001099012345/name", "a"), ("001099012345/tax", "b"), ("2/name", "c"), ("3/name", "d"):
+    main.kho("put", "citizens", key, "marker-" + value)
+mirror()
+
+say("the mirror repeats one erasure, and is stopped during another")
+follow("Get the right to erase", main, main.admin)
+follow("Erase a person's records", main, "pki/service/dpo")
+main.kho("put", "citizens", "001099012345/tax", "marker-new")
+mirror()
+check("001099012345/name" not in records(spare, "citizens"), "the mirror has repeated the deletion")
+main.kho("erase", "citizens", "2/name", "--receipt", "receipts")
+complete(main, "receipts")
+follow("Follow a receipt until it is complete", main, "pki/service/dpo")
+check("001099012345/tax" in follow("Verify a receipt offline", main, "none").text, "the keys are shown")
+check(in_mirror() == {b"marker-" + x for x in b"a b c d new".split()}, "the mirror's disks have all")
+
+say("one command erases both in the target")
+check("a newer record of 1 key" in follow("Erase in a mirror", spare, spare.admin).text, "one is kept")
+complete(spare, "mirror-receipts")
+check(in_mirror() == {b"marker-d", b"marker-new"}, "only the live records are left")
+main.kho("put", "citizens", "2/name", "again")
+mirror()
+check_equal(records(spare, "citizens"), records(main, "citizens"), "the mirror continues")
+done()
