@@ -76,6 +76,10 @@ missing.
 	Follow the changes of a collection of mode cas, from a cursor that the
 	program stores. See _kho/feed.h_.
 
+*kho_erase*(), *kho_receipt_advance*()
+	Erase records from the disks of all nodes, with a signed receipt. See
+	_kho/erasure.h_.
+
 *kho_list*(), *kho_scan_open*()
 	Read a whole collection. A listing can be resumed with a cursor; a scan is
 	faster. Neither is a snapshot or is sorted by key.
