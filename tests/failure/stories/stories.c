@@ -23,6 +23,7 @@ static const struct story story[] = {
     {"feed", story_cluster_feed, NODE_HEAP | CLIENT_HEAP | NODE_NET | CLIENT_NET, false, true},
     {"security", story_cluster_security, NODE_HEAP | CLIENT_HEAP | CLIENT_NET, false, true},
     {"erasure", story_cluster_erasure, NODE_HEAP | CLIENT_HEAP | CLIENT_NET, false, true},
+    {"audit", story_cluster_audit, NODE_HEAP | DISK, false, true},
     {"starts", story_store_starts, NODE_HEAP | DISK | LATENESS, false, true},
     {"compacts", story_store_compacts, NODE_HEAP | DISK | LATENESS, false, true},
     {"corruption", story_store_corruption, NODE_HEAP | DISK | LATENESS, false, true},

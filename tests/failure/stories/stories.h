@@ -12,7 +12,7 @@ struct story {
     bool forkable;   /* lives entirely in one process's memory, so it can be forked at any point */
 };
 
-enum { STORIES_MAX = 16 };
+enum { STORIES_MAX = 24 };
 
 uint32_t stories_all(const struct story **ret_stories);
 
@@ -26,6 +26,7 @@ void story_cluster_feed(void);
 void story_cluster_members(void);
 void story_cluster_security(void);
 void story_cluster_erasure(void);
+void story_cluster_audit(void);
 void story_store_starts(void);
 void story_store_compacts(void);
 void story_store_corruption(void);
