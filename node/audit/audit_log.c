@@ -357,7 +357,10 @@ static void map_log(struct audit_log *log, const struct map *map, struct kho_now
     struct audit_client client = {.role = signer.role};
     memcpy(client.name, signer.name, sizeof client.name);
     memcpy(client.fingerprint, signer.fingerprint, sizeof client.fingerprint);
-    map_changes_describe(log->map.bytes != NULL ? &log->map : NULL, map, changes);
+    if (log->map.bytes != NULL)
+        map_changes_describe(&log->map, map, changes);
+    else
+        snprintf(changes, sizeof changes, "the map in use, without a previous one to compare with");
     snprintf(text, sizeof text, "map of epoch %llu (hash %016llx), signed by %s: %s",
              (unsigned long long)map->epoch, (unsigned long long)map->hash,
              known ? signer.name : "an admin who cannot be verified now", changes);
