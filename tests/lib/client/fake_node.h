@@ -133,7 +133,7 @@ struct fake_cluster {
     bool (*run_etcd_ops)(struct fake_cluster *cluster);
     void *etcd_context;
     uint64_t features; /* features that the nodes advertise */
-    /* If not NULL, this handles DIGEST and STREAM requests, playing the source node of a scan. */
+    /* If not NULL, this handles DIGEST, STREAM and AUDIT requests, such as those of a scan. */
     void (*source)(struct fake_cluster *cluster, struct fake_conn *conn,
                    const struct wire_header *header);
 };
@@ -699,7 +699,9 @@ static void fake_frame(struct fake_cluster *cluster, struct fake_conn *conn, con
         fake_list(cluster, conn, &header, body);
     else if (header.type == WIRE_WRITE_LARGE || header.type == WIRE_DATA)
         fake_large(cluster, conn, &header, body, len);
-    else if ((header.type == WIRE_DIGEST || header.type == WIRE_STREAM) && cluster->source != NULL)
+    else if ((header.type == WIRE_DIGEST || header.type == WIRE_STREAM ||
+              header.type == WIRE_AUDIT) &&
+             cluster->source != NULL)
         cluster->source(cluster, conn, &header);
     else if (header.type == WIRE_DIGEST)
         fake_respond(cluster, conn, &header, header.type, 0, 0, 0, NULL, 0);
