@@ -4,7 +4,7 @@
 
 #include <string.h>
 
-#include "client/cli/cluster/local_dir.h"
+#include "client/cli/local/local_dir.h"
 #include "client/cli/util/config.h"
 #include "client/cli/util/print.h"
 

@@ -18,7 +18,7 @@
 #include <unistd.h>
 #include <uv.h>
 
-#include "client/cli/cluster/local_process.h"
+#include "client/cli/local/local_process.h"
 #include "client/cli/util/atomic_file.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"

@@ -1,10 +1,10 @@
 /* local_process.h: starts, finds and signals the processes of a local cluster. */
-#ifndef KHO_CLIENT_CLI_CLUSTER_LOCAL_PROCESS_H
-#define KHO_CLIENT_CLI_CLUSTER_LOCAL_PROCESS_H
+#ifndef KHO_CLIENT_CLI_LOCAL_LOCAL_PROCESS_H
+#define KHO_CLIENT_CLI_LOCAL_LOCAL_PROCESS_H
 
 #include <sys/types.h>
 
-#include "client/cli/cluster/local_dir.h"
+#include "client/cli/local/local_dir.h"
 
 /* Returns the process id of a node, or 0 if it is not running. If the node is running and `ret_fd`
  * is not NULL, *ret_fd receives a pidfd, which the caller closes. A signal sent through the pidfd
