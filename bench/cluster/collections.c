@@ -208,7 +208,8 @@ static int create_all(struct collections *collections, struct connection *connec
 {
     while (!collections->existing && collections->created < collections->count) {
         const char *name = collections->names[collections->created];
-        int error = connection_create_collection(connection, name, collections->mode);
+        int error =
+            connection_create_collection(connection, name, collections->mode, collections->audit);
         /* Unless the call was refused, the collection may exist even if the call failed.
          * Count it as created, so that the cleanup drops it. */
         if (error != KHO_ECOLLECTIONEXISTS && error != KHO_EDENIED)

@@ -17,7 +17,7 @@
 /* A node's memory limit covers its buffers, its cache and its index, with a margin for growth. The
  * cache takes an eighth of the limit. */
 enum { MEMORY_MB = 384, MEMORY_PER_RECORD = 64, MEMORY_MAX_MB = 4096, CACHE_PART = 8 };
-enum { LOCAL_OPTIONS_MAX = 7 };
+enum { LOCAL_OPTIONS_MAX = 8 };
 
 /* Looks for kho in this program's directory, and falls back to PATH. */
 static void kho_find(char *path, size_t size)
@@ -160,9 +160,17 @@ static int service_issue(struct local_cluster *local)
 }
 
 int local_cluster_up(struct local_cluster *local, const char *parent, unsigned nodes,
-                     unsigned shards, const char *memory, bool secure)
+                     unsigned shards, const char *memory, const struct security_options *security)
 {
-    char verb[] = "up", words[7][16] = {"--memory", "", "--nodes", "", "--shards", "", "--secure"};
+    char verb[] = "up",
+         words[8][16] = {"--memory", "", "--nodes", "", "--shards", "", "--secure", "--encrypt"};
+    char *options[LOCAL_OPTIONS_MAX + 1] = {words[0], words[1], words[2],
+                                            words[3], words[4], words[5]};
+    bool secure = security != NULL && security->secure;
+    if (secure)
+        options[6] = words[6];
+    if (security != NULL && security->encrypt)
+        options[secure ? 7 : 6] = words[7];
     *local = (struct local_cluster){.node_count = 0};
     kho_find(local->kho, sizeof local->kho);
     if (temp_dir_create(local, parent) != 0)
@@ -171,10 +179,7 @@ int local_cluster_up(struct local_cluster *local, const char *parent, unsigned n
     snprintf(words[1], sizeof words[1], "%s", memory);
     snprintf(words[3], sizeof words[3], "%u", nodes);
     snprintf(words[5], sizeof words[5], "%u", shards);
-    int rc = local_run(local, verb,
-                       (char *[]){words[0], words[1], words[2], words[3], words[4], words[5],
-                                  secure ? words[6] : NULL, NULL},
-                       -1);
+    int rc = local_run(local, verb, options, -1);
     if (rc != 0)
         fprintf(
             stderr,

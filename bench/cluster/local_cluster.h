@@ -9,6 +9,7 @@
 #include <sys/types.h>
 
 #include "bench/util/proc_stats.h"
+#include "bench/util/security.h"
 
 enum { LOCAL_NODES_MAX = 16 };
 #define LOCAL_SERVICE "bench" /* the service that runs the load on a secured cluster */
@@ -29,10 +30,10 @@ struct local_cluster {
 
 /* Starts 1 to 9 nodes, each with the limit `memory` (such as "2G"). Their data goes into a new
  * directory inside `parent`, so an existing cluster is never touched. If `parent` is NULL, it is
- * $TMPDIR or /var/tmp. A `secure` cluster enforces TLS and grants. Returns 0, or -1 after a message
- * on stderr. After a failure, no node is left running. */
+ * $TMPDIR or /var/tmp. `security` may be NULL for nodes without TLS and encryption. Returns 0, or
+ * -1 after a message on stderr. After a failure, no node is left running. */
 int local_cluster_up(struct local_cluster *local, const char *parent, unsigned nodes,
-                     unsigned shards, const char *memory, bool secure);
+                     unsigned shards, const char *memory, const struct security_options *security);
 /* Computes a node's memory limit that fits the index of `records` records and a cache of
  * `cached_bytes`, up to a maximum. Formats it for local_cluster_up() into `to`, which has at least
  * 32 bytes, and returns `to`. */

@@ -361,7 +361,7 @@ static int nodes_start(struct bench *b)
     local_cluster_memory(memory, o->command != LOAD_GET ? NEW_RECORDS : o->records,
                          o->records * (VALUE_KEY + o->value_max));
     if (local_cluster_up(&b->local, o->dir, (unsigned)o->local, (unsigned)o->shards,
-                         o->memory != NULL ? o->memory : memory, o->security.secure) != 0)
+                         o->memory != NULL ? o->memory : memory, &o->security) != 0)
         return -1;
     b->seeds = b->local.cluster;
     if (o->security.secure) {
@@ -380,6 +380,7 @@ static int collection_prepare(struct bench *b)
                                          .names = &o->collection,
                                          .count = 1,
                                          .mode = o->mode,
+                                         .audit = o->security.audit,
                                          .existing = o->loaded};
     if (o->cluster != NULL) {
         b->collection.records = o->records;

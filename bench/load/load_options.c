@@ -67,6 +67,8 @@ static const struct arg option_table[] = {
              "'" COLLECTIONS_PREFIX "'."},
     MODE_OPTION(AT(mode)),
     SECURE_OPTION(AT(security)),
+    AUDIT_OPTION(AT(security)),
+    ENCRYPT_OPTION(AT(security)),
     CERTS_OPTION(AT(security)),
     {"dir", "DIR", ARG_TEXT, AT(dir), 1,
      .help = "Parent of the local nodes' temporary directory. Default: $TMPDIR or /var/tmp."},

@@ -496,7 +496,7 @@ static int prepare(struct churn *c)
     const struct options *o = c->options;
     char memory[32];
     local_cluster_memory(memory, 4 * o->records, o->records * o->value);
-    if (local_cluster_up(&c->local, o->dir, NODES, (unsigned)o->shards, memory, false) != 0)
+    if (local_cluster_up(&c->local, o->dir, NODES, (unsigned)o->shards, memory, NULL) != 0)
         return -1;
     for (size_t i = 0; i < 2; i++)
         if (extra_node_start(&c->standbys[i], c->local.dir, i == 0 ? "standby-1" : "standby-2",
@@ -504,7 +504,7 @@ static int prepare(struct churn *c)
             return -1;
     int error = connection_open(&c->connection, c->local.cluster, NULL, false);
     if (error == 0)
-        error = connection_create_collection(&c->connection, CHURN_COLLECTION, o->mode);
+        error = connection_create_collection(&c->connection, CHURN_COLLECTION, o->mode, false);
     connection_close(&c->connection);
     if (error != 0)
         return report_error(c, c->local.cluster, error);

@@ -271,7 +271,8 @@ static int load(struct bench *b)
     double rate;
     int error = connection_open(&b->writer.connection, b->local.cluster, NULL, false);
     if (error == 0)
-        error = connection_create_collection(&b->writer.connection, COLLECTION, KHO_MODE_CAS);
+        error =
+            connection_create_collection(&b->writer.connection, COLLECTION, KHO_MODE_CAS, false);
     if (error == 0)
         error = run_batches(b, kho_put, &rate);
     /* These gets fill the nodes' caches for both measurements. */
@@ -356,7 +357,7 @@ static bool run(struct bench *b)
     if (!succeeds(allocate(b), "generate the test values"))
         return false;
     local_cluster_memory(memory, b->total, b->total * (VALUE_KEY + b->options->value));
-    return local_cluster_up(&b->local, b->options->dir, NODES, 1, memory, false) == 0 &&
+    return local_cluster_up(&b->local, b->options->dir, NODES, 1, memory, NULL) == 0 &&
            succeeds(load(b), "load the records") &&
            succeeds(measure_catch_up(b), "catch up with the loaded records") &&
            succeeds(measure_delivery(b), "follow the new records");

@@ -65,6 +65,8 @@ static const struct arg option_table[] = {
              "543,906 activation events."},
     MODE_OPTION(AT(mode)),
     SECURE_OPTION(AT(security)),
+    AUDIT_OPTION(AT(security)),
+    ENCRYPT_OPTION(AT(security)),
     CERTS_OPTION(AT(security)),
     {"seed", "N", ARG_COUNT, AT(seed), 0, (double)UINT64_MAX, .default_text = "1",
      .help = "Seed of the generated records."},
@@ -598,7 +600,8 @@ static void run_scenario(struct hanoi *h)
                              .service = security->secure ? LOCAL_SERVICE : NULL,
                              .names = collection_names,
                              .count = COLLECTIONS,
-                             .mode = h->options->mode};
+                             .mode = h->options->mode,
+                             .audit = security->audit};
     if (h->options->cluster != NULL) {
         h->collections.seeds = h->options->cluster;
         h->collections.records = record_count(h);
@@ -663,8 +666,8 @@ static int hanoi_run(const struct hanoi_options *options)
     report_row(&h.report, "scale", options->scale, "");
     signals_catch(on_signal);
     local_cluster_memory(memory, record_count(&h), 0);
-    if (options->cluster == NULL && local_cluster_up(&h.local, options->dir, LOCAL_NODES, 1, memory,
-                                                     options->security.secure) != 0)
+    if (options->cluster == NULL &&
+        local_cluster_up(&h.local, options->dir, LOCAL_NODES, 1, memory, &options->security) != 0)
         h.failures++;
     else
         run_scenario(&h);

@@ -80,7 +80,8 @@ check([row["name"] for row in result.json()["rows"] if row["result"] > 0] ==
 check(not os.listdir(path("tmp")), "nothing is left behind: %s" % os.listdir(path("tmp")))
 
 say("a service runs the load on secured nodes, while a crowd connects")
-result = run(os.path.join(BIN, "kho-bench"), "get", "--secure", "--connect", "5", "--records", "500",
+result = run(os.path.join(BIN, "kho-bench"), "get", "--secure", "--audit", "--encrypt",
+             "--connect", "5", "--records", "500",
              "--seconds", "0.2", "--warmup", "0", "--json", "-", within=120)
 rows = {row["name"]: row["value"] for row in result.json()["rows"]}
 check(result.json()["security"] == "service" and rows["rate"] > 0 and rows["connect.rate"] > 0 and
