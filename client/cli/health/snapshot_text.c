@@ -564,7 +564,8 @@ static void print_encryption(const json_t *snapshot, const json_t *encryption)
     uint64_t encrypted = member_count(encryption, "encrypted_nodes");
     uint64_t plain = member_count(encryption, "plaintext_files");
     uint64_t old = member_count(encryption, "old_key_files");
-    size_t nodes = json_array_size(json_object_get(snapshot, "nodes"));
+    size_t nodes = (size_t)(encrypted + member_count(encryption, "unencrypted_nodes"));
+    bool all = nodes == json_array_size(json_object_get(snapshot, "nodes"));
     struct small_text count;
     char to_encrypt[96] = "", to_rotate[96] = "";
     if (encrypted == 0)
@@ -576,11 +577,8 @@ static void print_encryption(const json_t *snapshot, const json_t *encryption)
         snprintf(to_rotate, sizeof to_rotate, "; %s file%s with an old master key",
                  human_count(old, &count), plural(old));
     printf("%-*s", LABEL_WIDTH, "Encrypted");
-    print_wrapped(stdout, LABEL_WIDTH, LABEL_WIDTH, "%llu of %zu node%s%s%s%s",
-                  (unsigned long long)encrypted, nodes, plural(nodes),
-                  encrypted + member_count(encryption, "unencrypted_nodes") < nodes
-                      ? ", without those that are down"
-                      : "",
+    print_wrapped(stdout, LABEL_WIDTH, LABEL_WIDTH, "%llu of %zu %snode%s%s%s",
+                  (unsigned long long)encrypted, nodes, all ? "" : "reachable ", plural(nodes),
                   to_encrypt, to_rotate);
 }
 
