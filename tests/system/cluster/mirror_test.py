@@ -143,4 +143,11 @@ check(jobs(spare)["mirrors"] == [], "the spare site no longer reports a lag")
 main.kho("put", "people", "home", "again")
 main.kho("mirror", "people", *TO_SPARE, "--once", "--take-over")
 check_equal(records(spare, "people"), records(main, "people"), "the spare site is a mirror again")
+
+say("a promoted copy keeps the source's legal hold, and is audited even if the source is not")
+main.kho("collection", "set", "people", "--hold", "on", "--audit", "off")
+main.kho("mirror", "people", *TO_SPARE, "--once")
+spare.kho("mirror", "people", "--promote")
+promoted = collections(spare)["people"]
+check(promoted["hold"] and promoted["audit"], "the settings are safe: %s" % promoted)
 done()
