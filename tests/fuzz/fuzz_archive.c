@@ -12,7 +12,9 @@
 
 #include "client/cli/audit/archive/search.h"
 #include "client/cli/audit/archive/verification.h"
+#include "client/erasure/verify.h"
 #include "tests/lib/archive_site.h"
+#include "tests/lib/fake_receipt.h"
 
 /* --- An audit archive ------------------------------------------------------------------------- */
 
@@ -217,16 +219,70 @@ static size_t audit_index_seed(uint8_t *to, size_t max)
     return audit_seed(FIRST_INDEX, ROWS_OFFSET, to, max);
 }
 
+/* --- A receipt -------------------------------------------------------------------------------- */
+
+static struct fake_receipt g_fake_receipt;
+
+static const struct receipt *receipt_original(void)
+{
+    static struct receipt *original;
+    if (original == NULL) {
+        fake_receipt_init(&g_fake_receipt);
+        original = fake_receipt_build(&g_fake_receipt);
+    }
+    return original;
+}
+
+/* Has the nodes sign whatever the input claims. Its encoding must be the only one. */
+static void receipt_sign_again(const struct receipt *input)
+{
+    const char *reason;
+    g_fake_receipt.claim = input->claim;
+    struct receipt *again = fake_receipt_build(&g_fake_receipt);
+    KHO_ASSERT(crypto_bytes_equal((struct crypto_bytes){again->view.bytes, again->claim_len},
+                                  (struct crypto_bytes){input->view.bytes, input->claim_len}));
+    if (receipt_judge(&g_fake_receipt.admin.crypto, again, &reason) == 0)
+        KHO_ASSERT(again->view.state == KHO_RECEIPT_COMPLETE);
+    for (size_t i = 0; i < again->view.key_count; i++) {
+        const struct kho_receipt_key *key = &again->view.keys[i];
+        KHO_ASSERT(receipt_erases(&again->view, key->key, key->key_len, (struct kho_version){0}));
+        KHO_ASSERT(!receipt_erases(&again->view, key->key, key->key_len, key->version));
+    }
+    free(again);
+}
+
+/* The input is a receipt. It may be complete only if it has the claim of the original. */
+static void receipt_run(const uint8_t *bytes, size_t len)
+{
+    const struct receipt *original = receipt_original();
+    struct receipt *input;
+    const char *reason;
+    if (receipt_decode(NULL, bytes, len, &input) != 0)
+        return;
+    if (receipt_judge(&g_fake_receipt.admin.crypto, input, &reason) == 0 &&
+        input->view.state == KHO_RECEIPT_COMPLETE)
+        KHO_ASSERT(len == original->view.len &&
+                   memcmp(bytes, original->view.bytes, original->claim_len) == 0);
+    receipt_sign_again(input);
+    free(input);
+}
+
+static size_t receipt_seed(uint8_t *to, size_t max)
+{
+    size_t len = kho_min(receipt_original()->view.len, max);
+    memcpy(to, receipt_original()->view.bytes, len);
+    return len;
+}
+
 /* --- The target ------------------------------------------------------------------------------- */
 
 static const struct {
     void (*run)(const uint8_t *bytes, size_t len);
     size_t (*seed)(uint8_t *to, size_t max); /* writes a valid input, and returns its length */
 } formats[] = {
-    {audit_head_run, audit_head_seed},
-    {audit_maps_run, audit_maps_seed},
-    {audit_volume_run, audit_volume_seed},
-    {audit_index_run, audit_index_seed},
+    {audit_head_run, audit_head_seed},     {audit_maps_run, audit_maps_seed},
+    {audit_volume_run, audit_volume_seed}, {audit_index_run, audit_index_seed},
+    {receipt_run, receipt_seed},
 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)

@@ -14,6 +14,7 @@ from harness import check, fail
 _crypto, _lz4 = ctypes.CDLL("libcrypto.so.3"), ctypes.CDLL("liblz4.so.1")
 _crypto.EVP_CIPHER_CTX_new.restype = _crypto.EVP_aes_256_gcm.restype = ctypes.c_void_p
 _SET_TAG = 0x11
+_ZEROS = bytes(1 << 16)  # no encrypted block contains that many, so they are skipped
 
 
 def _decrypt(key, nonce, associated, tag, text):
@@ -91,7 +92,8 @@ class Decoder:
         """Yields the bytes of a file, and then each value in its blocks."""
         try:
             with open(file, "rb") as source:
-                content = source.read()
+                content = b"".join(chunk for chunk in iter(lambda: source.read(len(_ZEROS)), b"")
+                                   if chunk != _ZEROS)
         except FileNotFoundError:
             return
         yield content
