@@ -36,7 +36,7 @@ void key_list_clear(struct client *client, struct key_list *list);
 
 static inline struct key_notes *key_notes_of(const struct kho_receipt_key *entry)
 {
-    return (struct key_notes *)((uintptr_t)entry->key - offsetof(struct key_notes, key));
+    return KHO_CONTAINER_OF(entry->key, struct key_notes, key);
 }
 
 #endif

@@ -116,6 +116,7 @@ static enum kho_erasure_wait wait_for(int cause, enum kho_erasure_wait otherwise
 static void judge_shard(const struct receipt_slot *slot, struct kho_receipt_node *node)
 {
     struct erasure_statement boundary = {0}, progress = {0};
+    /* Progress without a boundary is ignored, because it needs no right to erase. */
     bool has_both = erasure_statement_decode(slot->boundary, &boundary) == 0 &&
                     erasure_statement_decode(slot->progress, &progress) == 0;
     int cause = (int32_t)kho_load32(slot->cause);

@@ -6,9 +6,6 @@
 
 #include <string.h>
 
-#include "client/cli/cluster/node_erase.h"
-#include "client/cli/cluster/topology.h"
-
 static void changed_cb(struct kho *client, int status, const struct kho_node_change_result *result,
                        void *arg)
 {
@@ -19,7 +16,7 @@ static void changed_cb(struct kho *client, int status, const struct kho_node_cha
     rebalance->done = true;
 }
 
-static int commit(struct rebalance *rebalance, const struct kho_node_change *wanted)
+int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
     rebalance->done = false;
     if (rebalance->stop)
@@ -30,22 +27,6 @@ static int commit(struct rebalance *rebalance, const struct kho_node_change *wan
         connection_wait(rebalance->connection, &rebalance->done);
         rc = rebalance->status;
     }
-    return rc;
-}
-
-int rebalance_commit(struct rebalance *rebalance, const struct kho_node_change *wanted)
-{
-    struct kho *client = rebalance->connection->client;
-    struct kho_node_change removal = *wanted;
-    struct kho_map_node node;
-    if (!rebalance->erases || wanted->verb != KHO_NODE_REMOVE || wanted->plan ||
-        !topology_find(client, wanted->name, &node))
-        return commit(rebalance, wanted);
-    int rc = node_erase(rebalance->connection, &removal);
-    if (rc == 0)
-        rc = commit(rebalance, &removal);
-    if (rc == 0)
-        node_report_lost(client, node.incarnation);
     return rc;
 }
 
@@ -131,15 +112,21 @@ static int rebuild_node(struct rebalance *rebalance, const struct kho_node_chang
     return 0;
 }
 
+static int commit_change(struct rebalance *rebalance, const struct kho_node_change *wanted)
+{
+    bool removes = wanted->verb == KHO_NODE_REMOVE && !wanted->plan && rebalance->remove != NULL;
+    return removes ? rebalance->remove(rebalance, wanted) : rebalance_commit(rebalance, wanted);
+}
+
 int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wanted)
 {
     if (rebalance_keeps_name(wanted))
         return rebuild_node(rebalance, wanted);
-    int rc = rebalance_commit(rebalance, wanted);
+    int rc = commit_change(rebalance, wanted);
     bool already_in_map = rc == 0 && rebalance->change.unchanged != 0;
     uint64_t epoch = rebalance->change.epoch;
     while (rc == KHO_EREBALANCING && !wanted->plan && (rc = copy_round(rebalance)) == 0)
-        rc = rebalance_commit(rebalance, wanted);
+        rc = commit_change(rebalance, wanted);
     /* An undrain cancels only the current round of the drain. Start a new round to move back the
      * partitions that earlier rounds moved off the node. */
     if (rc == 0 && !wanted->plan && wanted->verb == KHO_NODE_UNDRAIN &&
@@ -150,7 +137,7 @@ int rebalance_run(struct rebalance *rebalance, const struct kho_node_change *wan
     if (rc == 0 && wanted->verb == KHO_NODE_REPLACE && !wanted->plan) {
         const struct kho_node_change removal = {
             .struct_size = sizeof removal, .verb = KHO_NODE_REMOVE, .name = wanted->name};
-        rc = rebalance_commit(rebalance, &removal);
+        rc = commit_change(rebalance, &removal);
     }
     rebalance->unchanged = already_in_map && rebalance->change.epoch == epoch;
     return rc;

@@ -10,8 +10,9 @@ struct rebalance {
     struct connection *connection;
     uint64_t max_rate; /* bytes per second, as in struct kho_repair_options */
     bool quiet;        /* do not show a progress line */
-    bool erases;       /* erase a node before it is removed, and print warnings (node_erase.h) */
     bool stop;         /* if set, the next commit or repair fails with KHO_ECANCELED */
+    /* If not NULL, rebalance_run() calls it instead of rebalance_commit() to remove a node. */
+    int (*remove)(struct rebalance *rebalance, const struct kho_node_change *wanted);
 
     /* The results. */
     struct kho_node_change_result change;

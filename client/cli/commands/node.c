@@ -14,7 +14,6 @@
 #include <base/units.h>
 
 #include "client/cli/cluster/connect.h"
-#include "client/cli/cluster/node_erase.h"
 #include "client/cli/cluster/node_table.h"
 #include "client/cli/cluster/peer_errors.h"
 #include "client/cli/cluster/rebalance.h"
@@ -22,6 +21,7 @@
 #include "client/cli/cluster/topology.h"
 #include "client/cli/commands/commands.h"
 #include "client/cli/commands/node.h"
+#include "client/cli/erasure/node_erase.h"
 #include "client/cli/util/print.h"
 
 enum { AUTHORITY_STATUS_MS = 2000 };
@@ -635,7 +635,7 @@ static int apply_change(const struct args *args, struct rebalance rebalance,
 /* Checks the options, connects and applies the change. Returns an exit code. */
 static int run(const struct args *args, struct kho_node_change *wanted, const char *outcome)
 {
-    struct rebalance rebalance = {.erases = true};
+    struct rebalance rebalance = {.remove = node_erase_and_remove};
     int code;
     if (!parse_max_rate(args, &rebalance.max_rate) ||
         (wanted->address != NULL && !check_address(wanted->address)))

@@ -5,8 +5,8 @@
 #include <errno.h>
 #include <string.h>
 
-#include "client/cli/cluster/receipt_call.h"
 #include "client/cli/erasure/commands.h"
+#include "client/cli/erasure/receipt_call.h"
 #include "client/cli/erasure/receipt_files.h"
 #include "client/cli/erasure/receipt_report.h"
 #include "client/cli/util/print.h"

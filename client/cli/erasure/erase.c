@@ -8,8 +8,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "client/cli/cluster/receipt_call.h"
 #include "client/cli/erasure/commands.h"
+#include "client/cli/erasure/receipt_call.h"
 #include "client/cli/erasure/receipt_files.h"
 #include "client/cli/erasure/receipt_report.h"
 #include "client/cli/util/input.h"
@@ -43,7 +43,7 @@ static struct kho_item *add_item(struct erase *erase, const void *key, size_t ke
 static void clear_items(struct erase *erase)
 {
     while (erase->count > 0)
-        free((void *)(uintptr_t)erase->items[--erase->count].key);
+        free((void *)erase->items[--erase->count].key);
 }
 
 /* A UUID may name a text key or a key of 16 bytes. An erasure must not miss, so it takes both. */
@@ -249,7 +249,10 @@ static int erase_from_receipts(struct erase *erase, const struct receipt_files *
     size_t used = 0;
     for (size_t i = 0; i < files->count && code == EXIT_OK; i++) {
         const struct kho_receipt *receipt = files->files[i].receipt;
-        if (strcmp(receipt->collection, source) != 0 ||
+        /* Only the name in the map has an admin's signature. */
+        const char *name =
+            receipt->current_name[0] != '\0' ? receipt->current_name : receipt->collection;
+        if (strcmp(name, source) != 0 ||
             (receipt->collection_id == target.id && memcmp(receipt->cluster, cluster, 16) == 0))
             continue;
         used++;
@@ -273,10 +276,17 @@ static int load_receipts(const struct args *args, struct receipt_files *files)
     const char *ca = receipt_ca(args);
     int code =
         ca != NULL ? receipt_files_require(files, args_text(args, "from-receipt"), ca) : EXIT_USAGE;
-    for (size_t i = 0; i < files->count && code == EXIT_OK; i++)
-        if (files->files[i].status != 0)
-            code = receipt_report_invalid(&(struct receipt_report){0}, files->files[i].path,
-                                          files->files[i].status, files->files[i].error);
+    for (size_t i = 0; i < files->count && code == EXIT_OK; i++) {
+        const struct receipt_file *file = &files->files[i];
+        if (file->status != 0)
+            code = receipt_report_invalid(&(struct receipt_report){0}, file->path, file->status,
+                                          file->error);
+        else if (receipt_signed_ms(file->receipt) == 0)
+            code = report_error(KHO_ERECEIPT,
+                                "no node has signed %s, so anybody could have written it; "
+                                "first run 'kho receipt check --online' against its cluster",
+                                file->path);
+    }
     return code;
 }
 

@@ -37,8 +37,7 @@ static size_t count_superseded(const struct kho_receipt *receipt)
     return count;
 }
 
-/* Returns the time of the latest statement. */
-static uint64_t signed_ms(const struct kho_receipt *receipt)
+uint64_t receipt_signed_ms(const struct kho_receipt *receipt)
 {
     uint64_t latest_ms = 0;
     for (size_t i = 0; i < receipt->node_count; i++)
@@ -124,8 +123,8 @@ static void print_receipt(const char *path, const struct kho_receipt *receipt, b
     print_subject(receipt);
     printf("  cluster:  %s, epoch %llu, signed by %s\n", cluster,
            (unsigned long long)receipt->epoch, receipt->signer);
-    if (signed_ms(receipt) != 0)
-        printf("  as of:    %s\n", clock_time(signed_ms(receipt), true, &time));
+    if (receipt_signed_ms(receipt) != 0)
+        printf("  as of:    %s\n", clock_time(receipt_signed_ms(receipt), true, &time));
     for (size_t i = 0; show_keys && i < receipt->group_count; i++)
         printf("  group:    %s\n",
                key_escape(receipt->groups[i].key, receipt->groups[i].key_len, &key));

@@ -152,9 +152,14 @@ e.kill()
 check("kho node destroyed e" in cluster.kho("node", "remove", "e").text, "the removal warns")
 shutil.rmtree(path("receipts"))
 many = ["%d/name" % person for person in range(1000, 5097)]
+cluster.kho("import", "citizens", "-", "--format", "jsonl", "--key", "id", "--all",
+            stdin="".join('{"id": "9/%d"}\n' % number for number in range(3100)).encode())
+parts = cluster.kho("erase", "citizens", "9", "--group", "--receipt", "receipts", "--json").json()["receipts"]
+check([part["part"] for part in parts] == [1, 2] and sum(part["key_count"] for part in parts) == 3100,
+      "a large group is erased in two parts: %s" % parts)
 check(cluster.kho("erase", "citizens", *many, "--receipt", "receipts", "--json").json()["open"] == 2,
       "4,097 keys get two receipts")
 check(after_rewrites() == {"e": "lost_directory"}, "only the lost directory is waited for")
 cluster.kho("node", "destroyed", "e", "--yes")
-check(not waits(*officer), "both receipts are complete")
+check(not waits(*officer), "all receipts are complete")
 done()

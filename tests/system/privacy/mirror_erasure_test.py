@@ -1,15 +1,17 @@
 """The guide's commands erase a person in a cluster and in its mirror, whether or not the mirror has
 repeated the deletion. What was written after the erasure is kept."""
 
+import glob
 import os
 import re
 
-from copies import check_equal, records
+from copies import check_equal, records, refused
 from decoder import Decoder
 from guide import blocks
 from harness import BIN, Cluster, Program, check, done, path, say, wait_for
 
 MARKER = re.compile(rb"marker-\w+")
+SLOT = 452  # the statements of one shard in a receipt
 main = Cluster(None, "main", secure=True)
 spare = Cluster(None, "spare", secure=True, encrypt=True)
 decoders = [Decoder(spare.data(name), spare.key_file(name)) for name in spare.names]
@@ -52,6 +54,12 @@ complete(main, "receipts")
 follow("Follow a receipt until it is complete", main, "pki/service/dpo")
 check("001099012345/tax" in follow("Verify a receipt offline", main, "none").text, "the keys are shown")
 check(in_mirror() == {b"marker-" + x for x in b"a b c d new".split()}, "the mirror's disks have all")
+
+say("a receipt whose statements were removed could have any keys, and erases nothing")
+with open(glob.glob(path("receipts", "*"))[0], "rb") as file, open(path("forged"), "wb") as forged:
+    forged.write(file.read()[:-len(main.names) * SLOT] + bytes(len(main.names) * SLOT))
+refused(spare.kho("erase", "citizens", "--from-receipt", "forged", "--ca", "pki/ca.pem", "--receipt", "x",
+                  "--json", expect=5), "ERECEIPT", "no node has signed")
 
 say("one command erases both in the target")
 check("a newer record of 1 key" in follow("Erase in a mirror", spare, spare.admin).text, "one is kept")

@@ -4,13 +4,14 @@
  * stored. A node that is unreachable from the start, or cannot rewrite its files, is removed
  * without it and becomes a lost data directory. One that fails later stops the command instead,
  * because it may only be restarting. */
-#include "client/cli/cluster/node_erase.h"
+#include "client/cli/erasure/node_erase.h"
 
 #include <errno.h>
 #include <string.h>
 
 #include "client/cli/cluster/node_table.h"
-#include "client/cli/cluster/receipt_call.h"
+#include "client/cli/cluster/topology.h"
+#include "client/cli/erasure/receipt_call.h"
 #include "client/cli/util/print.h"
 #include "client/cli/util/progress.h"
 
@@ -92,7 +93,8 @@ static int await_rewrite(struct connection *connection, const char *node, struct
     return status == 0 && call->nodes[0].wait == KHO_WAIT_UNREACHABLE ? KHO_EUNAVAILABLE : status;
 }
 
-int node_erase(struct connection *connection, struct kho_node_change *change)
+/* Sets change->erased if the node has been erased. Returns 0 if the removal may go ahead. */
+static int erase_node(struct connection *connection, struct kho_node_change *change)
 {
     struct kho_map map;
     struct kho_map_security security;
@@ -122,7 +124,7 @@ int node_erase(struct connection *connection, struct kho_node_change *change)
     return status;
 }
 
-void node_report_lost(struct kho *client, const uint8_t incarnation[16])
+static void report_if_lost(struct kho *client, const uint8_t incarnation[16])
 {
     struct kho_map map;
     struct kho_map_security security = {0};
@@ -136,4 +138,18 @@ void node_report_lost(struct kho *client, const uint8_t incarnation[16])
                 "every new receipt open; destroy it, and then run 'kho node destroyed %s'",
                 lost.node, lost.node);
     }
+}
+
+int node_erase_and_remove(struct rebalance *rebalance, const struct kho_node_change *wanted)
+{
+    struct kho *client = rebalance->connection->client;
+    struct kho_node_change removal = *wanted;
+    struct kho_map_node node = {0};
+    bool known = topology_find(client, wanted->name, &node);
+    int status = known ? erase_node(rebalance->connection, &removal) : 0;
+    if (status == 0)
+        status = rebalance_commit(rebalance, &removal);
+    if (status == 0)
+        report_if_lost(client, node.incarnation);
+    return status;
 }
