@@ -7,7 +7,7 @@
 file(STRINGS targets KHO_FUZZ_TARGETS REGEX "^[a-z]")
 # The harness code of these targets is not instrumented. Its comparisons do not guide the fuzzer, and
 # tracing them would take a third of the run time.
-set(KHO_FUZZ_UNTRACED serve client recover encrypted)
+set(KHO_FUZZ_UNTRACED audit serve client recover encrypted)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS targets)
 foreach(line ${KHO_FUZZ_TARGETS})
   string(REGEX REPLACE " +" ";" fields "${line}")
@@ -41,9 +41,11 @@ target_sources(fuzz_words PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/util/args.c
 target_link_libraries(fuzz_archive PRIVATE kho_test_archive)
 target_sources(fuzz_point PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/backup/point.c)
 target_compile_definitions(fuzz_encrypted PRIVATE ENCRYPTED=true)
-# These targets reuse large allocations between starts of a store.
-foreach(name recover encrypted)
-  target_sources(fuzz_${name} PRIVATE lib/recover_image.c)
+target_sources(fuzz_recover PRIVATE lib/recover_image.c)
+target_sources(fuzz_encrypted PRIVATE lib/recover_image.c)
+# These targets reuse large allocations between starts of a store or of an audit log.
+foreach(name recover encrypted audit)
+  target_sources(fuzz_${name} PRIVATE lib/pool.c)
   target_link_options(fuzz_${name} PRIVATE LINKER:--wrap=env_allocate LINKER:--wrap=env_release)
 endforeach()
 add_custom_target(fuzzers DEPENDS ${KHO_FUZZ_PROGRAMS})
