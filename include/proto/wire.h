@@ -295,9 +295,12 @@
  * about 4 MiB, and no block if `first` is 0 or not yet durable. With `acknowledged`, the auditor
  * states that it has durably stored all blocks up to that sequence, so that the shard may free them
  * (R13). The shard ignores it unless the map lists the auditor and that block is durable. `oldest`
- * is the first block that the shard still has, and `next` the first that is not durable yet. The
- * status is KHO_EBUSY if another AUDIT request is being served. It is KHO_EDAMAGED if the first
- * block to return cannot be read; the client may then ask for the following one.
+ * is the first block that the shard still has, and `next` the first that is not durable yet. If
+ * later blocks were freed before earlier ones, `oldest` starts the consecutive blocks that include
+ * or follow `first`, and the response ends with them. The shard responds once the entries from
+ * before the request are durable, unless its disk fails. The status is KHO_EBUSY if the auditor has
+ * another AUDIT request in flight, and KHO_EUNSIGNED unless the map is signed. It is KHO_EDAMAGED
+ * if the first block to return cannot be read; the client may then ask for the following one.
  *   request   { first 8, acknowledged 8 }, count 1
  *   response  each frame has { oldest 8, next 8 }, then { block } x count
  *
