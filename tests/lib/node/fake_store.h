@@ -682,4 +682,57 @@ bool store_next_done(struct store *store, struct store_done *ret_done)
     return true;
 }
 
+/* --- Encryption and erasure, which only tests with the real store use ------------------------- */
+
+void store_set_keyring(struct store *store, const struct keyring *keyring)
+{
+    (void)store;
+    (void)keyring;
+}
+int store_manifest_key_id(const uint8_t *bytes, size_t len, struct kho_id *ret_id)
+{
+    (void)bytes;
+    (void)len;
+    (void)ret_id;
+    return KHO_EMALFORMED;
+}
+int store_check_legal_hold(const struct store *store, const struct store_entry *entry)
+{
+    (void)store;
+    (void)entry;
+    return KHO_EHELD;
+}
+bool store_is_deleted(struct store *store, uint32_t collection, const struct erasure_key *key)
+{
+    (void)store;
+    (void)collection;
+    (void)key;
+    return false;
+}
+int store_boundary_begin(struct store *store, struct store_boundary *ret_boundary)
+{
+    (void)store;
+    (void)ret_boundary;
+    return KHO_EREADONLY;
+}
+int store_boundary_advance(struct store *store, struct store_boundary *boundary, struct kho_now now)
+{
+    (void)store;
+    (void)boundary;
+    (void)now;
+    return KHO_EREADONLY;
+}
+void store_erasure_start(struct store *store, struct kho_now now)
+{
+    (void)store;
+    (void)now;
+}
+void store_erasure_progress(struct store *store, struct kho_now now,
+                            struct store_erasure_progress *ret_progress)
+{
+    (void)store;
+    (void)now;
+    *ret_progress = (struct store_erasure_progress){0};
+}
+
 #endif
