@@ -39,6 +39,7 @@ endforeach()
 target_sources(fuzz_words PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/util/args.c
   ${PROJECT_SOURCE_DIR}/client/cli/util/help.c)
 target_link_libraries(fuzz_archive PRIVATE kho_test_archive)
+target_sources(fuzz_archive PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/encryption/encrypted_file.c)
 target_sources(fuzz_point PRIVATE ${PROJECT_SOURCE_DIR}/client/cli/backup/point.c)
 target_compile_definitions(fuzz_encrypted PRIVATE ENCRYPTED=true)
 target_sources(fuzz_recover PRIVATE lib/recover_image.c)

@@ -12,6 +12,7 @@
 
 #include "client/cli/audit/archive/search.h"
 #include "client/cli/audit/archive/verification.h"
+#include "client/cli/encryption/encrypted_file.h"
 #include "client/erasure/verify.h"
 #include "tests/lib/archive_site.h"
 #include "tests/lib/fake_receipt.h"
@@ -274,6 +275,73 @@ static size_t receipt_seed(uint8_t *to, size_t max)
     return len;
 }
 
+/* --- An encrypted backup or export ------------------------------------------------------------ */
+
+enum {
+    PLAIN_LEN = ENCRYPTED_CONTENTS + 100,
+    ENCRYPTED_LEN = ENCRYPTED_HEADER + PLAIN_LEN + 2 * CIPHER_TAG_SIZE,
+    ENCRYPTED_MAX = ENCRYPTED_LEN + 64
+};
+
+static const struct keyring g_keyring = {.count = 1, .keys = {{.id = {{1}}, .key = {{2}}}}};
+static uint8_t g_plain[PLAIN_LEN], g_encrypted[ENCRYPTED_MAX];
+
+static void encrypted_create(void)
+{
+    struct encrypted_writer *writer;
+    if (g_encrypted[0] != 0)
+        return;
+    for (size_t i = 0; i < PLAIN_LEN; i++)
+        g_plain[i] = (uint8_t)(i % 251);
+    FILE *out = fmemopen(g_encrypted, sizeof g_encrypted, "w");
+    KHO_ASSERT(encrypted_writer_create(&g_keyring, out, ENCRYPTED_SEQUENTIAL, &writer) == 0);
+    KHO_ASSERT(fwrite(g_plain, 1, PLAIN_LEN, encrypted_writer_stream(writer)) == PLAIN_LEN);
+    KHO_ASSERT(encrypted_writer_destroy(writer, 0) == 0 && fclose(out) == 0);
+}
+
+static ssize_t encrypted_read_cb(void *arg, uint8_t *to, size_t space)
+{
+    struct crypto_bytes *left = arg;
+    size_t len = kho_min(space, left->len);
+    memcpy(to, left->data, len);
+    *left = (struct crypto_bytes){left->data + len, left->len - len};
+    return (ssize_t)len;
+}
+
+/* The input is { length 4, offset 4, mask }. A valid file is cut or extended to that length, and
+ * the mask flips its bits from the offset on. The reader must refuse it exactly if it has changed,
+ * and must never return a wrong byte. */
+static void encrypted_run(const uint8_t *bytes, size_t len)
+{
+    static uint8_t file[ENCRYPTED_MAX], part[PLAIN_LEN];
+    struct encrypted_reader *reader;
+    if (len < 8)
+        return;
+    encrypted_create();
+    struct crypto_bytes left = {file, kho_load32(bytes) % ENCRYPTED_MAX};
+    memcpy(file, g_encrypted, sizeof file);
+    for (size_t i = 8; i < len; i++)
+        file[(kho_load32(bytes + 4) + i - 8) % ENCRYPTED_MAX] ^= bytes[i];
+    bool intact = crypto_bytes_equal(left, (struct crypto_bytes){g_encrypted, ENCRYPTED_LEN});
+    KHO_ASSERT(encrypted_reader_create(&g_keyring, encrypted_read_cb, &left, &reader) == 0);
+    size_t total = 0;
+    ssize_t got;
+    for (; (got = encrypted_reader_read(reader, part, sizeof part)) > 0; total += (size_t)got)
+        KHO_ASSERT((size_t)got <= PLAIN_LEN - total &&
+                   memcmp(part, g_plain + total, (size_t)got) == 0);
+    KHO_ASSERT(intact ? got == 0 && total == PLAIN_LEN : got < 0);
+    encrypted_reader_destroy(reader);
+}
+
+static size_t encrypted_seed(uint8_t *to, size_t max)
+{
+    if (max < 16)
+        return 0;
+    memset(to, 0, 16);
+    kho_store32(to, ENCRYPTED_LEN);
+    return 16;
+}
+
 /* --- The target ------------------------------------------------------------------------------- */
 
 static const struct {
@@ -282,7 +350,7 @@ static const struct {
 } formats[] = {
     {audit_head_run, audit_head_seed},     {audit_maps_run, audit_maps_seed},
     {audit_volume_run, audit_volume_seed}, {audit_index_run, audit_index_seed},
-    {receipt_run, receipt_seed},
+    {receipt_run, receipt_seed},           {encrypted_run, encrypted_seed},
 };
 
 int LLVMFuzzerTestOneInput(const uint8_t *bytes, size_t len)
