@@ -92,6 +92,19 @@ int map_draft_create(struct client *client, struct map_update *update,
     return rc;
 }
 
+/* Returns true if only nodes with KHO_FEATURE_PRIVACY can read the map. */
+static bool map_needs_privacy(const struct map *map)
+{
+    return (kho_load16(map->bytes + 70) & KHO_MAP_FLAG_PRIVACY) != 0;
+}
+
+bool map_draft_node_can_read(const struct client *client, const struct wire_hello_node *hello)
+{
+    uint32_t needed = (client->map.has_cas ? KHO_FEATURE_CAS : 0) |
+                      (map_needs_privacy(&client->map) ? KHO_FEATURE_PRIVACY : 0);
+    return (hello->features & needed) == needed;
+}
+
 /* If the draft is the first map that needs KHO_FEATURE_PRIVACY, checks that its nodes have that
  * feature. A node that is down cannot be checked, and must not prevent a legal hold or the
  * readmission of another node. If it is too old, it serves nothing until it is upgraded. */
@@ -101,7 +114,7 @@ static int draft_check_nodes(struct client *client, const struct map_parts *part
     bool needed = parts->security.auditor_count + parts->security.lost_count > 0;
     for (uint32_t i = 0; i < parts->collection_count; i++)
         needed |= parts->collections[i].held;
-    if (!needed || map_draft_needs_privacy(&client->map))
+    if (!needed || map_needs_privacy(&client->map))
         return 0;
     int status = 0;
     for (uint32_t i = 0; i < parts->node_count; i++) {

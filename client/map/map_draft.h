@@ -1,15 +1,11 @@
-/* map_draft.h: derives an update's proposal from the current map. It is for map_update.c. */
+/* map_draft.h: derives an update's proposal from the current map. */
 #ifndef KHO_CLIENT_MAP_MAP_DRAFT_H
 #define KHO_CLIENT_MAP_MAP_DRAFT_H
 
 #include "client/map/map_update.h"
 
-/* Returns true if only nodes with KHO_FEATURE_PRIVACY can read the map. */
-static inline bool map_draft_needs_privacy(const struct map *map)
-{
-    return (kho_load16(map->bytes + 70) & KHO_MAP_FLAG_PRIVACY) != 0;
-}
-
+/* Returns true if the node that sent this HELLO can read the current map. */
+bool map_draft_node_can_read(const struct client *client, const struct wire_hello_node *hello);
 /* Runs the update's edit on a copy of the current map. Returns 0, -ENOMEM, KHO_EMAP if no epoch is
  * left, or the edit's error, after which *ret_parts is NULL. */
 int map_draft_create(struct client *client, struct map_update *update,

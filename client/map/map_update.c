@@ -129,13 +129,6 @@ int map_update_check_authority(struct client *client, uint32_t node, struct kho_
     return session != NULL && session->state == SESSION_UP ? 0 : KHO_EUNAVAILABLE;
 }
 
-bool map_update_node_can_read(const struct client *client, const struct wire_hello_node *hello)
-{
-    uint32_t needed = (client->map.has_cas ? KHO_FEATURE_CAS : 0) |
-                      (map_draft_needs_privacy(&client->map) ? KHO_FEATURE_PRIVACY : 0);
-    return (hello->features & needed) == needed;
-}
-
 int map_update_raise_epoch(struct client *client, struct map_update *update,
                            struct map_update_parts *parts)
 {

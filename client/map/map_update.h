@@ -115,8 +115,6 @@ struct map_update {
 
 /* Returns 0 if the node that will become the map authority is connected, else KHO_EUNAVAILABLE. */
 int map_update_check_authority(struct client *client, uint32_t node, struct kho_now now);
-/* Returns true if the node that sent this HELLO can read the current map. */
-bool map_update_node_can_read(const struct client *client, const struct wire_hello_node *hello);
 /* An edit that changes nothing but the epoch. */
 int map_update_raise_epoch(struct client *client, struct map_update *update,
                            struct map_update_parts *parts);

@@ -19,6 +19,7 @@
 
 #include <base/address.h>
 
+#include "client/map/map_draft.h"
 #include "client/rpc/relocation.h"
 
 /* Gets the session to the node at `index`. Returns 0 if its first connection attempt has succeeded
@@ -71,7 +72,7 @@ int member_address_check(struct client *client, const struct member *member, str
     const struct map *map = &client->map;
     struct map_node node;
     bool was_loopback = false;
-    if (!map_update_node_can_read(client, &member->hello))
+    if (!map_draft_node_can_read(client, &member->hello))
         return -EOPNOTSUPP;
     int self = map_node_by_incarnation(map, &member->hello.incarnation);
     if (self >= 0) {
