@@ -107,11 +107,12 @@ int store_boundary_advance(struct store *store, struct store_boundary *boundary,
 
 /* --- The schedule ----------------------------------------------------------------------------- */
 
-/* Returns the earliest start of the next rewrite. If the clock was set back, that is now. */
+/* Returns the earliest start of the next rewrite. If the clock was set back far, that is now. */
 static uint64_t next_start_ms(const struct store_state *shared, struct kho_now now)
 {
     uint64_t started_ms = shared->manifest.erasure.started_ms;
-    if (started_ms == 0 || started_ms > now.wall_ms + HOUR_MS ||
+    uint64_t tolerance_ms = kho_min(HOUR_MS, shared->options.erasure_period_ms);
+    if (started_ms == 0 || started_ms > now.wall_ms + tolerance_ms ||
         KHO_MUTATION(erasure_period_ignored))
         return now.wall_ms;
     return kho_max(started_ms + shared->options.erasure_period_ms, now.wall_ms);

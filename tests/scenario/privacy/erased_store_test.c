@@ -485,6 +485,21 @@ static void the_deadline_sets_the_pace(void **state)
     assert_in_range(read_under_load(rig), 100 * RATE, 100 * RATE * 5);
 }
 
+/* A clock that was ahead during the previous rewrite does not prolong a short period. */
+static void a_corrected_clock_delays_nothing(void **state)
+{
+    struct rig *rig = *state;
+    rig_ready(rig);
+    use_up_period(rig);
+    rig->store->shared.options.erasure_period_ms = 1000;
+    rig->now.wall_ms -= HOUR_MS / 2;
+    put_and_delete_secret(rig);
+    struct store_boundary boundary = boundary_of(rig);
+    rig_pass(rig, 2000);
+    settle(rig);
+    assert_true(is_erased(rig, boundary));
+}
+
 int main(void)
 {
 #define ERASED_TEST(name) cmocka_unit_test_setup_teardown(name, setup, teardown)
@@ -495,7 +510,8 @@ int main(void)
         ERASED_TEST(it_waits_for_the_directory),  ERASED_TEST(unreachable_bytes_are_erased),
         ERASED_TEST(a_stray_file_keeps_it_open),  ERASED_TEST(a_replay_is_never_stored),
         ERASED_TEST(damage_raises_it_first),      ERASED_TEST(a_new_partition_raises_it),
-        ERASED_TEST(one_rewrite_per_period),      ERASED_TEST(the_deadline_sets_the_pace),
+        ERASED_TEST(one_rewrite_per_period),      ERASED_TEST(a_corrected_clock_delays_nothing),
+        ERASED_TEST(the_deadline_sets_the_pace),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
