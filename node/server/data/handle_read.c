@@ -397,20 +397,6 @@ static void read_lookup_deferred(const struct request *request, struct read_grou
     store_lookup(server->store, ret_group->reads, count);
 }
 
-/* Logs an entry whose read is about to start. Only the index knows whether it is a tombstone. */
-static void read_audit_deferred(struct conn *conn, struct access_policy *policy,
-                                const struct wire_read_request *query,
-                                const struct store_read *read)
-{
-    const struct wire_probe_request key = {
-        .collection = query->collection, .partition = query->partition, .hash = query->hash};
-    struct wire_probe_response probe;
-    store_probe(server_of(conn)->store, &key, 1, &probe);
-    /* A read by fingerprint may find a record although the partition's state is unknown. */
-    uint8_t state = probe.state == WIRE_UNKNOWN ? WIRE_PRESENT : probe.state;
-    read_audit(conn, policy, query, auditing_outcome(read->status, state));
-}
-
 enum job_result handle_read_run(struct request *request)
 {
     struct server *server = server_of(request->conn);
@@ -436,7 +422,9 @@ enum job_result handle_read_run(struct request *request)
         slot->index = group.index[i];
         slot->read_started = true;
         if (request->audited && !KHO_MUTATION(audit_read_unlogged))
-            read_audit_deferred(request->conn, &policy, &group.queries[i], &slot->read);
+            read_audit(request->conn, &policy, &group.queries[i],
+                       auditing_outcome(slot->read.status,
+                                        slot->read.has_value ? WIRE_PRESENT : WIRE_ABSENT));
         if (store_read(server->store, &slot->read, server->shared.now) && handle_read_done(slot))
             return JOB_DONE;
     }

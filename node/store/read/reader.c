@@ -227,6 +227,7 @@ static void read_apply_entry(struct reader *reader, struct store_read *read,
     read->state = WIRE_ABSENT;
     read->record = (struct record){.collection = read->collection};
     read->record_len = 0;
+    read->has_value = false;
     read->pin = NULL;
     read->paged = false;
     read->part = FETCH_SHARED;
@@ -250,6 +251,7 @@ static void read_apply_entry(struct reader *reader, struct store_read *read,
     read->location = entry->location;
     read->bytes = block_size_bound(entry);
     read->record_len = index_record_len(entry);
+    read->has_value = !entry->tombstone;
 }
 
 /* Looks up reads in the index. Returns a mask in which bit i is set if the index alone cannot

@@ -43,6 +43,7 @@ struct store_read {
 
     /* Set by store_lookup(): the length of the header and value; 0 if nothing will be read. */
     uint32_t record_len;
+    bool has_value; /* likewise: a record will be read, and it is not a tombstone */
 
     /* Private to the store. */
     bool looked_up; /* store_lookup() was called */

@@ -490,6 +490,7 @@ void store_lookup(struct store *store, struct store_read *reads, uint32_t count)
             store_next(store, reads[i].collection, reads[i].partition, fingerprint, &entry) &&
             key_fingerprint_compare(entry.fingerprint, fingerprint) == 0;
         reads[i].record_len = there ? entry.record_len : 0;
+        reads[i].has_value = there && entry.state == WIRE_PRESENT;
     }
 }
 bool store_next(const struct store *store, uint32_t collection, uint32_t partition,

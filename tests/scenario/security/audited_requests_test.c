@@ -1,5 +1,6 @@
 /* audited_requests_test.c: a node logs every access, and serves none that it cannot log (R13). */
 #include "tests/scenario/security/access_rig.h"
+#include "tests/sim/disk/damage.h"
 
 #include <proto/audit.h>
 
@@ -27,6 +28,7 @@ struct wanted {
     uint32_t collection;
     const char *key, *name, *purpose, *text;
     uint64_t counter;
+    bool by_fingerprint; /* the request lacked the key, so the entry has no group */
 };
 
 static void scene_connect(struct scene *t)
@@ -170,7 +172,7 @@ static uint32_t body_count(const struct scene *t, const struct audit_entry *entr
         if (key_compare(key, at) != 0 || (w.outcome != 0 && key.outcome != w.outcome) ||
             (w.counter != 0 && kho_load64(entry->body + i + AUDIT_KEY_SIZE) != w.counter))
             continue;
-        if (entry->action > AUDIT_ACTION_PREPARE)
+        if (entry->action > AUDIT_ACTION_PREPARE && !w.by_fingerprint)
             assert_int_equal(key.group, audit_group_tag(&scheme, w.key, strlen(w.key)));
         count++;
     }
@@ -497,10 +499,32 @@ static void a_crash_leaves_a_declared_gap(void **state)
     scene_end(t);
 }
 
+/* A repair reads tombstones by fingerprint, even from a damaged partition. The log must not say
+ * that the record existed. */
+static void a_tombstone_in_a_damaged_partition_is_logged_as_absent(void **state)
+{
+    struct scene *t = scene_begin();
+    struct message m = {.type = WIRE_READ};
+    (void)state;
+    story_write(t->s, &t->s->cluster->clients[0], CLIENT_DEL, "ann/address", NULL, NULL, 0);
+    story_flush(t->s);
+    story_run_ms(t->s, 100);
+    node_kill(&t->s->nodes[0]);
+    assert_true(damage_corrupt_bytes(t->s->cluster->sim, t->s->nodes[0].disk, "secret", 6));
+    scene_restart(t, node_kill);
+    assert_int_equal(story_probe(t->s, 0, "ann/address").state, WIRE_UNKNOWN);
+    add_read(&m, t->s, RECORDS, "ann/address", KHO_READ_RECORD, true);
+    assert_int_equal(status_of(ask(&t->admin, &m), 0), 0);
+    assert_int_equal(
+        LOGGED(t, READ, .key = "ann/address", .by_fingerprint = true, .outcome = AUDIT_ABSENT), 1);
+    scene_end(t);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_lookup_on_one_replica_is_logged),
+        cmocka_unit_test(a_tombstone_in_a_damaged_partition_is_logged_as_absent),
         cmocka_unit_test(writes_are_logged),
         cmocka_unit_test(listings_are_logged),
         cmocka_unit_test(an_admin_is_audited),
