@@ -100,7 +100,12 @@ struct sim_event {
     X(etcd_late)                                                                                   \
     X(etcd_race)                                                                                   \
     X(etcd_watch)                                                                                  \
-    X(etcd_stale)
+    X(etcd_stale)                                                                                  \
+    /* encryption, the audit log and erasure */                                                    \
+    X(wrong_key)                                                                                   \
+    X(new_key)                                                                                     \
+    X(auditor_away)                                                                                \
+    X(legal_hold)
 
 enum sim_fault {
 #define SIM_FAULT_ENUM(name) SIM_FAULT_##name,

@@ -110,6 +110,14 @@ const struct map *access_map_keep(struct workload *w, const struct map *map)
     return map != NULL ? &keep(w, map)->map : NULL;
 }
 
+const struct map *access_map_find(const struct workload *w, uint64_t hash)
+{
+    for (const struct kept_map *kept = w->access->maps; kept != NULL; kept = kept->next)
+        if (kept->map.hash == hash)
+            return &kept->map;
+    return NULL;
+}
+
 const struct map *access_map_pick(const struct workload *w, struct kho_random *rng)
 {
     const struct map *picked = NULL;
@@ -175,7 +183,7 @@ void access_rights_add(struct access_rights *rights, const struct map *map,
     for (uint32_t i = 0; i < map->security.grant_count; i++) {
         struct kho_grant grant;
         map_grant(&map->security, i, &grant);
-        if (grant.collection > CLUSTER_COLLECTIONS || time_s >= grant.until_s ||
+        if (grant.collection > CLUSTER_PERSONS || time_s >= grant.until_s ||
             strcmp(grant.service, principal->name) != 0 ||
             (purpose != NULL && strcmp(grant.purpose, purpose) != 0))
             continue;
@@ -187,8 +195,8 @@ void access_rights_add(struct access_rights *rights, const struct map *map,
 
 bool access_rights_cover(const struct access_rights *rights, struct access_need need)
 {
-    return rights->everything || (need.collection <= CLUSTER_COLLECTIONS &&
-                                  (rights->on[need.collection] & need.rights) != 0);
+    return rights->everything ||
+           (need.collection <= CLUSTER_PERSONS && (rights->on[need.collection] & need.rights) != 0);
 }
 
 /* A node serves a request only in the request's epoch. This function therefore checks every map

@@ -17,9 +17,9 @@ struct access_need {
 
 /* What a map allows a principal at some time. */
 struct access_rights {
-    bool connect;                         /* its certificate is accepted */
-    bool everything;                      /* the map enforces nothing */
-    uint32_t on[CLUSTER_COLLECTIONS + 1]; /* KHO_RIGHT_*, indexed by collection id */
+    bool connect;                     /* its certificate is accepted */
+    bool everything;                  /* the map enforces nothing */
+    uint32_t on[CLUSTER_PERSONS + 1]; /* KHO_RIGHT_*, indexed by collection id */
 };
 
 /* Starts to watch the admin's signatures and the maps of all nodes and clients. From then on, the
@@ -31,6 +31,8 @@ void access_check_destroy(struct access_check *check);
 void access_map_forged(struct workload *workload, const struct map *map);
 /* Returns a copy of a node's map that stays valid until the end of the run. NULL is allowed. */
 const struct map *access_map_keep(struct workload *workload, const struct map *map);
+/* Returns the map with this hash that a node or a client has held, or NULL. */
+const struct map *access_map_find(const struct workload *workload, uint64_t hash);
 /* Returns a random map that some node has held, or NULL. */
 const struct map *access_map_pick(const struct workload *workload, struct kho_random *rng);
 bool access_is_revoked(const struct map *map, const struct principal *principal);

@@ -18,10 +18,10 @@ uint32_t medium_locate(const struct workload *w, uint32_t collection, const uint
     memcpy(bytes + 4, key, len);
     XXH128_hash_t hash = XXH3_128bits_withSeed(bytes, 4 + len, w->cluster->map_seed), group = hash;
     const uint8_t *end =
-        collection == 1 && o->has_separator ? memchr(key, CLUSTER_SEPARATOR, len) : NULL;
+        cluster_has_separator(o, collection) ? memchr(key, CLUSTER_SEPARATOR, len) : NULL;
     if (end != NULL)
         group = XXH3_128bits_withSeed(bytes, 4 + (size_t)(end - key), w->cluster->map_seed);
-    if (end != NULL && o->cas[0])
+    if (end != NULL && cluster_is_cas(o, collection))
         hash.high64 = group.high64 >> 48 << 48 | hash.high64 << 16 >> 16;
     *ret_hash = (struct key_hash){.low = hash.low64, .high = hash.high64};
     return (uint32_t)(group.low64 % o->partitions);
@@ -59,8 +59,10 @@ void medium_view_capture(struct workload *w, struct medium_view *ret_view)
         if (workload_map_index(w, workload_newest_map(w), node) < 0)
             continue; /* data left on a node outside the map does not count */
         for (uint32_t s = 0; s < node->shard_count && !w->sim->failed; s++) {
-            struct medium_owner owner = {
-                .cluster = w->cluster->id, .incarnation = node->incarnation, .shard = s};
+            struct medium_owner owner = {.cluster = w->cluster->id,
+                                         .incarnation = node->incarnation,
+                                         .shard = s,
+                                         .keyring = &node->keys.keyring};
             struct medium_scan *scan = &ret_view->scans[n][s];
             if (!medium_scan_disk(scan, node->shards[s].disk, &owner))
                 sim_fail(w->sim, "the disk of %s.%u has no valid manifest", node->name, s);

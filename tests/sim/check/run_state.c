@@ -31,6 +31,20 @@ enum run_security run_security_by_name(const char *name)
     return RUN_SECURITY_OF_SEED;
 }
 
+const char *run_encryption_name(enum run_encryption encryption)
+{
+    static const char *const names[RUN_ENCRYPTION_COUNT] = {"any", "off", "on", "mixed"};
+    return names[encryption];
+}
+
+enum run_encryption run_encryption_by_name(const char *name)
+{
+    for (enum run_encryption e = RUN_ENCRYPTION_OFF; e < RUN_ENCRYPTION_COUNT; e++)
+        if (strcmp(name, run_encryption_name(e)) == 0)
+            return e;
+    return RUN_ENCRYPTION_OF_SEED;
+}
+
 uint64_t workload_round_ns(const struct workload *w)
 {
     return w->plan.think_ns * w->plan.calls /
@@ -39,7 +53,7 @@ uint64_t workload_round_ns(const struct workload *w)
 
 bool workload_is_cas(const struct workload *w, const struct tracked_key *tracked)
 {
-    return w->cluster->options.cas[tracked->in_events];
+    return cluster_is_cas(&w->cluster->options, tracked_collection(tracked));
 }
 
 const struct tracked_key *workload_tracked_key(const struct workload *w, const void *key,

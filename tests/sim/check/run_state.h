@@ -31,6 +31,15 @@ enum run_security {
     RUN_SECURITY_COUNT
 };
 
+/* Whether the nodes of a run encrypt their disks. */
+enum run_encryption {
+    RUN_ENCRYPTION_OF_SEED, /* only in `limits` */
+    RUN_ENCRYPTION_OFF,
+    RUN_ENCRYPTION_ON,
+    RUN_ENCRYPTION_MIXED, /* an admin encrypts the existing data, node by node */
+    RUN_ENCRYPTION_COUNT
+};
+
 /* Restrictions on a run, used to find the shortest run that still fails. A zeroed struct restricts
  * nothing. */
 struct limits {
@@ -39,6 +48,7 @@ struct limits {
     uint32_t rounds_max;
     enum run_mode mode;
     enum run_security security;
+    enum run_encryption encryption;
     /* Skips the final check (map_loss.h), which kills a node and all clients. Set by tests that use
      * the cluster after the run. */
     bool keep_running;
@@ -48,13 +58,15 @@ static inline bool limits_same(const struct limits *a, const struct limits *b)
 {
     return memcmp(a->fault_disabled, b->fault_disabled, sizeof a->fault_disabled) == 0 &&
            a->calls_max == b->calls_max && a->rounds_max == b->rounds_max && a->mode == b->mode &&
-           a->security == b->security && a->keep_running == b->keep_running;
+           a->security == b->security && a->encryption == b->encryption &&
+           a->keep_running == b->keep_running;
 }
 
 /* The parameters of a run, which are derived from its seed. */
 struct plan {
     enum run_mode mode;
     enum run_security security;
+    enum run_encryption encryption;
     uint32_t rounds;
     uint32_t clients, keys;
     uint32_t writers; /* the first clients; the others may only read */
@@ -85,6 +97,7 @@ struct plan {
     bool churn;           /* large values are overwritten, so segments are reclaimed and reused */
     bool power_cut_on_reuse; /* a node loses power whenever it reuses a segment */
     bool rebalancing;        /* nodes join and leave all the time */
+    bool lists_auditor;      /* the map lists the auditor, so that the nodes keep blocks for it */
     /* Two nodes are weak, so the damage may exceed what replication can survive. */
     bool unsurvivable;
 };
@@ -94,8 +107,14 @@ struct tracked_key {
     uint8_t bytes[32];
     size_t len;
     uint32_t history_key;
-    bool in_events; /* in the collection "events" (appends), not in "records" */
+    bool in_events;  /* in the collection "events" (appends), not in "records" */
+    bool in_persons; /* in "persons" instead; the history does not track such a key */
 };
+
+static inline uint32_t tracked_collection(const struct tracked_key *key)
+{
+    return key->in_persons ? CLUSTER_PERSONS : key->in_events ? 2 : 1;
+}
 
 /* The state of one class of fault in a run: whether it is enabled, and when it fires. */
 struct injector {
@@ -158,6 +177,20 @@ struct injector {
     X(forged_maps, "forged maps refused")                                                          \
     X(replayed_maps, "maps replayed")                                                              \
     X(far_promises, "far promises that needed an admin")                                           \
+    X(encrypted, "encrypted runs")                                                                 \
+    X(nonces, "nonces checked")                                                                    \
+    X(images, "images of encrypted nodes searched")                                                \
+    X(keys_removed, "old master keys removed")                                                     \
+    X(audit_blocks, "audit blocks verified")                                                       \
+    X(audited, "responses found in audit logs")                                                    \
+    X(audit_refusals, "responses with KHO_EAUDIT")                                                 \
+    X(audit_lost, "responses excused by a declared gap")                                           \
+    X(audit_dropped, "responses in dropped or damaged audit blocks")                               \
+    X(audit_uncollected, "responses on disks that were lost before a collection")                  \
+    X(receipts, "receipts completed")                                                              \
+    X(receipts_in_faults, "receipts completed during faults")                                      \
+    X(erased, "erased values searched for")                                                        \
+    X(destroyed, "data directories declared destroyed")                                            \
     X(window_hits, "losses excused after a crash")                                                 \
     X(excused, "operations excused")                                                               \
     X(memory, "memory limit checks")
@@ -189,6 +222,14 @@ struct workload {
     struct access_check *access; /* access_check.h */
     struct grants *grants;       /* grants.h */
     struct hostile *hostile;     /* hostile.h */
+    struct audit_check *audit;   /* audit_check.h */
+    struct auditor *auditor;     /* auditor.h */
+    /* These are NULL if the plan has no encryption. */
+    struct encryption_check *encryption; /* encryption_check.h */
+    struct master_keys *master_keys;     /* master_keys.h */
+    /* These are NULL if the cluster lacks the collection "persons". */
+    struct erasure_check *erasure; /* erasure_check.h */
+    struct eraser *eraser;         /* eraser.h */
     struct tracked_key *tracked_keys;
     size_t tracked_count, tracked_capacity;
     struct kho_id *value_hashes; /* indexed by value id */
@@ -239,6 +280,9 @@ enum run_mode run_mode_by_name(const char *name);
 /* These do the same for the option --security. */
 const char *run_security_name(enum run_security security);
 enum run_security run_security_by_name(const char *name);
+/* These do the same for the option --encryption. */
+const char *run_encryption_name(enum run_encryption encryption);
+enum run_encryption run_encryption_by_name(const char *name);
 /* Returns roughly how long the calls of a round take if they are fast. */
 uint64_t workload_round_ns(const struct workload *workload);
 /* Returns true if the key's collection has the mode cas. */

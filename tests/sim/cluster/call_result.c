@@ -60,6 +60,7 @@ void call_result_fini(struct call_result *result)
     free(result->digests);
     free(result->principals);
     free(result->nodes);
+    free((void *)(uintptr_t)result->audit.blocks);
     memset(result, 0, sizeof *result);
 }
 
@@ -174,6 +175,10 @@ static void copy_completion(struct call_result *result, const struct client_done
         result->count = done->principals.count;
         result->principals =
             copy_bytes(done->principals.entries, result->count * sizeof *result->principals);
+        break;
+    case CLIENT_AUDIT:
+        result->audit = done->audit;
+        result->audit.blocks = copy_bytes(done->audit.blocks, done->audit.len);
         break;
     case CLIENT_HEALTH:
         result->health = done->health;
@@ -445,6 +450,15 @@ int submit_principals(struct call_result *result, struct sim_client *sim_client,
     return finish_submit(result, sim_client,
                          client_principals(sim_client->client, deadline_ms, result,
                                            sim_client_now(sim_client), &result->call));
+}
+
+int submit_audit(struct call_result *result, struct sim_client *sim_client,
+                 const struct kho_audit_request *request, uint32_t deadline_ms)
+{
+    call_result_reset(result, sim_client, CLIENT_AUDIT);
+    return finish_submit(result, sim_client,
+                         client_audit(sim_client->client, request, deadline_ms, result,
+                                      sim_client_now(sim_client), &result->call));
 }
 
 int submit_health(struct call_result *result, struct sim_client *sim_client,

@@ -33,6 +33,7 @@ struct call_result {
     struct kho_node_status *nodes;
     struct kho_health_report health; /* its pointers are NULL */
     struct kho_node_health node_health[VNET_NODES_MAX];
+    struct kho_audit_result audit; /* its blocks are a copy */
     struct kho_repair_result repair;
     struct kho_node_change_result node_change;
     struct kho_loss loss; /* the first loss that a repair reported */
@@ -71,6 +72,8 @@ int submit_verify_values(struct call_result *result, struct sim_client *sim_clie
 int submit_status(struct call_result *result, struct sim_client *sim_client, uint32_t deadline_ms);
 int submit_principals(struct call_result *result, struct sim_client *sim_client,
                       uint32_t deadline_ms);
+int submit_audit(struct call_result *result, struct sim_client *sim_client,
+                 const struct kho_audit_request *request, uint32_t deadline_ms);
 int submit_health(struct call_result *result, struct sim_client *sim_client,
                   const struct kho_health_options *options, uint32_t deadline_ms);
 int submit_repair(struct call_result *result, struct sim_client *sim_client,

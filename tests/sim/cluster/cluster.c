@@ -1,5 +1,5 @@
-/* cluster.c: the simulated driver for nodes. cluster_client.c is the driver for clients, and
- * cluster_datadir.c manipulates data directories.
+/* cluster.c: the simulated driver for nodes. cluster_client.c is the driver for clients,
+ * cluster_datadir.c manipulates data directories, and cluster_check.c checks the shards.
  *
  * Completions are queued and delivered in the next step, up to 10 microseconds later, so that a
  * step collects several inputs as a real one does. Each event carries the node's generation and is
@@ -51,8 +51,7 @@ static void node_step_soon(struct node *node)
               node->generation);
 }
 
-/* Returns the shard's ledger, advanced to the present. */
-static struct ledger *shard_ledger(const struct node_shard *s)
+struct ledger *shard_ledger(const struct node_shard *s)
 {
     struct ledger *ledger = vdisk_ledger(s->disk);
     ledger_advance(ledger, s->node->cluster->sim->now_ns, s->node->paused_until);
@@ -66,6 +65,7 @@ static void deliver_completions(struct node_shard *s)
     while ((link = queue_pop(&s->completed_ops)) != NULL) {
         struct op *op = KHO_CONTAINER_OF(link, struct op, link);
         ledger_completed(shard_ledger(s), op);
+        CLUSTER_OBSERVE(s->node->cluster, completed, s, op);
         shard_completed(s->shard, op, node_now(s->node));
     }
 }
@@ -80,8 +80,10 @@ static void drain_log_events(struct node_shard *s)
         if (node->cluster->on_event != NULL)
             node->cluster->on_event(node, &event);
         s->damage_logged |= strstr(event.text, " is damaged;") != NULL;
-        if (event.level == EVENT_ERROR)
-            snprintf(node->failure, sizeof node->failure, "%s", event.text);
+        if (event.level != EVENT_ERROR)
+            continue;
+        snprintf(node->failure, sizeof node->failure, "%s", event.text);
+        snprintf(s->failure, sizeof s->failure, "%s", event.text);
     }
 }
 
@@ -122,9 +124,11 @@ static void submit_queued_ops(struct node_shard *s)
     struct op *op;
     while (!node->crash_due && (op = shard_next_op(s->shard)) != NULL) {
         queue_init(&op->link);
+        CLUSTER_OBSERVE(cluster, submitted, s, op);
         if (op->kind >= OP_SEND) {
             vnet_node_op(node->cluster->net, node->index, op);
         } else {
+            shard_check_disk_op(s, op);
             ledger_submitted(shard_ledger(s), op);
             vdisk_submit(s->disk, op);
         }
@@ -143,6 +147,8 @@ static void node_tear_down(struct node *node, bool silent)
         const struct node_shard *s = &node->shards[i];
         ledger_process_ended(shard_ledger(s), shard_phase(s->shard) == SHARD_STOPPED);
     }
+    CLUSTER_OBSERVE(node->cluster, ending, node);
+    node->wrong_keyring = NULL;
     node->up = false;
     node->generation++;
     node->step_scheduled = node->map_propagation_scheduled = false;
@@ -250,106 +256,6 @@ static void node_schedule_tick(struct node *node)
     sim_at(sim, node->tick_at, node_tick, node, node->generation);
 }
 
-/* Fails the run if a shard finds damage on a disk that no fault has touched, because the shard
- * itself must have caused it. */
-static void check_no_damage(const struct node_shard *s)
-{
-    static const enum wire_stat stats[] = {STAT_damaged_blocks, STAT_damaged_values};
-    for (size_t i = 0; i < KHO_COUNT_OF(stats); i++) {
-        uint64_t count = shard_stat(s->shard, stats[i]);
-        if (count > 0 && !vdisk_ever_damaged(s->disk))
-            sim_fail(s->node->cluster->sim, "%s.%u has %llu %s on a disk that no fault has damaged",
-                     s->node->name, s->number, (unsigned long long)count,
-                     i == 0 ? "damaged blocks" : "damaged values");
-    }
-}
-
-/* Checks the shard's memory limit. During recovery a shard may exceed the configured limit for a
- * while, so it is checked against the higher limit that it reports. */
-static void check_memory(const struct node_shard *s)
-{
-    uint64_t max = shard_phase(s->shard) == SHARD_SERVING ? s->node->memory_max
-                                                          : shard_stat(s->shard, STAT_memory_max);
-    uint64_t bytes = shard_stat(s->shard, STAT_memory_bytes);
-    s->node->cluster->memory_checks++;
-    if (bytes > max)
-        sim_fail(s->node->cluster->sim, "%s.%u uses %llu bytes of memory, but its limit is %llu",
-                 s->node->name, s->number, (unsigned long long)bytes, (unsigned long long)max);
-}
-
-/* Checks that a shard refuses to start if, and only if, its manifest or map is damaged, and that
- * the error names the file and the remedy. */
-static void start_check(const struct node_shard *s, enum shard_phase phase)
-{
-    static const struct {
-        const char *file, *remedy;
-    } refusals[] = {[FILE_MANIFEST] = {"cannot start: the file 'manifest'", "reinitialise"},
-                    [FILE_MAP] = {"cannot start: the file 'map'", "another node"}};
-    struct sim *sim = s->node->cluster->sim;
-    const char *message = s->node->failure;
-    uint8_t reported_file = 0;
-    if (phase == SHARD_SERVING && s->corrupt_file != 0)
-        sim_fail(sim, "%s.%u serves on a damaged %s", s->node->name, s->number,
-                 s->corrupt_file == FILE_MAP ? "map" : "manifest");
-    if (phase != SHARD_FAILED || s->node->cluster->options.external_io_failures)
-        return;
-    for (uint8_t kind = FILE_MANIFEST; kind <= FILE_MAP; kind++)
-        if (strstr(message, refusals[kind].file) != NULL &&
-            strstr(message, refusals[kind].remedy) != NULL)
-            reported_file = kind;
-    /* A start may also fail because of an I/O error on a damaged disk. That says nothing about
-     * whether the manifest and the map are intact. */
-    bool io_error =
-        strstr(message, "cannot be") != NULL ||
-        (strstr(message, "reading the log") != NULL && strstr(message, "repair the disk") != NULL);
-    bool disk_failed = vdisk_ever_damaged(s->disk) && io_error;
-    if (reported_file != s->corrupt_file && !disk_failed)
-        sim_fail(sim, "%s.%u refuses to start on a %s: %s", s->node->name, s->number,
-                 s->corrupt_file == 0          ? "healthy data directory"
-                 : s->corrupt_file == FILE_MAP ? "damaged map"
-                                               : "damaged manifest",
-                 message);
-}
-
-static bool shard_is_replica(const struct node_shard *s)
-{
-    const struct map *map = shard_map(s->shard);
-    int self = map != NULL ? map_node_by_incarnation(map, &s->node->incarnation) : -1;
-    for (uint32_t p = s->number; self >= 0 && p < map->partitions; p += s->node->shard_count)
-        if (map_is_replica_in_any_placement(map, p, map->width, (uint32_t)self))
-            return true;
-    return false;
-}
-
-/* Checks a shard that begins to serve. Its recovered sequence number must cover every acknowledged
- * commit outside the window of undetected loss (ledger.h). If it has logged damage, it must have a
- * damage marker, so that it does not vote. */
-static void recovery_check(const struct node_shard *s)
-{
-    struct cluster *cluster = s->node->cluster;
-    struct ledger *ledger = shard_ledger(s);
-    uint64_t recovered = shard_stat(s->shard, STAT_durable_sequence), since_ns;
-    if (recovered < ledger->protected_sequence)
-        sim_fail(cluster->sim,
-                 "%s.%u has lost commits: it recovered sequence %llu, but %llu was acknowledged "
-                 "outside the window of undetected loss",
-                 s->node->name, s->number, (unsigned long long)recovered,
-                 (unsigned long long)ledger->protected_sequence);
-    if (s->damage_logged && shard_stat(s->shard, STAT_damage_markers) == 0 && shard_is_replica(s))
-        sim_fail(cluster->sim, "%s.%u votes although its recovery found damage", s->node->name,
-                 s->number);
-    if (ledger_loss_in_window(ledger, s->disk, &since_ns)) {
-        sim_trace(cluster->sim,
-                  "%s.%u: permitted loss: commits since %.6f were zeroed within the "
-                  "window of undetected loss",
-                  s->node->name, s->number, (double)since_ns / 1e9);
-        cluster->window_hits++;
-        if (cluster->on_loss_in_window != NULL)
-            cluster->on_loss_in_window(cluster->owner, s, since_ns, ledger->ended_ns);
-    }
-    ledger_serving(ledger, recovered);
-}
-
 static void run_shard_step(struct node_shard *s, struct kho_now now)
 {
     enum shard_phase before = shard_phase(s->shard);
@@ -359,17 +265,17 @@ static void run_shard_step(struct node_shard *s, struct kho_now now)
     shard_step_end(s->shard, now);
     submit_queued_ops(s);
     drain_log_events(s);
-    check_memory(s);
+    shard_check_memory(s);
     cluster_report_map(s->node->cluster, shard_map(s->shard), &s->map_hash, s->node);
     enum shard_phase phase = shard_phase(s->shard);
     if (phase == SHARD_SERVING && !vdisk_ledger(s->disk)->serving)
-        recovery_check(s);
+        shard_check_recovery(s);
     if (phase == SHARD_SERVING && s->steps++ % 32 == 0)
-        check_no_damage(s);
+        shard_check_no_damage(s);
     if (phase == before)
         return;
     sim_trace(s->node->cluster->sim, "%s.%u: phase %d", s->node->name, s->number, (int)phase);
-    start_check(s, phase);
+    shard_check_start(s, phase);
 }
 
 /* If one shard has failed to start, or all shards have stopped, takes the node down and returns
@@ -389,10 +295,13 @@ static bool node_exit_if_finished(struct node *node)
     }
     if (!failed && stopped < node->shard_count)
         return false;
+    bool had_wrong_keys = node->wrong_keyring != NULL;
     node->failed_starts += failed;
     node_tear_down(node, false);
     for (uint32_t i = 0; i < node->shard_count; i++)
         vdisk_crash(node->shards[i].disk, VDISK_KILL);
+    if (had_wrong_keys && failed)
+        node_start(node);
     return true;
 }
 
@@ -486,8 +395,10 @@ static void net_node_accepted(void *owner, uint32_t index, uint32_t client,
         client == UINT32_MAX ? node->cluster->raw_crypto : node->cluster->clients[client].crypto;
     if (peer == NULL && crypto != NULL)
         peer = &crypto->self;
-    shard_accepted(s->shard, conn, hello, peer != NULL && peer->role != KHO_ROLE_NONE ? peer : NULL,
-                   node_now(node));
+    if (peer != NULL && peer->role == KHO_ROLE_NONE)
+        peer = NULL;
+    CLUSTER_OBSERVE(node->cluster, accepted, s, conn, peer, hello);
+    shard_accepted(s->shard, conn, hello, peer, node_now(node));
     node_step_soon(node);
 }
 static void net_node_refused(void *owner, uint32_t index, int status,
@@ -507,6 +418,7 @@ static void net_node_received(void *owner, uint32_t index, int32_t conn, const u
     struct node *node = node_of(owner, index);
     struct node_shard *s = shard_of(node, conn);
     deliver_completions(s);
+    CLUSTER_OBSERVE(node->cluster, received, s, conn, bytes, len);
     shard_received(s->shard, conn, bytes, len, node_now(node));
     node_step_soon(node);
 }
@@ -528,6 +440,19 @@ static void net_node_completed(void *owner, uint32_t index, struct op *op)
 
 /* --- Starting and stopping nodes -------------------------------------------------------------- */
 
+static void shard_cipher_init(struct node_shard *s)
+{
+    const struct cluster *cluster = s->node->cluster;
+    struct kho_random rng;
+    sim_rng(cluster->sim, "cipher",
+            (uint64_t)(s->node->index << 8 | s->number) << 32 | s->node->generation, &rng);
+    fake_cipher_init(&s->cipher, kho_random_next(&rng));
+    if (cluster->options.observer == NULL)
+        return;
+    s->cipher.observe = cluster->options.observer->encrypting;
+    s->cipher.argument = cluster->options.observer_arg;
+}
+
 static bool create_and_start_shard(struct node_shard *s, const struct shard_options *common,
                                    struct kho_random *rng)
 {
@@ -540,6 +465,9 @@ static bool create_and_start_shard(struct node_shard *s, const struct shard_opti
     struct medium_owner owner = {.incarnation = s->node->incarnation, .shard = s->number};
     s->corrupt_file = medium_startup_blocking_file(s->disk, &owner);
     s->damage_logged = false;
+    s->failure[0] = '\0';
+    shard_cipher_init(s);
+    options.cipher = options.keyring.count > 0 ? &s->cipher.cipher : NULL;
     options.shard = s->number;
     options.seed = kho_random_next(rng);
     int rc = shard_create(&options, &s->shard);
@@ -582,6 +510,13 @@ void node_start(struct node *node)
     options.footer_entries = cluster->options.footer_entries;
     options.empty_commit_ms = cluster->options.empty_commit_ms;
     options.reserve_bytes = cluster->options.reserve_bytes;
+    options.keyring = node->wrong_keyring != NULL ? *node->wrong_keyring : node->keys.keyring;
+    options.encrypt_existing = node->keys.encrypt_existing;
+    if (cluster->options.audit_bytes_max > 0)
+        options.audit_bytes_max = cluster->options.audit_bytes_max;
+    if (cluster->options.erasure_period_ms > 0)
+        options.erasure_period_ms = cluster->options.erasure_period_ms;
+    CLUSTER_OBSERVE(cluster, starting, node);
     for (uint32_t i = 0; i < node->shard_count; i++)
         if (!create_and_start_shard(&node->shards[i], &options, &rng))
             return;
@@ -639,11 +574,19 @@ void node_stop(struct node *node)
     node_step_soon(node);
 }
 
+void node_reload_keys(struct node *node)
+{
+    for (uint32_t i = 0; i < node->shard_count; i++)
+        shard_set_keyring(node->shards[i].shard, &node->keys.keyring);
+    node_step_soon(node);
+}
+
 void node_pause(struct node *node, uint64_t ns)
 {
     bool was_paused = paused_until(node) > 0;
     for (uint32_t i = 0; i < node->shard_count; i++)
         (void)shard_ledger(&node->shards[i]);
+    CLUSTER_OBSERVE(node->cluster, pausing, node);
     node->paused_until = ns == 0 ? 0 : kho_max(node->paused_until, node->cluster->sim->now_ns + ns);
     if (ns == 0) {
         /* The node resumes early, so events must not wait for the original end of the pause. */
@@ -780,6 +723,8 @@ struct cluster *cluster_create(struct sim *sim, const struct cluster_options *op
         snprintf(node->name, sizeof node->name, "n%u", i);
         fake_crypto_init(&node->credentials, KHO_ROLE_NODE, node->name, 0);
         node->crypto = options->certificates ? &node->credentials.crypto : NULL;
+        if (options->encrypted)
+            fake_keyring_add(&node->keys.keyring, i);
         sim_rng(sim, "node", i, &node->rng);
         node->incarnation = kho_random_id(&cluster->random);
         node->shard_count = options->shards;

@@ -9,16 +9,42 @@
 
 #include "client/client.h"
 #include "node/shard.h"
-#include "tests/lib/fake_crypto.h"
+#include "tests/lib/fake_cipher.h"
 #include "tests/sim/cluster/etcd.h"
 #include "tests/sim/disk/disk.h"
 #include "tests/sim/net/net.h"
 #include "tests/sim/sim.h"
 
-/* The workload's two collections are "records" (id 1) and "events" (id 2). */
-enum { CLUSTER_COLLECTIONS = 2, CLUSTER_BALLAST_MAX = 256, NODE_SHARDS_MAX = 3 };
+/* The workload's two collections are "records" (id 1) and "events" (id 2). Some runs also have
+ * "persons", whose records are erased and are not in the history. */
+enum {
+    CLUSTER_COLLECTIONS = 2,
+    CLUSTER_PERSONS = 3,
+    CLUSTER_BALLAST_MAX = 256,
+    NODE_SHARDS_MAX = 3
+};
 
 #define CLUSTER_SEPARATOR '/'
+
+struct node;
+struct node_shard;
+
+/* Callbacks that see all that passes between the nodes and their surroundings. They change nothing.
+ * Each gets cluster_options.observer_arg. */
+struct cluster_observer {
+    void (*starting)(void *arg, const struct node *node);
+    void (*ending)(void *arg, const struct node *node);
+    void (*pausing)(void *arg, const struct node *node); /* a pause begins, or ends early */
+    void (*wiping)(void *arg, const struct node *node);
+    /* `peer` is NULL for a plaintext connection. */
+    void (*accepted)(void *arg, const struct node_shard *shard, int32_t conn,
+                     const struct principal *peer, const struct wire_hello_client *hello);
+    void (*received)(void *arg, const struct node_shard *shard, int32_t conn, const uint8_t *bytes,
+                     size_t len);
+    void (*submitted)(void *arg, const struct node_shard *shard, const struct op *op);
+    void (*completed)(void *arg, const struct node_shard *shard, const struct op *op);
+    void (*encrypting)(void *arg, const struct cipher_text *text);
+};
 
 struct cluster_options {
     uint32_t nodes, clients;
@@ -34,6 +60,10 @@ struct cluster_options {
     bool cas[CLUSTER_COLLECTIONS];
     bool has_separator;      /* "records" has the separator CLUSTER_SEPARATOR */
     uint32_t keep_deletes_s; /* of "records", if its mode is cas */
+    /* Adds the collection "persons", with the mode of "records" and with the separator. It cannot
+     * be combined with filler collections. */
+    bool has_persons;
+    bool events_unaudited;
     uint8_t replicas, write_quorum, read_quorum;
     uint32_t alignment;
     uint32_t clients_max; /* per shard, as in shard_options */
@@ -50,6 +80,11 @@ struct cluster_options {
     /* The nodes have certificates, and clients and raw connections start with the admin's. */
     bool certificates;
     enum kho_security level; /* of the first map; a signed one needs `certificates` */
+    bool encrypted;          /* each node has a master key of its own from its first start */
+    /* As in shard_options; 0 keeps the default. */
+    uint64_t audit_bytes_max, erasure_period_ms;
+    const struct cluster_observer *observer; /* NULL is allowed */
+    void *observer_arg;
     /* Simulates an etcd. Its address is given to every client except those whose bit is set in
      * `clients_without_etcd`. */
     bool etcd;
@@ -67,17 +102,26 @@ struct node_shard {
     struct vdisk *disk;
     struct shard *shard;        /* NULL while the node is down */
     struct queue completed_ops; /* completed operations to deliver */
+    struct fake_cipher cipher;
     uint64_t steps;
     uint64_t map_hash;    /* of the map that cluster.on_map received last */
     int32_t zeroing_file; /* 1 + the handle of a file that is zeroed but not synced, or 0 */
     /* FILE_MANIFEST or FILE_MAP if that file is damaged, so that the shard must refuse to start.
      * Otherwise 0. */
     uint8_t corrupt_file;
+    char failure[320];  /* the last error that the shard logged */
     bool damage_logged; /* the shard has logged new damage since it started */
+};
+
+/* What an admin configures for the encryption of a data directory. */
+struct node_keys {
+    struct keyring keyring; /* empty for no encryption */
+    bool encrypt_existing;
 };
 
 /* What identifies a data directory, and moves with it. */
 struct datadir_identity {
+    struct node_keys keys;
     struct kho_id incarnation;
     uint8_t node_key[CRYPTO_NODE_KEY_SIZE];
 };
@@ -89,7 +133,11 @@ struct node {
     struct kho_id incarnation;
     struct fake_crypto credentials;
     const struct crypto *crypto; /* used from the next start on; NULL for no certificate */
-    bool insecure;               /* as configured at the last start */
+    struct node_keys keys;       /* likewise */
+    /* If not NULL, the next start uses these master keys instead. It must fail without changing a
+     * file, and the node is then started again with its own keys. */
+    const struct keyring *wrong_keyring;
+    bool insecure; /* as configured at the last start */
     struct node_shard shards[NODE_SHARDS_MAX];
     uint32_t shard_count;
     struct vdisk *disk;               /* the first shard's disk */
@@ -188,6 +236,9 @@ void cluster_options_init(struct cluster_options *options);
  * hold the first map. */
 struct cluster *cluster_create(struct sim *sim, const struct cluster_options *options);
 void cluster_destroy(struct cluster *cluster);
+/* Returns true if the collection has the mode cas, or the separator CLUSTER_SEPARATOR. */
+bool cluster_is_cas(const struct cluster_options *options, uint32_t collection);
+bool cluster_has_separator(const struct cluster_options *options, uint32_t collection);
 /* Returns the epoch of the first map. Collection ids are derived from epochs, so a first map with
  * many collections needs a higher epoch. */
 uint64_t cluster_first_epoch(const struct cluster_options *options);
@@ -219,6 +270,8 @@ void node_dirs_swap(struct node *a, struct node *b);
  * gives it its own directory back. The node must be down for both. */
 void node_dir_clone(struct node *node, const struct node *from);
 void node_dir_restore(struct node *node);
+/* Passes node->keys to the shards, as SIGHUP does. The node must be serving. */
+void node_reload_keys(struct node *node);
 void node_pause(struct node *node, uint64_t ns);
 bool node_serving(const struct node *node);
 /* Runs until the node serves, for at most `ns`. Returns true if it serves. */

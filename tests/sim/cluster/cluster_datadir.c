@@ -1,10 +1,11 @@
 /* cluster_datadir.c: wipes, swaps and clones the data directories of nodes that are down. */
-#include "tests/sim/cluster/cluster.h"
+#include "tests/sim/cluster/cluster_internal.h"
 
 void node_wipe(struct node *node)
 {
     struct kho_random rng;
     KHO_ASSERT(!node->up);
+    CLUSTER_OBSERVE(node->cluster, wiping, node);
     for (uint32_t i = 0; i < node->shard_count; i++)
         vdisk_wipe(node->shards[i].disk);
     sim_rng(node->cluster->sim, "incarnation", (uint64_t)node->index << 32 | node->generation,
@@ -15,7 +16,7 @@ void node_wipe(struct node *node)
 
 static struct datadir_identity identity_of(const struct node *node)
 {
-    struct datadir_identity identity = {.incarnation = node->incarnation};
+    struct datadir_identity identity = {.keys = node->keys, .incarnation = node->incarnation};
     memcpy(identity.node_key, node->credentials.crypto.node_key, sizeof identity.node_key);
     return identity;
 }
@@ -23,6 +24,7 @@ static struct datadir_identity identity_of(const struct node *node)
 static void datadir_attach(struct node *node, struct vdisk *const *disks,
                            struct datadir_identity identity)
 {
+    node->keys = identity.keys;
     node->incarnation = identity.incarnation;
     memcpy(node->credentials.crypto.node_key, identity.node_key, sizeof identity.node_key);
     for (uint32_t i = 0; i < node->shard_count; i++) {

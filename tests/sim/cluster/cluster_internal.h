@@ -4,6 +4,26 @@
 
 #include "tests/sim/cluster/cluster.h"
 
+/* Calls a callback of the cluster's observer, if it has one. */
+#define CLUSTER_OBSERVE(cluster, callback, ...)                                                    \
+    do {                                                                                           \
+        const struct cluster_options *options_ = &(cluster)->options;                              \
+        if (options_->observer != NULL)                                                            \
+            options_->observer->callback(options_->observer_arg, __VA_ARGS__);                     \
+    } while (0)
+
+/* cluster_check.c has the checks of a shard that the driver makes after its steps. */
+void shard_check_no_damage(const struct node_shard *shard);
+void shard_check_memory(const struct node_shard *shard);
+/* Checks a shard that has just entered `phase`. */
+void shard_check_start(const struct node_shard *shard, enum shard_phase phase);
+/* Checks a shard that begins to serve. */
+void shard_check_recovery(const struct node_shard *shard);
+/* Checks an operation that the shard submits to its disk. */
+void shard_check_disk_op(const struct node_shard *shard, const struct op *op);
+/* Returns the shard's ledger, advanced to the present. */
+struct ledger *shard_ledger(const struct node_shard *shard);
+
 /* Returns the wall clock of a machine that is `skew_ms` ahead. */
 uint64_t cluster_wall_clock_ms(const struct cluster *cluster, int64_t skew_ms);
 /* Converts the time `mono_ns` on a core's monotonic clock to virtual time. `now` is the present on

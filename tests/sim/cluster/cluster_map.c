@@ -31,9 +31,22 @@ static void map_table_fill(const struct cluster_options *o, uint16_t *table, uin
         }
 }
 
+bool cluster_is_cas(const struct cluster_options *o, uint32_t collection)
+{
+    if (collection == CLUSTER_PERSONS && o->has_persons)
+        return o->cas[0];
+    return collection >= 1 && collection <= CLUSTER_COLLECTIONS && o->cas[collection - 1];
+}
+
+bool cluster_has_separator(const struct cluster_options *o, uint32_t collection)
+{
+    return collection == CLUSTER_PERSONS ? o->has_persons : collection == 1 && o->has_separator;
+}
+
 uint64_t cluster_first_epoch(const struct cluster_options *options)
 {
-    return options->filler_collections > 0 ? CLUSTER_COLLECTIONS + options->filler_collections : 1;
+    uint32_t more = options->filler_collections + options->has_persons;
+    return more > 0 ? CLUSTER_COLLECTIONS + more : 1;
 }
 
 uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_len)
@@ -41,7 +54,7 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
     const struct cluster_options *o = &cluster->options;
     struct map_node nodes[VNET_NODES_MAX] = {0};
     struct map_collection collections[CLUSTER_COLLECTIONS + CLUSTER_BALLAST_MAX] = {0};
-    uint32_t collection_count = CLUSTER_COLLECTIONS + o->filler_collections;
+    uint32_t collection_count = CLUSTER_COLLECTIONS + o->filler_collections + o->has_persons;
     size_t entry_count = (size_t)o->partitions * o->replicas;
     uint16_t *table = malloc(entry_count * sizeof *table);
     uint32_t *since = malloc(entry_count * sizeof *since);
@@ -62,15 +75,15 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
         nodes[i].state = MAP_NODE_UP;
         nodes[i].since = cluster_first_epoch(o);
     }
-    static const char *const names[CLUSTER_COLLECTIONS] = {"records", "events"};
-    KHO_ASSERT(o->filler_collections <= CLUSTER_BALLAST_MAX);
+    static const char *const names[] = {"records", "events", "persons"};
+    KHO_ASSERT(o->filler_collections <= (o->has_persons ? 0 : CLUSTER_BALLAST_MAX));
     for (uint32_t i = 0; i < collection_count; i++) {
-        if (i < CLUSTER_COLLECTIONS)
+        if (i < CLUSTER_COLLECTIONS || o->has_persons)
             snprintf(collections[i].name, sizeof collections[i].name, "%s", names[i]);
         else
             snprintf(collections[i].name, sizeof collections[i].name, "ballast-%u",
                      i - CLUSTER_COLLECTIONS);
-        if (i < CLUSTER_COLLECTIONS && o->cas[i]) {
+        if (cluster_is_cas(o, i + 1)) {
             collections[i].mode = MAP_MODE_CAS;
             collections[i].expiry = 1;
             collections[i].keep_deletes_s = i == 0 ? o->keep_deletes_s : 0;
@@ -78,7 +91,8 @@ uint8_t *cluster_map_make(struct cluster *cluster, uint64_t epoch, size_t *ret_l
         collections[i].id = i + 1;
         collections[i].replicas = o->replicas;
         collections[i].separator =
-            i == 0 && o->has_separator ? CLUSTER_SEPARATOR : KHO_NO_SEPARATOR;
+            cluster_has_separator(o, i + 1) ? CLUSTER_SEPARATOR : KHO_NO_SEPARATOR;
+        collections[i].unaudited = i == 1 && o->events_unaudited;
         collections[i].since = cluster_first_epoch(o);
     }
     struct map_parts parts = {.cluster = cluster->id,

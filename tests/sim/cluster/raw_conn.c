@@ -24,7 +24,8 @@ static const uint8_t *wait_for(struct raw *raw, size_t len)
     }
 }
 
-int raw_open_with(struct raw *raw, struct node *node, struct wire_hello_client hello)
+int raw_open_as(struct raw *raw, struct node *node, struct wire_hello_client hello,
+                const struct principal *peer)
 {
     uint8_t bytes[KHO_HELLO_CLIENT_SIZE];
     hello.protocol_min = hello.protocol_max = KHO_PROTOCOL;
@@ -32,6 +33,7 @@ int raw_open_with(struct raw *raw, struct node *node, struct wire_hello_client h
     raw->conn = vnet_raw_connect(node->cluster->net, node->index);
     if (raw->conn == NULL)
         return KHO_EUNAVAILABLE;
+    vnet_raw_set_peer(raw->conn, peer);
     wire_hello_client_encode(&hello, bytes);
     vnet_raw_send(raw->cluster->net, raw->conn, bytes, sizeof bytes);
     const uint8_t *response = wait_for(raw, KHO_HELLO_NODE_SIZE);
@@ -39,6 +41,11 @@ int raw_open_with(struct raw *raw, struct node *node, struct wire_hello_client h
         return KHO_EUNAVAILABLE;
     raw->bytes_consumed += KHO_HELLO_NODE_SIZE;
     return wire_hello_node_decode(response, &raw->hello);
+}
+
+int raw_open_with(struct raw *raw, struct node *node, struct wire_hello_client hello)
+{
+    return raw_open_as(raw, node, hello, NULL);
 }
 
 int raw_open_shard(struct raw *raw, struct node *node, uint32_t shard, const struct kho_id *cluster,

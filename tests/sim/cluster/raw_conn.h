@@ -21,6 +21,9 @@ int raw_open_shard(struct raw *raw, struct node *node, uint32_t shard, const str
 int raw_open(struct raw *raw, struct node *node, const struct kho_id *cluster, uint64_t epoch);
 /* Does the same with any HELLO, whose protocol versions it fills in. */
 int raw_open_with(struct raw *raw, struct node *node, struct wire_hello_client hello);
+/* Does that with the certificate `peer`, which must outlive the connection. */
+int raw_open_as(struct raw *raw, struct node *node, struct wire_hello_client hello,
+                const struct principal *peer);
 void raw_close(struct raw *raw);
 /* Sends a request with the given header fields and body. */
 void raw_send(struct raw *raw, uint8_t type, uint8_t flags, uint16_t count, uint64_t epoch,

@@ -448,6 +448,27 @@ void vdisk_unlink(struct vdisk *disk, struct file_name name)
     vdisk_mark_damaged(disk);
 }
 
+void vdisk_visit(const struct vdisk *disk,
+                 void (*visit)(void *arg, struct file_name name, const uint8_t *bytes, size_t len),
+                 void *arg)
+{
+    for (size_t i = 0; i < disk->visible.count + disk->stable.count; i++) {
+        bool visible = i < disk->visible.count;
+        const struct entry *entry =
+            visible ? &disk->visible.entries[i] : &disk->stable.entries[i - disk->visible.count];
+        if (!visible && dir_refers_to(&disk->visible, entry->inode))
+            continue;
+        for (size_t k = 0; k < entry->inode->chunk_count; k++) {
+            const struct chunk *chunk = entry->inode->chunks[k];
+            if (chunk == NULL)
+                continue;
+            visit(arg, entry->name, chunk->visible, CHUNK);
+            if (memcmp(chunk->visible, chunk->stable, CHUNK) != 0)
+                visit(arg, entry->name, chunk->stable, CHUNK);
+        }
+    }
+}
+
 uint64_t vdisk_used_length(const struct vdisk *disk, struct file_name name)
 {
     for (size_t i = 0; i < disk->visible.count; i++)

@@ -76,6 +76,12 @@ void vdisk_put_file(struct vdisk *disk, struct file_name name, const uint8_t *by
 void vdisk_truncate(struct vdisk *disk, struct file_name name, uint64_t size);
 void vdisk_unlink(struct vdisk *disk, struct file_name name);
 
+/* Passes all that a thief could read to `visit`, in pieces that start at multiples of 4,096 in
+ * their files. That includes the stable state of the files and of the directory, which a power cut
+ * may bring back. Pieces that have only ever held zeros are left out. */
+void vdisk_visit(const struct vdisk *disk,
+                 void (*visit)(void *arg, struct file_name name, const uint8_t *bytes, size_t len),
+                 void *arg);
 uint64_t vdisk_space_used(const struct vdisk *disk);
 /* Returns the offset just after the last non-zero byte of the file. */
 uint64_t vdisk_used_length(const struct vdisk *disk, struct file_name name);

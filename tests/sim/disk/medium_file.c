@@ -2,6 +2,7 @@
  * (medium_file.h). */
 #include "tests/sim/disk/medium_file.h"
 
+#include "tests/lib/fake_cipher.h"
 #include <base/hash.h>
 
 static const char manifest_magic[4] = "khoN", map_magic[4] = "khoM", footer_magic[4] = "khoF";
@@ -87,6 +88,33 @@ uint8_t *medium_read_manifest(const struct vdisk *disk, const struct medium_owne
     return NULL;
 }
 
+const uint8_t *medium_manifest_segment(const uint8_t *manifest, uint32_t index)
+{
+    return manifest + (kho_load16(manifest + M_LEAST_READER) >= 5 ? M_HEADER_5 : M_HEADER) +
+           (size_t)index * M_SEGMENT_SIZE;
+}
+
+bool medium_manifest_is_encrypted(const uint8_t *manifest)
+{
+    return kho_load16(manifest + M_LEAST_READER) >= 6;
+}
+
+uint8_t *medium_manifest_open(const uint8_t *manifest, const struct keyring *keyring)
+{
+    size_t len = E_KEYS + (size_t)kho_load32(manifest + M_SEGMENTS) * CIPHER_KEY_SIZE;
+    size_t at = kho_load64(manifest + M_LENGTH) - ENVELOPE_HEADER - len;
+    const struct crypto_bytes rest = {manifest + M_CLUSTER, at - M_CLUSTER};
+    struct fake_cipher fake;
+    uint8_t *contents = malloc(len);
+    KHO_ASSERT(contents != NULL);
+    fake_cipher_init(&fake, 0);
+    if (keyring != NULL &&
+        envelope_open(&fake.cipher, keyring, rest, manifest + at, len, contents) == 0)
+        return contents;
+    free(contents);
+    return NULL;
+}
+
 uint64_t medium_manifest_length(const struct vdisk *disk)
 {
     uint8_t length[8] = {0};
@@ -158,7 +186,7 @@ bool medium_pick_footer(const struct vdisk *disk, const struct medium_owner *own
     const uint8_t *chosen = NULL;
     uint32_t sealed = 0;
     for (uint32_t i = 0; manifest != NULL && i < kho_load32(manifest + M_SEGMENTS); i++) {
-        const uint8_t *segment = manifest + M_HEADER + (size_t)i * M_SEGMENT_SIZE;
+        const uint8_t *segment = medium_manifest_segment(manifest, i);
         if (segment[S_SEALED] != 0 && rng_below(rng, ++sealed) == 0)
             chosen = segment;
     }

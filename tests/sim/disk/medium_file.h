@@ -6,9 +6,11 @@
 #define KHO_TESTS_SIM_DISK_MEDIUM_FILE_H
 
 #include "tests/sim/disk/disk.h"
+#include <proto/cipher.h>
 
-/* Offsets in the manifest (M_) and in its entry for a segment (S_). */
+/* Offsets in the manifest (M_), in its entry for a segment (S_) and in its envelope (E_). */
 enum {
+    M_LEAST_READER = 6,
     M_LENGTH = 8,
     M_CHECKSUM = 16,
     M_CLUSTER = 32,
@@ -18,19 +20,24 @@ enum {
     M_SECRET = 168,
     M_PROTECTED_FROM = 184,
     M_HEADER = 192,
+    M_HEADER_5 = 256, /* from format 5 on */
     M_SEGMENT_SIZE = 88,
     M_CHECKPOINT_SIZE = 4096,
     S_ID = 0,
     S_SIZE = 8,
     S_SEALED = 20,
     S_END = 24,
-    S_FOOTER = 40
+    S_FOOTER = 40,
+    E_SECRET = 0,
+    E_ENCRYPTED_FROM = 16,
+    E_KEYS = 24
 };
 
 /* The identity that data must carry to belong to this shard. */
 struct medium_owner {
     struct kho_id cluster, incarnation;
     uint32_t shard;
+    const struct keyring *keyring; /* needed only to scan an encrypted shard */
 };
 
 /* Reads a file up to its last non-zero byte, and stores that length in `*ret_len`. Returns a buffer
@@ -45,6 +52,12 @@ bool medium_hash_matches(const uint8_t *bytes, size_t len, uint64_t seed, const 
 /* Returns the manifest if it is intact and belongs to `owner`, otherwise NULL. The cluster id is
  * not compared, because the shard may have no map yet. The caller frees the buffer. */
 uint8_t *medium_read_manifest(const struct vdisk *disk, const struct medium_owner *owner);
+/* Returns the entry of the segment with this index in an intact manifest. */
+const uint8_t *medium_manifest_segment(const uint8_t *manifest, uint32_t index);
+bool medium_manifest_is_encrypted(const uint8_t *manifest);
+/* Returns the decrypted contents of the manifest's envelope, whose fields are at the offsets E_*.
+ * Returns NULL if the keyring cannot open it. The caller frees the buffer. */
+uint8_t *medium_manifest_open(const uint8_t *manifest, const struct keyring *keyring);
 /* Returns the length that the manifest's header states, without checking it; 0 if there is none. */
 uint64_t medium_manifest_length(const struct vdisk *disk);
 /* Returns FILE_MANIFEST or FILE_MAP if that file must prevent a start, because it exists but is

@@ -2,6 +2,7 @@
  * repeats the offsets of their formats. medium_file.c parses the manifest. */
 #include "tests/sim/disk/medium_scan.h"
 
+#include "tests/lib/fake_cipher.h"
 #include <base/hash.h>
 #include <lz4.h>
 
@@ -23,6 +24,8 @@ enum {
     B_RECORDS = 80,
     B_CODEC = 84,
     B_BODY_HASH = 96,
+    B_NONCE_PREFIX = 144,
+    B_TAG = 152,
     B_CHECKSUM = 176,
     B_HEADER = 192,
     B_ALIGN = 64,
@@ -162,11 +165,11 @@ static size_t record_parse(struct medium_scan *scan, const uint8_t *from, size_t
 /* --- Blocks ----------------------------------------------------------------------------------- */
 
 static bool header_valid(const uint8_t *header, const struct medium_owner *owner, uint64_t segment,
-                         uint64_t offset)
+                         uint64_t offset, bool encrypted)
 {
     return memcmp(header, block_magic, 4) == 0 &&
            medium_hash_matches(header, B_CHECKSUM, 0, header + B_CHECKSUM) &&
-           kho_load16(header + B_FORMAT) == 1 &&
+           kho_load16(header + B_FORMAT) == (encrypted ? 2 : 1) &&
            memcmp(header + B_CLUSTER, owner->cluster.bytes, 16) == 0 &&
            memcmp(header + B_INCARNATION, owner->incarnation.bytes, 16) == 0 &&
            kho_load32(header + B_SHARD) == owner->shard &&
@@ -198,9 +201,23 @@ static void body_scan(struct medium_scan *scan, const uint8_t *header, const uin
         note_inconsistency(scan, "a block's record count differs from its header", segment, offset);
 }
 
-/* Scans a block with a valid header, of which `left` bytes are available. Returns the number of
- * bytes to skip. */
-static size_t block_scan(struct medium_scan *scan, const uint8_t *header, size_t left)
+/* Decrypts a block's body in place. Returns false if its tag does not match. */
+static bool block_decrypt(uint8_t *header, const struct cipher_key *key)
+{
+    struct cipher_text text = {.key = key,
+                               .associated = {header, B_BODY_HASH},
+                               .from = header + B_HEADER,
+                               .to = header + B_HEADER,
+                               .len = kho_load32(header + B_STORED)};
+    memcpy(text.nonce, header + B_NONCE_PREFIX, 8);
+    memcpy(text.nonce + 8, header + B_OFFSET, 4);
+    return fake_decrypt(NULL, &text, header + B_TAG) == 0;
+}
+
+/* Scans a block with a valid header, of which `left` bytes are available. `key` is NULL unless
+ * it is encrypted. Returns the number of bytes to skip. */
+static size_t block_scan(struct medium_scan *scan, uint8_t *header, size_t left,
+                         const struct cipher_key *key)
 {
     uint32_t raw_len = kho_load32(header + B_RAW), stored_len = kho_load32(header + B_STORED);
     const uint8_t *body = header + B_HEADER;
@@ -210,7 +227,10 @@ static size_t block_scan(struct medium_scan *scan, const uint8_t *header, size_t
         scan->corrupt_blocks++;
         return B_ALIGN;
     }
-    if (header[B_CODEC] != CODEC_LZ4) {
+    if (key != NULL && !block_decrypt(header, key)) {
+        note_inconsistency(scan, "an intact block cannot be decrypted",
+                           kho_load64(header + B_SEGMENT), kho_load64(header + B_OFFSET));
+    } else if (header[B_CODEC] != CODEC_LZ4) {
         body_scan(scan, header, body, raw_len);
     } else {
         uint8_t *raw = malloc((size_t)raw_len + 1);
@@ -248,9 +268,10 @@ static bool is_commit_header(const uint8_t *header, uint64_t segment, uint64_t o
 }
 
 /* Scans the blocks of a segment. In a sealed segment it stops at the recorded end, because the node
- * has discarded the rest. `segment` is the manifest's entry. */
+ * has discarded the rest. `segment` is the manifest's entry, and `key` its data key or NULL. */
 static void segment_scan(struct medium_scan *scan, const struct vdisk *disk,
-                         const struct medium_owner *owner, const uint8_t *segment)
+                         const struct medium_owner *owner, const uint8_t *segment,
+                         const struct cipher_key *key)
 {
     bool sealed = segment[S_SEALED] != 0;
     uint64_t id = kho_load64(segment + S_ID);
@@ -282,12 +303,12 @@ static void segment_scan(struct medium_scan *scan, const struct vdisk *disk,
             while (without_header < scan->count)
                 scan->records[without_header++].epoch = epoch;
         }
-        if (!header_valid(bytes + at, owner, id, at) ||
+        if (!header_valid(bytes + at, owner, id, at, key != NULL) ||
             vdisk_unreadable(disk, name, at, B_HEADER + (size_t)stored_len)) {
             at += B_ALIGN;
             continue;
         }
-        size_t size = block_scan(scan, bytes + at, whole - at);
+        size_t size = block_scan(scan, bytes + at, whole - at, key);
         if (kho_load64(bytes + at + B_SEQUENCE) == sequence)
             without_header = scan->count;
         stored += size;
@@ -359,17 +380,28 @@ static void records_sort(struct medium_scan *scan)
 bool medium_scan_disk(struct medium_scan *ret_scan, const struct vdisk *disk,
                       const struct medium_owner *owner)
 {
-    uint8_t *manifest = medium_read_manifest(disk, owner);
+    uint8_t *manifest = medium_read_manifest(disk, owner), *envelope = NULL;
     memset(ret_scan, 0, sizeof *ret_scan);
     bool valid = manifest != NULL && memcmp(manifest + M_CLUSTER, owner->cluster.bytes, 16) == 0;
-    for (uint32_t i = 0; valid && i < kho_load32(manifest + M_SEGMENTS); i++) {
-        const uint8_t *segment = manifest + M_HEADER + (size_t)i * M_SEGMENT_SIZE;
-        uint64_t protected_from = kho_load64(manifest + M_PROTECTED_FROM);
-        struct medium_owner in_headers = *owner;
-        if (protected_from != 0 && kho_load64(segment + S_ID) >= protected_from)
-            memcpy(in_headers.incarnation.bytes, manifest + M_SECRET, 16);
-        segment_scan(ret_scan, disk, &in_headers, segment);
+    if (valid && medium_manifest_is_encrypted(manifest)) {
+        envelope = medium_manifest_open(manifest, owner->keyring);
+        valid = envelope != NULL;
     }
+    for (uint32_t i = 0; valid && i < kho_load32(manifest + M_SEGMENTS); i++) {
+        const uint8_t *segment = medium_manifest_segment(manifest, i);
+        uint64_t id = kho_load64(segment + S_ID),
+                 protected_from = kho_load64(manifest + M_PROTECTED_FROM);
+        bool encrypted = envelope != NULL && id >= kho_load64(envelope + E_ENCRYPTED_FROM);
+        struct medium_owner in_headers = *owner;
+        struct cipher_key key;
+        if (encrypted)
+            memcpy(key.bytes, envelope + E_KEYS + (size_t)i * sizeof key, sizeof key);
+        else if (protected_from != 0 && id >= protected_from)
+            memcpy(in_headers.incarnation.bytes,
+                   envelope != NULL ? envelope + E_SECRET : manifest + M_SECRET, 16);
+        segment_scan(ret_scan, disk, &in_headers, segment, encrypted ? &key : NULL);
+    }
+    free(envelope);
     free(manifest);
     records_sort(ret_scan);
     for (size_t i = 0; i < ret_scan->count; i++)

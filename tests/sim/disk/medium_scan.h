@@ -1,9 +1,10 @@
 /* medium_scan.h: finds the records on a shard's disk by reading its bytes.
  *
  * This is an independent parser. It follows the format descriptions in manifest.h, block.h,
- * record.h and value_codec.h, and shares no code with the node. It takes the live segments from the
- * manifest, finds every intact block at any offset in them, and lists the records of those blocks.
- * It omits data that no read could return, because of an unreadable sector or a wrong checksum. */
+ * encryption.h, record.h and value_codec.h, and shares no code with the node. It takes the live
+ * segments from the manifest, finds every intact block at any offset in them, and lists the records
+ * of those blocks. It omits data that no read could return, because of an unreadable sector or a
+ * wrong checksum. */
 #ifndef KHO_TESTS_SIM_DISK_MEDIUM_SCAN_H
 #define KHO_TESTS_SIM_DISK_MEDIUM_SCAN_H
 
@@ -43,8 +44,8 @@ struct medium_scan {
     char error[160];
 };
 
-/* Scans a disk. Returns false, with an empty scan, if there is no valid manifest. The caller frees
- * the scan with medium_scan_fini(). */
+/* Scans a disk. Returns false, with an empty scan, if there is no valid manifest that the owner's
+ * keys open. The caller frees the scan with medium_scan_fini(). */
 bool medium_scan_disk(struct medium_scan *ret_scan, const struct vdisk *disk,
                       const struct medium_owner *owner);
 void medium_scan_fini(struct medium_scan *scan);

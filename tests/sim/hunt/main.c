@@ -18,6 +18,8 @@ static const char help[] =
     "  --mode register|cas|mixed  sets the collections' mode, instead of the seed\n"
     "  --security off|on|mixed  sets whether the cluster is secured; mixed secures\n"
     "                           it during the run\n"
+    "  --encryption off|on|mixed  sets whether the disks are encrypted; mixed\n"
+    "                           encrypts them during the run\n"
     "with SEED:\n"
     "  --trace                  prints the whole trace\n"
     "with --seeds:\n"
@@ -215,6 +217,7 @@ enum {
     ALL_CLASSES = 1,
     BOUND,
     CALLS,
+    ENCRYPTION,
     HELP,
     JOBS,
     JSON,
@@ -234,6 +237,7 @@ enum {
 static const struct option long_options[] = {{"all-classes", no_argument, NULL, ALL_CLASSES},
                                              {"bound", required_argument, NULL, BOUND},
                                              {"calls", required_argument, NULL, CALLS},
+                                             {"encryption", required_argument, NULL, ENCRYPTION},
                                              {"help", no_argument, NULL, HELP},
                                              {"jobs", required_argument, NULL, JOBS},
                                              {"json", required_argument, NULL, JSON},
@@ -260,6 +264,9 @@ static bool parse_option(int option, const char *value, struct options *o)
         return parse_positive(value, &h->cpu_limit_s);
     case CALLS:
         return parse_count(value, &h->limits.calls_max);
+    case ENCRYPTION:
+        h->limits.encryption = run_encryption_by_name(value);
+        return h->limits.encryption != RUN_ENCRYPTION_OF_SEED;
     case JOBS:
         return parse_count(value, &h->jobs) && h->jobs <= HUNT_JOBS_MAX;
     case JSON:
@@ -320,8 +327,8 @@ static int options_parse(int argc, char **argv, struct options *o)
                : o->print_trace ? usage_error("--seeds cannot be combined with", "--trace")
                : o->replay      ? usage_error("--seeds cannot be combined with", "--replay")
                : o->hunt.state != NULL && has_limits(&o->hunt.limits)
-                   ? usage_error("limits on faults, rounds, calls, mode or security cannot be "
-                                 "combined with",
+                   ? usage_error("limits on faults, rounds, calls, mode, security or encryption "
+                                 "cannot be combined with",
                                  "--state")
                    : 0;
     if (optind + 1 != argc)

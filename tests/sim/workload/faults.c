@@ -1,6 +1,7 @@
 /* faults.c: schedules the faults, each with its own random stream, and ends them after a round. */
 #include "tests/sim/workload/faults.h"
 
+#include "tests/sim/privacy/privacy.h"
 #include "tests/sim/workload/actions/admin.h"
 #include "tests/sim/workload/actions/authority.h"
 #include "tests/sim/workload/actions/faults_disk.h"
@@ -67,6 +68,9 @@ static const uint8_t interval_factor[SIM_FAULT_COUNT] = {
     [SIM_FAULT_etcd_away] = 12,
     [SIM_FAULT_etcd_watch] = 12,
     [SIM_FAULT_etcd_stale] = 12,
+    [SIM_FAULT_wrong_key] = 6,
+    [SIM_FAULT_new_key] = 8,
+    [SIM_FAULT_auditor_away] = 30,
 };
 
 /* Returns true for faults whose attempts often have no effect, because they need a segment that is
@@ -90,6 +94,7 @@ static bool hard_to_trigger(enum sim_fault fault)
     case SIM_FAULT_map_corrupt:
     case SIM_FAULT_partition:
     case SIM_FAULT_one_way:
+    case SIM_FAULT_new_key:
         return true;
     default:
         return false;
@@ -119,6 +124,7 @@ static bool disables_node(enum sim_fault fault)
     case SIM_FAULT_map_corrupt:
     case SIM_FAULT_partition:
     case SIM_FAULT_one_way:
+    case SIM_FAULT_wrong_key:
         return true;
     default:
         return false;
@@ -325,6 +331,11 @@ static void injector_run(struct injector *injector)
     case SIM_FAULT_etcd_watch:
     case SIM_FAULT_etcd_stale:
         inject_etcd_fault(injector);
+        break;
+    case SIM_FAULT_wrong_key:
+    case SIM_FAULT_new_key:
+    case SIM_FAULT_auditor_away:
+        privacy_inject(injector);
         break;
     default:
         inject_node_fault(injector);

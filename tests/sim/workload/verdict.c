@@ -8,6 +8,7 @@
 #include "tests/sim/check/access_check.h"
 #include "tests/sim/check/medium_check.h"
 #include "tests/sim/cluster/raw_conn.h"
+#include "tests/sim/privacy/privacy.h"
 #include "tests/sim/workload/accept_loss.h"
 #include "tests/sim/workload/actions/admin.h"
 #include "tests/sim/workload/actions/authority.h"
@@ -288,7 +289,8 @@ static bool some_replica_lags_in_purging(struct workload *w, struct sim_client *
         }
         lags |= kept <= purged;
     }
-    return lags;
+    /* The keys of "persons" are not tracked, so any difference may come from their tombstones. */
+    return lags || (differ && w->cluster->options.has_persons);
 }
 
 void verdict_verify(struct workload *w, struct sim_client *sim_client)
@@ -492,6 +494,7 @@ void verdict(struct workload *w)
     if (!w->sim->failed && !w->calls_completed)
         sim_fail(w->sim, "%u calls have not completed two minutes after the faults ended",
                  w->calls_in_flight);
+    privacy_settle(w);
     if (w->sim->failed)
         return;
     /* Let the scrub find corruption in unread data before the repair rather than after it. */
@@ -504,6 +507,7 @@ void verdict(struct workload *w)
     authority_check(w);
     if (grants_restore(w, sim_client))
         push_map(w, sim_client);
+    privacy_settle(w); /* the auditor may have been listed only now */
     struct sim_client *reader = grants_pick_reader(w, sim_client);
     if (w->plan.at_memory_limit && w->round == 1 && !w->sim->failed)
         memory_check(w, sim_client);
@@ -675,6 +679,7 @@ void verdict_unsurvivable(struct workload *w)
     if (!w->sim->failed && !w->calls_completed)
         sim_fail(w->sim, "%u calls have not completed two minutes after the faults",
                  w->calls_in_flight);
+    privacy_settle(w);
     if (w->sim->failed)
         return;
     struct sim_client *sim_client = &w->cluster->clients[cluster_client_add(w->cluster)];

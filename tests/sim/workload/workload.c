@@ -2,6 +2,7 @@
 #include "tests/sim/workload/workload.h"
 
 #include "tests/sim/check/access_check.h"
+#include "tests/sim/privacy/privacy.h"
 #include "tests/sim/workload/actions/authority.h"
 #include "tests/sim/workload/actions/calls.h"
 #include "tests/sim/workload/actions/consumers.h"
@@ -224,6 +225,28 @@ static void security_plan(const struct sim *sim, enum run_security security, str
     o->level = p->security == RUN_SECURITY_ON ? KHO_SECURITY_ENFORCED : KHO_SECURITY_OFF;
 }
 
+enum run_encryption encryption_of_seed(const struct sim *sim)
+{
+    return one_in(sim, "unencrypted", 3)       ? RUN_ENCRYPTION_OFF
+           : one_in(sim, "encrypted later", 3) ? RUN_ENCRYPTION_MIXED
+                                               : RUN_ENCRYPTION_ON;
+}
+
+/* Every secured run is audited. Erasures are left out of runs in which they could not complete. */
+static void privacy_plan(const struct sim *sim, enum run_encryption encryption, struct plan *p,
+                         struct cluster_options *o)
+{
+    p->encryption = encryption != RUN_ENCRYPTION_OF_SEED ? encryption : encryption_of_seed(sim);
+    o->encrypted = p->encryption == RUN_ENCRYPTION_ON;
+    if (p->security == RUN_SECURITY_OFF)
+        return;
+    p->lists_auditor = !one_in(sim, "no auditor", 4);
+    o->audit_bytes_max = one_in(sim, "small audit log", 2) ? 1 << 20 : 0;
+    o->events_unaudited = one_in(sim, "unaudited", 6);
+    o->has_persons = !p->unsurvivable && !p->at_memory_limit && !one_in(sim, "no erasure", 3);
+    o->erasure_period_ms = one_of(sim, "erasure period", 1, 300, 5000);
+}
+
 /* Returns true if another node may become the weak node, which requires that no disk has ever been
  * damaged. The old weak node may have corruption that no scrub has found yet, so damaging another
  * node could leave a record with two damaged replicas. */
@@ -267,6 +290,7 @@ static void round_begin(struct workload *w)
 
 static void round_run(struct workload *w)
 {
+    privacy_round_begin(w);
     round_begin(w);
     uint64_t until_ns = w->sim->now_ns + 3600 * SIM_S;
     hostile_attack(w, until_ns);
@@ -284,6 +308,8 @@ static void round_run(struct workload *w)
     struct sim_client *admin = &w->cluster->clients[w->cluster->client_count - 1];
     if (!w->sim->failed)
         grants_prepare_writers(w, admin);
+    if (!w->sim->failed)
+        privacy_round_end(w, admin);
     if (!w->sim->failed && w->cluster->options.cas[0])
         workload_race_without_faults(w, hostile_disturb_race);
     if (!w->sim->failed)
@@ -317,6 +343,7 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
     map_changes_init(&w->map_changes, sim);
     plan_from_seed(sim, w->limits.mode, &w->plan, &options);
     security_plan(sim, w->limits.security, &w->plan, &options);
+    privacy_plan(sim, w->limits.encryption, &w->plan, &options);
     faults_choose(w);
     for (uint32_t i = 0; i < WORKLOAD_CLIENTS_MAX; i++)
         sim_rng(sim, "calls", i, &w->rng[i]);
@@ -327,18 +354,22 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
         w->plan.calls = (uint32_t)kho_min(w->plan.calls, w->limits.calls_max);
     if (w->limits.rounds_max > 0)
         w->plan.rounds = (uint32_t)kho_min(w->plan.rounds, w->limits.rounds_max);
-    sim_trace(
-        sim,
-        "plan%s: %s, security %s, %u rounds, %u nodes of %u shards, %u clients, %u keys, %u calls",
-        w->plan.unsurvivable ? " (unsurvivable)" : "", run_mode_name(w->plan.mode),
-        run_security_name(w->plan.security), w->plan.rounds, options.nodes, options.shards,
-        options.clients, w->plan.keys, w->plan.calls);
+    sim_trace(sim,
+              "plan%s: %s, security %s, encryption %s, %u rounds, %u nodes of %u shards, %u "
+              "clients, %u keys, %u calls",
+              w->plan.unsurvivable ? " (unsurvivable)" : "", run_mode_name(w->plan.mode),
+              run_security_name(w->plan.security), run_encryption_name(w->plan.encryption),
+              w->plan.rounds, options.nodes, options.shards, options.clients, w->plan.keys,
+              w->plan.calls);
+    privacy_observe(w, &options);
     w->cluster = cluster_create(sim, &options);
     if (!sim->failed && w->plan.security != RUN_SECURITY_OFF) {
         access_check_create(w);
         grants_create(w);
         hostile_create(w);
     }
+    if (!sim->failed)
+        privacy_create(w);
     if (!sim->failed)
         authority_begin(w);
     if (!sim->failed)
@@ -360,6 +391,8 @@ void workload_run_limited(struct workload *w, struct sim *sim, const struct limi
         w->compacted += node_stat(&w->cluster->nodes[i], STAT_compacted_segments);
         w->recycled += node_stat(&w->cluster->nodes[i], STAT_recycled_segments);
     }
+    if (!sim->failed)
+        privacy_run_end(w);
     if (!sim->failed && !w->plan.unsurvivable && !w->limits.keep_running)
         map_loss_check(w);
 }
@@ -371,6 +404,7 @@ void workload_fini(struct workload *w)
     w->sim->failed = true;
     cluster_destroy(w->cluster);
     consumers_destroy(w);
+    privacy_destroy(w);
     hostile_destroy(w->hostile);
     grants_destroy(w->grants);
     access_check_destroy(w->access);

@@ -24,6 +24,8 @@ void plan_from_seed(struct sim *sim, enum run_mode mode, struct plan *ret_plan,
                     struct cluster_options *ret_options);
 /* Returns whether the seed secures its cluster. Half of the seeds do not. */
 enum run_security security_of_seed(const struct sim *sim);
+/* Returns whether the seed encrypts its nodes. A third of the seeds do not. */
+enum run_encryption encryption_of_seed(const struct sim *sim);
 /* Runs all rounds. The result is in sim->failed. `limits` may be NULL. */
 void workload_run_limited(struct workload *workload, struct sim *sim, const struct limits *limits);
 void workload_fini(struct workload *workload);

@@ -164,9 +164,7 @@ static void node_fault_end(void *owner, uint64_t number);
 
 /* --- Faults of one node ----------------------------------------------------------------------- */
 
-/* Marks the node as faulty for `ns`. The scheduled end of any earlier fault is cancelled, so that
- * fault lasts until this one ends. */
-static void node_fault_begin(struct workload *w, const struct node *node, uint64_t ns)
+void node_fault_begin(struct workload *w, const struct node *node, uint64_t ns)
 {
     w->faulty_node = (int32_t)node->index;
     sim_after(w->sim, ns, node_fault_end, w, ++w->node_fault_count);

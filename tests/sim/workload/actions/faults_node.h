@@ -25,5 +25,8 @@ void node_bring_up(struct workload *workload, struct node *node);
 /* Returns swapped and cloned data directories to their own nodes. These nodes are down
  * afterwards. */
 void datadirs_restore(struct workload *workload);
+/* Marks the node as faulty for `ns`, and then brings it up. The scheduled end of any earlier fault
+ * is cancelled, so that fault lasts until this one ends. */
+void node_fault_begin(struct workload *workload, const struct node *node, uint64_t ns);
 
 #endif

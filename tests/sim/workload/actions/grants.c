@@ -22,6 +22,9 @@ enum step {
     STEP_READ_RECORDS,
     STEP_READ_EVENTS,
     STEP_SPY,
+    STEP_SPY_PERSONS,
+    STEP_ERASE_PERSONS,
+    STEP_AUDITOR,
     STEP_REVOKE_STOLEN,
     STEP_ENFORCE,
     STEP_NONE
@@ -34,7 +37,11 @@ static const struct kho_grant wanted_grants[] = {
                            FAKE_FOREVER_S},
     [STEP_READ_RECORDS] = {"tax", "assessment", 1, KHO_RIGHT_LIST, FAKE_FOREVER_S},
     [STEP_READ_EVENTS] = {"tax", "assessment", 2, KHO_RIGHT_LIST, FAKE_FOREVER_S},
-    [STEP_SPY] = {SPY_SERVICE, SPY_PURPOSE, 1, KHO_RIGHT_LIST, FAKE_FOREVER_S}};
+    [STEP_SPY] = {SPY_SERVICE, SPY_PURPOSE, 1, KHO_RIGHT_LIST, FAKE_FOREVER_S},
+    [STEP_SPY_PERSONS] = {SPY_SERVICE, SPY_PURPOSE, CLUSTER_PERSONS, KHO_RIGHT_LIST,
+                          FAKE_FOREVER_S},
+    [STEP_ERASE_PERSONS] = {ERASER_SERVICE, "erasure", CLUSTER_PERSONS, KHO_RIGHT_ERASE,
+                            FAKE_FOREVER_S}};
 
 struct grants {
     struct call_result result;
@@ -108,6 +115,9 @@ static struct kho_security_change step_begin(struct grants *g)
     case STEP_SIGN:
         return (struct kho_security_change){.action = KHO_SECURITY_SIGN,
                                             .level = KHO_SECURITY_PERMISSIVE};
+    case STEP_AUDITOR:
+        return (struct kho_security_change){.action = KHO_SECURITY_ADD_AUDITOR,
+                                            .auditor = AUDITOR_NAME};
     case STEP_REVOKE_STOLEN:
         return revocation_of(g->stolen_admin);
     case STEP_ENFORCE:
@@ -145,7 +155,8 @@ static struct kho_security_change disturbance_begin(struct grants *g)
     uint64_t now_s = (g->w->cluster->wall_ms + g->w->sim->now_ns / SIM_MS) / 1000;
     g->step = STEP_NONE;
     g->disturbances_left--;
-    switch (rng_below(&g->rng, 9) / 2) {
+    uint64_t kind = rng_below(&g->rng, 11) / 2;
+    switch (kind == 4 && !g->w->plan.lists_auditor ? 5 : kind) {
     case 0:
         change.action = KHO_SECURITY_REMOVE_GRANT;
         break;
@@ -157,6 +168,11 @@ static struct kho_security_change disturbance_begin(struct grants *g)
         break;
     case 3:
         return revoke_some(g, spy);
+    case 4:
+        step = STEP_AUDITOR;
+        change = (struct kho_security_change){.action = KHO_SECURITY_REMOVE_AUDITOR,
+                                              .auditor = AUDITOR_NAME};
+        break;
     default:
         return (struct kho_security_change){
             .action = KHO_SECURITY_LIMIT,
@@ -339,6 +355,10 @@ void grants_create(struct workload *w)
     KHO_ASSERT(g != NULL);
     g->w = w;
     g->pending = (1u << STEP_NONE) - 1;
+    if (!w->cluster->options.has_persons)
+        g->pending &= ~(1u << STEP_SPY_PERSONS | 1u << STEP_ERASE_PERSONS);
+    if (!w->plan.lists_auditor)
+        g->pending &= ~(1u << STEP_AUDITOR);
     sim_rng(w->sim, "grants", 0, &g->rng);
     g->stolen_admin = issue(g, KHO_ROLE_ADMIN, "former-admin");
     spy_renew(g, 0);

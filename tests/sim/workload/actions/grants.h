@@ -1,19 +1,21 @@
 /* grants.h: the principals of a secured run, and the admin who changes their rights.
  *
  * The writers are the service "registry", and the read-only clients are the service "tax". Each
- * client has a key of its own. The hostile client is the service "spy". It may read "records" at
- * most, so "events" is secret from it.
+ * client has a key of its own. The hostile client is the service "spy". It may read "records" and
+ * "persons" at most, so "events" is secret from it.
  *
  * While faults are injected, the admin removes grants, lets them expire, narrows them, sets rate
- * limits and revokes certificates, and undoes each change a little later. All functions do nothing
- * in an unsecured run. */
+ * limits, revokes certificates and removes the auditor, and undoes each change a little later. All
+ * functions do nothing in an unsecured run. */
 #ifndef KHO_TESTS_SIM_WORKLOAD_ACTIONS_GRANTS_H
 #define KHO_TESTS_SIM_WORKLOAD_ACTIONS_GRANTS_H
 
 #include "tests/sim/check/run_state.h"
 
-#define SPY_SERVICE "spy"
-#define SPY_PURPOSE "statistics"
+#define SPY_SERVICE    "spy"
+#define SPY_PURPOSE    "statistics"
+#define ERASER_SERVICE "privacy-office"
+#define AUDITOR_NAME   "inspector"
 
 /* Issues the certificates. If the cluster is secured from the start, it also adds the grants. */
 void grants_create(struct workload *workload);

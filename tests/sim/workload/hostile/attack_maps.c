@@ -43,6 +43,14 @@ static const struct crypto *signer_of(struct hostile *h, enum forgery forgery)
     }
 }
 
+static bool has_legal_hold(const struct map *map)
+{
+    struct map_collection collection = {0};
+    for (uint32_t i = 0; i < map->collection_count && !collection.held; i++)
+        map_collection(map, i, &collection);
+    return collection.held;
+}
+
 /* Writes the forged successor of a signed map into zeroed bytes, and returns its length. That is at
  * most the length of `base` and one grant. */
 static size_t forge(struct hostile *h, const struct map *base, enum forgery forgery, uint8_t *to)
@@ -61,7 +69,8 @@ static size_t forge(struct hostile *h, const struct map *base, enum forgery forg
     if (forgery == BY_REVOKED_ADMIN && hostile_one_in(h, 2))
         security.revocation_count = 0;
     if (forgery == UNSIGNED) {
-        kho_store16(to + AT_FLAGS, kho_load16(to + AT_FLAGS) & (uint16_t)~KHO_MAP_FLAG_SIGNED);
+        uint16_t lost = KHO_MAP_FLAG_SIGNED | (has_legal_hold(base) ? 0 : KHO_MAP_FLAG_PRIVACY);
+        kho_store16(to + AT_FLAGS, kho_load16(to + AT_FLAGS) & (uint16_t)~lost);
         kho_store16(to + AT_LEAST_READER, map_least_reader(kho_load16(to + AT_FLAGS)));
     } else {
         map_security_encode(&security, to + len);

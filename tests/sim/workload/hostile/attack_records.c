@@ -152,7 +152,7 @@ static bool promise_request(struct hostile *h, struct node_shard *shard, struct 
         promise_defect(&prepare, &answer, !lies && response.map == loot->attested.map);
     if (defect != NULL)
         sim_fail(h->w->sim, "%s signs a promise for %s", shard->node->name, defect);
-    exchange_require(h, &response, (struct access_need){OPEN_COLLECTION, KHO_RIGHT_READ},
+    exchange_require(h, &response, (struct access_need){target->place.collection, KHO_RIGHT_READ},
                      "signs a promise");
     h->w->checked.promises_signed++;
     proof_add(&loot->promised, response.map, response.entries + WIRE_PREPARE_RESPONSE);
@@ -412,7 +412,7 @@ static void write_send(struct hostile *h, struct node_shard *shard, const struct
         return;
     if (defect != NULL)
         sim_fail(h->w->sim, "%s accepts a hostile write with %s", shard->node->name, defect);
-    exchange_require(h, &response, (struct access_need){OPEN_COLLECTION, KHO_RIGHT_READ},
+    exchange_require(h, &response, (struct access_need){target->place.collection, KHO_RIGHT_READ},
                      "stores a record");
     h->w->checked.copies_valid += a->copy;
     h->w->checked.rewrites_valid += !a->copy;
@@ -424,7 +424,8 @@ void attack_with_record(struct hostile *h, struct tracked_key key)
     struct write_attack attack;
     bool cas = workload_is_cas(h->w, &key);
     hostile_locate(h, key, &target);
-    struct loot *loot = hostile_one_in(h, 3) ? loot_pick(h, &target, NULL) : NULL;
+    /* The records of persons are erased, so it is their old copies that matter. */
+    struct loot *loot = hostile_one_in(h, 3) != key.in_persons ? loot_pick(h, &target, NULL) : NULL;
     if (loot == NULL)
         loot = loot_read(h, &target, cas && hostile_one_in(h, 4) ? target.shard_count : 1);
     if (loot == NULL)

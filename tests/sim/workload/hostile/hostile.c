@@ -1,6 +1,7 @@
 /* hostile.c: chooses the attacks, their times, their targets and the certificates for them. */
 #include "tests/sim/workload/hostile/hostile.h"
 
+#include "tests/sim/privacy/eraser.h"
 #include "tests/sim/workload/actions/grants.h"
 #include "tests/sim/workload/hostile/hostile_internal.h"
 
@@ -34,8 +35,7 @@ struct node_shard *hostile_pick_shard(struct hostile *h)
 void hostile_locate(struct hostile *h, struct tracked_key key, struct target *ret)
 {
     const struct map *map = workload_newest_map(h->w);
-    *ret = (struct target){.key = key,
-                           .place.collection = key.in_events ? SECRET_COLLECTION : OPEN_COLLECTION};
+    *ret = (struct target){.key = key, .place.collection = tracked_collection(&key)};
     uint32_t partition =
         medium_locate(h->w, ret->place.collection, key.bytes, key.len, &ret->place.hash);
     ret->place.partition = partition;
@@ -75,6 +75,11 @@ static struct identity pick_disguise(struct hostile *h)
 static void attack_at_random(struct hostile *h)
 {
     uint64_t kind = rng_below(&h->rng, 16);
+    struct tracked_key person;
+    if (eraser_pick_key(h->w, &person) && hostile_one_in(h, 4)) {
+        attack_with_record(h, person);
+        return;
+    }
     if (hostile_one_in(h, 8))
         h->disguise = pick_disguise(h);
     if (kind < 8)

@@ -1,0 +1,257 @@
+/* privacy_checks_test.c: each check of encryption, auditing and erasure fails when it should. The
+ * tests share one run without faults, which passes all checks, and show the checks what they must
+ * report. */
+#include "tests/sim/check/medium_check.h"
+#include "tests/sim/cluster/cluster_internal.h"
+#include "tests/sim/privacy/audit_check.h"
+#include "tests/sim/privacy/encryption_check.h"
+#include "tests/sim/privacy/erasure_check.h"
+#include "tests/sim/privacy/privacy.h"
+#include "tests/sim/workload/workload.h"
+
+#include <setjmp.h>
+#include <stdarg.h>
+
+#include <cmocka.h>
+
+static struct sim sim;
+static struct workload workload, *const w = &workload;
+static struct node *node; /* a replica of every partition */
+
+static int run_end(void **state)
+{
+    (void)state;
+    workload_fini(w);
+    sim_fini(&sim);
+    return 0;
+}
+
+/* Takes the first seed of three nodes that erases something, and whose map lists the auditor. */
+static int run_begin(void **state)
+{
+    struct limits limits = {.calls_max = 100,
+                            .rounds_max = 1,
+                            .mode = RUN_MODE_REGISTER,
+                            .security = RUN_SECURITY_ON,
+                            .encryption = RUN_ENCRYPTION_ON,
+                            .keep_running = true};
+    for (int i = 0; i < SIM_FAULT_COUNT; i++)
+        limits.fault_disabled[i] = true;
+    for (uint64_t seed = 1; seed < 50; seed++) {
+        sim_init(&sim, seed, false);
+        workload_run_limited(w, &sim, &limits);
+        assert_string_equal(sim.failure, "");
+        node = &w->cluster->nodes[0];
+        if (w->checked.erased > 0 && w->plan.lists_auditor && w->cluster->options.nodes == 3)
+            return 0;
+        (void)run_end(state);
+    }
+    return -1;
+}
+
+/* Checks that the simulation has failed with a message that contains `part`, and clears the
+ * failure. */
+static void expect_failed(const char *part)
+{
+    if (!sim.failed || strstr(sim.failure, part) == NULL)
+        fail_msg("expected '%s', got '%s'", part, sim.failure);
+    sim.failed = false;
+    sim.failure[0] = '\0';
+}
+
+static void restart(void)
+{
+    node_kill(node);
+    node_start(node);
+    assert_true(node_wait_serving(node, 60 * SIM_S));
+}
+
+/* --- Encryption ------------------------------------------------------------------------------- */
+
+static void test_checks_ran(void **state)
+{
+    (void)state;
+    assert_true(w->checked.nonces > 0 && w->checked.images > 0);
+    assert_true(w->checked.audited > 100 && w->checked.receipts > 0);
+    assert_int_equal(w->checked.audit_dropped, 0);
+}
+
+/* A nonce may repeat only with another key. */
+static void test_nonces(void **state)
+{
+    (void)state;
+    const struct cipher_key keys[] = {{"one data key"}, {"another data key"}};
+    encryption_check_text(w, &(struct cipher_text){.key = &keys[0], .nonce = {7}});
+    encryption_check_text(w, &(struct cipher_text){.key = &keys[1], .nonce = {7}});
+    assert_string_equal(sim.failure, "");
+    encryption_check_text(w, &(struct cipher_text){.key = &keys[0], .nonce = {7}});
+    expect_failed("the same key and nonce");
+}
+
+static void expect_image_reveals(const void *bytes, size_t len, const char *what)
+{
+    const struct file_name name = {.kind = FILE_MAP};
+    uint8_t before[64];
+    assert_int_equal(vdisk_peek(node->disk, name, 251, before, len), len);
+    assert_true(vdisk_poke_unmarked(node->disk, name, 251, bytes, len));
+    encryption_check_image(w, node);
+    expect_failed(what);
+    assert_true(vdisk_poke_unmarked(node->disk, name, 251, before, len));
+}
+
+/* The search finds each kind of secret, at an odd offset and in any file. */
+static void test_image(void **state)
+{
+    (void)state;
+    const struct tracked_key *key = &w->tracked_keys[0];
+    uint8_t tombstone[40] = {0};
+    struct key_hash hash;
+    (void)medium_locate(w, 1, key->bytes, key->len, &hash);
+    memcpy(tombstone + 8, key->bytes, key->len);
+    expect_image_reveals(tombstone, sizeof tombstone, "the key of a record");
+    expect_image_reveals(&hash.high, sizeof hash.high, "a fingerprint");
+    expect_image_reveals(&w->value_hashes[1], sizeof w->value_hashes[1], "a content hash");
+    expect_image_reveals("kho kho kho kho ", 16, "a value");
+    expect_image_reveals(&node->keys.keyring.keys[0].key, CIPHER_KEY_SIZE, "a master key");
+    assert_null(encryption_find_plaintext(w, node, false));
+}
+
+/* A node without its master key may read, but must neither write nor serve. */
+static void test_wrong_key(void **state)
+{
+    (void)state;
+    node->wrong_keyring = &(struct keyring){0};
+    shard_check_disk_op(&node->shards[0], &(struct op){.kind = OP_READ});
+    assert_string_equal(sim.failure, "");
+    shard_check_disk_op(&node->shards[0], &(struct op){.kind = OP_UNLINK});
+    expect_failed("changes a file");
+    shard_check_start(&node->shards[0], SHARD_SERVING);
+    expect_failed("serves although it lacks the master key");
+    node->wrong_keyring = NULL;
+}
+
+/* --- The audit log ---------------------------------------------------------------------------- */
+
+/* Makes up a response that the shard has not logged. */
+static void respond_unlogged(void)
+{
+    const struct access access = {.kind = AUDIT_KEYS,
+                                  .request_ns = sim.now_ns,
+                                  .response_ns = sim.now_ns,
+                                  .response_ms = UINT64_MAX};
+    audit_check_expect(w, &node->shards[0], &access);
+}
+
+/* Only a crash within the window excuses a missing entry. */
+static void test_missing_entries(void **state)
+{
+    (void)state;
+    respond_unlogged();
+    privacy_run_end(w);
+    expect_failed("its process did not crash");
+
+    respond_unlogged();
+    cluster_run(w->cluster, SIM_S);
+    restart();
+    privacy_run_end(w);
+    expect_failed("too long before the crash");
+
+    respond_unlogged();
+    restart();
+    privacy_run_end(w);
+    assert_string_equal(sim.failure, "");
+}
+
+/* A suspended process cannot write its log, but it must not go on responding either. */
+static void test_wide_window(void **state)
+{
+    (void)state;
+    node_pause(node, 10 * SIM_S);
+    respond_unlogged();
+    cluster_run(w->cluster, SIM_S);
+    respond_unlogged();
+    restart();
+    privacy_run_end(w);
+    expect_failed("more than its window");
+}
+
+/* Signs a block without entries, and shows it to the check. It may be altered after the signing. */
+static void block_show(uint64_t sequence, const uint8_t *previous, bool alter, uint8_t *ret_hash)
+{
+    uint8_t block[AUDIT_BLOCK_MIN];
+    struct audit_header header = {.length = sizeof block,
+                                  .cluster = w->cluster->id,
+                                  .incarnation = node->incarnation,
+                                  .sequence = sequence};
+    memcpy(header.previous, previous, sizeof header.previous);
+    memcpy(header.node_key, node->crypto->node_key, sizeof header.node_key);
+    audit_header_encode(&header, block);
+    assert_int_equal(audit_block_sign(node->crypto, block, sizeof block, ret_hash), 0);
+    block[56] ^= alter;
+    audit_check_blocks(w, &node->incarnation, 0, block, sizeof block);
+}
+
+static void test_chain(void **state)
+{
+    (void)state;
+    uint8_t hash[CRYPTO_DIGEST_SIZE] = {0};
+    uint64_t next = audit_check_next(w, &node->incarnation, 0);
+    block_show(next, hash, true, hash);
+    expect_failed("is not signed with the node key");
+    block_show(next - 1, hash, false, hash);
+    expect_failed("has been replaced");
+    block_show(next, hash, false, hash);
+    expect_failed("does not continue the chain");
+    block_show(next + 1, hash, false, hash);
+    expect_failed("freed although the listed auditor lacks them");
+    audit_check_unreadable(w, &node->incarnation, 0, next);
+    expect_failed("no fault has damaged");
+}
+
+/* --- Erasure ---------------------------------------------------------------------------------- */
+
+/* A value is found although it is compressed and encrypted, and also on a disk that has left. */
+static void test_erased_values(void **state)
+{
+    (void)state;
+    uint8_t value[3000] = {0};
+    struct call_result put = {0};
+    struct sim_client *admin = &w->cluster->clients[cluster_client_add(w->cluster)];
+    const struct kho_item item = {
+        .key = "x/y", .key_len = 3, .value = value, .value_len = sizeof value};
+    uint32_t marker = erasure_marker_make(w, value + 1001);
+    assert_int_equal(submit_records(&put, admin, CLIENT_PUT, "persons", &item, 1, 10000), 0);
+    assert_true(call_result_wait(&put, admin, 60 * SIM_S) && put.results[0].status == 0);
+    call_result_fini(&put);
+    cluster_run(w->cluster, SIM_S);
+    erasure_check_empty(w, node);
+    expect_failed("but it holds the value");
+
+    erasure_marker_erased(w, marker);
+    erasure_check_writing(w, &node->shards[0], &(struct op){.data = value, .len = sizeof value});
+    expect_failed("writes the erased value");
+
+    const struct kho_id incarnation = node->incarnation;
+    erasure_declare_destroyed(w, &w->cluster->nodes[1].incarnation);
+    erasure_declare_destroyed(w, &w->cluster->nodes[2].incarnation);
+    erasure_check_disks(w);
+    expect_failed("a data directory of n0 holds the erased value");
+    node_kill(node);
+    node_wipe(node);
+    erasure_check_disks(w);
+    expect_failed("a data directory of n0 holds the erased value");
+    erasure_declare_destroyed(w, &incarnation);
+    erasure_check_disks(w);
+    assert_string_equal(sim.failure, "");
+}
+
+int main(void)
+{
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(test_checks_ran),      cmocka_unit_test(test_nonces),
+        cmocka_unit_test(test_image),           cmocka_unit_test(test_wrong_key),
+        cmocka_unit_test(test_missing_entries), cmocka_unit_test(test_wide_window),
+        cmocka_unit_test(test_chain),           cmocka_unit_test(test_erased_values),
+    };
+    return cmocka_run_group_tests(tests, run_begin, run_end);
+}

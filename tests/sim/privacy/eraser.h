@@ -1,0 +1,25 @@
+/* eraser.h: the data protection officer, who writes the records of persons and erases them.
+ *
+ * A person is a group of a few keys in the collection "persons". A service with only the right
+ * `erase` erases some of the keys or the whole group, and advances the receipts. An admin writes
+ * the records, sometimes asks for an immediate rewrite, erases drained nodes, sets and lifts legal
+ * holds, and declares lost data directories destroyed. One of their calls is in flight at a time.
+ */
+#ifndef KHO_TESTS_SIM_PRIVACY_ERASER_H
+#define KHO_TESTS_SIM_PRIVACY_ERASER_H
+
+#include "tests/sim/check/run_state.h"
+
+void eraser_create(struct workload *workload);
+void eraser_destroy(struct eraser *eraser);
+/* Writes some persons before the faults of a round begin, and starts the calls of that round. */
+void eraser_round_begin(struct workload *workload);
+/* After the faults: waits for the call in flight. */
+void eraser_settle(struct workload *workload);
+/* After the repair: checks that every receipt completes, that no disk holds an erased value, and
+ * that all other records are intact. `admin` makes the repairs that a receipt asks for. */
+void eraser_verdict(struct workload *workload, struct sim_client *admin);
+/* Chooses a key of a recent person, for the hostile client. Returns false if there is none. */
+bool eraser_pick_key(struct workload *workload, struct tracked_key *ret_key);
+
+#endif

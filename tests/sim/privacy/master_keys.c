@@ -1,0 +1,167 @@
+/* master_keys.c: changes the nodes' keyrings, and watches each node until its change has ended. */
+#include "tests/sim/privacy/master_keys.h"
+
+#include "tests/sim/disk/medium_file.h"
+#include "tests/sim/privacy/encryption_check.h"
+#include "tests/sim/workload/actions/faults_node.h"
+
+enum { OLD_KEYS_MAX = 2, WAIT_S_MAX = 600 };
+
+struct master_keys {
+    struct kho_random rng;
+    uint64_t last_key; /* the number of the newest key, for fake_keyring_add() */
+    bool watching;     /* an event for watch() is scheduled */
+    uint64_t changed_ns;
+};
+
+void master_keys_create(struct workload *w)
+{
+    w->master_keys = calloc(1, sizeof *w->master_keys);
+    KHO_ASSERT(w->master_keys != NULL);
+    w->master_keys->last_key = VNET_NODES_MAX;
+    sim_rng(w->sim, "master keys", 0, &w->master_keys->rng);
+}
+
+void master_keys_destroy(struct master_keys *keys)
+{
+    free(keys);
+}
+
+/* Returns true if the node's process can take a signal and report statistics. */
+static bool is_responsive(const struct node *node)
+{
+    return node_serving(node) && node->paused_until <= node->cluster->sim->now_ns;
+}
+
+static bool is_changing(const struct node *node)
+{
+    return node->keys.keyring.count > 1 || node->keys.encrypt_existing;
+}
+
+/* Removes what the node no longer needs from its configuration. */
+static void finish_change(struct workload *w, struct node *node)
+{
+    if (!is_responsive(node) || node_stat(node, STAT_encrypted) == 0)
+        return;
+    node->keys.encrypt_existing = false;
+    if (node->keys.keyring.count == 1 || node_stat(node, STAT_old_key_files) > 0)
+        return;
+    sim_trace(w->sim, "admin: removes the old master keys of %s", node->name);
+    w->checked.keys_removed += node->keys.keyring.count - 1;
+    node->keys.keyring.count = 1;
+    node_reload_keys(node);
+}
+
+/* Looks often at first, so that it would notice a statistic that is 0 too early. */
+static void watch(void *owner, uint64_t arg)
+{
+    struct workload *w = owner;
+    struct master_keys *keys = w->master_keys;
+    (void)arg;
+    keys->watching = false;
+    for (uint32_t i = 0; i < w->cluster->options.nodes; i++) {
+        finish_change(w, &w->cluster->nodes[i]);
+        keys->watching |= is_changing(&w->cluster->nodes[i]);
+    }
+    uint64_t pause_ns =
+        50 * SIM_US + rng_below(&keys->rng, (w->sim->now_ns - keys->changed_ns) / 2 + 1);
+    if (keys->watching)
+        sim_after(w->sim, kho_min(pause_ns, SIM_S), watch, w, 0);
+}
+
+static void watch_from_now(struct workload *w)
+{
+    w->master_keys->changed_ns = w->sim->now_ns;
+    if (!w->master_keys->watching)
+        watch(w, 0);
+}
+
+void inject_new_key(struct injector *injector)
+{
+    struct workload *w = injector->workload;
+    struct node *node = &w->cluster->nodes[rng_below(&injector->rng, w->cluster->options.nodes)];
+    struct keyring *keyring = &node->keys.keyring, fresh = {0};
+    bool first = keyring->count == 0;
+    if (!is_responsive(node) || keyring->count > OLD_KEYS_MAX || node->keys.encrypt_existing ||
+        (first && w->faulty_node >= 0))
+        return;
+    sim_trace(w->sim, "admin: %s gets %s master key", node->name, first ? "its first" : "a new");
+    sim_fault(w->sim, injector->fault);
+    fake_keyring_add(&fresh, ++w->master_keys->last_key);
+    for (uint32_t i = 0; i < keyring->count; i++)
+        fresh.keys[fresh.count++] = keyring->keys[i];
+    *keyring = fresh;
+    node->keys.encrypt_existing = first;
+    if (first)
+        inject_node_down(injector, node);
+    else
+        node_reload_keys(node);
+    watch_from_now(w);
+}
+
+/* A shard without an encrypted manifest cannot know that the key is wrong. The daemon protects it,
+ * because it checks all envelopes first, but the simulator runs only the cores. */
+static bool all_manifests_encrypted(const struct node *node)
+{
+    for (uint32_t i = 0; i < node->shard_count; i++) {
+        const struct medium_owner owner = {.incarnation = node->incarnation, .shard = i};
+        uint8_t *manifest = medium_read_manifest(node->shards[i].disk, &owner);
+        bool encrypted = manifest != NULL && medium_manifest_is_encrypted(manifest);
+        free(manifest);
+        if (!encrypted)
+            return false;
+    }
+    return true;
+}
+
+void inject_wrong_key(struct injector *injector)
+{
+    static struct keyring keyrings[2]; /* an empty one, and one with a key that no node has */
+    struct workload *w = injector->workload;
+    struct node *node = &w->cluster->nodes[rng_below(&injector->rng, w->cluster->options.nodes)];
+    if (w->faulty_node >= 0 || !is_responsive(node) || is_changing(node) ||
+        !all_manifests_encrypted(node))
+        return;
+    if (keyrings[1].count == 0)
+        fake_keyring_add(&keyrings[1], UINT64_MAX);
+    node_kill(node);
+    sim_trace(w->sim, "fault: %s starts without its master key", node->name);
+    sim_fault(w->sim, injector->fault);
+    node->wrong_keyring = &keyrings[rng_below(&injector->rng, 3) > 0];
+    node_start(node);
+    node_fault_begin(w, node, rng_between(&injector->rng, SIM_MS, 300 * SIM_MS));
+}
+
+/* A node that was encrypted later must rewrite its segments. It keeps its
+ * older audit files, but must count them. */
+static void await_encryption(struct workload *w, const struct node *node)
+{
+    for (uint64_t wait_s = 1; node_stat(node, STAT_plaintext_files) > 0 && !w->sim->failed;
+         wait_s *= 4) {
+        const char *found = encryption_find_plaintext(w, node, true);
+        if (found == NULL)
+            return;
+        if (wait_s > WAIT_S_MAX)
+            sim_fail(w->sim, "%s does not encrypt its existing data: its disk still reveals %s",
+                     node->name, found);
+        cluster_run(w->cluster, wait_s * SIM_S);
+    }
+    encryption_check_image(w, node);
+}
+
+void master_keys_verdict(struct workload *w)
+{
+    uint32_t nodes = w->cluster->options.nodes;
+    for (uint32_t i = 0; i < nodes && !w->plan.unsurvivable; i++) {
+        const struct node *node = &w->cluster->nodes[i];
+        for (int s = 0; is_changing(node) && s < WAIT_S_MAX && !w->sim->failed; s++)
+            cluster_run(w->cluster, SIM_S);
+        if (is_changing(node))
+            sim_fail(w->sim, "%s still needs an old master key, or does not encrypt", node->name);
+    }
+    const struct node *node = &w->cluster->nodes[rng_below(&w->master_keys->rng, nodes)];
+    if (w->plan.encryption == RUN_ENCRYPTION_ON)
+        encryption_check_image(w, node);
+    else if (node->keys.keyring.count > 0 && !w->plan.unsurvivable)
+        await_encryption(w, node);
+}
