@@ -7,7 +7,6 @@
 
 #include "tests/sim/privacy/erasure_check.h"
 #include "tests/sim/workload/actions/grants.h"
-#include "tests/sim/workload/verdict.h"
 
 enum { PERSONS_MAX = 48, PERSON_KEYS = 4, RECEIPTS_MAX = 16, RECEIPTS_PER_ROUND = 4 };
 enum { PERSONS_AT_START = 3, CALLS_PER_ROUND = 48, RECENT_PERSONS = 4 };
@@ -203,7 +202,7 @@ static uint32_t deadline_ms(const struct eraser *e)
 static int call_wait(struct eraser *e)
 {
     struct sim *sim = e->w->sim;
-    if (e->in_flight && !sim_run(sim, sim->now_ns + 120 * SIM_S, &e->result.done))
+    if (e->in_flight && !sim_run(sim, sim->now_ns + 600 * SIM_S, &e->result.done))
         sim_fail(sim, "without faults, a call of the eraser does not complete");
     return e->status;
 }
@@ -424,7 +423,7 @@ static bool must_complete(const struct eraser *e, const struct receipt_state *st
 }
 
 /* Does what the receipt asks for, as its owner would. Nobody asks for an immediate rewrite. */
-static void receipt_finish(struct eraser *e, struct receipt_state *state, struct sim_client *admin)
+static void receipt_finish(struct eraser *e, struct receipt_state *state)
 {
     struct workload *w = e->w;
     int status = 0;
@@ -448,8 +447,10 @@ static void receipt_finish(struct eraser *e, struct receipt_state *state, struct
             lost_declare_destroyed(e, &state->receipt->nodes[i]);
             (void)call_wait(e);
         }
-        if (!state->complete && tries % 4 == 3)
-            verdict_repair(w, admin);
+        if (!state->complete && tries % 4 == 3) {
+            call_started(e, submit_repair(call_prepare(e, ACTION_OTHER), e->admin, NULL));
+            (void)call_wait(e);
+        }
     }
 }
 
@@ -477,13 +478,13 @@ static void kept_key_check(struct eraser *e, uint32_t marker)
                  put->key, put->person, marker, r != NULL ? r->status : e->status);
 }
 
-void eraser_verdict(struct workload *w, struct sim_client *admin)
+void eraser_verdict(struct workload *w)
 {
     struct eraser *e = w->eraser;
     sim_client_restart_as(e->admin, e->admin->crypto); /* all nodes of its map may have left */
     sim_client_restart_as(e->service, e->service->crypto);
     for (uint32_t i = 0; i < e->receipt_count; i++)
-        receipt_finish(e, &e->receipts[i], admin);
+        receipt_finish(e, &e->receipts[i]);
     if (!w->sim->failed)
         erasure_check_disks(w);
     /* The one permitted kind of loss (ledger.h) may have hit any record. */

@@ -17,8 +17,8 @@ void eraser_round_begin(struct workload *workload);
 /* After the faults: waits for the call in flight. */
 void eraser_settle(struct workload *workload);
 /* After the repair: checks that every receipt completes, that no disk holds an erased value, and
- * that all other records are intact. `admin` makes the repairs that a receipt asks for. */
-void eraser_verdict(struct workload *workload, struct sim_client *admin);
+ * that all other records are intact. */
+void eraser_verdict(struct workload *workload);
 /* Chooses a key of a recent person, for the hostile client. Returns false if there is none. */
 bool eraser_pick_key(struct workload *workload, struct tracked_key *ret_key);
 

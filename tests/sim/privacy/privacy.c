@@ -153,10 +153,10 @@ void privacy_settle(struct workload *w)
         auditor_catch_up(w, 0);
 }
 
-void privacy_round_end(struct workload *w, struct sim_client *admin)
+void privacy_round_end(struct workload *w)
 {
     if (w->eraser != NULL)
-        eraser_verdict(w, admin);
+        eraser_verdict(w);
     if (w->master_keys != NULL && !w->sim->failed)
         master_keys_verdict(w);
 }

@@ -16,7 +16,7 @@ void privacy_inject(struct injector *injector);
 /* After the faults: waits for the eraser's call, and makes room in the audit logs. */
 void privacy_settle(struct workload *workload);
 /* After the repair: checks that receipts complete and rotations end. */
-void privacy_round_end(struct workload *workload, struct sim_client *admin);
+void privacy_round_end(struct workload *workload);
 /* Checks the audit logs against all responses of the run. */
 void privacy_run_end(struct workload *workload);
 

@@ -309,7 +309,7 @@ static void round_run(struct workload *w)
     if (!w->sim->failed)
         grants_prepare_writers(w, admin);
     if (!w->sim->failed)
-        privacy_round_end(w, admin);
+        privacy_round_end(w);
     if (!w->sim->failed && w->cluster->options.cas[0])
         workload_race_without_faults(w, hostile_disturb_race);
     if (!w->sim->failed)
