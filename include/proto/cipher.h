@@ -144,11 +144,9 @@ static inline int envelope_open(struct cipher *cipher, const struct keyring *key
     if (master == NULL)
         return KHO_EWRONGKEY;
     envelope_derive(cipher, master, envelope, &key);
-    const struct cipher_text text = {.key = &key,
-                                     .associated = associated,
-                                     .from = envelope + ENVELOPE_HEADER,
-                                     .to = ret_contents,
-                                     .len = len};
+    struct cipher_text text = {
+        .key = &key, .associated = associated, .from = envelope + ENVELOPE_HEADER, .len = len};
+    text.to = ret_contents;
     return cipher->decrypt(cipher, &text, envelope + 48);
 }
 

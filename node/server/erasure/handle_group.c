@@ -173,7 +173,9 @@ static enum job_result group_finish(struct request *request)
     bool damaged =
         store_unknown_marker(request->conn->shared->store, cursor->partition_to - 1) != 0;
     if (group_reserve(request, 0) != NULL) {
-        wire_list_header_encode(&header, conn_frame_body(request->conn, request));
+        uint8_t *body = conn_frame_body(request->conn, request);
+        KHO_ASSERT(body != NULL);
+        wire_list_header_encode(&header, body);
         conn_frame_end(request->conn, damaged ? KHO_FRAME_DAMAGED : 0, 0);
     }
     request_end(request);
